@@ -1,16 +1,23 @@
-"""Which etcd binaries the tests have: those that `make etcd` put into .cache/etcd/VERSION.
+"""The etcd binaries of the tests: one release of each line, which `make etcd` puts into .cache/etcd/VERSION.
 
-House rules: nothing is downloaded from here; a version that is missing skips its tests and says how to get it.
-ETCD_VERSIONS_DIR may name another folder of the same layout: VERSION/{etcd,etcdctl,etcdutl}.
+tests/etcd_builds/LINE/go.mod pins the release. A missing binary fails its tests: nothing is skipped or downloaded here.
+ETCD_VERSIONS_DIR names another folder of the same layout. ETCD_LINE names the line that labs run.
 """
 
 import os
 import re
 from dataclasses import dataclass
-from functools import cached_property
 from pathlib import Path
 
 import pytest
+
+BUILDS = Path(__file__).resolve().parent / "etcd_builds"
+
+LINES = tuple(sorted(each.parent.name for each in BUILDS.glob("*/go.mod")))
+"""Oldest first, such as `3.6`."""
+
+PRODUCTION_LINE = "3.6"
+"""The line that the image installs."""
 
 
 @dataclass(frozen=True, order=True)
@@ -23,46 +30,44 @@ class EtcdVersion:
     def __str__(self) -> str:
         return ".".join(map(str, self.number))
 
-    @cached_property
+    @property
     def etcd(self) -> Path:
         return self.folder / "etcd"
 
-    @cached_property
+    @property
     def etcdctl(self) -> Path:
         return self.folder / "etcdctl"
 
-    @cached_property
-    def etcdutl(self) -> Path | None:
-        """None below 3.5, where etcdctl does its work."""
-        return self.folder / "etcdutl" if (self.folder / "etcdutl").exists() else None
+    @property
+    def etcdutl(self) -> Path:
+        return self.folder / "etcdutl"
 
 
 def versions_dir() -> Path:
-    default = Path(__file__).resolve().parent.parent / ".cache" / "etcd"
-    return Path(os.environ.get("ETCD_VERSIONS_DIR") or default)
+    return Path(os.environ.get("ETCD_VERSIONS_DIR") or BUILDS.parent.parent / ".cache" / "etcd")
 
 
-def available() -> tuple[EtcdVersion, ...]:
-    """Oldest first; empty when `make etcd` was never run."""
-    found = []
-    for binary in versions_dir().glob("*/etcd"):
-        number = re.fullmatch(r"(\d+)\.(\d+)\.(\d+)", binary.parent.name)
-        if number and os.access(binary, os.X_OK):
-            found.append(EtcdVersion((int(number[1]), int(number[2]), int(number[3])), binary.parent))
-    return tuple(sorted(found))
+def pinned(line: str) -> str:
+    """The release of this line that the tests run, such as `3.6.18`."""
+    (version,) = re.findall(r"go\.etcd\.io/etcd/server/v3 v(\S+)", (BUILDS / line / "go.mod").read_text())
+    return str(version)
+
+
+def of_line(line: str) -> EtcdVersion:
+    """The pinned release of this line. Fails the test if it is not there."""
+    version = pinned(line)
+    major, minor, patch = map(int, version.split("."))
+    found = EtcdVersion((major, minor, patch), versions_dir() / version)
+    if not os.access(found.etcd, os.X_OK):
+        pytest.fail(f"no etcd {version} in {versions_dir()}: run `make etcd`", pytrace=False)
+    return found
+
+
+def newest() -> EtcdVersion:
+    """The etcd of the contracts that do not depend on the version."""
+    return of_line(LINES[-1])
 
 
 def default() -> EtcdVersion:
-    """The newest 3.5, which production runs; skips the test when there is none."""
-    newest = [version for version in available() if version.number[:2] == (3, 5)]
-    if not newest:
-        pytest.skip(f"no etcd 3.5 in {versions_dir()}: run `make etcd`")
-    return newest[-1]
-
-
-def named(version: str) -> EtcdVersion:
-    """Exactly this one; skips the test when it cannot be had here."""
-    for candidate in available():
-        if str(candidate) == version:
-            return candidate
-    pytest.skip(f"no etcd {version} in {versions_dir()}: run `make etcd`")
+    """The etcd of labs, chaos runs and benchmarks."""
+    return of_line(os.environ.get("ETCD_LINE") or PRODUCTION_LINE)

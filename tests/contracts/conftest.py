@@ -1,4 +1,4 @@
-"""What the doors are held against: etcds, oldest first (one that cannot be had skips its tests), and moto's S3."""
+"""What the doors are held against: an etcd of each line, and moto's S3."""
 
 from __future__ import annotations
 
@@ -11,15 +11,9 @@ from tests.contracts.aws_stand_in import REAL, REGION, Gateway, client, moto_beh
 from tests.etcd_versions import EtcdVersion
 
 
-def _every_one() -> list[object]:
-    """The oldest line and the newest release in every run; those in between in the long one."""
-    oldest, *between, newest = etcd_versions.available() or (None,) * 2
-    return [oldest, *(pytest.param(each, marks=pytest.mark.long) for each in between), newest]
-
-
-@pytest.fixture(scope="module", params=_every_one(), ids=lambda version: f"etcd-{version}")
+@pytest.fixture(scope="module", params=etcd_versions.LINES, ids=lambda line: f"etcd-{line}")
 def version(request: pytest.FixtureRequest) -> EtcdVersion:
-    return request.param or etcd_versions.default()
+    return etcd_versions.of_line(request.param)
 
 
 @pytest.fixture(scope="module")
