@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 import time
 from collections.abc import Iterator
@@ -40,9 +39,9 @@ pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(580)]
 PASSWORD = "a:b=c!"
 
 
-@pytest.fixture(params=["3.4.23", "3.5.30"])
+@pytest.fixture(params=etcd_versions.LINES)
 def version(request: pytest.FixtureRequest) -> EtcdVersion:
-    return etcd_versions.named(request.param)
+    return etcd_versions.of_line(request.param)
 
 
 @pytest.fixture
@@ -56,13 +55,12 @@ def password_file(tmp_path: Path) -> Path:
 def turn_on(lab: Lab, version: EtcdVersion) -> None:
     """The way of docs/auth.md."""
     command = [str(version.etcdctl), f"--endpoints=http://{lab.addresses()[0]}:2379"]
-    environment = {**os.environ, "ETCDCTL_API": "3"}
     for words, said in (
         (["user", "add", "root", "--interactive=false"], PASSWORD),
         (["user", "grant-role", "root", "root"], ""),
         (["auth", "enable"], ""),
     ):
-        subprocess.run([*command, *words], input=said, text=True, check=True, capture_output=True, env=environment)
+        subprocess.run([*command, *words], input=said, text=True, check=True, capture_output=True)
 
 
 @contextmanager
@@ -187,4 +185,4 @@ def test_a_certificate_named_root_needs_no_password(make_lab: MakeLab, version: 
     wait_until(lambda: all_ready(lab), 90, "the third generation")
     found = tls.etcdctl("get", "", "--prefix", "--print-value-only").stdout.split()
     assert found == ["it", "it"]
-    assert "Authentication Status: true" in tls.etcdctl("auth", "status").stdout or version.number < (3, 5, 0)
+    assert "Authentication Status: true" in tls.etcdctl("auth", "status").stdout

@@ -9,7 +9,6 @@ from collections.abc import Mapping
 import pytest
 
 from agent.lab.spec import LabSpec, Pace
-from tests import etcd_versions
 from tests.lab.conftest import MakeLab
 from tests.lab.evidence import (
     FORMED,
@@ -56,9 +55,7 @@ def test_ten_times_three_agents_form_one_cluster_whatever_their_order_and_delay(
 
 
 def test_a_majority_founds_after_its_grace_and_the_late_one_joins(make_lab: MakeLab) -> None:
-    """The two ways into a cluster, with the etcd of the end-of-life line; the others here have the current one."""
-    binary = etcd_versions.named("3.4.23").etcd
-    lab = make_lab(etcd=str(binary), pace=WAITING_FOR_US, settings={"timing": {"founding_grace": "2s"}})
+    lab = make_lab(pace=WAITING_FOR_US, settings={"timing": {"founding_grace": "2s"}})
     *early, late = wait_for_machines(lab)
     start_all(lab, dict.fromkeys(early, 0.0))
     wait_until(lambda: FORMED in objects(lab, "generations/"), 30, "two of three form a cluster")

@@ -140,20 +140,20 @@ def rescued_by_copy(survivor: Instance, logged: int) -> bool:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("version", ["3.4.23", "3.5.30"])
+@pytest.mark.parametrize("line", etcd_versions.LINES)
 def test_writes_that_the_survivor_never_knew_to_be_committed_are_kept(
-    version: str, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+    line: str, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     """One follower is frozen, so that every acknowledged write is on the leader's disk and on the survivor's. Then
     leader and survivor lose their power in one moment, with writes under way: whatever was acknowledged is in the
     survivor's log, and the last of it behind the last entry that it knew to be committed.
     """
-    if version == str(etcd_versions.default()):
+    if etcd_versions.of_line(line) == etcd_versions.default():
         lab: Lab = request.getfixturevalue("fleet")
         keeps_an_unknown_tail(lab)
         return
-    spec = LabSpec(etcd=str(etcd_versions.named(version).etcd), settings=QUICK, pace=PACE)
-    with well_kept_lab(spec, tmp_path_factory.mktemp("older") / "lab") as lab:
+    spec = LabSpec(etcd=str(etcd_versions.of_line(line).etcd), settings=QUICK, pace=PACE)
+    with well_kept_lab(spec, tmp_path_factory.mktemp("other-line") / "lab") as lab:
         wait_whole(lab, 3)
         keeps_an_unknown_tail(lab)
 

@@ -350,22 +350,6 @@ def test_more_than_a_thousand_objects_of_the_past_go_and_what_counts_and_what_is
     shelf.remove(*past)
 
 
-# ---- another line of etcd -------------------------------------------------------------------------------------------
-
-
-def test_on_etcd_3_4_all_are_lost_and_the_newest_snapshot_is_restored(tmp_path: Path) -> None:
-    spec = LabSpec(etcd=str(etcd_versions.named("3.4.23").etcd), settings=QUICK, pace=PACE)
-    with well_kept_lab(spec, tmp_path / "lab") as lab:
-        wait_whole(lab, 3)
-        newest = saved(lab, "story", "3.4")
-        lose_everything(lab)
-        record = wait_recovered(lab, 2)
-        assert newest.etcd_version == "3.4.23"
-        assert_made_from(lab, 2, newest)
-        assert record["seed"]["bump_revision"] == 0
-        assert_everywhere(lab, "story", "3.4")
-
-
 # ---- machines whose agents start when a story starts them -----------------------------------------------------------
 
 

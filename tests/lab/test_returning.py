@@ -35,7 +35,7 @@ from tests.lab.harness import cluster_ids, fetch, leader, member_list, stays, wa
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 QUICK = Pace(pending_s=0.1, boot_s=0.2)
-BOTH_LINES = pytest.mark.parametrize("version", [pytest.param("3.4.23", marks=pytest.mark.long), "3.5.30"])
+EVERY_LINE = pytest.mark.parametrize("line", etcd_versions.LINES)
 
 
 def nothing_is_missing(ledger: Ledger, lab: Lab) -> None:
@@ -86,9 +86,9 @@ def kill_everything(lab: Lab) -> None:
         os.kill(pid, signal.SIGKILL)
 
 
-@BOTH_LINES
-def test_a_fleet_that_ends_at_once_under_load_comes_back_as_it_was(make_lab: MakeLab, version: str) -> None:
-    lab = make_lab(etcd=str(etcd_versions.named(version).etcd), pace=QUICK)
+@EVERY_LINE
+def test_a_fleet_that_ends_at_once_under_load_comes_back_as_it_was(make_lab: MakeLab, line: str) -> None:
+    lab = make_lab(etcd=str(etcd_versions.of_line(line).etcd), pace=QUICK)
     before = wait_whole(lab, 3)
     (cluster,) = cluster_ids(lab)
     for end_all in (power_cut, kill_everything):
@@ -226,10 +226,10 @@ def _addresses_true(lab: Lab) -> bool:
 
 
 @pytest.mark.long
-@BOTH_LINES
-def test_a_wiped_member_comes_back_as_another_member_and_the_old_one_is_gone(make_lab: MakeLab, version: str) -> None:
+@EVERY_LINE
+def test_a_wiped_member_comes_back_as_another_member_and_the_old_one_is_gone(make_lab: MakeLab, line: str) -> None:
     """A founder that leads, then a founder that follows, then the one that has joined by then."""
-    lab = make_lab(etcd=str(etcd_versions.named(version).etcd), pace=QUICK)
+    lab = make_lab(etcd=str(etcd_versions.of_line(line).etcd), pace=QUICK)
     founded = ids(wait_whole(lab, 3))
     with Ledger(lab.addresses) as ledger:
         first = the_leader(lab).id

@@ -32,11 +32,11 @@ from tests.lab.watching import well_kept_lab
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(240)]
 
 
-@pytest.mark.parametrize("version", ["3.4.23", "3.5.30"])
+@pytest.mark.parametrize("line", etcd_versions.LINES)
 def test_a_spare_keeps_nobody_waiting_and_is_as_good_as_a_voter(
-    version: str, tmp_path_factory: pytest.TempPathFactory
+    line: str, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    etcd = str(etcd_versions.named(version).etcd)
+    etcd = str(etcd_versions.of_line(line).etcd)
     spec = LabSpec(instances=4, etcd=etcd, settings=QUICK, pace=PACE)
     with well_kept_lab(spec, tmp_path_factory.mktemp("spare") / "lab") as lab:
         voters, spare = three_and_a_spare(lab)
