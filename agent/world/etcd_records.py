@@ -126,18 +126,21 @@ class _Builder:
             raise Damage(f"log: {self.name}: a record of the unknown type {kind}")
 
     def _entry(self, data: bytes) -> None:
-        """raftpb.Entry {Type, Term, Index, Data}; etcd writes the first three always, and in this order."""
-        if data[0] != 0x08 or data[2] != 0x10:
-            raise Damage(f"log: {self.name}: an entry that is none")
-        term, at = varint(data, 3)
+        """raftpb.Entry {Type, Term, Index, Data}, in this order. etcd 3.7 omits the type of a normal entry."""
+        entry_type, at = (data[1], 2) if data[0] == 0x08 else (0, 0)
+        if data[at] != 0x10:
+            raise Damage(f"log: {self.name}: an entry has no term")
+        term, at = varint(data, at + 1)
+        if data[at] != 0x18:
+            raise Damage(f"log: {self.name}: an entry has no index")
         index, at = varint(data, at + 1)
         run = self.runs[-1] if self.runs else None
         if run is None or index != run.last + 1 or term != run.term:
             run = Run(index, index, term)
             self.runs.append(run)
         run.last = index
-        if data[1]:
-            run.changes.append(_change(index, data[1], texts(data).get(4, b"")))
+        if entry_type:
+            run.changes.append(_change(index, entry_type, texts(data).get(4, b"")))
 
     def built(self, end: int, torn: bool) -> Segment:
         begins_with = self.begins_with or 0
