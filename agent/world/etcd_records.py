@@ -77,6 +77,7 @@ class Run:
     last: int
     term: int
     changes: list[Change] = field(default_factory=list)
+    v2_requests: list[int] = field(default_factory=list)  # their indices
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,14 +127,7 @@ class _Builder:
             raise Damage(f"log: {self.name}: a record of the unknown type {kind}")
 
     def _entry(self, data: bytes) -> None:
-        """raftpb.Entry {Type, Term, Index, Data}, in this order. etcd 3.7 omits the type of a normal entry."""
-        entry_type, at = (data[1], 2) if data[0] == 0x08 else (0, 0)
-        if data[at] != 0x10:
-            raise Damage(f"log: {self.name}: an entry has no term")
-        term, at = varint(data, at + 1)
-        if data[at] != 0x18:
-            raise Damage(f"log: {self.name}: an entry has no index")
-        index, at = varint(data, at + 1)
+        entry_type, term, index, at = _entry_header(data)
         run = self.runs[-1] if self.runs else None
         if run is None or index != run.last + 1 or term != run.term:
             run = Run(index, index, term)
@@ -141,11 +135,39 @@ class _Builder:
         run.last = index
         if entry_type:
             run.changes.append(_change(index, entry_type, texts(data).get(4, b"")))
+        elif _is_v2_request(data, at):
+            run.v2_requests.append(index)
 
     def built(self, end: int, torn: bool) -> Segment:
         begins_with = self.begins_with or 0
         marks, runs = tuple(self.snapshots), tuple(self.runs)
         return Segment(begins_with, self.crc, end, torn, tuple(self.metadata), self.state, marks, runs)
+
+
+def _entry_header(entry: bytes) -> tuple[int, int, int, int]:
+    """Type, term and index of a raftpb.Entry, and the offset of its field Data.
+
+    etcd writes the fields in this order. 3.7 omits the type of a normal entry; raft always sets term and index.
+    """
+    entry_type, at = (entry[1], 2) if entry[0] == 0x08 else (0, 0)
+    if entry[at] != 0x10:
+        raise ValueError("an entry has no term")
+    term, at = varint(entry, at + 1)
+    if entry[at] != 0x18:
+        raise ValueError("an entry has no index")
+    index, at = varint(entry, at + 1)
+    return entry_type, term, index, at
+
+
+def _is_v2_request(entry: bytes, at: int) -> bool:
+    """Whether the field Data at this offset holds an etcdserverpb.Request {ID, Method, ...}.
+
+    A v3 request has no field 2.
+    """
+    if at == len(entry):
+        return False
+    length, at = varint(entry, at + 1)
+    return length > 0 and entry[at] == 0x08 and entry.startswith(b"\x12", varint(entry, at + 1)[1])
 
 
 def parsed(data: bytes, name: str, last: bool) -> Segment:
@@ -222,7 +244,7 @@ def _is_torn(record: bytes, offset: int) -> bool:
 
 
 def _change(index: int, entry_type: int, data: bytes) -> Change:
-    """raftpb.ConfChange {ID, Type, NodeID, Context}; etcd up to 3.6 writes no other kind. The context is JSON."""
+    """raftpb.ConfChange {ID, Type, NodeID, Context}; etcd up to 3.7 writes no other kind. The context is JSON."""
     if entry_type != 1:
         raise ValueError(f"a membership change of the unknown kind {entry_type}")
     said = numbers(data)

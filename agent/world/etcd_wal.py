@@ -98,6 +98,7 @@ class Log:
     earlier: tuple[Change, ...]  # before it, as far as segments hold them: what became of them is in the snapshot
     end: End
     torn: bool
+    v2_requests: tuple[int, ...] = ()  # the indices of those after the start, committed or not
 
     @property
     def last_term(self) -> int:
@@ -130,20 +131,24 @@ Keep = Callable[[Path, Callable[[], Segment]], Segment]
 """A memory for segments that will not change any more: the one it has, or the one that it is given to make."""
 
 
-def read(data_dir: Path, keep: Keep = lambda _, make: make()) -> Log:
-    """Raises Damage; OSError where a file cannot be read, FileNotFoundError where etcd purged it meanwhile."""
+def read(data_dir: Path, keep: Keep = lambda _, make: make(), *, snap_files: bool = True) -> Log:
+    """Raises Damage; OSError where a file cannot be read, FileNotFoundError where etcd purged it meanwhile.
+
+    Without `snap_files` the log starts where etcd 3.7 starts it, and its start has no membership.
+    """
     paths = _segment_paths(data_dir / "member" / "wal")
     segments = [_segment(path, path is paths[-1], keep) for path in paths]
     _check_the_chain(paths, segments)
     member_id, cluster_id = _identity([each for segment in segments for each in segment.metadata])
     state = next((segment.state for segment in reversed(segments) if segment.state is not None), HardState())
-    start, membership = _newest_snapshot(data_dir, segments, state)
+    marks = _committed_snapshots(segments, state)
+    start, membership = _newest_with_file(data_dir, marks) if snap_files else (next(iter(marks), Mark()), Membership())
     if start.index == 0 and _begins_at(paths[0]) > 0:
         raise Damage(f"log: it begins at entry {_begins_at(paths[0])}, and no snapshot reaches up to there")
     if _begins_at(paths[0]) > start.index:
         raise Damage(f"log: the snapshot ends at entry {start.index}, and the log begins at {_begins_at(paths[0])}")
     runs = [run for segment in segments for run in segment.runs]
-    ends, changes = _played(start, runs)
+    ends, changes, v2_requests = _played(start, runs)
     return Log(
         cluster_id=cluster_id,
         member_id=member_id,
@@ -155,6 +160,7 @@ def read(data_dir: Path, keep: Keep = lambda _, make: make()) -> Log:
         earlier=tuple(change for run in runs for change in run.changes if change.index <= start.index),
         end=End(paths[-1], segments[-1].end, segments[-1].crc),
         torn=segments[-1].torn,
+        v2_requests=v2_requests,
     )
 
 
@@ -215,10 +221,15 @@ def _identity(metadata: list[bytes]) -> tuple[MemberId, ClusterId]:
     return MemberId(said.get(1, 0)), ClusterId(said.get(2, 0))
 
 
-def _newest_snapshot(data_dir: Path, segments: Sequence[Segment], state: HardState) -> tuple[Mark, Membership]:
-    """As etcd chooses: named in the log, committed, and with a file that is whole (snap.LoadNewestAvailable)."""
+def _committed_snapshots(segments: Sequence[Segment], state: HardState) -> list[Mark]:
+    """The disk snapshots that the log records and knows to be committed, newest first (wal.ValidSnapshotEntries)."""
     marks = {mark for segment in segments for mark in segment.snapshots if 0 < mark.index <= state.commit}
-    for mark in sorted(marks, key=lambda mark: (mark.term, mark.index), reverse=True):
+    return sorted(marks, key=lambda mark: (mark.term, mark.index), reverse=True)
+
+
+def _newest_with_file(data_dir: Path, marks: Sequence[Mark]) -> tuple[Mark, Membership]:
+    """The snapshot that etcd up to 3.6 starts from: the newest whose file is whole (snap.LoadNewestAvailable)."""
+    for mark in marks:
         membership = snapshot_membership(data_dir / "member" / "snap" / SNAP_NAME.format(**_as_dict(mark)), mark)
         if membership is not None:
             return mark, membership
@@ -284,9 +295,9 @@ def _ids(value: int | bytes) -> Iterator[MemberId]:
         yield MemberId(number)
 
 
-def _played(start: Mark, runs: Sequence[Run]) -> tuple[tuple[Mark, ...], tuple[Change, ...]]:
-    """Where each term's entries end, and the changes that are left, once each run has replaced what it replaces."""
-    ends, changes = [start], list[Change]()
+def _played(start: Mark, runs: Sequence[Run]) -> tuple[tuple[Mark, ...], tuple[Change, ...], tuple[int, ...]]:
+    """Where each term ends, and the changes and v2 requests that are left once later runs have replaced earlier."""
+    ends, changes, v2_requests = [start], list[Change](), list[int]()
     for run in runs:
         if run.last <= start.index:
             continue
@@ -295,8 +306,10 @@ def _played(start: Mark, runs: Sequence[Run]) -> tuple[tuple[Mark, ...], tuple[C
             raise Damage(f"log: entries {ends[-1].index + 1} to {first - 1} are missing")
         changes = [each for each in changes if each.index < first]
         changes += [each for each in run.changes if each.index > start.index]
+        v2_requests = [each for each in v2_requests if each < first]
+        v2_requests += [each for each in run.v2_requests if each > start.index]
         ends = [*_cut_off_before(first, ends), Mark(run.term, run.last)]
-    return tuple(ends), tuple(changes)
+    return tuple(ends), tuple(changes), tuple(v2_requests)
 
 
 def _cut_off_before(first: int, ends: Sequence[Mark]) -> list[Mark]:

@@ -14,7 +14,7 @@ import signal
 import socket
 import subprocess
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import TracebackType
@@ -52,6 +52,11 @@ class Server:
     folder: Path
     tls: ServerTls | None = None
     process: subprocess.Popen[bytes] | None = field(default=None, repr=False)
+    environment: Mapping[str, str] = field(default_factory=dict)  # more settings, as `ETCD_…`
+
+    @property
+    def data(self) -> Path:
+        return self.folder / self.name
 
     @property
     def client_url(self) -> ClientUrl:
@@ -71,7 +76,7 @@ class Server:
         command = [
             str(self.binary),
             f"--name={self.name}",
-            f"--data-dir={self.folder / self.name}",
+            f"--data-dir={self.data}",
             f"--listen-client-urls={self.client_url}",
             f"--advertise-client-urls={self.client_url}",
             f"--listen-peer-urls={self.peer_url}",
@@ -84,8 +89,9 @@ class Server:
             "--log-level=warn",
             *(self.tls.flags() if self.tls else []),
         ]
+        environment = {**os.environ, **self.environment}
         with self.log.open("ab") as log:
-            self.process = subprocess.Popen(command, stdout=log, stderr=log, start_new_session=True)
+            self.process = subprocess.Popen(command, env=environment, stdout=log, stderr=log, start_new_session=True)
 
     def kill(self) -> None:
         """SIGKILL, and wait for the end. Once more is no harm."""
@@ -135,11 +141,13 @@ class Cluster:
     block: str
     tls: ServerTls | None = None
     started: list[Server] = field(default_factory=list)
+    environment: Mapping[str, str] = field(default_factory=dict)
 
     def spare(self) -> Server:
         """A server that is not running and not in the member list yet."""
         number = len(self.started) + 1
         server = Server(self.binary, f"m{number}", f"{self.block}.{number}", self.folder, self.tls)
+        server.environment = self.environment
         self.started.append(server)
         return server
 
@@ -198,15 +206,15 @@ def _free_block() -> str:
 
 @contextlib.contextmanager
 def running(
-    binary: Path, folder: Path, size: int, tls: Callable[[tuple[str, ...]], ServerTls] | None = None
+    binary: Path, folder: Path, size: int, tls: Callable[[tuple[str, ...]], ServerTls] | None = None, **environment: str
 ) -> Iterator[Cluster]:
     """A cluster of so many members that serves; gone, with every process of it, at the end.
 
-    `tls` makes the server's certificate, once the addresses are known.
+    `tls` makes the server's certificate, once the addresses are known. `environment` goes to every member.
     """
     block = _free_block()
     addresses = tuple(f"{block}.{number}" for number in range(1, size + 2))
-    with Cluster(binary, folder, [], block, tls(addresses) if tls else None) as cluster:
+    with Cluster(binary, folder, [], block, tls(addresses) if tls else None, environment=environment) as cluster:
         cluster.servers = [cluster.spare() for _ in range(size)]
         cluster.start()
         yield cluster

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import http.client
 import re
 import shutil
 import subprocess
@@ -13,8 +14,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from agent.model.ids import ClientUrl
+from agent.world import etcd_bolt
 from agent.world.etcd_library import Etcd3Client, etcdrpc, grpc
-from tests.contracts.etcd_cluster import Server
+from tests.contracts.etcd_cluster import Server, wait_until
+from tests.etcd_versions import EtcdVersion
 
 NEW_RAFT = re.compile(
     r"newRaft \S+ \[.*?term: (\d+), commit: (\d+), applied: (\d+), lastindex: (\d+), lastterm: (\d+)\]"
@@ -145,6 +148,30 @@ def put(endpoint: ClientUrl, keys: list[str], value: bytes = b"v") -> None:
     for key in keys:
         client.kvstub.Put(etcdrpc.PutRequest(key=key.encode(), value=value), timeout=20)
     client.close()
+
+
+def put_v2(server: Server) -> None:
+    """Write one key through the v2 API of an etcd 3.5 with ETCD_ENABLE_V2."""
+    connection = http.client.HTTPConnection(server.address, 2379, timeout=60)
+    connection.request("PUT", "/v2/keys/old?value=v")
+    assert connection.getresponse().status == 201
+    connection.close()
+
+
+def await_cluster_version(server: Server, version: EtcdVersion) -> None:
+    """Wait until the database on disk has this line as the cluster version."""
+    database, wanted = server.data / "member" / "snap" / "db", "{}.{}.0".format(*version.number)
+    wait_until(lambda: etcd_bolt.read(database).cluster_version == wanted, 20, f"the cluster version is not {wanted}")
+
+
+def restart_on(version: EtcdVersion, server: Server, **environment: str) -> None:
+    """Restart a cluster of one on this version, and wait until its cluster version has followed."""
+    if server.process is not None:
+        end(server)
+    server.binary, server.environment = version.etcd, environment
+    server.start([server])
+    wait_until(server.healthy, 20, f"etcd {version} does not serve: see {server.log}")
+    await_cluster_version(server, version)
 
 
 def keys(endpoint: ClientUrl, prefix: bytes = b"") -> set[bytes]:

@@ -1,0 +1,55 @@
+"""The count of v2 requests in a raft log, against what etcd 3.7 does when it replays that log."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from agent.model.faults import Refused
+from agent.world.etcd_damage import Damage
+from agent.world.etcd_v2_requests import v2_requests_to_replay
+from agent.world.scratch_etcd import scratch_etcd
+from tests.contracts.etcd_cluster import running, wait_until
+from tests.contracts.etcd_files import await_cluster_version, copied, end, put, put_v2, restart_on
+from tests.etcd_versions import of_line
+
+pytestmark = pytest.mark.etcd
+
+
+def dropped_by_3_7(data: Path, copy: Path) -> int:
+    """Start etcd 3.7 on a copy, and count the requests that it drops. Before 3.7.4 it panics at the first."""
+    with scratch_etcd(of_line("3.7").etcd, copied(data, copy), "x", force_new_cluster=False):
+        return copy.with_suffix(".log").read_text().count("dropping legacy v2 WAL request")
+
+
+def test_the_requests_of_3_5_are_replayed_until_a_disk_snapshot(tmp_path: Path) -> None:
+    with running(of_line("3.5").etcd, tmp_path, 1) as cluster:
+        (server,) = cluster.servers
+        put(server.client_url, ["a", "b", "c"])
+        await_cluster_version(server, of_line("3.5"))
+        restart_on(of_line("3.6"), server)
+        end(server)
+        assert v2_requests_to_replay(server.data) == dropped_by_3_7(server.data, tmp_path / "before") > 0
+        restart_on(of_line("3.6"), server, ETCD_SNAPSHOT_COUNT="1")
+        wait_until(lambda: any(server.data.glob("member/snap/*.snap")), 20, "no disk snapshot")
+        end(server)
+        assert v2_requests_to_replay(server.data) == dropped_by_3_7(server.data, tmp_path / "after") == 0
+
+
+def test_a_clients_v2_request_is_counted_and_makes_3_7_panic(tmp_path: Path) -> None:
+    with running(of_line("3.5").etcd, tmp_path, 1, ETCD_ENABLE_V2="true") as cluster:
+        (server,) = cluster.servers
+        await_cluster_version(server, of_line("3.5"))
+        put(server.client_url, ["a"])
+        before = v2_requests_to_replay(server.data)
+        put_v2(server)
+        end(server)
+    assert v2_requests_to_replay(server.data) > before
+    with pytest.raises(Refused, match=r"panic: .*legacy v2 request"):
+        dropped_by_3_7(server.data, tmp_path / "copy")
+
+
+def test_a_missing_log_is_not_counted_as_zero(tmp_path: Path) -> None:
+    with pytest.raises(Damage):
+        v2_requests_to_replay(tmp_path)
