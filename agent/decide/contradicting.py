@@ -15,9 +15,7 @@ from agent.model.generation import GenerationRecord
 from agent.model.ids import MemberId
 from agent.model.known import Ignorance, Unknown
 from agent.model.observation import BucketUnsound
-
-CORRUPTING_VERSIONS = frozenset({"3.5.0", "3.5.1", "3.5.2"})
-"""They can lose committed entries in a crash (etcd's advisory of March 2022; fixed in 3.5.3)."""
+from agent.model.versions import CORRUPTING_VERSIONS, what_to_install
 
 
 def refuse_an_unsound_bucket(s: Situation) -> Decision | None:
@@ -106,7 +104,7 @@ def _accused_by(error: str, s: Situation) -> str:
 def refuse_a_corrupting_version(s: Situation) -> Decision | None:
     """The installed etcd is one of those that lose committed writes in a crash."""
     if isinstance(s.o.etcd_version, str) and s.o.etcd_version in CORRUPTING_VERSIONS:
-        hint = "install etcd 3.5.26 or later"
+        hint = what_to_install(s.o.etcd_version)
         why = f"etcd {s.o.etcd_version} is known to lose committed writes in a crash"
         return do(CallHuman(hint, Reason.CORRUPTING_VERSION), why)
     return None

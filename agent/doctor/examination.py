@@ -70,7 +70,9 @@ def _versions(settings: Settings, seen: installation.Installation) -> Iterator[F
     from agent.doctor.looking import versions as looking_at_versions
 
     wants_bump = settings.snapshots.bump_revision > 0
-    yield from versions.judge(looking_at_versions.versions(settings.etcd.binary, wants_bump=wants_bump))
+    installed = looking_at_versions.versions(settings.etcd.binary, wants_bump=wants_bump)
+    yield from versions.judge(installed)
+    yield from versions.judge_flags(installed.etcd, dict(settings.etcd.extra))
 
 
 def _installed(settings: Settings, seen: installation.Installation) -> Iterator[Finding]:

@@ -1,6 +1,6 @@
-"""What is known of etcd's versions: which lose data, which are advised against, and what their tools can do.
+"""What is known of etcd's releases: the supported lines, the versions never to use, and what their tools can do.
 
-Sources: etcd's changelogs and advisories; each line names its issue or what it is about.
+Sources: etcd's changelogs, advisories and upgrade guides. docs/upgrade.md shows `LINES` to operators.
 """
 
 from __future__ import annotations
@@ -8,25 +8,43 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 Number = tuple[int, int, int]
+Minor = tuple[int, int]
 
-END_OF_LIFE = (3, 5, 0)
-"""What is older gets no fixes any more."""
+
+@dataclass(frozen=True, slots=True)
+class Line:
+    """A supported minor version."""
+
+    minimum: Number
+    """The oldest patch to upgrade to, and to upgrade from."""
+
+    @property
+    def minor(self) -> Minor:
+        return self.minimum[:2]
+
+
+LINES = (Line((3, 5, 32)), Line((3, 6, 11)), Line((3, 7, 0)))
+"""Oldest first. The minimum patches are those of etcd's upgrade guides for 3.6 and 3.7."""
+
+CORRUPTING_VERSIONS = frozenset({"3.5.0", "3.5.1", "3.5.2"})
+"""They can lose committed entries in a crash (etcd's advisory of March 2022). The agent never starts them."""
 
 BUMPS_SINCE: Number = (3, 5, 10)
-"""`snapshot restore --bump-revision` (etcd 3.5.10)."""
+"""`snapshot restore --bump-revision`."""
 
 PROMOTIONS_ARE_KEPT: Number = (3, 5, 26)
-"""The promotion of a learner is in every member's database for good since this patch of 3.5 (etcd 3.5.20, 3.5.24 and
-3.5.26 mend it bit by bit). Before, a restart may find a voter to be a learner; a later 3.6 goes by that."""
+"""Before this patch of 3.5 the database may still list a promoted voter as a learner, and 3.6 goes by the database."""
 
+DOWNGRADES_SINCE: Minor = (3, 6)
+"""The oldest line that can be downgraded."""
 
-ADVICE = ("end-of-life", "lost-promotions", "unknown")
+ADVICE = ("never-use", "end-of-life", "lost-promotions", "below-minimum", "unknown")
 """Bounded, because it is a metric label."""
 
 
 @dataclass(frozen=True, slots=True)
 class Advice:
-    """Works, and there is something better to run."""
+    """Why another version should run."""
 
     kind: str  # one of ADVICE
     why: str
@@ -41,10 +59,56 @@ def number_of(version: str) -> Number | None:
     return major, minor, patch
 
 
+def dotted(numbers: Number | Minor) -> str:
+    """`3.6` for (3, 6)."""
+    return ".".join(map(str, numbers))
+
+
+def next_minor(minor: Minor) -> Minor:
+    return minor[0], minor[1] + 1
+
+
+def minimum_of(minor: Minor) -> Number:
+    """The minimum patch of a line; its first release where the line is not in `LINES`."""
+    return next((each.minimum for each in LINES if each.minor == minor), (*minor, 0))
+
+
+def is_below_minimum(version: str) -> bool:
+    number = number_of(version)
+    return number is not None and number < minimum_of(number[:2])
+
+
+def what_to_install(version: str) -> str:
+    """Advice that stays within the line in use, unless that line has ended."""
+    number = number_of(version)
+    if number is None:
+        return "install a supported release of etcd (docs/upgrade.md)"
+    minor = max(number[:2], LINES[0].minor)
+    return f"install the newest etcd {dotted(minor)}, at least {dotted(minimum_of(minor))}"
+
+
+def never_use(version: str) -> str | None:
+    """The fault for which this version must not be used; None if it has none."""
+    if version in CORRUPTING_VERSIONS:
+        return "loses committed writes in a crash"
+    if _within(version, (3, 6, 0), (3, 6, 4)):  # etcd-io/etcd#20340
+        return "can panic at every start after members were promoted or removed"
+    return None
+
+
+def panics_on_v2_requests(version: str) -> bool:
+    """Whether it panics on the v2 requests that every 3.5 member writes to the raft log. 3.7.4 drops them."""
+    return _within(version, (3, 7, 0), (3, 7, 4))
+
+
 def may_have_lost_promotions(version: str) -> bool:
     """Of the 3.5 line, before the fixes."""
+    return _within(version, (3, 5, 0), PROMOTIONS_ARE_KEPT)
+
+
+def _within(version: str, first: Number, fixed: Number) -> bool:
     number = number_of(version)
-    return number is not None and (3, 5, 0) <= number < PROMOTIONS_ARE_KEPT
+    return number is not None and first <= number < fixed
 
 
 def can_bump_revisions(version: str) -> bool:
@@ -55,14 +119,15 @@ def can_bump_revisions(version: str) -> bool:
 
 def advice_on(version: str) -> Advice | None:
     """Why an operator should run another version than this one; None: no reason is known."""
-    number = number_of(version)
+    number, fix = number_of(version), what_to_install(version)
     if number is None:
         return Advice("unknown", f"{version!r} is no version of etcd that anything is known of")
-    if number < END_OF_LIFE:
-        return Advice("end-of-life", f"etcd {version} gets no fixes any more: upgrade to 3.5 (docs/upgrade.md)")
+    if number[:2] < LINES[0].minor:
+        return Advice("end-of-life", f"etcd {version} gets no fixes any more: {fix}")
     if may_have_lost_promotions(version):
-        return Advice(
-            "lost-promotions",
-            f"etcd {version} may forget that a learner was promoted: upgrade to 3.5.26 or later, and before 3.6 at all",
-        )
+        return Advice("lost-promotions", f"etcd {version} may forget that a learner was promoted: {fix}")
+    if fault := never_use(version):
+        return Advice("never-use", f"etcd {version} {fault}: {fix}")
+    if is_below_minimum(version):
+        return Advice("below-minimum", f"etcd {version} cannot be upgraded to the next minor version: {fix}")
     return None

@@ -15,6 +15,7 @@ from pathlib import Path
 from agent.model.actions import Launch
 from agent.model.addresses import in_url
 from agent.model.cluster import minor_of
+from agent.model.etcd_flags import FEATURE_GATES, GATE_OF, gates_in
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +48,7 @@ class EtcdSettings:
 
 
 def etcd_environment(launch: Launch, settings: EtcdSettings, version: str) -> dict[str, str]:
-    """Everything that this etcd is to know. The operator's extra flags come last, and win."""
+    """Everything that this etcd is to know. The operator's extra flags win."""
     scheme = "http" if settings.tls is None else "https"
     host = in_url(settings.private_ip)
     client_url = f"{scheme}://{host}:{settings.client_port}"
@@ -72,6 +73,7 @@ def etcd_environment(launch: Launch, settings: EtcdSettings, version: str) -> di
         **_of_version(version, compare=launch.compare),
         **({} if settings.tls is None else _tls(settings.tls)),
         **{variable(flag): value for flag, value in settings.extra},
+        **_feature_gates(version, dict(settings.extra), compare=launch.compare),
     }
 
 
@@ -105,10 +107,22 @@ def _of_version(version: str, *, compare: bool) -> dict[str, str]:
                 "ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK": checked,
                 "ETCD_EXPERIMENTAL_COMPACT_HASH_CHECK_ENABLED": "true",  # since 3.5.5; ignored before
             }
-        case (3, 6):
-            return {"ETCD_FEATURE_GATES": f"InitialCorruptCheck={checked},CompactHashCheck=true"}
         case _:
             return {}
+
+
+def _feature_gates(version: str, extra: Mapping[str, str], *, compare: bool) -> dict[str, str]:
+    """The same corruption checks as feature gates, joined with the operator's gates.
+
+    A gate that the operator sets is left out of ours. On 3.6 that includes its experimental flag: etcd refuses both.
+    """
+    line = minor_of(version)
+    if line not in ((3, 6), (3, 7)):
+        return {}
+    taken = gates_in(extra) | {gate for flag, gate in GATE_OF.items() if extra.get(flag) and line == (3, 6)}
+    ours = {"InitialCorruptCheck": compare, "CompactHashCheck": True}
+    gates = [f"{gate}={str(on).lower()}" for gate, on in ours.items() if gate not in taken]
+    return {variable(FEATURE_GATES): ",".join(filter(None, (*gates, extra.get(FEATURE_GATES))))}
 
 
 def _tls(tls: ServerTls) -> Mapping[str, str]:

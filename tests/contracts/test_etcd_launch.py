@@ -15,7 +15,7 @@ from agent.model.cluster import minor_of
 from agent.model.ids import InstanceId, PeerUrl
 from agent.world.etcd_launch import EtcdSettings, ServerTls, etcd_environment
 from tests.contracts.etcd_cluster import wait_until
-from tests.etcd_versions import EtcdVersion, available
+from tests.etcd_versions import EtcdVersion
 
 A, B = PeerUrl("http://10.0.0.1:2380"), PeerUrl("http://10.0.0.2:2380")
 NEW = Launch(InstanceId("i-0a"), A, "new", "prod-000001-9f", (("i-0a", A), ("i-0b", B)))
@@ -59,7 +59,7 @@ OF_3_6 = {"ETCD_FEATURE_GATES": "InitialCorruptCheck=false,CompactHashCheck=true
         ("3.5.30", OF_3_5),
         ("3.6.0", OF_3_6),
         ("3.6.0-rc.1", OF_3_6),
-        ("3.7.0", {}),
+        ("3.7.0", OF_3_6),
         ("4.0.0", {}),
         ("3", {}),
         ("unknown", {}),
@@ -137,7 +137,6 @@ def test_minor_versions() -> None:
 
 
 @pytest.mark.etcd
-@pytest.mark.parametrize("version", available(), ids=str)
 def test_a_real_etcd_knows_every_word_of_it(tmp_path: Path, version: EtcdVersion) -> None:
     address = f"127.{os.getpid() % 250 + 1}.83.1"
     url = PeerUrl(f"http://{address}:2380")
@@ -155,3 +154,18 @@ def test_a_real_etcd_knows_every_word_of_it(tmp_path: Path, version: EtcdVersion
     assert "serving" in said
     assert "unrecognized" not in said
     assert said.count("recognized and used environment variable") == len(told)
+
+
+@pytest.mark.parametrize(
+    ("version", "extra", "gates"),
+    [
+        ("3.7.5", {"feature-gates": "A=true"}, "InitialCorruptCheck=false,CompactHashCheck=true,A=true"),
+        ("3.6.18", {"feature-gates": "CompactHashCheck=false"}, "InitialCorruptCheck=false,CompactHashCheck=false"),
+        ("3.6.18", {"experimental-initial-corrupt-check": "true"}, "CompactHashCheck=true"),
+        ("3.7.5", {"experimental-initial-corrupt-check": "true"}, "InitialCorruptCheck=false,CompactHashCheck=true"),
+        ("3.8.0", {"feature-gates": "A=true"}, "A=true"),
+    ],
+)
+def test_the_operators_feature_gates_join_the_agents(version: str, extra: dict[str, str], gates: str) -> None:
+    settings = replace(SETTINGS, extra=tuple(extra.items()))
+    assert etcd_environment(NEW, settings, version)["ETCD_FEATURE_GATES"] == gates

@@ -7,10 +7,10 @@ from dataclasses import replace
 import pytest
 
 from agent.doctor.finding import Finding, Level
-from agent.doctor.judging.versions import Installed, judge
+from agent.doctor.judging.versions import Installed, judge, judge_flags
 from agent.model.known import Ignorance, Unknown
 
-GOOD = Installed("3.5.30", "/usr/local/bin/etcdutl", "3.5.30", bumps=True, wants_bump=True)
+GOOD = Installed("3.6.18", "/usr/local/bin/etcdutl", "3.6.18", bumps=True, wants_bump=True)
 
 
 def found(installed: Installed, check: str) -> Finding:
@@ -29,10 +29,13 @@ def test_the_advised_release_is_all_well() -> None:
         ("3.5.25", Level.WARNING, "promoted"),
         ("3.5.27", Level.WARNING, "can be bypassed"),
         ("3.4.23", Level.WARNING, "gets no fixes any more"),
-        ("3.6.4", Level.WARNING, "never tried"),
+        ("3.6.2", Level.FAILURE, "can panic at every start"),
+        ("3.6.8", Level.WARNING, "can be bypassed"),
+        ("3.6.10", Level.WARNING, "at least 3.6.11"),
         ("4.0.0", Level.WARNING, "never tried"),
         ("nightly", Level.UNKNOWN, "nobody knows"),
-        ("3.5.28", Level.OK, ""),
+        ("3.5.32", Level.OK, ""),
+        ("3.7.5", Level.OK, ""),
     ],
 )
 def test_what_a_version_does_wrong(version: str, level: Level, said: str) -> None:
@@ -57,3 +60,17 @@ def test_the_tool_that_restores() -> None:
     assert found(replace(GOOD, bumps=False), "restore-tool").level is Level.WARNING
     assert found(replace(GOOD, bumps=silent), "restore-tool").level is Level.UNKNOWN
     assert found(replace(GOOD, bumps=False, wants_bump=False), "restore-tool").level is Level.OK
+
+
+@pytest.mark.parametrize(
+    ("version", "line"), [("3.4.23", "3.5"), ("3.5.27", "3.5"), ("3.6.2", "3.6"), ("3.6.8", "3.6")]
+)
+def test_the_advice_stays_within_the_line(version: str, line: str) -> None:
+    assert f"install the newest etcd {line}," in found(replace(GOOD, etcd=version), "etcd-version").fix
+
+
+def test_a_refused_flag_fails_and_an_ignored_one_warns() -> None:
+    extra = {"v2-deprecation": "not-yet", "experimental-memory-mlock": "true"}
+    assert [each.level for each in judge_flags("3.7.5", extra)] == [Level.FAILURE, Level.WARNING]
+    assert not list(judge_flags("3.5.37", extra))
+    assert not list(judge_flags(Unknown(Ignorance.OURS, "there is no etcd"), extra))

@@ -1,21 +1,18 @@
 """The installed etcd and the tool beside it. Pure.
 
-Sources: etcd's changelogs 3.4, 3.5 and 3.6, and its advisory of March 2022 for 3.5.0-3.5.2. The agent itself refuses
-only what `agent.decide.contradicting` names; the rest an operator should know before he trusts it with data.
+Source: etcd's changelogs. The agent itself acts only on `agent.model.versions`; the faults here are for the operator.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from agent.decide.contradicting import CORRUPTING_VERSIONS
 from agent.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.model.cluster import minor_of
+from agent.model.etcd_flags import unfit_flags
 from agent.model.known import Ignorance, Unknown
-from agent.model.versions import Number, advice_on, number_of
-
-ADVISED = "install the newest release of the 3.5 line: `packer/install-etcd --version X.Y.Z --sha256 SUM` verifies it"
+from agent.model.versions import LINES, Number, advice_on, never_use, number_of, what_to_install
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,12 +31,9 @@ FAULTS = (
     Fault(((3, 5, 5), (3, 4, 21)), "a cluster of one may lose a write that it acknowledged"),
     Fault(((3, 5, 6), (3, 4, 22)), "a crash while it defragments may leave members' data different"),
     Fault(((3, 5, 23), (3, 4, 38), (3, 6, 5)), "a defragmentation while it catches up may corrupt its data"),
-    Fault(((3, 5, 28),), "where etcd's own authentication is on, it can be bypassed (CVE-2026-33413, CVE-2026-33343)"),
+    Fault(((3, 5, 28), (3, 6, 9)), "etcd's own authentication can be bypassed (CVE-2026-33413, CVE-2026-33343)"),
 )
 """Those that cost data or a cluster, beside what `advice_on` says; what the agent works around is not here."""
-
-TRIED = frozenset({(3, 4), (3, 5)})
-"""Lines of releases that the project's tests run."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,28 +56,37 @@ def judge(installed: Installed) -> Iterator[Finding]:
     yield from _tool(installed)
 
 
+def judge_flags(version: str | Unknown, extra: Mapping[str, str]) -> Iterator[Finding]:
+    """One finding for each flag of `[etcd] extra` that the installed etcd refuses or ignores."""
+    line = minor_of(version) if isinstance(version, str) else None
+    for each in () if line is None else unfit_flags(extra, line):
+        if each.refused:
+            yield failure("etcd-flags", str(each), "etcd does not start", each.fix)
+        else:
+            yield warning("etcd-flags", str(each), "the setting has no effect", each.fix)
+
+
 def _etcd(version: str | Unknown) -> Iterator[Finding]:
     check = "etcd-version"
+    fix = f"{what_to_install(str(version))}: `packer/install-etcd --version X.Y.Z --sha256 SUM` verifies it"
     if isinstance(version, Unknown):
         judged = failure if version.why is Ignorance.OURS else unknown  # ours: there is none, or it cannot be run
-        yield judged(check, version.detail, "no member can run on this machine", ADVISED)
+        yield judged(check, version.detail, "no member can run on this machine", fix)
         return
     number = number_of(version)
     if number is None:
-        yield unknown(check, f"etcd calls itself {version!r}", "nobody knows what it does wrong", ADVISED)
+        yield unknown(check, f"etcd calls itself {version!r}", "nobody knows what it does wrong", fix)
         return
-    if version in CORRUPTING_VERSIONS:
-        said = "it loses committed writes in a crash; the agent refuses to start it"
-        yield failure(check, f"etcd {version}", said, ADVISED)
+    if fault := never_use(version):
+        yield failure(check, f"etcd {version}", f"it {fault}; the agent adds no member with it", fix)
+        return
+    if number[:2] > LINES[-1].minor:
+        said = "this agent was never tried with its line of releases"
+        yield warning(check, f"etcd {version}", said, "upgrade the agent; docs/upgrade.md lists the supported lines")
         return
     advice = advice_on(version)
     faults = [*([advice.why] if advice else []), *(each.consequence for each in FAULTS if each.has(number))]
-    if number[:2] not in TRIED:
-        faults.append("this agent was never tried with its line of releases")
-    if faults:
-        yield warning(check, f"etcd {version}", "; ".join(faults), ADVISED)
-    else:
-        yield ok(check, f"etcd {version}")
+    yield warning(check, f"etcd {version}", "; ".join(faults), fix) if faults else ok(check, f"etcd {version}")
 
 
 def _tool(installed: Installed) -> Iterator[Finding]:

@@ -1,0 +1,126 @@
+"""Which flags of `[etcd] extra` a line of etcd refuses or ignores, and what replaces them.
+
+etcd gets its flags through the environment, where it ignores an unknown name with one line in its own log. Only flags
+that differ between the supported lines are known here; tests/contracts/test_etcd_flags.py compares them with etcd.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+
+from agent.model.versions import Minor, dotted
+
+EXPERIMENTAL = "experimental-"
+FEATURE_GATES = "feature-gates"
+
+GATE_OF = {
+    "experimental-compact-hash-check-enabled": "CompactHashCheck",
+    "experimental-enable-lease-checkpoint": "LeaseCheckpoint",
+    "experimental-enable-lease-checkpoint-persist": "LeaseCheckpointPersist",
+    "experimental-initial-corrupt-check": "InitialCorruptCheck",
+    "experimental-stop-grpc-service-on-defrag": "StopGRPCServiceOnDefrag",
+    "experimental-txn-mode-write-with-shared-buffer": "TxnModeWriteWithSharedBuffer",
+}
+"""Flags that became feature gates in 3.6. It takes either form, but not both; 3.7 takes only the gate."""
+
+RENAMED_IN_3_6 = frozenset(
+    {
+        "bootstrap-defrag-threshold-megabytes",
+        "compact-hash-check-time",
+        "compaction-batch-limit",
+        "compaction-sleep-interval",
+        "corrupt-check-time",
+        "distributed-tracing-address",
+        "distributed-tracing-instance-id",
+        "distributed-tracing-sampling-rate",
+        "distributed-tracing-service-name",
+        "downgrade-check-time",
+        "enable-distributed-tracing",
+        "memory-mlock",
+        "peer-skip-client-san-verification",
+        "snapshot-catchup-entries",
+        "warning-apply-duration",
+        "watch-progress-notify-interval",
+    }
+)
+"""In 3.5 their names begin with `experimental-`. 3.6 takes either name, but not both."""
+
+NEW_IN_3_6 = frozenset(
+    {
+        FEATURE_GATES,
+        "log-format",
+        "max-learners",
+        "warning-unary-request-duration",
+        "experimental-warning-unary-request-duration",
+    }
+)
+V2_API = frozenset({"enable-v2", "experimental-enable-v2v3"})
+GATES_NEW_IN_3_7 = frozenset({"FastLeaseKeepAlive", "PriorityRequest"})
+
+
+@dataclass(frozen=True, slots=True)
+class UnfitFlag:
+    """A flag that one line of etcd does not take."""
+
+    flag: str
+    line: Minor
+    refused: bool  # etcd does not start; otherwise it starts without the setting
+    fix: str
+
+    def __str__(self) -> str:
+        return f"etcd {dotted(self.line)} {'refuses' if self.refused else 'ignores'} {self.flag} in [etcd] extra"
+
+
+def unfit_flags(extra: Mapping[str, str], line: Minor) -> tuple[UnfitFlag, ...]:
+    """The flags that this line refuses, then those that it ignores."""
+    refused = [UnfitFlag(flag, line, refused=True, fix=fix) for flag, fix in _refused(extra, line)]
+    ignored = [UnfitFlag(flag, line, refused=False, fix=fix) for flag, fix in _ignored(extra, line)]
+    return (*refused, *ignored)
+
+
+def gates_in(extra: Mapping[str, str]) -> frozenset[str]:
+    """The names in the operator's `feature-gates`."""
+    return frozenset(each.partition("=")[0].strip() for each in extra.get(FEATURE_GATES, "").split(","))
+
+
+def _refused(extra: Mapping[str, str], line: Minor) -> Iterator[tuple[str, str]]:
+    if line >= (3, 6) and extra.get("v2-deprecation") == "not-yet":
+        yield "v2-deprecation", 'remove it: the value "not-yet" ended with 3.5'
+    if line == (3, 6):
+        yield from ((flag, "remove it: its replacement is set, too") for flag in extra if _is_replaced(flag, extra))
+        for gate in sorted(gates_in(extra) & GATES_NEW_IN_3_7):
+            yield FEATURE_GATES, f"remove the gate {gate}: it is new in 3.7"
+
+
+def _ignored(extra: Mapping[str, str], line: Minor) -> Iterator[tuple[str, str]]:
+    for flag, value in extra.items():
+        if flag in V2_API:
+            if line >= (3, 6) and value not in ("", "false"):
+                yield flag, "remove it, and the data of the v2 API: `etcdutl check v2store` of 3.5 must find none"
+        elif line < (3, 6) and flag in RENAMED_IN_3_6 and EXPERIMENTAL + flag not in extra:
+            yield flag, f"rename it to {EXPERIMENTAL}{flag}"
+        elif line < (3, 6) and flag in NEW_IN_3_6:
+            yield flag, "remove it: it is new in 3.6"
+        elif line >= (3, 7) and flag.startswith(EXPERIMENTAL) and not _is_replaced(flag, extra):
+            yield flag, _replacement(flag, value)
+
+
+def _is_replaced(flag: str, extra: Mapping[str, str]) -> bool:
+    """Whether this is an experimental flag whose newer form is set beside it."""
+    if flag in GATE_OF:
+        # by substring, as in etcd 3.6: LeaseCheckpointPersist collides with the flag for LeaseCheckpoint
+        return GATE_OF[flag] in extra.get(FEATURE_GATES, "")
+    return _new_name(flag) in extra
+
+
+def _new_name(flag: str) -> str | None:
+    known = flag.removeprefix(EXPERIMENTAL) in RENAMED_IN_3_6 or flag in NEW_IN_3_6
+    return flag.removeprefix(EXPERIMENTAL) if known and flag.startswith(EXPERIMENTAL) else None
+
+
+def _replacement(flag: str, value: str) -> str:
+    if flag in GATE_OF:
+        return f'replace it by {FEATURE_GATES} = "{GATE_OF[flag]}={value}", which 3.6 takes, too'
+    name = _new_name(flag)
+    return "remove it" if name is None else f"rename it to {name}, which 3.6 takes, too"
