@@ -22,7 +22,7 @@ from typing import Any, Self
 from agent.lab.client import Lab
 from agent.lab.members import ClientTls, connection
 from agent.lab.spec import LabError
-from tests.chaos.history import Held, Holding, Outcome, Read, Write
+from tests.chaos.history import Held, Holding, Listing, Outcome, Read, Write
 from tests.lab.harness import wait_until
 
 LEDGER = "ledger/"
@@ -30,8 +30,8 @@ REGISTERS = tuple(f"register/{number}" for number in range(4))
 PATIENCE_S, HOLDING_PATIENCE_S = 1.5, 20.0
 WRITE_EVERY_S, READ_EVERY_S = 0.03, 0.06
 LOOK_EVERY_S = 0.5
-REFUSALS = ("space exceeded", "too many requests", "not supported for learner")
-"""etcd says these before it proposes anything."""
+REFUSALS = ("too many requests", "not supported for learner")
+"""etcd returns these before it proposes anything. It can return "database space exceeded" after applying the write."""
 
 
 @dataclass
@@ -42,7 +42,7 @@ class Crowd:
     chance: random.Random
     writes: list[Write] = field(default_factory=list)
     reads: list[Read] = field(default_factory=list)
-    _present: frozenset[str] = frozenset()
+    present: frozenset[str] = frozenset()
     _threads: dict[str, list[threading.Thread]] = field(default_factory=dict, repr=False)
     _stop: threading.Event = field(default_factory=threading.Event, repr=False)
     _numbers: Iterator[int] = field(default_factory=count, repr=False)
@@ -63,8 +63,8 @@ class Crowd:
     def _follow_the_lab(self) -> None:
         while not self._stop.is_set():
             with suppress(LabError):  # a busy daemon: the same machines for a little longer
-                self._present = frozenset(self.lab.addresses())
-            for address in sorted(self._present - set(self._threads)):
+                self.present = frozenset(self.lab.addresses())
+            for address in sorted(self.present - set(self._threads)):
                 self._threads[address] = [self._client(address, "writer"), self._client(address, "reader")]
             self._threads = {address: pair for address, pair in self._threads.items() if _any_alive(pair)}
             self._stop.wait(LOOK_EVERY_S)
@@ -77,7 +77,7 @@ class Crowd:
         return thread
 
     def _goes_on(self, address: str, pause_s: float) -> bool:
-        return not self._stop.wait(pause_s) and address in self._present
+        return not self._stop.wait(pause_s) and address in self.present
 
     def _write(self, number: int, address: str, chance: random.Random) -> None:
         for turn in count():
@@ -143,14 +143,14 @@ def read(client: str, address: str, register: str, tls: ClientTls | None = None)
         return read_over(opened, client, register)
 
 
-def read_over(opened: http.client.HTTPConnection, client: str, register: str) -> Read:
-    """The same over a connection that is kept, and opened if it is not open."""
+def read_over(opened: http.client.HTTPConnection, client: str, register: str, *, serializable: bool = False) -> Read:
+    """The same over a connection that is kept, and opened if it is not open. A serializable read may be stale."""
     began_s = time.monotonic()
-    outcome, said = _ask(opened, "/v3/kv/range", {"key": _encoded(register)})
+    outcome, said = _ask(opened, "/v3/kv/range", {"key": _encoded(register), "serializable": serializable})
     found, header = (said.get("kvs") or [{}])[0], said.get("header", {})
     return Read(
         client, opened.host, register, began_s, time.monotonic(), outcome,
-        _decoded(found.get("value", "")), int(found.get("mod_revision", 0)),
+        decoded(found.get("value", "")), int(found.get("mod_revision", 0)),
         int(header.get("revision", 0)), int(header.get("cluster_id", 0)),
     )  # fmt: skip
 
@@ -172,27 +172,40 @@ def _ask(opened: http.client.HTTPConnection, path: str, body: dict[str, Any]) ->
         return Outcome.UNKNOWN, {}
     if "header" in said:
         return Outcome.OK, said
-    refused = any(words in str(said.get("error", "")) for words in REFUSALS)
+    refused = any(words in str(said.get("message", "")) for words in REFUSALS)
     return Outcome.FAILED if refused else Outcome.UNKNOWN, {}
 
 
 def holding(member: str, address: str, hash_kv: int, tls: ClientTls | None = None) -> Holding:
     """Everything below the ledger's prefix as one member tells it. Fails if it does not."""
-    end = LEDGER[:-1] + chr(ord(LEDGER[-1]) + 1)
-    wanted = {"key": _encoded(LEDGER), "range_end": _encoded(end)}
     with closing(connection(address, HOLDING_PATIENCE_S, tls)) as opened:
-        outcome, said = _ask(opened, "/v3/kv/range", wanted)
-    assert outcome is Outcome.OK, f"{member} does not tell what it holds"
+        listed = listing(opened, member)
+    assert listed is not None, f"{member} does not tell what it holds"
+    return Holding(member, listed.lineage, listed.ledger, hash_kv)
+
+
+def listing(opened: http.client.HTTPConnection, client: str) -> Listing | None:
+    """A linearizable read of all ledger keys. None if it failed."""
+    began_s = time.monotonic()
+    outcome, said = _ask(opened, "/v3/kv/range", ledger_range())
+    if outcome is not Outcome.OK:
+        return None
     ledger = {
-        _decoded(raw["key"]): Held(_decoded(raw.get("value", "")), int(raw["mod_revision"]))
+        decoded(raw["key"]): Held(decoded(raw.get("value", "")), int(raw["mod_revision"]))
         for raw in said.get("kvs", [])
     }
-    return Holding(member, int(said["header"]["cluster_id"]), ledger, hash_kv)
+    lineage, revision = int(said["header"]["cluster_id"]), int(said["header"]["revision"])
+    return Listing(client, opened.host, time.monotonic(), lineage, revision, began_s, ledger)
+
+
+def ledger_range() -> dict[str, Any]:
+    """The fields of a request that select all ledger keys."""
+    return {"key": _encoded(LEDGER), "range_end": _encoded(LEDGER[:-1] + chr(ord(LEDGER[-1]) + 1))}
 
 
 def _encoded(text: str) -> str:
     return base64.b64encode(text.encode()).decode()
 
 
-def _decoded(text: str) -> str:
+def decoded(text: str) -> str:
     return base64.b64decode(text).decode()

@@ -85,12 +85,46 @@ class Holding:
 
 
 @dataclass(frozen=True)
+class Watched:
+    """Something that a watcher received."""
+
+    client: str
+    address: str
+    ended_s: float
+    lineage: int
+    revision: int
+
+
+@dataclass(frozen=True)
+class Listing(Watched):
+    """A linearizable read of all ledger keys. `revision` is the store's."""
+
+    began_s: float
+    ledger: Mapping[str, Held]
+
+
+@dataclass(frozen=True)
+class Event(Watched):
+    """A watch event. `revision` is the key's mod_revision."""
+
+    key: str
+    value: str
+
+
+@dataclass(frozen=True)
+class Compacted(Watched):
+    """A compaction error. `revision` is the oldest that can still be watched."""
+
+
+@dataclass(frozen=True)
 class History:
     """All of a run."""
 
     writes: tuple[Write, ...]
     reads: tuple[Read, ...]
     holdings: tuple[Holding, ...]
+    watched: tuple[Watched, ...] = ()
+    """For each watcher in the order of arrival."""
 
     @property
     def attempts(self) -> tuple[Attempt, ...]:
@@ -110,12 +144,14 @@ class History:
 
 
 def keep(history: History, path: Path) -> None:
-    """Write the ledger down, an attempt a line, for whoever has to find out what went wrong."""
+    """Write the ledger, one record per line. This file is the outside judge's only input."""
     path.write_text("".join(f"{line}\n" for line in _lines(history)))
 
 
 def _lines(history: History) -> Iterator[str]:
     for each in history.attempts:
         yield json.dumps({"kind": type(each).__name__} | asdict(each) | {"outcome": each.outcome.value})
+    for watched in history.watched:
+        yield json.dumps({"kind": type(watched).__name__} | asdict(watched))
     for holding in history.holdings:
         yield json.dumps({"kind": "Holding"} | asdict(holding))

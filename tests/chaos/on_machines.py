@@ -15,6 +15,7 @@ from agent.lab.client import Instance
 from tests.chaos.case import Case, with_one_disk, without_disks
 from tests.chaos.scene import Scene
 from tests.lab.harness import statuses, wait_whole
+from tests.lab.losing import wait_snapshot
 
 # ---- etcd-cloud-operator's eight -------------------------------------------------------------------------------------
 
@@ -53,6 +54,16 @@ def stop_and_wipe_all(scene: Scene) -> None:
     for each in everybody:
         shutil.rmtree(each.disk)
     scene.start(*everybody)
+
+
+# ---- restored from a snapshot under load -----------------------------------------------------------------------------
+
+
+def wipe_all_after_snapshot(scene: Scene) -> None:
+    """The restore must keep the ledger's earlier writes. In `wipe_all` the snapshot usually predates them all."""
+    wait_snapshot(scene.lab, 1, after=max(each.revision for each in scene.crowd.acknowledged()))
+    scene.note_snapshot()
+    wipe_all(scene)
 
 
 # ---- terminated for good ---------------------------------------------------------------------------------------------
@@ -199,6 +210,9 @@ CASES = (
     with_one_disk("wipe-majority", "the leader and a follower lose power and disk", wipe_majority),
     without_disks("wipe-all", "all lose power and disk", wipe_all),
     without_disks("stop-and-wipe-all", "EC2 stops all, and they start with empty disks", stop_and_wipe_all),
+    without_disks(
+        "wipe-all-after-snapshot", "all lose power and disk after a snapshot under load", wipe_all_after_snapshot
+    ),
     Case("terminate-leader", "EC2 terminates the leader's instance", terminate_leader),
     with_one_disk("terminate-majority", "EC2 terminates the leader and a follower", terminate_majority),
     without_disks("terminate-all", "EC2 terminates all", terminate_all),

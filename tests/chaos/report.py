@@ -7,6 +7,7 @@ made each row; nothing is written there by hand.
 from __future__ import annotations
 
 import json
+from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -15,13 +16,14 @@ from tests import etcd_versions
 from tests.chaos import combined
 from tests.chaos.case import Case
 from tests.chaos.cases import CASES
+from tests.chaos.history import Compacted, Event
 from tests.chaos.runner import Result
 
 ROOT = Path(__file__).resolve().parents[2]
 KEPT = Path(__file__).with_name("seen.jsonl")
 DOCUMENT, PLOT = ROOT / "docs" / "chaos.md", ROOT / "docs" / "chaos.svg"
 SHOWN = 3
-"""So many of the last runs of a case."""
+"""So many of the last runs of a case, for each etcd line."""
 
 
 @dataclass(frozen=True)
@@ -38,6 +40,19 @@ class Row:
     new_generations: int
     etcd: str
     on: str
+    outside_judge: bool = False
+    """Whether clients watched and the outside judge checked the ledger."""
+    events: int = 0
+    compaction_errors: int = 0
+
+    @property
+    def line(self) -> str:
+        return self.etcd.rpartition(".")[0]
+
+    @property
+    def setup(self) -> tuple[str, str]:
+        """The etcd version and the judges. Runs that differ in these never share a row of the document."""
+        return self.etcd, "both" if self.outside_judge else "checker only"
 
 
 def note(result: Result) -> None:
@@ -53,12 +68,18 @@ def note(result: Result) -> None:
         result.new_generations,
         str(etcd_versions.default()),
         f"{datetime.now(UTC):%Y-%m-%d}",
+        outside_judge=result.history is not None,
+        events=result.received(Event),
+        compaction_errors=result.received(Compacted),
     )
-    rows = [each for each in kept() if (each.case, each.seed) != (row.case, row.seed)] + [row]
-    if row.case != combined.NAME:
-        same = [each for each in rows if each.case == row.case][-SHOWN:]
-        rows = [each for each in rows if each.case != row.case] + same
-    KEPT.write_text("".join(f"{json.dumps(asdict(each))}\n" for each in rows))
+    KEPT.write_text("".join(f"{json.dumps(asdict(each))}\n" for each in with_run(kept(), row)))
+
+
+def with_run(rows: list[Row], new: Row) -> list[Row]:
+    """The rows to keep after a run. It displaces only runs of the same case on the same etcd line."""
+    same = [each for each in rows if (each.case, each.line) == (new.case, new.line)]
+    latest = [*(each for each in same if each.seed != new.seed), new]
+    return [each for each in rows if each not in same] + (latest if new.case == combined.NAME else latest[-SHOWN:])
 
 
 def kept() -> list[Row]:
@@ -77,18 +98,58 @@ def write() -> None:
 
 HEAD = """# Chaos: what was broken, and what it cost
 
-Real etcd and the unmodified agent on the lab's emulated AWS. A writer and a reader at every endpoint keep a ledger of
-every attempt; a checker holds it against what the members hold in the end: acknowledged writes present and in order,
-registers linearizable, one lineage at a time, the same HashKV everywhere. Each run is a lab of its own.
+Each run starts a lab of its own: real etcd and the unmodified agent on emulated AWS. A writer, a reader and a watcher
+start at every endpoint and record every request and reply in a ledger.
 
+    make chaos CASE=wipe-all TIMES=3           # on etcd 3.6; rewrites this page
+    ETCD_LINE=3.7 make chaos CASE=wipe-all     # on another line
+
+## The two judges
+
+A run passes only if both judges accept its ledger. They share no code.
+
+**The checker** (`tests/chaos/checker.py`) compares the ledger with what the members hold at the end: acknowledged
+writes are present and in order, registers are linearizable, one cluster serves at a time, and all HashKV are equal.
+
+**The outside judge** (`tests/chaos/judge`) is a Go program, built on first use. The search for a linearization is
+[Porcupine](https://github.com/anishathalye/porcupine)'s. The model of etcd and the watch check are this project's.
+
+| subject | rule |
+| --- | --- |
+| writes, reads, listings, final keys | linearizable across all keys, revisions included, for each cluster ID |
+| a write without a reply | takes effect once, at any time after its call, or never |
+| a recovery | loses nothing; where the case allows loss, only a suffix of the writes after the last snapshot |
+| watch events | none is missed, repeated or reordered |
+| a watcher after a recovery | gets the remaining events or a compaction error; the error if it saw a lost write |
+| a search that takes over 2 min | fails the run |
+
+A watcher lists the keys and watches from that revision. When its stream breaks, it resumes at a random member. It lists
+again only after a compaction error, and it never leaves a stream for being quiet.
+
+`make test` plants a stale read, a missed, a repeated and a reordered event and a silent watcher in the ledger of a real
+run, and the outside judge must name each. `make long` has real etcd produce two violations: a serializable read from a
+member that is cut off, and a restore with `snapshots.bump_revision = 0`.
+
+Limits: the clients use etcd's JSON gateway, and no deletes, leases, conditional transactions or progress notifications.
+"The last snapshot" is the newest before the case's fault, not one that is taken during it.
+
+A failed run keeps its files. The outside judge names lines of the ledger, and can be run again:
+
+    .cache/chaos-judge/judge [-durable REVISION] .cache/chaos/CASE-SEED/ledger.jsonl
+
+## How to read the results
+
+- **judges**: a run marked *checker only* had no watchers and no outside judge.
 - **RTO**: the longest time without an acknowledged write through any endpoint. The lab's agents call a leader lost
   after 4 s, where the default is 30 s; its instances boot in half a second: add what yours take.
 - **RPO**: acknowledged writes that were gone in the end, and the seconds between the oldest and the newest of them.
   Snapshots are taken every 10 s here, and right after a generation has formed.
+- **recovery**: whether the case must create a new generation of the cluster.
 - **allowed**: what the case may cost at most; more is a failure. *Not on the best surviving disk*: the run compares
   with that disk's own bytes.
 
-At most the last three runs of a case are shown, the newest last. A row is made by `make chaos CASE=NAME TIMES=3`.
+At most the last three runs of a case on each etcd line are shown, the newest last. The runs shared their machine with
+other work, so the times do not compare etcd versions.
 
 A machine here is a loopback address, not a network namespace, so that a lab is the same with root and without. With
 root its processes have a group of their own, by which the firewall knows whose packet it is: a machine is cut off whole
@@ -103,6 +164,8 @@ that are connected remain a quorum, and clients that are connected are served: t
 But nobody new gets in. The clients of the ledger dial for every request, have a valid certificate throughout, and
 refuse members with an expired one: the RTO is the time until an operator renewed the files, and what it took then.
 With the agents' own authority (`tls.mode = "ca"`) they live for a minute here, and clients follow docs/tls.md.
+
+## Results
 """
 
 
@@ -118,47 +181,75 @@ def document(rows: list[Row]) -> str:
     """docs/chaos.md."""
     lines = [
         HEAD,
-        "![The longest time without an acknowledged write, by case](chaos.svg)",
-        "",
-        "| case | what is done | loss allowed | new generation | RTO seen, s | RPO seen, writes (s) | of | passed |",
+        "| etcd | judges | cases | runs | passed | watch events | compaction errors | dates |",
         "| --- | --- | --- | --- | --- | --- | --- | --- |",
-        *(_line(case, _of(case, rows)) for case in CASES if _of(case, rows)),
+        *(_summary(runs) for runs in _by_setup(rows)),
+        "",
+        "![The longest time without an acknowledged write, by case, over all etcd versions](chaos.svg)",
+        "",
+        "| case | what is done | loss allowed | recovery | etcd | judges | RTO, s | RPO, writes (s) | of | passed |",
+        "| --- | --- | --- | --- | --- | --- | --- | --- | --- | --- |",
+        *(line for case in CASES for line in _lines(case, _of(case, rows))),
     ]
-    versions = sorted({each.etcd for each in rows})
-    days = sorted({each.on for each in rows})
-    lines += ["", f"(etcd {', '.join(versions)}; {days[0]} to {days[-1]})" if rows else ""]
-    lines += _drawn([each for each in rows if each.case == combined.NAME])
+    if drawn := [each for each in rows if each.case == combined.NAME]:
+        lines += ["", DRAWN, *(_drawn(runs) for runs in _by_setup(drawn))]
     missing = [case.name for case in CASES if not _of(case, rows)]
     if missing:
         lines += ["", f"Not run yet: {', '.join(missing)}."]
     return "\n".join(lines) + "\n"
 
 
-def _drawn(rows: list[Row]) -> list[str]:
-    """What is to be said of the combinations drawn at random."""
-    if not rows:
-        return []
+def _by_setup(rows: list[Row]) -> list[list[Row]]:
+    return [[each for each in rows if each.setup == setup] for setup in sorted({each.setup for each in rows})]
+
+
+def _summary(rows: list[Row]) -> str:
+    cases = {each.case for each in rows} - {combined.NAME}
+    days = [each.on for each in rows]
+    return _cells(
+        *rows[0].setup,
+        f"{len(cases)} of {len(CASES)}",
+        len(rows),
+        sum(each.passed for each in rows),
+        sum(each.events for each in rows),
+        sum(each.compaction_errors for each in rows),
+        " to ".join(sorted({min(days), max(days)})),
+    )
+
+
+def _drawn(rows: list[Row]) -> str:
+    """One list item about the random combinations of one setup."""
+    etcd, judges = rows[0].setup
     failed = ", ".join(f"seed {each.seed}" for each in rows if not each.passed)
     with_loss = sum(bool(each.lost) for each in rows)
     longest = max(each.unavailable_s for each in rows)
     passed = sum(each.passed for each in rows)
     seen = f"{len(rows)} combinations, {passed} passed{f' (failed: {failed})' if failed else ''}."
     cost = f"The longest time without an acknowledged write was {longest:.1f} s; {with_loss} lost some, as was allowed."
-    return ["", DRAWN, "", f"{seen} {cost}"]
+    return f"- etcd {etcd} (judges: {judges}): {seen} {cost}"
 
 
 def _of(case: Case, rows: list[Row]) -> list[Row]:
     return [each for each in rows if each.case == case.name]
 
 
-def _line(case: Case, rows: list[Row]) -> str:
+def _lines(case: Case, rows: list[Row]) -> Iterator[str]:
+    """One table row per setup. Only the first describes the case."""
+    for index, runs in enumerate(_by_setup(rows)):
+        described = ("", "", "") if index else (case.what, case.loss.value, case.generation.value)
+        yield _cells(case.name, *described, *runs[0].setup, *_figures(runs))
+
+
+def _figures(rows: list[Row]) -> tuple[str, ...]:
     rto = ", ".join(f"{each.unavailable_s:.1f}" for each in rows)
     rpo = ", ".join(f"{each.lost} ({each.lost_s:.1f})" if each.lost else "0" for each in rows)
     of = ", ".join(str(each.acknowledged) for each in rows)
     passed = f"{sum(each.passed for each in rows)} of {len(rows)}"
-    return (
-        f"| {case.name} | {case.what} | {case.loss.value} | {case.generation.value} | {rto} | {rpo} | {of} | {passed} |"
-    )
+    return rto, rpo, of, passed
+
+
+def _cells(*cells: object) -> str:
+    return f"| {' | '.join(map(str, cells))} |"
 
 
 # ---- the plot --------------------------------------------------------------------------------------------------------

@@ -13,7 +13,7 @@ import sys
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -22,12 +22,14 @@ from botocore.exceptions import ClientError
 from agent.lab.client import Lab
 from agent.lab.spec import LabError, LabSpec, Pace
 from tests import etcd_versions
+from tests.chaos import outside
 from tests.chaos.case import Case, Next, Tls
 from tests.chaos.certificates import Certificates, issued
 from tests.chaos.checker import Loss, Verdict, judge
 from tests.chaos.clients import Crowd, holding
-from tests.chaos.history import History, Write, keep
+from tests.chaos.history import Compacted, Event, History, Watched, Write, keep
 from tests.chaos.scene import Scene
+from tests.chaos.watchers import Watchers
 from tests.lab.harness import statuses, wait_until, wait_whole
 from tests.lab.losing import (
     QUICK,
@@ -58,6 +60,12 @@ class Result:
     unavailable_s: float = 0.0
     new_generations: int = 0
     took_s: float = 0.0
+    history: History | None = field(default=None, repr=False)
+    """What both judges checked. None if the run did not get that far."""
+
+    def received(self, kind: type[Watched]) -> int:
+        """How many records of this kind the watchers received."""
+        return sum(isinstance(each, kind) for each in self.history.watched) if self.history else 0
 
     @property
     def passed(self) -> bool:
@@ -66,6 +74,7 @@ class Result:
 
 def run(case: Case, folder: Path, seed: int) -> Result:
     """One case, once. The folder is gone afterwards, unless the run failed."""
+    outside.binary()  # without Go, fail before a lab starts
     began = time.monotonic()
     shutil.rmtree(folder, ignore_errors=True)
     try:
@@ -116,23 +125,34 @@ def _scene(case: Case, folder: Path, seed: int) -> Iterator[Scene]:
 
 
 def _run(case: Case, scene: Scene, seed: int) -> Result:
-    lab, crowd = scene.lab, scene.crowd
-    trouble: list[str] = []
-    with crowd:
+    lab, ledger = scene.lab, scene.lab.folder / "ledger.jsonl"
+    with Watchers(scene.crowd, random.Random(seed)) as watchers:
+        trouble = _under_load(case, scene, watchers)
+        history = _history(scene, trouble)
+        if history.holdings:
+            watchers.catch_up(history.holdings[-1])
+    history = replace(history, watched=watchers.received())
+    keep(history, ledger)
+    (lab.folder / "notes.json").write_text(json.dumps(scene.notes, indent=1))
+    verdict = judge(history, case.loss, scene.snapshot_revision)
+    trouble += [*verdict.violations, *_lineage_trouble(case, lab, history, verdict.lost)]
+    trouble += [f"outside judge: {each}" for each in outside.violations(ledger, case.loss, scene.snapshot_revision)]
+    return replace(_result(case, seed, trouble, verdict, len(generations(lab)) - 1), history=history)
+
+
+def _under_load(case: Case, scene: Scene, watchers: Watchers) -> list[str]:
+    """Run the case's script while clients write and read. Return the error that ended it, if any."""
+    with scene.crowd as crowd:
         try:
             crowd.served_everywhere()
+            watchers.wait_for_events()
             crowd.grows(100)
             scene.note_snapshot()
             case.do(scene)
             _all_is_well(scene, case.within_s)
         except (AssertionError, LabError, OSError, ClientError) as error:
-            trouble.append(f"{type(error).__name__}: {error}")
-    history = _history(scene, trouble)
-    keep(history, lab.folder / "ledger.jsonl")
-    (lab.folder / "notes.json").write_text(json.dumps(scene.notes, indent=1))
-    verdict = judge(history, case.loss, scene.snapshot_revision)
-    trouble += [*verdict.violations, *_lineage_trouble(case, lab, history, verdict.lost)]
-    return _result(case, seed, trouble, verdict, len(generations(lab)) - 1)
+            return [f"{type(error).__name__}: {error}"]
+    return []
 
 
 def _all_is_well(scene: Scene, within_s: float) -> None:
@@ -230,7 +250,8 @@ def tell(result: Result) -> None:
     sys.stdout.write(
         f"{'ok  ' if result.passed else 'FAIL'} {result.case.name:<34} seed {result.seed:<6}"
         f" RTO {result.unavailable_s:5.1f} s  RPO {result.lost:4d} writes ({result.lost_s:4.1f} s)"
-        f"  of {result.acknowledged:5d}  generations +{result.new_generations}  in {result.took_s:.0f} s\n"
+        f"  of {result.acknowledged:5d}  generations +{result.new_generations}"
+        f"  events {result.received(Event)}  compaction errors {result.received(Compacted)}  in {result.took_s:.0f} s\n"
     )
     for each in result.violations:
         sys.stdout.write(f"     {each[:2000]}\n")

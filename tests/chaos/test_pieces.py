@@ -81,6 +81,24 @@ def test_the_document_shows_every_run_and_what_was_not_run() -> None:
     assert "Not run yet: kill-follower" in text
 
 
+def test_the_document_keeps_etcd_versions_and_judges_apart() -> None:
+    text = report.document([ROW, replace(ROW, etcd="3.6.18", outside_judge=True, unavailable_s=2.5, events=9)])
+    assert "| 3.5.30 | checker only | 1.5 | 0 | 500 | 1 of 1 |" in text
+    assert "| 3.6.18 | both | 2.5 | 0 | 500 | 1 of 1 |" in text
+    assert f"| 3.6.18 | both | 1 of {len(CASES)} | 1 | 1 | 9 | 0 | 2026-01-02 |" in text
+
+
+def test_a_run_displaces_only_runs_of_its_etcd_line() -> None:
+    rows = [replace(ROW, seed=seed) for seed in (1, 2, 3)]
+    other_line, same_line = replace(ROW, etcd="3.7.5"), replace(ROW, etcd="3.5.37", seed=4)
+    assert report.with_run(rows, other_line) == [*rows, other_line]
+    assert report.with_run(rows, same_line) == [*rows[1:], same_line]
+
+
+def test_the_committed_document_matches_the_kept_runs() -> None:
+    assert report.DOCUMENT.read_text() == report.document(report.kept())
+
+
 def test_the_document_tells_of_failed_combinations() -> None:
     rows = [replace(ROW, case=combined.NAME, seed=seed, passed=seed != 7) for seed in range(9)]
     assert "9 combinations, 8 passed (failed: seed 7)." in report.document(rows)
