@@ -15,7 +15,7 @@ from agent.lab.client import Instance
 from tests.chaos.case import Case, with_one_disk, without_disks
 from tests.chaos.scene import Scene
 from tests.lab.harness import statuses, wait_whole
-from tests.lab.losing import wait_snapshot
+from tests.lab.losing import manifests
 
 # ---- etcd-cloud-operator's eight -------------------------------------------------------------------------------------
 
@@ -61,9 +61,21 @@ def stop_and_wipe_all(scene: Scene) -> None:
 
 def wipe_all_after_snapshot(scene: Scene) -> None:
     """The restore must keep the ledger's earlier writes. In `wipe_all` the snapshot usually predates them all."""
-    wait_snapshot(scene.lab, 1, after=max(each.revision for each in scene.crowd.acknowledged()))
+    revision = max(each.revision for each in scene.crowd.acknowledged())
+    scene.until(lambda: int(manifests(scene.lab, 1)[-1]["revision"]) >= revision, 60, "a snapshot of the writes so far")
     scene.note_snapshot()
     wipe_all(scene)
+
+
+def wipe_all_twice(scene: Scene) -> None:
+    """Generations 2 and 3 are restored from the same snapshot. Watchers must get a compaction error both times."""
+    no_uploads = {"service": "s3", "operation": "Put*", "match": "snapshots/", "status": 503, "code": "SlowDown"}
+    with scene.weather(no_uploads):
+        wipe_all(scene)
+        scene.whole(120)
+        scene.crowd.grows(200)
+        wipe_all(scene)
+    scene.whole(120)
 
 
 # ---- terminated for good ---------------------------------------------------------------------------------------------
@@ -213,6 +225,7 @@ CASES = (
     without_disks(
         "wipe-all-after-snapshot", "all lose power and disk after a snapshot under load", wipe_all_after_snapshot
     ),
+    without_disks("wipe-all-twice", "all lose power and disk, and again before the next snapshot", wipe_all_twice),
     Case("terminate-leader", "EC2 terminates the leader's instance", terminate_leader),
     with_one_disk("terminate-majority", "EC2 terminates the leader and a follower", terminate_majority),
     without_disks("terminate-all", "EC2 terminates all", terminate_all),

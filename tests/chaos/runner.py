@@ -132,6 +132,7 @@ def _run(case: Case, scene: Scene, seed: int) -> Result:
         if history.holdings:
             watchers.catch_up(history.holdings[-1])
     history = replace(history, watched=watchers.received())
+    trouble += [f"the watcher that started at {each} received nothing" for each in watchers.never_served()]
     keep(history, ledger)
     (lab.folder / "notes.json").write_text(json.dumps(scene.notes, indent=1))
     verdict = judge(history, case.loss, scene.snapshot_revision)

@@ -55,9 +55,9 @@ class Watchers:
         """Wait until the watcher of every current address has received an event."""
 
         def watching() -> set[str]:
-            return {each.address for each in self.received() if isinstance(each, Event)}
+            return {address for address, each in self._watchers.items() if Event in map(type, tuple(each.received))}
 
-        wait_until(lambda: watching() >= self._crowd.present, CATCH_UP_TIMEOUT_S, "an event from every member")
+        wait_until(lambda: watching() >= self._crowd.present, CATCH_UP_TIMEOUT_S, "an event at every watcher")
 
     def catch_up(self, final: Holding) -> None:
         """Give every watcher time to receive the last write. The judge reports those that have not."""
@@ -68,6 +68,10 @@ class Watchers:
 
         with suppress(AssertionError):
             wait_until(caught_up, CATCH_UP_TIMEOUT_S, "the last event at every watcher")
+
+    def never_served(self) -> list[str]:
+        """The first addresses of watchers that received nothing. They leave no record for the judge to check."""
+        return [address for address, each in self._watchers.items() if not each.received]
 
     def received(self) -> tuple[Watched, ...]:
         """Everything so far, watcher by watcher, in the order of arrival."""
