@@ -1,5 +1,6 @@
 """What holds for every test."""
 
+import os
 import shutil
 import signal
 from collections.abc import Iterator
@@ -17,6 +18,9 @@ settings.register_profile(
     database=DirectoryBasedExampleDatabase(Path(__file__).parent.parent / ".cache" / "hypothesis"),
 )
 settings.load_profile("ours")
+
+# moto's own catalogue has over a thousand images, and each DescribeImages spends seconds on listing them.
+os.environ["MOTO_AMIS_PATH"] = str(Path(__file__).with_name("moto_images.json"))
 
 # A shell that runs us in the background has us ignore Ctrl-C, and our children inherit that; some tests send them one.
 signal.signal(signal.SIGINT, signal.default_int_handler)

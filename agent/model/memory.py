@@ -7,9 +7,9 @@ restarts, and nothing but time is lost with it: everything that decides is on di
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import dataclass, field, fields
 from datetime import datetime, timedelta
-from typing import assert_never
+from typing import TYPE_CHECKING, assert_never
 
 from agent.model.actions import (
     Action,
@@ -57,6 +57,16 @@ from agent.model.targets import TargetGroup
 from agent.model.unlisted import described
 from agent.model.work import Defragment, Drill, Ended, RescueLog, TakeSnapshot
 
+if TYPE_CHECKING:
+    from dataclasses import replace  # mypy checks the names and types of the changes only for this function
+else:
+
+    def replace(memory, /, **changes):
+        """Like `dataclasses.replace`, without calling `__init__`: with so many fields that is a fifth of a round."""
+        changed = object.__new__(type(memory))
+        object.__setattr__(changed, "__dict__", vars(memory) | changes)
+        return changed
+
 
 @dataclass(frozen=True, slots=True)
 class Progress:
@@ -68,7 +78,7 @@ class Progress:
     """When its status was last asked for, answered or not; no part of how far it is."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)  # no slots: `replace` copies its __dict__
 class Memory:
     """Times are this instance's clock. None: not (any longer) so, or never seen."""
 

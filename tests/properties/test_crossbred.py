@@ -17,7 +17,16 @@ from typing import Any
 
 import pytest
 
-from agent.model.actions import BeginTask, CreateGeneration, Disarm, ExpireSnapshots, FileReport, MarkBad, StopEtcd
+from agent.model.actions import (
+    BeginTask,
+    CreateGeneration,
+    Disarm,
+    ExpireSnapshots,
+    FileReport,
+    MarkBad,
+    StopEtcd,
+    WriteFormed,
+)
 from agent.model.cluster import Alarm, AlarmKind
 from agent.model.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.fleet import InstanceState
@@ -274,21 +283,18 @@ def with_a_loss_changed(seed: int) -> Iterator[Example]:
         yield example
 
 
-def must_be_sound(example: Example) -> None:
-    """What the rules ask for, and what is carried out; a veto where no rule is at fault is a fault, too."""
+def must_be_sound(example: Example) -> type:
+    """Checks the rules' action and the one that is carried out. Returns the kind of the latter."""
+    carried_out = example.carried_out
     is_sound(example.decided.action, example)
-    is_sound(example.carried_out.action, example)
-    assert example.carried_out.because
+    is_sound(carried_out.action, example)
+    assert carried_out.because
+    return type(carried_out.action)
 
 
 def test_every_single_exchange_is_decided_soundly() -> None:
-    for example in with_one_thing_changed():
-        must_be_sound(example)
-
-
-def test_the_exchanges_meet_what_chance_seldom_does() -> None:
-    met = {type(each.carried_out.action) for each in with_one_thing_changed()}
-    assert met >= {Disarm, ExpireSnapshots, MarkBad}
+    met = {must_be_sound(example) for example in with_one_thing_changed()}
+    assert met >= {Disarm, ExpireSnapshots, MarkBad, WriteFormed}, "actions that random examples seldom reach"
 
 
 def test_several_exchanges_at_once_are_decided_soundly() -> None:
@@ -297,10 +303,7 @@ def test_several_exchanges_at_once_are_decided_soundly() -> None:
 
 
 def test_whatever_is_different_about_a_loss_is_decided_soundly() -> None:
-    done: Counter[type] = Counter()
-    for example in with_a_loss_changed(seed=1):
-        must_be_sound(example)
-        done[type(example.carried_out.action)] += 1
+    done = Counter(must_be_sound(example) for example in with_a_loss_changed(seed=1))
     assert min(done[each] for each in (CreateGeneration, BeginTask, StopEtcd, MarkBad)) > 50, f"about nothing: {done}"
 
 

@@ -32,7 +32,6 @@ from agent.model.actions import (
     UpdatePeerUrl,
     Wait,
     WriteClaim,
-    WriteFormed,
 )
 from agent.model.known import NOT_ASKED
 from agent.model.memory import remember, remember_result
@@ -51,19 +50,13 @@ NAMES = {rule.name for rule in RULES} | {UNSEEN, HOLD}
 
 @MANY
 @given(situations())
-def test_every_observation_gets_a_sound_decision_with_a_rule_and_a_reason(example: Example) -> None:
+def test_every_observation_gets_a_sound_decision_and_the_rules_alone_are_sound_too(example: Example) -> None:
     carried_out = example.carried_out
     event(type(carried_out.action).__name__)
     assert carried_out.rule in NAMES
     assert carried_out.because.strip()
     is_sound(carried_out.action, example)
-
-
-@MANY
-@given(situations())
-def test_the_rules_alone_are_sound_too(example: Example) -> None:
-    """The objections are a second look, not a crutch: no rule may count on being vetoed."""
-    is_sound(example.decided.action, example)
+    is_sound(example.decided.action, example)  # no rule may rely on a safety check to reject its action
 
 
 @SOME
@@ -111,7 +104,6 @@ def test_a_round_can_always_be_remembered_paced_and_followed_by_another(example:
         UpdatePeerUrl,
         Wait,
         WriteClaim,
-        WriteFormed,
     ],
     ids=lambda action: action.__name__,
 )
