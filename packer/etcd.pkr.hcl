@@ -47,7 +47,7 @@ variable "packages" {
 }
 
 variable "etcd" {
-  description = "Arguments of provision about etcd, such as --etcd 3.6.1 --sha256 …; none: the release that install-etcd pins."
+  description = "Arguments of provision about etcd, such as --etcd 3.5.33; none: the release that install-etcd pins."
   type        = string
   default     = ""
 }

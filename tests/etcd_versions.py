@@ -16,7 +16,9 @@ BUILDS = Path(__file__).resolve().parent / "etcd_builds"
 LINES = tuple(sorted(each.parent.name for each in BUILDS.glob("*/go.mod")))
 """Oldest first, such as `3.6`."""
 
-PRODUCTION_LINE = "3.6"
+INSTALLER = BUILDS.parents[1] / "packer" / "install-etcd"
+
+PRODUCTION_LINE: str = re.findall(r"^PINNED=(\d+\.\d+)", INSTALLER.read_text(), re.MULTILINE)[0]
 """The line that the image installs."""
 
 
@@ -49,6 +51,8 @@ def versions_dir() -> Path:
 
 def pinned(line: str) -> str:
     """The release of this line that the tests run, such as `3.6.18`."""
+    if line not in LINES:
+        pytest.fail(f"etcd {line!r} is not a line of the tests: choose one of {' '.join(LINES)}", pytrace=False)
     (version,) = re.findall(r"go\.etcd\.io/etcd/server/v3 v(\S+)", (BUILDS / line / "go.mod").read_text())
     return str(version)
 

@@ -138,7 +138,7 @@ def run(aws: Aws, place: Place, args: argparse.Namespace) -> int:
             "date": f"{datetime.now(UTC):%Y-%m-%d %H:%M} UTC",
             "region": aws.region + (" (emulated)" if aws.endpoint else ""),
             "agent": __version__,
-            "etcdctl": str(etcd_versions.available()[-1]),
+            "etcdctl": str(etcd_versions.default()),
         }
     )
     for number in SIGNALS:
@@ -200,7 +200,7 @@ def live(terraform: Terraform, aws: Aws, name: str, report: Report) -> None:
         groups=tuple(outputs["groups"]),
         ec2=aws.client("ec2"),
         autoscaling=aws.client("autoscaling"),
-        etcdctl=etcd_versions.available()[-1].etcdctl,
+        etcdctl=etcd_versions.default().etcdctl,
         certificates=folder / "client",
     )
     step("issue a client's certificate", lambda: issue(folder, outputs["config_toml"], aws.environment))

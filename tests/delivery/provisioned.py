@@ -2,6 +2,7 @@
 
 `make delivery` runs it before its tests, which then need no network: what is left is the image, and beside it what
 Packer said and what the image was: after the first and the second run on one machine, and after the first on another.
+etcd is that of `make etcd`, packed like a release; a last run takes Debian's instead.
 Here alone the package registries are reached.
 
 Packer's builder is `null`: a machine that is there already, reached by SSH, in the place of one on EC2.
@@ -15,14 +16,17 @@ import shutil
 import subprocess
 from pathlib import Path
 
+from tests import etcd_versions
 from tests.delivery.booted import Booted, booted, copied
+from tests.delivery.releases import Releases
 
 PACKER = Path(__file__).parents[2] / "packer"
 NAME = "etcd-asg-agent-image"
 SSH_PORT = 2222
+MIRROR = "srv/etcd-releases"
 
-ETCD = "--etcd-from package --etcd 3.5.30"
-"""The official release is in no package registry; Debian's is the same program, by apt's signatures."""
+FROM_DEBIAN = "--etcd-from package --etcd 3.5.16"
+"""The etcd of Debian 13. It is below the minimum, so it has to be named."""
 
 BASE = ("openssh-server", "sudo")
 """What Debian's images for EC2 have, and a bare tree has not, as far as Packer needs it."""
@@ -59,6 +63,10 @@ class Workshop:
         shutil.copytree(cache / "one", here / "dist/packages")
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", self.key], check=True)
         (here / "packer/etcd.pkr.hcl").write_text(template(self.key))
+        etcd = etcd_versions.default()
+        self.releases = Releases(here / "releases")
+        checksum = self.releases.pack(str(etcd), etcd.folder)
+        self.from_release = f"--etcd {etcd} --sha256 {checksum} --etcd-mirror file:///{MIRROR}"
 
     def base(self, name: str) -> Path:
         """A bare Debian with what Packer needs: an SSH server, and `admin`, who may do everything by sudo."""
@@ -74,6 +82,7 @@ class Workshop:
         (root / "etc/sudoers.d/admin").write_text("admin ALL=(ALL) NOPASSWD:ALL\n")
         (root / "etc/ssh/sshd_config.d/here.conf").write_text(f"Port {SSH_PORT}\nListenAddress 127.0.0.1\n")
         shutil.copy(self.key.with_suffix(".pub"), root / "home/admin/.ssh/authorized_keys")
+        shutil.copytree(self.releases.root, root / MIRROR)
         return root
 
     def build(self, machine: Booted, run: str) -> None:
@@ -83,7 +92,7 @@ class Workshop:
         """
         machine.run("ssh-keygen", "-A")  # cloud-init's work at the first boot; provision takes them away again
         machine.run("systemctl", "restart", "ssh.service")
-        given = {"ssh_from": '["127.0.0.1/32"]', "etcd": ETCD}
+        given = {"ssh_from": '["127.0.0.1/32"]', "etcd": FROM_DEBIAN if run == "debian" else self.from_release}
         done = subprocess.run(
             [
                 self.cache.resolve() / "packer/usr/bin/packer",
@@ -110,7 +119,7 @@ def main() -> None:
     subprocess.run(["rm", "-rf", here, cache / "image"], check=True)
     here.mkdir()
     workshop = Workshop(cache, here)
-    for name, runs in (("machine", ("first", "second")), ("another", ("anew",))):
+    for name, runs in (("machine", ("first", "second")), ("another", ("anew", "debian"))):
         with booted(workshop.base(name), NAME) as machine:
             for run in runs:
                 workshop.build(machine, run)

@@ -19,6 +19,7 @@ import pytest
 from agent.lab.client import Lab
 from agent.lab.foundation import client
 from agent.lab.spec import IMDS_PORT, REGION
+from tests import etcd_versions
 from tests.delivery.booted import Booted, booted, copied, group_of_one
 from tests.delivery.test_systemd import AGENT, ETCD, TO_THE_LAB, configure, serves
 from tests.lab.harness import wait_until
@@ -58,8 +59,16 @@ def test_its_self_check_was_the_last_word_and_a_good_one() -> None:
         assert "Builds finished" in check
 
 
-def test_what_is_in_it() -> None:
-    facts = (CACHE / "image.second.manifest").read_text()
+def test_etcd_comes_from_a_release_or_from_debian() -> None:
+    assert (CACHE / "image/usr/local/bin/etcd").read_bytes() == etcd_versions.default().etcd.read_bytes()
+    said = (CACHE / "image.debian.log").read_text()
+    assert "WARNING: etcd 3.5.16 is below the minimum" in said
+    assert "etcd 3.5.16 is in /usr/local/bin" in said
+
+
+@pytest.mark.parametrize("run", ["second", "debian"])
+def test_what_is_in_it(run: str) -> None:
+    facts = (CACHE / f"image.{run}.manifest").read_text()
     assert "\npackage etcd-server" not in facts, "the distribution's would start a cluster of its own"
     for package in ("amazon-ec2-utils", "prometheus-node-exporter", "etcd-asg-agent", "e2fsprogs"):
         assert f"\npackage {package}:" in facts
@@ -96,6 +105,7 @@ def bare(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
         ("etc/systemd/system/etcd.service.d/x.conf", "[Service]\nNonsense=1\n", "systemd finds"),
         ("usr/sbin/policy-rc.d", "#!/bin/sh\nexit 101\n", "policy-rc.d"),
         ("usr/local/bin/etcd", "#!/bin/sh\necho etcd Version: 3.5.1\n", "doctor --image"),
+        ("usr/local/bin/etcd", "#!/bin/sh\necho etcd Version: 3.6.2\n", "doctor --image"),
     ],
 )
 def test_its_self_check_fails_the_build(bare: Path, path: str, text: str, said: str) -> None:

@@ -1,45 +1,24 @@
 """packer/install-etcd, with releases made up in a folder: what it takes, what it refuses, and what it leaves alone."""
 
-import hashlib
 import os
-import platform
+import re
 import subprocess
-import tarfile
 from pathlib import Path
 
 import pytest
 
-SCRIPT = Path(__file__).parents[2] / "packer" / "install-etcd"
-ARCH = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), "unknown")
+from agent.model.versions import LINES, never_use, number_of
+from tests.delivery.releases import ARCH, Releases, fake_etcd
+from tests.etcd_versions import INSTALLER, PRODUCTION_LINE
+
+CHECKSUMS = re.findall(r"^(\S+) (amd64|arm64) ([0-9a-f]{64})$", INSTALLER.read_text(), re.MULTILINE)
 
 pytestmark = pytest.mark.skipif(ARCH == "unknown", reason="etcd is released for x86_64 and aarch64")
 
 
-def fake_etcd(folder: Path, version: str) -> Path:
-    """Three commands that say that they are etcd of this version."""
-    folder.mkdir(parents=True, exist_ok=True)
-    for tool in ("etcd", "etcdctl", "etcdutl"):
-        (folder / tool).write_text(f"#!/bin/sh\necho 'etcd Version: {version}'\n")
-        (folder / tool).chmod(0o755)
-    return folder
-
-
-class Releases:
-    """A site of releases on disk, as curl can read it."""
-
-    def __init__(self, root: Path) -> None:
-        self.root = root
-        self.url = f"file://{root}"
-
-    def publish(self, version: str, really: str | None = None) -> str:
-        """Returns the archive's SHA-256. `really`: what the binary inside says of itself."""
-        name = f"etcd-v{version}-linux-{ARCH}"
-        fake_etcd(self.root / "build" / name, really or version)
-        archive = self.root / f"v{version}" / f"{name}.tar.gz"
-        archive.parent.mkdir(parents=True)
-        with tarfile.open(archive, "w:gz") as tar:
-            tar.add(self.root / "build" / name, name)
-        return hashlib.sha256(archive.read_bytes()).hexdigest()
+def newest_pinned(line: str) -> str:
+    patch = max(int(version.split(".")[2]) for version, _, _ in CHECKSUMS if version.startswith(f"{line}."))
+    return f"{line}.{patch}"
 
 
 @pytest.fixture
@@ -51,12 +30,12 @@ def install(*arguments: str, releases: Releases, path: Path | None = None) -> su
     search = os.pathsep.join([*([str(path)] if path else []), "/usr/bin", "/bin"])
     environment = {"PATH": search, "HOME": "/nonexistent", "ETCD_RELEASE_URL": releases.url}
     return subprocess.run(
-        [SCRIPT, *arguments], env=environment, capture_output=True, text=True, check=False, timeout=120
+        [INSTALLER, *arguments], env=environment, capture_output=True, text=True, check=False, timeout=120
     )
 
 
 def test_what_is_on_path_and_good_is_taken(tmp_path: Path, releases: Releases) -> None:
-    found = fake_etcd(tmp_path / "bin", "3.5.30")
+    found = fake_etcd(tmp_path / "bin", "3.5.33")
     done = install("--into", str(tmp_path / "into"), releases=releases, path=found)
     assert done.returncode == 0, done.stderr
     assert sorted(each.name for each in (tmp_path / "into").iterdir()) == ["etcd", "etcdctl", "etcdutl"]
@@ -75,7 +54,7 @@ def test_a_release_with_its_checksum_is_taken(tmp_path: Path, releases: Releases
 
 def test_a_release_that_somebody_changed_is_refused(tmp_path: Path, releases: Releases) -> None:
     """Not even the next source is tried: this is no outage."""
-    releases.publish("3.5.27")
+    releases.publish(newest_pinned(PRODUCTION_LINE))
     done = install("--into", str(tmp_path / "into"), "--from", "release,package", releases=releases)
     assert done.returncode == 1
     assert "NOT installed" in done.stderr
@@ -98,25 +77,62 @@ def test_a_version_that_loses_data_is_refused(tmp_path: Path, releases: Releases
 
 
 def test_a_binary_that_is_not_what_it_is_called_is_refused(tmp_path: Path, releases: Releases) -> None:
-    checksum = releases.publish("3.6.99", really="3.6.1")
+    checksum = releases.publish("3.6.99", really="3.6.98")
     arguments = ("--version", "3.6.99", "--sha256", checksum, "--from", "release", "--into", str(tmp_path / "into"))
     done = install(*arguments, releases=releases)
     assert done.returncode == 1
-    assert "found etcd 3.6.1, wanted 3.6.99" in done.stderr
+    assert "found etcd 3.6.98, wanted 3.6.99" in done.stderr
 
 
-@pytest.mark.parametrize("version", ["3.4.23", "3.5.25", "3.5.0"])
-def test_an_old_etcd_on_path_is_not_good_enough(version: str, tmp_path: Path, releases: Releases) -> None:
+@pytest.mark.parametrize(
+    "number",
+    sorted(
+        {(3, 4, 45)}
+        | {(*line.minor, patch) for line in LINES for patch in (*range(5), 100)}
+        | {(*line.minor, max(0, line.minimum[2] - less)) for line in LINES for less in (0, 1)}
+    ),
+    ids=str,
+)
+def test_it_judges_versions_as_the_agent_does(number: tuple[int, int, int], tmp_path: Path, releases: Releases) -> None:
+    version = ".".join(map(str, number))
+    acceptable = any(line.minor == number[:2] and number >= line.minimum for line in LINES)
+    usable = never_use(version) is None
     found = fake_etcd(tmp_path / "bin", version)
-    done = install("--into", str(tmp_path / "into"), "--from", "path", releases=releases, path=found)
-    assert done.returncode == 1
-    assert "Install etcd 3.5.26 or later" in done.stderr.splitlines()[-1]
+    for where in ((), ("--into", str(tmp_path / "into")), ("--into", str(found))):
+        unnamed = install("--from", "path", *where, releases=releases, path=found)
+        assert unnamed.returncode == (0 if acceptable else 1), unnamed.stderr
+        assert acceptable or "Install etcd 3." in unnamed.stderr.splitlines()[-1]
+        named = install("--from", "path", "--version", version, *where, releases=releases, path=found)
+        assert named.returncode == (0 if usable else 1), named.stderr
+        assert ("WARNING" in named.stderr) == (usable and not acceptable)
+    assert (tmp_path / "into" / "etcd").exists() == usable
 
 
-def test_an_old_one_is_taken_when_asked_for(tmp_path: Path, releases: Releases) -> None:
-    found = fake_etcd(tmp_path / "bin", "3.4.23")
-    done = install("--version", "3.4.23", "--into", str(tmp_path / "into"), releases=releases, path=found)
+def test_each_line_has_an_acceptable_release_pinned_for_both_processors() -> None:
+    assert len({checksum for _, _, checksum in CHECKSUMS}) == len(CHECKSUMS)
+    for line in LINES:
+        newest = newest_pinned(".".join(map(str, line.minor)))
+        assert (number_of(newest) or ()) >= line.minimum
+        assert [arch for version, arch, _ in CHECKSUMS if version == newest] == ["amd64", "arm64"]
+
+
+@pytest.mark.parametrize(("installed", "line"), [("3.4.23", "3.5"), ("3.5.27", "3.5"), ("3.6.2", "3.6")])
+def test_an_installed_etcd_gets_the_smallest_upgrade(
+    installed: str, line: str, tmp_path: Path, releases: Releases
+) -> None:
+    into = fake_etcd(tmp_path / "into", installed)
+    checksum = releases.publish(newest_pinned(line))
+    arguments = ("--into", str(into), "--sha256", checksum, "--from", "path,release")
+    done = install(*arguments, releases=releases, path=fake_etcd(tmp_path / "bin", "3.7.5"))
     assert done.returncode == 0, done.stderr
+    assert newest_pinned(line) in (into / "etcd").read_text()
+
+
+def test_a_published_checksum_does_not_override_a_pinned_one(tmp_path: Path, releases: Releases) -> None:
+    releases.publish(newest_pinned(PRODUCTION_LINE))
+    done = install("--sha256", "published", "--from", "release", "--into", str(tmp_path / "into"), releases=releases)
+    assert done.returncode == 1
+    assert "NOT installed" in done.stderr
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,43 @@
+"""A site of etcd releases in a folder, laid out like the official one."""
+
+import hashlib
+import platform
+import tarfile
+from pathlib import Path
+
+ARCH = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), "unknown")
+
+
+def fake_etcd(folder: Path, version: str) -> Path:
+    """Three commands that say that they are etcd of this version."""
+    folder.mkdir(parents=True, exist_ok=True)
+    for tool in ("etcd", "etcdctl", "etcdutl"):
+        (folder / tool).write_text(f"#!/bin/sh\necho 'etcd Version: {version}'\n")
+        (folder / tool).chmod(0o755)
+    return folder
+
+
+class Releases:
+    """A site of releases on disk, as curl can read it."""
+
+    def __init__(self, root: Path) -> None:
+        self.root = root
+        self.url = f"file://{root}"
+
+    def publish(self, version: str, really: str | None = None) -> str:
+        """Returns the archive's SHA-256. `really`: what the binary inside says of itself."""
+        return self.pack(version, fake_etcd(self.root / "build" / version, really or version))
+
+    def pack(self, version: str, binaries: Path) -> str:
+        """Publishes a folder as this release, with its SHA256SUMS. Returns the archive's SHA-256."""
+        archive = self.archive(version)
+        archive.parent.mkdir(parents=True)
+        with tarfile.open(archive, "w:gz", compresslevel=1) as tar:
+            tar.add(binaries, archive.name.removesuffix(".tar.gz"))
+        checksum = hashlib.sha256(archive.read_bytes()).hexdigest()
+        sums = f"{'0' * 64}  etcd-v{version}-darwin-{ARCH}.zip\n{checksum}  {archive.name}\n"
+        archive.with_name("SHA256SUMS").write_text(sums)
+        return checksum
+
+    def archive(self, version: str) -> Path:
+        return self.root / f"v{version}" / f"etcd-v{version}-linux-{ARCH}.tar.gz"
