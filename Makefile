@@ -14,10 +14,12 @@ SYSTEM_PYTHON = $(shell /usr/bin/python3 -c 'import ensurepip' 2>/dev/null && ec
 PYTHON ?= $(shell for p in $(SYSTEM_PYTHON) python3 python3.13 python3.12 python3.11; do \
 	command -v $$p >/dev/null && $$p -c 'import sys; sys.exit(sys.version_info < (3, 11))' && echo $$p && break; done)
 
-# Real etcd for the tests: the end-of-life line, one with the learner-promotion bug, and the one we stand for.
-ETCD_DIR := .cache/etcd
-ETCD_VERSIONS := 3.4.23 3.5.16 3.5.30
-ETCD_RELEASE := 3.5.27
+# tests/etcd_builds pins one release of each line of etcd. Labs, the demo, chaos runs and benchmarks run ETCD_LINE.
+GET_ETCD := tests/etcd_builds/get
+ETCD_LINES := $(sort $(patsubst tests/etcd_builds/%/go.mod,%,$(wildcard tests/etcd_builds/*/go.mod)))
+PRODUCTION_LINE := $(basename $(shell sed -n 's/^PINNED=//p' packer/install-etcd))
+export ETCD_LINE ?= $(PRODUCTION_LINE)
+export PATH := $(CURDIR)/.cache/go/bin:$(PATH)
 
 MIND := tests/model tests/decide tests/telemetry
 comma := ,
@@ -25,7 +27,7 @@ STEP = @printf '\n== %s\n' "$(1)"
 
 .PHONY: help
 help: ## list the targets
-	@awk -F':.*## ' '/^[a-z-]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: setup
 setup: $(VENV)/.ready ## create .venv with everything for tests and the lab
@@ -41,14 +43,8 @@ $(VENV)/.ready: pyproject.toml requirements-dev.lock
 	@touch $@
 
 .PHONY: etcd
-etcd: ## fetch the etcd binaries the tests run against, into .cache/etcd
-	@mkdir -p $(ETCD_DIR)
-	@for version in $(ETCD_VERSIONS); do \
-		packer/install-etcd --version $$version --into $(ETCD_DIR)/$$version 2>$(ETCD_DIR)/install.log || \
-			{ echo "etcd $$version cannot be had here (see $(ETCD_DIR)/install.log); its tests are skipped"; rmdir $(ETCD_DIR)/$$version 2>/dev/null || true; }; \
-	done
-	@[ -x $(ETCD_DIR)/$(lastword $(ETCD_VERSIONS))/etcd ] || \
-		packer/install-etcd --version $(ETCD_RELEASE) --into $(ETCD_DIR)/$(ETCD_RELEASE)
+etcd: ## fetch or build one etcd of each line, into .cache/etcd
+	@$(GET_ETCD)
 
 # It wants nothing of its package but itself, and libc. A machine whose package lists are old or empty, as a container's
 # are, gets lists of our own from the sources that it is set up with. Works as anybody.
@@ -70,36 +66,62 @@ promtool: ## fetch promtool, for the tests of docs/alerts.yaml, into .cache/prom
 SEED := 1
 DRAWN := --randomly-seed=$(SEED) --hypothesis-seed=$(SEED)
 
+# What was skipped scrolls away, so `make test` repeats it at its end.
+TEST_LOG := .cache/test.log
+LOGGED := | tee -a $(TEST_LOG)
+
 .PHONY: test
 test: setup ## everything that must hold: lint, types, layers, unit tests with coverage, the lab
 	$(call STEP,etcd and promtool: binaries for the tests)
 	@$(MAKE) etcd promtool
-	@$(MAKE) lint types
-	$(call STEP,model, decide, telemetry: every branch of the mind)
-	@$(BIN)/python -m pytest -q $(DRAWN) -n 2 $(MIND) --cov=agent.model --cov=agent.decide --cov-report= --cov-fail-under=100
+	@mkdir -p .cache && $(MAKE) lint types | tee $(TEST_LOG)
+	$(call STEP,model$(comma) decide$(comma) telemetry: every branch of the decision logic)
+	@$(BIN)/python -m pytest -q $(DRAWN) -n 2 $(MIND) --cov=agent.model --cov=agent.decide --cov-report= --cov-fail-under=100 $(LOGGED)
 	$(call STEP,everything else that needs no etcd: properties$(comma) simulation$(comma) settings$(comma) telemetry$(comma) the doors)
 	@$(BIN)/python -m pytest -q $(DRAWN) -n 3 -m "not lab and not etcd and not delivery and not long" \
-		$(foreach folder,$(MIND),--ignore=$(folder))
+		$(foreach folder,$(MIND),--ignore=$(folder)) $(LOGGED)
 	$(call STEP,etcd and lab tests: real etcd$(comma) emulated AWS$(comma) the real agent$(comma) with the printed IAM policy in force)
-	@LAB_ENFORCES_IAM=1 $(BIN)/python -m pytest -q $(DRAWN) -n 3 --dist worksteal -m "(lab or etcd) and not long"
+	@LAB_ENFORCES_IAM=1 $(BIN)/python -m pytest -q $(DRAWN) -n 3 --dist worksteal -m "(lab or etcd) and not long" $(LOGGED)
+	$(call STEP,ran on these versions; labs that name no line on $(ETCD_LINE))
+	@$(GET_ETCD)
+	@grep '^SKIPPED' $(TEST_LOG) || echo "nothing was skipped"
+	@echo "not part of this run: make long, chaos, mutants, delivery, terraform"
+
+LONG := $(BIN)/python -m pytest -q -n 2 --dist worksteal
 
 .PHONY: long
-long: setup ## what `make test` shows once, again and at more length
-	@$(MAKE) etcd
-	@$(BIN)/python -m pytest -q -n 2 --dist worksteal -m long
+long: setup ## what `make test` leaves out: long-unit, long-contracts, and long-lab on each line (hours)
+	@failed=; for part in long-unit long-contracts $(foreach line,$(ETCD_LINES),'long-lab ETCD_LINE=$(line)'); do \
+		printf '\n== %s\n' "$$part"; $(MAKE) $$part || failed+=" [make $$part]"; \
+	done; [ -z "$$failed" ] || { echo "failed:$$failed"; exit 1; }
+
+.PHONY: long-unit
+long-unit: setup ## the long tests that need no etcd: more seeds of the simulation
+	@$(LONG) -m "long and not etcd and not lab"
+
+.PHONY: long-contracts
+long-contracts: setup etcd ## the long contracts, and the others on the older lines
+	@$(LONG) -m "long and etcd and not lab"
+
+.PHONY: long-lab
+long-lab: setup etcd ## the long lab tests; on another line than the image's (ETCD_LINE=3.7), all lab tests
+	@$(LONG) -m "lab$(if $(filter $(PRODUCTION_LINE),$(ETCD_LINE)), and long)"
 
 .PHONY: unit
 unit: setup ## only the tests that need no etcd
 	@$(BIN)/python -m pytest -q -n 2 -m "not lab and not etcd and not delivery and not long"
 
 .PHONY: lint
-lint: setup ## ruff, the layers, shellcheck where it is installed
+lint: setup ## ruff, the layers, shellcheck and gofmt where they are installed
 	$(call STEP,lint: ruff)
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
 	$(call STEP,layers: import-linter)
 	@$(BIN)/lint-imports --no-logo --cache-dir .cache/import-linter
-	@if command -v shellcheck >/dev/null; then printf '\n== lint: shellcheck\n'; shellcheck packer/install-etcd packer/image/provision packer/image/check .ci/run; fi
+	$(call STEP,lint: shellcheck and gofmt)
+	@if command -v shellcheck >/dev/null; then shellcheck packer/install-etcd packer/image/provision packer/image/check .ci/* $(GET_ETCD); \
+		else echo "SKIPPED shellcheck: not installed"; fi
+	@if command -v gofmt >/dev/null; then gofmt -d tests | { ! grep ''; }; else echo "SKIPPED gofmt: not installed"; fi
 
 .PHONY: types
 types: setup ## mypy --strict
@@ -112,9 +134,9 @@ format: setup ## let ruff format and mend what it safely can
 	@$(BIN)/ruff format .
 
 .PHONY: demo
-demo: setup ## a cluster forms, loses its leader, grows, loses its majority: in the lab, with a timeline
-	@$(MAKE) etcd
-	@$(BIN)/etcd-asg-agent lab demo
+demo: setup ## a cluster forms, loses its leader, grows, loses its majority: in the lab, with a timeline (ETCD_LINE=3.7)
+	@$(GET_ETCD) $(ETCD_LINE)
+	@$(BIN)/etcd-asg-agent lab demo --etcd "$$($(GET_ETCD) --folder $(ETCD_LINE))/etcd"
 
 SEEDS ?= 1000
 FIRST ?= 0
@@ -125,8 +147,8 @@ simulate: setup ## SEEDS=1000 FIRST=0 JOBS=2: whole fleets in virtual time, each
 	@$(BIN)/python -m tests.simulation --seeds $(SEEDS) --first $(FIRST) --jobs $(JOBS)
 
 .PHONY: chaos
-chaos: setup ## real etcd broken in every way we know (CASE=name,name TIMES=3, RANDOM_MINUTES=60 SEED=7)
-	@$(MAKE) etcd
+chaos: setup ## real etcd broken in every way we know (CASE=name,name TIMES=3, RANDOM_MINUTES=60 SEED=7, ETCD_LINE=3.7)
+	@$(GET_ETCD) $(ETCD_LINE)
 	@$(BIN)/python -m tests.chaos --case '$(CASE)' --times $(or $(TIMES),1) --random $(or $(RANDOM_MINUTES),0) --seed $(SEED)
 
 .PHONY: packages
@@ -141,7 +163,7 @@ BY_TERRAFORM := $(wildcard tests/delivery/test_terraform*.py tests/delivery/test
 
 .PHONY: delivery
 delivery: setup ## the built package and the image on a booted Debian (needs root, mmdebstrap, systemd-container; minutes)
-	@$(MAKE) etcd
+	@$(GET_ETCD) $(ETCD_LINE)
 	@[ -d $(DELIVERY)/tree ] || { mkdir -p $(DELIVERY) && rm -rf $(DELIVERY)/tree.new && \
 		mmdebstrap --quiet --variant=minbase --include=$(TREE) bookworm $(DELIVERY)/tree.new && \
 		mv $(DELIVERY)/tree.new $(DELIVERY)/tree; }
@@ -161,8 +183,9 @@ awscli: setup ## fetch the AWS CLI that snapshots are measured beside, into .cac
 		$(AWSCLI)/bin/python -m pip install --quiet --disable-pip-version-check awscli==1.46.3; }
 
 .PHONY: bench
-bench: setup ## how fast it forms, replaces and promotes, beside bare etcd
-	@$(MAKE) etcd awscli
+bench: setup ## how fast it forms, replaces and promotes, beside bare etcd (ETCD_LINE=3.7)
+	@$(GET_ETCD) $(ETCD_LINE)
+	@$(MAKE) awscli
 	@$(BIN)/python -m tests.bench
 
 JOBS ?= 2
@@ -174,12 +197,13 @@ mutants: setup ## the agent made wrong on purpose, one rule at a time: each time
 
 .PHONY: terraform
 terraform: setup ## the Terraform example, its quickstart page and aws-check against the emulated AWS (needs terraform; minutes)
-	@$(MAKE) etcd awscli
+	@$(GET_ETCD) $(ETCD_LINE)
+	@$(MAKE) awscli
 	@$(BIN)/python -m pytest -q -m delivery $(BY_TERRAFORM)
 
 .PHONY: aws-check
 aws-check: setup ## the Terraform example on a real AWS account, and away again: asks before it spends money (CHECK=--help)
-	@$(MAKE) etcd
+	@$(GET_ETCD) $(ETCD_LINE)
 	@$(BIN)/python -m tests.aws_check $(CHECK)
 
 COMPILE := uv pip compile pyproject.toml --quiet --universal --python-version 3.11 --generate-hashes --upgrade \

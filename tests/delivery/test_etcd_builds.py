@@ -1,0 +1,114 @@
+"""`make etcd`: where the tests' binaries come from, and what an interrupted or impossible run leaves."""
+
+import os
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from agent.model import versions
+from tests.delivery.releases import Releases, fake_etcd
+from tests.etcd_versions import BUILDS, LINES, pinned
+
+LINE = LINES[-1]
+VERSION = pinned(LINE)
+
+
+class Machine:
+    """An empty store of binaries, an empty site of releases, and a folder at the front of PATH."""
+
+    def __init__(self, root: Path) -> None:
+        self.store, self.bin, self.releases = root / "store", root / "bin", Releases(root / "releases")
+        self.folder = self.store / VERSION
+        self.bin.mkdir()
+
+    def command(self, name: str, script: str) -> None:
+        (self.bin / name).write_text(f"#!/bin/sh\n{script}\n")
+        (self.bin / name).chmod(0o755)
+
+    def run(self, *command: str | Path) -> subprocess.CompletedProcess[str]:
+        own = {"ETCD_VERSIONS_DIR": str(self.store), "ETCD_RELEASE_URL": self.releases.url, "MAKEFLAGS": ""}
+        environment = os.environ | own | {"PATH": f"{self.bin}:{os.environ['PATH']}"}
+        return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+
+    def get(self, line: str = LINE) -> subprocess.CompletedProcess[str]:
+        return self.run(BUILDS / "get", line)
+
+
+@pytest.fixture
+def machine(tmp_path: Path) -> Machine:
+    return Machine(tmp_path)
+
+
+def test_every_supported_line_is_tested_at_an_acceptable_patch() -> None:
+    for line, supported in zip(LINES, versions.LINES, strict=True):
+        number = tuple(map(int, pinned(line).split(".")))
+        assert number[:2] == supported.minor
+        assert number >= supported.minimum
+
+
+def test_the_release_is_taken_and_kept(machine: Machine) -> None:
+    machine.releases.publish(VERSION)
+    with ThreadPoolExecutor() as pool:
+        runs = list(pool.map(machine.get, [LINE] * 3))
+    machine.releases.archive(VERSION).unlink()
+    for done in (*runs, machine.get()):
+        assert (done.returncode, done.stdout, done.stderr) == (0, f"etcd {VERSION} (release build)\n", "")
+
+
+def test_incomplete_folders_are_replaced(machine: Machine) -> None:
+    machine.releases.publish(VERSION)
+    for folder in (machine.folder, machine.store / ".new" / VERSION):
+        (fake_etcd(folder, VERSION) / "etcdutl").unlink()
+    assert machine.get().returncode == 0
+    assert sorted(each.name for each in machine.folder.iterdir()) == ["etcd", "etcdctl", "etcdutl"]
+
+
+def test_a_damaged_release_ends_the_run(machine: Machine) -> None:
+    machine.releases.publish(VERSION)
+    machine.releases.archive(VERSION).write_bytes(b"damaged")
+    done = machine.get()
+    assert done.returncode == 1
+    assert "does not have the checksum" in done.stderr
+    assert not machine.folder.exists()
+
+
+@pytest.mark.parametrize(
+    ("go", "said"),
+    [
+        ("exit 127", "(found: none that works). Install Go"),
+        ("echo go1.19.8", "(found: go1.19.8). Install Go"),
+        ('[ "$1" = env ] && echo go1.100.0', "see Go's message"),
+    ],
+)
+def test_without_a_release_and_a_working_go_it_fails(machine: Machine, go: str, said: str) -> None:
+    machine.command("go", go)
+    done = machine.get()
+    assert done.returncode == 1
+    assert said in done.stderr
+    assert not machine.folder.exists()
+
+
+def test_another_version_in_the_folder_is_an_error(machine: Machine) -> None:
+    fake_etcd(machine.folder, "3.4.23")
+    done = machine.get()
+    assert done.returncode == 1
+    assert f"is not etcd {VERSION}" in done.stderr
+
+
+def test_an_unknown_line_is_an_error(machine: Machine) -> None:
+    done = machine.get("3.4")
+    assert done.returncode == 1
+    assert " ".join(LINES) in done.stderr
+
+
+def test_make_demo_gets_one_version_and_runs_that_one(machine: Machine) -> None:
+    for line in LINES:
+        machine.releases.publish(pinned(line))
+    machine.command("etcd-asg-agent", 'echo "$@"')
+    done = machine.run(
+        "make", "-C", BUILDS.parents[1], "-o", "setup", "demo", f"BIN={machine.bin}", f"ETCD_LINE={LINE}"
+    )
+    assert f"lab demo --etcd {machine.folder}/etcd\n" in done.stdout, done.stderr
+    assert list(machine.store.glob("*/etcd")) == [machine.folder / "etcd"]
