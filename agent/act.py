@@ -21,6 +21,7 @@ from agent.model.actions import (
     CreateGeneration,
     DeregisterTarget,
     Disarm,
+    EndDowngrade,
     ExpireSnapshots,
     FileReport,
     HeartbeatHook,
@@ -56,7 +57,7 @@ from agent.world.doors import Bucket, Certificates, Cloud, Etcd, Host, World
 
 DONE = Result(Outcome.DONE)
 
-ToTheCluster = AddLearner | PromoteMember | UpdatePeerUrl | MoveLeader | Disarm | Compact
+ToTheCluster = AddLearner | PromoteMember | UpdatePeerUrl | MoveLeader | Disarm | Compact | EndDowngrade
 OnThisInstance = StampIdentity | StartEtcd | StopEtcd | Quarantine | PutInPlace | ReloadEtcd
 OfTheGroup = CompleteHook | LetRootBeReplaced | HeartbeatHook | AskToBeReplaced | ProtectFromScaleIn
 InTheBucket = FileReport | CreateGeneration | WriteClaim | WriteFormed | MarkBad | ExpireSnapshots
@@ -82,7 +83,7 @@ def _effect(world: World, action: Action, o: Observation) -> Result:
             return _done(lambda: _prepare(world.host, action))
         case RemoveMember(member=member):
             return _remove(world.etcd, member, o)
-        case AddLearner() | PromoteMember() | UpdatePeerUrl() | MoveLeader() | Disarm() | Compact():
+        case AddLearner() | PromoteMember() | UpdatePeerUrl() | MoveLeader() | Disarm() | Compact() | EndDowngrade():
             return _done(lambda: _change(world.etcd, action, o))
         case CompleteHook() | LetRootBeReplaced() | HeartbeatHook() | AskToBeReplaced() | ProtectFromScaleIn():
             return _done(lambda: _ask_of_the_group(world.cloud, action))
@@ -200,6 +201,8 @@ def _change(etcd: Etcd, action: ToTheCluster, o: Observation) -> None:
             etcd.update_peer_url(endpoint, member, url)
         case MoveLeader(to=member):
             etcd.move_leader(endpoint, member)
+        case EndDowngrade():
+            etcd.cancel_downgrade(endpoint)
         case Disarm(alarm=alarm):
             etcd.disarm(endpoint, alarm)
         case Compact(revision=revision):

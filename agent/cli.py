@@ -138,6 +138,12 @@ def _add_hold(commands: Commands) -> None:
     hold_cli.add_parser(commands)
 
 
+def _add_upgrade(commands: Commands) -> None:
+    from agent import upgrade_cli
+
+    upgrade_cli.add_parser(commands)
+
+
 def _add_iam(commands: Commands) -> None:
     from agent import iam_cli
 
@@ -177,6 +183,7 @@ COMMANDS: Mapping[str, Callable[[Commands], None]] = {
     "snapshot": _add_snapshot,
     "recover": _add_recover,
     "hold": _add_hold,
+    "upgrade": _add_upgrade,
     "config": _add_config,
     "iam-policy": _add_iam,
     "doctor": _add_doctor,

@@ -15,9 +15,9 @@ from urllib.parse import urlsplit
 from agent.decide import Ask, worth_asking
 from agent.decide.attention import ails, may_be_the_last
 from agent.decide.seeding import manifest_wanted
-from agent.decide.upgrading import wants_a_snapshot_first
+from agent.decide.upgrading import changes_the_version, wants_a_snapshot_first
 from agent.model.cluster import Answers, Membership, MemberStatus
-from agent.model.disk import Data, Disk, EtcdProcess, EtcdRunning, Stage
+from agent.model.disk import Data, Disk, EtcdRunning, Stage
 from agent.model.faults import Refused, Unavailable
 from agent.model.fleet import Fleet
 from agent.model.generation import FIRST, Formed, GenerationRecord
@@ -27,6 +27,7 @@ from agent.model.memory import Memory, groups_are_due
 from agent.model.observation import BucketVerdict, Me, Observation
 from agent.model.policy import Policy
 from agent.model.unlisted import described
+from agent.model.versions import panics_on_v2_requests
 from agent.world.doors import World
 
 T = TypeVar("T")
@@ -97,13 +98,12 @@ def _near(world: World, me: Me, policy: Policy) -> Observation:
         leader_seen = _leader_seen(world, disk, local, policy.metrics_url(me.private_ip))
         if isinstance(local, MemberStatus) and not local.is_learner and local.leader is not None:
             membership = ask(lambda: world.etcd.membership(endpoint))
-    return Observation(
+    o = Observation(
         now=now,
         nonce=nonce,
         me=me,
         disk=disk,
         etcd_version=etcd_version,
-        data_version=_data_version(world, disk, process),
         process=process,
         work=work,
         issued=NOT_ASKED if world.certificates is None else ask(world.certificates.issued),
@@ -111,13 +111,18 @@ def _near(world: World, me: Me, policy: Policy) -> Observation:
         leader_seen=leader_seen,
         membership=membership,
     )
+    return _with_data_versions(world, o)
 
 
-def _data_version(world: World, disk: Disk | Unknown, process: EtcdProcess | Unknown) -> str | Unknown | None:
-    """Only before a start: while etcd runs, its version fits."""
-    if isinstance(process, EtcdRunning | Unknown) or isinstance(disk, Unknown):
-        return NOT_ASKED
-    return ask(world.host.data_version) if disk.data is Data.PRESENT else None
+def _with_data_versions(world: World, o: Observation) -> Observation:
+    """What wrote this instance's data. Read only before a start: while etcd runs, its version fits."""
+    if isinstance(o.process, EtcdRunning | Unknown) or isinstance(o.disk, Unknown):
+        return o
+    if o.disk.data is not Data.PRESENT:
+        return replace(o, data_version=None)
+    o = replace(o, data_version=ask(world.host.data_version), last_started=ask(world.host.last_started))
+    at_risk = panics_on_v2_requests(str(o.etcd_version)) and changes_the_version(o)
+    return replace(o, v2_requests=ask(world.host.v2_requests)) if at_risk else o
 
 
 def _leader_seen(world: World, disk: Disk | Unknown, local: MemberStatus | Unknown, metrics_url: str) -> bool | Unknown:

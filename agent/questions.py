@@ -166,6 +166,7 @@ def status_lines(seen: Mapping[str, Any]) -> Iterator[str]:
     work = observation.get("work") or {}
     if work.get("state") == "working":
         yield from _labelled("work", [f"{work['task']}, {work['bytes_done'] / 1e6:.0f} MB so far"])
+    yield from _labelled("etcd version", seen.get("version_notes") or ())
     yield from _hazard_lines(seen.get("hazards") or {})
     unknown = {name: value["unknown"] for name, value in observation.items() if _is_unknown(value)}
     yield from _labelled("unknown", [f"{name}: {each['why']} {each['detail']}" for name, each in unknown.items()])

@@ -382,6 +382,7 @@ def policy(settings: Settings) -> Policy:
         bump_revision=snapshots.bump_revision,
         metrics_port=settings.etcd.metrics_port,
         quota_bytes=settings.etcd.quota_backend_bytes,
+        etcd_extra=settings.etcd.extra,
         defragment=settings.maintenance.defragment,
         defragment_size=settings.maintenance.defragment_size,
         defragment_share=settings.maintenance.defragment_percent / 100,

@@ -15,7 +15,8 @@ from pathlib import Path
 AGENT = Path(__file__).resolve().parents[1] / "agent"
 FILLED_IN = "…"
 OF_OBSTACLES = {"DISK": "DISK_FAILS", "FULL": "DISK_FULL", "PORT": "PORT_TAKEN", "BINARY": "WRONG_ETCD"}
-COMMANDS = ("questions", "recover_cli", "snapshot_cli", "wiring")
+COMMANDS = ("questions", "recover_cli", "snapshot_cli", "upgrade_cli", "wiring")
+PASSED_ON = "kind"  # `problem.kind`: the words stand where the `Problem` is made
 LEVELS = frozenset({"warning", "error", "exception", "critical"})
 
 
@@ -30,12 +31,22 @@ class Saying:
 
 def calls() -> list[Saying]:
     """Every `CallHuman` of the rules."""
-    return [each for room in _rooms("decide") for each in room.calls()]
+    return [
+        each
+        for room in _rooms("decide")
+        for each in (*room.calls(), *room.problems("Reason"))
+        if each.about != PASSED_ON
+    ]
 
 
 def waits() -> list[Saying]:
     """Every `Wait` of the rules."""
-    return [each for room in _rooms("decide") for each in room.waits()]
+    return [
+        each
+        for room in _rooms("decide")
+        for each in (*room.waits(), *room.problems("Blocker"))
+        if each.about != PASSED_ON
+    ]
 
 
 def unsound_buckets() -> list[Saying]:
@@ -97,6 +108,14 @@ class _Room:
                     spoken.append((inner.args[0], node.args[1]))
             for blocker, why in spoken:
                 yield from (Saying(_member(blocker), each) for each in self._texts(why, scope))
+
+    def problems(self, kind: str) -> Iterator[Saying]:
+        """As `Problem(Reason.X, fact, fix)` or `Problem(Blocker.X, fact, fix)`."""
+        for scope in self._functions.values():
+            for about, fact, fix in (node.args for node in _own_calls(scope, "Problem")):
+                if isinstance(about, ast.Attribute) and _is_name(about.value, kind):
+                    fixes = self._texts(fix, scope)
+                    yield from (Saying(about.attr, each, hint) for each in self._texts(fact, scope) for hint in fixes)
 
     def unsound(self) -> Iterator[Saying]:
         for scope in self._functions.values():

@@ -14,7 +14,16 @@ from agent.decide.draining import SHORT
 from agent.decide.promoting import voters_wanted
 from agent.decide.protecting import is_unsure
 from agent.decide.recovering import STAY_DOWN
-from agent.decide.snapshotting import DRILL_AGAIN, age_of_the_last, is_turn, is_up_to_date, newest_of, turn_of
+from agent.decide.snapshotting import (
+    DRILL_AGAIN,
+    age_of_the_last,
+    is_too_new,
+    is_turn,
+    is_up_to_date,
+    newest_of,
+    turn_of,
+)
+from agent.decide.upgrading import changes_the_version
 from agent.model.certificates import Issued
 from agent.model.cluster import Membership, MemberStatus, quorum_of
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
@@ -143,6 +152,8 @@ def _snapshots_every(near: Observation, memory: Memory, policy: Policy) -> timed
         return policy.patient_interval  # what is in a snapshot may be compacted away
     if isinstance(near.work, Ended) and memory.snapshots_read_at < near.work.at <= near.now:
         return timedelta(0)  # what it made is to be seen, and what it made superfluous
+    if is_too_new(memory.manifest, [near.local]):
+        return policy.patient_trouble_interval  # `status` warns of it until an older version has taken one
     age += near.now - memory.snapshots_read_at
     if not is_turn(near, memory, policy, age, turn) or is_up_to_date(near.local, memory.manifest, newest):
         return STILL_THERE if turn == 0 else None
@@ -290,12 +301,15 @@ def is_spare(near: Observation, memory: Memory) -> bool:
 
 
 def _restarts_in_place(near: Observation) -> bool:
-    """Needs nothing of EC2: its data, its address and its generation are its own."""
+    """Needs nothing of EC2: its data, its address and its generation are its own.
+
+    Another etcd version is checked against the other members, and after a reboot only EC2 says where they are.
+    """
     if not isinstance(near.disk, Disk) or near.disk.identity is None:
         return False
     moved = near.disk.identity.peer_url != near.me.peer_url
     learner = isinstance(near.local, MemberStatus) and near.local.is_learner
-    return near.disk.data is Data.PRESENT and not moved and not learner
+    return near.disk.data is Data.PRESENT and not moved and not learner and not changes_the_version(near)
 
 
 def _has_data(near: Observation) -> bool:

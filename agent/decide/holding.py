@@ -31,6 +31,7 @@ from agent.model.actions import (
     Decision,
     DeregisterTarget,
     Disarm,
+    EndDowngrade,
     ExpireSnapshots,
     FileReport,
     HeartbeatHook,
@@ -109,7 +110,7 @@ def is_held_back(action: Action, disk: Disk) -> bool:
             return True
         case CreateGeneration() | WriteClaim() | PutInPlace() | MarkBad() | CompleteHook() | AskToBeReplaced():
             return True
-        case CreateAuthority() | ReloadEtcd() | LetRootBeReplaced():
+        case CreateAuthority() | ReloadEtcd() | LetRootBeReplaced() | EndDowngrade():
             return True
         case StampIdentity(identity=identity, ends=ends):
             return ends or identity.stage not in (Stage.MEMBER, Stage.FENCED)  # a step of founding, joining or leaving

@@ -18,6 +18,7 @@ from agent.model.actions import (
     Blocker,
     CallHuman,
     Decision,
+    EndDowngrade,
     Launch,
     Reason,
     RemoveMember,
@@ -25,7 +26,7 @@ from agent.model.actions import (
     StartEtcd,
     WriteClaim,
 )
-from agent.model.cluster import Member, Membership
+from agent.model.cluster import Member, Membership, MemberStatus
 from agent.model.disk import Data, Identity, Stage
 from agent.model.generation import Claim, GenerationRecord
 from agent.model.known import Unknown
@@ -89,11 +90,20 @@ def _start_joined(s: Situation, identity: Identity, membership: Membership) -> D
         return do(StampIdentity(fresh), f"our entry {identity.member_id} is gone, or somebody else's: ask anew")
     if entry.started:
         return _remove_own(s, entry, membership, "it has run, and its disk is gone")
+    if _is_downgrading(s):
+        # The cluster's version stays down: etcd does not raise it while an entry is unstarted or runs the older line.
+        return do(EndDowngrade(), "etcd lets no member join while its downgrade is enabled")
     cluster = [
         (str(each.name or each.id), url) for each in membership.members if each != entry for url in each.peer_urls
     ]
     launch = Launch(s.me.instance, s.me.peer_url, "existing", "", ((s.me.instance, s.me.peer_url), *cluster))
     return do(StartEtcd(launch), f"the cluster holds the entry {entry.id} for us")
+
+
+def _is_downgrading(s: Situation) -> bool:
+    """By the members that see a leader: one that is cut off would report a cancelled downgrade for ever."""
+    said = (each for each in s.o.answers.of.values() if isinstance(each, MemberStatus))
+    return any(each.downgrade_to and each.sees_a_leader for each in said)
 
 
 def _add(s: Situation, identity: Identity, membership: Membership) -> Decision:

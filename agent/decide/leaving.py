@@ -59,6 +59,7 @@ from agent.decide.promoting import has_its_voters, voters_wanted
 from agent.decide.removing import quorum_survives_without
 from agent.decide.situation import Situation, do, wait
 from agent.decide.snapshotting import take_snapshot
+from agent.decide.upgrading import check_a_newcomer
 from agent.model.actions import (
     BeginTask,
     Blocker,
@@ -287,7 +288,7 @@ def arrive(s: Situation) -> Decision | None:
     if not s.running:
         spare = _spare_without_end(s, membership)
         why = f"the voters are complete, and {spare} is their spare: this instance joins when one of them goes"
-        return None if spare is None else do(CompleteHook(Transition.LAUNCHING), why)
+        return None if spare is None else check_a_newcomer(s) or do(CompleteHook(Transition.LAUNCHING), why)
     entry = s.own_entry(membership)
     if entry is None or not isinstance(s.o.local, MemberStatus) or s.o.local.leader is None:
         return None

@@ -25,6 +25,7 @@ from agent.model.actions import (
     Decision,
     DeregisterTarget,
     Disarm,
+    EndDowngrade,
     ExpireSnapshots,
     FileReport,
     HeartbeatHook,
@@ -84,7 +85,7 @@ HARMLESS = (
 )
 """What an operator's hold does not hold back."""
 
-OnTheCluster = MembershipChange | MoveLeader | Disarm | Compact
+OnTheCluster = MembershipChange | MoveLeader | Disarm | Compact | EndDowngrade
 OnThisInstance = StopEtcd | Quarantine | StampIdentity | StartEtcd | PutInPlace | BeginTask
 
 
@@ -95,8 +96,8 @@ def object_to(decision: Decision, o: Observation, memory: Memory) -> tuple[str, 
 
 def _to_the_action(decision: Decision, o: Observation, memory: Memory) -> tuple[str, ...]:
     match decision.action:
-        case RemoveMember() | AddLearner() | PromoteMember() | UpdatePeerUrl() | MoveLeader() | Disarm() | Compact():
-            return _to_changing_the_cluster(decision.action, o, memory)
+        case action if isinstance(action, OnTheCluster):
+            return _to_changing_the_cluster(action, o, memory)
         case CompleteHook() | LetRootBeReplaced():
             return _to_answering(decision.action, o, memory)
         case PublishRecords(records=records):
@@ -138,6 +139,8 @@ def _to_changing_the_cluster(action: OnTheCluster, o: Observation, memory: Memor
             return _to_updating(action, o)
         case MoveLeader(to=member):
             return _to_moving_the_lead(member, o)
+        case EndDowngrade():
+            return _to_ending_a_downgrade(o)
         case Disarm(alarm=alarm):
             return _to_disarming(alarm, o, memory)
         case Compact(revision=revision):
@@ -347,8 +350,14 @@ def _to_adding(o: Observation) -> tuple[str, ...]:
     )
 
 
+def _to_ending_a_downgrade(o: Observation) -> tuple[str, ...]:
+    """Without a member of unknown version in the list, etcd would raise the cluster's version again at once."""
+    members = o.membership.members if isinstance(o.membership, Membership) else ()
+    return failing(our_entry_is_unstarted=any(o.me.peer_url in each.peer_urls and not each.name for each in members))
+
+
 def _is_outrun(o: Observation) -> bool:
-    """Every voter says that it runs a newer minor version than what is installed here: etcd would not let it in."""
+    """Every voter keeps its data in the format of a newer minor version than the installed one."""
     ours = number_of(o.etcd_version) if isinstance(o.etcd_version, str) else None
     voters = (
         [each.id for each in o.membership.members if not each.is_learner]
@@ -356,7 +365,9 @@ def _is_outrun(o: Observation) -> bool:
         else []
     )
     said = [o.answers.of.get(each) for each in voters]
-    theirs = [number_of(each.version) if isinstance(each, MemberStatus) else None for each in said]
+    theirs = [
+        number_of(each.storage_version or each.version) if isinstance(each, MemberStatus) else None for each in said
+    ]
     return ours is not None and bool(theirs) and all(each is not None and each[:2] > ours[:2] for each in theirs)
 
 

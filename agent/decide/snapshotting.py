@@ -9,13 +9,14 @@ waited for in the same order, however old the newest is by then, or all would st
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from datetime import timedelta
 
 from agent.decide import archiving
 from agent.decide.seeding import best_snapshot, in_history
 from agent.decide.situation import Situation, do
 from agent.model.actions import BeginTask, Decision, ExpireSnapshots
-from agent.model.cluster import Membership, MemberStatus
+from agent.model.cluster import Membership, MemberStatus, is_newer_minor
 from agent.model.generation import GenerationRecord
 from agent.model.ids import MemberId
 from agent.model.known import Unknown
@@ -91,7 +92,18 @@ def _is_due(s: Situation, record: GenerationRecord, listed: tuple[Listed, ...], 
     if newest is None or age is None:
         since = s.memory.serving_since
         return since is not None and s.o.now - since >= patience_of(turn, s.policy)
+    if is_too_new(s.o.manifest, s.o.answers.of.values()) and s.o.beside_the_leader:
+        return True  # a downgrade has ended, and no member could restore the newest
     return is_turn(s.o, s.memory, s.policy, age, turn) and not is_up_to_date(s.o.local, s.o.manifest, newest)
+
+
+def is_too_new(manifest: Manifest | Unknown | None, members: Collection[MemberStatus | Unknown]) -> bool:
+    """Whether all these members answer, and run an older minor version than the one that took this snapshot."""
+    if not isinstance(manifest, Manifest) or not members:
+        return False
+    return all(
+        isinstance(each, MemberStatus) and is_newer_minor(manifest.etcd_version, each.version) for each in members
+    )
 
 
 def patience_of(turn: int, policy: Policy) -> timedelta:

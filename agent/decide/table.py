@@ -98,6 +98,7 @@ RULES: tuple[Rule, ...] = (
     Rule("promote-myself", promoting.promote_myself),
     Rule("miss-authority-blind", certifying.miss_it_where_nobody_answers),
     Rule("wait-for-quorum", recovering.wait_for_quorum),
+    Rule("check-first-version", upgrading.check_the_first_cluster),
     Rule("found", assembling.found_the_first_generation),
     Rule("start-as-founder", founding.start_as_a_founder),
     Rule("give-up-seat", recovering.give_up_a_seat),

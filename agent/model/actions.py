@@ -68,7 +68,9 @@ class Reason(StrEnum):
     UNNAMED_DATA = "unnamed-data"  # damaged before etcd told which member it is
     UNFIT_INSTANCE = "unfit-instance"  # no member lives here for long
     DOWNGRADE = "downgrade"  # an older etcd than the cluster's version
-    UPGRADE_PATH = "upgrade-path"  # a newer one that is more than a step away
+    UPGRADE_PATH = "upgrade-path"  # a newer one before which another step has to come
+    UNSAFE_VERSION = "unsafe-version"  # an etcd that must not be used
+    UNFIT_FLAG = "unfit-flag"  # the installed etcd refuses a flag of `[etcd] extra`, or an upgrade would lose one
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,6 +196,11 @@ class MoveLeader:
     """Hand the lead to this voter."""
 
     to: MemberId
+
+
+@dataclass(frozen=True, slots=True)
+class EndDowngrade:
+    """Cancel etcd's downgrade: no member can join while it is enabled."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -338,6 +345,7 @@ Action = (
     | RemoveMember
     | UpdatePeerUrl
     | MoveLeader
+    | EndDowngrade
     | CompleteHook
     | LetRootBeReplaced
     | HeartbeatHook

@@ -88,6 +88,8 @@ class MemberStatus:
     revision: int
     errors: tuple[str, ...] = ()
     db_size_in_use_bytes: int = 0
+    storage_version: str = ""  # the format of its data, which follows the cluster's version; "" before etcd 3.6
+    downgrade_to: str = ""  # the target of an enabled downgrade; "" without one, and before etcd 3.6
 
     @property
     def leads(self) -> bool:

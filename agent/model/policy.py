@@ -41,6 +41,7 @@ class Policy:
     bump_revision: int = 1_000_000_000  # added to revisions at a restore, so that watchers notice; 0: not at all
     metrics_port: int = 2381
     quota_bytes: int = 2 << 30  # etcd's --quota-backend-bytes
+    etcd_extra: tuple[tuple[str, str], ...] = ()  # the operator's own flags for etcd
     defragment: bool = True
     defragment_size: int = 100 << 20  # bytes; a smaller database is left as it is
     defragment_share: float = 0.5  # of it that is not in use

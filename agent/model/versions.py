@@ -35,8 +35,8 @@ BUMPS_SINCE: Number = (3, 5, 10)
 PROMOTIONS_ARE_KEPT: Number = (3, 5, 26)
 """Before this patch of 3.5 the database may still list a promoted voter as a learner, and 3.6 goes by the database."""
 
-DOWNGRADES_SINCE: Minor = (3, 6)
-"""The oldest line that can be downgraded."""
+READS_V2_REQUESTS: Number = (3, 7, 4)
+"""Earlier patches of 3.7 panic on the v2 requests that every 3.5 member writes to the raft log."""
 
 ADVICE = ("never-use", "end-of-life", "lost-promotions", "below-minimum", "unknown")
 """Bounded, because it is a metric label."""
@@ -97,8 +97,7 @@ def never_use(version: str) -> str | None:
 
 
 def panics_on_v2_requests(version: str) -> bool:
-    """Whether it panics on the v2 requests that every 3.5 member writes to the raft log. 3.7.4 drops them."""
-    return _within(version, (3, 7, 0), (3, 7, 4))
+    return _within(version, (3, 7, 0), READS_V2_REQUESTS)
 
 
 def may_have_lost_promotions(version: str) -> bool:

@@ -32,6 +32,7 @@ from agent.telemetry import describe
 from agent.telemetry.log import facts
 from agent.telemetry.metrics import Metrics, Newest
 from agent.telemetry.recovery import judge
+from agent.telemetry.versions import version_notes
 
 log = logging.getLogger(__name__)
 
@@ -42,6 +43,8 @@ DOORS: Mapping[str, str] = {
     "can_bump_revisions": "host",
     "etcd_version": "host",
     "data_version": "host",
+    "last_started": "host",
+    "v2_requests": "host",
     "local": "etcd",
     "membership": "etcd",
     "own_list": "etcd",
@@ -105,8 +108,12 @@ class Teller:
         """The last round, for `/status`."""
         if self._last is None:
             return {"cluster": self._cluster, "decision": None, "waiting": self._waiting}
-        hazards = describe.hazards(self._hazards)
-        return {"cluster": self._cluster, **describe.whole_round(self._last, self._judged), "hazards": hazards}
+        return {
+            "cluster": self._cluster,
+            **describe.whole_round(self._last, self._judged),
+            "hazards": describe.hazards(self._hazards),
+            "version_notes": version_notes(self._last, self._policy),
+        }
 
     def groups(self) -> tuple[Group, ...] | None:
         """The fleet's groups. None: this agent has not read its fleet yet."""

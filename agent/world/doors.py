@@ -214,6 +214,10 @@ class Etcd(Protocol):
         """Asked of the leader itself; returns when the other one leads."""
         ...
 
+    def cancel_downgrade(self, endpoint: ClientUrl) -> None:
+        """End etcd's downgrade. Where none is enabled, nothing changes."""
+        ...
+
     def update_peer_url(self, endpoint: ClientUrl, member: MemberId, peer_url: PeerUrl) -> None:
         """Never of a learner: etcd before 3.5.31 promotes it by that."""
         ...
@@ -226,6 +230,14 @@ class Host(Protocol):
 
     def data_version(self) -> str | None:
         """The cluster's version by the data here, `3.5.0`; None where it has none yet. Only while etcd is stopped."""
+        ...
+
+    def last_started(self) -> str | None:
+        """The etcd version that was last started here; None where no start was noted."""
+        ...
+
+    def v2_requests(self) -> int:
+        """How many v2 requests the raft log here holds after its last disk snapshot."""
         ...
 
     def etcd_version(self) -> str:

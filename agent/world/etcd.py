@@ -23,6 +23,7 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, ClusterId, MemberId, PeerUrl
 from agent.model.known import Ignorance, Unknown
 from agent.model.members import MemberEntry
+from agent.model.versions import Minor, dotted
 from agent.world import etcd_lazily as lib
 from agent.world.etcd_auth import Login, Tokens
 from agent.world.etcd_channels import Answer, Link, Links, Method, Request, TlsFiles, accepts
@@ -274,6 +275,18 @@ class EtcdDoor:
         request = lib.etcdrpc.MemberUpdateRequest(ID=member, peerURLs=[peer_url])
         self._call(link, link.member_update, request, self._deadlines.change)
 
+    def enable_downgrade(self, endpoint: ClientUrl, to: Minor) -> None:
+        """Have etcd lower the cluster's version. Refused unless `to` is exactly one minor version below it."""
+        link = self._links.to(endpoint)
+        request = lib.wire.DowngradeRequest(action=lib.wire.DowngradeRequest.ENABLE, version=f"{dotted(to)}.0")
+        self._call(link, link.downgrade, request, self._deadlines.change)
+
+    def cancel_downgrade(self, endpoint: ClientUrl) -> None:
+        """End the downgrade. etcd 3.6 and later answer yes even where that failed: `status` tells."""
+        link = self._links.to(endpoint)
+        request = lib.wire.DowngradeRequest(action=lib.wire.DowngradeRequest.CANCEL)
+        self._call(link, link.downgrade, request, self._deadlines.change)
+
     def close(self) -> None:
         """Close every channel; the next call opens the one it needs."""
         self._links.close()
@@ -382,6 +395,8 @@ def _status_from(endpoint: ClientUrl, said: lib.wire.StatusResponse) -> MemberSt
         revision=said.header.revision,
         errors=tuple(said.errors),
         db_size_in_use_bytes=said.dbSizeInUse,
+        storage_version=said.storageVersion,
+        downgrade_to=said.downgradeInfo.targetVersion if said.downgradeInfo.enabled else "",
     )
 
 

@@ -106,6 +106,7 @@ class Link:
         )
         # ours, for what its messages leave out
         self.status = self._own("Maintenance/Status", lib.wire.StatusRequest, lib.wire.StatusResponse)
+        self.downgrade = self._own("Maintenance/Downgrade", lib.wire.DowngradeRequest, lib.wire.DowngradeResponse)
         self.member_list = self._own("Cluster/MemberList", lib.wire.MemberListRequest, lib.wire.MemberListResponse)
         self.member_add = self._own("Cluster/MemberAdd", lib.wire.MemberAddRequest, lib.wire.MemberAddResponse)
         self.member_promote = self._own(

@@ -16,8 +16,15 @@ import builtins
 import collections.abc
 import google.protobuf.descriptor
 import google.protobuf.internal.containers
+import google.protobuf.internal.enum_type_wrapper
 import google.protobuf.message
+import sys
 import typing
+
+if sys.version_info >= (3, 10):
+    import typing as typing_extensions
+else:
+    import typing_extensions
 
 DESCRIPTOR: google.protobuf.descriptor.FileDescriptor
 
@@ -219,6 +226,8 @@ class StatusResponse(google.protobuf.message.Message):
     ERRORS_FIELD_NUMBER: builtins.int
     DBSIZEINUSE_FIELD_NUMBER: builtins.int
     ISLEARNER_FIELD_NUMBER: builtins.int
+    STORAGEVERSION_FIELD_NUMBER: builtins.int
+    DOWNGRADEINFO_FIELD_NUMBER: builtins.int
     version: builtins.str
     dbSize: builtins.int
     leader: builtins.int
@@ -228,10 +237,16 @@ class StatusResponse(google.protobuf.message.Message):
     raftAppliedIndex: builtins.int
     dbSizeInUse: builtins.int
     isLearner: builtins.bool
+    storageVersion: builtins.str
+    """since etcd 3.6"""
     @property
     def header(self) -> global___ResponseHeader: ...
     @property
     def errors(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
+    @property
+    def downgradeInfo(self) -> global___DowngradeInfo:
+        """since etcd 3.6"""
+
     def __init__(
         self,
         *,
@@ -245,8 +260,78 @@ class StatusResponse(google.protobuf.message.Message):
         errors: collections.abc.Iterable[builtins.str] | None = ...,
         dbSizeInUse: builtins.int = ...,
         isLearner: builtins.bool = ...,
+        storageVersion: builtins.str = ...,
+        downgradeInfo: global___DowngradeInfo | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["header", b"header"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["dbSize", b"dbSize", "dbSizeInUse", b"dbSizeInUse", "errors", b"errors", "header", b"header", "isLearner", b"isLearner", "leader", b"leader", "raftAppliedIndex", b"raftAppliedIndex", "raftIndex", b"raftIndex", "raftTerm", b"raftTerm", "version", b"version"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["downgradeInfo", b"downgradeInfo", "header", b"header"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["dbSize", b"dbSize", "dbSizeInUse", b"dbSizeInUse", "downgradeInfo", b"downgradeInfo", "errors", b"errors", "header", b"header", "isLearner", b"isLearner", "leader", b"leader", "raftAppliedIndex", b"raftAppliedIndex", "raftIndex", b"raftIndex", "raftTerm", b"raftTerm", "storageVersion", b"storageVersion", "version", b"version"]) -> None: ...
 
 global___StatusResponse = StatusResponse
+
+@typing.final
+class DowngradeInfo(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    ENABLED_FIELD_NUMBER: builtins.int
+    TARGETVERSION_FIELD_NUMBER: builtins.int
+    enabled: builtins.bool
+    targetVersion: builtins.str
+    def __init__(
+        self,
+        *,
+        enabled: builtins.bool = ...,
+        targetVersion: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["enabled", b"enabled", "targetVersion", b"targetVersion"]) -> None: ...
+
+global___DowngradeInfo = DowngradeInfo
+
+@typing.final
+class DowngradeRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    class _DowngradeAction:
+        ValueType = typing.NewType("ValueType", builtins.int)
+        V: typing_extensions.TypeAlias = ValueType
+
+    class _DowngradeActionEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._EnumTypeWrapper[DowngradeRequest._DowngradeAction.ValueType], builtins.type):
+        DESCRIPTOR: google.protobuf.descriptor.EnumDescriptor
+        VALIDATE: DowngradeRequest._DowngradeAction.ValueType  # 0
+        ENABLE: DowngradeRequest._DowngradeAction.ValueType  # 1
+        CANCEL: DowngradeRequest._DowngradeAction.ValueType  # 2
+
+    class DowngradeAction(_DowngradeAction, metaclass=_DowngradeActionEnumTypeWrapper): ...
+    VALIDATE: DowngradeRequest.DowngradeAction.ValueType  # 0
+    ENABLE: DowngradeRequest.DowngradeAction.ValueType  # 1
+    CANCEL: DowngradeRequest.DowngradeAction.ValueType  # 2
+
+    ACTION_FIELD_NUMBER: builtins.int
+    VERSION_FIELD_NUMBER: builtins.int
+    action: global___DowngradeRequest.DowngradeAction.ValueType
+    version: builtins.str
+    def __init__(
+        self,
+        *,
+        action: global___DowngradeRequest.DowngradeAction.ValueType = ...,
+        version: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["action", b"action", "version", b"version"]) -> None: ...
+
+global___DowngradeRequest = DowngradeRequest
+
+@typing.final
+class DowngradeResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: builtins.int
+    @property
+    def header(self) -> global___ResponseHeader: ...
+    def __init__(
+        self,
+        *,
+        header: global___ResponseHeader | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["header", b"header"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["header", b"header"]) -> None: ...
+
+global___DowngradeResponse = DowngradeResponse

@@ -560,6 +560,13 @@ class TestArriving:
         assert self.behind_a_spare().action == LET_IN
         assert self.behind_a_spare().seeing(disk=a_healthy_three().o.disk).objections_to(LET_IN)
 
+    @pytest.mark.parametrize("version", ["3.4.23", "3.6.2", "3.7.5"])
+    def test_but_not_with_an_etcd_that_could_not_join(self, version: str) -> None:
+        """The group would terminate a member for it."""
+        refused = self.behind_a_spare().seeing(etcd_version=version, data_version=None)
+        assert refused.action != LET_IN
+        assert version in refused.decided.because
+
     @pytest.mark.parametrize("why", ["a voter is silent", "the spare is behind", "a voter is wanted", "unread"])
     def test_but_not_while_the_others_need_everybody(self, why: str) -> None:
         example = self.behind_a_spare()

@@ -1,20 +1,33 @@
-"""Another minor version of etcd: forward, one at a time, all well, with a way back; and never back."""
+"""Another minor version of etcd: forward one at a time after a fresh snapshot, and back only in a downgrade."""
 
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Any
 
 import pytest
 
-from agent.decide.upgrading import wants_a_snapshot_first
-from agent.model.actions import AddLearner, Blocker, CallHuman, Launch, StampIdentity, StartEtcd, Wait
-from agent.model.cluster import Answers
+from agent.decide import Ask, worth_asking
+from agent.decide.upgrading import changes_the_version, wants_a_snapshot_first
+from agent.model.actions import (
+    AddLearner,
+    Blocker,
+    CallHuman,
+    EndDowngrade,
+    Launch,
+    Reason,
+    StampIdentity,
+    StartEtcd,
+    Wait,
+)
+from agent.model.cluster import Answers, MemberStatus
+from agent.model.disk import Data, Disk, Stage
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
 from tests.decide import examples as told
 from tests.decide.examples import MEMBERS, SILENT, TIMEOUT, A, B, C, D, Example
 
-OLD, NEW, NEWER, NEXT = "3.4.23", "3.5.30", "3.6.4", "3.7.0"
+OLD, NEW, NEWER, NEXT = "3.4.23", "3.5.37", "3.6.18", "3.7.5"
 FRESH = told.a_snapshot()
 
 
@@ -87,7 +100,7 @@ class TestANewcomer:
         assert isinstance(newcomer(NEWER, NEW, "3.5.16").action, CallHuman)
         assert isinstance(newcomer(NEWER, NEW, NEW).action, AddLearner)
         assert isinstance(newcomer(NEXT, NEWER, NEWER).action, AddLearner)
-        assert isinstance(newcomer("3.5.30", OLD, "3.5.16").action, AddLearner)
+        assert isinstance(newcomer(NEW, OLD, "3.5.16").action, AddLearner)
 
     def test_what_cannot_be_told_keeps_nobody_out(self) -> None:
         assert isinstance(newcomer("what", NEW, NEW).action, AddLearner)
@@ -184,3 +197,133 @@ class TestARestart:
         assert isinstance(stopped(OLD, "3.0.0", NEW, NEW).action, StartEtcd)
         assert isinstance(stopped(NEW, "3.0.0", OLD, OLD).action, StartEtcd)
         assert stopped(NEW, "3.0.0", OLD, OLD).seeing(snapshots=()).action == Wait(Blocker.UPGRADE)
+
+
+def saying(example: Example, **status: Any) -> Example:
+    """The same example, with these fields changed in every member's status."""
+    said = {
+        key: replace(each, **status) for key, each in example.o.answers.of.items() if isinstance(each, MemberStatus)
+    }
+    return example.seeing(answers=Answers(said))
+
+
+def with_flags(example: Example, extra: dict[str, str]) -> Example:
+    return replace(example, policy=replace(example.policy, etcd_extra=tuple(extra.items())))
+
+
+def alert(example: Example) -> Reason | None:
+    return example.action.reason if isinstance(example.action, CallHuman) else None
+
+
+class TestPatchLevels:
+    @pytest.mark.parametrize("theirs", [NEW, NEWER, "3.6.2"])
+    def test_a_version_never_to_use_joins_no_cluster_and_is_named(self, theirs: str) -> None:
+        refused = newcomer("3.6.2", theirs, theirs)
+        assert alert(refused) is Reason.UNSAFE_VERSION
+        assert "etcd 3.6.2" in refused.decided.because
+
+    def test_it_forms_no_first_cluster(self) -> None:
+        assert alert(told.before_the_first_generation().seeing(etcd_version="3.6.2")) is Reason.UNSAFE_VERSION
+
+    @pytest.mark.parametrize(
+        ("ours", "theirs", "refused"),
+        [
+            ("3.6.11", "3.5.32", False),
+            ("3.6.10", "3.5.32", True),
+            ("3.6.11", "3.5.31", True),
+            (NEXT, "3.6.11", False),
+            (NEXT, "3.6.10", True),
+            ("3.5.27", "3.5.27", False),
+            ("3.6.10", "3.6.10", False),
+        ],
+    )
+    def test_only_a_step_needs_the_minimum_patches(self, ours: str, theirs: str, refused: bool) -> None:
+        expected = Reason.UPGRADE_PATH if refused else None
+        assert alert(newcomer(ours, theirs, theirs)) is expected
+        assert alert(stopped(ours, theirs, theirs, theirs)) is expected
+
+    @pytest.mark.parametrize(("data", "last"), [("3.6.0", "3.6.2"), ("3.6.0", None), ("3.5.0", "3.6.2")])
+    def test_the_version_that_wrote_the_data_restarts(self, data: str, last: str | None) -> None:
+        example = stopped("3.6.2", data, "3.5.27", "3.5.27").seeing(last_started=last, snapshots=())
+        assert isinstance(example.action, StartEtcd)
+        assert not changes_the_version(example.o)
+
+    def test_a_change_to_a_bad_patch_is_refused_unless_the_quorum_may_need_the_member(self) -> None:
+        example = stopped("3.6.2", "3.6.0", NEWER, NEWER).seeing(last_started=NEWER)
+        assert alert(example) is Reason.UNSAFE_VERSION
+        assert isinstance(example.seeing(membership=TIMEOUT).action, StartEtcd)
+
+    def test_a_newer_patch_in_the_middle_of_an_upgrade_is_no_second_step(self) -> None:
+        example = stopped(NEWER, "3.5.0", NEW, NEW).seeing(last_started="3.6.17", snapshots=())
+        assert isinstance(example.action, StartEtcd)
+
+    def test_an_initial_member_starts_on_the_snapshot_that_it_restored(self) -> None:
+        example = stopped("3.6.8", "3.5.0", "3.6.8", "3.6.8")
+        assert alert(example) is Reason.UPGRADE_PATH
+        assert isinstance(example.seeing(disk=Disk(told.identity(B, Stage.STARTING), Data.PRESENT)).action, StartEtcd)
+
+
+class TestAStepForward:
+    def test_a_refused_flag_stops_any_new_member(self) -> None:
+        for theirs in (NEW, NEWER):
+            example = with_flags(newcomer(NEWER, theirs, theirs), {"v2-deprecation": "not-yet"})
+            assert alert(example) is Reason.UNFIT_FLAG
+
+    def test_an_ignored_flag_stops_only_the_step_that_loses_it(self) -> None:
+        extra = {"experimental-memory-mlock": "true"}
+        assert alert(with_flags(newcomer(NEXT, NEWER, NEWER), extra)) is Reason.UNFIT_FLAG
+        assert alert(with_flags(stopped(NEXT, "3.6.0", NEWER, NEWER), extra)) is Reason.UNFIT_FLAG
+        assert isinstance(with_flags(newcomer(NEXT, NEXT, NEXT), extra).action, AddLearner)
+        assert isinstance(with_flags(newcomer(NEXT, NEWER, NEWER), {"enable-v2": "true"}).action, AddLearner)
+
+    def test_an_early_3_7_does_not_start_on_requests_of_3_5(self) -> None:
+        example = stopped("3.7.3", "3.6.0", NEWER, NEWER).seeing(v2_requests=4)
+        assert alert(example) is alert(example.seeing(membership=TIMEOUT)) is Reason.UPGRADE_PATH
+        assert isinstance(example.seeing(v2_requests=0).action, StartEtcd)
+        assert isinstance(example.seeing(etcd_version="3.7.4").action, StartEtcd)
+
+    def test_an_early_3_7_joins_only_where_it_is_sent_a_snapshot(self) -> None:
+        assert alert(saying(newcomer("3.7.3", NEWER, NEWER), applied_index=40)) is Reason.UPGRADE_PATH
+        assert isinstance(saying(newcomer("3.7.4", NEWER, NEWER), applied_index=40).action, AddLearner)
+        assert isinstance(newcomer("3.7.3", NEWER, NEWER).action, AddLearner)
+
+    def test_it_does_not_begin_under_an_alarm(self) -> None:
+        errors = ("memberID:1 alarm:NOSPACE ",)
+        assert saying(newcomer(NEWER, NEW, NEW), errors=errors).action == Wait(Blocker.UPGRADE)
+        assert isinstance(saying(newcomer(NEWER, NEW, NEWER), errors=errors).action, AddLearner)
+
+    def test_an_instance_that_lost_its_disk_does_not_wait_for_its_own_entry(self) -> None:
+        members = told.membership(told.voter(A), told.voter(B), told.voter(D), via=A)
+        assert newcomer(NEWER, NEW, NEWER).seeing(membership=members).rule == "join"
+
+
+class TestADowngrade:
+    def test_the_older_version_joins_once_every_voter_has_converted_its_data(self) -> None:
+        example = newcomer(NEW, NEWER, NEWER)
+        assert alert(saying(example, storage_version="3.6.0")) is Reason.DOWNGRADE
+        assert saying(example, storage_version="3.6.0", downgrade_to="3.5.0").action == Wait(Blocker.UPGRADE)
+        assert isinstance(saying(example, storage_version="3.5.0", downgrade_to="3.5.0").action, AddLearner)
+
+    def test_the_storage_version_of_a_new_3_7_cluster_is_no_downgrade(self) -> None:
+        """etcd reports 3.5.0 until it has determined the cluster's version."""
+        assert alert(saying(newcomer(NEW, NEXT, NEXT), storage_version="3.5.0")) is Reason.DOWNGRADE
+        assert isinstance(saying(newcomer(NEXT, NEXT, NEXT), storage_version="3.5.0").action, AddLearner)
+
+    def test_it_is_ended_between_the_new_entry_and_its_start(self) -> None:
+        added = told.with_an_entry().seeing(etcd_version=NEW, data_version=None, answers=running(NEWER, NEWER))
+        assert saying(added, downgrade_to="3.5.0", storage_version="3.5.0").action == EndDowngrade()
+        assert isinstance(saying(added, storage_version="3.5.0").action, StartEtcd)
+        assert newcomer(NEW, NEW, NEW).objections_to(EndDowngrade()) == ("our entry is unstarted is not so",)
+
+    def test_the_leaders_agent_takes_a_snapshot_once_no_member_could_restore_the_newest(self) -> None:
+        newer = told.manifest(etcd_version=NEWER)
+        done = told.a_healthy_three().seeing(snapshots=(FRESH,), manifest=newer)
+        assert done.rule == "take-snapshot"
+        assert done.seeing(answers=running(NEW, NEW, NEWER, of=(A, B, C))).rule != "take-snapshot"
+        assert done.seeing(manifest=told.manifest()).rule != "take-snapshot"
+
+    def test_snapshots_are_listed_until_the_newest_can_be_restored(self) -> None:
+        for version, listed in ((NEWER, True), (NEW, False)):
+            known = {"snapshots": (FRESH,), "snapshots_read_at": told.NOW, "asked_at": {}}
+            example = told.a_healthy_three().remembering(manifest=told.manifest(etcd_version=version), **known)
+            assert (Ask.SNAPSHOTS in worth_asking(example.o, example.memory, example.policy)) is listed

@@ -1,7 +1,6 @@
-"""Real etcds of two minor versions in one fleet: an instance refresh, a binary that is exchanged, and the ways back.
+"""Upgrades and downgrades through etcd 3.5, 3.6 and 3.7: by an instance refresh, and in place.
 
-House rule of these stories: which etcd an instance has is the image's doing, as on AWS; what changes it is a new
-version of the group's launch template, or whoever installs another binary on the instance.
+As on AWS, an instance's etcd comes from its image, or from a binary that was installed on it later.
 """
 
 from __future__ import annotations
@@ -9,40 +8,41 @@ from __future__ import annotations
 import hashlib
 import http.client
 import json
+import os
+import signal
 import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from agent.lab.client import Instance, Lab
-from tests import etcd_versions
+from tests.etcd_versions import LINES, of_line, pinned
 from tests.lab.conftest import MakeLab
-from tests.lab.harness import (
-    Writer,
-    agent_status,
-    leader,
-    member_list,
-    statuses,
-    stays,
-    voters,
-    wait_until,
-    wait_whole,
-)
-from tests.lab.losing import PACE, QUICK, head, manifests, wait_formed, wait_snapshot
+from tests.lab.harness import Writer, agent_status, leader, member_list, statuses, stays, wait_until, wait_whole
+from tests.lab.losing import PACE, QUICK, head, manifests, on_machine, wait_formed, wait_snapshot
 from tests.lab.watching import Watch
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
-OLD, NEW = "3.4.23", "3.5.30"
-NEW_IMAGE, OLD_IMAGE = "ami-00000000000000035", "ami-00000000000000034"
+IMAGES = {line: f"ami-{line.replace('.', ''):0>17}" for line in (*LINES, "3.6.2")}
 LET_IN_S = 90.0
+FRESH_FOR_LONG = ("--set", "snapshots.interval=5m")
+"""With the lab's interval of seconds, a snapshot may grow old between two commands."""
+
+Roll = Callable[[str], None]
+"""Gives every member the etcd of this line."""
 
 
-def upgradable(make_lab: MakeLab, **wanted: object) -> Lab:
-    """Three instances with the older etcd, whose group can be given the newer image."""
-    old, new = etcd_versions.named(OLD), etcd_versions.named(NEW)
-    images = {OLD_IMAGE: str(old.etcd), NEW_IMAGE: str(new.etcd)}
-    lab = make_lab(etcd=str(old.etcd), images=images, settings=QUICK, pace=PACE, **wanted)
+def images() -> dict[str, str]:
+    return {IMAGES[line]: str(of_line(line).etcd) for line in LINES}
+
+
+def upgradable(make_lab: MakeLab, line: str, **wanted: object) -> Lab:
+    """Three instances of this line, whose group can be given the image of any line."""
+    lab = make_lab(**{"etcd": str(of_line(line).etcd), "images": images(), "settings": QUICK, "pace": PACE, **wanted})
     wait_whole(lab, 3)
     return lab
 
@@ -66,10 +66,10 @@ def in_service(lab: Lab, size: int) -> bool:
     return len(found) == size and all(each.lifecycle == "InService" for each in found)
 
 
-def refresh(lab: Lab) -> None:
+def refresh(lab: Lab, line: str) -> None:
     """As an instance refresh does that launches before it terminates: one at a time, the leader first."""
-    leading = leader(lab)
-    assert leading is not None
+    roll_out(lab, IMAGES[line])
+    leading = wait_until(lambda: leader(lab), 30, "a leader")
     for each in sorted(lab.instances(), key=lambda each: each.id != leading.id):
         lab.scale(4)
         wait_until(lambda: in_service(lab, 4), LET_IN_S, "the newcomer to be let in")
@@ -100,118 +100,204 @@ def said_to_a_human(instance: Instance) -> str:
     return f"{decision['because']}; {decision['details']['hint']}"
 
 
-def test_an_instance_refresh_is_a_rolling_upgrade_and_there_is_no_way_back(make_lab: MakeLab) -> None:
-    lab = upgradable(make_lab, launch_hook_s=120, terminate_hook_s=120)
-    before = {each.id for each in lab.instances()}
-    assert versions(lab) == [OLD] * 3
-    roll_out(lab, NEW_IMAGE)
-    with Watch(lab) as watch, Writer(lab) as writer:
-        refresh(lab)
-        wait_until(lambda: cluster_version(lab.instances()[0]) == "3.5.0", 20, "the cluster's version")
-        time.sleep(1)
-    writer.assert_nothing_lost()
-    assert versions(lab) == [NEW] * 3
-    assert not before & {each.id for each in lab.instances()}
-    assert min(len(seen.voters) for seen in watch.seen) >= 3
-    assert head(lab) == 1
-    print(  # noqa: T201
-        f"3.4 to 3.5: {len(writer.acknowledged)} writes acknowledged, 0 lost, {len(writer.failed)} failed, "
-        f"longest time without one {writer.longest_gap_s():.2f} s"
-    )
-    roll_out(lab, OLD_IMAGE)
-    known = voters(lab)
-    assert known is not None
-    with Writer(lab) as writer:
-        lab.scale(4)
-        wait_until(lambda: len(lab.instances()) == 4, 30, "one more of the older image")
-        (older,) = (each for each in lab.instances() if each.id not in known)
-        said = wait_until(lambda: said_to_a_human(older), 60, "a human to be called")
-        assert "cannot be downgraded" in said
-        assert "install etcd 3.5" in said
-        stays(lambda: {each.id for each in member_list(lab) or ()} and voters(lab) == known, 5, "nobody else is in")
-        assert len(member_list(lab) or ()) == 3, "no entry is left that could never start"
-        assert not older.etcd_pids
-        let_go(lab, older, smaller=True)
-    writer.assert_nothing_lost()
-    wait_whole(lab, 3)
-
-
-@pytest.fixture
-def installed(tmp_path: Path) -> Path:
-    """A folder with links to an etcd and its tools, as a package would put them there."""
-    folder = tmp_path / "installed"
-    folder.mkdir()
-    install(folder, OLD)
-    return folder
-
-
-def install(folder: Path, version: str) -> None:
-    source = etcd_versions.named(version).folder
-    for tool in ("etcd", "etcdctl", "etcdutl"):
-        (folder / tool).unlink(missing_ok=True)
-        if (source / tool).exists():
-            (folder / tool).symlink_to(source / tool)
-
-
 def digests(instance: Instance) -> dict[str, str]:
     files = sorted(path for path in (instance.disk / "data").rglob("*") if path.is_file())
     return {str(path): hashlib.sha256(path.read_bytes()).hexdigest() for path in files}
 
 
-def test_a_binary_that_is_exchanged_is_an_upgrade_at_the_next_start_and_never_a_downgrade(
-    make_lab: MakeLab, installed: Path
-) -> None:
-    """The machines of a lab share it: all of them are upgraded by the same package, and restarted one by one."""
-    lab = make_lab(etcd=str(installed / "etcd"), settings=QUICK, pace=PACE)
-    wait_whole(lab, 3)
-    wait_snapshot(lab, 1)
-    install(installed, NEW)
+def install(folder: Path, line: str) -> Path:
+    """Link an etcd and its tools into a folder that all machines of a lab share. Returns the etcd."""
+    folder.mkdir(exist_ok=True)
+    for tool in ("etcdctl", "etcdutl", "etcd"):
+        (folder / "new").symlink_to(of_line(line).folder / tool)
+        (folder / "new").replace(folder / tool)
+    return folder / "etcd"
+
+
+def stop_etcd(lab: Lab, instance: Instance) -> None:
+    """As `systemctl stop etcd` does. Its agent starts the installed one."""
+    (pid,) = wait_until(lambda: pids if len(pids := lab.instance(instance.id).etcd_pids) == 1 else None, 30, "one etcd")
+    os.kill(pid, signal.SIGTERM)
+
+
+def in_place(lab: Lab, folder: Path, line: str) -> None:
+    install(folder, line)
+    for done, each in enumerate(lab.instances(), start=1):
+        assert versions(lab).count(pinned(line)) < done, "a running etcd is left alone"
+        stop_etcd(lab, each)
+        wait_until(lambda done=done: versions(lab).count(pinned(line)) == done, 60, f"etcd {line} on {each.id}")  # type: ignore[misc]
+        wait_whole(lab, 3)
+
+
+def upgrade(lab: Lab, *words: str) -> str:
+    """What the command prints. It has to succeed."""
+    done = on_machine(lab, lab.instances()[0], "upgrade", *words)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def wait_ready(lab: Lab, line: str) -> None:
+    """Until `upgrade plan` finds nothing in the way: the snapshot by the running version takes a moment."""
+    plan = partial(on_machine, lab, lab.instances()[0], "upgrade", "plan", "--to", line)
+    wait_until(lambda: plan().returncode == 0, 60, f"a clear way to {line}")
+
+
+def notes(instance: Instance) -> list[str] | None:
+    return (agent_status(instance) or {}).get("version_notes")
+
+
+def step_forward(lab: Lab, roll: Roll, line: str) -> None:
+    roll(line)
+    wait_until(lambda: {cluster_version(each) for each in lab.instances()} == {f"{line}.0"}, 30, "the new version")
+
+
+def step_back(lab: Lab, roll: Roll, newer: str, line: str) -> None:
+    wait_ready(lab, line)
+    assert f"Roll out etcd {line} now" in upgrade(lab, "back", "--to", line, "--no-wait", *FRESH_FOR_LONG)
+    needed = f"a lost quorum needs etcd {newer}"
+    wait_until(lambda: all(needed in str(notes(each)) for each in lab.instances()), 30, "status to warn")
+    roll(line)
+    assert f"by etcd {pinned(line)}." in upgrade(lab, "back", "--to", line)
+    wait_until(lambda: all(notes(each) == [] for each in lab.instances()), 30, "the warning to end")
+
+
+def there_and_back(lab: Lab, roll: Roll) -> None:
+    step_forward(lab, roll, "3.6")
+    step_forward(lab, roll, "3.7")
+    step_back(lab, roll, "3.7", "3.6")
+    step_back(lab, roll, "3.6", "3.5")
+    assert head(lab) == 1
+
+
+@contextmanager
+def written_to(lab: Lab, *, quiet: bool) -> Iterator[None]:
+    """Under write load or, for a quiet cluster, after a few writes. No acknowledged write may be lost."""
     with Writer(lab) as writer:
-        for done, each in enumerate(lab.instances(), start=1):
-            assert versions(lab).count(NEW) == done - 1, "what runs is left running"
-            lab.kill_etcd(each.id)
-            wait_until(lambda done=done: versions(lab).count(NEW) == done, 60, "it to be upgraded")  # type: ignore[misc]
-            wait_whole(lab, 3)
-        wait_until(lambda: cluster_version(lab.instances()[0]) == "3.5.0", 20, "the cluster's version")
-        time.sleep(2)
-        install(installed, OLD)
-        time.sleep(1)
-        one = lab.instances()[0]
-        lab.kill_etcd(one.id)
-        wait_until(lambda: "cannot be downgraded" in said_to_a_human(one), 60, "a human to be called")
+        wait_until(lambda: writer.acknowledged, 30, "a write")
+        if not quiet:
+            yield
+    if quiet:
+        yield
+    writer.assert_nothing_lost()
+
+
+@pytest.mark.parametrize(
+    "quiet", [pytest.param(True, id="quiet"), pytest.param(False, id="load", marks=pytest.mark.long)]
+)
+def test_in_place_from_3_5_to_3_7_and_back(make_lab: MakeLab, tmp_path: Path, quiet: bool) -> None:
+    """The log of the quiet cluster still holds the v2 requests of 3.5 when 3.7 replays it."""
+    folder = tmp_path / "installed"
+    lab = upgradable(make_lab, "3.5", etcd=str(install(folder, "3.5")))
+    before = {each.id for each in wait_until(lambda: member_list(lab), 30, "the members")}
+    early = on_machine(lab, lab.instances()[0], "upgrade", "plan", "--to", "3.7.1")
+    assert early.returncode == 1
+    assert "From etcd 3.5 to 3.7.1 in 2 steps" in early.stdout
+    assert "this instance's raft log holds" in early.stdout
+    with written_to(lab, quiet=quiet):
+        there_and_back(lab, partial(in_place, lab, folder))
+    assert {each.id for each in wait_until(lambda: member_list(lab), 30, "the members")} == before
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("quiet", [True, False], ids=["quiet", "load"])
+def test_by_instance_refresh_from_3_5_to_3_7_and_back(make_lab: MakeLab, quiet: bool) -> None:
+    lab = upgradable(make_lab, "3.5", launch_hook_s=120, terminate_hook_s=120)
+    with Watch(lab) as watch, written_to(lab, quiet=quiet):
+        there_and_back(lab, partial(refresh, lab))
+    assert min(len(seen.voters) for seen in watch.seen) >= 3
+
+
+@pytest.mark.long
+def test_a_cluster_whose_members_were_all_replaced_goes_there_and_back(make_lab: MakeLab, tmp_path: Path) -> None:
+    """Every voter was promoted from a learner, which older patches of 3.5 forgot. At the end all disks are lost."""
+    folder = tmp_path / "installed"
+    lab = upgradable(make_lab, "3.5", etcd=str(install(folder, "3.5")), terminate_hook_s=120)
+    first = lab.instances()
+    with Writer(lab) as writer:
+        lab.scale(5)
+        wait_whole(lab, 5)
+        for size, each in zip((4, 3, 3), first, strict=True):
+            let_go(lab, each, smaller=len(lab.instances()) > size)
+        wait_whole(lab, 3)
+        there_and_back(lab, partial(in_place, lab, folder))
+    last = max(write.revision or 0 for write in writer.ledger)
+    wait_until(lambda: manifests(lab, 1)[-1]["revision"] >= last, 60, "a snapshot of all that was written")
+    for each in lab.instances():
+        lab.wipe(each.id)
+    wait_formed(lab, 2, timeout_s=120)
+    wait_whole(lab, 3)
+    writer.assert_nothing_lost()
+
+
+def test_an_image_with_3_6_2_or_two_steps_ahead_changes_nothing_and_is_named(make_lab: MakeLab, tmp_path: Path) -> None:
+    """The 3.6.2 is a script that tells its version and notes any other call: the agent must never start it."""
+    bad, started = tmp_path / "etcd", tmp_path / "started"
+    bad.write_text(f'#!/bin/sh\n[ "$1" = --version ] && echo "etcd Version: 3.6.2" || touch {started}\n')
+    bad.chmod(0o755)
+    lab = upgradable(make_lab, "3.5", images={**images(), IMAGES["3.6.2"]: str(bad)}, launch_hook_s=300)
+    before = set(wait_until(lambda: member_list(lab), 30, "the members"))
+    for size, image, named in ((4, "3.6.2", "etcd 3.6.2 must not be used"), (5, "3.7", "install etcd 3.6 first")):
+        known = {each.id for each in lab.instances()}
+        roll_out(lab, IMAGES[image])
+        lab.scale(size)
+        (new,) = wait_until(
+            lambda known=known: [each for each in lab.instances() if each.id not in known], 30, "one more"
+        )  # type: ignore[misc]
+        assert named in wait_until(partial(said_to_a_human, new), 60, "an alert")
+        stays(lambda new=new: lab.instance(new.id).lifecycle != "InService", 2, "it is not let in")  # type: ignore[misc]
+        assert not (new.disk / "identity.json").exists()
+    assert set(wait_until(lambda: member_list(lab), 30, "the members")) == before
+    assert not started.exists()
+
+
+@pytest.mark.long
+def test_after_a_cancelled_downgrade_the_older_etcd_is_not_started(make_lab: MakeLab, tmp_path: Path) -> None:
+    folder = tmp_path / "installed"
+    lab = upgradable(make_lab, "3.6", etcd=str(install(folder, "3.6")))
+    wait_snapshot(lab, 1)
+    one = lab.instances()[0]
+    wait_until(lambda: cluster_version(one) == "3.6.0", 30, "the cluster's version")
+    upgrade(lab, "back", "--to", "3.5", "--no-wait", *FRESH_FOR_LONG)
+    assert "is cancelled" in upgrade(lab, "back", "--cancel")
+    wait_until(lambda: cluster_version(one) == "3.6.0", 30, "the version to rise again")
+    with written_to(lab, quiet=False):
+        install(folder, "3.5")
+        stop_etcd(lab, one)
+        wait_until(lambda: "cannot be downgraded" in said_to_a_human(one), 60, "an alert")
         before = digests(one)
         assert before
         stays(lambda: not lab.instance(one.id).etcd_pids, 5, "an older etcd is not started")
         assert digests(one) == before, "the data is as it was"
-        install(installed, NEW)
+        install(folder, "3.6")
         wait_whole(lab, 3)
-    writer.assert_nothing_lost()
 
 
+@pytest.mark.long
 def test_a_fleet_that_is_half_upgraded_snapshots_and_recovers(make_lab: MakeLab) -> None:
     """Every disk is lost in the middle of it. Whoever can read what the bucket holds founds the next generation."""
-    lab = upgradable(make_lab)
-    roll_out(lab, NEW_IMAGE)
+    old, new = pinned("3.6"), pinned("3.7")
+    lab = upgradable(make_lab, "3.6")
+    roll_out(lab, IMAGES["3.7"])
     first = lab.instances()[0]
     let_go(lab, first, smaller=False)
     wait_whole(lab, 3)
-    assert versions(lab) == [OLD, OLD, NEW]
+    assert versions(lab) == [old, old, new]
     with Writer(lab) as writer:
         time.sleep(3)
     last = max(write.revision or 0 for write in writer.ledger)
     wait_until(lambda: manifests(lab, 1)[-1]["revision"] >= last, 60, "a snapshot of all that was written")
     taken_by = manifests(lab, 1)[-1]["etcd_version"]
-    newer = next(each for each in lab.instances() if statuses(lab)[each.id].version == NEW)
+    newer = next(each for each in lab.instances() if statuses(lab)[each.id].version == new)
     for each in lab.instances():
         lab.wipe(each.id)
     founders = set(wait_formed(lab, 2, timeout_s=120)["founders"])
     print(f"the snapshot was taken by etcd {taken_by}, and {len(founders)} of 3 founded the next generation")  # noqa: T201
     everybody = {each.id for each in lab.instances()}
-    assert founders == (everybody if taken_by == OLD else {newer.id})
+    assert founders == (everybody if taken_by == old else {newer.id})
     for each in lab.instances():
         if each.id not in founders:
             said = wait_until(lambda each=each: said_to_a_human(each), 60, "a human to be called")  # type: ignore[misc]
-            assert "install etcd 3.5" in said
+            assert "install etcd 3.7" in said
             let_go(lab, each, smaller=False)
     wait_whole(lab, 3, timeout_s=120)
     writer.assert_nothing_lost()

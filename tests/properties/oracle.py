@@ -19,6 +19,7 @@ from agent.model.actions import (
     CreateGeneration,
     DeregisterTarget,
     Disarm,
+    EndDowngrade,
     ExpireSnapshots,
     LetRootBeReplaced,
     MarkBad,
@@ -737,7 +738,7 @@ def is_forbidden_while_held(action: Action, disk: Disk | Unknown) -> bool:
             return True
         case CreateGeneration() | WriteClaim() | PutInPlace() | CompleteHook() | MarkBad() | AskToBeReplaced():
             return True
-        case CreateAuthority() | ReloadEtcd() | LetRootBeReplaced():
+        case CreateAuthority() | ReloadEtcd() | LetRootBeReplaced() | EndDowngrade():
             return True
         case StartEtcd():
             return isinstance(disk, Unknown) or disk.data in (Data.ABSENT, Data.EMPTY)

@@ -6,12 +6,12 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.model.cluster import Alarm, Member, Membership, MemberStatus, quorum_of
+from agent.model.cluster import Alarm, Member, Membership, MemberStatus, is_newer_minor, quorum_of
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, MemberId, PeerUrl
 from agent.model.known import Ignorance, Unknown
 from agent.model.members import MemberEntry
-from agent.model.versions import number_of
+from agent.model.versions import dotted, number_of
 from tests.simulation.doors import Door
 from tests.simulation.logs import DataDir, Entry, Lineage
 from tests.simulation.machines import START, Machine, number
@@ -71,6 +71,7 @@ class SimEtcd(Door):
         leader = self.sim.raft.seen_by(machine)
         own = applied.members.get(data.member)
         assert data.committed is not None
+        tells_more, downgrade = is_newer_minor(machine.runs, "3.5"), data.lineage.downgrade_to
         return MemberStatus(
             member_id=data.member,
             cluster_id=data.lineage.cluster_id,
@@ -83,6 +84,8 @@ class SimEtcd(Door):
             db_size_bytes=IN_USE_BYTES + machine.unused_bytes,
             db_size_in_use_bytes=IN_USE_BYTES,
             revision=applied.revision,
+            storage_version=f"{dotted(data.version)}.0" if tells_more and data.version != (0, 0) else "",
+            downgrade_to=f"{dotted(downgrade)}.0" if tells_more and downgrade else "",
             errors=tuple(
                 ["etcdserver: no leader"] * (leader is None)
                 + [f"memberID:{each.member} alarm:{each.kind}" for each in sorted_alarms(data.lineage)]
@@ -274,6 +277,13 @@ class SimEtcd(Door):
             if leader is not machine:
                 raise Refused("etcdserver: not leader")
             self.sim.raft.move_leader(leader, to)
+
+        self.write(effect)
+
+    def cancel_downgrade(self, endpoint: ClientUrl) -> None:
+        def effect() -> None:
+            _, data = self._leader(endpoint)
+            data.lineage.downgrade_to = None
 
         self.write(effect)
 

@@ -52,6 +52,12 @@ class SimHost(Door):
     def etcd_version(self) -> str:
         return self.machine.etcd
 
+    def last_started(self) -> str | None:
+        return self.machine.runs or None
+
+    def v2_requests(self) -> int:
+        return 0  # the simulated log has none
+
     def data_version(self) -> str | None:
         self.read()
         data = self.machine.data

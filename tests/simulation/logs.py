@@ -73,6 +73,7 @@ class Lineage:
     alarms: set[Alarm] = field(default_factory=set)
     term: int = 1
     version: tuple[int, int] = (0, 0)  # of the cluster: the lowest that all its members have run at one time
+    downgrade_to: tuple[int, int] | None = None  # while etcd's downgrade is enabled
 
     def __post_init__(self) -> None:
         self.committed = self.first  # the last entry that any leader has committed

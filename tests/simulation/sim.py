@@ -506,6 +506,9 @@ class Sim:
         if installed < known:
             self.tell(f"{machine.id} starts an etcd that is too old")
             return False
+        if data.appended is None and data.lineage.downgrade_to is not None:
+            self.tell(f"{machine.id} cannot join during a downgrade")
+            return False
         if known != (0, 0) and installed > (known[0], known[1] + 1):
             raise Broken(f"{machine.id} skips a minor version of etcd")
         return True
@@ -517,7 +520,10 @@ class Sim:
             if set(serving) != set(lineage.members) or self.leader(lineage) is None:
                 continue
             minors = [minor_of(each.runs) for each in serving.values()]
-            lineage.version = max(lineage.version, min(each for each in minors if each is not None))
+            lowest = min(each for each in minors if each is not None)
+            lineage.version = lineage.downgrade_to or max(lineage.version, lowest)
+            if set(minors) == {lineage.downgrade_to}:
+                lineage.downgrade_to = None
             for each in serving.values():
                 if each.data is not None:
                     each.data.version = lineage.version

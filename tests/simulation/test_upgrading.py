@@ -10,7 +10,7 @@ from tests.simulation.disasters import Begin, recovers, seeds, snapshots
 from tests.simulation.sim import Sim
 
 SEEDS = seeds(2)
-OLD, NEW = "3.4.23", "3.5.30"
+OLD, NEW = "3.5.37", "3.6.18"
 
 
 def rolled_out(begin: Begin, seed: int, version: str, instances: int = 3) -> Sim:
@@ -43,7 +43,7 @@ def test_an_instance_refresh_is_a_rolling_upgrade(begin: Begin, seed: int) -> No
         sim.run_until(sim.whole, within=600)
     assert runs(sim) == {NEW}
     sim.run(10)
-    assert sim.current().version == (3, 5)
+    assert sim.current().version == (3, 6)
     assert sim.newest().generation == 1
 
 
@@ -103,7 +103,7 @@ def test_an_older_binary_is_not_started_on_newer_data(begin: Begin, seed: int) -
 def test_a_member_is_upgraded_in_place_and_one_that_skips_a_version_is_not_started(begin: Begin, seed: int) -> None:
     sim = rolled_out(begin, seed, OLD)
     for name in sim.live():
-        sim.machines[name].etcd = "3.6.4"
+        sim.machines[name].etcd = "3.7.5"
         sim.kill_etcd(name)
         sim.run(30)
         assert not sim.machines[name].running
@@ -145,3 +145,48 @@ def test_a_fleet_that_is_half_upgraded_recovers_with_whoever_can_read_the_snapsh
     assert set(sim.newest().founders) == ({old, *new} if taken_by == OLD else set(new))
     replace_one(sim, old)
     recovers(sim, 2, within=600)
+
+
+@pytest.mark.parametrize("in_place", [False, True])
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_downgrade_ends_with_a_snapshot_by_the_older_version(begin: Begin, seed: int, in_place: bool) -> None:
+    sim = rolled_out(begin, seed, NEW)
+    sim.current().downgrade_to, sim.image = (3, 5), OLD
+    sim.run(5)
+    for name in sim.live():
+        if in_place:
+            sim.machines[name].etcd = OLD
+            sim.kill_etcd(name)
+        else:
+            replace_one(sim, name)
+        sim.run_until(sim.whole, within=120)
+    sim.run_until(lambda: sim.newest_manifest().etcd_version == OLD, within=30)
+    assert runs(sim) == {OLD}
+    assert not too_old(sim)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_lost_member_is_replaced_during_a_downgrade(begin: Begin, seed: int) -> None:
+    """The group still launches the newer image: healing comes first, and the downgrade ends."""
+    sim = rolled_out(begin, seed, NEW)
+    sim.current().downgrade_to = (3, 5)
+    sim.run(5)
+    replace_one(sim, sim.live()[0])
+    sim.run_until(sim.whole, within=120)
+    assert sim.current().version == (3, 6)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_reboot_into_a_bad_version_is_checked_where_no_initial_member_is_left(begin: Begin, seed: int) -> None:
+    """The record's addresses lead nowhere then, so only EC2 says where the quorum is."""
+    sim = rolled_out(begin, seed, NEW)
+    for name in sim.live():
+        replace_one(sim, name)
+        sim.run_until(sim.whole, within=600)
+    machine = sim.machines[sim.live()[0]]
+    machine.etcd = "3.6.2"
+    sim.reboot(machine.id)
+    sim.run(120)
+    assert machine.runs == NEW
+    machine.etcd = NEW
+    sim.run_until(sim.whole, within=120)

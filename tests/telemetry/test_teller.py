@@ -319,7 +319,7 @@ def test_an_etcd_that_should_not_run_is_a_line_once_for_each_version(
 ) -> None:
     teller = Teller(POLICY, metrics)
     with caplog.at_level(logging.INFO):
-        for version in ("3.5.16", THROTTLED, "3.5.16", "3.4.23", "3.5.30"):
+        for version in ("3.5.16", THROTTLED, "3.5.16", "3.4.23", "3.5.37"):
             teller.tell(round_of(replace(HEALTHY, etcd_version=version)))
             if version == "3.5.16":
                 assert value(metrics, "etcd_version_advice", why="lost-promotions") == 1

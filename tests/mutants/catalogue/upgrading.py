@@ -6,8 +6,8 @@ from tests.mutants.mutant import Change, Mutant, story
 
 OLDER_IS_LET_PASS = Change(
     "decide/upgrading.py",
-    "    if installed < cluster:\n        return _refuse_a_downgrade(s, cluster, _unwell(s))\n",
-    "    if installed < cluster:\n        return None\n",
+    "    problem = next(problems, None)\n",
+    "    problem = next((each for each in problems if each.kind is not Reason.DOWNGRADE), None)\n",
 )
 
 BY_VALUES = ("tests/decide/test_upgrading.py",)
@@ -46,7 +46,7 @@ UPGRADING = (
         "the first member of a newer version comes, and no snapshot of the older one is there",
         "waits_for_a_fresh_snapshot",
         story("upgrading", "the_first_of_the_newer_waits_for_a_fresh_snapshot"),
-        (Change("decide/upgrading.py", "    return _wait_for_a_snapshot(s, step, cluster)\n", "    return None\n"),),
+        (Change("decide/upgrading.py", "if checks.lines_of(others) == {cluster}:", "if False:"),),
     ),
     Mutant(
         "two-that-are-upgraded-wait-for-each-other",
@@ -56,17 +56,17 @@ UPGRADING = (
         (
             Change(
                 "decide/upgrading.py",
-                '    if unwell and not s.holds_data:\n        return wait(Blocker.UPGRADE, f"{step}',
-                '    if unwell:\n        return wait(Blocker.UPGRADE, f"{step}',
+                "    others = _others(s, learners_too=True)\n",
+                "    others = _others(s, learners_too=True)\n    yield from checks.unwell_members(others)\n",
             ),
         ),
     ),
     Mutant(
         "a-version-is-skipped",
-        "etcd 3.6 is started on data of 3.4, which nobody has tried",
+        "etcd 3.7 is started on data of 3.5, which nobody has tried",
         "skips a minor version",
         story("upgrading", "a_member_is_upgraded_in_place_and_one_that_skips_a_version_is_not_started"),
-        (Change("decide/upgrading.py", "if installed != (cluster[0], cluster[1] + 1):", "if installed < cluster:"),),
+        (Change("decide/upgrading.py", "if line > next_minor(cluster):", "if False:"),),
     ),
     Mutant(
         "whoever-is-here-founds",
@@ -111,5 +111,33 @@ UPGRADING = (
                 "if s.running or s.identity is None or isinstance(s.o.membership, Unknown) else",
             ),
         ),
+    ),
+    Mutant(
+        "a-bad-version-forms-a-cluster",
+        "a cluster of etcd 3.6.2 is formed, and can never replace a member",
+        "forms_no_first_cluster",
+        BY_VALUES,
+        (Change("decide/upgrading.py", "if s.o.head is None else None", "if False else None"),),
+    ),
+    Mutant(
+        "a-downgrade-stops-healing",
+        "the downgrade stays enabled, so etcd refuses every new member",
+        "took longer",
+        story("upgrading", "a_lost_member_is_replaced_during_a_downgrade"),
+        (Change("decide/joining.py", "if _is_downgrading(s):", "if False:"),),
+    ),
+    Mutant(
+        "a-downgrade-may-end-too-early",
+        "the safety check lets a downgrade end before the new entry holds the cluster's version down",
+        "between_the_new_entry_and_its_start",
+        BY_VALUES,
+        (Change("decide/objections.py", "our_entry_is_unstarted=any(", "our_entry_is_unstarted=True or any("),),
+    ),
+    Mutant(
+        "a-reboot-skips-the-version-check",
+        "a rebooted agent does not look for the quorum, and so starts any etcd",
+        "no_initial_member_is_left",
+        story("upgrading", "a_reboot_into_a_bad_version_is_checked_where_no_initial_member_is_left"),
+        (Change("decide/attention.py", " and not changes_the_version(near)", ""),),
     ),
 )

@@ -1,0 +1,43 @@
+"""What `upgrade back` and a joining agent rely on in etcd's downgrade."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+
+from agent.model.faults import Refused
+from agent.world.etcd import EtcdDoor
+from tests.contracts.etcd_cluster import running, wait_until
+from tests.etcd_versions import LINES, of_line
+
+pytestmark = pytest.mark.etcd
+
+
+@pytest.mark.parametrize(("older", "newer"), list(pairwise(LINES)))
+def test_the_older_line_joins_only_after_the_downgrade_is_cancelled(older: str, newer: str, tmp_path: Path) -> None:
+    client, target = EtcdDoor(), of_line(older).number[:2]
+    with running(of_line(newer).etcd, tmp_path, 1) as cluster:
+        url = cluster.servers[0].client_url
+        wait_until(lambda: client.status(url).storage_version == f"{newer}.0", 20, "no cluster version")
+        with pytest.raises(Refused, match="invalid downgrade target"):
+            client.enable_downgrade(url, (3, 4))
+        client.enable_downgrade(url, target)
+        assert client.status(url).downgrade_to == f"{older}.0"
+        wait_until(lambda: client.status(url).storage_version == f"{older}.0", 20, "the data is not converted")
+
+        joiner = cluster.spare()
+        joiner.binary = of_line(older).etcd
+        client.add_learner(url, joiner.peer_url)
+        cluster.join(joiner)
+        assert joiner.process is not None
+        assert joiner.process.wait(60) != 0
+        assert "incompatible with current running cluster" in joiner.log.read_text()
+
+        client.cancel_downgrade(url)
+        cluster.join(joiner)
+        wait_until(lambda: all(each.name for each in client.members_locally(url)), 30, "it does not join")
+        status = client.status(url)
+        assert (status.storage_version, status.downgrade_to) == (f"{older}.0", "")
+    client.close()

@@ -1,0 +1,105 @@
+"""The steps to another version, and the stages of a downgrade."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from agent.decide.upgrade_plan import Downgrade, Running, downgrade_stage, is_one_step_back, plan
+from tests.decide import examples as told
+from tests.decide.examples import TIMEOUT, A, B, C
+
+V5, V6, V7 = "3.5.37", "3.6.18", "3.7.5"
+
+
+def cluster(
+    *versions: str | None, snapshot_by: str = "", extra: dict[str, str] | None = None, **status: Any
+) -> Running:
+    """Members that run these versions (None: silent), and a fresh snapshot by the first one."""
+    members = {
+        str(name): None if version is None else replace(told.status(name), version=version, **status)
+        for name, version in zip((A, B, C), versions, strict=False)
+    }
+    manifest = told.manifest(etcd_version=snapshot_by or versions[0])
+    seen = told.a_healthy_three().seeing(snapshots=(told.a_snapshot(),), manifest=manifest, v2_requests=0)
+    return Running(members, told.record(A, B, C), seen.o, replace(seen.policy, etcd_extra=tuple((extra or {}).items())))
+
+
+def in_the_way(running: Running, target: str) -> list[list[str]]:
+    return [[each.fact for each in step.problems] for step in plan(running, target)]
+
+
+@pytest.mark.parametrize(
+    ("versions", "target", "steps"),
+    [
+        (["3.5.27", V5], "3.7", ["3.5.32", "3.6.11", "3.7.4"]),
+        (["3.4.23"], "3.6", ["3.5.32", "3.6.11"]),
+        ([V5], V7, ["3.6.11", V7]),
+        ([V5, V6], "3.6", ["3.6.11"]),
+        (["3.6.2"], "3.6", ["3.6.11"]),
+        (["3.6.17", V6], V6, [V6]),
+        ([V6], V6, []),
+        ([V6], "3.6", []),
+        ([V6, None], "3.6", ["3.6.11"]),
+        ([V7], "3.5", ["3.6.11", "3.5.32"]),
+        ([V6, V7], "3.6", ["3.6.11"]),
+    ],
+)
+def test_the_steps(versions: list[str | None], target: str, steps: list[str]) -> None:
+    assert [each.to for each in plan(cluster(*versions), target)] == steps
+
+
+def test_a_healthy_cluster_has_a_clear_way_in_both_directions() -> None:
+    assert in_the_way(cluster(V5, V5), "3.7") == in_the_way(cluster(V7, V7), "3.5") == [[], []]
+    assert [each.back for each in plan(cluster(V7), "3.5")] == [True, True]
+
+
+def test_each_problem_stands_at_its_step() -> None:
+    extra = {"v2-deprecation": "not-yet", "experimental-memory-mlock": "true"}
+    first, second, third = in_the_way(cluster("3.5.27", V5, None, extra=extra), "3.7")
+    assert first == ["i-c does not answer"]
+    assert second == [
+        "the settings do not fit: etcd 3.6 refuses v2-deprecation in [etcd] extra",
+        "etcd 3.6.11 needs a newer patch on i-a",
+    ]
+    assert "etcd 3.7 ignores experimental-memory-mlock" in third[-1]
+
+
+def test_a_bad_target_an_older_snapshot_and_a_downgrade_are_in_the_way() -> None:
+    assert "must not be used" in str(in_the_way(cluster(V5), "3.6.2"))
+    assert in_the_way(cluster(V6, snapshot_by=V5), "3.7") == [[f"the newest snapshot is by etcd {V5}, not 3.6"]]
+    assert in_the_way(cluster(V6, downgrade_to="3.5.0"), "3.7") == [["a downgrade to 3.5 is under way"]]
+
+
+def test_a_log_that_was_not_read_is_not_taken_for_a_clean_one() -> None:
+    unread = replace(cluster(V6), o=replace(cluster(V6).o, v2_requests=TIMEOUT))
+    assert "raft log is unknown" in str(in_the_way(unread, "3.7.1"))
+    assert in_the_way(unread, V7) == in_the_way(cluster(V6), "3.7.1") == [[]]
+
+
+def test_a_flag_that_the_older_line_ignores_is_only_a_warning() -> None:
+    (step,) = plan(cluster(V6, extra={"max-learners": "2"}), "3.5")
+    assert (len(step.problems), len(step.warnings)) == (0, 1)
+
+
+@pytest.mark.parametrize(
+    ("running", "stage"),
+    [
+        (cluster(V7, V7, storage_version="3.7.0"), Downgrade.NOT_BEGUN),
+        (cluster(V7, None, storage_version="3.7.0"), Downgrade.NOT_BEGUN),
+        (cluster(V7, V7, storage_version="3.6.0"), Downgrade.NOT_BEGUN),
+        (cluster(V7, V7, storage_version="3.7.0", downgrade_to="3.6.0"), Downgrade.CONVERTING),
+        (cluster(V7, None, storage_version="3.6.0", downgrade_to="3.6.0"), Downgrade.CONVERTING),
+        (cluster(V7, V7, storage_version="3.6.0", downgrade_to="3.6.0"), Downgrade.REPLACING),
+        (cluster(V7, None, storage_version="3.6.0"), Downgrade.REPLACING),
+        (cluster(V7, V6, storage_version="3.6.0"), Downgrade.REPLACING),
+        (cluster(V6, None), Downgrade.REPLACING),
+        (cluster(V6, V6, snapshot_by=V7), Downgrade.SNAPSHOT_DUE),
+        (cluster(V6, V6), Downgrade.DONE),
+    ],
+)
+def test_the_stages_of_a_downgrade(running: Running, stage: Downgrade) -> None:
+    assert is_one_step_back(running, (3, 6))
+    assert downgrade_stage(running, (3, 6)) is stage

@@ -1,0 +1,133 @@
+"""`upgrade plan` and `upgrade back` on clusters given as values, and the page that describes them."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pytest
+
+from agent.cli import main
+from agent.decide.upgrade_plan import Running
+from agent.model.faults import Refused, Unavailable
+from agent.model.ids import ClientUrl
+from agent.model.known import Ignorance
+from agent.model.snapshot import Manifest
+from agent.model.versions import LINES, Minor, dotted
+from agent.progress import OnBytes
+from agent.upgrade_cli import StepBack, show_plan
+from tests import etcd_versions
+from tests.decide.test_upgrade_plan import V5, V6, V7, cluster
+
+PAGE = Path(__file__).parents[2] / "docs" / "upgrade.md"
+STEADY = cluster(V7, V7, storage_version="3.7.0")
+ENABLED = cluster(V7, V7, storage_version="3.7.0", downgrade_to="3.6.0")
+CONVERTED = cluster(V7, V7, storage_version="3.6.0", downgrade_to="3.6.0")
+
+
+@dataclass
+class Scripted:
+    """A cluster that is in the next of these states at each look (None: no quorum), and records what is asked of it."""
+
+    states: list[Running | None]
+    damaged: bool = False
+    calls: list[str] = field(default_factory=list)
+
+    def look(self) -> Running:
+        if (state := self.states.pop(0)) is None:
+            raise Unavailable(Ignorance.UNREACHABLE, "no quorum answers")
+        return state
+
+    def enable_downgrade(self, endpoint: ClientUrl, to: Minor) -> None:
+        self.calls.append(f"enable {dotted(to)}")
+
+    def cancel_downgrade(self, endpoint: ClientUrl) -> None:
+        self.calls.append("cancel")
+
+    def verify(self, manifest: Manifest, on_bytes: OnBytes) -> None:
+        if self.damaged:
+            raise Refused("the digest differs", Ignorance.MALFORMED)
+        self.calls.append(f"verify {manifest.etcd_version}")
+
+    @property
+    def driver(self) -> StepBack:
+        return StepBack(self.look, self, self, lambda: None)
+
+
+def test_the_page_shows_a_real_plan(capsys: pytest.CaptureFixture[str]) -> None:
+    running = cluster("3.5.27", V5, V5, extra={"experimental-memory-mlock": "true"})
+    assert show_plan(running, "3.7", as_json=False) == 1
+    assert capsys.readouterr().out in PAGE.read_text()
+
+
+def test_the_page_has_one_table_of_the_lines_that_the_agent_knows_and_the_tests_run() -> None:
+    rows = [line.strip("| ").split(" | ") for line in PAGE.read_text().splitlines() if line.startswith("|")][2:]
+    known = [(dotted(each.minor), dotted(each.minimum), etcd_versions.pinned(dotted(each.minor))) for each in LINES]
+    assert [(line, minimum, tested) for line, minimum, _, tested in rows] == known
+
+
+def test_a_plan_as_json(capsys: pytest.CaptureFixture[str]) -> None:
+    assert show_plan(cluster(V6), V7, as_json=True) == 0
+    assert json.loads(capsys.readouterr().out) == {
+        "members": {"i-a": V6},
+        "snapshot_age_seconds": 240,
+        "to": V7,
+        "steps": [{"to": V7, "or_later": False, "back": False, "problems": [], "warnings": []}],
+        "ready": True,
+    }
+
+
+@pytest.mark.parametrize("text", ["", "3", "4.0", "3.4", "3.99", "3.6.x", "3.06", "latest"])
+def test_a_target_that_is_no_supported_version_is_a_usage_error(text: str, capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit, match="2"):
+        main(["upgrade", "plan", "--to", text])
+    assert "3.5, 3.6, 3.7" in capsys.readouterr().err
+
+
+def test_back_outlasts_an_election_and_ends_with_a_verified_snapshot() -> None:
+    etcd = Scripted([STEADY, ENABLED, CONVERTED, None, cluster(V6, V7), cluster(V6, snapshot_by=V7), cluster(V6)])
+    assert etcd.driver.run("3.6", wait=True) == 0
+    assert (etcd.calls, etcd.states) == (["enable 3.6", f"verify {V6}"], [])
+
+
+def test_without_waiting_it_returns_only_when_the_data_is_converted() -> None:
+    etcd = Scripted([ENABLED, ENABLED, CONVERTED])
+    assert etcd.driver.run("3.6", wait=False) == 0
+    assert (etcd.calls, etcd.states) == ([], [])
+
+
+@pytest.mark.parametrize(
+    ("running", "target"),
+    [
+        (STEADY, "3.5"),
+        (cluster(V5), "3.6"),
+        (STEADY, "3.6.2"),
+        (cluster(V7, None), "3.6"),
+        (cluster(V7, snapshot_by=V6), "3.6"),
+        (cluster(V7, extra={"feature-gates": "PriorityRequest=true"}), "3.6"),
+    ],
+)
+def test_back_begins_nothing_where_something_is_in_the_way(running: Running, target: str) -> None:
+    etcd = Scripted([running])
+    with pytest.raises(Refused):
+        etcd.driver.run(target, wait=True)
+    assert not etcd.calls
+
+
+def test_a_downgrade_that_was_cancelled_elsewhere_is_not_begun_again() -> None:
+    etcd = Scripted([CONVERTED, STEADY])
+    with pytest.raises(Refused, match="ended early"):
+        etcd.driver.run("3.6", wait=True)
+    assert not etcd.calls
+
+
+def test_a_damaged_snapshot_is_no_end() -> None:
+    with pytest.raises(Refused, match="digest"):
+        Scripted([cluster(V6)] * 2, damaged=True).driver.run("3.6", wait=True)
+
+
+def test_cancel_believes_the_members_and_not_the_reply() -> None:
+    assert Scripted([CONVERTED, STEADY]).driver.cancel() == 0
+    with pytest.raises(Refused, match="still reports"):
+        Scripted([CONVERTED, CONVERTED]).driver.cancel()

@@ -1,0 +1,38 @@
+"""What `status` says about etcd's version."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+from agent.model.memory import Memory
+from agent.questions import status_lines
+from agent.telemetry.versions import version_notes
+from tests.decide import examples as told
+from tests.telemetry.test_teller import HEALTHY, POLICY, round_of
+
+
+def notes(version: str, snapshot_by: str, extra: tuple[tuple[str, str], ...] = (), **status: Any) -> str:
+    local = replace(told.status(told.A), version=version, **status)
+    played = round_of(replace(HEALTHY, etcd_version=version, local=local))
+    played = replace(played, memory=Memory(manifest=told.manifest(etcd_version=snapshot_by)))
+    found = version_notes(played, replace(POLICY, etcd_extra=extra))
+    return "\n".join(status_lines({"version_notes": found})).partition("etcd version")[2]
+
+
+def test_nothing_is_said_of_a_good_version() -> None:
+    assert not notes("3.7.5", "3.6.18", storage_version="3.7.0")
+
+
+def test_advice_and_flags_fit_the_installed_line() -> None:
+    assert "install the newest etcd 3.6, at least 3.6.11" in notes("3.6.2", "3.6.2")
+    assert "etcd 3.7 ignores experimental-memory-mlock" in notes(
+        "3.7.5", "3.7.5", (("experimental-memory-mlock", "1"),)
+    )
+
+
+def test_a_lost_quorum_needs_the_newer_version_until_the_older_has_taken_a_snapshot() -> None:
+    needs = "a lost quorum needs etcd 3.7.5"
+    assert needs in notes("3.7.5", "3.7.5", storage_version="3.6.0", downgrade_to="3.6.0")
+    assert needs in notes("3.6.18", "3.7.5", storage_version="3.6.0")
+    assert not notes("3.6.18", "3.6.18", storage_version="3.6.0")
