@@ -37,7 +37,7 @@ LOG_LINES_SHOWN = 25
 # ---- waiting ---------------------------------------------------------------------------------------------------------
 
 
-def wait_until(predicate: Callable[[], T], timeout_s: float, what: str, every_s: float = 0.1) -> T:
+def wait_until(predicate: Callable[[], T | None], timeout_s: float, what: str, every_s: float = 0.1) -> T:
     """The first true answer of `predicate`. Fails the test, naming `what`, if there is none in time."""
     timeout_s = max(timeout_s, PATIENCE_S)
     deadline = time.monotonic() + timeout_s

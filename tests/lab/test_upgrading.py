@@ -61,6 +61,10 @@ def let_go(lab: Lab, instance: Instance, *, smaller: bool) -> None:
     wait_until(lambda: instance.id not in {each.id for each in lab.instances()}, 60, f"{instance.id} to be gone")
 
 
+def launched_since(lab: Lab, known: set[str]) -> list[Instance]:
+    return [each for each in lab.instances() if each.id not in known]
+
+
 def in_service(lab: Lab, size: int) -> bool:
     found = lab.instances()
     return len(found) == size and all(each.lifecycle == "InService" for each in found)
@@ -240,9 +244,7 @@ def test_an_image_with_3_6_2_or_two_steps_ahead_changes_nothing_and_is_named(mak
         known = {each.id for each in lab.instances()}
         roll_out(lab, IMAGES[image])
         lab.scale(size)
-        (new,) = wait_until(
-            lambda known=known: [each for each in lab.instances() if each.id not in known], 30, "one more"
-        )  # type: ignore[misc]
+        (new,) = wait_until(partial(launched_since, lab, known), 30, "one more instance")
         assert named in wait_until(partial(said_to_a_human, new), 60, "an alert")
         stays(lambda new=new: lab.instance(new.id).lifecycle != "InService", 2, "it is not let in")  # type: ignore[misc]
         assert not (new.disk / "identity.json").exists()
