@@ -178,8 +178,8 @@ def _attach(args: argparse.Namespace) -> Lab:
 
 
 def _up(args: argparse.Namespace) -> int:
+    from agent.lab.binaries import find_etcd
     from agent.lab.client import Lab
-    from agent.lab.demo import find_etcd
 
     spec = LabSpec(
         instances=args.instances,

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from agent.lab import members
+from agent.lab.binaries import find_etcd
 from agent.lab.client import Instance, Lab
 from agent.lab.ledger import Ledger
 from agent.lab.spec import LabError, LabSpec
@@ -60,17 +61,6 @@ def main(args: argparse.Namespace) -> int:
     if not args.keep:
         story.tell("the lab is down; no process and no file is left")
     return 1 if lost else 0
-
-
-def find_etcd(folder: Path = Path(".cache/etcd")) -> str:
-    """etcd on PATH, else the newest that `make etcd` fetched."""
-    found = shutil.which("etcd")
-    if found is not None:
-        return found
-    fetched = sorted(folder.glob("*/etcd"), key=lambda path: [int(part) for part in path.parent.name.split(".")])
-    if not fetched:
-        raise LabError("there is no etcd: run `make etcd`, install it, or pass --etcd PATH")
-    return str(fetched[-1].resolve())
 
 
 class Story:
