@@ -23,6 +23,7 @@ import threading
 import time
 from collections.abc import Mapping
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 from typing import Any, cast
 
@@ -30,6 +31,7 @@ os.environ["MOTO_EC2_LOAD_DEFAULT_AMIS"] = "false"  # read by moto at import; sa
 
 from moto.autoscaling.models import autoscaling_backends
 from moto.ec2.models import ec2_backends
+from moto.elbv2.models import elbv2_backends
 from moto.iam.models import iam_backends
 from moto.moto_server.werkzeug_app import (
     DomainDispatcherApplication,
@@ -77,6 +79,18 @@ class QuietHandler(MotoRequestHandler):
         """The call log has it."""
 
 
+class Dispatcher(DomainDispatcherApplication):
+    """moto's dispatcher with a cache. moto lists its whole package folder for every request, under one lock."""
+
+    def __init__(self) -> None:
+        super().__init__(create_backend_app)
+        self._backend_for = cache(super().get_backend_for_host)
+
+    def get_backend_for_host(self, host: str | None) -> Any:
+        """Return the name of the service that answers at this host."""
+        return self._backend_for(host)
+
+
 class Cloud:
     """A lab, running."""
 
@@ -101,7 +115,7 @@ class Cloud:
         self._enforcement = Enforcement(Backends(self.iam, s3_backends[ACCOUNT]["aws"], self.groups))
         self.interruptions = interruptions.Interruptions()
         control = Control(self, lambda: self.gateway.weather, lambda: self.gateway.calls)
-        moto = DomainDispatcherApplication(create_backend_app)
+        moto = Dispatcher()
         self.gateway = Gateway(
             moto, control, self.lock, self.settle, self._who, self._objection, self._in_place_of_moto
         )
@@ -160,7 +174,11 @@ class Cloud:
             groups.settle(group, now, self.pace, self._allot)
         self.walk.settle(self.ec2, now, self.pace)
         volumes.settle(self.ec2, self.pace.attaching_s)
+        before = set(self.fleet.machines)
         self.fleet.follow(self.ec2.all_instances(), self._leaves, now)
+        terminated = before - set(self.fleet.machines)
+        if terminated:  # moto drops a target at a call of TerminateInstances only, not at a scale-in or an interruption
+            elbv2_backends[ACCOUNT][REGION].notify_terminate_instances(sorted(terminated))
 
     def _allot(self, subnet_id: str) -> str | None:
         subnet = self.ec2.get_subnet(subnet_id)
@@ -208,7 +226,9 @@ class Cloud:
     def status(self) -> dict[str, Any]:
         """Everything there is, for people and tests."""
         with self.lock:
-            running = processes.marked(self.fleet.machines)
+            machines = tuple(self.fleet.machines)
+        running = processes.marked(machines)  # reads all of /proc: no call to EC2 or IMDS should wait for that
+        with self.lock:
             instances = [self._describe(instance, running) for instance in self.ec2.all_instances()]
             desired = {group.name: group.desired_capacity for group in self.groups.groups}
         return {
@@ -228,7 +248,7 @@ class Cloud:
         machine = self.fleet.machines.get(instance.id)
         found = self.groups.find(instance.id)
         etcd = Path(self.spec.etcd).name[:15]
-        mine = [process for process in running if process.instance == instance.id]
+        mine = [process for process in running if process.instance == instance.id and machine and machine.powered]
         agent = machine.agent.pid if machine and machine.agent else None
         return {
             "id": instance.id,

@@ -7,6 +7,7 @@ etcd a short list of its own variables; HOME is on it, our mark is not.)
 
 from __future__ import annotations
 
+import io
 import os
 import signal
 import time
@@ -36,17 +37,22 @@ def marked(instances: Iterable[str]) -> tuple[Process, ...]:
     found = []
     for entry in os.scandir(PROC):
         if entry.name.isdigit():
-            process = _read(Path(entry.path), wanted)
+            process = _read(entry.path, wanted)
             if process is not None:
                 found.append(process)
     return tuple(found)
 
 
-def _read(folder: Path, wanted: dict[bytes, str]) -> Process | None:
+def _read(path: str, wanted: dict[bytes, str]) -> Process | None:
+    """Runs for every process of the computer at every status, so a foreign one has to cost little."""
     try:
-        variables = (folder / "environ").read_bytes().split(b"\0")
+        with io.FileIO(f"{path}/environ") as file:
+            environment = file.readall()
     except OSError:
         return None
+    if not any(instance in environment for instance in wanted):
+        return None
+    folder, variables = Path(path), environment.split(b"\0")
     for variable in variables:
         instance = wanted.get(_claim(variable))
         if instance is not None:

@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -54,6 +55,7 @@ KEY = re.compile(rb"ledger/\d+/\d{8}")
 # ---- the bucket ------------------------------------------------------------------------------------------------------
 
 
+@lru_cache(maxsize=4)  # it never changes, and a status makes the lab read all of /proc
 def root(lab: Lab) -> tuple[str, str]:
     """The bucket and the prefix of everything that is the cluster's."""
     state = lab.status()
@@ -111,7 +113,7 @@ def wait_snapshot(lab: Lab, generation: int, *, after: int = 0) -> Document:
 
 def wait_formed(lab: Lab, generation: int, timeout_s: float = 60.0) -> Document:
     """The record of a generation, once that has formed."""
-    wait_until(lambda: formed_key(generation) in keys(lab, "generations/"), timeout_s, f"generation {generation}")
+    wait_until(lambda: keys(lab, formed_key(generation)), timeout_s, f"generation {generation}", every_s=0.25)
     return document(lab, record_key(generation))
 
 

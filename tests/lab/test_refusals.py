@@ -146,6 +146,16 @@ def test_targets_take_a_while_to_become_healthy_and_to_drain(cloud: Lab) -> None
     assert health(cloud, group) == {instance.id: "healthy"}
 
 
+def test_an_instance_that_its_group_terminated_is_no_healthy_target(cloud: Lab) -> None:
+    (instance,) = in_service(cloud, 1)
+    group = a_target_group(cloud, "scaled-in")
+    cloud.aws("elbv2").register_targets(TargetGroupArn=group, Targets=[{"Id": instance.id}])
+    assert health(cloud, group) == {instance.id: "healthy"}
+    cloud.scale(0)
+    wait_until(lambda: not cloud.instances(), 60, "the instance to be terminated")
+    assert health(cloud, group) == {}
+
+
 def test_a_restore_from_an_archive_takes_a_while(cloud: Lab) -> None:
     s3, where = cloud.aws("s3"), {"Bucket": cloud.status()["bucket"], "Key": "archived"}
     s3.put_object(**where, Body=b"?", StorageClass="GLACIER")

@@ -54,9 +54,9 @@ def test_names_and_protection_follow_the_voters(make_lab: MakeLab) -> None:
     assert (f"_etcd-client._tcp.{NAME}.", "SRV") in names_in(lab, zone)
 
 
-def a_target_group(lab: Lab) -> str:
+def a_target_group(lab: Lab, name: str = "etcd") -> str:
     vpc = lab.aws("ec2").describe_vpcs()["Vpcs"][-1]["VpcId"]
-    made = lab.aws("elbv2").create_target_group(Name="etcd", Protocol="TCP", Port=2379, VpcId=vpc)
+    made = lab.aws("elbv2").create_target_group(Name=name, Protocol="TCP", Port=2379, VpcId=vpc)
     return str(made["TargetGroups"][0]["TargetGroupArn"])
 
 
