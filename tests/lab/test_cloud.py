@@ -19,7 +19,8 @@ GROUP = "lab"
 
 
 def in_service(lab: Lab) -> list[Instance]:
-    return [instance for instance in lab.instances() if instance.lifecycle == "InService" and instance.agent_starts]
+    """The instances in service whose stand-in has recorded its boot, which is later than its start."""
+    return [each for each in lab.instances() if each.lifecycle == "InService" and each.agent_starts and boots(each)]
 
 
 def launch(lab: Lab, count: int) -> list[Instance]:
@@ -93,7 +94,8 @@ def test_a_stopped_instance_keeps_its_disk_and_its_address_and_is_not_replaced(c
 
 
 def boots(instance: Instance) -> list[str]:
-    return (instance.disk / "boots").read_text().split()
+    path = instance.disk / "boots"
+    return path.read_text().split() if path.exists() else []
 
 
 # ---- the group -------------------------------------------------------------------------------------------------------

@@ -14,6 +14,7 @@ from agent.lab.client import Instance, Lab
 from agent.lab.processes import alive, marked
 from agent.lab.spec import LabError
 from tests.lab.harness import stays, wait_until
+from tests.lab.test_cloud import boots
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
@@ -23,11 +24,6 @@ def machine(cloud: Lab) -> Instance:
     cloud.scale(1)
     wait_until(lambda: [one for one in cloud.instances() if booted(one)], 10, "a machine")
     return cloud.instances()[0]
-
-
-def boots(instance: Instance) -> list[str]:
-    path = instance.disk / "boots"
-    return path.read_text().split() if path.exists() else []
 
 
 def booted(instance: Instance, times: int = 1) -> bool:
