@@ -17,7 +17,6 @@ import time
 from collections.abc import Iterator, Sequence
 from html.parser import HTMLParser
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -43,9 +42,21 @@ def four(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator
 
 @pytest.fixture
 def calm(four: Lab) -> Lab:
-    """The same, at rest."""
+    """The same, at rest. An agent also rests beside a silent member, which the test before may have frozen."""
+    wait_until(lambda: leaders_agent_reaches_all(four), 60, "the leader's agent to reach every member")
     wait_calm(four)
     return four
+
+
+def leaders_agent_reaches_all(lab: Lab) -> bool:
+    """In a round that ends after this call: the one that is published may be older than the last fault."""
+    leading, since = leader(lab), time.time()
+    if leading is None:
+        return False
+    ended = "etcd_asg_agent_last_successful_loop_timestamp_seconds"
+    wait_until(lambda: (metrics(leading) or {}).get(ended, 0) > since, 60, "another round of the leader's agent")
+    found = metrics(leading) or {}
+    return found.get("etcd_asg_agent_leader") == 1 and found.get('etcd_asg_agent_members{state="unreachable"}') == 0
 
 
 def spare_of(lab: Lab) -> Instance | None:
@@ -251,9 +262,10 @@ def test_without_quorum_readyz_is_503_and_the_commands_say_so(calm: Lab) -> None
         wait_until(lambda: (fetch(standing, "/readyz") or (0, ""))[0] == 503, 30, "readyz to notice")
         assert (fetch(standing, "/livez") or (0, ""))[0] == 200
         assert "no quorum" in one_line(on(standing, "members"))
-        plan = wait_until(lambda: waits(standing), 60, "a round in which no report is due")
-        assert plan is not None
-        assert plan["decision"]["details"]["blocker"] == "quorum"
+        plan = json.loads(on(standing, "plan", "--json").stdout)
+        assert plan["decision"]["action"] in ("Wait", "FileReport"), "it files a report where one is due"
+        assert "no quorum" in plan["decision"]["because"]
+        assert {each.id for each in frozen} <= {each["who"] for each in plan["recovery"]["blockers"]}
         blocked = 'etcd_asg_agent_blocked{reason="quorum"}'
         wait_until(lambda: (metrics(standing) or {}).get(blocked) == 1, 20, "a metric says what it waits for")
         assert "quorum" in on(standing, "status").stdout
@@ -261,12 +273,6 @@ def test_without_quorum_readyz_is_503_and_the_commands_say_so(calm: Lab) -> None
         for each in frozen:
             calm.thaw(each.id)
     wait_until(lambda: (fetch(standing, "/readyz") or (0, ""))[0] == 200, 30, "readyz to recover")
-
-
-def waits(instance: Instance) -> dict[str, Any] | None:
-    """What its agent would do now, if that is to wait."""
-    plan: dict[str, Any] = json.loads(on(instance, "plan", "--json").stdout)
-    return plan if plan["decision"]["action"] == "Wait" else None
 
 
 def test_status_is_json_and_names_no_secret(calm: Lab) -> None:
