@@ -311,6 +311,8 @@ def _membership_through(world: World, o: Observation, memory: Memory, statuses: 
     if not answered:
         return Unknown(Ignorance.UNREACHABLE, "no other member answers")
     related = [url for url, each in answered.items() if each.cluster_id == ours and not each.is_learner]
+    if not related and any(each.cluster_id == ours for each in answered.values()):
+        return Unknown(Ignorance.FAILED, "no other voter answers, only a learner")
     if not related:
         return Unknown(Ignorance.FAILED, f"who answers belongs to another cluster than {ours}")
     leading = [url for url in related if answered[url].leader is not None]

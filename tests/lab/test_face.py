@@ -264,6 +264,7 @@ def test_without_quorum_readyz_is_503_and_the_commands_say_so(calm: Lab) -> None
         assert "no quorum" in one_line(on(standing, "members"))
         plan = json.loads(on(standing, "plan", "--json").stdout)
         assert plan["decision"]["action"] in ("Wait", "FileReport"), "it files a report where one is due"
+        assert "another cluster" not in json.dumps(plan), "the learner that answers is of this one"
         assert "no quorum" in plan["decision"]["because"]
         assert {each.id for each in frozen} <= {each["who"] for each in plan["recovery"]["blockers"]}
         blocked = 'etcd_asg_agent_blocked{reason="quorum"}'
