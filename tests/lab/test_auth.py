@@ -28,6 +28,7 @@ from tests.lab.losing import (
     terminate_for_good,
     wait_formed,
     wait_recovered,
+    wait_snapshot,
 )
 from tests.lab.shelf import fill
 from tests.lab.test_maintaining import let_go_of
@@ -37,6 +38,9 @@ from tests.lab.watching import sample
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(580)]
 
 PASSWORD = "a:b=c!"
+
+ONE_SNAPSHOT = {**QUICK["snapshots"], "interval": "1h"}
+"""Of each generation. A later one could hold all of a survivor's log, and would then be restored in its place."""
 
 
 @pytest.fixture(params=etcd_versions.LINES)
@@ -72,7 +76,7 @@ def guarded(make_lab: MakeLab, version: EtcdVersion, password_file: Path, **sett
     turn_on(lab, version)
     assert members.put(lab.addresses()[0], "who", "nobody") is None, "nobody writes without a name"
     with members.as_user("root", PASSWORD):
-        assert members.put(lab.addresses()[0], "who", "root") is not None
+        wait_until(lambda: members.put(lab.addresses()[0], "who", "root"), 60, "a write as root")
         yield lab
         assert all(PASSWORD not in path.read_text() for path in lab.folder.rglob("agent.log"))
 
@@ -109,26 +113,25 @@ def test_a_life_with_authentication_on(make_lab: MakeLab, version: EtcdVersion, 
 
 
 def test_what_is_lost_comes_back_with_its_users(make_lab: MakeLab, version: EtcdVersion, password_file: Path) -> None:
-    with guarded(make_lab, version, password_file) as lab:
+    with guarded(make_lab, version, password_file, snapshots=ONE_SNAPSHOT) as lab:
+        wait_snapshot(lab, 1)
         with Writer(lab) as writer:
-            time.sleep(2)
-        last = max(write.revision or 0 for write in writer.ledger)
+            wait_until(lambda: len(writer.acknowledged) >= 20, 60, "some writes")
         survivor, *others = lab.instances()
+        wait_until(lambda: members.get_prefix(survivor.address, writer.prefix), 60, "the survivor to have them all")
         terminate_for_good(lab, *others)
         lab.kill_agent(survivor.id)  # and its tokens with it: without a leader no member gives another
         record = wait_formed(lab, 2)
         assert record["seed"]["source"] == f"survivor {survivor.id}"
         wait_recovered(lab, 2)
         writer.assert_nothing_lost()
-        taken = len(manifests(lab, 2))
-        wait_until(lambda: len(manifests(lab, 2)) > taken, 60, "a snapshot of the second generation")
+        wait_snapshot(lab, 2)
         for each in lab.instances():
             lab.wipe(each.id)
         record = wait_formed(lab, 3)
         assert record["seed"]["source"] == "snapshot"
         wait_recovered(lab, 3)
         writer.assert_nothing_lost()
-        assert last > 0
         address = lab.addresses()[0]
     assert members.put(address, "who", "nobody") is None, "its users came back with it"
 
@@ -159,7 +162,8 @@ def test_a_certificate_named_root_needs_no_password(make_lab: MakeLab, version: 
     """Replaced, restarted, snapshot, and recovered from a survivor's log and from nothing but a snapshot."""
     folder = tmp_path / "tls"
     folder.mkdir()
-    lab = make_lab(instances=0, etcd=str(version.etcd), settings=Keys.settings(folder), pace=PACE)
+    settings = {**Keys.settings(folder), "snapshots": ONE_SNAPSHOT}
+    lab = make_lab(instances=0, etcd=str(version.etcd), settings=settings, pace=PACE)
     tls = Keys(lab, folder, "root")
     tls.make()
     lab.scale(3)

@@ -27,6 +27,7 @@ from agent.lab.foundation import OPERATOR
 from agent.lab.spec import LabSpec
 from agent.world.signing import issuer_of
 from agent.world.tls_handshake import shown_at
+from tests.etcd_versions import LINES, of_line
 from tests.lab.conftest import MakeLab
 from tests.lab.harness import metrics, ready, stays, wait_until
 from tests.lab.losing import PACE, QUICK, generations, keys, on_machine, wait_snapshot
@@ -156,6 +157,12 @@ def assert_no_key_was_written_down(lab: Lab, *more: Path) -> None:
     for secret in secrets:
         assert secret is not None
         assert secret[1] not in text
+
+
+@pytest.fixture(scope="module", params=LINES)
+def etcd_binary(request: pytest.FixtureRequest) -> str:
+    """Every test here runs on each line: the agent reads from etcd's handshakes what it trusts and shows."""
+    return str(of_line(request.param).etcd)
 
 
 @pytest.fixture(scope="module")
