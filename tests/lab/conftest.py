@@ -18,10 +18,17 @@ from tests.lab.harness import running_lab, tell_logs, wait_whole
 from tests.lab.losing import PACE, QUICK, head, wait_snapshot
 from tests.lab.watching import well_kept_lab
 
+pytest.register_assert_rewrite("tests.lab.whole_life")
+
 STAND_IN = (sys.executable, str(Path(__file__).with_name("stand_in.py")), "{config}")
 """For tests of the cloud itself: a machine that runs, has a child, and does nothing."""
 
 MakeLab = Callable[..., Lab]
+
+
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Run the whole lives first: at the end of a parallel run they would leave the other workers idle for minutes."""
+    items.sort(key=lambda item: item.path.name != "test_whole_life.py")
 
 
 @pytest.fixture(scope="session")

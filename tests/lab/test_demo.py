@@ -24,6 +24,7 @@ from agent.lab import processes
 from agent.lab.addresses import Block, claim_block
 from agent.lab.network import table_name
 from agent.lab.spec import LabError
+from tests.etcd_versions import LINES, of_line
 from tests.lab.harness import wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
@@ -100,15 +101,15 @@ def _keep(stream: object, lines: list[str]) -> None:
 
 
 @pytest.fixture
-def start_demo(tmp_path: Path, etcd_binary: str) -> Iterator[Callable[[], Demo]]:
+def start_demo(tmp_path: Path, etcd_binary: str) -> Iterator[Callable[..., Demo]]:
     """`make demo`'s command with a temporary folder of its own; whatever a failed test left is ended."""
     folder = tmp_path / "temporary"
     folder.mkdir()
 
-    def start() -> Demo:
+    def start(etcd: str = etcd_binary) -> Demo:
         before = signal.signal(signal.SIGINT, signal.default_int_handler)  # who runs tests in the background ignores it
         process = subprocess.Popen(
-            [sys.executable, "-m", "agent.cli", "lab", "demo", "--etcd", etcd_binary],
+            [sys.executable, "-m", "agent.cli", "lab", "demo", "--etcd", etcd],
             cwd=ROOT,
             env=os.environ | {"TMPDIR": str(folder), "HOME": str(folder / "home")},
             stdout=subprocess.PIPE,
@@ -174,8 +175,10 @@ def test_make_demo_runs_the_command_that_is_tested_here() -> None:
     assert ".venv/bin/etcd-asg-agent lab demo" in said.splitlines()
 
 
-def test_the_demo_tells_the_whole_story_and_leaves_nothing_behind(start_demo: Callable[[], Demo]) -> None:
-    demo = start_demo()
+@pytest.mark.long
+@pytest.mark.parametrize("line", LINES)
+def test_the_demo_tells_the_whole_story_and_leaves_nothing_behind(line: str, start_demo: Callable[..., Demo]) -> None:
+    demo = start_demo(str(of_line(line).etcd))
     code = demo.end(350)
     told = "".join(demo.lines)
     assert code == 0, told + "".join(demo.complaints)
@@ -198,7 +201,7 @@ def test_the_demo_tells_the_whole_story_and_leaves_nothing_behind(start_demo: Ca
         pytest.param(CHAPTERS[3], id="replacing", marks=pytest.mark.long),
     ],
 )
-def test_ctrl_c_ends_the_demo_and_leaves_nothing_behind(chapter: str, start_demo: Callable[[], Demo]) -> None:
+def test_ctrl_c_ends_the_demo_and_leaves_nothing_behind(chapter: str, start_demo: Callable[..., Demo]) -> None:
     demo = start_demo()
     if chapter:
         demo.wait_told(chapter)
@@ -214,7 +217,7 @@ def test_ctrl_c_ends_the_demo_and_leaves_nothing_behind(chapter: str, start_demo
 @pytest.mark.parametrize(
     "chapter", [pytest.param(CHAPTERS[0], id="up", marks=pytest.mark.long), pytest.param(CHAPTERS[2], id="formed")]
 )
-def test_a_killed_demo_leaves_nothing_behind(chapter: str, start_demo: Callable[[], Demo]) -> None:
+def test_a_killed_demo_leaves_nothing_behind(chapter: str, start_demo: Callable[..., Demo]) -> None:
     demo = start_demo()
     demo.wait_told(chapter)
     demo.process.kill()
@@ -222,7 +225,7 @@ def test_a_killed_demo_leaves_nothing_behind(chapter: str, start_demo: Callable[
     assert_nothing_left(demo)
 
 
-def test_sigterm_ends_the_demo_and_leaves_nothing_behind(start_demo: Callable[[], Demo]) -> None:
+def test_sigterm_ends_the_demo_and_leaves_nothing_behind(start_demo: Callable[..., Demo]) -> None:
     demo = start_demo()
     demo.wait_told(CHAPTERS[0])
     demo.process.terminate()

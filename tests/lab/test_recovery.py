@@ -89,6 +89,7 @@ def wait_made_of(lab: Lab, survivor: Instance, lost: int) -> None:
         assert "failed hash kv request" not in log, "it asked peers for their data that did not listen yet"
 
 
+@pytest.mark.long
 def test_a_follower_survives_the_leader_and_the_other(fleet: Lab) -> None:
     """Its etcd ran on. It is stopped for its rescue only if its log holds more than it knows to be committed."""
     three = roles(fleet)

@@ -82,6 +82,7 @@ def the_leader(lab: Lab) -> Instance:
 # ---- the terminated are replaced ------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 def test_a_terminated_leader_is_removed_and_replaced_under_write_load(three: Lab) -> None:
     lab = three
     dead = the_leader(lab)
@@ -307,6 +308,7 @@ def test_four_instances_are_three_voters_and_a_spare_that_takes_over(make_fleet:
     writer.assert_nothing_lost()
 
 
+@pytest.mark.long
 def test_three_grow_to_five_and_shrink_to_three(three: Lab) -> None:
     lab = three
     with Watch(lab) as watch, Writer(lab) as writer:

@@ -86,6 +86,7 @@ def kill_everything(lab: Lab) -> None:
         os.kill(pid, signal.SIGKILL)
 
 
+@pytest.mark.long
 @EVERY_LINE
 def test_a_fleet_that_ends_at_once_under_load_comes_back_as_it_was(make_lab: MakeLab, line: str) -> None:
     lab = make_lab(etcd=str(etcd_versions.of_line(line).etcd), pace=QUICK)
