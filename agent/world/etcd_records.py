@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import struct
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from enum import IntEnum
 
@@ -21,6 +22,7 @@ from agent.world.etcd_damage import Damage
 from agent.world.protobuf_fields import as_varint, encoded, numbers, texts, varint
 
 FRAME = struct.Struct("<q")
+UNUSED = bytes(FRAME.size)  # where a frame would begin: the rest is space that etcd has reserved
 LENGTH_MASK = (1 << 56) - 1
 SECTOR_BYTES = 512  # etcd's minSectorSize: what a disk writes whole or not at all
 
@@ -177,19 +179,34 @@ def parsed(data: bytes, name: str, last: bool) -> Segment:
         begin = at + FRAME.size
         if begin > size:
             return _broken_off(builder, at, last, b"\0" * SECTOR_BYTES)
-        (frame,) = FRAME.unpack_from(data, at)
-        if frame == 0:
-            break  # space that etcd has reserved
-        end = begin + (frame & LENGTH_MASK)
+        if data.startswith(UNUSED, at):
+            break
+        end, behind = _frame(data, at)
         if end - begin > MAX_RECORD_BYTES:
             raise Damage(f"log: {name}: the record at byte {at} is longer than any")
-        behind = end + ((frame >> 56) & 7 if frame < 0 else 0)
         if behind > size:
             return _broken_off(builder, at, last, b"\0" * SECTOR_BYTES)
         if not _took(builder, data, begin, end):
             return _broken_off(builder, at, last, data[begin:behind], begin)
         at = behind
     return builder.built(at, torn=False)
+
+
+def records(data: bytes) -> Iterator[tuple[int, bytes]]:
+    """Type and data of each record of a segment that `parsed` has found whole."""
+    at = 0
+    while at < len(data) and not data.startswith(UNUSED, at):
+        end, behind = _frame(data, at)
+        kind, _, payload = _record(data, at + FRAME.size, end)
+        yield kind, payload
+        at = behind
+
+
+def _frame(data: bytes, at: int) -> tuple[int, int]:
+    """Where the record of the frame at this offset ends, and where its padding ends."""
+    (frame,) = FRAME.unpack_from(data, at)
+    end = at + FRAME.size + (frame & LENGTH_MASK)
+    return end, end + ((frame >> 56) & 7 if frame < 0 else 0)
 
 
 def _took(builder: _Builder, data: bytes, begin: int, end: int) -> bool:
@@ -258,6 +275,12 @@ def promotion(index: int, term: int, learner: MemberId) -> bytes:
     context = f'{{"id":{int(learner)},"isPromote":true}}'.encode()
     change = encoded(0, ChangeKind.ADD, learner) + b"\x22" + as_varint(len(context)) + context
     return encoded(1, term, index) + b"\x22" + as_varint(len(change)) + change
+
+
+def without_v2_request(entry: bytes) -> bytes:
+    """The entry as it is, or, if it holds a v2 request, without data: etcd skips such an entry."""
+    entry_type, _, _, at = _entry_header(entry)
+    return entry[:at] if not entry_type and _is_v2_request(entry, at) else entry
 
 
 def framed(kind: int, data: bytes, crc: int) -> bytes:

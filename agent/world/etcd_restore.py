@@ -135,15 +135,15 @@ def _last_line(output: bytes) -> str:
 def copy_data_dir(source: Path, into: Path) -> None:
     """Copy the member's files of a *stopped* etcd. Never links: what runs on the copy writes into it.
 
-    Where the filesystem can, the copy shares the blocks until then, and needs room only for what etcd writes. Refused
-    where there is no room for it, or something fails; what was copied until then is removed. Not durable: it is
-    scratch.
+    Where the filesystem can, the copy shares blocks, and needs room only for the raft log, which a rescue rewrites, and
+    for what etcd writes. Refused where there is no room for it, or something fails; what was copied until then is
+    removed. Not durable: it is scratch.
     """
     if into.exists():
         raise Refused(f"copying {source}: {into} is there already", Ignorance.OURS)
     with durable.refusing(f"copying {source} to {into}"):
         files = [path for path in sorted((source / "member").rglob("*")) if path.is_file() and _is_needed(path)]
-        own = [] if _shares_blocks(files, into.parent) else files
+        own = [path for path in files if path.suffix == ".wal"] if _shares_blocks(files, into.parent) else files
         _check_room(into.parent, sum(path.stat().st_size for path in own))
         try:
             for path in files:

@@ -1,8 +1,13 @@
 """What etcd's files say by themselves, whether or not etcd runs on them: the log to its end, and the database.
 
-Whose list counts? The database has the members' names and addresses; who votes is raft's own list, made of the
-newest snapshot's and the changes in the log since. They differ where etcd forgets: a promotion that etcd 3.5 before
-3.5.20 does not write to the database, a member that was removed and is listed still. An election goes by raft's.
+The database has the members' names and addresses. Where raft gets its voters at a start depends on the line
+(etcdserver/bootstrap.go):
+
+- Up to 3.6: from the newest .snap file and the changes in the log after it. The database may differ: old releases of
+  3.5 do not write a promotion to it, or leave a removed member in it.
+- From 3.7 on: from the database and the changes in the log after its index. No .snap file is read.
+
+The cluster version in the database selects the rule. Both lines start on data of 3.6, so there both lists count.
 
 How far is a log committed? Raft's own note (HardState) comes late to the disk: the database may be ahead of it, and
 the database may be behind (etcd writes it every 100 ms, and in 3.4 its index only with a key). So the list is the one
@@ -18,6 +23,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from agent.model.cluster import minor_of
 from agent.model.faults import Unavailable
 from agent.model.ids import MemberId
 from agent.model.known import Ignorance
@@ -26,8 +32,11 @@ from agent.world import durable, etcd_bolt, etcd_wal
 from agent.world.etcd_damage import Damage
 from agent.world.etcd_records import Change, ChangeKind, Mark, Segment
 
+SENT_NAME: Final = "{:016x}.snap.db"
 ATTEMPTS: Final = 20
 KEPT_SEGMENTS: Final = 64  # 4 GiB of log
+STARTS_FROM_DATABASE: Final = (3, 7)
+STARTS_EITHER_WAY: Final = (3, 6)
 
 
 class SegmentMemory:
@@ -67,7 +76,7 @@ def survey(data_dir: Path, keep: etcd_wal.Keep = lambda _, make: make()) -> Surv
 def _look(data_dir: Path, keep: etcd_wal.Keep) -> Survey | Damaged | None:
     """None: etcd took a file away while we looked."""
     try:
-        return _read(data_dir, keep)
+        return _told(*read_files(data_dir, keep))
     except Damage as damage:
         return Damaged(str(damage))
     except FileNotFoundError as error:
@@ -78,19 +87,35 @@ def _look(data_dir: Path, keep: etcd_wal.Keep) -> Survey | Damaged | None:
         raise Unavailable(Ignorance.OURS, f"reading {data_dir}: {durable.explained(error)}") from error
 
 
-def _read(data_dir: Path, keep: etcd_wal.Keep) -> Survey:
-    """The database first: what it has applied by then is in the log that is read after it.
+def read_files(data_dir: Path, keep: etcd_wal.Keep) -> tuple[etcd_wal.Log, etcd_bolt.Contents]:
+    """The log and the database that etcd would start from. Raises what `etcd_wal.read` raises.
 
+    The database is read first: what it has applied by then is in the log that is read after it.
     A log that ends before that has lost entries for which this member may have voted. etcd would run on it.
     """
     data_dir.stat()  # a directory that is gone says nothing of its content
     contents = _database(data_dir / "member" / "snap" / "db")
-    log = etcd_wal.read(data_dir, keep)
+    snap_files = _line(_newest_database(data_dir, contents)) < STARTS_FROM_DATABASE
+    log = etcd_wal.read(data_dir, keep, snap_files=snap_files)
     if log.start.index > contents.consistent_index:
         contents = _from_the_leader(data_dir, log.start)
     if log.last_index < contents.consistent_index:
         raise Damage(f"log: it ends at entry {log.last_index}, and the database has {contents.consistent_index}")
-    return _told(log, contents)
+    return log if snap_files else log.on_database(contents), contents
+
+
+def _line(contents: etcd_bolt.Contents) -> tuple[int, int]:
+    """The cluster version; 3.0 until the first leader has determined it."""
+    return minor_of(contents.cluster_version or "") or (3, 0)
+
+
+def _newest_database(data_dir: Path, own: etcd_bolt.Contents) -> etcd_bolt.Contents:
+    """The member's own database, or a newer one that the leader has sent: a joiner's own has no cluster version."""
+    sent = max(data_dir.glob("member/snap/*.snap.db"), default=None)
+    if sent is not None and sent.name > SENT_NAME.format(own.consistent_index):
+        with suppress(Damage):  # `_from_the_leader` reports it if the log needs this file
+            return _database(sent)
+    return own
 
 
 def _database(path: Path) -> etcd_bolt.Contents:
@@ -103,7 +128,7 @@ def _from_the_leader(data_dir: Path, start: Mark) -> etcd_bolt.Contents:
 
     etcd does that at its next start, and refuses to start where it is missing (recoverSnapshotBackend).
     """
-    sent = data_dir / "member" / "snap" / f"{start.index:016x}.snap.db"
+    sent = data_dir / "member" / "snap" / SENT_NAME.format(start.index)
     if not sent.exists():
         raise Damage(f"database: it ends before the log's snapshot at entry {start.index}, and {sent.name} is missing")
     return _database(sent)
@@ -113,7 +138,11 @@ def _told(log: etcd_wal.Log, contents: etcd_bolt.Contents) -> Survey:
     served = [each.id for each in contents.members]
     applied = (change.index for change in log.valid_changes(served) if _shows(contents, change))
     committed = max(log.state.commit, contents.consistent_index, *applied)
-    listed, noted = log.membership_at(committed, served), log.membership_at(log.state.commit, served)
+    listed = log.membership_at(committed, served)
+    at_restart = [log.membership_at(log.state.commit, served)]
+    if _line(contents) == STARTS_EITHER_WAY:
+        at_restart.append(log.on_database(contents).membership_at(committed, served))
+    other = _the_other(listed, at_restart)
     kept = max(committed, etcd_wal.rescuable_end(log))
     return Survey(
         log.cluster_id,
@@ -121,8 +150,16 @@ def _told(log: etcd_wal.Log, contents: etcd_bolt.Contents) -> Survey:
         _members(log, contents, listed),
         LogPosition(log.term_at(kept), kept, committed, ends=_ends(log, kept)),
         contents.revision,
-        _members(log, contents, noted) if noted.voters != listed.voters else (),
+        () if other is None else _members(log, contents, other),
     )
+
+
+def _the_other(listed: etcd_wal.Membership, at_restart: list[etcd_wal.Membership]) -> etcd_wal.Membership | None:
+    """The membership with other voters than `listed`, if any. Unavailable if there are two: a report holds only one."""
+    others = {each.voters: each for each in at_restart if each.voters != listed.voters}
+    if len(others) > 1:
+        raise Unavailable(Ignorance.MALFORMED, "the raft log and the database give three different sets of voters")
+    return next(iter(others.values()), None)
 
 
 def _ends(log: etcd_wal.Log, kept: int) -> tuple[LogEnd, ...]:

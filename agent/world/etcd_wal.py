@@ -8,16 +8,16 @@ than etcd: it also cuts the log off, and runs on the rest, where a length in the
 3.4.23, 3.5.16, 3.5.30). etcd reads *all* segments that are there at its start (wal.ValidSnapshotEntries), and refuses
 to start where an old one is garbled, so we read them, too; old ones may have been purged. A later entry with
 an index that was there before replaces it and all that came after it. The log counts from the newest snapshot that
-the log knows to be committed and whose file is whole. May be read while etcd writes.
+the log knows to be committed; up to etcd 3.6 its .snap file must be whole, too. May be read while etcd writes.
 
 Not every change of the membership that is in the log was made. etcd writes it there first, and judges it once it is
 committed, by its own list of the members. What it refuses (a second learner, a peer URL that is taken) stays in the
 log, and raft never hears of it. A refused voter that is counted, or a real one that is not, makes another quorum, and
 either may prove a loss that is none. So we judge as etcd does, by the same list: each snapshot has it, and a log
-without one begins with nobody. What the files do not tell is not guessed:
+without one begins empty; etcd 3.7 takes it from the database. What the files do not tell is not guessed:
 
-- A snapshot whose list we cannot make out (no etcd up to 3.6 writes one) makes the log unknown, not damaged.
-- etcd allows one learner, or as many as 3.6 is told by `--max-learners`. So a learner beyond the first counts where
+- A snapshot whose list we cannot make out (no etcd up to 3.7 writes one) makes the log unknown, not damaged.
+- etcd allows one learner, or as many as `--max-learners` (3.6) says. So a learner beyond the first counts where
   something proves that it was taken in: the database lists it, the log promotes it, or the log is its own. One that
   is left out wrongly was added a moment before this etcd ended, and has no vote.
 """
@@ -26,7 +26,6 @@ from __future__ import annotations
 
 import itertools
 import json
-import os
 import re
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -39,23 +38,18 @@ from agent.model.faults import Unavailable
 from agent.model.ids import ClusterId, MemberId
 from agent.model.known import Ignorance
 from agent.model.members import MemberEntry
-from agent.world import durable
-from agent.world.etcd_bolt import member_from
+from agent.world.etcd_bolt import Contents, member_from
 from agent.world.etcd_damage import Damage
 from agent.world.etcd_records import (
-    ENTRY,
-    STATE,
     Change,
     ChangeKind,
     HardState,
     Mark,
     Run,
     Segment,
-    framed,
     parsed,
-    promotion,
 )
-from agent.world.protobuf_fields import encoded, fields, numbers, texts, varint
+from agent.world.protobuf_fields import fields, numbers, texts, varint
 
 NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})\.wal")
 SNAP_NAME = "{term:016x}-{index:016x}.snap"
@@ -89,7 +83,7 @@ class Log:
     cluster_id: ClusterId
     member_id: MemberId
     start: Mark  # the snapshot that it counts from
-    start_membership: Membership  # as of that snapshot
+    start_membership: Membership  # as of that snapshot, or as of `applied`
     ends: tuple[
         Mark, ...
     ]  # how far the entries of one term reach, each; the first is the start, the last the log's end
@@ -99,6 +93,7 @@ class Log:
     end: End
     torn: bool
     v2_requests: tuple[int, ...] = ()  # the indices of those after the start, committed or not
+    applied: int = 0  # the changes up to this index are in `start_membership` already
 
     @property
     def last_term(self) -> int:
@@ -112,11 +107,18 @@ class Log:
         """Of this entry; of the log's first or last one for what is before or behind it."""
         return next((each.term for each in self.ends if each.index >= index), self.last_term)
 
+    def on_database(self, database: Contents) -> Log:
+        """This log as etcd 3.7 applies it: to the database's members, from the database's index on."""
+        listed = {each.id: each for each in database.members}
+        learners = frozenset(each.id for each in database.members if each.is_learner)
+        membership = Membership(frozenset(listed) - learners, learners, listed, database.removed)
+        return replace(self, start_membership=membership, applied=database.consistent_index)
+
     def valid_changes(self, served: Iterable[MemberId] = ()) -> Iterator[Change]:
         """Those that etcd makes once they are committed. `served`: whom the database lists."""
         taken_in = {self.member_id, *served, *(each.member for each in self.changes if each.promotes)}
         now = self.start_membership
-        for change in self.changes:
+        for change in (each for each in self.changes if each.index > self.applied):
             if _is_valid(change, now, taken_in):
                 yield change
                 now = _changed(now, change)
@@ -134,9 +136,9 @@ Keep = Callable[[Path, Callable[[], Segment]], Segment]
 def read(data_dir: Path, keep: Keep = lambda _, make: make(), *, snap_files: bool = True) -> Log:
     """Raises Damage; OSError where a file cannot be read, FileNotFoundError where etcd purged it meanwhile.
 
-    Without `snap_files` the log starts where etcd 3.7 starts it, and its start has no membership.
+    Without `snap_files` the log starts where etcd 3.7 starts it, and has no membership until `Log.on_database`.
     """
-    paths = _segment_paths(data_dir / "member" / "wal")
+    paths = segment_paths(data_dir)
     segments = [_segment(path, path is paths[-1], keep) for path in paths]
     _check_the_chain(paths, segments)
     member_id, cluster_id = _identity([each for segment in segments for each in segment.metadata])
@@ -167,7 +169,9 @@ def read(data_dir: Path, keep: Keep = lambda _, make: make(), *, snap_files: boo
 # ---- segments -------------------------------------------------------------------------------------------------------
 
 
-def _segment_paths(folder: Path) -> list[Path]:
+def segment_paths(data_dir: Path) -> list[Path]:
+    """The segments, oldest first. Raises Damage if one is missing."""
+    folder = data_dir / "member" / "wal"
     try:
         paths = sorted(path for path in folder.iterdir() if NAME.fullmatch(path.name))
     except FileNotFoundError:
@@ -320,7 +324,7 @@ def _cut_off_before(first: int, ends: Sequence[Mark]) -> list[Mark]:
 
 
 def _is_valid(change: Change, now: Membership, taken_in: Container[MemberId]) -> bool:
-    """etcd's ValidateConfigurationChange (membership: cluster.go), the same in 3.4, 3.5 and 3.6.
+    """etcd's ValidateConfigurationChange (membership: cluster.go), the same from 3.4 to 3.7.
 
     `taken_in`: who is proven to have become a member, however many learners there were.
     """
@@ -356,53 +360,11 @@ def _changed(now: Membership, change: Change) -> Membership:
     return replace(now, learners=now.learners | one) if change.kind is ChangeKind.ADD_LEARNER else now
 
 
-# ---- the one thing that is written, to a copy ------------------------------------------------------------------------
-
-
-def mark_committed(data_dir: Path) -> Log:
-    """Note in this *copy* of a log that all of it is committed; returns the log as it is then.
-
-    `etcd --force-new-cluster` discards every entry that its member did not know to be committed, and on a survivor
-    those are the writes that its leader acknowledged last. The note is a HardState record at the log's end, as raft
-    writes it itself. Never in a member's own directory: raft may still replace those entries while others live.
-    The one change that is not declared committed is this member's own removal: it would stop itself.
-    A learner is promoted by one entry more: etcd ends (`removed all voters`) where nobody is left who votes.
-    Raises Damage, and OSError.
-    """
-    log = read(data_dir)
-    if log.member_id in log.membership_at(rescuable_end(log)).learners:
-        _append(log.end, ENTRY, promotion(rescuable_end(log) + 1, log.last_term, log.member_id))
-        log = read(data_dir)
-    state = HardState(max(log.state.term, log.last_term), _vote(log), max(log.state.commit, rescuable_end(log)))
-    if state != log.state or log.torn:
-        _append(log.end, STATE, encoded(state.term, state.vote, state.commit))
-    return read(data_dir)
-
-
-def _vote(log: Log) -> int:
-    """A vote is of one term."""
-    return log.state.vote if log.last_term <= log.state.term else 0
-
-
 def rescuable_end(log: Log) -> int:
-    """The last entry that `mark_committed` declares committed."""
+    """The last entry that a rescue keeps: all but this member's own uncommitted removal and what follows it."""
     leaving = (
         each.index - 1
         for each in log.changes
         if each.kind is ChangeKind.REMOVE and each.member == log.member_id and each.index > log.state.commit
     )
     return min(leaving, default=log.last_index)
-
-
-def _append(end: End, kind: int, data: bytes) -> None:
-    """One record; what a torn write left behind it becomes zeros, as etcd has it (fileutil.ZeroToEnd)."""
-    written = framed(kind, data, end.crc)
-    with end.path.open("r+b") as file:
-        size = max(os.fstat(file.fileno()).st_size, end.offset + len(written))
-        file.truncate(end.offset)
-        file.seek(end.offset)
-        file.write(written)
-        file.flush()
-        file.truncate(size)
-        os.fsync(file.fileno())
-    durable.sync(end.path.parent)

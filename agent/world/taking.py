@@ -15,13 +15,12 @@ from agent.model.ids import ClientUrl, GenerationNumber
 from agent.model.known import Ignorance
 from agent.model.members import Damaged
 from agent.model.snapshot import Fingerprint, Manifest, Origin, Rescued, SnapshotName
-from agent.world import etcd_bolt
+from agent.world import etcd_bolt, etcd_rescue_copy
 from agent.world.disk import DataRoot
 from agent.world.doors import Clock
 from agent.world.etcd import EtcdDoor
 from agent.world.etcd_restore import copy_data_dir
 from agent.world.etcd_survey import survey
-from agent.world.etcd_wal import mark_committed
 from agent.world.fingerprints import look, look_now
 from agent.world.host import EtcdBinary
 from agent.world.scratch import working_folder
@@ -115,7 +114,7 @@ class Taking:
             copy = folder / "data"
             database = copy / "member" / "snap" / "db"
             copy_data_dir(self._root.data, copy)
-            mark_committed(copy)
+            etcd_rescue_copy.prepare(copy, self._version())
             with scratch_etcd(self._place.binary, copy, rescued.instance, force_new_cluster=True) as endpoint:
                 fingerprint = look_now(self._etcd, endpoint)
             contents = etcd_bolt.read(database)
@@ -125,7 +124,7 @@ class Taking:
             Manifest(
                 **self._signed(name, Origin.RESCUE, uploaded),
                 etcd_version=self._version(),  # what the copy ran on
-                cluster_id=found.cluster_id,
+                cluster_id=found.cluster_id,  # the original's, which recovery compares
                 member_id=found.member_id,
                 raft_term=rescued.position.last_term,
                 raft_index=contents.consistent_index,

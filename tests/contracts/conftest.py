@@ -1,4 +1,8 @@
-"""What the doors are held against: an etcd of each line, and moto's S3."""
+"""What the contracts run against: an etcd of each line, and moto's S3.
+
+A test that uses `line` or `version` runs on the newest line in `make test`, and on the others in `make long`.
+With the mark `every_line` it runs on all lines in `make test`: for formats, flags and answers that differ by line.
+"""
 
 from __future__ import annotations
 
@@ -11,9 +15,24 @@ from tests.contracts.aws_stand_in import REAL, REGION, Gateway, client, moto_beh
 from tests.etcd_versions import EtcdVersion
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "every_line: a contract that `make test` runs on every line of etcd")
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    line = item.callspec.params.get("line") if hasattr(item, "callspec") else None
+    if line in etcd_versions.LINES[:-1] and item.get_closest_marker("every_line") is None:
+        item.add_marker(pytest.mark.long)
+
+
 @pytest.fixture(scope="module", params=etcd_versions.LINES, ids=lambda line: f"etcd-{line}")
-def version(request: pytest.FixtureRequest) -> EtcdVersion:
-    return etcd_versions.of_line(request.param)
+def line(request: pytest.FixtureRequest) -> str:
+    return str(request.param)
+
+
+@pytest.fixture(scope="module")
+def version(line: str) -> EtcdVersion:
+    return etcd_versions.of_line(line)
 
 
 @pytest.fixture(scope="module")

@@ -35,7 +35,7 @@ from agent.world.clock import SystemClock
 from agent.world.etcd import EtcdDoor
 from agent.world.etcd_launch import EtcdSettings
 from agent.world.etcd_library import etcdrpc, grpc
-from agent.world.etcd_restore import can_bump_revisions, restore, restore_tool
+from agent.world.etcd_restore import restore, restore_tool
 from agent.world.etcd_survey import survey
 from agent.world.fingerprints import look
 from agent.world.host import InstanceHost
@@ -46,9 +46,9 @@ from agent.world.workshop import MAY_PASS
 from tests import etcd_versions
 from tests.contracts.aws_stand_in import HANG, REAL, Gateway, client, s3_error
 from tests.contracts.errand_desk import ME, NOBODY, Desk, Doomed, Where, a_child_runs, etcd_serves
-from tests.contracts.etcd_cluster import Cluster, Server, _free_block, running, wait_until
+from tests.contracts.etcd_cluster import Cluster, _free_block, running, wait_until
 from tests.contracts.etcd_files import client_of, end, flip, keys, put, segments, under_load
-from tests.contracts.test_scratch_etcd import killed_at_the_last_acknowledgement, turn_plain_auth_on
+from tests.contracts.test_scratch_etcd import by_leadership, one_that_knows_less_than_it_has, turn_plain_auth_on
 from tests.etcd_versions import EtcdVersion
 
 pytestmark = pytest.mark.etcd
@@ -141,16 +141,15 @@ def test_a_manifest_says_what_etcd_says(version: EtcdVersion, three: Cluster, tm
 def test_a_manifest_has_the_term_of_what_it_holds_and_not_of_elections_after_that(
     version: EtcdVersion, tmp_path: Path
 ) -> None:
-    """Of two logs the one with the higher term counts; whoever campaigns alone goes from term to term (etcd 3.4)."""
-    with running(version.etcd, tmp_path, 3) as cluster:
+    """Of two logs the one with the higher term counts; without pre-vote, a lone member's term keeps rising."""
+    with running(version.etcd, tmp_path, 3, ETCD_PRE_VOTE="false") as cluster:
         survivor, *others = cluster.servers
         desk = desk_at(tmp_path / "root", version, survivor.client_url)
         term = etcd_wal.read(tmp_path / survivor.name).last_term
         for each in others:
             each.kill()
         wait_until(lambda: desk.etcd.status(survivor.client_url).leader is None, 10, "still sees a leader")
-        if version.number < (3, 5, 0):
-            wait_until(lambda: etcd_wal.read(tmp_path / survivor.name).state.term > term, 10, "does not campaign")
+        wait_until(lambda: etcd_wal.read(tmp_path / survivor.name).state.term > term, 10, "does not campaign")
         assert desk.errands.take(GENERATION, Origin.DEMAND, None, silently).raft_term == term
 
 
@@ -264,6 +263,7 @@ def rescue_of(desk: Desk) -> RescueLog:
     return RescueLog(GENERATION, Rescued(ME, found.member_id, found.position))
 
 
+@pytest.mark.every_line
 def test_a_rescue_loses_nothing_that_was_acknowledged_and_leaves_the_original_as_it_was(
     version: EtcdVersion, tmp_path: Path
 ) -> None:
@@ -276,35 +276,12 @@ def test_a_rescue_loses_nothing_that_was_acknowledged_and_leaves_the_original_as
     assert contents(desk.root.data) == before
     assert desk.left_in_scratch == []
     assert (manifest.name.revision, len(manifest.members), manifest.rescued) == (41, 3, task.rescued)
+    assert manifest.cluster_id == etcd_wal.read(desk.root.data).cluster_id
     assert manifest.raft_index >= task.rescued.position.last_index
     assert desk.bucket.manifest(manifest.name) == manifest
     with served_again(desk, version, manifest, tmp_path) as endpoint:
         assert acknowledged - keys(endpoint) == set()
         assert manifest.fingerprint == Fingerprint(40, *hash_by_etcdctl(version, endpoint, 41))
-
-
-def one_that_knows_less_than_it_has(version: EtcdVersion, folder: Path) -> tuple[Path, set[bytes]]:
-    """Mostly at once: the survivor may have been told in the last millisecond."""
-    names = [f"k{number:02d}" for number in range(40)]
-    for attempt in range(5):
-        (folder / str(attempt)).mkdir()
-        with running(version.etcd, folder / str(attempt), 3) as cluster:
-            leader, survivor, behind = by_leadership(cluster)
-            behind.freeze()
-            acknowledged = killed_at_the_last_acknowledgement(leader, survivor, names)
-        found = survey(survivor.folder / survivor.name)
-        assert isinstance(found, Survey)
-        if found.position.last_index > found.position.committed_index:
-            return survivor.folder / survivor.name, acknowledged
-    pytest.fail("it knew of all that it had, each time")
-
-
-def by_leadership(cluster: Cluster) -> list[Server]:
-    door = EtcdDoor()
-    try:
-        return sorted(cluster.servers, key=lambda each: not door.status(each.client_url).leads)
-    finally:
-        door.close()
 
 
 def moved_in(desk: Desk, data: Path) -> tuple[RescueLog, dict[str, tuple[str, int]]]:
@@ -343,7 +320,7 @@ def test_the_same_with_authentication_on_and_its_drill_compares_the_revision_alo
 def stopped(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A member's data that was ended with SIGTERM, for whoever moves a copy of it in."""
     folder = tmp_path_factory.mktemp("stopped")
-    with running(etcd_versions.default().etcd, folder, 1) as cluster:
+    with running(etcd_versions.newest().etcd, folder, 1) as cluster:
         (server,) = cluster.servers
         put(server.client_url, [f"k{number}" for number in range(10)])
         end(server)
@@ -357,7 +334,7 @@ def a_survivor(desk: Desk, stopped: Path) -> RescueLog:
 
 
 def test_a_damaged_log_is_refused_for_good(stopped: Path, tmp_path: Path) -> None:
-    desk = desk_at(tmp_path, etcd_versions.default())
+    desk = desk_at(tmp_path, etcd_versions.newest())
     task = a_survivor(desk, stopped)
     log = segments(desk.root.data)[-1]
     flip(log, log.read_bytes().index(b"k5"))
@@ -381,15 +358,13 @@ def test_three_founders_restore_one_seed_and_are_one_cluster(
     put(endpoint, ["seed"])
     desk = desk_at(tmp_path / "taking", version, endpoint)
     manifest = desk.errands.take(GENERATION, Origin.DEMAND, None, silently)
-    bump = BUMP if can_bump_revisions(restore_tool(version.etcd)) else 0
-    assert (bump > 0) == (version.number >= (3, 5, 10))
     with ExitStack() as running_etcds:
-        endpoints = founded(version, desk, manifest, bump, tmp_path, running_etcds)
+        endpoints = founded(version, desk, manifest, BUMP, tmp_path, running_etcds)
         wait_until(lambda: all(serves(desk.etcd, each) for each in endpoints), 30, "the founders do not serve")
         lists = {desk.etcd.membership(each).cluster_id for each in endpoints}
         assert len(lists) == 1
         assert lists != {manifest.cluster_id}
-        revision = manifest.name.revision + bump
+        revision = manifest.name.revision + BUMP
         assert {desk.etcd.status(each).revision for each in endpoints} == {revision}
         put(endpoints[0], ["after"])
         wait_until(lambda: {desk.etcd.status(each).revision for each in endpoints} == {revision + 1}, 10, "not in step")
@@ -398,8 +373,6 @@ def test_three_founders_restore_one_seed_and_are_one_cluster(
         wanted = manifest.fingerprint
         assert wanted is not None
         assert desk.etcd.count_keys(endpoints[1], revision) == wanted.key_count
-        if bump == 0:
-            assert hashes == {(wanted.hash_kv, wanted.compact_revision)}
 
 
 def founded(
@@ -450,7 +423,7 @@ def tested(three_of_newest: Desk, tmp_path: Path) -> tuple[Desk, Manifest]:
 
 @pytest.fixture(scope="module")
 def three_of_newest(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Desk]:
-    folder, version = tmp_path_factory.mktemp("newest"), etcd_versions.default()
+    folder, version = tmp_path_factory.mktemp("newest"), etcd_versions.newest()
     with running(version.etcd, folder, 1) as cluster:
         put(cluster.servers[0].client_url, [f"k{number}" for number in range(30)])
         yield Desk(Where(folder, "unused", version.etcd, cluster.servers[0].client_url))
@@ -583,7 +556,7 @@ def is_killed_at_its_moment(doomed: Doomed, desk: Desk) -> None:
 
 @pytest.mark.parametrize("moment", [a_child_runs, etcd_serves])
 def test_a_rescue_that_was_killed_is_made_again(stopped: Path, tmp_path: Path, moment: Any) -> None:
-    desk = desk_at(tmp_path, etcd_versions.default())
+    desk = desk_at(tmp_path, etcd_versions.newest())
     task = a_survivor(desk, stopped)
     before = contents(desk.root.data)
     is_killed_at_its_moment(Doomed(desk.where, task, moment), desk)

@@ -13,6 +13,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from pathlib import Path
@@ -30,7 +31,7 @@ from agent.world.etcd_channels import MAX_CHANNELS, TlsFiles
 from agent.world.etcd_library import grpc
 from agent.world.etcd_metrics import sync_histogram
 from tests.contracts.etcd_cluster import Cluster, Server, ServerTls, raise_alarm, running, turn_auth_on, wait_until
-from tests.contracts.etcd_files import put
+from tests.contracts.etcd_files import put, restart_on
 from tests.contracts.tls_material import Authority, Pair
 from tests.etcd_versions import EtcdVersion
 
@@ -137,6 +138,7 @@ def find(membership: Membership, member: MemberId) -> Member:
 # ---- a healthy cluster ------------------------------------------------------------------------------------------
 
 
+@pytest.mark.every_line
 def test_every_member_tells_its_status(door: Etcd, three: Cluster, version: EtcdVersion, heard: Heard) -> None:
     endpoints = [server.client_url for server in three.servers]
     said = [door.status(endpoint) for endpoint in endpoints]
@@ -198,6 +200,7 @@ def test_a_cluster_of_one_takes_a_learner_and_lets_it_go(door: Etcd, single: Clu
 # ---- membership -------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.every_line
 def test_the_life_of_a_learner(door: Etcd, three: Cluster) -> None:
     leader, follower, _ = leader_first(door, three)
     newcomer = three.spare()
@@ -278,6 +281,28 @@ def test_an_address_is_one_members(door: Etcd, three: Cluster) -> None:
         door.add_learner(endpoint, PeerUrl("no url"))
     with pytest.raises(Refused, match="member not found"):
         door.update_peer_url(endpoint, MemberId(1), PeerUrl("http://127.0.0.1:23803"))
+
+
+@pytest.mark.long
+def test_after_a_restart_3_7_lists_a_peer_url_that_it_had_refused(
+    version: EtcdVersion, door: Etcd, single: Cluster
+) -> None:
+    """A fault of etcd: it replays an update without validating it. A later, valid update corrects the list."""
+    (server,), taken = single.servers, single.spare().peer_url
+    member = door.status(server.client_url).member_id
+    door.add_learner(server.client_url, taken)
+    with pytest.raises(Refused, match="Peer URLs already exists"):
+        door.update_peer_url(server.client_url, member, taken)
+    put(server.client_url, ["k"])
+
+    def listed_after_a_restart() -> tuple[PeerUrl, ...]:
+        restart_on(version, server)
+        wait_until(lambda: says(lambda: door.status(server.client_url).leads), 20, "does not answer")
+        return next(each.peer_urls for each in door.members_locally(server.client_url) if each.id == member)
+
+    assert listed_after_a_restart() == (taken if version.number >= (3, 7, 0) else server.peer_url,)
+    door.update_peer_url(server.client_url, member, server.peer_url)
+    assert listed_after_a_restart() == (server.peer_url,)
 
 
 def test_a_member_that_moved_gets_its_new_address(door: Etcd, own_three: Cluster) -> None:
@@ -367,27 +392,15 @@ def test_without_a_quorum_a_member_talks_of_itself_and_nothing_is_certain(door: 
         door.remove(survivor.client_url, lost)
 
 
-def test_restarted_without_a_quorum_only_the_peer_port_answers(door: Etcd, own_three: Cluster) -> None:
+def test_restarted_without_a_quorum_the_metrics_port_answers_and_the_client_port_does_not(
+    door: Etcd, own_three: Cluster
+) -> None:
     survivor, *others = own_three.servers
-    before = door.status(survivor.client_url)
     for server in [survivor, *others]:
         server.kill()
     survivor.start(own_three.servers)
-    at_the_peer_port = ClientUrl(survivor.peer_url)
-
-    def has_replayed_its_members() -> bool:
-        """Before that, a Status at the peer port makes etcd panic: "failed to find local ID"."""
-        try:
-            return before.member_id in {each.id for each in door.members_locally(at_the_peer_port)}
-        except Unavailable:
-            return False
-
-    def back() -> bool:
-        said = door.statuses([at_the_peer_port])[at_the_peer_port]
-        return isinstance(said, MemberStatus) and said.member_id == before.member_id and said.leader is None
-
-    wait_until(has_replayed_its_members, 10, "does not list itself at its peer port")
-    wait_until(back, 10, "silent at its peer port, too")
+    metrics = f"http://{survivor.address}:2381"
+    wait_until(lambda: says(lambda: not door.has_leader(metrics)), 10, "says nothing at its metrics port")
     with pytest.raises(Unavailable) as caught:
         door.status(survivor.client_url)
     assert caught.value.unknown.why in {Ignorance.TIMEOUT, Ignorance.UNREACHABLE}
@@ -447,6 +460,7 @@ def mutual_tls(version: EtcdVersion, tmp_path_factory: pytest.TempPathFactory) -
     yield from secured(version.etcd, tmp_path_factory.mktemp("mutual"), asks_for_certificates=True)
 
 
+@pytest.mark.every_line
 def test_the_right_files_open_the_door(tls: Secured, mutual_tls: Secured) -> None:
     for secured_by, pair in ((tls, None), (mutual_tls, mutual_tls.ours.issue("client"))):
         door = secured_by.door(secured_by.ours, pair)
@@ -489,6 +503,7 @@ def test_the_wrong_kind_of_port_is_our_failure(tls: Secured, three: Cluster) -> 
     tls.says_ours(EtcdDoor(), ClientUrl(three.servers[0].client_url.replace("2379", "2381")))  # metrics
 
 
+@pytest.mark.every_line
 def test_a_certificate_that_etcd_refuses_is_our_failure(mutual_tls: Secured) -> None:
     expired = mutual_tls.ours.issue("expired", valid=timedelta(minutes=-5))
     for pair in (None, mutual_tls.others.issue("stranger"), expired):
@@ -538,6 +553,20 @@ def test_new_files_are_taken_up_without_a_restart(tls: Secured, tmp_path: Path) 
     door.close()
 
 
+def test_etcd_trusts_an_added_authority_only_after_a_restart(version: EtcdVersion, tmp_path: Path) -> None:
+    """The reason for the rolling restart in a rotation of the authority."""
+    with contextmanager(secured)(version.etcd, tmp_path, asks_for_certificates=True) as tls:
+        with closing(tls.door(tls.ours, tls.ours.issue("client"))) as door:
+            door.status(tls.endpoint)  # etcd reads the file when it begins to serve, which may be after it is healthy
+        pair = tls.others.issue("client")
+        tls.ours.cert.write_bytes(tls.ours.cert.read_bytes() + tls.others.cert.read_bytes())
+        tls.says_ours(tls.door(tls.ours, pair))
+        tls.cluster.servers[0].kill()
+        tls.cluster.start()
+        with closing(tls.door(tls.ours, pair)) as door:
+            wait_until(lambda: says(lambda: door.status(tls.endpoint).leads), 20, "the added authority is not trusted")
+
+
 def test_renewing_files_under_other_threads_calls_raises_nothing_foreign(tls: Secured, tmp_path: Path) -> None:
     ca, stop, strange = tmp_path / "ca.pem", threading.Event(), list[BaseException]()
     ca.write_bytes(tls.ours.cert.read_bytes())
@@ -569,6 +598,7 @@ def test_renewing_files_under_other_threads_calls_raises_nothing_foreign(tls: Se
     assert strange == []
 
 
+@pytest.mark.every_line
 def test_authentication_that_does_not_know_us_is_our_failure(version: EtcdVersion, tmp_path: Path) -> None:
     for site in secured(version.etcd, tmp_path, asks_for_certificates=True):
         root, stranger = site.ours.issue("root"), site.ours.issue("stranger")

@@ -158,9 +158,7 @@ def by_leadership(door: EtcdDoor, cluster: Cluster) -> tuple[ClientUrl, ClientUr
 
 
 @pytest.mark.long
-def test_without_an_identity_a_few_calls_are_answered_and_none_since_3_5_28(
-    guarded: Cluster, version: EtcdVersion
-) -> None:
+def test_without_an_identity_no_call_is_answered(guarded: Cluster, version: EtcdVersion) -> None:
     """Before that, anybody who reaches the port may compact, and take an alarm back."""
     nobody, endpoint = EtcdDoor(deadlines=QUICK), guarded.servers[0].client_url
     peer, member = PeerUrl("http://127.0.0.1:23804"), MemberId(1)
@@ -181,8 +179,7 @@ def test_without_an_identity_a_few_calls_are_answered_and_none_since_3_5_28(
     }
     open_to_all = {name for name, call in calls.items() if not _is_unknown(call)}
     nobody.close()
-    before = {"Status", "MemberList", "Alarm", "Alarm DEACTIVATE", "Compact"}
-    assert open_to_all == (before if version.number < (3, 5, 28) else set())
+    assert open_to_all == set()
 
 
 def _is_unknown(call: Callable[[], object]) -> bool:

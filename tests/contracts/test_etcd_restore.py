@@ -1,4 +1,4 @@
-"""Restoring snapshots with etcd's own tools, and copying a stopped member's files: every version at hand."""
+"""Restoring snapshots with etcd's own tools, and copying a stopped member's files."""
 
 from __future__ import annotations
 
@@ -82,6 +82,7 @@ def test_a_snapshot_is_a_database_and_its_digest(taken: Taken) -> None:
 
 
 @pytest.mark.parametrize("with_trailer", [True, False])
+@pytest.mark.every_line
 def test_what_is_restored_is_what_was_taken_with_and_without_the_trailer(
     version: EtcdVersion, taken: Taken, door: EtcdDoor, tmp_path: Path, with_trailer: bool
 ) -> None:
@@ -98,15 +99,14 @@ def test_what_is_restored_is_what_was_taken_with_and_without_the_trailer(
 def test_every_founder_has_the_same_data_and_knows_all_founders(
     version: EtcdVersion, taken: Taken, door: EtcdDoor, tmp_path: Path
 ) -> None:
-    bump = BUMP if can_bump_revisions(restore_tool(version.etcd)) else 0
     hashes, lists = set(), set()
     for name, _ in FOUNDERS:
-        data = restored(version, taken.path, tmp_path / name, name, bump)
+        data = restored(version, taken.path, tmp_path / name, name, BUMP)
         found = survey(data)
         assert isinstance(found, Survey)
         lists.add((found.cluster_id, found.members))
         with scratch_etcd(version.etcd, data, name, force_new_cluster=True) as endpoint:
-            assert door.status(endpoint).revision == taken.revision + bump
+            assert door.status(endpoint).revision == taken.revision + BUMP
             assert door.count_keys(endpoint, 0) == taken.keys
             hashes.add(door.hash_kv(endpoint, 0))
     assert len(hashes) == 1
@@ -116,11 +116,10 @@ def test_every_founder_has_the_same_data_and_knows_all_founders(
     }
 
 
+@pytest.mark.every_line
 def test_after_a_bump_a_watcher_of_old_revisions_is_told_and_nobody_reads_them(
     version: EtcdVersion, taken: Taken, door: EtcdDoor, tmp_path: Path
 ) -> None:
-    if not can_bump_revisions(restore_tool(version.etcd)):
-        pytest.skip("3.4 cannot bump revisions")
     data = restored(version, taken.path, tmp_path / "data", bump=BUMP)
     with (
         scratch_etcd(version.etcd, data, "a", force_new_cluster=True) as endpoint,
@@ -129,8 +128,10 @@ def test_after_a_bump_a_watcher_of_old_revisions_is_told_and_nobody_reads_them(
         door.count_keys(endpoint, taken.revision)
 
 
-def test_bumping_is_what_the_tool_says_of_itself(version: EtcdVersion) -> None:
-    assert can_bump_revisions(restore_tool(version.etcd)) is (version.number >= (3, 5, 10))
+@pytest.mark.every_line
+def test_bumping_is_what_the_tool_says_of_itself(version: EtcdVersion, tmp_path: Path) -> None:
+    assert can_bump_revisions(restore_tool(version.etcd))
+    assert not can_bump_revisions(a_tool_that("etcdctl", "echo --skip-hash-check", tmp_path))
 
 
 def test_nothing_is_restored_over_anything(version: EtcdVersion, taken: Taken, tmp_path: Path) -> None:
@@ -158,15 +159,18 @@ def test_a_tool_that_is_killed_or_finds_no_room_says_nothing_of_the_snapshot(tmp
         restore(tool, snapshot, tmp_path / "data", name="x", peer_url=url, token="t", initial_cluster=(("x", url),))
 
 
-def test_the_tool_lies_beside_etcd_or_where_links_lead_to_it(version: EtcdVersion, tmp_path: Path) -> None:
+def test_the_tool_lies_beside_etcd_or_where_links_lead_to_it(
+    version: EtcdVersion, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path / "empty"))
     (tmp_path / "etcd").symlink_to(version.etcd)
-    expected = version.etcdutl or version.etcdctl
-    assert restore_tool(tmp_path / "etcd") == restore_tool(version.etcd) == expected
+    assert restore_tool(tmp_path / "etcd").samefile(version.etcdutl)
+    assert restore_tool(version.etcd) == version.etcdutl
     lonely = Path(shutil.copy(version.etcd, tmp_path / "lonely"))
-    if shutil.which("etcdutl") or shutil.which("etcdctl"):
-        pytest.skip("there is one on PATH")
     with pytest.raises(Refused, match="install it"):
         restore_tool(lonely)
+    (tmp_path / "etcdctl").symlink_to(version.etcdctl)
+    assert restore_tool(lonely) == tmp_path / "etcdctl", "etcd 3.4 has no etcdutl"
 
 
 # ---- copies ---------------------------------------------------------------------------------------------------------
@@ -187,7 +191,7 @@ def test_a_copy_is_the_same_and_shares_no_file(version: EtcdVersion, taken: Take
         copy_data_dir(data, tmp_path / "copy")
 
 
-def test_without_room_nothing_is_copied(version: EtcdVersion, tmp_path: Path) -> None:
+def test_without_room_nothing_is_copied(tmp_path: Path) -> None:
     (tmp_path / "data" / "member").mkdir(parents=True)
     with (tmp_path / "data" / "member" / "db").open("wb") as file:
         file.truncate(10 << 40)  # a hole of 10 TiB

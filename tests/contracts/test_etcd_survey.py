@@ -1,6 +1,6 @@
 """What is read from a member's files, against what a real etcd makes of the same files; and what is damage.
 
-The measure is raft's own line at etcd's start: term, commit, lastindex, lastterm. Each story runs on every version.
+The measure is raft's own line at etcd's start: term, commit, lastindex, lastterm.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import shutil
 import struct
 import time
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
@@ -24,11 +25,25 @@ from agent.world import etcd_bolt, etcd_wal
 from agent.world.etcd import EtcdDoor
 from agent.world.etcd_library import etcdrpc, grpc
 from agent.world.etcd_records import LENGTH_MASK, Segment
+from agent.world.etcd_rescue_copy import prepare
 from agent.world.etcd_survey import SegmentMemory, survey
 from agent.world.protobuf_fields import as_varint, encoded, texts
+from agent.world.scratch_etcd import scratch_etcd
 from tests import etcd_versions
 from tests.contracts.etcd_cluster import Cluster, Server, running, wait_until
-from tests.contracts.etcd_files import boot, client_of, copied, end, flip, put, segments, under_load
+from tests.contracts.etcd_files import (
+    await_cluster_version,
+    boot,
+    client_of,
+    copied,
+    end,
+    flip,
+    keys,
+    put,
+    restart_on,
+    segments,
+    under_load,
+)
 from tests.contracts.test_etcd import add_when_settled, promote_when_in_sync, succeeds
 from tests.etcd_versions import EtcdVersion
 
@@ -54,13 +69,10 @@ def damage(data: Path) -> str:
     return found.why
 
 
-def data_of(server: Server) -> Path:
-    return server.folder / server.name
-
-
 # ---- what is there ----------------------------------------------------------------------------------------------
 
 
+@pytest.mark.every_line
 def test_the_files_say_what_the_members_say_through_every_change_of_membership(
     version: EtcdVersion, tmp_path: Path, door: EtcdDoor
 ) -> None:
@@ -102,7 +114,7 @@ def agrees(door: EtcdDoor, server: Server) -> None:
     """The survey of a running member, once what it applied has come to its disk, is what it says of itself."""
 
     def same() -> bool:
-        status, found = door.status(server.client_url), surveyed(data_of(server))
+        status, found = door.status(server.client_url), surveyed(server.data)
         assert (found.member_id, found.cluster_id) == (status.member_id, status.cluster_id)
         members = {replace(each, name="") for each in door.members_locally(server.client_url)}
         return (
@@ -112,7 +124,7 @@ def agrees(door: EtcdDoor, server: Server) -> None:
             and found.restart_members == ()
         )
 
-    wait_until(same, 3, f"{survey(data_of(server))} is not {door.members_locally(server.client_url)}")
+    wait_until(same, 3, f"{survey(server.data)} is not {door.members_locally(server.client_url)}")
 
 
 def test_members_that_are_killed_at_any_moment_under_load_are_found_as_raft_finds_them(
@@ -124,7 +136,7 @@ def test_members_that_are_killed_at_any_moment_under_load_are_found_as_raft_find
             for server in random.sample(cluster.servers, 3):
                 server.kill()
         for server in cluster.servers:
-            is_what_raft_finds(version, data_of(server))
+            is_what_raft_finds(version, server.data)
 
 
 def is_what_raft_finds(version: EtcdVersion, data: Path) -> None:
@@ -147,7 +159,7 @@ def test_a_running_member_under_load_is_never_taken_for_damaged_and_only_goes_fo
         with under_load([server.client_url], value=b"x" * 5000, writers=2):
             stop = time.monotonic() + 1.5
             while time.monotonic() < stop or before.last_index <= 20:
-                found = survey(data_of(server), keep)
+                found = survey(server.data, keep)
                 assert isinstance(found, Survey)
                 assert found.position.last_index >= before.last_index
                 assert found.position.committed_index >= before.committed_index
@@ -164,7 +176,7 @@ def stopped(version: EtcdVersion, tmp_path_factory: pytest.TempPathFactory) -> P
     with running(version.etcd, folder, 1) as cluster:
         put(cluster.servers[0].client_url, [f"k{number}" for number in range(300)], bytes(range(1, 251)) * 8)
         end(cluster.servers[0])
-    return data_of(cluster.servers[0])
+    return cluster.servers[0].data
 
 
 @pytest.fixture
@@ -174,7 +186,7 @@ def data(stopped: Path, tmp_path: Path) -> Path:
 
 def hurt_the_log(data: Path) -> None:
     log = etcd_wal.read(data)
-    flip(log.end.path, log.end.offset // 2)
+    flip(log.end.path, log.end.path.read_bytes().index(b"k150"))  # in a record's data, not in its length
 
 
 def cut_the_database(data: Path) -> None:
@@ -258,11 +270,7 @@ def test_what_cannot_be_read_is_unknown_and_not_damaged(data: Path, tmp_path: Pa
         survey(data)
 
 
-def test_garbage_anywhere_in_the_database_is_damage_or_no_matter_but_never_a_traceback(
-    data: Path, version: EtcdVersion
-) -> None:
-    if version != etcd_versions.available()[-1]:
-        pytest.skip("once is enough")
+def test_garbage_anywhere_in_the_database_is_damage_or_no_matter_but_never_a_traceback(data: Path) -> None:
     database = data / "member" / "snap" / "db"
     whole, dice = database.read_bytes(), random.Random(7)
     for _ in range(60):
@@ -278,20 +286,14 @@ def test_garbage_anywhere_in_the_database_is_damage_or_no_matter_but_never_a_tra
 
 @pytest.fixture(scope="module")
 def long_log(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Three segments and two snapshots, of the version that production runs; not to be touched."""
+    """Three segments and two snapshots, of the last line that needs .snap files; not to be touched."""
     folder = tmp_path_factory.mktemp("long")
-    server = Server(etcd_versions.default().etcd, "m1", f"127.{random.randint(2, 250)}.8.1", folder)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("ETCD_SNAPSHOT_COUNT", "60")
-        server.start([server])
-    try:
-        wait_until(server.healthy, 20, "not healthy")
+    with running(etcd_versions.of_line("3.6").etcd, folder, 1, ETCD_SNAPSHOT_COUNT="60") as cluster:
+        (server,) = cluster.servers
         put(server.client_url, [f"k{number % 7}" for number in range(140)], b"x" * 1_000_000)
         end(server)
-    finally:
-        server.kill()
-    assert len(segments(data_of(server))) == 3
-    return data_of(server)
+    assert len(segments(server.data)) == 3
+    return server.data
 
 
 @pytest.fixture
@@ -303,7 +305,7 @@ def long_copy(long_log: Path, tmp_path: Path) -> Path:
 def test_the_log_counts_from_the_newest_snapshot_or_from_its_beginning(long_copy: Path) -> None:
     whole, log = surveyed(long_copy), etcd_wal.read(long_copy)
     assert log.start.index > 100
-    assert boot(etcd_versions.default().etcd, copied(long_copy, long_copy.with_name("c"))).raft == {
+    assert boot(etcd_versions.of_line("3.6").etcd, copied(long_copy, long_copy.with_name("c"))).raft == {
         "term": log.state.term,
         "commit": log.state.commit,
         "applied": log.start.index,
@@ -362,6 +364,20 @@ def test_a_snapshot_that_lists_the_members_in_an_unknown_way_tells_nothing_and_i
         survey(long_copy)
 
 
+def test_a_log_of_several_segments_is_whole_under_its_new_cluster_id(
+    long_copy: Path, tmp_path: Path, door: EtcdDoor
+) -> None:
+    segments(long_copy)[0].unlink()
+    whole, copy = surveyed(long_copy), copied(long_copy, tmp_path / "copy")
+    prepare(copy, str(etcd_versions.newest()))
+    found = surveyed(copy)
+    assert replace(found, cluster_id=whole.cluster_id) == whole
+    with scratch_etcd(etcd_versions.newest().etcd, copy, "x", force_new_cluster=True) as endpoint:
+        status = door.status(endpoint)
+    assert status.cluster_id == found.cluster_id != whole.cluster_id
+    assert status.revision == whole.revision
+
+
 def test_sealed_segments_are_read_once(long_copy: Path) -> None:
     keep, read = SegmentMemory(), list[Path]()
 
@@ -372,21 +388,26 @@ def test_sealed_segments_are_read_once(long_copy: Path) -> None:
     assert read == segments(long_copy)[:2]
 
 
+@pytest.fixture(scope="module")
+def sent_a_database(version: EtcdVersion, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The data of a learner that was sent a snapshot and then one more key; not to be touched."""
+    folder = tmp_path_factory.mktemp("joiner")
+    with running(version.etcd, folder, 1, ETCD_SNAPSHOT_COUNT="20") as cluster, closing(EtcdDoor()) as door:
+        return a_joiner(version, cluster, door).data
+
+
+@pytest.mark.every_line
 def test_a_joiner_that_was_sent_a_database_is_read_before_and_after_that_took_its_place(
-    version: EtcdVersion, tmp_path: Path, door: EtcdDoor
+    version: EtcdVersion, sent_a_database: Path, tmp_path: Path
 ) -> None:
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("ETCD_SNAPSHOT_COUNT", "20")
-        patch.setenv("ETCD_EXPERIMENTAL_SNAPSHOT_CATCHUP_ENTRIES", "5")
-        with running(version.etcd, tmp_path, 1) as cluster:
-            joiner = a_joiner(cluster, door)
-    data = data_of(joiner)
+    data = copied(sent_a_database, tmp_path / "data")
     whole, log = surveyed(data), etcd_wal.read(data)
     assert log.start.index > 20
     assert boot(version.etcd, copied(data, tmp_path / "copy")).raft["applied"] == log.start.index
     assert {each.is_learner for each in whole.members} == {True, False}
     database = data / "member" / "snap" / "db"
     database.rename(database.with_name(f"{log.start.index:016x}.snap.db"))
+    database.touch()  # the joiner's own, which holds nothing
     assert surveyed(data) == whole
     assert boot(version.etcd, copied(data, tmp_path / "other")).raft["lastindex"] == log.last_index
     database.with_name(f"{log.start.index:016x}.snap.db").unlink()
@@ -394,13 +415,59 @@ def test_a_joiner_that_was_sent_a_database_is_read_before_and_after_that_took_it
     assert boot(version.etcd, data).exit_code not in (None, 0)
 
 
-def a_joiner(cluster: Cluster, door: EtcdDoor) -> Server:
+@pytest.mark.every_line
+def test_a_joiner_without_snap_files_is_whole_from_3_7_on_and_damaged_before(
+    version: EtcdVersion, sent_a_database: Path, tmp_path: Path
+) -> None:
+    """Its log begins at the snapshot that it was sent. etcd 3.8 is to write no .snap files."""
+    data = copied(sent_a_database, tmp_path / "data")
+    whole = surveyed(data)
+    for path in data.glob("member/snap/*.snap"):
+        path.unlink()
+    if version.number < (3, 7, 0):
+        assert "are missing" in damage(data)
+        assert boot(version.etcd, data).exit_code not in (None, 0)
+        return
+    assert surveyed(data) == whole
+    database = data / "member" / "snap" / "db"
+    database.rename(database.with_name(f"{whole.position.ends[0].index:016x}.snap.db"))
+    database.touch()
+    assert surveyed(data) == whole
+    prepare(data, str(version))
+    with scratch_etcd(version.etcd, data, "x", force_new_cluster=True) as endpoint:
+        assert len(keys(endpoint)) == 91
+
+
+def test_where_log_and_database_differ_both_lists_that_an_etcd_may_start_with_are_told(
+    tmp_path: Path, door: EtcdDoor
+) -> None:
+    """On data of 3.6, etcd 3.6 takes the voters from the log, and 3.7 from the database."""
+    old, new = etcd_versions.of_line("3.6"), etcd_versions.of_line("3.7")
+    with running(old.etcd, tmp_path, 1) as cluster:
+        (server,) = cluster.servers
+        await_cluster_version(server, old)
+        learner = door.add_learner(server.client_url, cluster.spare().peer_url)
+        end(server)
+    database = server.data / "member" / "snap" / "db"
+    database.write_bytes(database.read_bytes().replace(b'"isLearner":true', b'"isLearner":null'))
+    found = surveyed(server.data)
+    assert {each.id for each in found.members if not each.is_learner} == {found.member_id}
+    assert {each.id for each in found.restart_members if not each.is_learner} == {found.member_id, learner}
+    both = " ".join(f"{each:x}" for each in sorted([int(found.member_id), int(learner)]))
+    assert f"voters=({both})" in boot(new.etcd, copied(server.data, tmp_path / "new")).log
+    with scratch_etcd(old.etcd, server.data, "x", force_new_cluster=False) as endpoint:
+        assert door.status(endpoint).leads
+
+
+def a_joiner(version: EtcdVersion, cluster: Cluster, door: EtcdDoor) -> Server:
     server, joiner = cluster.servers[0], cluster.spare()
     put(server.client_url, [f"k{number}" for number in range(90)])
+    restart_on(version, server, **cluster.environment)  # it forgets the entries before its last disk snapshot
     add_when_settled(door, server.client_url, joiner.peer_url)
     cluster.join(joiner)
-    wait_until(lambda: list((data_of(joiner) / "member" / "snap").glob("*.snap")) != [], 10, "no snapshot came")
-    wait_until(lambda: surveyed(data_of(joiner)).position.committed_index > 90, 10, "it did not catch up")
+    wait_until(lambda: list((joiner.data / "member" / "snap").glob("*.snap")) != [], 10, "no snapshot came")
+    put(server.client_url, ["last"])
+    wait_until(lambda: surveyed(joiner.data).revision == 92, 10, "it did not catch up")
     end(joiner)
     return joiner
 
@@ -417,6 +484,4 @@ def test_the_database_tells_the_clusters_version_once_the_leader_has_determined_
 ) -> None:
     """3.0 is what it writes first, and what an etcd that is ended within seconds leaves behind."""
     with running(version.etcd, tmp_path, 1) as cluster:
-        database = data_of(cluster.servers[0]) / "member" / "snap" / "db"
-        minor = ".".join(map(str, version.number[:2]))
-        wait_until(lambda: etcd_bolt.read(database).cluster_version == f"{minor}.0", 20, "no version in the database")
+        await_cluster_version(cluster.servers[0], version)

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.model.faults import Unavailable
 from agent.model.ids import ClusterId, MemberId, PeerUrl
 from agent.model.members import MemberEntry
 from agent.world.etcd_bolt import NOTHING
@@ -93,3 +94,18 @@ def test_a_change_that_is_asked_for_again_is_not_known_to_be_committed_because_t
     found = _told(log, replace(NOTHING, members=(entry(A),), removed=frozenset({B})))
     assert found.position.committed_index == 3
     assert [each.id for each in found.members] == [A]
+
+
+def test_from_a_database_only_the_changes_after_its_index_are_judged() -> None:
+    """The first addition of D was refused. Judged again by the database's list, it would pass."""
+    log = a_log(add(D, "http://2:2380"), remove(B), add(B), add_learner(C))
+    database = replace(NOTHING, consistent_index=4, members=(entry(A),), removed=frozenset({B}))
+    assert members(log.on_database(database)) == members(log) == "[1] [3]"
+
+
+def test_three_possible_sets_of_voters_are_unknown() -> None:
+    log = replace(a_log(add(C)), state=HardState(commit=2))
+    database = replace(NOTHING, consistent_index=3, members=tuple(map(entry, (A, B, C, D))), cluster_version="3.6.0")
+    with pytest.raises(Unavailable, match="three different sets of voters"):
+        _told(log, database)
+    assert [each.id for each in _told(log, replace(database, cluster_version="3.5.0")).restart_members] == [A, B]

@@ -30,7 +30,7 @@ from agent.world.etcd_launch import EtcdSettings
 from agent.world.host import EtcdBinary, InstanceHost
 from tests.contracts.dying import deaths
 from tests.contracts.etcd_cluster import wait_until
-from tests.etcd_versions import EtcdVersion, available
+from tests.etcd_versions import EtcdVersion
 
 IDENTITY = Identity(
     cluster="prod",
@@ -549,7 +549,7 @@ def test_a_database_that_makes_no_sense_is_not_nothing(tmp_path: Path, content: 
 
 
 @pytest.mark.etcd
-@pytest.mark.parametrize("version", available(), ids=str)
+@pytest.mark.every_line
 def test_a_joiner_that_found_nobody_left_nothing(tmp_path: Path, version: EtcdVersion) -> None:
     """It leaves a database, in 3.5.30 one of 16 MiB, and no log."""
     for _ in range(3):
@@ -560,7 +560,7 @@ def test_a_joiner_that_found_nobody_left_nothing(tmp_path: Path, version: EtcdVe
 
 @pytest.mark.etcd
 @pytest.mark.parametrize("peers", [1, 2])
-@pytest.mark.parametrize("version", available(), ids=str)
+@pytest.mark.every_line
 def test_a_database_that_lost_its_log_is_not_nothing(tmp_path: Path, version: EtcdVersion, peers: int) -> None:
     process = etcd(version, tmp_path, "new", peers)
     try:

@@ -153,7 +153,7 @@ class Simulated:
 @pytest.fixture(scope="module")
 def neighbour(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Its network has an address for each test."""
-    with running(etcd_versions.default().etcd, tmp_path_factory.mktemp("neighbour"), 1) as cluster:
+    with running(etcd_versions.newest().etcd, tmp_path_factory.mktemp("neighbour"), 1) as cluster:
         yield cluster
 
 

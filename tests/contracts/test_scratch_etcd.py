@@ -8,6 +8,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
@@ -21,13 +22,14 @@ from agent.world import etcd_bolt, etcd_wal
 from agent.world.etcd import EtcdDoor
 from agent.world.etcd_library import etcdrpc
 from agent.world.etcd_records import ENTRY, ChangeKind
+from agent.world.etcd_rescue_copy import _append, mark_committed, prepare
 from agent.world.etcd_restore import copy_data_dir, restore, restore_tool
 from agent.world.etcd_survey import survey
 from agent.world.protobuf_fields import as_varint, encoded
 from agent.world.scratch_etcd import scratch_etcd
 from tests import etcd_versions
-from tests.contracts.etcd_cluster import Server, running, wait_until
-from tests.contracts.etcd_files import a_tool_that, boot, client_of, copied, end, keys, put
+from tests.contracts.etcd_cluster import Cluster, Server, running, wait_until
+from tests.contracts.etcd_files import a_tool_that, await_cluster_version, boot, client_of, copied, end, flip, keys, put
 from tests.etcd_versions import EtcdVersion
 
 pytestmark = pytest.mark.etcd
@@ -50,7 +52,7 @@ def stopped(version: EtcdVersion, tmp_path_factory: pytest.TempPathFactory) -> P
 @pytest.fixture(scope="module")
 def newest(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """For what is ours alone, and the same with every etcd."""
-    return one_of_three(etcd_versions.default(), tmp_path_factory.mktemp("newest"))
+    return one_of_three(etcd_versions.newest(), tmp_path_factory.mktemp("newest"))
 
 
 def one_of_three(version: EtcdVersion, folder: Path) -> Path:
@@ -65,27 +67,61 @@ def one_of_three(version: EtcdVersion, folder: Path) -> Path:
 # ---- the heart of a rescue --------------------------------------------------------------------------------------
 
 
-def test_not_one_write_is_lost_that_the_survivors_disk_holds(
-    version: EtcdVersion, tmp_path: Path, door: EtcdDoor
-) -> None:
+def test_not_one_write_is_lost_that_the_survivors_disk_holds(version: EtcdVersion, tmp_path: Path) -> None:
     """The majority was leader and survivor; the leader is killed right at the last acknowledgement.
 
     The survivor does not know yet that the last entry is committed, and etcd alone would discard it.
     """
-    with running(version.etcd, tmp_path, 3) as cluster:
-        leader, survivor, behind = sorted(cluster.servers, key=lambda each: not door.status(each.client_url).leads)
-        behind.freeze()
-        acknowledged = killed_at_the_last_acknowledgement(leader, survivor, [f"k{number:03d}" for number in range(40)])
-        behind.kill()
-    original = tmp_path / survivor.name
+    original, acknowledged = one_that_knows_less_than_it_has(version, tmp_path)
     plain, marked = tmp_path / "plain", tmp_path / "marked"
     for copy in (plain, marked):
         copy_data_dir(original, copy)
-    etcd_wal.mark_committed(marked)
+    prepare(marked, str(version))
     with scratch_etcd(version.etcd, plain, "x", force_new_cluster=True) as endpoint:
         assert len(acknowledged - keys(endpoint)) == 1, "etcd has become better: is mark_committed still needed?"
     with scratch_etcd(version.etcd, marked, "x", force_new_cluster=True) as endpoint:
         assert acknowledged - keys(endpoint) == set()
+
+
+def test_running_members_take_a_plain_copy_for_the_member_and_reject_a_prepared_one(
+    version: EtcdVersion, tmp_path: Path
+) -> None:
+    """Without `--force-new-cluster`, which closes the same connections once the log is replayed."""
+    with running(version.etcd, tmp_path, 3) as cluster:
+        stopped, *others = cluster.servers
+        end(stopped)
+        wait_until(lambda: all(each.healthy() for each in others), 20, "the others do not serve")
+        put(others[0].client_url, ["later"])
+        prepared = cluster.spare()
+        copy_data_dir(stopped.data, prepared.data)
+        prepare(prepared.data, str(version))
+        prepared.start([prepared])
+        wait_until(lambda: all("cluster ID mismatch" in each.log.read_text() for each in others), 20, "not rejected")
+        prepared.kill()
+        assert etcd_wal.read(prepared.data).last_index == etcd_wal.read(stopped.data).last_index
+        plain = copied(stopped.data, tmp_path / "plain")
+        with scratch_etcd(version.etcd, plain, "x", force_new_cluster=False) as endpoint:
+            assert keys(endpoint) == {b"later"}
+
+
+def one_that_knows_less_than_it_has(version: EtcdVersion, folder: Path) -> tuple[Path, set[bytes]]:
+    """A follower's data, whose last entry was acknowledged and is not marked as committed; and the acknowledged keys.
+
+    The follower may learn of the commit before it is killed. The long batch interval keeps that off its disk.
+    """
+    with running(version.etcd, folder, 3, ETCD_BACKEND_BATCH_INTERVAL="1h") as cluster:
+        leader, survivor, behind = by_leadership(cluster)
+        behind.freeze()
+        acknowledged = killed_at_the_last_acknowledgement(leader, survivor, [f"k{number:02d}" for number in range(40)])
+    found = survey(survivor.data)
+    assert isinstance(found, Survey)
+    assert found.position.last_index > found.position.committed_index
+    return survivor.data, acknowledged
+
+
+def by_leadership(cluster: Cluster) -> list[Server]:
+    with closing(EtcdDoor()) as door:
+        return sorted(cluster.servers, key=lambda each: not door.status(each.client_url).leads)
 
 
 def killed_at_the_last_acknowledgement(leader: Server, survivor: Server, names: list[str]) -> set[bytes]:
@@ -106,10 +142,10 @@ def test_marking_is_one_record_that_etcd_reads_and_twice_is_once(
 ) -> None:
     copy = copied(stopped, tmp_path / "copy")
     before = etcd_wal.read(copy)
-    etcd_wal._append(before.end, ENTRY, an_entry(before.last_index + 1, before.last_term, b""))
-    marked = etcd_wal.mark_committed(copy)
+    _append(before.end, ENTRY, an_entry(before.last_index + 1, before.last_term, b""))
+    marked = mark_committed(copy)
     assert marked.state == replace(before.state, commit=before.last_index + 1)
-    assert etcd_wal.mark_committed(copy) == marked
+    assert mark_committed(copy) == marked
     raft = boot(version.etcd, copy).raft
     assert raft["commit"] == raft["lastindex"] == marked.last_index
 
@@ -121,7 +157,7 @@ def test_marking_takes_a_torn_record_away(version: EtcdVersion, stopped: Path, t
         file.seek(log.end.offset)
         file.write((5000).to_bytes(8, "little") + b"\x08\x02\x10" + b"y" * 4000)
     assert etcd_wal.read(copy).torn
-    marked = etcd_wal.mark_committed(copy)
+    marked = mark_committed(copy)
     assert not marked.torn
     assert marked.last_index == log.last_index
     assert boot(version.etcd, copy).raft["lastindex"] == log.last_index
@@ -134,34 +170,34 @@ def test_a_members_own_removal_is_not_declared_committed(
     copy = copied(stopped, tmp_path / "copy")
     log = etcd_wal.read(copy)
     removal = encoded(7, ChangeKind.REMOVE, log.member_id)
-    etcd_wal._append(log.end, ENTRY, an_entry(log.last_index + 1, log.last_term, removal, kind=1))
+    _append(log.end, ENTRY, an_entry(log.last_index + 1, log.last_term, removal, kind=1))
     later = an_entry(log.last_index + 2, log.last_term + 1, b"")
-    etcd_wal._append(etcd_wal.read(copy).end, ENTRY, later)
+    _append(etcd_wal.read(copy).end, ENTRY, later)
     found = survey(copy)
     assert isinstance(found, Survey)
     assert (found.position.last_term, found.position.last_index) == (log.last_term, log.last_index)
     assert etcd_wal.read(copy).last_term == log.last_term + 1
-    assert etcd_wal.mark_committed(copy).state.commit == log.last_index
+    assert mark_committed(copy).state.commit == log.last_index
     with scratch_etcd(version.etcd, copy, "x", force_new_cluster=True) as endpoint:
         assert len(keys(endpoint)) == 30
 
 
 @pytest.mark.parametrize("snapshot_count", ["100000", "10"], ids=["by its log", "by a snapshot"])
+@pytest.mark.every_line
 def test_a_learners_log_is_served_whole_too(
     version: EtcdVersion, tmp_path: Path, door: EtcdDoor, snapshot_count: str
 ) -> None:
     """Nobody else is left, and it has no vote: etcd alone ends, because it removes all voters there are."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("ETCD_SNAPSHOT_COUNT", snapshot_count)
-        with running(version.etcd, tmp_path, 1) as cluster:
-            (server,), spare = cluster.servers, cluster.spare()
-            put(server.client_url, [f"k{number}" for number in range(20)])
-            door.add_learner(server.client_url, spare.peer_url)
-            cluster.join(spare)
-            put(server.client_url, [f"l{number}" for number in range(20)])
-            wait_until(lambda: has_all(spare, server), 20, "the learner is behind")
-            server.kill()
-            end(spare)
+    with running(version.etcd, tmp_path, 1, ETCD_SNAPSHOT_COUNT=snapshot_count) as cluster:
+        (server,), spare = cluster.servers, cluster.spare()
+        await_cluster_version(server, version)
+        put(server.client_url, [f"k{number}" for number in range(20)])
+        door.add_learner(server.client_url, spare.peer_url)
+        cluster.join(spare)
+        put(server.client_url, [f"l{number}" for number in range(20)])
+        wait_until(lambda: has_all(spare, server), 20, "the learner is behind")
+        server.kill()
+        end(spare)
     plain, marked = (
         copied(tmp_path / spare.name, tmp_path / "plain"),
         copied(tmp_path / spare.name, tmp_path / "marked"),
@@ -171,7 +207,8 @@ def test_a_learners_log_is_served_whole_too(
         scratch_etcd(version.etcd, plain, "x", force_new_cluster=True),
     ):
         pytest.fail("etcd has become better: is the promotion still needed?")
-    assert etcd_wal.mark_committed(marked) == etcd_wal.mark_committed(marked)
+    assert mark_committed(marked) == mark_committed(marked)
+    prepare(marked, str(version))
     with scratch_etcd(version.etcd, marked, "x", force_new_cluster=True) as endpoint:
         assert len(keys(endpoint)) == 40
 
@@ -202,12 +239,12 @@ def test_changes_of_the_membership_count_once_they_are_committed_and_are_pending
     assert isinstance(whole, Survey)
     other = next(each for each in whole.members if each.id != log.member_id)
     removal = encoded(7, ChangeKind.REMOVE, other.id)
-    etcd_wal._append(log.end, ENTRY, an_entry(log.last_index + 1, log.last_term, removal, kind=1))
+    _append(log.end, ENTRY, an_entry(log.last_index + 1, log.last_term, removal, kind=1))
     proposed = survey(copy)
     assert isinstance(proposed, Survey)
     assert proposed.members == whole.members
     assert proposed.restart_members == ()
-    etcd_wal.mark_committed(copy)
+    mark_committed(copy)
     committed = survey(copy)
     assert isinstance(committed, Survey)
     assert other not in committed.members
@@ -220,11 +257,11 @@ def test_an_entry_replaces_what_came_after_its_index_and_a_gap_is_damage(newest:
     added = encoded(7, ChangeKind.ADD_LEARNER, 0xABC)
     for index, term, kind, data in ((1, 0, 1, added), (2, 0, 0, b"a"), (1, 3, 0, b"b")):
         entry = an_entry(log.last_index + index, log.last_term + term, data, kind)
-        etcd_wal._append(etcd_wal.read(copy).end, ENTRY, entry)
+        _append(etcd_wal.read(copy).end, ENTRY, entry)
     found = etcd_wal.read(copy)
     assert (found.last_index, found.last_term) == (log.last_index + 1, log.last_term + 3)
     assert found.changes == log.changes
-    etcd_wal._append(found.end, ENTRY, an_entry(found.last_index + 3, 9, b""))
+    _append(found.end, ENTRY, an_entry(found.last_index + 3, 9, b""))
     assert "are missing" in str(survey(copy))
 
 
@@ -242,7 +279,7 @@ def test_with_authentication_on_it_serves_and_its_files_are_the_snapshot(
         server.kill()
     copy, snapshot = tmp_path / "copy", tmp_path / "snapshot.db"
     copy_data_dir(tmp_path / server.name, copy)
-    etcd_wal.mark_committed(copy)
+    prepare(copy, str(version))
     with (
         scratch_etcd(version.etcd, copy, "x", force_new_cluster=True) as endpoint,
         pytest.raises(Unavailable, match="user name is empty"),
@@ -305,12 +342,10 @@ def processes_of(data: Path) -> list[int]:
 def test_one_that_ends_by_itself_is_refused_with_its_last_words(newest: Path, tmp_path: Path) -> None:
     copy = copied(newest, tmp_path / "copy")
     log = etcd_wal.read(copy)
-    with log.end.path.open("r+b") as file:
-        file.seek(log.end.offset // 2)
-        file.write(b"garbage")
+    flip(log.end.path, log.end.path.read_bytes().index(b"peerURLs"))  # in a record's data, not in its length
     with (
-        pytest.raises(Refused, match=r"etcd ended \(\d+\): .*(crc mismatch|out of range|proto: )"),
-        scratch_etcd(etcd_versions.default().etcd, copy, "x", force_new_cluster=True),
+        pytest.raises(Refused, match=r"etcd ended \(\d+\): .*crc mismatch"),
+        scratch_etcd(etcd_versions.newest().etcd, copy, "x", force_new_cluster=True),
     ):
         pytest.fail("it serves")
     assert processes_of(copy) == []
@@ -344,7 +379,7 @@ def test_one_that_is_killed_while_it_serves_has_not_closed_its_files(newest: Pat
 
 
 def serves_until_it_is_killed(data: Path) -> None:
-    with scratch_etcd(etcd_versions.default().etcd, data, "x", force_new_cluster=True):
+    with scratch_etcd(etcd_versions.newest().etcd, data, "x", force_new_cluster=True):
         (process,) = processes_of(data)
         os.kill(process, signal.SIGKILL)
 
@@ -353,7 +388,7 @@ def test_one_that_does_not_serve_in_time_is_unavailable_and_gone(newest: Path, t
     copy = copied(newest, tmp_path / "copy")  # one of three, without the others
     with (
         pytest.raises(Unavailable, match="did not serve within 2 s"),
-        scratch_etcd(etcd_versions.default().etcd, copy, "x", force_new_cluster=False, deadline=timedelta(seconds=2)),
+        scratch_etcd(etcd_versions.newest().etcd, copy, "x", force_new_cluster=False, deadline=timedelta(seconds=2)),
     ):
         pytest.fail("it serves")
     assert processes_of(copy) == []
@@ -379,7 +414,7 @@ with scratch_etcd(sys.argv[1], Path(sys.argv[2]), "x", force_new_cluster=True):
 
 def test_it_does_not_outlive_an_agent_that_is_killed(newest: Path, tmp_path: Path) -> None:
     copy = copied(newest, tmp_path / "copy")
-    command = [sys.executable, "-c", AGENT, str(etcd_versions.default().etcd), str(copy)]
+    command = [sys.executable, "-c", AGENT, str(etcd_versions.newest().etcd), str(copy)]
     with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE) as agent:
         assert agent.stdout is not None
         assert agent.stdout.readline() == b"up\n"
@@ -396,7 +431,7 @@ def test_what_the_block_raises_is_raised_and_etcd_ends(newest: Path, tmp_path: P
 
     with (
         pytest.raises(KeyError),
-        scratch_etcd(etcd_versions.default().etcd, copy, "x", force_new_cluster=True) as endpoint,
+        scratch_etcd(etcd_versions.newest().etcd, copy, "x", force_new_cluster=True) as endpoint,
     ):
         fail(endpoint)
     assert processes_of(copy) == []

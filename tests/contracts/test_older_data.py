@@ -1,0 +1,104 @@
+"""Survey, rescue and restore of data that an older line of etcd wrote. That of 3.4 is stored in etcd_3_4/."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import lzma
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from agent.model.members import LogEnd
+from agent.model.snapshot import DrillResult, Origin
+from agent.world import etcd_bolt
+from agent.world.etcd_v2_requests import v2_requests_to_replay
+from agent.world.scratch_etcd import scratch_etcd
+from tests.contracts.etcd_3_4.generate import DATA, FACTS, IN_SNAPSHOT, KEYS, SNAPSHOT
+from tests.contracts.etcd_cluster import running
+from tests.contracts.etcd_files import await_cluster_version, keys, put, put_v2, restart_on
+from tests.contracts.test_errands import GENERATION, desk_at, drilled, hash_by_etcdctl, moved_in, served_again, silently
+from tests.contracts.test_etcd_restore import restored
+from tests.contracts.test_etcd_survey import surveyed
+from tests.etcd_versions import LINES, EtcdVersion, of_line
+
+pytestmark = [pytest.mark.etcd, pytest.mark.usefixtures("gateway")]
+
+OF_3_4 = json.loads(FACTS.read_text())
+
+
+def rescued_keys(version: EtcdVersion, data: Path, folder: Path) -> list[str]:
+    """Rescue the data with this etcd, restore the result, and return its keys."""
+    desk, original = desk_at(folder / "root", version), surveyed(data)
+    task, _ = moved_in(desk, data)
+    manifest = desk.errands.run(task, silently)
+    assert manifest is not None
+    assert (manifest.cluster_id, manifest.etcd_version) == (original.cluster_id, str(version))
+    with served_again(desk, version, manifest, folder) as endpoint:
+        return sorted(key.decode() for key in keys(endpoint))
+
+
+@pytest.fixture
+def data_of_3_4(tmp_path: Path) -> Path:
+    data = tmp_path / "old"
+    data.mkdir()
+    subprocess.run(["tar", "-xf", "-", "-C", data], input=lzma.decompress(DATA.read_bytes()), check=True)
+    return data
+
+
+def test_the_survey_of_3_4_is_what_3_4_reported(data_of_3_4: Path) -> None:
+    found, raft = surveyed(data_of_3_4), OF_3_4["raft"]
+    assert (found.cluster_id, found.member_id) == (OF_3_4["cluster_id"], OF_3_4["member_id"])
+    assert {each.name: each.id for each in found.members if not each.is_learner} == OF_3_4["members"]
+    assert found.position.end == LogEnd(raft["lastterm"], raft["lastindex"])
+    assert (found.position.ends[0].index, found.position.committed_index) == (raft["applied"], raft["commit"])
+    assert etcd_bolt.read(data_of_3_4 / "member" / "snap" / "db").cluster_version == "3.4.0"
+
+
+def test_3_5_rescues_every_acknowledged_write_of_3_4(data_of_3_4: Path, tmp_path: Path) -> None:
+    assert rescued_keys(of_line("3.5"), data_of_3_4, tmp_path) == KEYS
+
+
+@pytest.mark.every_line
+def test_a_snapshot_of_3_4_is_restored_with_the_same_hash(version: EtcdVersion, tmp_path: Path) -> None:
+    snapshot = tmp_path / "snapshot.db"
+    snapshot.write_bytes(lzma.decompress(SNAPSHOT.read_bytes()))
+    data = restored(version, snapshot, tmp_path / "data")
+    with scratch_etcd(version.etcd, data, "a", force_new_cluster=True) as endpoint:
+        assert keys(endpoint) == {key.encode() for key in KEYS[:IN_SNAPSHOT]}
+        assert hash_by_etcdctl(version, endpoint, IN_SNAPSHOT + 1)[0] == OF_3_4["snapshot_hash"]
+
+
+@pytest.mark.parametrize(("older", "newer"), list(itertools.pairwise(LINES)))
+def test_the_next_line_rescues_a_voter_and_passes_the_restore_test_of_its_snapshot(
+    older: str, newer: str, tmp_path: Path
+) -> None:
+    with running(of_line(older).etcd, tmp_path, 3, ETCD_SNAPSHOT_COUNT="25") as cluster:
+        server = cluster.servers[0]
+        await_cluster_version(server, of_line(older))
+        put(server.client_url, KEYS)
+        desk = desk_at(tmp_path, of_line(newer), server.client_url)
+        manifest = desk.errands.take(GENERATION, Origin.DEMAND, None, silently)
+    assert drilled(desk, manifest) == (DrillResult.PASSED, "revision, key count and HashKV are as the manifest says")
+    assert rescued_keys(of_line(newer), server.data, tmp_path) == KEYS
+
+
+def test_3_7_rescues_a_log_of_3_6_that_still_holds_the_v2_requests_of_3_5(tmp_path: Path) -> None:
+    with running(of_line("3.5").etcd, tmp_path, 1) as cluster:
+        (server,) = cluster.servers
+        put(server.client_url, ["a"])
+        await_cluster_version(server, of_line("3.5"))
+        restart_on(of_line("3.6"), server)
+        put(server.client_url, ["b"])
+    assert v2_requests_to_replay(server.data) > 0
+    assert rescued_keys(of_line("3.7"), server.data, tmp_path) == ["a", "b"]
+
+
+def test_3_6_rescues_a_log_with_a_v2_request_that_it_would_panic_at(tmp_path: Path) -> None:
+    with running(of_line("3.5").etcd, tmp_path, 1, ETCD_ENABLE_V2="true") as cluster:
+        (server,) = cluster.servers
+        await_cluster_version(server, of_line("3.5"))
+        put_v2(server)
+        put(server.client_url, ["a"])
+    assert rescued_keys(of_line("3.6"), server.data, tmp_path) == ["a"]
