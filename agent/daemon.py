@@ -24,6 +24,7 @@ from agent.decide.holding import HOLD
 from agent.lookout import Lookout, looking
 from agent.loop import run as loop
 from agent.model.actions import Blocker
+from agent.model.cluster import MemberStatus
 from agent.model.faults import Refused, Trouble, Unavailable
 from agent.model.memory import Memory
 from agent.model.observation import BucketUnsound, BucketVerdict
@@ -35,7 +36,7 @@ from agent.telemetry.metrics import Metrics
 from agent.telemetry.status import CannotListen, Pulse, ServerFiles, Sources, StatusServer
 from agent.telemetry.teller import Teller
 from agent.wiring import Wired, policy, server_tls_of, wire
-from agent.world import heap
+from agent.world import heap, version_note
 from agent.world.clock import SystemClock
 from agent.world.imds import NoAddress
 from agent.world.notify import Notifier
@@ -144,6 +145,8 @@ def _look_after(begin: _Beginning, teller: Teller) -> int:
     begin.notifier.ready("the first round is under way")
 
     def tell(played: Round) -> None:
+        if isinstance(played.observation.local, MemberStatus):
+            version_note.keep(begin.settings.etcd.data_root, played.observation.local.version)
         begin.progress(in_a_line(played))
         teller.tell(played)
 

@@ -120,7 +120,7 @@ def _with_data_versions(world: World, o: Observation) -> Observation:
         return o
     if o.disk.data is not Data.PRESENT:
         return replace(o, data_version=None)
-    o = replace(o, data_version=ask(world.host.data_version), last_started=ask(world.host.last_started))
+    o = replace(o, data_version=ask(world.host.data_version), last_run=ask(world.host.last_run))
     at_risk = panics_on_v2_requests(str(o.etcd_version)) and changes_the_version(o)
     return replace(o, v2_requests=ask(world.host.v2_requests)) if at_risk else o
 

@@ -15,14 +15,22 @@ from typing import TYPE_CHECKING, Protocol
 
 from agent.config_cli import add_settings_arguments, load_settings
 from agent.decide.snapshotting import newest_of
-from agent.decide.upgrade_plan import Downgrade, Running, Step, downgrade_stage, is_one_step_back, plan
+from agent.decide.upgrade_plan import (
+    Downgrade,
+    Running,
+    Step,
+    against_the_target,
+    downgrade_stage,
+    is_one_step_back,
+    plan,
+)
 from agent.inquiry import Post, inquire
 from agent.model.cluster import Membership, minor_of
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import Ignorance, Unknown
 from agent.model.snapshot import Manifest
-from agent.model.versions import LINES, Minor, dotted, next_minor
+from agent.model.versions import LINES, Minor, dotted, minimum_of, never_use, next_minor
 from agent.observe import ask
 from agent.snapshot_cli import Reader, age
 from agent.telemetry.plain import plain
@@ -108,20 +116,29 @@ def show_plan(cluster: Running, target: str, *, as_json: bool) -> int:
     listed = cluster.o.snapshots
     newest = None if isinstance(listed, Unknown) else newest_of(cluster.head, listed)
     seconds = None if newest is None else newest.age_seconds
+    downgrade_to = cluster.downgrade_to and dotted(cluster.downgrade_to)
     if as_json:
         found = {"members": versions, "snapshot_age_seconds": seconds, "to": target, "steps": plain(steps)}
-        print(json.dumps({**found, "ready": ready}, indent=2))
+        print(json.dumps({**found, "downgrade_to": downgrade_to, "ready": ready}, indent=2))
     else:
         for name, version in versions.items():
-            print(f"{name}  {f'etcd {version}' if version else 'does not answer'}")
+            print(f"{name}  {_state_of(version)}")
+        if downgrade_to:
+            print(f"a downgrade to {downgrade_to} is enabled: `etcd-asg-agent upgrade back` follows or cancels it")
         print(f"newest snapshot: {'none' if seconds is None else f'{age(seconds)} old'}\n")
         print("\n".join(_plan_lines(cluster, target, steps)))
     return 0 if ready else EXIT_FAILED
 
 
+def _state_of(version: str | None) -> str:
+    if version is None:
+        return "does not answer"
+    return f"etcd {version}" + (f", which must not be used: it {fault}" if (fault := never_use(version)) else "")
+
+
 def _plan_lines(cluster: Running, target: str, steps: Sequence[Step]) -> Iterator[str]:
     if not steps:
-        yield f"Every member runs etcd {target}: there is nothing to do."
+        yield f"Every member runs etcd {target}: no step is left."
         return
     running = " and ".join(map(dotted, sorted(cluster.lines)))
     yield f"From etcd {running} to {target} in {len(steps)} step{'s' if len(steps) > 1 else ''}:"
@@ -166,7 +183,10 @@ class StepBack:
             raise Refused(
                 f"etcd {target} is not one minor version back: see `etcd-asg-agent upgrade plan --to {target}`"
             )
-        if downgrade_stage(cluster, older) is Downgrade.NOT_BEGUN:
+        if downgrade_stage(cluster, older) is not Downgrade.NOT_BEGUN:
+            if problem := next(against_the_target(target, older, cluster.policy), None):
+                raise Refused(f"do not roll out this version: {problem.fact}; {problem.fix}")
+        else:
             (step,) = plan(cluster, target)
             for line in _problem_lines(step):
                 print(line)
@@ -199,16 +219,13 @@ class StepBack:
         return 0
 
     def cancel(self) -> int:
-        """End etcd's downgrade, if one is enabled."""
+        """End etcd's downgrade. The request is always sent, because members of 3.5 do not report a downgrade."""
         cluster = self.look()
-        if cluster.downgrade_to is None:
-            print("No downgrade is enabled in etcd.")
-        else:
-            self.etcd.cancel_downgrade(_endpoint(cluster))
-            self.pause()
-            if self.look().downgrade_to is not None:
-                raise Refused("a member still reports the downgrade: check `members`, and run this command again")
-            print("The downgrade is cancelled.")
+        self.etcd.cancel_downgrade(_endpoint(cluster))
+        self.pause()
+        if self.look().downgrade_to is not None:
+            raise Refused("a member still reports the downgrade: check `members`, and run this command again")
+        print("No downgrade is enabled now.")
         print(f"The cluster's version is {dotted(max(cluster.lines))} once every member runs it.")
         return 0
 
@@ -227,4 +244,5 @@ def _progress(cluster: Running | Unknown, stage: Downgrade | None, older: Minor)
     if stage is Downgrade.SNAPSHOT_DUE:
         return f"Waiting for a snapshot by etcd {line}. {needs}"
     left = [name for name, each in cluster.members.items() if each is None or minor_of(each.version) != older]
-    return f"Roll out etcd {line} now, one instance at a time. Left: {', '.join(left)}. {needs}"
+    patch = dotted(minimum_of(older))
+    return f"Roll out etcd {line} now ({patch} or later), one instance at a time. Left: {', '.join(left)}. {needs}"

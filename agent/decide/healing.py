@@ -164,10 +164,10 @@ def what_keeps_etcd_down(s: Situation) -> Obstacle | None:
     if isinstance(s.o.obstacle, Obstacle):
         return s.o.obstacle
     installed = s.o.etcd_version
-    theirs = [each.version for each in s.o.answers.of.values() if isinstance(each, MemberStatus)]
-    newer = [each for each in theirs if isinstance(installed, str) and is_newer_minor(each, installed)]
+    theirs = [each for each in s.o.answers.of.values() if isinstance(each, MemberStatus)]
+    newer = [each.version for each in theirs if is_newer_minor(each.storage_version or each.version, str(installed))]
     if not newer or len(newer) < len(theirs):
-        return None  # while the others are being upgraded, one of the older version is as good as before
+        return None  # during an upgrade or a downgrade, one of the older version is as good as before
     return Obstacle(ObstacleKind.BINARY, f"etcd {installed} is installed, and the other members run {max(newer)}")
 
 

@@ -93,6 +93,8 @@ def _start_joined(s: Situation, identity: Identity, membership: Membership) -> D
     if _is_downgrading(s):
         # The cluster's version stays down: etcd does not raise it while an entry is unstarted or runs the older line.
         return do(EndDowngrade(), "etcd lets no member join while its downgrade is enabled")
+    if s.memory.etcd_short_lives and not s.memory.downgrade_cancelled:
+        return do(EndDowngrade(), "etcd failed to join; the cause may be a downgrade, which 3.5 does not report")
     cluster = [
         (str(each.name or each.id), url) for each in membership.members if each != entry for url in each.peer_urls
     ]

@@ -59,10 +59,16 @@ def bad_version(version: str) -> Iterator[Problem]:
         yield Problem(Reason.UNSAFE_VERSION, f"etcd {version} must not be used: it {fault}", what_to_install(version))
 
 
-def missing_patches(version: str, old: Minor, members: Statuses) -> Iterator[Problem]:
-    """A step forward needs the minimum patch on both sides."""
+def old_patch(version: str) -> Iterator[Problem]:
+    """A step in either direction goes to the minimum patch or a later one."""
     if is_below_minimum(version) and not never_use(version):
-        yield Problem(Reason.UPGRADE_PATH, f"etcd {version} is too old a patch to upgrade to", what_to_install(version))
+        yield Problem(
+            Reason.UPGRADE_PATH, f"etcd {version} is below its line's minimum patch", what_to_install(version)
+        )
+
+
+def old_members(version: str, old: Minor, members: Statuses) -> Iterator[Problem]:
+    """A step forward needs the minimum patch on every member."""
     if behind := below_minimum(old, members):
         fact = f"etcd {version} needs a newer patch on {', '.join(behind)}"
         yield Problem(

@@ -14,7 +14,7 @@ from agent.model.generation import GenerationRecord
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.snapshot import Manifest
-from agent.model.versions import READS_V2_REQUESTS, Minor, dotted, minimum_of, next_minor, number_of
+from agent.model.versions import LINES, READS_V2_REQUESTS, Minor, dotted, minimum_of, next_minor, number_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,11 +79,17 @@ def _advised_patch(line: Minor) -> tuple[int, int, int]:
     return READS_V2_REQUESTS if line == READS_V2_REQUESTS[:2] else minimum_of(line)
 
 
-def _against(cluster: Running, old: Minor, line: Minor, version: str) -> Iterator[Problem]:
+def against_the_target(version: str, line: Minor, policy: Policy) -> Iterator[Problem]:
+    """What speaks against this version, whatever the cluster runs."""
     yield from checks.bad_version(version)
-    yield from checks.refused_flags(line, cluster.policy)
+    yield from checks.old_patch(version)
+    yield from checks.refused_flags(line, policy)
+
+
+def _against(cluster: Running, old: Minor, line: Minor, version: str) -> Iterator[Problem]:
+    yield from against_the_target(version, line, cluster.policy)
     if line > old:
-        yield from checks.missing_patches(version, old, cluster.members)
+        yield from checks.old_members(version, old, cluster.members)
         yield from checks.lost_flags(old, line, cluster.policy)
         yield from checks.v2_requests_in_the_log(version, cluster.o.v2_requests)
         yield from checks.v2_requests_for_a_new_member(version, cluster.members)
@@ -95,7 +101,7 @@ def _not_ready(cluster: Running, old: Minor, line: Minor) -> Iterator[Problem]:
     yield from checks.alarms(cluster.members)
     if len(cluster.lines) == 1:
         yield from checks.missing_snapshot(old, cluster.members, cluster.head, cluster.o, cluster.policy)
-    if cluster.downgrade_to is not None and line > cluster.downgrade_to:
+    if cluster.downgrade_to is not None and line != cluster.downgrade_to:
         fact = f"a downgrade to {dotted(cluster.downgrade_to)} is under way"
         yield Problem(Blocker.UPGRADE, fact, "finish it, or end it with `etcd-asg-agent upgrade back --cancel`")
 
@@ -106,7 +112,7 @@ class Downgrade(Enum):
     NOT_BEGUN = auto()
     CONVERTING = auto()  # enabled in etcd; some member's data still has the newer format
     REPLACING = auto()  # the older etcd may start and join
-    SNAPSHOT_DUE = auto()  # every member runs it, and the newest snapshot is not by it
+    SNAPSHOT_DUE = auto()  # every member runs it; etcd has yet to end the downgrade, or to give a snapshot
     DONE = auto()
 
 
@@ -117,7 +123,7 @@ def downgrade_stage(cluster: Running, older: Minor) -> Downgrade:
     if all_answer and cluster.lines == {older}:
         manifest = cluster.o.manifest
         saved = isinstance(manifest, Manifest) and minor_of(manifest.etcd_version) == older
-        return Downgrade.DONE if saved else Downgrade.SNAPSHOT_DUE
+        return Downgrade.DONE if saved and cluster.downgrade_to is None else Downgrade.SNAPSHOT_DUE
     converted = all(checks.is_ready_for(older, each) for each in said)
     if cluster.downgrade_to == older:
         return Downgrade.REPLACING if converted and (all_answer or older in cluster.lines) else Downgrade.CONVERTING
@@ -126,5 +132,6 @@ def downgrade_stage(cluster: Running, older: Minor) -> Downgrade:
 
 
 def is_one_step_back(cluster: Running, older: Minor) -> bool:
-    """Whether every answering member runs that line or the next one."""
-    return cluster.lines <= {older, next_minor(older)}
+    """Whether every answering member runs that line or the next one, and there is a next one."""
+    newer = next_minor(older)
+    return cluster.lines <= {older, newer} and (newer in cluster.lines or older < LINES[-1].minor)

@@ -76,7 +76,7 @@ def _against_a_restart(s: Situation) -> Iterator[Problem]:
         return
     yield from checks.bad_version(version)
     yield from checks.refused_flags(line, s.policy)
-    if line > cluster and minor_of(str(s.o.last_started)) != line:
+    if line > cluster and minor_of(str(s.o.last_run)) != line:
         yield from _against_a_step(s, version, cluster)
 
 
@@ -86,7 +86,7 @@ def _against_joining(s: Situation) -> Iterator[Problem]:
     if line is None or cluster is None:
         return
     voters = _others(s, learners_too=False)
-    yield from _too_new(version, line, cluster)
+    yield from _too_new(version, line, _lowered(cluster, voters))
     yield from checks.refused_flags(line, s.policy)
     if line < cluster:
         yield from _against_an_older_member(version, line, cluster, voters)
@@ -96,13 +96,24 @@ def _against_joining(s: Situation) -> Iterator[Problem]:
         yield from _against_a_step(s, version, cluster)
 
 
+def _lowered(running: Minor, voters: Statuses) -> Minor:
+    """The cluster's version, which in a downgrade is one below the line that the members run."""
+    older = (running[0], running[1] - 1)
+    goes_back = (
+        minor_of(each.downgrade_to) == older or checks.is_ready_for(older, each) for each in checks.answering(voters)
+    )
+    return older if any(goes_back) else running
+
+
 def _against_a_step(s: Situation, version: str, cluster: Minor) -> Iterator[Problem]:
     """Only the first member of the newer line waits for a snapshot. A cluster of one has no member to take it."""
     others = _others(s, learners_too=True)
-    yield from checks.missing_patches(version, cluster, others)
+    yield from checks.old_patch(version)
+    yield from checks.old_members(version, cluster, others)
     yield from checks.lost_flags(cluster, next_minor(cluster), s.policy)
     if checks.lines_of(others) == {cluster}:
-        yield from checks.alarms(others)
+        if not s.holds_data and not s.policy.nospace:  # clearing NOSPACE waits for every member and instance
+            yield from checks.alarms(others)
         yield from checks.missing_snapshot(cluster, others, s.record, s.o, s.policy)
 
 
@@ -111,8 +122,8 @@ def _against_an_older_member(version: str, line: Minor, cluster: Minor, voters: 
     yield from checks.unwell_members(voters)
     said = checks.answering(voters)
     if all(checks.is_ready_for(line, each) for each in said):
-        return
-    if any(minor_of(each.downgrade_to) == line for each in said):
+        yield from checks.old_patch(version)
+    elif any(minor_of(each.downgrade_to) == line for each in said):
         yield Problem(Blocker.UPGRADE, f"the members convert their data for etcd {version}", "this takes seconds")
     else:
         yield _too_old(version, cluster, "")
@@ -152,8 +163,8 @@ def changes_the_version(o: Observation) -> bool:
 
 
 def _is_another_etcd(o: Observation, cluster: Minor) -> bool:
-    """Without a note of the last start, only another minor version can be told."""
-    return o.last_started != o.etcd_version if isinstance(o.last_started, str) else _installed(o) != cluster
+    """Without a note of the last version, only another minor version can be told."""
+    return o.last_run != o.etcd_version if isinstance(o.last_run, str) else _installed(o) != cluster
 
 
 def wants_a_snapshot_first(o: Observation) -> bool:

@@ -21,6 +21,7 @@ from agent.model.actions import (
     CreateAuthority,
     Decision,
     DeregisterTarget,
+    EndDowngrade,
     ExpireSnapshots,
     FileReport,
     HeartbeatHook,
@@ -171,6 +172,7 @@ class Memory:
     work_ended_at: datetime | None = None
     etcd_running_since: datetime | None = None
     etcd_ended_at: datetime | None = None
+    downgrade_cancelled: bool = False  # tried since the last start of etcd, whatever the answer was
     etcd_short_lives: int = 0
     """How often in a row etcd ended soon after its start."""
     etcd_unexplained: int = 0
@@ -357,8 +359,7 @@ def remember_result(memory: Memory, decision: Decision, result: Result, now: dat
         return _remember_what_was_asked_of_the_group(memory, decision.action, result.outcome, now)
     if isinstance(decision.action, CreateAuthority | IssueCertificates):
         return replace(forget_asking(memory), issuing_failed_at=None if done else now)
-    if isinstance(decision.action, StartEtcd):
-        memory = replace(memory, etcd_refused=result.outcome is Outcome.REFUSED)
+    memory = _remember_a_try_to_start(memory, decision.action, result.outcome)
     if isinstance(decision.action, Rest | Wait | CallHuman | BeginTask) or result.outcome is Outcome.REFUSED:
         return memory  # nothing has changed yet
     if isinstance(decision.action, ExpireSnapshots):
@@ -372,6 +373,12 @@ def remember_result(memory: Memory, decision: Decision, result: Result, now: dat
         memory = forget_asking(_forget_an_unused_fleet(memory))
         return replace(memory, reported=decision.action.report, reported_at=now) if done else memory
     return _remember_a_change(forget_asking(memory), decision.action, now, done)
+
+
+def _remember_a_try_to_start(memory: Memory, action: Action, outcome: Outcome) -> Memory:
+    if isinstance(action, StartEtcd):
+        return replace(memory, etcd_refused=outcome is Outcome.REFUSED, downgrade_cancelled=False)
+    return replace(memory, downgrade_cancelled=True) if isinstance(action, EndDowngrade) else memory
 
 
 def _is_lost(generation: GenerationNumber, rule: str, memory: Memory) -> bool:

@@ -64,7 +64,7 @@ class Observation:
     disk: Disk | Unknown = NOT_ASKED
     etcd_version: str | Unknown = NOT_ASKED  # of the installed binary
     data_version: str | Unknown | None = NOT_ASKED  # the cluster's, by our own data while etcd is stopped; None: none
-    last_started: str | Unknown | None = NOT_ASKED  # the etcd version, while it is stopped; None: no start was noted
+    last_run: str | Unknown | None = NOT_ASKED  # the etcd version, while it is stopped; None: none was noted
     v2_requests: int | Unknown = NOT_ASKED  # in our own raft log, before the start of an etcd that panics on them
     process: EtcdProcess | Unknown = NOT_ASKED
     local: MemberStatus | Unknown = NOT_ASKED  # our own etcd's Status

@@ -43,7 +43,7 @@ DOORS: Mapping[str, str] = {
     "can_bump_revisions": "host",
     "etcd_version": "host",
     "data_version": "host",
-    "last_started": "host",
+    "last_run": "host",
     "v2_requests": "host",
     "local": "etcd",
     "membership": "etcd",

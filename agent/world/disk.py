@@ -2,7 +2,7 @@
 
     DATA_ROOT/data/            etcd's, made by `stamp(prepare=True)` before an identity says that it is ours
     DATA_ROOT/identity.json    whose data it is
-    DATA_ROOT/etcd-version     the etcd version that was last started (`agent.world.host`)
+    DATA_ROOT/etcd-version     the etcd version that last ran (`version_note`)
     DATA_ROOT/quarantine/TIME-gN-WHY/{data,identity.json}
     DATA_ROOT/scratch/seed-SHA256-BOOT.db       a snapshot, under this name only once it is verified
     DATA_ROOT/scratch/restored-NONCE-BOOT/      a data directory made of one, under this name only once it is whole

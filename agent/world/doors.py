@@ -232,8 +232,8 @@ class Host(Protocol):
         """The cluster's version by the data here, `3.5.0`; None where it has none yet. Only while etcd is stopped."""
         ...
 
-    def last_started(self) -> str | None:
-        """The etcd version that was last started here; None where no start was noted."""
+    def last_run(self) -> str | None:
+        """The etcd version that last ran here; None where none was noted."""
         ...
 
     def v2_requests(self) -> int:

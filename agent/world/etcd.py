@@ -2,7 +2,7 @@
 
 House rules. Every call has a deadline: an established connection to a frozen server hangs for ever without one.
 The stubs are called directly, because python-etcd3's own methods take no deadline and lose the error's text.
-Nothing is retried, but for what etcd refused before it looked at it, not knowing who asks (`etcd_auth`). Channels are
+Only two things are retried: a call that lacked a login (`etcd_auth`), and `cancel_downgrade`. Channels are
 kept in `etcd_channels`, errors told apart in `etcd_errors`, a snapshot's stream is watched in `etcd_stream`. These
 files are all that knows the library, so that another can take its place.
 """
@@ -282,10 +282,21 @@ class EtcdDoor:
         self._call(link, link.downgrade, request, self._deadlines.change)
 
     def cancel_downgrade(self, endpoint: ClientUrl) -> None:
-        """End the downgrade. etcd 3.6 and later answer yes even where that failed: `status` tells."""
+        """End the downgrade; where none is enabled, nothing changes.
+
+        etcd 3.6 and later answer yes even where that failed: `status` tells. 3.5 lets a cancel that succeeds time out,
+        so it is asked a second time, and then says that there is no downgrade.
+        """
         link = self._links.to(endpoint)
         request = lib.wire.DowngradeRequest(action=lib.wire.DowngradeRequest.CANCEL)
-        self._call(link, link.downgrade, request, self._deadlines.change)
+        try:
+            try:
+                self._call(link, link.downgrade, request, self._deadlines.read)
+            except Unavailable:
+                self._call(link, link.downgrade, request, self._deadlines.change)
+        except Refused as refusal:
+            if "no inflight downgrade job" not in str(refusal):
+                raise
 
     def close(self) -> None:
         """Close every channel; the next call opens the one it needs."""

@@ -17,8 +17,7 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.ids import Nonce, PeerUrl
 from agent.model.known import Ignorance
 from agent.model.members import Damaged, Survey
-from agent.model.versions import number_of
-from agent.world import durable, etcd_bolt
+from agent.world import durable, etcd_bolt, version_note
 from agent.world.disk import DataRoot
 from agent.world.etcd_damage import Damage
 from agent.world.etcd_launch import EtcdSettings, etcd_environment
@@ -28,7 +27,6 @@ from agent.world.etcd_v2_requests import v2_requests_to_replay
 from agent.world.obstacles import is_in_use, obstacle
 from agent.world.supervisor import Supervisor
 
-LAST_STARTED = "etcd-version"
 VERSION = re.compile(r"^etcd Version: (\S+)", re.MULTILINE)
 VERSION_TIMEOUT = timedelta(seconds=10)
 
@@ -77,17 +75,8 @@ class InstanceHost:
         except Damage as damage:
             raise Refused(f"{path}: {damage}", Ignorance.MALFORMED) from damage
 
-    def last_started(self) -> str | None:
-        path = self._disk.root / LAST_STARTED
-        with durable.refusing(f"reading {path}"):
-            noted = path.read_text(encoding="utf-8", errors="replace").strip() if path.exists() else ""
-        return noted if number_of(noted) else None
-
-    def _note_the_start(self, version: str) -> None:
-        """A disk that takes no note keeps no etcd from starting."""
-        with suppress(Refused, Unavailable):
-            if self.last_started() != version:
-                durable.write(self._disk.root / LAST_STARTED, f"{version}\n")
+    def last_run(self) -> str | None:
+        return version_note.read(self._disk.root)
 
     def v2_requests(self) -> int:
         return v2_requests_in(self._disk.data)
@@ -125,9 +114,7 @@ class InstanceHost:
         own = (etcd.client_port, etcd.metrics_port)
         if launch.known_at is not None and is_in_use(etcd.private_ip, launch.known_at, own):
             launch = replace(launch, known_at=None)  # a member that nobody finds is better than one that cannot start
-        version = self.etcd_version()
-        self._note_the_start(version)
-        self._supervisor.start(etcd_environment(launch, etcd, version))
+        self._supervisor.start(etcd_environment(launch, etcd, self.etcd_version()))
 
     def stop(self) -> None:
         self._supervisor.stop(self._stop_timeout)

@@ -41,3 +41,29 @@ def test_the_older_line_joins_only_after_the_downgrade_is_cancelled(older: str, 
         status = client.status(url)
         assert (status.storage_version, status.downgrade_to) == (f"{older}.0", "")
     client.close()
+
+
+@pytest.mark.long
+def test_3_5_hides_a_downgrade_and_cancels_it_without_a_reply(tmp_path: Path) -> None:
+    client = EtcdDoor()
+    with running(of_line("3.6").etcd, tmp_path, 1) as cluster:
+        (server,), joiner = cluster.servers, cluster.spare()
+        url = server.client_url
+        wait_until(lambda: client.status(url).storage_version == "3.6.0", 20, "no cluster version")
+        client.enable_downgrade(url, (3, 5))
+        wait_until(lambda: client.status(url).storage_version == "3.5.0", 20, "the data is not converted")
+        client.add_learner(url, joiner.peer_url)  # keeps etcd from ending the downgrade by itself
+        assert server.process is not None
+        server.process.terminate()
+        server.process.wait(60)
+        server.binary = joiner.binary = of_line("3.5").etcd
+        cluster.start()
+        assert not client.status(url).downgrade_to
+        cluster.join(joiner)
+        assert joiner.process is not None
+        assert joiner.process.wait(60) != 0
+
+        client.cancel_downgrade(url)
+        cluster.join(joiner)
+        wait_until(lambda: all(each.name for each in client.members_locally(url)), 30, "it does not join")
+    client.close()

@@ -71,6 +71,7 @@ def test_a_bad_target_an_older_snapshot_and_a_downgrade_are_in_the_way() -> None
     assert "must not be used" in str(in_the_way(cluster(V5), "3.6.2"))
     assert in_the_way(cluster(V6, snapshot_by=V5), "3.7") == [[f"the newest snapshot is by etcd {V5}, not 3.6"]]
     assert in_the_way(cluster(V6, downgrade_to="3.5.0"), "3.7") == [["a downgrade to 3.5 is under way"]]
+    assert in_the_way(cluster(V6, downgrade_to="3.6.0"), "3.5") == [["a downgrade to 3.6 is under way"]]
 
 
 def test_a_log_that_was_not_read_is_not_taken_for_a_clean_one() -> None:
@@ -97,9 +98,15 @@ def test_a_flag_that_the_older_line_ignores_is_only_a_warning() -> None:
         (cluster(V7, V6, storage_version="3.6.0"), Downgrade.REPLACING),
         (cluster(V6, None), Downgrade.REPLACING),
         (cluster(V6, V6, snapshot_by=V7), Downgrade.SNAPSHOT_DUE),
+        (cluster(V6, V6, downgrade_to="3.6.0"), Downgrade.SNAPSHOT_DUE),
         (cluster(V6, V6), Downgrade.DONE),
     ],
 )
 def test_the_stages_of_a_downgrade(running: Running, stage: Downgrade) -> None:
     assert is_one_step_back(running, (3, 6))
     assert downgrade_stage(running, (3, 6)) is stage
+
+
+def test_no_step_begins_without_a_snapshot() -> None:
+    bare = replace(cluster(V6), o=replace(cluster(V6).o, snapshots=()))
+    assert in_the_way(bare, "3.7") == in_the_way(bare, "3.5") == [["no snapshot of this generation can be read"]]

@@ -15,7 +15,9 @@ from agent.model.actions import (
     CallHuman,
     EndDowngrade,
     Launch,
+    Outcome,
     Reason,
+    Result,
     StampIdentity,
     StartEtcd,
     Wait,
@@ -24,6 +26,7 @@ from agent.model.cluster import Answers, MemberStatus
 from agent.model.disk import Data, Disk, Stage
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
+from agent.model.memory import remember_result
 from tests.decide import examples as told
 from tests.decide.examples import MEMBERS, SILENT, TIMEOUT, A, B, C, D, Example
 
@@ -244,17 +247,17 @@ class TestPatchLevels:
 
     @pytest.mark.parametrize(("data", "last"), [("3.6.0", "3.6.2"), ("3.6.0", None), ("3.5.0", "3.6.2")])
     def test_the_version_that_wrote_the_data_restarts(self, data: str, last: str | None) -> None:
-        example = stopped("3.6.2", data, "3.5.27", "3.5.27").seeing(last_started=last, snapshots=())
+        example = stopped("3.6.2", data, "3.5.27", "3.5.27").seeing(last_run=last, snapshots=())
         assert isinstance(example.action, StartEtcd)
         assert not changes_the_version(example.o)
 
     def test_a_change_to_a_bad_patch_is_refused_unless_the_quorum_may_need_the_member(self) -> None:
-        example = stopped("3.6.2", "3.6.0", NEWER, NEWER).seeing(last_started=NEWER)
+        example = stopped("3.6.2", "3.6.0", NEWER, NEWER).seeing(last_run=NEWER)
         assert alert(example) is Reason.UNSAFE_VERSION
         assert isinstance(example.seeing(membership=TIMEOUT).action, StartEtcd)
 
     def test_a_newer_patch_in_the_middle_of_an_upgrade_is_no_second_step(self) -> None:
-        example = stopped(NEWER, "3.5.0", NEW, NEW).seeing(last_started="3.6.17", snapshots=())
+        example = stopped(NEWER, "3.5.0", NEW, NEW).seeing(last_run="3.6.17", snapshots=())
         assert isinstance(example.action, StartEtcd)
 
     def test_an_initial_member_starts_on_the_snapshot_that_it_restored(self) -> None:
@@ -291,6 +294,7 @@ class TestAStepForward:
         errors = ("memberID:1 alarm:NOSPACE ",)
         assert saying(newcomer(NEWER, NEW, NEW), errors=errors).action == Wait(Blocker.UPGRADE)
         assert isinstance(saying(newcomer(NEWER, NEW, NEWER), errors=errors).action, AddLearner)
+        assert isinstance(saying(stopped(NEWER, "3.5.0", NEW, NEW), errors=errors).action, StartEtcd)
 
     def test_an_instance_that_lost_its_disk_does_not_wait_for_its_own_entry(self) -> None:
         members = told.membership(told.voter(A), told.voter(B), told.voter(D), via=A)
@@ -327,3 +331,22 @@ class TestADowngrade:
             known = {"snapshots": (FRESH,), "snapshots_read_at": told.NOW, "asked_at": {}}
             example = told.a_healthy_three().remembering(manifest=told.manifest(etcd_version=version), **known)
             assert (Ask.SNAPSHOTS in worth_asking(example.o, example.memory, example.policy)) is listed
+
+    def test_a_failed_join_cancels_once_what_3_5_does_not_report(self) -> None:
+        failed = told.with_an_entry().remembering(etcd_short_lives=1)
+        assert failed.action == EndDowngrade()
+        tried = replace(
+            failed, memory=remember_result(failed.memory, failed.decided, Result(Outcome.REFUSED), told.NOW)
+        )
+        assert isinstance(tried.action, StartEtcd)
+        assert not remember_result(tried.memory, tried.decided, Result(Outcome.DONE), told.NOW).downgrade_cancelled
+
+    @pytest.mark.parametrize("status", [{"downgrade_to": "3.5.0"}, {"storage_version": "3.5.0"}])
+    def test_it_puts_the_next_line_two_steps_ahead(self, status: dict[str, str]) -> None:
+        assert alert(saying(newcomer(NEXT, NEWER, NEWER), **status)) is Reason.UPGRADE_PATH
+
+    def test_it_does_not_go_to_a_patch_that_could_not_be_upgraded_again(self) -> None:
+        assert alert(saying(newcomer("3.5.27", NEWER, NEWER), storage_version="3.5.0")) is Reason.UPGRADE_PATH
+
+    def test_the_first_older_member_heals(self) -> None:
+        assert saying(told.a_broken_member(), version=NEWER, storage_version="3.5.0").rule == "remove-own-broken"

@@ -74,6 +74,7 @@ def test_a_plan_as_json(capsys: pytest.CaptureFixture[str]) -> None:
         "snapshot_age_seconds": 240,
         "to": V7,
         "steps": [{"to": V7, "or_later": False, "back": False, "problems": [], "warnings": []}],
+        "downgrade_to": None,
         "ready": True,
     }
 
@@ -103,6 +104,9 @@ def test_without_waiting_it_returns_only_when_the_data_is_converted() -> None:
         (STEADY, "3.5"),
         (cluster(V5), "3.6"),
         (STEADY, "3.6.2"),
+        (STEADY, "3.6.10"),
+        (cluster(V7, V6), "3.6.2"),
+        (cluster(V7, None), "3.7"),
         (cluster(V7, None), "3.6"),
         (cluster(V7, snapshot_by=V6), "3.6"),
         (cluster(V7, extra={"feature-gates": "PriorityRequest=true"}), "3.6"),
@@ -131,3 +135,9 @@ def test_cancel_believes_the_members_and_not_the_reply() -> None:
     assert Scripted([CONVERTED, STEADY]).driver.cancel() == 0
     with pytest.raises(Refused, match="still reports"):
         Scripted([CONVERTED, CONVERTED]).driver.cancel()
+
+
+def test_a_plan_without_steps_still_names_a_bad_version_and_a_downgrade(capsys: pytest.CaptureFixture[str]) -> None:
+    show_plan(cluster("3.6.2", downgrade_to="3.5.0"), "3.6.2", as_json=False)
+    assert "must not be used" in (said := capsys.readouterr().out)
+    assert "a downgrade to 3.5 is enabled" in said

@@ -19,6 +19,7 @@ from pathlib import Path
 import pytest
 
 from agent.lab.client import Instance, Lab
+from agent.world import version_note
 from tests.etcd_versions import LINES, of_line, pinned
 from tests.lab.conftest import MakeLab
 from tests.lab.harness import Writer, agent_status, leader, member_list, statuses, stays, wait_until, wait_whole
@@ -153,6 +154,7 @@ def notes(instance: Instance) -> list[str] | None:
 def step_forward(lab: Lab, roll: Roll, line: str) -> None:
     roll(line)
     wait_until(lambda: {cluster_version(each) for each in lab.instances()} == {f"{line}.0"}, 30, "the new version")
+    wait_until(lambda: {version_note.read(each.disk) for each in lab.instances()} == {pinned(line)}, 30, "its note")
 
 
 def step_back(lab: Lab, roll: Roll, newer: str, line: str) -> None:
@@ -260,7 +262,7 @@ def test_after_a_cancelled_downgrade_the_older_etcd_is_not_started(make_lab: Mak
     one = lab.instances()[0]
     wait_until(lambda: cluster_version(one) == "3.6.0", 30, "the cluster's version")
     upgrade(lab, "back", "--to", "3.5", "--no-wait", *FRESH_FOR_LONG)
-    assert "is cancelled" in upgrade(lab, "back", "--cancel")
+    assert "No downgrade is enabled now" in upgrade(lab, "back", "--cancel")
     wait_until(lambda: cluster_version(one) == "3.6.0", 30, "the version to rise again")
     with written_to(lab, quiet=False):
         install(folder, "3.5")

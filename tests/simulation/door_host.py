@@ -52,7 +52,7 @@ class SimHost(Door):
     def etcd_version(self) -> str:
         return self.machine.etcd
 
-    def last_started(self) -> str | None:
+    def last_run(self) -> str | None:
         return self.machine.runs or None
 
     def v2_requests(self) -> int:

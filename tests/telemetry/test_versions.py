@@ -36,3 +36,9 @@ def test_a_lost_quorum_needs_the_newer_version_until_the_older_has_taken_a_snaps
     assert needs in notes("3.7.5", "3.7.5", storage_version="3.6.0", downgrade_to="3.6.0")
     assert needs in notes("3.6.18", "3.7.5", storage_version="3.6.0")
     assert not notes("3.6.18", "3.6.18", storage_version="3.6.0")
+
+
+def test_that_is_said_while_etcd_is_down_too() -> None:
+    played = round_of(replace(HEALTHY, etcd_version="3.6.18", local=told.SILENT))
+    played = replace(played, memory=Memory(manifest=told.manifest(etcd_version="3.7.5")))
+    assert "a lost quorum needs etcd 3.7.5" in version_notes(played, POLICY)[0]

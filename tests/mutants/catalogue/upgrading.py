@@ -124,7 +124,10 @@ UPGRADING = (
         "the downgrade stays enabled, so etcd refuses every new member",
         "took longer",
         story("upgrading", "a_lost_member_is_replaced_during_a_downgrade"),
-        (Change("decide/joining.py", "if _is_downgrading(s):", "if False:"),),
+        (
+            Change("decide/joining.py", "if _is_downgrading(s):", "if False:"),
+            Change("decide/joining.py", "and not s.memory.downgrade_cancelled:", "and False:"),
+        ),
     ),
     Mutant(
         "a-downgrade-may-end-too-early",
