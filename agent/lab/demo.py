@@ -24,10 +24,10 @@ from agent.lab.client import Instance, Lab
 from agent.lab.ledger import Ledger
 from agent.lab.spec import LabError, LabSpec
 
-PATIENCE_S = 60.0
-GRACE_S = 5
-IMPATIENT = {"timing": {"leaderless_grace": f"{GRACE_S}s", "report_interval": "1s", "report_max_age": "5s"}}
-"""A loss is called one after 5 s without a leader; by default after 30 s. The story says so."""
+PATIENCE_S = 120.0
+GRACE_S = 12
+IMPATIENT = {"timing": {"leaderless_grace": f"{GRACE_S}s", "report_interval": "3s", "report_max_age": f"{GRACE_S}s"}}
+"""Shorter than the default of 30 s, as the story says. A report must stay fresh for two rounds on a busy computer."""
 
 KEY = re.compile(rb"ledger/\d{8}")
 

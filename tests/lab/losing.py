@@ -49,6 +49,21 @@ QUICK: dict[str, dict[str, Any]] = {
 }
 """As quick as the settings allow: a loss is found after 4 s without a leader, and not after 30."""
 
+TIMING_UNDER_LOAD: dict[str, Any] = {
+    **QUICK["timing"],
+    "leaderless_grace": "12s",
+    "report_max_age": "12s",
+    "etcd_status_timeout": "3s",
+    "report_interval": "4s",
+    "fleet_interval": "10s",
+    "trouble_fleet_interval": "2s",
+    "patient_trouble_fleet_interval": "3s",
+}
+"""For recoveries on a busy machine, where a round takes seconds and the emulated AWS is the bottleneck.
+
+A loss is proven by reports that are all fresh at one moment, and an agent files one in every second round at most.
+"""
+
 KEY = re.compile(rb"ledger/\d+/\d{8}")
 
 

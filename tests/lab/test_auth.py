@@ -20,6 +20,7 @@ from tests.lab.harness import Writer, statuses, stays, voters, wait_until, wait_
 from tests.lab.losing import (
     PACE,
     QUICK,
+    TIMING_UNDER_LOAD,
     document,
     head,
     keys,
@@ -113,7 +114,7 @@ def test_a_life_with_authentication_on(make_lab: MakeLab, version: EtcdVersion, 
 
 
 def test_what_is_lost_comes_back_with_its_users(make_lab: MakeLab, version: EtcdVersion, password_file: Path) -> None:
-    with guarded(make_lab, version, password_file, snapshots=ONE_SNAPSHOT) as lab:
+    with guarded(make_lab, version, password_file, snapshots=ONE_SNAPSHOT, timing=TIMING_UNDER_LOAD) as lab:
         wait_snapshot(lab, 1)
         with Writer(lab) as writer:
             wait_until(lambda: len(writer.acknowledged) >= 20, 60, "some writes")
@@ -121,14 +122,14 @@ def test_what_is_lost_comes_back_with_its_users(make_lab: MakeLab, version: Etcd
         wait_until(lambda: members.get_prefix(survivor.address, writer.prefix), 60, "the survivor to have them all")
         terminate_for_good(lab, *others)
         lab.kill_agent(survivor.id)  # and its tokens with it: without a leader no member gives another
-        record = wait_formed(lab, 2)
+        record = wait_formed(lab, 2, 120)
         assert record["seed"]["source"] == f"survivor {survivor.id}"
         wait_recovered(lab, 2)
         writer.assert_nothing_lost()
         wait_snapshot(lab, 2)
         for each in lab.instances():
             lab.wipe(each.id)
-        record = wait_formed(lab, 3)
+        record = wait_formed(lab, 3, 120)
         assert record["seed"]["source"] == "snapshot"
         wait_recovered(lab, 3)
         writer.assert_nothing_lost()
@@ -162,7 +163,7 @@ def test_a_certificate_named_root_needs_no_password(make_lab: MakeLab, version: 
     """Replaced, restarted, snapshot, and recovered from a survivor's log and from nothing but a snapshot."""
     folder = tmp_path / "tls"
     folder.mkdir()
-    settings = {**Keys.settings(folder), "snapshots": ONE_SNAPSHOT}
+    settings = {**Keys.settings(folder), "snapshots": ONE_SNAPSHOT, "timing": TIMING_UNDER_LOAD}
     lab = make_lab(instances=0, etcd=str(version.etcd), settings=settings, pace=PACE)
     tls = Keys(lab, folder, "root")
     tls.make()

@@ -43,7 +43,7 @@ CHAPTERS = (
     "5 voters",
     "writes were acknowledged meanwhile, 0 of them are missing",
     "no quorum is left, and none can come back",
-    "agents call it a loss after 5 s without a leader here, and after 30 s by default",
+    "agents call it a loss after 12 s without a leader here, and after 30 s by default",
     "the group launched 3 others",
     "proven lost",
     "is a verified snapshot in the bucket",

@@ -20,7 +20,9 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 
 def the_leader(lab: Lab) -> Instance:
-    return wait_until(lambda: leader(lab), 15, "a leader")  # type: ignore[return-value]
+    found = wait_until(lambda: leader(lab), 15, "a leader")
+    assert found is not None
+    return found
 
 
 def a_follower(lab: Lab) -> Instance:

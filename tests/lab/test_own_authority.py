@@ -30,7 +30,7 @@ from agent.world.tls_handshake import shown_at
 from tests.etcd_versions import LINES, of_line
 from tests.lab.conftest import MakeLab
 from tests.lab.harness import metrics, ready, stays, wait_until
-from tests.lab.losing import PACE, QUICK, generations, keys, on_machine, wait_snapshot
+from tests.lab.losing import PACE, QUICK, TIMING_UNDER_LOAD, generations, keys, on_machine, wait_snapshot
 from tests.lab.test_permissions import denials
 from tests.lab.watching import logged, well_kept_lab
 
@@ -39,7 +39,11 @@ pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
 LIFE_S = 60
 """Renewed after 40 s."""
 
-SETTINGS: dict[str, dict[str, Any]] = {**QUICK, "tls": {"mode": "ca", "life": f"{LIFE_S}s"}}
+SETTINGS: dict[str, dict[str, Any]] = {
+    **QUICK,
+    "timing": TIMING_UNDER_LOAD,
+    "tls": {"mode": "ca", "life": f"{LIFE_S}s"},
+}
 PRIVATE = re.compile(rb"PRIVATE KEY-----(?:\\n|\s)*([A-Za-z0-9+/]{40})")
 
 

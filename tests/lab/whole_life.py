@@ -17,7 +17,7 @@ from tests.lab.evidence import Document, etcd_pids, log_size, member_id, quarant
 from tests.lab.harness import Write, agent_status, cluster_ids, wait_until, wait_whole
 from tests.lab.losing import (
     PACE,
-    QUICK,
+    TIMING_UNDER_LOAD,
     Load,
     acted,
     document,
@@ -38,18 +38,7 @@ PATIENCE_S = 240.0
 """The limit of any one wait, on a busy machine."""
 
 SETTINGS: dict[str, dict[str, Any]] = {
-    "timing": {
-        **QUICK["timing"],
-        # A loss is proven by reports that are all fresh at one moment, which has to be possible on a busy machine.
-        "leaderless_grace": "12s",
-        "report_max_age": "12s",
-        "etcd_status_timeout": "3s",
-        # The emulated AWS is the bottleneck: more calls to it would make every step slower.
-        "report_interval": "4s",
-        "fleet_interval": "10s",
-        "trouble_fleet_interval": "2s",
-        "patient_trouble_fleet_interval": "3s",
-    },
+    "timing": TIMING_UNDER_LOAD,
     # Each generation gets only its first snapshot, so no later one can hide a raft log that was not saved.
     "snapshots": {"interval": "1h", "drill_interval": "0s"},
 }
