@@ -52,6 +52,7 @@ def is_gone(lab: Lab, instance: Instance) -> bool:
     return instance.id not in {each.id for each in lab.instances()}
 
 
+@pytest.mark.long
 def test_all_three_are_replaced_one_after_another_and_no_client_notices(hooked: Lab) -> None:
     first = hooked.instances()
     with Writer(hooked) as writer:

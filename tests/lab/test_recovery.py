@@ -229,6 +229,7 @@ def record_calls(lab: Lab, generation: int, since: int) -> list[str]:
     ]
 
 
+@pytest.mark.long
 def test_three_newcomers_restore_the_newest_snapshot_exactly_and_write_one_record(fleet: Lab) -> None:
     """All disks are gone. Three agents prove it at once, and S3 loses its answer to the one that comes first."""
     generation, since = head(fleet), fleet.last_call()
