@@ -149,8 +149,8 @@ A failed run keeps its files. The outside judge names lines of the ledger, and c
   with that disk's own bytes.
 
 At most the last three runs of a case on each etcd line are shown, the newest last. The runs shared their machine with
-other work, so the times do not compare etcd versions. A run also fails if the cluster is not whole in time (60 s in most
-cases), which an overloaded machine can cause. The RTO of such a run omits an outage that had not ended.
+other work, so the times do not compare etcd versions. A run also fails if the cluster is not whole in time (60 s in
+most cases), which an overloaded machine can cause. The RTO of such a run omits an outage that had not ended.
 
 A machine here is a loopback address, not a network namespace, so that a lab is the same with root and without. With
 root its processes have a group of their own, by which the firewall knows whose packet it is: a machine is cut off whole
