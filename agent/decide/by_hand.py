@@ -16,16 +16,13 @@ from agent.decide import archiving
 from agent.decide.assembling import seat_at
 from agent.decide.case import Case, Life, life_of, silent
 from agent.decide.loss import NotProven, lists_of
-from agent.decide.seeding import best_snapshot, best_survivor, holds_all_of, is_of_its_past
+from agent.decide.seeding import best_snapshot, best_survivor, bumps_between, holds_all_of, is_of_its_past
 from agent.model.cluster import quorum_of
 from agent.model.generation import Exclusion
 from agent.model.ids import GenerationNumber, InstanceId, PeerUrl
 from agent.model.policy import Policy
-from agent.model.snapshot import Listed, Manifest
-
-BUMPS_SINCE = (3, 5, 10)
-"""The etcd whose restore tool first had `--bump-revision`."""
-
+from agent.model.snapshot import ELSEWHERE, Listed, Manifest
+from agent.model.versions import can_bump_revisions
 
 # ---- orders and drafts ----------------------------------------------------------------------------------------------
 
@@ -225,6 +222,7 @@ def _replacing(
     life, why = life_of(case)
     number = next_number(case)
     bump = 0 if isinstance(source, FromNothing) else bump_for(case.policy, source, tool_bumps)
+    bump *= bumps_between(source.manifest.name.generation if isinstance(source, FromSnapshot) else ELSEWHERE, number)
     return Draft(
         number,
         founders=founders,
@@ -261,10 +259,7 @@ def bump_for(policy: Policy, source: FromSnapshot | FromUrl, tool_bumps: bool | 
     if tool_bumps is not None:
         return policy.bump_revision if tool_bumps else 0
     version = source.manifest.etcd_version if isinstance(source, FromSnapshot) else ""
-    parts = version.partition("-")[0].split(".")
-    if len(parts) == 3 and all(part.isdecimal() for part in parts):
-        return policy.bump_revision if tuple(map(int, parts)) >= BUMPS_SINCE else 0
-    return policy.bump_revision
+    return policy.bump_revision if can_bump_revisions(version) else 0
 
 
 def _loss(case: Case, source: FromSnapshot | FromUrl | FromNothing, number: GenerationNumber) -> Iterator[str]:

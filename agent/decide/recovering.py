@@ -26,7 +26,7 @@ from agent.decide import archiving
 from agent.decide.assembling import new_record, present_now, seat
 from agent.decide.leaving import its_hook, the_hook_is_due
 from agent.decide.loss import Lost, NotProven, judge_loss
-from agent.decide.seeding import best_snapshot, best_survivor, holds_all_of
+from agent.decide.seeding import best_snapshot, best_survivor, bumps_between, holds_all_of
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import (
     BeginTask,
@@ -154,7 +154,7 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
         return wait(Blocker.RESCUE, f"{survivor.instance} has the most complete {log}, and is rescuing it")
     manifest = _made_of(s, rescued)
     if manifest is not None:
-        seed = _seed(s, manifest, f"survivor {s.me.instance}")
+        seed = _seed(s, record, manifest, f"survivor {s.me.instance}")
         if isinstance(seed, Decision):
             return seed
         return _create(s, record, lost, seed, f"our {log} is rescued", manifest.etcd_version)
@@ -209,7 +209,7 @@ def _restore(s: Situation, record: GenerationRecord, lost: Lost, manifest: Manif
         return do(CallHuman(hint, Reason.NEWER_SNAPSHOT), why)
     if manifest.sha256 not in s.disk.seeds:
         return _fetch(s, manifest)
-    seed = _seed(s, manifest, "snapshot")
+    seed = _seed(s, record, manifest, "snapshot")
     why = f"the newest snapshot, {manifest.name}, is here and verified"
     return seed if isinstance(seed, Decision) else _create(s, record, lost, seed, why, manifest.etcd_version)
 
@@ -237,7 +237,7 @@ def _trouble(s: Situation) -> str:
 # ---- the next generation --------------------------------------------------------------------------------------------
 
 
-def _seed(s: Situation, manifest: Manifest, source: str) -> Seed | Decision:
+def _seed(s: Situation, record: GenerationRecord, manifest: Manifest, source: str) -> Seed | Decision:
     """The seed of the next generation; every founder must restore it in the same way, so the way is written down."""
     bump, can_bump = s.policy.bump_revision, s.o.can_bump_revisions
     if bump and isinstance(can_bump, Unknown):
@@ -247,6 +247,7 @@ def _seed(s: Situation, manifest: Manifest, source: str) -> Seed | Decision:
         return do(CallHuman("install etcdutl (etcdctl for 3.4) beside etcd", Reason.RESTORE_TOOL), because)
     key, revision = manifest.name.manifest_key, manifest.name.revision
     together = can_bump is True and all(can_bump_revisions(each) for each in _versions_reported(s))
+    bump *= bumps_between(manifest.name.generation, record.generation + 1)
     return Seed(key, revision, manifest.sha256, source, bump if together else 0)
 
 

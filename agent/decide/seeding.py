@@ -53,6 +53,14 @@ def holds_all_of(manifest: Manifest, survivor: Report) -> bool:
     return same and committed and manifest.end >= survivor.position.end
 
 
+def bumps_between(source: int, generation: int) -> int:
+    """How many revision bumps a generation needs that starts from a snapshot of the `source` generation.
+
+    Each generation in between served revisions one bump higher. A watcher is only told if its revision is passed.
+    """
+    return max(1, generation - source)
+
+
 def seed_of(record: GenerationRecord) -> SnapshotName | None:
     """The snapshot that a generation started from; None for none, or one made elsewhere under another name."""
     return None if record.seed is None else SnapshotName.parse(record.seed.manifest.removesuffix(MANIFEST))

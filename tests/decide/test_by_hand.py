@@ -268,7 +268,7 @@ def test_a_first_generation_has_nobody_to_fence() -> None:
 def test_a_file_made_elsewhere_has_no_age() -> None:
     found = drafted(case_of(with_nobody_left()), FromUrl("s3://b/k"), bumps=None)
     assert "generation 2 begins with what is in s3://b/k: every later write is lost" in found.consequences
-    assert found.bump_revision == BUMP
+    assert found.bump_revision == 2 * BUMP, "generation 1 may have started from the same file"
 
 
 @pytest.mark.parametrize(

@@ -345,7 +345,7 @@ class TestAnEmptyLog:
 
     def test_and_vetoes_no_snapshot(self) -> None:
         here = Disk(identity(D, generation=2), Data.PRESENT, seeds=frozenset({self.past.sha256}))
-        assert next_of(self.example().seeing(disk=here)).seed == seed(self.past)
+        assert next_of(self.example().seeing(disk=here)).seed == seed(self.past, bump=2_000_000_000)
 
 
 def test_a_rescue_of_a_branch_that_never_counted_has_less_than_what_was_committed() -> None:

@@ -449,7 +449,7 @@ def test_a_file_is_taken_in_before_the_record_names_it() -> None:
     (made,) = desk.store.committed
     assert (made.origin, made.etcd_version, made.sha256) == (Origin.IMPORT, "unknown", "ab" * 32)
     assert type(made).from_json(made.to_json()) == made
-    assert desk.record.seed == seed(made, source="operator")
+    assert desk.record.seed == seed(made, source="operator", bump=2_000_000_000)
 
 
 def test_into_an_empty_bucket_it_is_taken_for_generation_1() -> None:

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from functools import partial
+
 import pytest
 
 from agent.model.actions import CallHuman
@@ -282,3 +285,19 @@ def test_a_snapshot_that_has_more_than_the_survivors_log(begin: Begin, seed: int
     replace_the_lost(sim)
     recovers(sim)
     assert held <= sim.kept()
+
+
+def test_a_snapshot_that_is_restored_twice_gets_higher_revisions_the_second_time(begin: Begin) -> None:
+    """A watcher of generation 2 would otherwise resume in generation 3 as if nothing had happened."""
+    sim = begin(0, 3)
+    sim.run_until(lambda: sim.whole() and bool(snapshots(sim)), within=180)
+    sources = []
+    for generation in (2, 3):
+        for name in sim.live():
+            sim.terminate(name)
+            sim.launch()
+        sim.run_until(partial(sim.formed, generation), within=400)
+        sources.append(sim.newest().seed)
+    second, third = sources
+    assert second is not None
+    assert third == replace(second, bump_revision=2 * second.bump_revision)
