@@ -15,7 +15,7 @@ from agent.model.cluster import is_newer_minor
 from agent.world import durable
 from agent.world.etcd_records import ENTRY, METADATA, STATE, HardState, framed, promotion, records, without_v2_request
 from agent.world.etcd_survey import SegmentMemory, read_files
-from agent.world.etcd_wal import End, Log, rescuable_end, segment_paths
+from agent.world.etcd_wal import End, Log, rescuable_end, segment_paths, segments_before
 from agent.world.protobuf_fields import encoded
 
 
@@ -29,6 +29,8 @@ def prepare(copy: Path, etcd_version: str) -> None:
     read the cluster version from it, and so refuse data that is too new for them.
     """
     log = mark_committed(copy)
+    for path in segments_before(copy, log.start):
+        path.unlink()  # rewriting one takes seconds, and a spot notice leaves few
     metadata = encoded(log.member_id, secrets.randbits(64))
     _rewrite(copy, metadata, drop_v2=is_newer_minor(etcd_version, than="3.5"))
 

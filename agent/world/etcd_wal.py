@@ -185,6 +185,12 @@ def segment_paths(data_dir: Path) -> list[Path]:
     return paths
 
 
+def segments_before(data_dir: Path, start: Mark) -> list[Path]:
+    """The segments that etcd does not replay when it starts from this snapshot (wal.selectWALFiles)."""
+    pairs = itertools.pairwise(segment_paths(data_dir))
+    return [path for path, following in pairs if _begins_at(following) <= start.index]
+
+
 def _begins_at(path: Path) -> int:
     """The first entry that this segment may hold, by its name; 0: the log's beginning."""
     return int(path.name[17:33], 16)

@@ -367,9 +367,9 @@ def test_a_snapshot_that_lists_the_members_in_an_unknown_way_tells_nothing_and_i
 def test_a_log_of_several_segments_is_whole_under_its_new_cluster_id(
     long_copy: Path, tmp_path: Path, door: EtcdDoor
 ) -> None:
-    segments(long_copy)[0].unlink()
     whole, copy = surveyed(long_copy), copied(long_copy, tmp_path / "copy")
     prepare(copy, str(etcd_versions.newest()))
+    assert len(segments(copy)) == 2, "the segment before the disk snapshot is not rewritten"
     found = surveyed(copy)
     assert replace(found, cluster_id=whole.cluster_id) == whole
     with scratch_etcd(etcd_versions.newest().etcd, copy, "x", force_new_cluster=True) as endpoint:
