@@ -7,7 +7,6 @@ depends on that. Nothing here decides; a read that fails becomes an Unknown, and
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
 from functools import partial
 from typing import TypeVar
 from urllib.parse import urlsplit
@@ -17,6 +16,7 @@ from agent.decide.attention import ails, may_be_the_last
 from agent.decide.seeding import manifest_wanted
 from agent.decide.upgrading import changes_the_version, wants_a_snapshot_first
 from agent.model.cluster import Answers, Membership, MemberStatus
+from agent.model.copying import replace
 from agent.model.disk import Data, Disk, EtcdRunning, Stage
 from agent.model.faults import Refused, Unavailable
 from agent.model.fleet import Fleet

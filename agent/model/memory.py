@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, assert_never
+from typing import assert_never
 
 from agent.model.actions import (
     Action,
@@ -42,6 +42,7 @@ from agent.model.actions import (
 )
 from agent.model.certificates import Issued
 from agent.model.cluster import Answers, Membership, MemberStatus
+from agent.model.copying import replace
 from agent.model.disk import EtcdRunning, EtcdStopped, Obstacle, Stage
 from agent.model.dns import RecordSet
 from agent.model.fleet import Described, Fleet, InstanceState, Transition
@@ -57,16 +58,6 @@ from agent.model.spot import SpotNotice
 from agent.model.targets import TargetGroup
 from agent.model.unlisted import described
 from agent.model.work import Defragment, Drill, Ended, RescueLog, TakeSnapshot
-
-if TYPE_CHECKING:
-    from dataclasses import replace  # mypy checks the names and types of the changes only for this function
-else:
-
-    def replace(memory, /, **changes):
-        """Like `dataclasses.replace`, without calling `__init__`: with so many fields that is a fifth of a round."""
-        changed = object.__new__(type(memory))
-        object.__setattr__(changed, "__dict__", vars(memory) | changes)
-        return changed
 
 
 @dataclass(frozen=True, slots=True)

@@ -54,7 +54,7 @@ class BucketUnsound:
 BucketVerdict = BucketSound | BucketUnsound
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)  # no slots: `replace` copies its __dict__
 class Observation:
     """One round's facts. `now` is this instance's clock: good for durations, never compared with others'."""
 

@@ -84,8 +84,9 @@ class Example:
     @property
     def carried_out(self) -> Decision:
         """What is done: the decision, or the wait that a veto makes of it."""
-        objections = object_to(self.decided, self.o, self.memory)
-        return veto(self.decided, objections) if objections else self.decided
+        decided = self.decided
+        objections = object_to(decided, self.o, self.memory)
+        return veto(decided, objections) if objections else decided
 
     @property
     def action(self) -> Action:
