@@ -19,6 +19,8 @@ from agent.model.ids import GenerationNumber, MemberId
 from agent.model.known import Unknown
 from agent.model.members import Damaged, LogPosition, MemberEntry, Survey
 
+Entries = tuple[MemberEntry, ...]
+
 
 def file_report(s: Situation) -> Decision | None:
     """Let the others know that we are here, and with what.
@@ -88,6 +90,7 @@ def _about(s: Situation, record: GenerationRecord) -> Report:
         return nothing
     read = survey if isinstance(survey, Survey) else None
     answering = local if isinstance(local, MemberStatus) else None
+    members, restart_members = _lists(s, answering, read)
     return replace(
         nothing,
         generation=identity.generation,
@@ -96,8 +99,8 @@ def _about(s: Situation, record: GenerationRecord) -> Report:
         running=answering is not None,
         position=_position(answering, read),
         revision=_revision(answering, read),
-        members=_members(s, answering, read),
-        restart_members=_with_our_name(s, _restart_members(s, answering, read)),
+        members=members,
+        restart_members=restart_members,
         trouble=_trouble(s),
     )
 
@@ -149,24 +152,28 @@ def _revision(answering: MemberStatus | None, read: Survey | None) -> int | None
     return None if read is None else read.revision
 
 
-def _members(s: Situation, answering: MemberStatus | None, read: Survey | None) -> tuple[MemberEntry, ...]:
+def _members(s: Situation, answering: MemberStatus | None, read: Survey | None) -> Entries:
     """A learner that runs tells no list; its files have the one that it goes by, since it hears of no changes."""
     if answering is not None and not answering.is_learner:
         return () if isinstance(s.o.own_list, Unknown) else s.o.own_list
     return () if read is None else _with_our_name(s, read.members)
 
 
-def _restart_members(s: Situation, answering: MemberStatus | None, read: Survey | None) -> tuple[MemberEntry, ...]:
-    """Of an etcd that answers, too: killed now, it would start from what its files say."""
-    if read is None:
-        return ()
-    if answering is None:
-        return read.restart_members
-    on_disk = read.restart_members or read.members
-    return on_disk if _voters(on_disk) != _voters(_members(s, answering, read)) else ()
+def _lists(s: Situation, answering: MemberStatus | None, read: Survey | None) -> tuple[Entries, Entries]:
+    """The member's list, and the one with other voters that its files hold, if any.
+
+    A running etcd may elect by either list of its files: now, or after a restart. A report has room for two lists.
+    Where there are three it tells none, which blocks the proof of a loss.
+    """
+    members = _members(s, answering, read)
+    on_disk = () if read is None else (read.restart_members, read.members)
+    others = [each for each in on_disk if each and _voters(each) != _voters(members)]
+    if len(others) > 1:
+        return (), ()
+    return members, _with_our_name(s, others[0] if others else ())
 
 
-def _with_our_name(s: Situation, members: tuple[MemberEntry, ...]) -> tuple[MemberEntry, ...]:
+def _with_our_name(s: Situation, members: Entries) -> Entries:
     """Files from which our member was removed have lost its name: without it, it would pass for one that never started.
 
     Of such a one nobody could ever tell, once this instance has ended, what became of its data.
@@ -175,7 +182,7 @@ def _with_our_name(s: Situation, members: tuple[MemberEntry, ...]) -> tuple[Memb
     return tuple(replace(each, name=each.name or s.me.instance) if each.id == ours else each for each in members)
 
 
-def _voters(members: tuple[MemberEntry, ...]) -> set[MemberId]:
+def _voters(members: Entries) -> set[MemberId]:
     return {each.id for each in members if not each.is_learner}
 
 

@@ -156,6 +156,15 @@ class TestASurvivor:
         spare = (*LIST, entry(D, is_learner=True))
         assert report_of(unheard().seeing(survey=replace(SURVEY, members=spare))).restart_members == ()
 
+    def test_rafts_voters_are_told_where_the_api_and_the_database_list_others(self) -> None:
+        """etcd 3.6 serves the database's list, and elects by raft's."""
+        files = replace(SURVEY, members=(entry(A),), restart_members=LIST)
+        assert report_of(unheard().seeing(survey=files)) == holding(A, B, C, restart_members=(entry(A),))
+
+    def test_of_three_different_lists_none_is_told(self) -> None:
+        files = replace(SURVEY, members=(entry(A),), restart_members=(entry(A), entry(B)))
+        assert report_of(unheard().seeing(survey=files)).members == ()
+
     def test_one_that_is_stopped_tells_what_its_files_tell(self) -> None:
         older = (entry(A), entry(B))
         told = report_of(stopped(survey=replace(SURVEY, restart_members=older)))
@@ -163,7 +172,7 @@ class TestASurvivor:
 
     def test_a_member_that_was_removed_still_knows_its_own_name(self) -> None:
         nameless = tuple(replace(each, name="") if each.id == MEMBERS[A] else each for each in LIST)
-        told = report_of(stopped(survey=replace(SURVEY, restart_members=nameless)))
+        told = report_of(stopped(survey=replace(SURVEY, members=LIST[1:], restart_members=nameless)))
         assert told.restart_members == LIST
 
     @pytest.mark.parametrize("field", ["survey", "own_list"])
