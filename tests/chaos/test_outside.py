@@ -82,7 +82,6 @@ ACCEPTED = {
     "reads during a write": with_(HEALTHY, got(THREE, 3.01, 13), got(ONE, 3.02, 12)),
     "two recoveries": recovered(ONE, TWO, AFTER_SECOND_RECOVERY, writes=(*RESTORED.writes, AFTER_SECOND_RECOVERY)),
     "a compaction without a recovery": watched(HEALTHY, START, compacted(12), listed(8.0, 13, ONE, TWO, THREE)),
-    "a compaction error at the end": watched(RESTORED, *UP_TO_THREE, TOLD),
     "events continue for a watcher that saw no lost write": watched(RESTORED, *UP_TO_TWO, event(FOUR)),
 }
 
@@ -116,10 +115,14 @@ REFUSED = {
     "wrong event": {"another revision": watched(HEALTHY, *UP_TO_TWO, replace(event(THREE), revision=14))},
     "silent watcher": {
         "after a recovery": watched(RESTORED, *UP_TO_THREE),
+        "after a compaction error": watched(RESTORED, *UP_TO_THREE, TOLD),
         "told only by the old cluster": watched(RESTORED, START, compacted(13)),
     },
     "unannounced recovery": {"a lost write was seen": watched(RESTORED, *UP_TO_THREE, event(FOUR))},
-    "false compaction error": {"the next revision exists": watched(HEALTHY, *UP_TO_TWO, compacted(13))},
+    "false compaction error": {
+        "of a future revision": watched(HEALTHY, START, compacted(99), listed(8.0, 13, ONE, TWO, THREE)),
+        "the next revision exists": watched(HEALTHY, *UP_TO_TWO, compacted(13)),
+    },
     "no watcher": {"nothing received": watched(HEALTHY)},
     "no verdict": {"no final keys": replace(HEALTHY, holdings=())},
 }
@@ -143,6 +146,7 @@ def test_a_planted_violation_is_named(violation: str, tmp_path: Path) -> None:
 def test_a_recovery_loses_nothing_unless_the_case_allows_it(tmp_path: Path) -> None:
     assert findings(recovered(ONE, TWO, THREE, FOUR), tmp_path, Loss.NOTHING) == set()
     assert "not linearizable" in findings(recovered(ONE, TWO, FOUR), tmp_path, Loss.NOTHING)
+    assert "not linearizable" in findings(ACCEPTED["no reply, seen, then lost"], tmp_path, Loss.NOTHING)
 
 
 def test_many_concurrent_writes_without_a_reply_get_a_verdict(tmp_path: Path) -> None:

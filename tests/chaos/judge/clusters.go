@@ -20,7 +20,7 @@ func (log writeLog) equals(keys map[string]version) bool {
 
 // logOf returns the writes that a cluster must contain:
 //   - those that it acknowledged, or showed to any client;
-//   - those that an earlier cluster acknowledged up to the durable revision;
+//   - those that an earlier cluster acknowledged or showed up to the durable revision;
 //   - those that an earlier cluster acknowledged before one that this cluster shows: a recovery loses only a suffix.
 //
 // A write without a reply takes effect at any time between its call and its first appearance. If it never appears, it
@@ -51,6 +51,13 @@ func (l *ledger) logOf(cluster clusterID, durable int64) (log writeLog, violatio
 		for _, reply := range l.replies[earlier] {
 			if reply.Kind == "Write" && reply.Revision <= max(durable, newestShown[earlier]) {
 				contained[reply.Value] = reply
+			}
+			for _, shown := range reply.versions() {
+				if attempt := l.writes[shown.Value]; attempt != nil && contained[shown.Value] == nil && shown.Revision <= durable {
+					write := *attempt
+					write.Revision, write.Ended = shown.Revision, reply.Ended
+					contained[write.Value] = &write
+				}
 			}
 		}
 	}

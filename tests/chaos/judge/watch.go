@@ -29,6 +29,9 @@ func checkWatcher(received []*record, logs map[clusterID]writeLog, final *record
 		log := logs[r.Cluster]
 		switch r.Kind {
 		case "Listing": // Porcupine checks its content
+			if last.Kind == "Compacted" && last.Cluster == r.Cluster && last.Revision > r.Revision {
+				return fmt.Errorf("false compaction error: %v, although the cluster is at revision %d", last, r.Revision)
+			}
 			clear(keys)
 			maps.Copy(keys, r.Keys)
 		case "Compacted":
@@ -49,10 +52,9 @@ func checkWatcher(received []*record, logs map[clusterID]writeLog, final *record
 		}
 		last = r
 	}
-	toldToList := last.Kind == "Compacted" && last.Cluster == final.Cluster
 	complete := len(keys) >= len(final.Keys) && isPrefixOf(logs[final.Cluster])
-	if !complete && !toldToList {
-		return fmt.Errorf("silent watcher: neither the remaining events nor a compaction error after %v", last)
+	if !complete {
+		return fmt.Errorf("silent watcher: neither the remaining events nor a new listing after %v", last)
 	}
 	return nil
 }
