@@ -36,7 +36,7 @@ def prepare(copy: Path, etcd_version: str) -> None:
 
 
 def mark_committed(copy: Path) -> Log:
-    """Append a HardState that commits the whole log, and return the log as it is then.
+    """Append a HardState that commits the whole log, and return the log as it was before that record.
 
     `--force-new-cluster` discards every entry that its member did not know to be committed. On a surviving member
     those are the writes that the leader acknowledged last.
@@ -52,7 +52,6 @@ def mark_committed(copy: Path) -> Log:
     state = HardState(max(log.state.term, log.last_term), _vote(log), max(log.state.commit, rescuable_end(log)))
     if state != log.state or log.torn:
         _append(log.end, STATE, encoded(state.term, state.vote, state.commit))
-        log, _ = read_files(copy, keep)
     return log
 
 

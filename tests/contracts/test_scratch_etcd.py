@@ -24,7 +24,7 @@ from agent.world.etcd_library import etcdrpc
 from agent.world.etcd_records import ENTRY, ChangeKind
 from agent.world.etcd_rescue_copy import _append, mark_committed, prepare
 from agent.world.etcd_restore import copy_data_dir, restore, restore_tool
-from agent.world.etcd_survey import survey
+from agent.world.etcd_survey import SegmentMemory, read_files, survey
 from agent.world.protobuf_fields import as_varint, encoded
 from agent.world.scratch_etcd import scratch_etcd
 from tests import etcd_versions
@@ -53,6 +53,12 @@ def stopped(version: EtcdVersion, tmp_path_factory: pytest.TempPathFactory) -> P
 def newest(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """For what is ours alone, and the same with every etcd."""
     return one_of_three(etcd_versions.newest(), tmp_path_factory.mktemp("newest"))
+
+
+def marked_log(copy: Path) -> etcd_wal.Log:
+    """The log as it reads after `mark_committed`."""
+    mark_committed(copy)
+    return read_files(copy, SegmentMemory())[0]
 
 
 def one_of_three(version: EtcdVersion, folder: Path) -> Path:
@@ -143,9 +149,9 @@ def test_marking_is_one_record_that_etcd_reads_and_twice_is_once(
     copy = copied(stopped, tmp_path / "copy")
     before = etcd_wal.read(copy)
     _append(before.end, ENTRY, an_entry(before.last_index + 1, before.last_term, b""))
-    marked = mark_committed(copy)
+    marked = marked_log(copy)
     assert marked.state == replace(before.state, commit=before.last_index + 1)
-    assert mark_committed(copy) == marked
+    assert marked_log(copy) == marked
     raft = boot(version.etcd, copy).raft
     assert raft["commit"] == raft["lastindex"] == marked.last_index
 
@@ -157,7 +163,7 @@ def test_marking_takes_a_torn_record_away(version: EtcdVersion, stopped: Path, t
         file.seek(log.end.offset)
         file.write((5000).to_bytes(8, "little") + b"\x08\x02\x10" + b"y" * 4000)
     assert etcd_wal.read(copy).torn
-    marked = mark_committed(copy)
+    marked = marked_log(copy)
     assert not marked.torn
     assert marked.last_index == log.last_index
     assert boot(version.etcd, copy).raft["lastindex"] == log.last_index
@@ -177,7 +183,7 @@ def test_a_members_own_removal_is_not_declared_committed(
     assert isinstance(found, Survey)
     assert (found.position.last_term, found.position.last_index) == (log.last_term, log.last_index)
     assert etcd_wal.read(copy).last_term == log.last_term + 1
-    assert mark_committed(copy).state.commit == log.last_index
+    assert marked_log(copy).state.commit == log.last_index
     with scratch_etcd(version.etcd, copy, "x", force_new_cluster=True) as endpoint:
         assert len(keys(endpoint)) == 30
 
@@ -207,7 +213,7 @@ def test_a_learners_log_is_served_whole_too(
         scratch_etcd(version.etcd, plain, "x", force_new_cluster=True),
     ):
         pytest.fail("etcd has become better: is the promotion still needed?")
-    assert mark_committed(marked) == mark_committed(marked)
+    assert marked_log(marked) == marked_log(marked)
     prepare(marked, str(version))
     with scratch_etcd(version.etcd, marked, "x", force_new_cluster=True) as endpoint:
         assert len(keys(endpoint)) == 40
@@ -244,7 +250,7 @@ def test_changes_of_the_membership_count_once_they_are_committed_and_are_pending
     assert isinstance(proposed, Survey)
     assert proposed.members == whole.members
     assert proposed.restart_members == ()
-    mark_committed(copy)
+    marked_log(copy)
     committed = survey(copy)
     assert isinstance(committed, Survey)
     assert other not in committed.members

@@ -18,12 +18,14 @@ from pathlib import Path
 
 import pytest
 
+from agent.lab import members
 from agent.lab.client import Instance, Lab
 from agent.world import version_note
 from tests.etcd_versions import LINES, of_line, pinned
 from tests.lab.conftest import MakeLab
 from tests.lab.harness import Writer, agent_status, leader, member_list, statuses, stays, wait_until, wait_whole
 from tests.lab.losing import PACE, QUICK, head, manifests, on_machine, wait_formed, wait_snapshot
+from tests.lab.test_auth import PASSWORD, turn_on
 from tests.lab.watching import Watch
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
@@ -93,6 +95,8 @@ def cluster_version(instance: Instance) -> str:
         connection.request("GET", "/version")
         said = json.loads(connection.getresponse().read())
         return str(said["etcdcluster"])
+    except (OSError, http.client.HTTPException):
+        return "no answer"
     finally:
         connection.close()
 
@@ -305,3 +309,14 @@ def test_a_fleet_that_is_half_upgraded_snapshots_and_recovers(make_lab: MakeLab)
             let_go(lab, each, smaller=False)
     wait_whole(lab, 3, timeout_s=120)
     writer.assert_nothing_lost()
+
+
+@pytest.mark.long
+def test_a_step_back_with_authentication_on(make_lab: MakeLab, tmp_path: Path) -> None:
+    (password := tmp_path / "password").write_text(PASSWORD)
+    password.chmod(0o600)
+    settings = {**QUICK, "auth": {"user": "root", "password_file": str(password)}}
+    lab = upgradable(make_lab, "3.6", settings=settings, launch_hook_s=120, terminate_hook_s=120)
+    turn_on(lab, of_line("3.6"))
+    with members.as_user("root", PASSWORD), written_to(lab, quiet=False):
+        step_back(lab, partial(refresh, lab), "3.6", "3.5")
