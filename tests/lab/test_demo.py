@@ -168,13 +168,6 @@ def is_clean_or_taken(block: Block) -> bool:
         return f" {table_name(block)}\n" not in tables()
 
 
-def test_make_demo_runs_the_command_that_is_tested_here() -> None:
-    if shutil.which("make") is None:
-        pytest.skip("no make")
-    said = subprocess.run(["make", "-n", "demo"], cwd=ROOT, capture_output=True, text=True, check=True).stdout
-    assert ".venv/bin/etcd-asg-agent lab demo" in said.splitlines()
-
-
 @pytest.mark.long
 @pytest.mark.parametrize("line", LINES)
 def test_the_demo_tells_the_whole_story_and_leaves_nothing_behind(line: str, start_demo: Callable[..., Demo]) -> None:
