@@ -37,7 +37,7 @@ class Verdict:
 
 def copy_to(root: Path) -> None:
     """The agent and its tests, so that nothing that happens there touches the repository."""
-    for name in ("agent", "tests"):
+    for name in ("agent", "packer", "tests"):
         shutil.copytree(REPOSITORY / name, root / name, ignore=shutil.ignore_patterns("__pycache__"))
     shutil.copy(REPOSITORY / "pyproject.toml", root)
     binaries = REPOSITORY / ".cache" / "etcd"
@@ -76,7 +76,9 @@ def judged(root: Path, tests: Sequence[str], times: int) -> Verdict:
         return Verdict(killed=False, test="", said="", seeds=seeds, seconds=seconds)
     broken = BROKEN.search(ended.stdout)
     if ended.returncode != 1 or broken is None:
-        return Verdict(False, "", f"pytest ended with {ended.returncode}: {ended.stdout[-2000:]}", seeds, seconds)
+        return Verdict(
+            False, "", f"pytest ended with {ended.returncode}: {(ended.stdout + ended.stderr)[-2000:]}", seeds, seconds
+        )
     rung, file, test, what = broken.groups()
     check = A_CHECK.match(what)
     said = what if check is None else what[check.end() :]
