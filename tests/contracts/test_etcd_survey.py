@@ -186,7 +186,7 @@ def data(stopped: Path, tmp_path: Path) -> Path:
 
 def hurt_the_log(data: Path) -> None:
     log = etcd_wal.read(data)
-    flip(log.end.path, log.end.path.read_bytes().index(b"k150"))  # in a record's data, not in its length
+    flip(log.end.path, log.end.path.read_bytes().index(b"peerURLs"))  # in the data of a record that every log has
 
 
 def cut_the_database(data: Path) -> None:
