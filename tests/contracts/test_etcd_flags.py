@@ -12,10 +12,10 @@ from agent.model import etcd_flags as flags
 from agent.model.actions import Launch
 from agent.model.ids import InstanceId, PeerUrl
 from agent.world.etcd_launch import EtcdSettings, etcd_environment, variable
-from tests.etcd_versions import LINES, EtcdVersion, of_line
+from tests.etcd_versions import EtcdVersion, of_line
 from tests.model.test_etcd_flags import CASES
 
-pytestmark = [pytest.mark.etcd, pytest.mark.parametrize("line", LINES)]
+pytestmark = [pytest.mark.etcd, pytest.mark.every_line]
 
 
 def output_of(version: EtcdVersion, folder: Path, extra: dict[str, str]) -> str:
