@@ -69,7 +69,8 @@ def _against_a_restart(s: Situation) -> Iterator[Problem]:
     if line < cluster and _of_the_data(s.o) is not None:
         yield _too_old(version, cluster, "; this data stays as it is")
     yield from _too_new(version, line, cluster)
-    if isinstance(s.o.v2_requests, int):
+    unreadable = "v2_requests" in s.o.ignorance()
+    if isinstance(s.o.v2_requests, int) or (unreadable and isinstance(s.o.membership, Membership)):
         yield from checks.v2_requests_in_the_log(version, s.o.v2_requests)
     restored = s.identity is not None and s.identity.stage is Stage.STARTING
     if isinstance(s.o.membership, Unknown) or restored or not _is_another_etcd(s.o, cluster):

@@ -285,6 +285,13 @@ class TestAStepForward:
         assert isinstance(example.seeing(v2_requests=0).action, StartEtcd)
         assert isinstance(example.seeing(etcd_version="3.7.4").action, StartEtcd)
 
+    def test_nor_on_a_log_that_could_not_be_read_unless_the_quorum_may_need_it(self) -> None:
+        example = stopped("3.7.3", "3.6.0", NEWER, NEWER).seeing(v2_requests=TIMEOUT)
+        assert alert(example) is Reason.UPGRADE_PATH
+        assert "raft log is unknown" in example.decided.because
+        assert isinstance(example.seeing(membership=TIMEOUT).action, StartEtcd)
+        assert isinstance(example.seeing(v2_requests=NOT_ASKED).action, StartEtcd)
+
     def test_an_early_3_7_joins_only_where_it_is_sent_a_snapshot(self) -> None:
         assert alert(saying(newcomer("3.7.3", NEWER, NEWER), applied_index=40)) is Reason.UPGRADE_PATH
         assert isinstance(saying(newcomer("3.7.4", NEWER, NEWER), applied_index=40).action, AddLearner)
