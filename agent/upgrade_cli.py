@@ -30,7 +30,7 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import Ignorance, Unknown
 from agent.model.snapshot import Manifest
-from agent.model.versions import LINES, Minor, dotted, minimum_of, never_use, next_minor
+from agent.model.versions import LINES, Minor, dotted, minimum_of, never_use, next_minor, panics_on_v2_requests
 from agent.observe import ask
 from agent.snapshot_cli import Reader, age
 from agent.telemetry.plain import plain
@@ -82,8 +82,10 @@ def _plan(args: argparse.Namespace) -> int:
 
     settings = load_settings(args)
     cluster = read_cluster(command_post(settings))
-    requests = ask(partial(v2_requests_in, settings.etcd.data_root / "data"))
-    return show_plan(replace(cluster, o=replace(cluster.o, v2_requests=requests)), args.to, as_json=args.json)
+    if panics_on_v2_requests(args.to):  # reading the raft log takes seconds for each segment
+        requests = ask(partial(v2_requests_in, settings.etcd.data_root / "data"))
+        cluster = replace(cluster, o=replace(cluster.o, v2_requests=requests))
+    return show_plan(cluster, args.to, as_json=args.json)
 
 
 def _back(args: argparse.Namespace) -> int:
