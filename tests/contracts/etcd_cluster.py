@@ -189,12 +189,6 @@ def wait_until(condition: Callable[[], bool], seconds: float, complaint: str, pa
         time.sleep(pause)
 
 
-def version_of(binary: Path) -> tuple[int, ...]:
-    """The version that the binary reports."""
-    out = subprocess.run([str(binary), "--version"], check=True, capture_output=True, text=True).stdout
-    return tuple(int(part) for part in out.split()[2].split("."))
-
-
 def _free_block() -> str:
     """Three octets of a loopback network that nobody listens in."""
     while True:
