@@ -7,6 +7,7 @@ cleared. What a fault does to an answer is in `answers`; here is only whom it me
 from __future__ import annotations
 
 import itertools
+import random
 import threading
 from dataclasses import asdict, dataclass, field, fields
 from fnmatch import fnmatchcase
@@ -46,6 +47,8 @@ class Fault:
     aged_s: float = 0.0
     """A listing of unfinished uploads in which each was begun so much earlier."""
     times: int | None = None
+    share: float = 1.0
+    """The share of the matching calls that it meets, drawn at random."""
 
     def meets(self, call: Call) -> bool:
         """Whether this fault is about that call."""
@@ -91,6 +94,7 @@ class Weather:
         self._active: list[_Active] = []
         self._spent: list[_Active] = []
         """Those that met as many calls as they were to; who hangs in one is still to be released."""
+        self._chance = random.Random(0)
         self._numbers = itertools.count(1)
 
     def add(self, fault: Fault) -> str:
@@ -115,7 +119,7 @@ class Weather:
         """The fault that meets this call, counted down if it comes a limited number of times."""
         with self._lock:
             for active in self._active:
-                if active.fault.meets(call):
+                if active.fault.meets(call) and self._chance.random() < active.fault.share:
                     return self._count_down(active)
         return None
 

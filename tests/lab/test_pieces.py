@@ -149,6 +149,12 @@ def test_a_counted_fault_ends_and_the_first_that_matches_wins() -> None:
     assert weather.meet(LISTING) is None
 
 
+def test_a_fault_with_a_share_meets_that_share_of_the_calls() -> None:
+    weather = Weather()
+    weather.add(Fault(status=503, share=0.5))
+    assert 450 < sum(weather.meet(LISTING) is not None for _ in range(1000)) < 550
+
+
 def test_who_hangs_in_a_counted_fault_is_released_when_the_weather_clears() -> None:
     weather = Weather()
     weather.add(Fault(service="s3", hang=True, times=1))
