@@ -1,16 +1,36 @@
-"""JSON documents, written and read: a field that is missing or mistyped is a `ValueError` that names it.
+"""JSON documents, written and read. A field that is missing, mistyped or out of range is a `ValueError` that names it.
 
-Readers ignore fields they do not know, so that a newer agent may add some.
+Readers ignore fields they do not know, so that a newer agent may add some. A field that an older agent does not write
+is read behind `has` or `lacks`; one that every agent writes, if only as null, behind `is_null`.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
-from datetime import datetime
+import re
+import reprlib
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from datetime import UTC, datetime
+from enum import StrEnum
 from typing import Any, TypeVar
 
+from agent.model.ids import PeerUrl
+from agent.model.limits import DOCUMENT, NESTING, Limit
+
 T = TypeVar("T")
+Key = TypeVar("Key")
+Choice = TypeVar("Choice", bound=StrEnum)
+
+LARGEST = (1 << 64) - 1
+YEARS = range(1970, 9000)
+"""Time zones and durations can be applied to these without an overflow."""
+
+NAME = re.compile(r"\w[\w.:@+-]{0,254}", re.ASCII)
+"""Safe as a part of a file name, of a key and of etcd's --initial-cluster."""
+HEXADECIMAL = re.compile(r"[0-9a-fA-F]{1,16}")
+SHA256 = re.compile(r"[0-9a-f]{64}")
+PEER_URL = re.compile(r"https?://(?:[\w.-]{1,253}|\[[0-9a-fA-F:.]{2,45}\]):(\d{1,5})", re.ASCII)
 
 
 def dump(**fields: object) -> str:
@@ -18,53 +38,139 @@ def dump(**fields: object) -> str:
     return json.dumps(fields, indent=1) + "\n"
 
 
+def load(text: str | bytes, limit: Limit = DOCUMENT) -> Any:
+    """Parse JSON within the limits of size and nesting. Raises ValueError only."""
+    limit.check(len(text.encode(errors="replace") if isinstance(text, str) else text))
+    return shallow(lambda: json.loads(text, object_pairs_hook=_without_duplicates))
+
+
+def shallow(parse: Callable[[], T]) -> T:
+    """The result of a recursive parser of lists and dicts. Raises OverLimit if it is nested too deeply."""
+    try:
+        value = parse()
+    except RecursionError:
+        raise NESTING.exceeded() from None
+    level: list[Any] = [[value]]
+    for _ in range(NESTING.most + 1):
+        within = (inner for each in level for inner in (each.values() if isinstance(each, dict) else each))
+        level = [each for each in within if isinstance(each, (dict, list))]
+        if not level:
+            return value
+    raise NESTING.exceeded()
+
+
+def _without_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    found: dict[str, Any] = {}
+    for key, value in pairs:
+        if key in found:
+            raise ValueError(f"field {reprlib.repr(key)} is there twice")
+        found[key] = value
+    return found
+
+
 class Document:
     """A JSON object whose fields are asked for by type."""
 
     def __init__(self, text: str | Mapping[str, Any]) -> None:
-        value = json.loads(text) if isinstance(text, str) else text
+        value = load(text) if isinstance(text, str) else text
         if not isinstance(value, Mapping):
             message = f"expected a JSON object, got {type(value).__name__}"
             raise ValueError(message)
         self.value = value
 
+    def wrong(self, key: str, expected: str) -> ValueError:
+        """The error for a field that is not as expected. It quotes only a short part of the value."""
+        found = reprlib.repr(self.value[key]) if self.has(key) else "nothing"
+        return ValueError(f"field {key!r}: expected {expected}, got {found}")
+
     def _get(self, key: str, kind: type[T]) -> T:
         found = self.value.get(key)
         if not isinstance(found, kind) or (isinstance(found, bool) and kind is not bool):
-            message = f"field {key!r}: expected {kind.__name__}, got {found!r}"
-            raise ValueError(message)
+            raise self.wrong(key, kind.__name__)
         return found
+
+    def _matching(self, key: str, pattern: re.Pattern[str], expected: str) -> re.Match[str]:
+        match = pattern.fullmatch(self.text(key))
+        if match is None:
+            raise self.wrong(key, expected)
+        return match
+
+    def has(self, key: str) -> bool:
+        """Whether the field is there, with any value."""
+        return key in self.value
 
     def lacks(self, key: str) -> bool:
         """Not there, or null."""
         return self.value.get(key) is None
 
+    def is_null(self, key: str) -> bool:
+        """Whether the field is there, and null. A missing field is not: reading it fails."""
+        return self.has(key) and self.lacks(key)
+
     def text(self, key: str) -> str:
         return self._get(key, str)
 
-    def integer(self, key: str) -> int:
-        return self._get(key, int)
+    def name(self, key: str) -> str:
+        """An instance ID, a cluster's name, a nonce or a token."""
+        return self._matching(key, NAME, "a name")[0]
+
+    def sha256(self, key: str) -> str:
+        return self._matching(key, SHA256, "a SHA-256 digest in hex")[0]
+
+    def peer_url(self, key: str) -> PeerUrl:
+        match = self._matching(key, PEER_URL, "a URL such as https://10.0.1.5:2380")
+        if not 0 < int(match[1]) < 1 << 16:
+            raise self.wrong(key, "a port from 1 to 65535")
+        return PeerUrl(match[0])
+
+    def choice(self, key: str, kind: type[Choice]) -> Choice:
+        with suppress(ValueError):
+            return kind(self.text(key))
+        raise self.wrong(key, f"one of {', '.join(kind)}")
+
+    def integer(self, key: str, least: int = 0) -> int:
+        found = self._get(key, int)
+        if not least <= found <= LARGEST:
+            raise self.wrong(key, f"a 64-bit number of at least {least}")
+        return found
 
     def flag(self, key: str) -> bool:
         return self._get(key, bool)
 
     def hexadecimal(self, key: str) -> int:
         """A number as etcdctl prints IDs."""
-        return int(self.text(key), 16)
-
-    def mapping(self, key: str) -> dict[str, Any]:
-        return self._get(key, dict)
-
-    def sequence(self, key: str) -> list[Any]:
-        return self._get(key, list)
-
-    def optional(self, key: str) -> Document | None:
-        """A document within this one; None where there is none."""
-        return None if self.lacks(key) else Document(self.mapping(key))
+        return int(self._matching(key, HEXADECIMAL, "a 64-bit ID in hex")[0], 16)
 
     def time(self, key: str) -> datetime:
-        moment = datetime.fromisoformat(self.text(key))
-        if moment.tzinfo is None:
-            message = f"field {key!r}: a time needs its zone"
-            raise ValueError(message)
-        return moment
+        """A time with its zone, converted to UTC."""
+        with suppress(ValueError):
+            moment = datetime.fromisoformat(self.text(key))
+            if moment.tzinfo is not None and moment.year in YEARS:
+                return moment.astimezone(UTC)
+        raise self.wrong(key, "a time with its zone")
+
+    def mapping(self, key: str) -> dict[str, Any]:
+        """An object whose content is not checked."""
+        return self._get(key, dict)
+
+    def within(self, key: str) -> Document:
+        """A document within this one."""
+        return Document(self.mapping(key))
+
+    def optional(self, key: str) -> Document | None:
+        """A document within this one; None if the field is missing or null."""
+        return None if self.lacks(key) else self.within(key)
+
+    def sequence(self, key: str, read: Callable[[Document, str], T]) -> tuple[T, ...]:
+        """A list, each element read by one of the methods above: `doc.sequence("names", Document.text)`."""
+        return tuple(read(Document({key: each}), key) for each in self._get(key, list))
+
+    def table(
+        self, key: str, read_key: Callable[[Document, str], Key], read: Callable[[Document, str], T]
+    ) -> dict[Key, T]:
+        """An object that is not empty, its keys and its values each read by one of the methods above."""
+        pairs = self.mapping(key).items()
+        found = {read_key(Document({key: name}), key): read(Document({key: value}), key) for name, value in pairs}
+        if not 0 < len(found) == len(pairs):
+            raise self.wrong(key, "at least one entry, and none twice")
+        return found

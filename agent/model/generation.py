@@ -1,7 +1,7 @@
 """The documents in the bucket: records, claims, `formed.json` and reports, and how they read and write.
 
 Records, claims and `formed.json` are written once (`If-None-Match: *`) and never changed. Readers ignore
-fields they do not know, so that a newer agent may add some; a missing or mistyped field is a `ValueError`.
+fields they do not know, so that a newer agent may add some; a missing or invalid field is a `ValueError`.
 """
 
 from __future__ import annotations
@@ -14,7 +14,9 @@ from typing import Any
 
 from agent.model.documents import Document, dump
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
+from agent.model.limits import DOCUMENT, clipped
 from agent.model.members import LogEnd, LogPosition, MemberEntry
+from agent.model.snapshot import MANIFEST, SnapshotName
 
 FIRST = GenerationNumber(1)
 
@@ -54,6 +56,11 @@ class GenerationRecord:
     seed: Seed | None = None
 
     def to_json(self) -> str:
+        """Evidence that would make the record too large to read is left out: no decision depends on it."""
+        whole = self._with_evidence(self.cause.evidence)
+        return whole if len(whole) <= DOCUMENT.most else self._with_evidence({"left_out": str(DOCUMENT.exceeded())})
+
+    def _with_evidence(self, evidence: Mapping[str, Any]) -> str:
         seed = self.seed and {
             "manifest": self.seed.manifest,
             "revision": self.seed.revision,
@@ -71,31 +78,43 @@ class GenerationRecord:
             nonce=self.nonce,
             founders=dict(sorted(self.founders.items())),
             seed=seed,
-            cause={"kind": self.cause.kind, "evidence": dict(self.cause.evidence)},
+            cause={"kind": self.cause.kind, "evidence": dict(evidence)},
         )
 
     @classmethod
     def from_json(cls, text: str) -> GenerationRecord:
         doc = Document(text)
-        seed = doc.value.get("seed")
-        cause = doc.mapping("cause")
+        cause = doc.within("cause")
         return cls(
-            generation=GenerationNumber(doc.integer("generation")),
-            cluster=doc.text("cluster"),
-            token=doc.text("token"),
+            generation=GenerationNumber(doc.integer("generation", FIRST)),
+            cluster=doc.name("cluster"),
+            token=doc.name("token"),
             created_by=InstanceId(doc.text("created_by")),
             created_at=doc.time("created_at"),
             agent=doc.text("agent"),
-            nonce=Nonce(doc.text("nonce")),
-            founders={InstanceId(name): PeerUrl(url) for name, url in doc.mapping("founders").items()},
-            seed=None if seed is None else _seed(Document(seed)),
-            cause=Cause(str(cause.get("kind", "")), cause.get("evidence") or {}),
+            nonce=Nonce(doc.name("nonce")),
+            founders=_founders(doc),
+            seed=None if doc.is_null("seed") else _seed(doc.within("seed")),
+            cause=Cause(cause.name("kind"), cause.mapping("evidence") if cause.has("evidence") else {}),
         )
 
 
+def _founders(doc: Document) -> dict[InstanceId, PeerUrl]:
+    founders = doc.table("founders", Document.name, Document.peer_url)
+    if len(set(founders.values())) < len(founders):
+        raise doc.wrong("founders", "a different URL for each")
+    return {InstanceId(name): url for name, url in founders.items()}
+
+
 def _seed(doc: Document) -> Seed:
-    bump = 0 if doc.lacks("bump_revision") else doc.integer("bump_revision")
-    return Seed(doc.text("manifest"), doc.integer("revision"), doc.text("sha256"), doc.text("source"), bump)
+    key = doc.text("manifest")
+    name = SnapshotName.parse(key.removesuffix(MANIFEST))
+    if name is None or name.manifest_key != key:
+        raise doc.wrong("manifest", "the key of a snapshot's manifest")
+    if doc.integer("revision") != name.revision:
+        raise doc.wrong("revision", f"{name.revision}, as in the manifest's key")
+    bump = doc.integer("bump_revision") if doc.has("bump_revision") else 0
+    return Seed(key, name.revision, doc.sha256("sha256"), doc.text("source"), bump)
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,7 +130,7 @@ class Claim:
     @classmethod
     def from_json(cls, text: str) -> Claim:
         doc = Document(text)
-        return cls(InstanceId(doc.text("instance")), Nonce(doc.text("nonce")))
+        return cls(InstanceId(doc.name("instance")), Nonce(doc.name("nonce")))
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,10 +147,10 @@ class Formed:
     @classmethod
     def from_json(cls, text: str) -> Formed:
         doc = Document(text)
-        voters = doc.mapping("voters")
+        voters = doc.table("voters", Document.hexadecimal, Document.text)  # a voter that never started has no name
         return cls(
-            ClusterId(int(doc.text("cluster_id"), 16)),
-            {MemberId(int(member, 16)): InstanceId(name) for member, name in voters.items()},
+            ClusterId(doc.hexadecimal("cluster_id")),
+            {MemberId(member): InstanceId(name) for member, name in voters.items()},
         )
 
 
@@ -185,6 +204,9 @@ class Report:
     trouble: str = ""  # what is wrong with its data, or why it cannot be rescued from here
     etcd_version: str = ""  # of the installed one: who cannot read a seed is no founder; "" as long as it is unknown
 
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "trouble", clipped(self.trouble))  # here, so that it equals what is read back
+
     def to_json(self) -> str:
         since = self.leaderless_since
         return dump(
@@ -210,30 +232,29 @@ class Report:
     @classmethod
     def from_json(cls, text: str) -> Report:
         doc = Document(text)
-        position = doc.optional("position")
         return cls(
-            instance=InstanceId(doc.text("instance")),
-            peer_url=PeerUrl(doc.text("peer_url")),
+            instance=InstanceId(doc.name("instance")),
+            peer_url=doc.peer_url("peer_url"),
             boot_id=doc.text("boot_id"),
-            data=Holding(doc.text("data")),
-            generation=None if doc.lacks("generation") else GenerationNumber(doc.integer("generation")),
-            cluster_id=None if doc.lacks("cluster_id") else ClusterId(doc.hexadecimal("cluster_id")),
-            member_id=None if doc.lacks("member_id") else MemberId(doc.hexadecimal("member_id")),
-            seat=Seat(doc.text("seat")),
-            sight=Sight(doc.text("sight")),
-            leaderless_since=None if doc.lacks("leaderless_since") else doc.time("leaderless_since"),
+            data=doc.choice("data", Holding),
+            generation=None if doc.is_null("generation") else GenerationNumber(doc.integer("generation", FIRST)),
+            cluster_id=None if doc.is_null("cluster_id") else ClusterId(doc.hexadecimal("cluster_id")),
+            member_id=None if doc.is_null("member_id") else MemberId(doc.hexadecimal("member_id")),
+            seat=doc.choice("seat", Seat),
+            sight=doc.choice("sight", Sight),
+            leaderless_since=None if doc.is_null("leaderless_since") else doc.time("leaderless_since"),
             running=doc.flag("running"),
-            position=None if position is None else LogPosition.from_document(position),
-            revision=None if doc.lacks("revision") else doc.integer("revision"),
+            position=None if doc.is_null("position") else LogPosition.from_document(doc.within("position")),
+            revision=None if doc.is_null("revision") else doc.integer("revision"),
             members=_entries(doc, "members"),
             restart_members=_entries(doc, "restart_members"),
             trouble=doc.text("trouble"),
-            etcd_version="" if doc.lacks("etcd_version") else doc.text("etcd_version"),
+            etcd_version=doc.text("etcd_version") if doc.has("etcd_version") else "",
         )
 
 
 def _entries(doc: Document, key: str) -> tuple[MemberEntry, ...]:
-    return tuple(MemberEntry.from_document(Document(each)) for each in doc.sequence(key))
+    return tuple(map(MemberEntry.from_document, doc.sequence(key, Document.within)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -264,7 +285,7 @@ class Exclusion:
     @classmethod
     def from_json(cls, text: str) -> Exclusion:
         doc = Document(text)
-        told = not doc.lacks("term")  # the first agents did not: their word ends with the first log that is heard of
+        told = doc.has("term") or doc.has("index")  # without both, it ends with the first raft log that is reported
         known_to = LogEnd(doc.integer("term"), doc.integer("index")) if told else LogEnd(0, 0)
         return cls(InstanceId(doc.text("instance")), doc.text("why"), doc.text("by"), doc.time("at"), known_to)
 

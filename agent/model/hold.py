@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from agent.model.documents import Document, dump
+from agent.model.limits import clipped
 
 TAG = "etcd-asg-agent:hold"
 """On an Auto Scaling group it holds the cluster, on an instance this instance alone; its value says why."""
@@ -30,7 +31,7 @@ class Hold:
         """None: what was on is off again. What makes no sense was put there by somebody, and holds until it does."""
         try:
             document = Document(text)
-            found = Hold(document.text("who"), document.text("why"), document.time("when"))
+            found = Hold(clipped(document.text("who")), clipped(document.text("why")), document.time("when"))
             return found if document.flag("held") else None
         except ValueError as error:
             return Hold("somebody", f"hold.json makes no sense ({error})")
@@ -54,4 +55,4 @@ def from_tag(value: str | None, of: str) -> Hold | None:
 
 def _document(held: bool, hold: Hold) -> str:
     assert hold.since is not None, "only a tag does not say since when"
-    return dump(held=held, who=hold.who, when=hold.since.isoformat(), why=hold.why)
+    return dump(held=held, who=clipped(hold.who), when=hold.since.isoformat(), why=clipped(hold.why))

@@ -30,7 +30,7 @@ class MemberEntry:
 
     @classmethod
     def from_document(cls, doc: Document) -> MemberEntry:
-        urls = tuple(PeerUrl(str(url)) for url in doc.sequence("peer_urls"))
+        urls = tuple(map(PeerUrl, doc.sequence("peer_urls", Document.text)))
         return cls(MemberId(doc.hexadecimal("id")), doc.text("name"), urls, doc.flag("is_learner"))
 
 
@@ -85,7 +85,7 @@ class LogPosition:
     @classmethod
     def from_document(cls, doc: Document) -> LogPosition:
         last = doc.integer("last_term"), doc.integer("last_index")
-        marks = () if doc.lacks("ends") else map(Document, doc.sequence("ends"))
+        marks = doc.sequence("ends", Document.within) if doc.has("ends") else ()
         ends = tuple(LogEnd(each.integer("term"), each.integer("index")) for each in marks)
         return cls(*last, doc.integer("committed_index"), doc.flag("pending_changes"), ends)
 

@@ -19,6 +19,7 @@ from enum import StrEnum
 from agent.model.archived import Archived
 from agent.model.documents import Document, dump
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId
+from agent.model.limits import clipped
 from agent.model.members import LogEnd, LogPosition, MemberEntry
 
 STAMP = "%Y%m%dT%H%M%SZ"
@@ -88,7 +89,8 @@ class Fingerprint:
 
     @classmethod
     def from_document(cls, doc: Document) -> Fingerprint:
-        return cls(doc.integer("key_count"), doc.integer("hash_kv"), doc.integer("compact_revision"))
+        compacted = doc.integer("compact_revision", least=-1)  # etcd reports -1 before the first compaction
+        return cls(doc.integer("key_count"), doc.integer("hash_kv"), compacted)
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,32 +159,49 @@ class Manifest:
     @classmethod
     def from_json(cls, text: str) -> Manifest:
         doc = Document(text)
-        name = SnapshotName.parse(doc.text("snapshot"))
-        if name is None:
-            raise ValueError(f"field 'snapshot': expected a snapshot's name, got {doc.text('snapshot')!r}")
-        rescued, fingerprint = doc.optional("rescued"), doc.optional("fingerprint")
+        name = _name(doc)
+        _check_against(name, doc)
+        rescued, fingerprint = (None if doc.is_null(key) else doc.within(key) for key in ("rescued", "fingerprint"))
         return cls(
             name=name,
-            cluster=doc.text("cluster"),
-            origin=Origin(doc.text("origin")),
+            cluster=doc.name("cluster"),
+            origin=doc.choice("origin", Origin),
             instance=InstanceId(doc.text("instance")),
             agent=doc.text("agent"),
             etcd_version=doc.text("etcd_version"),
             size_bytes=doc.integer("size_bytes"),
-            sha256=doc.text("sha256"),
+            sha256=doc.sha256("sha256"),
             stored_bytes=doc.integer("stored_bytes"),
-            cluster_id=None if doc.lacks("cluster_id") else ClusterId(doc.hexadecimal("cluster_id")),
-            member_id=None if doc.lacks("member_id") else MemberId(doc.hexadecimal("member_id")),
+            cluster_id=None if doc.is_null("cluster_id") else ClusterId(doc.hexadecimal("cluster_id")),
+            member_id=None if doc.is_null("member_id") else MemberId(doc.hexadecimal("member_id")),
             raft_term=doc.integer("raft_term"),
             raft_index=doc.integer("raft_index"),
-            members=tuple(MemberEntry.from_document(Document(each)) for each in doc.sequence("members")),
+            members=tuple(map(MemberEntry.from_document, doc.sequence("members", Document.within))),
             fingerprint=None if fingerprint is None else Fingerprint.from_document(fingerprint),
             rescued=None if rescued is None else _rescued(rescued),
         )
 
 
+def _name(doc: Document) -> SnapshotName:
+    name = SnapshotName.parse(doc.text("snapshot"))
+    if name is None:
+        raise doc.wrong("snapshot", "a snapshot's name")
+    return name
+
+
+def _check_against(name: SnapshotName, doc: Document) -> None:
+    """Raise ValueError if a field that repeats a part of the name contradicts it."""
+    for key, found, expected in (
+        ("generation", doc.integer("generation"), name.generation),
+        ("revision", doc.integer("revision"), name.revision),
+        ("taken_at", doc.time("taken_at").replace(microsecond=0), name.taken_at),
+    ):
+        if found != expected:
+            raise doc.wrong(key, f"{expected}, as in the snapshot's name")
+
+
 def _rescued(doc: Document) -> Rescued:
-    position = LogPosition.from_document(Document(doc.mapping("position")))
+    position = LogPosition.from_document(doc.within("position"))
     return Rescued(InstanceId(doc.text("instance")), MemberId(doc.hexadecimal("member_id")), position)
 
 
@@ -239,15 +258,15 @@ class DrillRecord:
             snapshot=str(self.name),
             instance=self.instance,
             result=self.result.value,
-            detail=self.detail,
+            detail=clipped(self.detail),
             duration_milliseconds=round(self.duration_seconds * 1000),
         )
 
     @classmethod
     def from_json(cls, text: str) -> DrillRecord:
         doc = Document(text)
-        name = SnapshotName.parse(doc.text("snapshot"))
-        if name is None:
-            raise ValueError(f"field 'snapshot': expected a snapshot's name, got {doc.text('snapshot')!r}")
+        name = _name(doc)
         took = doc.integer("duration_milliseconds") / 1000
-        return cls(name, InstanceId(doc.text("instance")), DrillResult(doc.text("result")), doc.text("detail"), took)
+        return cls(
+            name, InstanceId(doc.text("instance")), doc.choice("result", DrillResult), clipped(doc.text("detail")), took
+        )

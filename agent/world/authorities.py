@@ -28,11 +28,12 @@ from datetime import datetime
 from typing import Any
 
 from agent.model.certificates import Authorities
+from agent.model.documents import Document
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import Ignorance
 from agent.world.aws import Aws
 from agent.world.aws_errors import AlreadyThere, Asked
-from agent.world.signing import Pair, new_authority
+from agent.world.signing import Pair, authority_from, new_authority
 
 FIRST = 1
 AUTHORITY, ISSUES, ALONE = "authority", "issues", "alone"
@@ -96,10 +97,11 @@ class AuthorityStore:
     def _read(self, name: str, value: str) -> Keys:
         where = f"{self._path}/{name}"
         try:
-            document = json.loads(value)
-            found = Keys(*(Pair(document[each]["certificate"], document[each]["key"]) for each in ("peers", "clients")))
-            cluster = document["cluster"]
-        except (ValueError, KeyError, TypeError):
+            doc = Document(value)
+            pairs = doc.within("peers"), doc.within("clients")
+            found = Keys(*(authority_from(each.text("certificate"), each.text("key")) for each in pairs))
+            cluster = doc.text("cluster")
+        except ValueError:
             raise Unavailable(Ignorance.MALFORMED, f"{where} is no authority of ours") from None  # quotes no key
         if cluster != self._cluster:
             said = f"{where} is the authority of {cluster}, and this is {self._cluster}: choose another tls.parameters"

@@ -36,7 +36,9 @@ from botocore.parsers import ResponseParserError
 from tenacity import Retrying, retry_if_exception_type, stop_after_attempt
 from urllib3.exceptions import HTTPError
 
+from agent import bounded
 from agent.model.faults import Trouble
+from agent.model.limits import DOCUMENT
 from agent.world.aws_errors import AlreadyThere, Asked, NotFound, trouble
 
 OnCall = Callable[[str, str, str, float], None]
@@ -219,8 +221,9 @@ def _begin(request: Any, **_: object) -> None:
 
 
 def _with_body(answer: dict[str, Any]) -> dict[str, Any]:
+    """A body is read to one byte over the limit at most: `documents.load` then refuses it for its size."""
     body = answer.get("Body")
-    return answer if body is None else {**answer, "Body": body.read()}
+    return answer if body is None else {**answer, "Body": bounded.beginning(body, DOCUMENT)}
 
 
 def _result(found: Trouble) -> str:

@@ -124,7 +124,11 @@ class S3Bucket:
     # ---- claims and formed -----------------------------------------------------------------------------------------
 
     def claim(self, generation: GenerationNumber, instance: InstanceId) -> Claim | None:
-        return self._objects.read(_claim_key(generation, instance), Claim.from_json)
+        key = _claim_key(generation, instance)
+        claim = self._objects.read(key, Claim.from_json)
+        if claim is not None and claim.instance != instance:
+            raise Unavailable(Ignorance.MALFORMED, f"{self._root}{key} is the claim of {claim.instance}")
+        return claim
 
     def write_claim(self, generation: GenerationNumber, claim: Claim) -> bool:
         found = self._objects.put_once(_claim_key(generation, claim.instance), claim.to_json(), Claim.from_json)

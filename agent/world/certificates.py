@@ -24,10 +24,13 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from agent import bounded
 from agent.model.certificates import SOMEBODY_ELSE, Authorities, Issued
+from agent.model.documents import Document
 from agent.model.faults import Refused, Trouble, Unavailable
 from agent.model.ids import ClientUrl, Nonce
 from agent.model.known import Ignorance, Unknown
+from agent.model.limits import DOCUMENT
 from agent.world import durable
 from agent.world.authorities import FIRST, AuthorityStore, Keys
 from agent.world.etcd_channels import TlsFiles
@@ -96,8 +99,7 @@ class InstanceCertificates:
         self._put_in_place(pairs, keys, authorities, now)
 
     def trusted_by(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, frozenset[int] | Unknown]:
-        about = self._about() or {}
-        known = {bytes.fromhex(subject): int(number) for number, subject in about.get("subjects", {}).items()}
+        known = _subjects(self._about() or {})
         return {each: self._trusted_at(each, known) for each in endpoints}
 
     def _trusted_at(self, endpoint: ClientUrl, known: Mapping[bytes, int]) -> frozenset[int] | Unknown:
@@ -177,14 +179,12 @@ def _about_in(folder: Path) -> dict[str, dict[str, str]] | None:
     path = folder / "current" / "about.json"
     with durable.refusing(f"reading {path}"):
         try:
-            found = json.loads(path.read_text())
-            _issued(found)
-        except FileNotFoundError:
+            doc = Document(bounded.file(path, DOCUMENT).decode())
+            _issued(doc.value)
+            _subjects(doc.value)
+        except (FileNotFoundError, ValueError, AssertionError):  # `Authorities` asserts that it trusts its issuer
             return None
-        except (ValueError, KeyError, TypeError, AssertionError):
-            return None
-    assert isinstance(found, dict)
-    return found
+    return dict(doc.value)
 
 
 def server_tls(root: Path) -> ServerTls:
@@ -201,18 +201,20 @@ def client_tls(root: Path) -> TlsFiles:
 
 
 def _issued(about: Mapping[str, object]) -> Issued:
-    trusted, issuer, names = about["trusted"], about["issuer"], about.get("names")
-    assert isinstance(trusted, list)
-    assert isinstance(names, list | None)
-    assert isinstance(issuer, int)
-    times = ("issued_at", "expires_at", "authority_expires_at")
-    issued_at, expires_at, authority_expires_at = (datetime.fromisoformat(str(about[each])) for each in times)
+    doc = Document(about)
     return Issued(
-        Authorities(tuple(map(int, trusted)), issuer),
-        str(about["instance"]),
-        str(about["address"]),
-        issued_at,
-        expires_at,
-        authority_expires_at,
-        names=None if names is None else tuple(map(str, names)),
+        Authorities(doc.sequence("trusted", Document.integer), doc.integer("issuer")),
+        doc.text("instance"),
+        doc.text("address"),
+        doc.time("issued_at"),
+        doc.time("expires_at"),
+        doc.time("authority_expires_at"),
+        names=None if doc.lacks("names") else doc.sequence("names", Document.text),
     )
+
+
+def _subjects(about: Mapping[str, object]) -> dict[bytes, int]:
+    """The number of each authority, by its subject in DER."""
+    doc = Document(about)
+    found = doc.table("subjects", Document.text, Document.text) if doc.has("subjects") else {}
+    return {bytes.fromhex(subject): int(number) for number, subject in found.items()}

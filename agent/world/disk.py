@@ -21,19 +21,17 @@ which only a human may judge. Each rename is on the disk before the next is made
 
 from __future__ import annotations
 
-import json
 import os
 import re
 import shutil
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
 
-from agent.model.disk import BROKEN, Data, Disk, Identity, Stage
+from agent.model.disk import BROKEN, Data, Disk, Identity
 from agent.model.faults import Refused, Unavailable
-from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
+from agent.model.ids import Nonce
 from agent.model.known import Ignorance
-from agent.world import durable
+from agent.world import durable, identity_file
 from agent.world.doors import Clock
 from agent.world.etcd_data import state_of
 from agent.world.scratch import remove_unless_in_use
@@ -69,19 +67,14 @@ class DataRoot:
     def read(self) -> Disk:
         """Raises Refused where the disk denies it, Unavailable(MALFORMED) where the identity makes no sense."""
         with durable.refusing(f"reading {self.root}"):
-            try:
-                text = self._identity.read_text()
-            except FileNotFoundError:
-                text = None
-            except UnicodeDecodeError as error:
-                raise _garbled(self._identity, error) from error
+            identity = identity_file.read(self._identity)
             data = state_of(self.data)
             names = _names(self.scratch)
             set_aside = _names(self._quarantine)
         seeds = frozenset(self._of_this_boot(SEED, names))
         restored = frozenset(map(Nonce, self._of_this_boot(RESTORED, names)))
         return Disk(
-            identity=None if text is None else _parsed(self._identity, text),
+            identity=identity,
             data=data,
             seeds=seeds,
             restored=restored,
@@ -97,7 +90,7 @@ class DataRoot:
         """The identity counts from the moment at which this returns; the data directory is durable before it."""
         if prepare:
             self._prepare()
-        durable.write(self._identity, _to_json(identity))
+        durable.write(self._identity, identity_file.to_json(identity))
 
     def _prepare(self) -> None:
         with durable.refusing(f"creating {self.data}"):
@@ -225,59 +218,3 @@ def _move(source: Path, target: Path) -> bool:
     durable.sync(target.parent)
     durable.sync(source.parent)
     return True
-
-
-# ---- identity.json -------------------------------------------------------------------------------------------------
-
-
-def _to_json(identity: Identity) -> str:
-    document = {
-        "cluster": identity.cluster,
-        "instance": identity.instance,
-        "generation": identity.generation,
-        "stage": identity.stage.value,
-        "nonce": identity.nonce,
-        "peer_url": identity.peer_url,
-        "member_id": None if identity.member_id is None else str(identity.member_id),
-        "cluster_id": None if identity.cluster_id is None else str(identity.cluster_id),
-    }
-    return json.dumps(document, indent=1) + "\n"
-
-
-def _parsed(path: Path, text: str) -> Identity:
-    try:
-        document = json.loads(text)
-        member, cluster = document["member_id"], document["cluster_id"]
-        return Identity(
-            cluster=_text(document, "cluster"),
-            instance=InstanceId(_text(document, "instance")),
-            generation=GenerationNumber(_positive(document, "generation")),
-            stage=Stage(_text(document, "stage")),
-            nonce=Nonce(_text(document, "nonce")),
-            peer_url=PeerUrl(_text(document, "peer_url")),
-            member_id=None if member is None else MemberId(int(_text(document, "member_id"), 16)),
-            cluster_id=None if cluster is None else ClusterId(int(_text(document, "cluster_id"), 16)),
-        )
-    except (ValueError, KeyError, TypeError) as error:
-        raise _garbled(path, error) from error
-
-
-def _garbled(path: Path, error: Exception) -> Unavailable:
-    said = " ".join(str(error).split())
-    return Unavailable(Ignorance.MALFORMED, f"{path} is not an identity ({type(error).__name__}: {said})")
-
-
-def _text(document: dict[str, Any], key: str) -> str:
-    value = document[key]
-    if not isinstance(value, str) or not value:
-        message = f"field {key!r}: expected a text, got {value!r}"
-        raise ValueError(message)
-    return value
-
-
-def _positive(document: dict[str, Any], key: str) -> int:
-    value = document[key]
-    if not isinstance(value, int) or isinstance(value, bool) or value < 1:
-        message = f"field {key!r}: expected a positive number, got {value!r}"
-        raise ValueError(message)
-    return value

@@ -13,8 +13,9 @@ from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
 from typing import Any, TypeVar
 
-from agent.model.faults import Unavailable
+from agent.model.faults import Refused, Unavailable
 from agent.model.known import Ignorance
+from agent.model.limits import DOCUMENT
 from agent.world.aws import Aws
 from agent.world.aws_errors import AlreadyThere, Asked, NotFound
 from agent.world.permissions import need_of, object_arn
@@ -46,6 +47,7 @@ class Objects:
 
     def put_once(self, key: str, text: str, parse: Callable[[str], T]) -> T | None:
         """None: written, and known to be. Otherwise what is there: ours, if the answer was lost, or another's."""
+        self._refuse_unreadable(key, text, parse)
         try:
             self.put(key, text, once=True)
         except AlreadyThere as error:
@@ -61,6 +63,7 @@ class Objects:
         return None
 
     def put(self, key: str, text: str, once: bool) -> None:
+        self._refuse_unreadable(key, text, lambda text: DOCUMENT.check(len(text.encode())))
         only_new = {"IfNoneMatch": "*"} if once else {}
         answer = self.aws.call(
             self.asked("PutObject", key),
@@ -89,9 +92,17 @@ class Objects:
 
     def parsed(self, key: str, body: bytes, parse: Callable[[str], T]) -> T:
         try:
+            DOCUMENT.check(len(body))
             return parse(body.decode())
         except ValueError as error:  # UnicodeDecodeError and JSONDecodeError are among them
             raise Unavailable(Ignorance.MALFORMED, f"s3://{self.bucket}/{self.root}{key}: {error}") from error
+
+    def _refuse_unreadable(self, key: str, text: str, parse: Callable[[str], object]) -> None:
+        try:
+            parse(text)
+        except ValueError as error:
+            said = f"{self.root}{key} was not written, because no agent could read it: {error}"
+            raise Refused(said, Ignorance.OURS) from error
 
     def delete(self, key: str) -> None:
         """What is not there is deleted. In a bucket with versions the last one stays, under a delete marker."""

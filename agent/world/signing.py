@@ -20,6 +20,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
 from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
@@ -61,6 +62,18 @@ def new_authority(common_name: str, now: datetime) -> Pair:
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
     )
     return _pair(builder.sign(key, hashes.SHA256()), key)
+
+
+def authority_from(certificate: str, key: str) -> Pair:
+    """A stored authority. Raises ValueError unless `issue` can sign with it."""
+    try:
+        public = x509.load_pem_x509_certificate(certificate.encode()).public_key()
+        private = serialization.load_pem_private_key(key.encode(), password=None)
+    except (TypeError, UnsupportedAlgorithm, x509.InvalidVersion) as error:  # TypeError: the key has a password
+        raise ValueError("the certificate or the key cannot be loaded") from error
+    if not isinstance(private, ec.EllipticCurvePrivateKey) or private.public_key() != public:
+        raise ValueError("the key is not the certificate's ECDSA key")
+    return Pair(certificate, key)
 
 
 def issue(wanted: Wanted, authority: Pair, now: datetime, life: timedelta) -> Pair:

@@ -16,6 +16,7 @@ from agent.model.archived import Archived
 from agent.model.documents import Document, dump
 from agent.model.faults import Unavailable
 from agent.model.known import Ignorance
+from agent.model.limits import clipped
 from agent.model.snapshot import BAD, DATA, MANIFEST, DrillRecord, Listed, Manifest, SnapshotName
 from agent.world.aws_errors import AlreadyThere
 from agent.world.objects import Objects, StoredObject
@@ -86,12 +87,12 @@ def _by_s3_itself(objects: Objects, key: str) -> Mapping[str, Any] | None:
 def mark_bad(objects: Objects, name: SnapshotName, why: str) -> None:
     """The first word about a snapshot stays."""
     with suppress(AlreadyThere):
-        objects.put(name.bad_key, dump(snapshot=str(name), why=why), once=True)
+        objects.put(name.bad_key, dump(snapshot=str(name), why=clipped(why)), once=True)
 
 
 def why_bad(objects: Objects, name: SnapshotName) -> str | None:
     """What was said of it; None where nobody left word."""
-    return objects.read(name.bad_key, lambda text: Document(text).text("why"))
+    return objects.read(name.bad_key, lambda text: clipped(Document(text).text("why")))
 
 
 def expire(objects: Objects, names: Iterable[SnapshotName]) -> None:
@@ -108,6 +109,8 @@ def last_drill(objects: Objects) -> DrillRecord | None:
     if newest is None:
         return None
     record = objects.read(newest.key, DrillRecord.from_json)
+    if record is not None and record.key != newest.key:
+        raise Unavailable(Ignorance.MALFORMED, f"{objects.root}{newest.key} says it is {record.key}")
     return None if record is None else replace(record, age_seconds=newest.age_seconds)
 
 

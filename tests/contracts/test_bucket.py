@@ -31,6 +31,7 @@ from tests.contracts.aws_stand_in import DROP, HANG, REAL, REGION, Gateway, clie
 
 ONE, TWO = GenerationNumber(1), GenerationNumber(2)
 A, B = InstanceId("i-0a"), InstanceId("i-0b")
+SEED = Seed("snapshots/000001/00000000000000000012-20261122T070000Z.json", 12, "ab" * 32, "snapshot")
 clusters = (f"{number}-bucket" for number in itertools.count(1))  # none is another and a "0"
 calls: list[tuple[str, str, str, float]] = []
 
@@ -76,7 +77,7 @@ def record(cluster: str, generation: int = 1, nonce: str = "n1") -> GenerationRe
         nonce=Nonce(nonce),
         founders={A: PeerUrl("http://10.0.0.1:2380"), B: PeerUrl("http://10.0.0.2:2380")},
         cause=Cause("first", {"reports": 2}),
-        seed=Seed("snapshots/000001/x.json", 12, "ab", "snapshot") if generation > 1 else None,
+        seed=SEED if generation > 1 else None,
     )
 
 
@@ -215,7 +216,7 @@ WRITES: dict[str, tuple[str, Write, Write]] = {
     "formed": (
         "formed",
         lambda door, _: door.write_formed(ONE, FORMED),
-        lambda door, _: door.write_formed(ONE, replace(FORMED, voters={})),
+        lambda door, _: door.write_formed(ONE, replace(FORMED, voters={MemberId(0x3): A})),
     ),
 }
 LOST: dict[str, dict[str, Any]] = {

@@ -153,7 +153,7 @@ GOOD = {
     "generation": 1,
     "stage": "member",
     "nonce": "n",
-    "peer_url": "u",
+    "peer_url": "http://10.0.0.1:2380",
     "member_id": "a",
     "cluster_id": "b",
 }

@@ -38,7 +38,9 @@ RECORD = GenerationRecord(
     founders={B: PeerUrl("https://10.0.1.6:2380"), A: PeerUrl("https://10.0.1.5:2380")},
     cause=Cause("first", {"desired_capacity": 3, "reported": ["i-a", "i-b"]}),
 )
-SEEDED = replace(RECORD, seed=Seed("snapshots/000003/x.json", 812, "ab" * 32, "survivor i-a"))
+SEEDED = replace(
+    RECORD, seed=Seed("snapshots/000003/00000000000000000812-20260101T120000Z.json", 812, "ab" * 32, "survivor i-a")
+)
 FORMED = Formed(ClusterId(0xC1), {MemberId(0xB): B, MemberId(0xA): A})
 REPORT = Report(A, PeerUrl("https://10.0.1.5:2380"), "boot-1", Holding.INTACT, FIRST, ClusterId(0xC1), MemberId(0xA))
 FULL_REPORT = replace(

@@ -1,0 +1,45 @@
+"""The limits of size and depth on what the agent reads and keeps. docs/limits.md lists them all."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+KIB, MIB, GIB = 1 << 10, 1 << 20, 1 << 30
+
+
+class OverLimit(ValueError):
+    """An input is too large or nested too deeply. `str()` names the limit."""
+
+
+@dataclass(frozen=True, slots=True)
+class Limit:
+    """The most that is accepted of one kind of input."""
+
+    what: str
+    most: int
+    unit: str = "bytes"
+
+    def __str__(self) -> str:
+        for size, name in ((GIB, "GiB"), (MIB, "MiB"), (KIB, "KiB")):
+            if self.unit == "bytes" and self.most % size == 0:
+                return f"{self.most // size} {name}"
+        return f"{self.most} {self.unit}"
+
+    def exceeded(self) -> OverLimit:
+        """The error for an input that is over this limit."""
+        return OverLimit(f"over the limit of {self} for {self.what}")
+
+    def check(self, found: int) -> None:
+        """Raise OverLimit if `found` is more than is accepted."""
+        if found > self.most:
+            raise self.exceeded()
+
+
+DOCUMENT = Limit("a stored document", 4 * MIB)
+NESTING = Limit("nesting", 32, "levels")
+FREE_TEXT = Limit("free text in a document", 4096, "characters")
+
+
+def clipped(text: str, most: int = FREE_TEXT.most) -> str:
+    """The text, cut to `most` characters. A text that was cut ends in an ellipsis."""
+    return text if len(text) <= most else f"{text[: most - 1]}…"
