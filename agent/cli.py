@@ -201,7 +201,13 @@ def _run(args: argparse.Namespace) -> NoReturn:
 
     gc.freeze()
     gc.enable()
-    code = run(args)
+    try:
+        code = run(args)
+    except (SettingsError, Trouble):
+        raise  # from before the first round: `main` prints them
+    except Exception:
+        logging.getLogger("agent").exception("unexpected exception")
+        code = EXIT_FAILED
     logging.shutdown()
     os._exit(code)
 

@@ -22,15 +22,18 @@ from agent.config_cli import load_settings
 from agent.decide import RULES
 from agent.decide.holding import HOLD
 from agent.lookout import Lookout, looking
+from agent.loop import GaveUp
 from agent.loop import run as loop
 from agent.model.actions import Blocker
 from agent.model.cluster import MemberStatus
+from agent.model.containment import Where, attempt
 from agent.model.faults import Refused, Trouble, Unavailable
 from agent.model.memory import Memory
 from agent.model.observation import BucketUnsound, BucketVerdict
 from agent.model.round import Round
 from agent.settings import Settings, Timing
 from agent.telemetry.describe import in_a_line
+from agent.telemetry.exceptions import ENTRY, ExceptionFilter, log_exception
 from agent.telemetry.log import facts, set_up
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.status import CannotListen, Pulse, ServerFiles, Sources, StatusServer
@@ -38,6 +41,7 @@ from agent.telemetry.teller import Teller
 from agent.wiring import Wired, policy, server_tls_of, wire
 from agent.world import heap, version_note
 from agent.world.clock import SystemClock
+from agent.world.contained import for_reading
 from agent.world.imds import NoAddress
 from agent.world.notify import Notifier
 from agent.world.routes import listening_at, routes
@@ -67,8 +71,10 @@ def run(args: argparse.Namespace) -> int:
     stop = _stop_on_signals()
     clock = SystemClock(stop)
     rules = [*(rule.name for rule in RULES), HOLD]
-    metrics = Metrics(version=__version__, rules=rules, blockers=[blocker.value for blocker in Blocker])
-    teller = Teller(policy(settings), metrics)
+    blockers = [blocker.value for blocker in Blocker]
+    metrics = Metrics(version=__version__, rules=rules, blockers=blockers, on_exception=log_exception)
+    ExceptionFilter(metrics.raised, clock.elapsed).install()
+    teller = Teller(policy(settings), metrics, log_exception)
     pulse = Pulse(clock.elapsed, SLOWEST_ROUND_SECONDS)
     sources = Sources(metrics.exposition, pulse.alive, teller.ready, teller.status)
     try:
@@ -82,6 +88,9 @@ def run(args: argparse.Namespace) -> int:
     except CannotListen as error:
         log.error("cannot start", extra=facts(because=str(error)))  # noqa: TRY400 - a person's mistake, no traceback
         return EXIT_FAILED if error.in_use else EXIT_REFUSED
+    except GaveUp as error:
+        log.error("agent gives up; etcd is left as it is", extra=facts(because=str(error), runbook=ENTRY))  # noqa: TRY400
+        return EXIT_FAILED
 
 
 def _served_with(settings: Settings) -> ServerFiles | None:
@@ -144,15 +153,22 @@ def _look_after(begin: _Beginning, teller: Teller) -> int:
         return EXIT_REFUSED
     begin.notifier.ready("the first round is under way")
 
-    def tell(played: Round) -> None:
-        if isinstance(played.observation.local, MemberStatus):
-            version_note.keep(begin.settings.etcd.data_root, played.observation.local.version)
-        begin.progress(in_a_line(played))
+    def tell(played: Round | Exception) -> None:
+        if isinstance(played, Exception):
+            teller.lost_a_round(played)
+            return
+        line = attempt(Where.TELEMETRY, lambda: in_a_line(played), log_exception)
+        begin.progress(line if isinstance(line, str) else "see the log")
+        local, root = played.observation.local, begin.settings.etcd.data_root
+        if isinstance(local, MemberStatus):
+            attempt(Where.OTHER, lambda: version_note.keep(root, local.version), log_exception)
         teller.tell(played)
 
     lookout = Lookout(teller.groups, looking(begin.settings, wired.aws, begin.metrics), teller.looked, begin.clock)
     threading.Thread(target=lookout.run, args=(begin.stop.is_set,), name="lookout", daemon=True).start()
-    loop(wired.world, wired.policy, wired.me, tell, begin.stop.is_set, Memory(bucket=verdict))
+    loop(
+        wired.world, wired.policy, wired.me, tell, begin.stop.is_set, Memory(bucket=verdict), on_exception=log_exception
+    )
     begin.notifier.stopping()
     log.info("agent stopped; etcd is left as it is")
     return 0
@@ -191,7 +207,7 @@ def _warn_of_waiting(trouble: Trouble) -> None:
 def _judge_the_bucket(wired: Wired) -> BucketVerdict | None:
     """A bucket that breaks the protocol is refused at once; one that does not answer is judged by the loop, later."""
     try:
-        return wired.world.bucket.verdict()
+        return for_reading(wired.world, log_exception).bucket.verdict()
     except Trouble as trouble:
         log.warning("the bucket cannot be judged yet", extra=facts(because=str(trouble)))
         return None

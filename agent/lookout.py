@@ -44,7 +44,11 @@ class Lookout:
             self.clock.sleep(pause)
             if stopping():
                 return
-            pause = self.once()
+            try:
+                pause = self.once()
+            except Exception:  # `groups` or `tell` raised
+                log.exception("looking at AWS's settings failed")
+                pause = EVERY
 
     def once(self) -> timedelta:
         """One look, and the pause until the next. Spread a little: the instances of a group start together."""

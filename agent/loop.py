@@ -1,6 +1,7 @@
 """One round after another: observe, remember, decide, object, act, pace. The loop is the only retry.
 
 An agent's end is not a member's end: nothing here stops etcd or changes membership when the agent stops.
+An unexpected exception goes to `on_exception`; `agent.model.containment` lists what it costs in each place.
 """
 
 from __future__ import annotations
@@ -8,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import timedelta
+from functools import partial
 
 from agent.act import act
 from agent.decide import decide, object_to
@@ -26,31 +28,51 @@ from agent.model.actions import (
     Result,
     Wait,
 )
+from agent.model.containment import OnException, Where, attempt, named, reraise
 from agent.model.disk import Disk
 from agent.model.known import NOT_ASKED
-from agent.model.memory import Memory, remember, remember_hold, remember_result, still_valid
+from agent.model.memory import Memory, forget_asking, remember, remember_hold, remember_result, still_valid
 from agent.model.observation import Me, Observation
 from agent.model.policy import Policy
 from agent.model.round import Round
 from agent.model.work import Working
 from agent.observe import observe, with_groups, with_hold
+from agent.world.contained import for_reading
 from agent.world.doors import World
 
+MOST_FAILED_ROUNDS = 10
+"""In a row. Then the process ends: its own state may be the cause."""
 
-def plan(world: World, me: Me, memory: Memory, policy: Policy) -> Round:
+
+class GaveUp(Exception):
+    """MOST_FAILED_ROUNDS rounds in a row met an unexpected exception."""
+
+
+def plan(world: World, me: Me, memory: Memory, policy: Policy, on_exception: OnException = reraise) -> Round:
     """Observe and decide, and do nothing."""
+    world = for_reading(world, on_exception)
     memory = still_valid(memory, world.clock.now())
     o, memory = _with_its_course(world, observe(world, me, memory, policy), memory, policy)
     memory = remember(memory, o, policy)
-    decided = decide(o, memory, policy)
+    decided = _decide(o, memory, policy, on_exception)
     if o.hold == NOT_ASKED and isinstance(o.disk, Disk) and is_held_back(decided.action, o.disk):
         o = with_hold(world, o)  # an answer of some time ago will not do
         memory = remember_hold(memory, o)
-        decided = decide(o, memory, policy)
-    objections = object_to(decided, o, memory)
+        decided = _decide(o, memory, policy, on_exception)
+    checked = attempt(Where.SAFETY_CHECK, partial(object_to, decided, o, memory), on_exception)
+    objections = (f"a safety check raised {named(checked)}",) if isinstance(checked, Exception) else checked
+    failed = isinstance(checked, Exception) or decided.action == Wait(Blocker.EXCEPTION)
     decision = veto(decided, objections) if objections else decided
     took = world.clock.now() - o.now
-    return Round(o, decided, objections, decision, Result(Outcome.DONE), memory, took, timedelta(0))
+    return Round(o, decided, objections, decision, Result(Outcome.DONE), memory, took, timedelta(0), failed)
+
+
+def _decide(o: Observation, memory: Memory, policy: Policy, on_exception: OnException) -> Decision:
+    """No later rule is asked after one that raised: each relies on those before it."""
+    decided = attempt(Where.RULE, partial(decide, o, memory, policy), on_exception)
+    if isinstance(decided, Exception):
+        return Decision(Wait(Blocker.EXCEPTION), f"a rule raised {named(decided)}", "exception")
+    return decided
 
 
 def _with_its_course(world: World, o: Observation, memory: Memory, policy: Policy) -> tuple[Observation, Memory]:
@@ -63,9 +85,18 @@ def _with_its_course(world: World, o: Observation, memory: Memory, policy: Polic
     return as_its_group_says(o, memory), memory
 
 
-def play(world: World, me: Me, memory: Memory, policy: Policy) -> Round:
+def play(world: World, me: Me, memory: Memory, policy: Policy, on_exception: OnException = reraise) -> Round:
     """One whole round, with its one effect."""
-    planned = plan(world, me, memory, policy)
+    planned = plan(world, me, memory, policy, on_exception)
+    played = attempt(Where.ACTION, partial(_carry_out, world, planned, policy), on_exception)
+    if isinstance(played, Exception):
+        # The try is not remembered: a start that raised would count as a crash of etcd, and so against its data.
+        result = Result(Outcome.MAYBE, named(played))
+        return replace(planned, result=result, memory=forget_asking(planned.memory), failed=True)
+    return played
+
+
+def _carry_out(world: World, planned: Round, policy: Policy) -> Round:
     o, decision = planned.observation, planned.decision
     result = act(world, decision.action, o)
     now = world.clock.now()
@@ -115,15 +146,27 @@ def run(
     world: World,
     policy: Policy,
     me: Me,
-    tell: Callable[[Round], None],
+    tell: Callable[[Round | Exception], None],
     stopping: Callable[[], bool],
     memory: Memory | None = None,
+    *,
+    on_exception: OnException = reraise,
 ) -> None:
-    """Rounds until `stopping`. `tell` reads each round (logs, metrics, status) and never steers."""
-    memory = memory or Memory()
+    """Rounds until `stopping`; raises GaveUp.
+
+    `tell` gets each round, or the exception that left none, for logs, metrics and status. It never steers.
+    """
+    memory, failures = memory or Memory(), 0
     while not stopping():
-        played = play(world, me, memory, policy)
-        memory = played.memory
-        tell(played)
+        played = attempt(Where.ROUND, partial(play, world, me, memory, policy, on_exception), on_exception)
+        attempt(Where.TELEMETRY, partial(tell, played), on_exception)
+        if isinstance(played, Round):
+            memory = played.memory
+        if isinstance(played, Round) and not played.failed:
+            failures, pause = 0, played.pause
+        else:
+            failures, pause = failures + 1, min(policy.loop_interval, policy.report_interval)
+        if failures >= MOST_FAILED_ROUNDS:
+            raise GaveUp(f"{failures} rounds in a row met an unexpected exception")
         if not stopping():
-            world.clock.sleep(played.pause * (1 + world.clock.jitter() / 4))
+            world.clock.sleep(pause * (1 + world.clock.jitter() / 4))

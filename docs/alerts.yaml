@@ -62,7 +62,7 @@ groups:
           cloudwatch: cannot-leave
 
       - alert: EtcdAgentBlocked
-        expr: etcd_asg_agent_blocked{reason=~"ignorance|quorum|backoff|veto|rescue|upgrade"} == 1
+        expr: etcd_asg_agent_blocked{reason=~"ignorance|quorum|backoff|veto|exception|rescue|upgrade"} == 1
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -197,6 +197,16 @@ groups:
         annotations:
           summary: "The agent on {{ $labels.instance }} cannot read {{ $labels.door }}: {{ $labels.ignorance }}."
           runbook: "docs/operate.md#unknown-{{ $labels.ignorance }}"
+
+      - alert: EtcdAgentExceptions
+        # The second part finds an exception from before the process's first scrape.
+        expr: >-
+          sum by (job, instance) (increase(etcd_asg_agent_exceptions_total[15m])) > 0
+          or (sum by (job, instance) (etcd_asg_agent_exceptions_total) > 0 and on (job, instance) time() - process_start_time_seconds < 900)
+        labels: {severity: warning}
+        annotations:
+          summary: "The agent on {{ $labels.instance }} met an unexpected exception."
+          runbook: "docs/operate.md#etcdagentexceptions"
 
       - alert: EtcdAgentVetoed
         expr: sum by (job, instance) (increase(etcd_asg_agent_vetoes_total[15m])) > 10

@@ -29,6 +29,7 @@ class Blocker(StrEnum):
     BACKOFF = "backoff"  # our etcd keeps ending: the next start is due later
     ADDRESS = "address"  # an address of ours that the member list holds for somebody else
     VETO = "veto"  # an objection to what the rules decided
+    EXCEPTION = "exception"  # a round in which no rule raises an unexpected exception
     RESCUE = "rescue"  # a survivor's log, or the newest snapshot, to be made ready for the next generation
     RESTORE = "restore"  # this instance's data directory to be made from the generation's seed
     LEAVING = "leaving"  # the instance is being terminated: it joins nothing any more

@@ -22,3 +22,4 @@ class Round:
     memory: Memory
     took: timedelta  # from the first read to the end of the effect
     pause: timedelta  # how long to rest before the next round
+    failed: bool = False  # a rule, a safety check or the action raised an unexpected exception

@@ -24,6 +24,7 @@ from prometheus_client import (
 from prometheus_client.exposition import CONTENT_TYPE_LATEST, generate_latest
 
 from agent.model.actions import Reason
+from agent.model.containment import OnException, Where, attempt, reraise
 from agent.model.hazards import Hazard
 from agent.model.snapshot import DrillResult
 from agent.model.spot import SpotAction
@@ -63,13 +64,14 @@ class Metrics:
     """Counts what happens. Each method is cheap, keeps nothing but numbers and may be called from any thread."""
 
     def __init__(  # noqa: PLR0915  # a list
-        self, *, version: str, rules: Collection[str], blockers: Collection[str]
+        self, *, version: str, rules: Collection[str], blockers: Collection[str], on_exception: OnException = reraise
     ) -> None:
         """`rules` and `blockers` are all the names there are: each has its series from the start, at zero."""
         # `_created` series double the size of a scrape, and nobody alerts on them.
         disable_created_metrics()  # type: ignore[no-untyped-call]
         self.registry = registry = CollectorRegistry()
         self._rules, self._blockers = tuple(rules), tuple(blockers)
+        self._on_exception = on_exception
         ProcessCollector(registry=registry)
 
         def gauge(name: str, text: str, *labels: str) -> Gauge:
@@ -131,6 +133,7 @@ class Metrics:
         self._hold = gauge("hold", "1 while an operator holds the cluster or this instance, else 0.")
         self._certified = {name: gauge(name, text) for name, text in CERTIFIED.items()}
         self._vetoes = counter("vetoes_total", "Decisions that the independent second look refused.")
+        self._exceptions = counter("exceptions_total", "Unexpected exceptions, by where they were caught.", "where")
         self._actions = counter("actions_total", "Changes to the world by what became of them.", "action", "outcome")
         self._unknown = counter(
             "unknown_reads_total", "Reads that gave no fact, by door and by why.", "door", "ignorance"
@@ -197,6 +200,8 @@ class Metrics:
         self.advised("")
         self.rebalance(None)
         self.endangered({})
+        for where in Where:
+            self._exceptions.labels(where)
         for task in TASKS:
             for outcome in TASK_OUTCOMES:
                 self._tasks.labels(task, outcome)
@@ -337,19 +342,26 @@ class Metrics:
         """The second look refused what the rules decided."""
         self._vetoes.inc()
 
+    def raised(self, where: Where) -> None:
+        """An unexpected exception was caught."""
+        self._exceptions.labels(where).inc()
+
     def acted(self, action: str, outcome: str) -> None:
         """One effect and what became of it; both from the model's enums."""
         self._actions.labels(action, outcome).inc()
 
     def aws_call(self, service: str, operation: str, result: str, seconds: float) -> None:
         """One HTTP request to AWS. `result` is `ok` or the kind of failure, never a text."""
-        self._aws.labels(service, operation, result).inc()
-        self._aws_seconds.labels(service, operation).observe(seconds)
+        self._call(self._aws, self._aws_seconds, (service, operation), result, seconds)
 
     def etcd_call(self, method: str, result: str, seconds: float) -> None:
         """One request to an etcd. `result` is `ok` or the kind of failure, never a text."""
-        self._etcd.labels(method, result).inc()
-        self._etcd_seconds.labels(method).observe(seconds)
+        self._call(self._etcd, self._etcd_seconds, (method,), result, seconds)
+
+    def _call(self, calls: Counter, times: Histogram, labels: tuple[str, ...], result: str, seconds: float) -> None:
+        """Runs inside the clients: a bug here must not cost the request's answer."""
+        attempt(Where.TELEMETRY, lambda: calls.labels(*labels, result).inc(), self._on_exception)
+        attempt(Where.TELEMETRY, lambda: times.labels(*labels).observe(seconds), self._on_exception)
 
     def looped(self, seconds: float, ended_at: float) -> None:
         """A round ended without an error: how long it took, and when in Unix time."""

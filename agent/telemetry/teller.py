@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
@@ -15,6 +15,7 @@ from agent.decide.snapshotting import newest_of
 from agent.model.actions import CallHuman, Decision, FileReport, Outcome, Rest, Wait
 from agent.model.certificates import Issued
 from agent.model.cluster import Membership, MemberStatus, quorum_of
+from agent.model.containment import OnException, Where, attempt, named, reraise
 from agent.model.disk import Disk
 from agent.model.fleet import Group
 from agent.model.generation import FiledReport, GenerationRecord, Report
@@ -68,7 +69,9 @@ HAZARD_ENTRY = "docs/operate.md#etcdquorumendangered"
 class Teller:
     """Keeps the last round for the status page, and what was last said, so that only changes are logged."""
 
-    def __init__(self, policy: Policy, metrics: Metrics) -> None:
+    def __init__(self, policy: Policy, metrics: Metrics, on_exception: OnException = reraise) -> None:
+        self._on_exception = on_exception
+        self._lost_round = ""  # why the last round left no observation
         self._policy, self._cluster, self._metrics = policy, policy.cluster, metrics
         self._last: Round | None = None
         self._waiting = "for the first round to end"
@@ -87,18 +90,35 @@ class Teller:
         self._waiting = what_for
 
     def tell(self, played: Round) -> None:
-        """Log, count and keep one round."""
-        self._last = played
-        self._log_ignorance(played.observation)
-        self._tell_of_hold(hold_on(played.observation, played.memory))
-        self._tell_of_version(played.observation.etcd_version)
-        self._log_decision(played)
-        self._tell_of_work(played.observation.work)
-        self._tell_of_recovery(played)
-        self._count(played)
+        """Log, count and keep one round. An exception in one step costs only that step."""
+        self._last, self._lost_round = played, ""
+        o, memory = played.observation, played.memory
+        steps: tuple[Callable[[], None], ...] = (
+            lambda: self._log_ignorance(o),
+            lambda: self._tell_of_hold(hold_on(o, memory)),
+            lambda: self._tell_of_version(o.etcd_version),
+            lambda: self._log_decision(played),
+            lambda: self._tell_of_work(o.work),
+            lambda: self._tell_of_recovery(played),
+            lambda: self._count_unknown(o),
+            lambda: self._count_decision(played),
+            lambda: self._gauges(o),
+            lambda: self._count_snapshots(o, memory),
+            lambda: self._count_certificates(o, memory),
+            lambda: self._count_round(played),
+        )
+        for step in steps:
+            attempt(Where.TELEMETRY, step, self._on_exception)
+
+    def lost_a_round(self, error: Exception) -> None:
+        """A round left no observation, so the one before it no longer says whether etcd serves."""
+        self._lost_round = f"the last round ended with {named(error)}"
+        self._metrics.observed()
 
     def ready(self) -> tuple[bool, str]:
         """Whether this member served a linearizable read in the last round: what a load balancer asks."""
+        if self._lost_round:
+            return False, self._lost_round
         if self._last is None:
             return False, "no round has ended yet"
         why_not = unready(self._last.observation, self._last.memory, self._policy)
@@ -216,10 +236,12 @@ class Teller:
 
     # -- metrics
 
-    def _count(self, played: Round) -> None:
-        o, action = played.observation, played.decision.action
+    def _count_unknown(self, o: Observation) -> None:
         for name, why in o.ignorance().items():
             self._metrics.unknown_read(DOORS.get(name, "s3"), why.why)
+
+    def _count_decision(self, played: Round) -> None:
+        action = played.decision.action
         blocked = action.blocker.value if isinstance(action, Wait) else None
         self._metrics.decided(
             played.decision.rule,
@@ -231,10 +253,11 @@ class Teller:
             self._metrics.vetoed()
         if not isinstance(action, Rest | Wait | CallHuman):
             self._metrics.acted(type(action).__name__, played.result.outcome.value)
-        self._gauges(o)
-        self._count_snapshots(o, played.memory)
-        self._count_certificates(o, played.memory)
-        self._metrics.looped(max(0.0, played.took.total_seconds()), (o.now + played.took).timestamp())
+
+    def _count_round(self, played: Round) -> None:
+        if not played.failed:
+            ended_at = played.observation.now + played.took
+            self._metrics.looped(max(0.0, played.took.total_seconds()), ended_at.timestamp())
 
     def _gauges(self, o: Observation) -> None:
         identity = o.disk.identity if isinstance(o.disk, Disk) else None

@@ -131,6 +131,21 @@ tests:
         exp_samples:
           - {labels: '{alertname="EtcdHoldForgotten"}', value: 1}
 
+  - name: an exception lately, one before the first scrape, and one long ago
+    interval: 1m
+    input_series:
+      - {series: 'etcd_asg_agent_exceptions_total{job="prod",instance="a",where="rule"}', values: '0x24 1x5'}
+      - {series: 'etcd_asg_agent_exceptions_total{job="prod",instance="b",where="read"}', values: '_x25 1x5'}
+      - {series: 'process_start_time_seconds{job="prod",instance="b"}', values: '_x25 1490x5'}
+      - {series: 'etcd_asg_agent_exceptions_total{job="prod",instance="c",where="read"}', values: '1x30'}
+      - {series: 'process_start_time_seconds{job="prod",instance="c"}', values: '0x30'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertstate="firing",alertname="EtcdAgentExceptions"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{instance="a"}', value: 1}
+          - {labels: '{instance="b"}', value: 1}
+
   - name: restores that nobody tried for two days, ever, or for lack of room
     interval: 1m
     input_series:

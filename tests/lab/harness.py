@@ -16,7 +16,7 @@ import sys
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -67,17 +67,26 @@ def running_lab(spec: LabSpec, folder: Path) -> Iterator[Lab]:
     """A lab that is gone afterwards, come what may; its files stay for whoever looks at a failure.
 
     Should this very process be killed, the lab's lifeline ends it all the same. With LAB_ENFORCES_IAM=1 in the
-    environment every lab enforces the policy that `iam-policy` prints.
+    environment every lab enforces the policy that `iam-policy` prints. An agent survives an unexpected exception, so a
+    traceback in its log fails the block.
     """
     enforces_iam = spec.enforces_iam or os.environ.get("LAB_ENFORCES_IAM") == "1"
     lab = Lab.start(replace(spec, enforces_iam=enforces_iam), folder, lifeline=True)
     try:
         yield lab
+        found = tracebacks((lab.folder / sweep.MACHINES).glob("*/agent.log"))
+        assert not found, f"an agent met an unexpected exception: {found[0]}"
     finally:
         try:
             tell_logs(lab.folder)
         finally:
             lab.down(keep_files=True)
+
+
+def tracebacks(logs: Iterable[Path]) -> list[str]:
+    """The lines of these logs that hold or begin a traceback."""
+    texts = {log: log.read_text(errors="replace") for log in logs if log.exists()}
+    return [f"{log}: {line[:4000]}" for log, text in texts.items() for line in text.splitlines() if "Traceback" in line]
 
 
 def tell_logs(folder: Path) -> None:

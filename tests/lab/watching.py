@@ -26,6 +26,7 @@ from tests.lab.harness import (
     metrics,
     running_lab,
     statuses,
+    tracebacks,
     voters,
     wait_until,
     wait_whole,
@@ -64,7 +65,7 @@ def well_kept_lab(spec: LabSpec, folder: Path) -> Iterator[Lab]:
 def assert_no_traceback(folder: Path) -> None:
     """No log of a lab tells of an error that nobody expected."""
     logs = (folder / sweep.LOG, *(folder / sweep.MACHINES).glob("*/agent.log"))
-    bad = [f"{log}: {line[:2000]}" for log in logs if log.exists() for line in _lines(log) if "Traceback" in line]
+    bad = tracebacks(logs)
     assert not bad, f"{len(bad)} tracebacks, the first: {bad[0]}"
 
 

@@ -1,0 +1,162 @@
+"""The daemon's loop on a simulated cluster, with an exception raised in a chosen function.
+
+A profile hook raises it, so the code under test is the unchanged code.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from datetime import timedelta
+from types import FrameType
+
+import pytest
+
+from agent.act import act
+from agent.decide import object_to
+from agent.decide.removing import remove_a_departed_member
+from agent.loop import MOST_FAILED_ROUNDS, GaveUp, play, run
+from agent.model.actions import Blocker, Outcome, RemoveMember, StartEtcd, Wait
+from agent.model.containment import Where
+from agent.model.memory import remember
+from agent.model.round import Round
+from agent.observe import observe
+from tests.simulation.agents import Agent
+from tests.simulation.disasters import Begin, whole
+from tests.simulation.doors import SimClock, SimMetadata
+from tests.simulation.sim import Sim
+
+Function = Callable[..., object]
+PLACES: dict[Function, Where] = {
+    observe: Where.ROUND,
+    remember: Where.ROUND,
+    remove_a_departed_member: Where.RULE,
+    object_to: Where.SAFETY_CHECK,
+    act: Where.ACTION,
+}
+
+
+class Bug(Exception):
+    pass
+
+
+def arm(function: Function | None, at: str = "call") -> None:
+    """Raise at the next call of the function, or at its next return. Python removes a hook that has raised."""
+
+    def hook(frame: FrameType, event: str, _: object) -> None:
+        if function is not None and event == at and frame.f_code is function.__code__:
+            raise Bug
+
+    sys.setprofile(None if function is None else hook)
+
+
+@contextmanager
+def raising(function: Function | None, at: str = "call") -> Iterator[None]:
+    arm(function, at)
+    try:
+        yield
+    finally:
+        arm(None)
+
+
+class SleepingClock(SimClock):
+    def sleep(self, duration: timedelta) -> None:
+        self.sim.now += duration
+
+
+@dataclass
+class Daemon:
+    """One agent's loop, while the other agents stand still."""
+
+    agent: Agent
+    rounds: list[Round] = field(default_factory=list)
+    caught: list[Where] = field(default_factory=list)
+
+    def run(self, bugs: Sequence[Function | None]) -> None:
+        """One round for each entry."""
+        agent, left = self.agent, list(bugs)
+
+        def tell(played: Round | Exception) -> None:
+            self.rounds += [played] if isinstance(played, Round) else []
+            agent.effects = 0
+            left.pop(0)
+            arm(left[0] if left else None)
+
+        world, agent.effects = replace(agent.world, clock=SleepingClock(agent)), 0
+        with raising(left[0]):
+            run(world, agent.policy, world.metadata.me(), tell, lambda: not left, agent.memory, on_exception=self.catch)
+
+    def catch(self, where: Where, error: Exception) -> None:
+        if not isinstance(error, Bug):
+            raise error
+        self.caught.append(where)
+
+
+@pytest.fixture
+def sim(begin: Begin) -> Sim:
+    """A follower has just been terminated."""
+    sim = whole(begin, 0)
+    sim.terminate(next(each for each in sim.live() if each != sim.leader_agent().name))
+    return sim
+
+
+@pytest.mark.parametrize("function", PLACES)
+def test_rounds_change_nothing_and_the_agent_gives_up_after_several(sim: Sim, function: Function) -> None:
+    daemon = Daemon(sim.leader_agent())
+    with pytest.raises(GaveUp):
+        daemon.run([function] * 20)
+    assert daemon.caught == [PLACES[function]] * MOST_FAILED_ROUNDS
+    assert len(sim.voters()) == 3
+
+
+@pytest.mark.parametrize("function", PLACES)
+def test_timers_are_kept_and_healing_goes_on(sim: Sim, function: Function) -> None:
+    daemon, since = Daemon(sim.leader_agent()), sim.leader_agent().memory.serving_since
+    daemon.run(([function] * (MOST_FAILED_ROUNDS - 1) + [None]) * 2 + [None] * 20)
+    assert since is not None
+    assert {each.memory.serving_since for each in daemon.rounds} == {since}
+    assert len(sim.voters()) == 2
+
+
+def test_one_in_a_safety_check_is_a_veto(sim: Sim) -> None:
+    daemon = Daemon(sim.leader_agent())
+    daemon.run([object_to] * (MOST_FAILED_ROUNDS - 1))
+    removals = [each for each in daemon.rounds if isinstance(each.decided.action, RemoveMember)]
+    assert {each.decision.action for each in removals} == {Wait(Blocker.VETO)}
+
+
+def test_one_in_a_read_costs_that_fact(sim: Sim) -> None:
+    daemon = Daemon(sim.leader_agent())
+    daemon.run([SimMetadata.spot_notice] * 60)
+    assert daemon.caught.count(Where.READ) == len(daemon.caught) > MOST_FAILED_ROUNDS
+    assert "spot" in daemon.rounds[-1].observation.ignorance()
+    assert len(sim.voters()) == 2
+
+
+def test_starts_that_raise_are_not_crashes_of_etcd(begin: Begin) -> None:
+    sim = whole(begin, 0)
+    daemon = Daemon(sim.leader_agent())
+    sim.kill_etcd(daemon.agent.name)
+    daemon.run([type(daemon.agent.world.host).start] * 9)
+    starts = [each for each in daemon.rounds if isinstance(each.decision.action, StartEtcd)]
+    assert len(starts) > 2
+    assert {(each.result.outcome, each.memory.etcd_short_lives) for each in starts} == {(Outcome.MAYBE, 1)}
+
+
+def test_an_effect_that_landed_before_the_exception_is_not_repeated(sim: Sim) -> None:
+    agent, outcomes = sim.leader_agent(), []
+    with raising(type(agent.world.etcd).remove, at="return"):
+        for _ in range(20):
+            sim.now, agent.effects = sim.now + timedelta(seconds=3), 0
+            played = play(agent.world, agent.world.metadata.me(), agent.memory, agent.policy, Daemon(agent).catch)
+            agent.memory = played.memory
+            outcomes += [played.result.outcome] if isinstance(played.decision.action, RemoveMember) else []
+    assert (outcomes, len(sim.voters())) == ([Outcome.MAYBE], 2)
+
+
+@pytest.mark.parametrize("function", [*PLACES, SimMetadata.spot_notice])
+def test_the_simulation_itself_fails_on_any_exception(sim: Sim, function: Function) -> None:
+    with raising(function), pytest.raises(Bug):
+        sim.run(30)

@@ -1,0 +1,69 @@
+"""Unexpected exceptions: each is counted, a distinct one is logged once, and one in a metric costs only that."""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from agent.model.containment import Where, attempt
+from agent.telemetry.exceptions import AGAIN_AFTER_SECONDS, ExceptionFilter, log_exception
+from agent.telemetry.metrics import Metrics
+from agent.telemetry.teller import Teller
+from tests.decide import examples
+from tests.telemetry.test_teller import POLICY, round_of, value
+
+ODD: Any = "of the wrong type"
+
+
+@pytest.fixture
+def metrics() -> Metrics:
+    return Metrics(version="0", rules=["rest"], blockers=[], on_exception=log_exception)
+
+
+def test_each_is_counted_and_a_distinct_one_is_logged_once_an_hour(
+    metrics: Metrics, caplog: pytest.LogCaptureFixture, request: pytest.FixtureRequest
+) -> None:
+    now = 0.0
+    once = ExceptionFilter(metrics.raised, lambda: now)
+    caplog.handler.addFilter(once)
+    request.addfinalizer(lambda: caplog.handler.removeFilter(once))
+
+    def three_bugs() -> None:
+        attempt(Where.RULE, lambda: int(f"text at {now}"), log_exception)
+        attempt(Where.RULE, lambda: int("another place"), log_exception)
+        logging.getLogger("agent.world.workshop").error("a task", exc_info=KeyError())
+
+    logged = []
+    for now in (0, 1, AGAIN_AFTER_SECONDS - 1, AGAIN_AFTER_SECONDS):  # noqa: B007 - the filter's clock reads it
+        three_bugs()
+        logged.append(len(caplog.records))
+    assert logged == [3, 3, 3, 6]
+    assert [value(metrics, "exceptions_total", where=each) for each in ("rule", "other", "read")] == [8, 4, 0]
+
+
+def test_one_in_a_metric_costs_that_metric(metrics: Metrics, caplog: pytest.LogCaptureFixture) -> None:
+    played = round_of(replace(examples.a_healthy_three().o, spot=ODD, last_drill=None))
+    Teller(POLICY, metrics, log_exception).tell(played)
+    assert caplog.messages.count("unexpected exception") == 1
+    assert value(metrics, "drill_last_timestamp_seconds") == 0
+    assert value(metrics, "loop_seconds_count") == 1
+    with pytest.raises(AttributeError):
+        Teller(POLICY, metrics).tell(played)
+
+
+def test_one_in_the_metric_of_a_request_does_not_reach_the_client(metrics: Metrics) -> None:
+    metrics.etcd_call("Status", "ok", ODD)
+    assert value(metrics, "etcd_requests_total", method="Status", result="ok") == 1
+
+
+def test_a_round_without_an_observation_ends_readiness_and_a_failed_rule_does_not(metrics: Metrics) -> None:
+    teller, example = Teller(POLICY, metrics), examples.a_healthy_three(examples.B)
+    for _ in range(2):
+        teller.tell(replace(round_of(example.o), memory=example.memory, failed=True))
+        assert teller.ready()[0]
+        teller.lost_a_round(KeyError())
+        assert not teller.ready()[0]
+    assert value(metrics, "last_successful_loop_timestamp_seconds") == 0
