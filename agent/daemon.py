@@ -44,6 +44,7 @@ from agent.world.clock import SystemClock
 from agent.world.contained import for_reading
 from agent.world.imds import NoAddress
 from agent.world.notify import Notifier
+from agent.world.retries import RETRY_WITHIN
 from agent.world.routes import listening_at, routes
 
 log = logging.getLogger(__name__)
@@ -112,7 +113,8 @@ def _stop_on_signals() -> threading.Event:
 def slowest_round(timing: Timing) -> timedelta:
     """Of a round in which every door is at its deadline, and every name resolves at once."""
     etcd = 2 * (timing.etcd_status_timeout + timing.etcd_read_timeout + timing.etcd_membership_timeout)
-    return CALLS_TO_AWS * (timing.aws_connect_timeout + timing.aws_read_timeout) + etcd + timing.etcd_stop_timeout
+    call = RETRY_WITHIN + timing.aws_connect_timeout + timing.aws_read_timeout
+    return CALLS_TO_AWS * call + etcd + timing.etcd_stop_timeout
 
 
 def _warn_of_an_impatient_watchdog(watchdog: timedelta | None, timing: Timing) -> None:

@@ -184,6 +184,11 @@ class Storage:
     bucket: str = required(_BUCKET, "acme-etcd", "the S3 bucket; it must honour conditional writes (If-None-Match)")
     prefix: str = setting(_PREFIX, "", "everything is written below PREFIX/CLUSTER/")
     kms_key_id: str = setting(_KMS_KEY, "", "encrypt with this KMS key; empty: the bucket's own default encryption")
+    encryption: str = setting(
+        Choice(("auto", "AES256", "aws:kms", "aws:kms:dsse")),
+        "auto",
+        "the encryption header of uploads, where a policy demands one; auto: aws:kms with kms_key_id, else none",
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -751,7 +756,7 @@ def _printable(text: str) -> str:
 
 
 def _contradictions(s: Settings) -> Iterator[Problem]:
-    for key, got, expected in (*_ports(s), *_timings(s), *_tls_files(s), *_names(s), *_login(s)):
+    for key, got, expected in (*_ports(s), *_timings(s), *_tls_files(s), *_names(s), *_encryption(s), *_login(s)):
         yield Problem(key, s.origins[key], got, expected)
 
 
@@ -759,6 +764,11 @@ def _names(s: Settings) -> Iterator[tuple[str, str, str]]:
     if bool(s.dns.zone_id) != bool(s.dns.name):
         missing, other = ("dns.name", "dns.zone_id") if s.dns.zone_id else ("dns.zone_id", "dns.name")
         yield missing, "nothing", f"a value, because {other} is set"
+
+
+def _encryption(s: Settings) -> Iterator[tuple[str, str, str]]:
+    if s.storage.kms_key_id and s.storage.encryption == "AES256":
+        yield "storage.encryption", '"AES256"', '"auto", or no storage.kms_key_id: AES256 uses no KMS key'
 
 
 def _login(s: Settings) -> Iterator[tuple[str, str, str]]:

@@ -36,6 +36,7 @@ from agent.world.etcd_launch import EtcdSettings, ServerTls
 from agent.world.etcd_restore import can_bump_revisions, restore_tool
 from agent.world.host import InstanceHost
 from agent.world.imds import Imds, endpoint_from
+from agent.world.retries import Retries
 from agent.world.root_volume import is_on_root_volume
 from agent.world.route53 import Route53
 from agent.world.routes import for_botocore, routes
@@ -224,8 +225,16 @@ def aws_of(settings: Settings, region: str, counting: Counting, family: Family =
     """
     timing = settings.timing
     os.environ.update(for_botocore(os.environ, routes(), family))
+    clock, encryption = SystemClock(), settings.storage.encryption
     try:
-        return Aws(region, timing.aws_connect_timeout, timing.aws_read_timeout, counting.aws_call)
+        return Aws(
+            region,
+            timing.aws_connect_timeout,
+            timing.aws_read_timeout,
+            counting.aws_call,
+            s3_retries=Retries(clock.sleep, clock.elapsed, clock.jitter),
+            s3_encryption="" if encryption == "auto" else encryption,
+        )
     except BotoCoreError as error:
         raise Refused(f"AWS's own settings (AWS_PROFILE, AWS_CONFIG_FILE): {error}", Ignorance.OURS) from error
 

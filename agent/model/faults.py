@@ -12,6 +12,9 @@ from __future__ import annotations
 
 from agent.model.known import Ignorance, Unknown
 
+ROLE_CANNOT_HELP = "no Allow in the instance role helps"
+"""Part of the message for a call that an explicit Deny, or a policy other than the role's, has denied."""
+
 
 class Trouble(Exception):
     """Whatever a door can raise. `str()` of it is one line for a person."""

@@ -1,9 +1,8 @@
-"""One session with AWS for all of its services: explicit timeouts, one request a call, every call counted.
+"""One session with AWS for all of its services: explicit timeouts, every request counted.
 
-House rules. Nothing is retried here but a read whose kept-alive connection the other side had closed: `agent.loop` is
-the retry, and a retried write would hide that its first answer was lost. The exception is bulk: one part of a
-snapshot that failed would cost the whole of it, and a part is idempotent (the same bytes under the same number), so
-botocore's standard retries stay on there, and whoever uploads looks at what S3 holds afterwards. The region is always
+Requests to S3 are repeated as `agent.world.retries` says. For other services `agent.loop` is the retry, but for a read
+whose kept-alive connection the other side had closed. Bulk transfers keep botocore's standard retries besides, for
+timeouts and broken connections: a part is idempotent, and an upload is verified afterwards. The region is always
 given: nothing of botocore's may go looking for one. Endpoints and credentials are found by botocore's own rules
 (`AWS_ENDPOINT_URL*`, environment, IMDS at `AWS_EC2_METADATA_SERVICE_ENDPOINT`).
 
@@ -17,6 +16,7 @@ import os
 from collections.abc import Callable, Mapping
 from copy import copy
 from datetime import timedelta
+from functools import partial
 from pathlib import Path
 from threading import Lock
 from time import perf_counter
@@ -40,6 +40,7 @@ from agent import bounded
 from agent.model.faults import Trouble
 from agent.model.limits import DOCUMENT
 from agent.world.aws_errors import AlreadyThere, Asked, NotFound, trouble
+from agent.world.retries import Retries, is_transient
 
 OnCall = Callable[[str, str, str, float], None]
 """Hears of every call: service, operation, result (`ok`, `not-found`, `exists` or an `Ignorance`) and its seconds."""
@@ -118,7 +119,10 @@ class _Descriptions(Loader):
 
 
 class Aws:
-    """Makes clients as they are needed, and calls. May be used from several threads."""
+    """Makes clients as they are needed, and calls. May be used from several threads.
+
+    `s3_encryption` is sent as `x-amz-server-side-encryption` with every upload; empty: only with a KMS key.
+    """
 
     def __init__(
         self,
@@ -126,6 +130,9 @@ class Aws:
         connect_timeout: timedelta = timedelta(seconds=2),
         read_timeout: timedelta = timedelta(seconds=5),
         on_call: OnCall = lambda *_: None,
+        *,
+        s3_retries: Retries | None = None,
+        s3_encryption: str = "",
     ) -> None:
         assert region, "a region is always given"
         core = botocore.session.Session()
@@ -133,6 +140,9 @@ class Aws:
         core.set_config_variable("metadata_service_num_attempts", 1)  # without credentials each call asks anew
         operators = filter(None, (core.get_config_variable("data_path") or "").split(os.pathsep))
         core.register_component("data_loader", _Descriptions([str(DESCRIPTIONS), *map(os.path.expanduser, operators)]))
+        for upload in ("PutObject", "CreateMultipartUpload") if s3_encryption else ():
+            core.register(f"before-parameter-build.s3.{upload}", partial(_encrypt, s3_encryption))
+        self._s3_retries = s3_retries
         self._session = boto3.Session(botocore_session=core, region_name=region)
         self._config = Config(
             region_name=region,
@@ -147,6 +157,11 @@ class Aws:
 
     def call(self, asked: Asked, **parameters: Any) -> Mapping[str, Any]:
         """The answer, with `Body` read to its end where there is one. Raises `Trouble`, never botocore's errors."""
+        if asked.service == "s3" and self._s3_retries is not None:
+            return self._s3_retries.call(partial(self._attempt, asked, parameters))
+        return self._attempt(asked, parameters)
+
+    def _attempt(self, asked: Asked, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
         started, result = perf_counter(), "ok"
         try:
             return self._answer(asked, parameters)
@@ -180,6 +195,8 @@ class Aws:
             client = self._new_client("s3", self._config.merge(bulk))
         client.meta.events.register("request-created.s3", _begin)
         client.meta.events.register("response-received.s3", self._count)
+        if self._s3_retries is not None:
+            client.meta.events.register_first("needs-retry.s3", partial(_pause_in_a_transfer, self._s3_retries))
         return client
 
     def _count(
@@ -214,6 +231,23 @@ class Aws:
             raise NoCredentialsError  # a client looks for them once, when it is made: this one would never have any
         make: Any = self._session.client
         return make(service, api_version=API_VERSIONS.get(service), config=config)
+
+
+def _encrypt(how: str, params: dict[str, Any], **_: object) -> None:
+    params["ServerSideEncryption"] = how
+
+
+def _pause_in_a_transfer(retries: Retries, response: Any, attempts: int, operation: Any, **_: object) -> float | None:
+    """Seconds until botocore sends this request again. None leaves the decision to its standard rules."""
+    if response is None:
+        return None
+    http, parsed = response
+    if http.status_code >= 300:
+        found = trouble(ClientError(parsed, operation.name), Asked("s3", operation.name))
+        if is_transient(found):
+            return retries.pause_in_a_transfer(attempts)
+    retries.answered()
+    return None
 
 
 def _begin(request: Any, **_: object) -> None:

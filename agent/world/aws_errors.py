@@ -21,7 +21,7 @@ from botocore import exceptions as aws
 from botocore.parsers import ResponseParserError
 from urllib3.exceptions import HTTPError
 
-from agent.model.faults import Refused, Trouble, Unavailable
+from agent.model.faults import ROLE_CANNOT_HELP, Refused, Trouble, Unavailable
 from agent.model.ids import InstanceId
 from agent.model.known import Ignorance
 from agent.world.permissions import ACTIONS, Need, need_of, need_of_action
@@ -80,6 +80,10 @@ WRONG_REGION = frozenset({"AuthorizationHeaderMalformed", "IllegalLocationConstr
 
 DENIED_FOR = re.compile(r"not authorized to perform: ((?:s3|kms):\w+)(?:.*?(arn:aws[\w-]*:(?:s3|kms):[^\s,\"]+))?")
 """AWS's "Access denied message examples" of S3: `User: … is not authorized to perform: ACTION on resource: "ARN" …`."""
+
+DENIED_BY = re.compile(r"explicit deny(?: in an? ([\w -]{1,40}? (?:policy|boundary)))?")
+NOT_ALLOWED_BY = re.compile(r"because no (?!identity-based)([\w -]{1,40}? (?:policy|boundary)) allows")
+"""How AWS names the kind of policy at fault. In both cases no statement that is added to the role helps."""
 
 ABSENT = frozenset(
     {
@@ -197,7 +201,7 @@ def _answered(error: aws.ClientError, asked: Asked) -> Trouble:
         hint = "check the instance role and this instance's clock"
         return Unavailable(Ignorance.OURS, f"{said} ({hint})")
     if code in DENIED:
-        return Refused(f"{asked} was denied: add {_statement(error, asked)} to the instance role ({_said(error)})")
+        return Refused(f"{asked} was denied: {_remedy(error, asked)} ({_said(error)})")
     if code == "InvalidObjectState":
         hint = "S3 has archived it; `aws s3api restore-object` makes it readable again"
         return Refused(f"{said}: {hint}", Ignorance.OURS)
@@ -245,6 +249,20 @@ def _code_of(error: aws.ClientError) -> tuple[str, int]:
 
 def _said(error: aws.ClientError) -> str:
     return f"{_code_of(error)[0]}: {_one_line(error.response.get('Error', {}).get('Message') or 'no message')}"
+
+
+def _remedy(error: aws.ClientError, asked: Asked) -> str:
+    """What ends this denial, by the whole message: the policy's kind comes last, after ARNs of any length."""
+    message = " ".join((error.response.get("Error", {}).get("Message") or "").split())
+    denied, not_allowed = DENIED_BY.search(message), NOT_ALLOWED_BY.search(message)
+    if not_allowed is not None:
+        return f"{ROLE_CANNOT_HELP}: the {not_allowed[1]} must allow {_statement(error, asked)}"
+    if denied is None:
+        return f"add {_statement(error, asked)} to the instance role"
+    remedy = f"{ROLE_CANNOT_HELP}: exempt the role from the explicit Deny in the {denied[1] or 'policy that has it'}"
+    if asked.action == "s3:PutObject":
+        return f"{remedy}; if that demands an encryption header, set storage.encryption or storage.kms_key_id"
+    return remedy
 
 
 def _statement(error: aws.ClientError, asked: Asked) -> str:

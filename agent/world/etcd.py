@@ -10,8 +10,7 @@ files are all that knows the library, so that another can take its place.
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
@@ -26,12 +25,16 @@ from agent.model.members import MemberEntry
 from agent.model.versions import Minor, dotted
 from agent.world import etcd_lazily as lib
 from agent.world.etcd_auth import Login, Tokens
-from agent.world.etcd_channels import Answer, Link, Links, Method, Request, TlsFiles, accepts
+from agent.world.etcd_channels import BATCH, Answer, Link, Links, Method, Request, TlsFiles
 from agent.world.etcd_errors import trouble
 from agent.world.etcd_metrics import leader_seen
 from agent.world.etcd_stream import pieces
+from agent.world.listeners import accepting
 
 T = TypeVar("T")
+
+BATCHES_WITHIN = 4
+"""Status deadlines after which no further batch begins, so that a round ends however many endpoints hang."""
 
 OnCall = Callable[[str, str, float], None]
 """Hears of every call: its method, its result (`ok`, `refused` or an `Ignorance`) and its seconds."""
@@ -85,8 +88,39 @@ class EtcdDoor:
         return self._status_from(endpoint, said)
 
     def statuses(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, MemberStatus | Unknown]:
-        """All at once, within one Status deadline."""
-        asked = {endpoint: _attempt(partial(self._ask_status, endpoint)) for endpoint in endpoints}
+        """Up to `BATCH` endpoints at once, within one Status deadline.
+
+        Of more, only those are asked that accept a connection, batch after batch: most instances of a large fleet run
+        no etcd, and each batch of silent ones would take a whole deadline.
+        """
+        if len(endpoints) <= BATCH:
+            return self._batch(endpoints, self._links.to)
+        known = [each for each in endpoints if self._links.is_open(each)]
+        others = [each for each in endpoints if each not in known]
+        there = _attempt(partial(accepting, others, self._deadlines.status))
+        said = self._batches(known if isinstance(there, Unknown) else [*known, *there])
+        silent = there if isinstance(there, Unknown) else Unknown(Ignorance.UNREACHABLE, "it accepts no connection")
+        return {each: said.get(each, silent) for each in endpoints}
+
+    def _batches(self, endpoints: Sequence[ClientUrl]) -> dict[ClientUrl, MemberStatus | Unknown]:
+        """Only the first batch keeps its channels: more would close those that other threads are using."""
+        end = perf_counter() + BATCHES_WITHIN * self._deadlines.status.total_seconds()
+        said = self._batch(endpoints[:BATCH], self._links.to)
+        for start in range(BATCH, len(endpoints), BATCH):
+            if perf_counter() > end:
+                late = Unknown(Ignorance.TIMEOUT, f"not asked: the {start} endpoints before it took too long")
+                return said | dict.fromkeys(endpoints[start:], late)
+            said |= self._batch_apart(endpoints[start : start + BATCH])
+        return said
+
+    def _batch_apart(self, endpoints: Sequence[ClientUrl]) -> dict[ClientUrl, MemberStatus | Unknown]:
+        with ExitStack() as links:
+            return self._batch(endpoints, lambda each: links.enter_context(closing(self._links.apart(each))))
+
+    def _batch(
+        self, endpoints: Sequence[ClientUrl], link_to: Callable[[ClientUrl], Link]
+    ) -> dict[ClientUrl, MemberStatus | Unknown]:
+        asked = {endpoint: _attempt(partial(self._ask_status, endpoint, link_to)) for endpoint in endpoints}
         return {
             endpoint: pending if isinstance(pending, Unknown) else _attempt(pending)
             for endpoint, pending in asked.items()
@@ -97,12 +131,7 @@ class EtcdDoor:
 
         So do some proxies, in everybody's name. They have no Status, which every etcd has.
         """
-        if not endpoints:
-            return frozenset()
-        with ThreadPoolExecutor(len(endpoints)) as pool:
-            accepted = pool.map(partial(accepts, within=self._deadlines.status), endpoints)
-            there = [each for each, yes in zip(endpoints, accepted, strict=True) if yes]
-        said = self.statuses(there).items()
+        said = self._batches(accepting(endpoints, self._deadlines.status)).items()
         return frozenset(each for each, what in said if isinstance(what, MemberStatus) or what.why != Ignorance.DENIED)
 
     def membership(self, endpoint: ClientUrl) -> Membership:
@@ -327,9 +356,9 @@ class EtcdDoor:
                 raise
         return send()
 
-    def _ask_status(self, endpoint: ClientUrl) -> Callable[[], MemberStatus]:
+    def _ask_status(self, endpoint: ClientUrl, link_to: Callable[[ClientUrl], Link]) -> Callable[[], MemberStatus]:
         """Send the question now; what is returned waits for the answer, and raises what `status` raises."""
-        link = self._links.to(endpoint)
+        link = link_to(endpoint)
         started, deadline, request = perf_counter(), self._deadlines.status, lib.wire.StatusRequest()
         known = self._tokens.metadata(endpoint)
         with _open(link):

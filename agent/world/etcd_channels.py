@@ -6,11 +6,9 @@ changed: gRPC reads them once. Which methods exist, and whose messages they spea
 
 from __future__ import annotations
 
-import socket
 import threading
 from collections import OrderedDict
 from dataclasses import dataclass
-from datetime import timedelta
 from pathlib import Path
 from typing import Any, Final, Generic, TypeVar
 from urllib.parse import urlsplit
@@ -45,8 +43,11 @@ OPTIONS: Final = (
     ("grpc.max_send_message_length", 64 * 1024),
 )
 
-MAX_CHANNELS: Final = 16
-"""More than the members of one cluster; the one unused for longest is closed, so that the dead do not pile up."""
+BATCH: Final = 16
+"""Endpoints that are asked at once: more than the members of one cluster."""
+
+MAX_CHANNELS: Final = BATCH + 4
+"""A batch, and what other threads use; the one unused for longest is closed, so that the dead do not pile up."""
 
 DEFAULT_PORT: Final = 2379
 
@@ -162,6 +163,10 @@ class Links:
                 self._open.popitem(last=False)[1].close()
             return link
 
+    def is_open(self, endpoint: ClientUrl) -> bool:
+        with self._lock:
+            return endpoint in self._open
+
     def apart(self, endpoint: ClientUrl) -> Link:
         """A channel that nobody else uses, for a call that outlasts the others. Whoever asks for it closes it."""
         with self._lock:
@@ -195,17 +200,8 @@ def _opened(endpoint: ClientUrl, tls: TlsFiles | None) -> Link:
         raise Unavailable(Ignorance.OURS, f"TLS files: {error}") from error
 
 
-def accepts(endpoint: ClientUrl, within: timedelta) -> bool:
-    """Whether anybody takes a connection there; nothing is said."""
-    url = urlsplit(endpoint)
-    try:
-        socket.create_connection((url.hostname, url.port or DEFAULT_PORT), within.total_seconds()).close()
-    except OSError:
-        return False
-    return True
-
-
-def _address_of(endpoint: ClientUrl) -> dict[str, str | int]:
+def host_and_port(endpoint: ClientUrl) -> tuple[str, int]:
+    """Unavailable where the endpoint is no URL."""
     try:
         url = urlsplit(endpoint)
         host, port = url.hostname, url.port or DEFAULT_PORT
@@ -213,6 +209,11 @@ def _address_of(endpoint: ClientUrl) -> dict[str, str | int]:
         host, port = None, DEFAULT_PORT
     if host is None:
         raise Unavailable(Ignorance.MALFORMED, f"{endpoint!r} is no URL of an etcd client port")
+    return host, port
+
+
+def _address_of(endpoint: ClientUrl) -> dict[str, str | int]:
+    host, port = host_and_port(endpoint)
     return {"host": f"[{host}]" if ":" in host else host, "port": port}
 
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 from itertools import islice
 from typing import Any, TypeVar
 
-from agent.model.faults import Refused, Unavailable
+from agent.model.faults import ROLE_CANNOT_HELP, Refused, Unavailable
 from agent.model.fleet import Group, why_uncounted
 from agent.model.hazards import GroupSettings, Range, Refresh, Seen, StatusCheck, own_tag
 from agent.model.known import Ignorance, Unknown
@@ -237,7 +237,8 @@ def _known(read: Callable[[], T]) -> T | Unknown:
 def _permitted(read: Callable[[], T]) -> T | Unknown:
     """What only the statement SeeHazards allows. A role without it is told so once, not for each call."""
     found = _known(read)
-    return NOT_PERMITTED if isinstance(found, Unknown) and found.why is Ignorance.DENIED else found
+    lacking = isinstance(found, Unknown) and found.why is Ignorance.DENIED and ROLE_CANNOT_HELP not in found.detail
+    return NOT_PERMITTED if lacking else found
 
 
 def _items(aws: Aws, asked: Asked, answer: str, **parameters: object) -> Iterator[Mapping[str, Any]]:

@@ -20,6 +20,7 @@ from tests.simulation.door_etcd import SimEtcd
 from tests.simulation.door_host import SimHost, SimWorkshop
 from tests.simulation.doors import SimClock, SimCloud, SimDns, SimMetadata, SimTargets
 from tests.simulation.machines import Crash, Machine
+from tests.simulation.s3_requests import S3Requests
 
 if TYPE_CHECKING:
     from tests.simulation.sim import Sim
@@ -64,6 +65,7 @@ class Agent:
         self._open_doors()
 
     def _open_doors(self) -> None:
+        self.s3 = S3Requests(self)
         self.workshop = SimWorkshop(self)
         here = SimMetadata(self), self.cloud, SimBucket(self), SimEtcd(self), SimHost(self), self.workshop
         certificates = SimCertificates(self) if self.sim.certified else None
@@ -92,6 +94,7 @@ class Agent:
     def step(self) -> None:
         """One step of the task that is under way."""
         self._unless_it_dies(self.workshop.step)
+        self.workshop.due += self.s3.take_pauses()
 
     def _unless_it_dies(self, live: Callable[[], None]) -> None:
         self.sim.in_turn.append(self)
@@ -114,7 +117,7 @@ class Agent:
         self.effects, began = 0, self.sim.now
         self.last = play(self.world, self.world.metadata.me(), self.memory, self.policy)
         self.memory = self.last.memory
-        self.wakes_at = self.sim.now + self.last.pause * (1 + self.sim.random.random() / 4)
+        self.wakes_at = self.sim.now + self.last.pause * (1 + self.sim.random.random() / 4) + self.s3.take_pauses()
         decision, result = self.last.decision, self.last.result
         self.sim.tell(
             f"{self.name} {decision.rule}: {type(decision.action).__name__}"

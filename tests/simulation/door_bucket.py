@@ -30,6 +30,15 @@ report_of, manifest_of = lru_cache(512)(Report.from_json), lru_cache(512)(Manife
 class SimBucket(Door):
     name = "s3"
 
+    def read(self) -> None:
+        self.agent.s3.call()
+        super().read()
+
+    def write(self, effect: Callable[[], None]) -> None:
+        self.agent.s3.call()
+        self.agent.s3.wait()
+        super().write(effect)
+
     def _once(
         self,
         key: str,
@@ -77,14 +86,21 @@ class SimBucket(Door):
         self.read()
         return [key for key in sorted(self.agent.objects) if key.startswith(prefix) and "/" not in key[len(prefix) :]]
 
-    def _below(self, prefix: str, parse: Callable[[str], T]) -> list[tuple[str, T, datetime]]:
-        found = [(key, *self.agent.objects[key]) for key in self._right_below(prefix) if key.endswith(".json")]
-        return [(key, _parsed(key, text, parse), at) for key, text, at in found]
+    def _below(self, prefix: str, parse: Callable[[str], T]) -> list[tuple[str, T, float]]:
+        """Each document with its age when it was read, by a request of its own."""
+        found = []
+        for key in [each for each in self._right_below(prefix) if each.endswith(".json")]:
+            self.agent.s3.call()
+            if key in self.agent.objects:
+                text, at = self.agent.objects[key]
+                found.append((key, _parsed(key, text, parse), self._age(at)))
+        return found
 
     def _age(self, at: datetime) -> float:
         return (self.sim.now - at).total_seconds()
 
     def verdict(self) -> BucketVerdict:
+        self.agent.s3.call(2)  # the probe, twice; then the lifecycle rules
         self.read()
         return BucketSound() if self.sim.honours_preconditions else BucketUnsound("ignores them", "use S3")
 
@@ -148,7 +164,7 @@ class SimBucket(Door):
 
     def reports(self, generation: GenerationNumber) -> tuple[FiledReport, ...]:
         found = self._below(f"assembly/{generation:06d}/", report_of)
-        return tuple(FiledReport(_signed(key, each, each.instance), self._age(at)) for key, each, at in found)
+        return tuple(FiledReport(_signed(key, each, each.instance), age) for key, each, age in found)
 
     def file_report(self, generation: GenerationNumber, report: Report) -> None:
         key = f"assembly/{generation:06d}/{report.instance}.json"
@@ -188,6 +204,7 @@ class SimBucket(Door):
             for key in (key for name in names for key in (name.manifest_key, name.data_key, name.bad_key)):
                 self.agent.objects.pop(key, None)
 
+        self.agent.s3.call(3 * len(names) - 1)  # one request for each object
         self.write(effect)
 
     def last_drill(self) -> DrillRecord | None:

@@ -205,11 +205,12 @@ class SimWorkshop(Door):
         return self.agent.world.clock.now()
 
     def _pause(self) -> float:
-        return self.sim.random.uniform(0.1, 3)
+        return self.sim.random.uniform(0.1, self.sim.longest_step)
 
     # ---- the bucket, as a task meets it
 
     def _get(self, key: str) -> str | None:
+        self.agent.s3.transfer(2)  # its size, then one range
         self._weather_at("s3")
         if key in self.sim.archived:
             raise Unavailable(Ignorance.OURS, f"{key}: InvalidObjectState")
@@ -217,6 +218,7 @@ class SimWorkshop(Door):
         return None if found is None else found[0]
 
     def _put(self, key: str, text: str) -> None:
+        self.agent.s3.transfer(4)  # at most: begin, two parts, complete
         self._weather_at("s3")
         if key in self.sim.objects:
             raise Unavailable(Ignorance.FAILED, f"{key} exists")
@@ -349,6 +351,7 @@ class SimWorkshop(Door):
         manifest = Manifest.from_json(text)
         result = DrillResult.PASSED if data == manifest.sha256 else DrillResult.FAILED
         record = DrillRecord(name, self.agent.name, result, "", 1.0)
+        self.agent.s3.call()
         self._weather_at("s3")
         self.sim.objects[record.key] = (record.to_json(), self.sim.now)
         return manifest

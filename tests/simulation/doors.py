@@ -35,6 +35,7 @@ class Faults:
     garbled: set[str] = field(default_factory=set)  # doors whose answers make no sense
     throttled: set[str] = field(default_factory=set)  # doors that want to be asked less often, most of the time
     flaky: float = 0.0  # reads that fail, the own disk's apart
+    s3_fails: float = 0.0  # single requests that S3 answers with 503; the agent retries them (`s3_requests`)
     lost_replies: float = 0.0  # writes that land and whose answer is lost
     late: float = 0.0  # writes that nobody waits for any more when they land
     storms: float = 0.0  # writes to others that do not land and say so unclearly (503, 409)

@@ -99,6 +99,7 @@ class Sim:
         self.honours_preconditions = True
         self.held_since: datetime | None = None
         self.partitions = 0
+        self.longest_step = 3.0  # seconds, of a task: how large the database is
         self.story: list[str] = []
         self.weather: Callable[[], Faults] = Faults  # what every new agent meets
         self.planned = 0

@@ -7,7 +7,9 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from agent.doctor.finding import Finding, failure, ok, unknown, warning
+from agent.doctor.judging.permissions import remedy_for
 from agent.model.cluster import voter_target
+from agent.model.faults import ROLE_CANNOT_HELP
 from agent.model.fleet import Fleet, Group
 from agent.model.known import Ignorance, Unknown
 from agent.model.observation import Me
@@ -96,6 +98,7 @@ def _fleet(seen: DiscoverySeen) -> Iterator[Finding]:
                 "give this instance the tags of discovery.tags through its group (PropagateAtLaunch), or set them right"
             )
             denied = "allow the statements SeeInstances and SeeGroups of `iam-policy`"
+            denied = remedy_for(why) if ROLE_CANNOT_HELP in why.detail else denied
             yield failure(check, f"by {by}: {why.detail}", said, denied if why.why is Ignorance.DENIED else fix)
         else:
             yield unknown(check, why, said, "mend that, and run the doctor again")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from agent.doctor.finding import Finding, Level, ok, unknown
+from agent.doctor.judging.permissions import remedy_for
 from agent.model.hazards import Seen, by_reason, found, unread
 from agent.model.known import Ignorance, Unknown
 
@@ -28,6 +29,5 @@ def judge(seen: Seen | Unknown) -> Iterator[Finding]:
 
 
 def _unread(what: str, why: Unknown) -> Finding:
-    denied = "add the statement to the instance role: `etcd-asg-agent iam-policy` prints all of them"
-    fix = denied if why.why is Ignorance.DENIED else "mend that, and run the doctor again"
+    fix = remedy_for(why) if why.why is Ignorance.DENIED else "mend that, and run the doctor again"
     return unknown("hazards-unknown", f"could not look at {what}: {why.detail or why.why}", OVERLOOKED, fix)

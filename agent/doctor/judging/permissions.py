@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from agent.doctor.finding import Finding, failure, ok, unknown, warning
+from agent.model.faults import ROLE_CANNOT_HELP
 from agent.model.known import Ignorance, Unknown
 
 
@@ -26,6 +27,13 @@ class Trial:
     """Needed by programs of the image, which older images do not have."""
 
 
+def remedy_for(denied: Unknown) -> str:
+    """What to do about a call that AWS denied."""
+    if ROLE_CANNOT_HELP in denied.detail:
+        return "change the policy that the finding names, or meet its condition (docs/security.md)"
+    return "add the statement to the instance role: `etcd-asg-agent iam-policy` prints all of them"
+
+
 def judge(trials: Sequence[Trial]) -> Iterator[Finding]:
     allowed = [each.sid for each in trials if each.outcome is Outcome.ALLOWED]
     if allowed:
@@ -33,7 +41,7 @@ def judge(trials: Sequence[Trial]) -> Iterator[Finding]:
     unknowns = [(each, each.outcome) for each in trials if isinstance(each.outcome, Unknown)]
     for trial, why in unknowns:
         if why.why is Ignorance.DENIED:
-            fix = "add the statement to the instance role: `etcd-asg-agent iam-policy` prints all of them"
+            fix = remedy_for(why)
             if trial.by_the_image:
                 said = f"instances of an image that needs it do not start etcd: {trial.what_for}"
                 yield warning(f"permission-{trial.sid}", why.detail, said, fix)

@@ -1,0 +1,77 @@
+"""More endpoints than there are channels: each is asked, in bounded time and without a thread for each."""
+
+from __future__ import annotations
+
+import socket
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from datetime import timedelta
+
+import pytest
+
+from agent.model.cluster import MemberStatus
+from agent.model.ids import ClientUrl
+from agent.world.etcd import BATCHES_WITHIN, Deadlines, EtcdDoor
+from agent.world.etcd_channels import BATCH
+from agent.world.etcd_library import grpc, wire
+
+PATIENT = Deadlines(status=timedelta(seconds=30))
+
+
+@pytest.fixture
+def answering() -> Iterator[list[ClientUrl]]:
+    """40 ports that answer Status."""
+    said = wire.StatusResponse(header=wire.ResponseHeader(cluster_id=1, member_id=1)).SerializeToString()
+    methods: dict[str, grpc.RpcMethodHandler[bytes, bytes]] = {
+        "Status": grpc.unary_unary_rpc_method_handler(lambda *_: said)
+    }
+    with ThreadPoolExecutor(1) as pool:
+        server = grpc.server(
+            pool,
+            [grpc.method_handlers_generic_handler("etcdserverpb.Maintenance", methods)],
+            options=[("grpc.so_reuseport", 0)],
+        )
+        urls = [ClientUrl(f"http://127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}") for _ in range(40)]
+        server.start()
+        yield urls
+        server.stop(0).wait()
+
+
+def ports(stack: ExitStack, count: int, *, accept: bool) -> list[ClientUrl]:
+    """Ports that refuse a connection, or accept it and say nothing."""
+    sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
+    for each in sockets:
+        each.bind(("127.0.0.1", 0))
+        if accept:
+            each.listen()
+    return [ClientUrl(f"http://127.0.0.1:{each.getsockname()[1]}") for each in sockets]
+
+
+def test_each_of_300_endpoints_is_asked(answering: list[ClientUrl]) -> None:
+    with ExitStack() as stack, closing(EtcdDoor(deadlines=PATIENT)) as door:
+        urls = [*answering[:20], *ports(stack, 260, accept=False), *answering[20:]]
+        for _ in range(2):
+            said = door.statuses(urls)
+            assert list(said) == urls
+            assert [url for url in urls if isinstance(said[url], MemberStatus)] == answering
+        assert door.listening(urls) == set(answering)
+
+
+def test_looking_for_listeners_starts_no_thread() -> None:
+    started = set[str]()
+    with ExitStack() as stack, closing(EtcdDoor(deadlines=PATIENT)) as door:
+        stack.callback(threading.setprofile, threading.getprofile())
+        threading.setprofile(lambda *_: started.add(threading.current_thread().name))
+        assert not door.listening(ports(stack, 300, accept=False))
+    assert not started
+
+
+def test_endpoints_that_hang_take_a_bounded_number_of_deadlines_and_count_as_listeners() -> None:
+    asked: list[object] = []
+    door = EtcdDoor(deadlines=Deadlines(status=timedelta(seconds=0.1)), on_call=lambda *call: asked.append(call))
+    with ExitStack() as stack, closing(door):
+        urls = ports(stack, 10 * BATCH, accept=True)
+        assert door.listening(urls) == set(urls)
+    assert BATCH <= len(asked) <= (BATCHES_WITHIN + 1) * BATCH

@@ -1,0 +1,68 @@
+"""Single requests to S3, of which `Faults.s3_fails` are answered with 503. The product's retry policy repeats them.
+
+Every other fault of a simulated door stands for a call's outcome after its retries.
+
+Pauses are added up. They pass before the round's write to S3, or else before the next round or step of a task. Rounds
+nest on one stack: if each pause passed at once, an agent would wait for the pauses of all others, too.
+"""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from typing import TYPE_CHECKING
+
+from agent.model.faults import Unavailable
+from agent.model.known import Ignorance
+from agent.world.retries import Retries
+
+if TYPE_CHECKING:
+    from tests.simulation.agents import Agent
+
+
+class S3Requests:
+    """Those of one agent's process. Each method returns once S3 has accepted the requests, or raises Unavailable."""
+
+    def __init__(self, agent: Agent) -> None:
+        self._agent, self._sim = agent, agent.sim
+        self._paused = timedelta(0)
+        self._retries = Retries(self._pause, lambda: self._paused / timedelta(seconds=1), self._sim.random.random)
+
+    def call(self, requests: int = 1) -> None:
+        """As `Aws.call` makes them."""
+        for _ in range(requests if self._agent.faults.s3_fails else 0):
+            self._retries.call(self._attempt)
+
+    def transfer(self, requests: int) -> None:
+        """As the client for snapshots makes them."""
+        for _ in range(requests if self._agent.faults.s3_fails else 0):
+            self._transfer(1)
+
+    def _transfer(self, attempt: int) -> None:
+        try:
+            self._attempt()
+        except Unavailable:
+            seconds = self._retries.pause_in_a_transfer(attempt)
+            if seconds is None:
+                raise
+            self._pause(timedelta(seconds=seconds))
+            self._transfer(attempt + 1)
+        else:
+            self._retries.answered()
+
+    def _attempt(self) -> None:
+        if self._sim.random.random() < self._agent.faults.s3_fails:
+            self._agent.calls["s3-503"] += 1
+            raise Unavailable(Ignorance.THROTTLED, "s3: 503 SlowDown")
+
+    def _pause(self, duration: timedelta) -> None:
+        self._paused += duration
+
+    def wait(self) -> None:
+        """Before a write: the pauses so far pass now, so that it lands as late, and on facts as old, as it would."""
+        if self._paused and self._sim.can_go_on:
+            self._sim.go_on_without(self._agent, self.take_pauses().total_seconds())
+
+    def take_pauses(self) -> timedelta:
+        """The time of the pauses that have not passed yet; the caller lets it pass."""
+        paused, self._paused = self._paused, timedelta(0)
+        return paused
