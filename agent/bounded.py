@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import errno
 import os
+import stat
 from contextlib import closing
 from pathlib import Path
 from typing import Protocol
@@ -20,11 +22,11 @@ class Stream(Protocol):
     def close(self) -> None: ...
 
 
-def beginning(stream: Stream, limit: Limit, piece_bytes: int = PIECE_BYTES) -> bytes:
+def beginning(stream: Stream, limit: Limit) -> bytes:
     """Read to the end or to one byte over the limit, whichever comes first, and close the stream."""
     pieces, left = [], limit.most + 1
     with closing(stream):
-        while left > 0 and (piece := stream.read(min(left, piece_bytes))):
+        while left > 0 and (piece := stream.read(min(left, PIECE_BYTES))):
             pieces.append(piece)
             left -= len(piece)
     return b"".join(pieces)
@@ -32,9 +34,16 @@ def beginning(stream: Stream, limit: Limit, piece_bytes: int = PIECE_BYTES) -> b
 
 def file(path: Path, limit: Limit) -> bytes:
     """The content of a file, a device or a pipe. Raises OSError or OverLimit."""
-    with path.open("rb", buffering=0) as stream:
-        size = os.fstat(stream.fileno()).st_size
-        limit.check(size)
-        content = beginning(stream, limit, max(size, PIECE_BYTES))  # a file in one piece, which join does not copy
+    content = beginning(path.open("rb", buffering=0), limit)
     limit.check(len(content))
     return content
+
+
+def checked(path: Path, limit: Limit) -> os.stat_result:
+    """The status of a file that is about to be read whole. Raises OSError unless it is regular and within the limit."""
+    found = path.stat()
+    if not stat.S_ISREG(found.st_mode):
+        raise OSError(errno.EINVAL, "not a regular file", str(path))
+    if found.st_size > limit.most:
+        raise OSError(errno.EFBIG, str(limit.exceeded()), str(path))
+    return found

@@ -38,6 +38,22 @@ class Limit:
 DOCUMENT = Limit("a stored document", 4 * MIB)
 NESTING = Limit("nesting", 32, "levels")
 FREE_TEXT = Limit("free text in a document", 4096, "characters")
+LOG_TEXT = Limit("one text in the log or in /status", 16384, "characters")
+
+SETTINGS_FILE = Limit("the settings file", 256 * KIB)
+SETTINGS_KEYS = Limit("sections and settings in the file", 500, "keys")
+PEM_FILE = Limit("a certificate or key file", MIB)
+PASSWORD = Limit("a password", KIB)
+
+IMDS_ANSWER = Limit("an answer of IMDS", 64 * KIB)
+ETCD_METRICS = Limit("etcd's metrics", 8 * MIB)
+AGENT_STATUS = Limit("an agent's /status", 16 * MIB)
+RAFT_FILE = Limit("a file or a record of the raft log", GIB)
+ETCD_LOG = Limit("etcd.log", 16 * MIB)
+
+HTTP_CONNECTIONS = Limit("clients of the agent's port", 256, "connections")
+HTTP_REQUEST = Limit("a request with its headers", 64 * KIB)
+HTTP_TIME = Limit("a connection to the agent's port", 10, "seconds")
 
 
 def clipped(text: str, most: int = FREE_TEXT.most) -> str:

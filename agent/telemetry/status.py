@@ -1,22 +1,28 @@
 """The agent's face over HTTP: /metrics, /livez, /readyz, /status, and / for people.
 
-House rules: only GET and HEAD, nothing here changes anything; every answer is made from callables that were handed in,
-and a callable that fails is a 500 on its own page, never the end of the server; everything on the page is escaped.
+Only GET, HEAD and OPTIONS are answered, and nothing here changes anything. Every answer is made from callables that
+were handed in; one that fails is a 500 on its own page. Sockets and threads are in `connections`.
 """
 
 import errno
 import json
 import logging
+import socket
 import ssl
 import threading
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from http import HTTPStatus
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
+from io import BytesIO
 from pathlib import Path
-from socket import AF_INET, AF_INET6, SO_REUSEADDR, SOL_SOCKET
-from typing import Any, Self
+from time import perf_counter
+from typing import Self
 
+from agent import bounded
+from agent.model.limits import HTTP_TIME, PEM_FILE
+from agent.telemetry.connections import Connections, Render
 from agent.telemetry.log import facts
 from agent.telemetry.page import page
 from agent.telemetry.plain import plain
@@ -26,8 +32,7 @@ log = logging.getLogger(__name__)
 Verdict = tuple[bool, str]
 """Yes or no, and why in a line."""
 
-_MOST_AT_ONCE = 16
-_REQUEST_SECONDS = 5
+_HEALTH_CHECKS = ("/livez", "/readyz")
 
 
 class CannotListen(Exception):
@@ -65,18 +70,16 @@ class ServerFiles:
         self._cert, self._key = cert, key
         self._stamp: object = None
         self._context: ssl.SSLContext | None = None
-        self._lock = threading.Lock()
 
-    def secured(self, connection: Any) -> ssl.SSLSocket:
-        """The same connection after its handshake. Raises OSError, with files that cannot be read or used, too."""
-        with self._lock:
-            stamp = [(seen.st_mtime_ns, seen.st_ino) for seen in (self._cert.stat(), self._key.stat())]
-            if self._context is None or stamp != self._stamp:
-                context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-                context.load_cert_chain(self._cert, self._key)
-                self._context, self._stamp = context, stamp
-            context = self._context
-        return context.wrap_socket(connection, server_side=True)
+    def secured(self, connection: socket.socket) -> ssl.SSLSocket:
+        """The connection with TLS, before its handshake. Raises OSError if the files cannot be read or used."""
+        files = [bounded.checked(path, PEM_FILE) for path in (self._cert, self._key)]
+        stamp = [(seen.st_mtime_ns, seen.st_ino) for seen in files]
+        if self._context is None or stamp != self._stamp:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(self._cert, self._key, password=b"")  # or OpenSSL would prompt for one
+            self._context, self._stamp = context, stamp
+        return self._context.wrap_socket(connection, server_side=True, do_handshake_on_connect=False)
 
 
 class Pulse:
@@ -100,29 +103,35 @@ class Pulse:
 class StatusServer:
     """Serves until `stop`. The socket is bound at once, so that a bad address is known at the start."""
 
-    def __init__(self, host: str, port: int, sources: Sources, tls: ServerFiles | None = None) -> None:
+    def __init__(
+        self,
+        host: str,
+        port: int,
+        sources: Sources,
+        tls: ServerFiles | None = None,
+        elapsed: Callable[[], float] = perf_counter,
+    ) -> None:
         """Raises CannotListen. Port 0 takes a free one: see `port`."""
         try:
-            self._server = _Server(host, port, sources, tls)
+            listener = _listen(host, port)
         except OSError as error:
             reason = error.strerror or str(error)
             said = f"cannot listen on {host} port {port} (http.listen): {reason}"
             raise CannotListen(said, in_use=error.errno == errno.EADDRINUSE) from error
-        self._thread = threading.Thread(target=self._server.serve_forever, name="status", daemon=True)
-
-    @property
-    def port(self) -> int:
-        return int(self._server.server_address[1])
+        self.port: int = listener.getsockname()[1]
+        secured = (lambda connection: connection) if tls is None else tls.secured
+        self._connections = Connections(listener, partial(_respond, sources), secured, elapsed)
+        self._thread = threading.Thread(target=self._connections.serve, name="status", daemon=True)
 
     def start(self) -> None:
         self._thread.start()
 
     def stop(self) -> None:
-        """Close the socket; requests under way end with the process."""
+        """Close the port and every connection."""
+        self._connections.stop()
         if self._thread.is_alive():
-            self._server.shutdown()
-            self._thread.join(_REQUEST_SECONDS)
-        self._server.server_close()
+            self._thread.join(HTTP_TIME.most)
+        self._connections.close()
 
     def __enter__(self) -> Self:
         self.start()
@@ -132,80 +141,64 @@ class StatusServer:
         self.stop()
 
 
-class _Server(ThreadingHTTPServer):
-    daemon_threads = True
-    block_on_close = False
+def _listen(host: str, port: int) -> socket.socket:
+    listener = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
+    try:
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        listener.bind((host, port))
+        listener.listen(socket.SOMAXCONN)
+    except OSError:
+        listener.close()
+        raise
+    return listener
 
-    def __init__(self, host: str, port: int, sources: Sources, tls: ServerFiles | None) -> None:
-        self.address_family = AF_INET6 if ":" in host else AF_INET
-        self.sources = sources
-        self._tls = tls
-        self._places = threading.BoundedSemaphore(_MOST_AT_ONCE)
-        super().__init__((host, port), _Handler)
 
-    def process_request(self, request: Any, client_address: Any) -> None:
-        """One thread a request, but never more than a few: a flood must not eat the agent's memory."""
-        if not self._places.acquire(blocking=False):
-            self.shutdown_request(request)
-            return
-        try:
-            super().process_request(request, client_address)
-        except BaseException:  # no thread can be had: nobody else would give the place back
-            self._places.release()
-            raise
+def _respond(sources: Sources, request: bytes) -> bytes | Render:
+    """The answer to a health check at once; any other is rendered later."""
+    words = request.partition(b"\n")[0].decode("latin-1").split()
+    render = _Handler(sources, request).render
+    return render() if len(words) > 1 and _route(words[1]) in _HEALTH_CHECKS else render
 
-    def process_request_thread(self, request: Any, client_address: Any) -> None:
-        try:
-            super().process_request_thread(self._secured(request), client_address)
-        except OSError:  # no TLS came about
-            self.handle_error(request, client_address)
-            self.shutdown_request(request)
-        finally:
-            self._places.release()
 
-    def _secured(self, request: Any) -> Any:
-        """The handshake is on the request's own thread: one that never ends it keeps nobody else waiting."""
-        if self._tls is None:
-            return request
-        request.settimeout(_REQUEST_SECONDS)
-        return self._tls.secured(request)
-
-    def handle_error(self, request: Any, client_address: Any) -> None:  # noqa: ARG002 - the base class's signature
-        """Somebody hung up or sent nonsense: theirs to mend."""
-        log.debug("status request broke off", extra=facts(client=client_address))
-
-    def server_bind(self) -> None:
-        """Without the look-up of our own name, which asks DNS and can hang for seconds."""
-        self.socket.setsockopt(*_REUSE)
-        self.socket.bind(self.server_address)
-        self.server_address = self.socket.getsockname()
-        self.server_name, self.server_port = str(self.server_address[0]), int(self.server_address[1])
+def _route(target: str) -> str:
+    return target.partition("?")[0].rstrip("/") or "/"
 
 
 class _Handler(BaseHTTPRequestHandler):
-    server: _Server
-    timeout = _REQUEST_SECONDS
+    """http.server's parser and writer, on bytes in memory instead of a socket."""
+
     server_version = "etcd-asg-agent"
     sys_version = ""
 
+    def __init__(self, sources: Sources, request: bytes) -> None:
+        self._sources = sources
+        self.rfile = BytesIO(request)
+
+    def render(self) -> bytes:
+        self.wfile = answer = BytesIO()
+        self.handle_one_request()
+        return answer.getvalue()
+
     def do_GET(self) -> None:
-        answer = _ANSWERS.get(self.path.partition("?")[0])
+        answer = _ANSWERS.get(_route(self.path))
         if answer is None:
             self._send(HTTPStatus.NOT_FOUND, f"not found; there is {', '.join(_ANSWERS)}\n".encode(), _TEXT)
             return
         try:
-            status, body, kind = answer(self.server.sources)
+            status, body, kind = answer(self._sources)
         except Exception:  # a bug in what is shown must not take down what shows it
-            log.exception("status page failed", extra=facts(path=self.path.partition("?")[0]))
+            log.exception("status page failed", extra=facts(path=_route(self.path)))
             status, body, kind = HTTPStatus.INTERNAL_SERVER_ERROR, b"this page failed: see the agent's log\n", _TEXT
         self._send(status, body, kind)
 
-    do_HEAD = do_GET  # noqa: N815 - http.server looks methods up by these names
+    # HAProxy checks health with OPTIONS by default, so it gets GET's status.
+    do_HEAD = do_OPTIONS = do_GET  # noqa: N815 - http.server looks methods up by these names
 
     def _send(self, status: HTTPStatus, body: bytes, kind: str) -> None:
         self.send_response(status)
         self.send_header("Content-Type", kind)
         self.send_header("Content-Length", str(len(body)))
+        self.send_header("Allow", "GET, HEAD, OPTIONS")
         self.send_header("Cache-Control", "no-store")
         self.send_header("X-Content-Type-Options", "nosniff")
         self.send_header(
@@ -219,7 +212,6 @@ class _Handler(BaseHTTPRequestHandler):
         """Health checks come every few seconds: nobody wants to read about them."""
 
 
-_REUSE = (SOL_SOCKET, SO_REUSEADDR, 1)
 _TEXT = "text/plain; charset=utf-8"
 _Answer = tuple[HTTPStatus, bytes, str]
 

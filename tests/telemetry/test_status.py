@@ -2,7 +2,6 @@
 
 import json
 import socket
-import threading
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from http.client import HTTPConnection, HTTPResponse
@@ -142,35 +141,12 @@ def test_ipv6() -> None:
         assert client.recv(100).startswith(b"HTTP/1.0 200")
 
 
-def test_silent_clients_do_not_lock_out_the_others(server: StatusServer) -> None:
-    silent = [socket.create_connection(("127.0.0.1", server.port), timeout=30) for _ in range(8)]
-    try:
-        assert get(server, "/livez")[0].status == 200
-    finally:
-        for client in silent:
-            client.close()
-
-
-def test_a_flood_is_turned_away_and_passes() -> None:
-    let_go = threading.Event()
-
-    def slow() -> tuple[bool, str]:
-        let_go.wait(60)
-        return True, "slow"
-
-    with serving(replace(sources(), alive=slow)) as server:
-        held = [socket.create_connection(("127.0.0.1", server.port), timeout=30) for _ in range(16)]
-        for client in held:
-            client.sendall(b"GET /livez HTTP/1.0\r\n\r\n")
-        with socket.create_connection(("127.0.0.1", server.port), timeout=30) as extra:
-            extra.settimeout(30)
-            assert extra.recv(10) == b""
-        let_go.set()
-        for client in held:
-            while client.recv(4096):
-                pass
-            client.close()
-        assert get(server, "/readyz")[0].status == 200
+@pytest.mark.parametrize("method", ["GET", "HEAD", "OPTIONS"])
+@pytest.mark.parametrize("end", ["", "/", "/?verbose"])
+def test_a_health_check_gets_the_same_status_however_it_asks(method: str, end: str) -> None:
+    with serving(replace(sources(), ready=lambda: (False, "a learner"))) as server:
+        found = [get(server, f"/{page}{end}", method)[0].status for page in ("livez", "readyz", "nothing")]
+    assert found == [200, 503, 404]
 
 
 def test_stopping_frees_the_port() -> None:

@@ -1,0 +1,195 @@
+"""Serves one HTTP request on each connection, with two threads however many clients there are.
+
+One thread does all socket work, TLS handshakes included, and never waits for a client. The other renders the answers
+that take time, so that health checks do not queue behind them. When all places are taken, a new connection replaces the
+oldest one of the address that has the most.
+
+The standard library's servers do not fit: http.server needs a thread for each client, and asyncio a buffer of 256 KiB
+for each TLS connection.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+import selectors
+import socket
+import ssl
+import threading
+from collections import Counter
+from collections.abc import Callable, Generator
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import TypeVar
+
+from agent.model.limits import HTTP_CONNECTIONS, HTTP_REQUEST, HTTP_TIME
+from agent.telemetry.log import facts
+
+log = logging.getLogger(__name__)
+
+T = TypeVar("T")
+Render = Callable[[], bytes]
+Steps = Generator[int | Render, bytes, T]
+"""Yields what it waits for: an event of its socket, or a rendering, whose result it is sent."""
+
+END_OF_HEADERS = re.compile(rb"\n\r?\n")
+TOO_LARGE = b"HTTP/1.0 431 Request Header Fields Too Large\r\nContent-Length: 0\r\n\r\n"
+PAUSE_SECONDS = 0.05
+
+
+@dataclass(slots=True, eq=False)
+class _Client:
+    socket: socket.socket
+    address: str
+    deadline: float
+    steps: Steps[None]
+    awaits: Render | None = None
+
+
+class Connections:
+    """The clients of one listening socket. `respond` turns a request into its answer, or into what renders it."""
+
+    def __init__(
+        self,
+        listener: socket.socket,
+        respond: Callable[[bytes], bytes | Render],
+        secured: Callable[[socket.socket], socket.socket],
+        elapsed: Callable[[], float],
+    ) -> None:
+        self._listener, self._respond, self._secured, self._elapsed = listener, respond, secured, elapsed
+        self._clients: list[_Client] = []  # oldest first
+        self._renderer = ThreadPoolExecutor(1, "status-render")
+        self._rendering: tuple[_Client, Future[bytes]] | None = None
+        self._stopped = threading.Event()
+        self._waker, self._woken = socket.socketpair()
+        self._selector = selectors.DefaultSelector()
+        listener.settimeout(0)
+        self._selector.register(listener, selectors.EVENT_READ, self._accept)
+        self._selector.register(self._woken, selectors.EVENT_READ, partial(self._woken.recv, 64))
+
+    def serve(self) -> None:
+        """Run until `stop`."""
+        while not self._stopped.is_set():
+            try:
+                self._turn()
+            except Exception as error:  # noqa: BLE001 - no file descriptor, thread or memory: the port must come back
+                log.debug("status server paused", extra=facts(because=repr(error)))
+                self._stopped.wait(PAUSE_SECONDS)
+
+    def stop(self) -> None:
+        """Make `serve` return. May be called from any thread."""
+        self._stopped.set()
+        self._wake()
+
+    def close(self) -> None:
+        """Close every socket, once `serve` has returned."""
+        while self._clients:
+            self._drop(self._clients[0])
+        self._renderer.shutdown(wait=False)
+        for each in (self._selector, self._listener, self._waker, self._woken):
+            each.close()
+
+    def _wake(self, *_: object) -> None:
+        with suppress(OSError):  # closed already
+            self._waker.send(b"!")
+
+    def _turn(self) -> None:
+        while self._clients and self._clients[0].deadline <= self._elapsed():
+            self._drop(self._clients[0])
+        self._render_next()
+        ready = self._selector.select(self._clients[0].deadline - self._elapsed() if self._clients else None)
+        for key, _ in sorted(ready, key=lambda each: each[0].fileobj is self._listener):  # accepting drops clients
+            key.data()
+
+    def _accept(self) -> None:
+        connection, (address, *_) = self._listener.accept()
+        try:
+            connection.settimeout(0)
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # TLS writes several small records
+            connection = self._secured(connection)
+        except OSError as error:
+            _broke_off(address, error)
+            connection.close()
+            return
+        if len(self._clients) >= HTTP_CONNECTIONS.most:
+            counts = Counter(each.address for each in self._clients)
+            self._drop(max(self._clients, key=lambda each: counts[each.address]))
+        client = _Client(connection, address, self._elapsed() + HTTP_TIME.most, _exchange(connection, self._respond))
+        self._clients.append(client)
+        self._advance(client)
+
+    def _advance(self, client: _Client, rendered: bytes | None = None) -> None:
+        self._unwatch(client)
+        try:
+            awaited = next(client.steps) if rendered is None else client.steps.send(rendered)
+        except StopIteration:
+            self._drop(client)
+        except OSError as error:
+            _broke_off(client.address, error)
+            self._drop(client)
+        else:
+            if isinstance(awaited, int):
+                self._selector.register(client.socket, awaited, partial(self._advance, client))
+            else:
+                client.awaits = awaited
+
+    def _render_next(self) -> None:
+        """One at a time, so that no work is queued for clients that were dropped."""
+        if self._rendering is not None:
+            client, future = self._rendering
+            if not future.done():
+                return
+            self._rendering = None
+            if client in self._clients:
+                self._advance(client, future.result())
+        for client in self._clients:
+            if client.awaits is not None:
+                render, client.awaits = client.awaits, None
+                future = self._renderer.submit(render)
+                self._rendering = client, future
+                future.add_done_callback(self._wake)
+                return
+
+    def _unwatch(self, client: _Client) -> None:
+        with suppress(KeyError):
+            self._selector.unregister(client.socket.fileno())
+
+    def _drop(self, client: _Client) -> None:
+        self._clients.remove(client)
+        self._unwatch(client)
+        client.socket.close()
+
+
+def _broke_off(address: str, error: OSError) -> None:
+    log.debug("status request broke off", extra=facts(client=address, because=str(error)))
+
+
+def _exchange(connection: socket.socket, respond: Callable[[bytes], bytes | Render]) -> Steps[None]:
+    """Read a request and write its answer. With TLS the first read does the handshake."""
+    request = b""
+    while not END_OF_HEADERS.search(request) and (room := HTTP_REQUEST.most + 1 - len(request)):
+        piece = yield from _when_ready(partial(connection.recv, room), selectors.EVENT_READ)
+        if not piece:
+            break
+        request += piece
+    if not request:
+        return
+    answer = TOO_LARGE if len(request) > HTTP_REQUEST.most else respond(request)
+    left = memoryview(answer if isinstance(answer, bytes) else (yield answer))
+    while left:
+        sent = yield from _when_ready(partial(connection.send, left), selectors.EVENT_WRITE)
+        left = left[sent:]
+
+
+def _when_ready(call: Callable[[], T], event: int) -> Steps[T]:
+    while True:
+        try:
+            return call()
+        except ssl.SSLWantReadError:
+            yield selectors.EVENT_READ
+        except ssl.SSLWantWriteError:
+            yield selectors.EVENT_WRITE
+        except BlockingIOError:
+            yield event
