@@ -18,6 +18,7 @@ from agent import __version__
 from agent.config_cli import add_settings_arguments, config_check, config_example, config_show, print_problems
 from agent.model.faults import Trouble
 from agent.settings import SettingsError
+from agent.terminal import escaping, one_line
 
 if TYPE_CHECKING:
     Commands = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - what add_subparsers returns
@@ -35,7 +36,11 @@ EXIT_INTERRUPTED = 130
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run one command; returns its exit code."""
-    argv = sys.argv[1:] if argv is None else argv
+    with escaping():
+        return _dispatch(sys.argv[1:] if argv is None else argv)
+
+
+def _dispatch(argv: Sequence[str]) -> int:
     args = _parser(argv[0] if argv else "").parse_args(argv)
     try:
         code: int = args.command(args)
@@ -43,7 +48,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     except SettingsError as error:
         return print_problems(error, as_json=getattr(args, "json", False))
     except Trouble as trouble:
-        print(f"etcd-asg-agent: {trouble}", file=sys.stderr)
+        print(one_line(f"etcd-asg-agent: {trouble}"), file=sys.stderr)
         return EXIT_FAILED
     except KeyboardInterrupt:
         return EXIT_INTERRUPTED
@@ -138,6 +143,12 @@ def _add_hold(commands: Commands) -> None:
     hold_cli.add_parser(commands)
 
 
+def _add_quarantine(commands: Commands) -> None:
+    from agent import quarantine_cli
+
+    quarantine_cli.add_parser(commands)
+
+
 def _add_upgrade(commands: Commands) -> None:
     from agent import upgrade_cli
 
@@ -183,6 +194,7 @@ COMMANDS: Mapping[str, Callable[[Commands], None]] = {
     "snapshot": _add_snapshot,
     "recover": _add_recover,
     "hold": _add_hold,
+    "quarantine": _add_quarantine,
     "upgrade": _add_upgrade,
     "config": _add_config,
     "iam-policy": _add_iam,

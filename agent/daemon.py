@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
 
-from agent import __version__
+from agent import __version__, disk_watch
 from agent.config_cli import load_settings
 from agent.decide import RULES
 from agent.decide.holding import HOLD
@@ -84,6 +84,7 @@ def run(args: argparse.Namespace) -> int:
         with StatusServer(host, listen.port, sources, _served_with(settings)):
             log.info("agent started", extra=facts(version=__version__, cluster=settings.cluster.name))
             _warn_of_an_impatient_watchdog(notifier.watchdog, settings.timing)
+            disk_watch.start(settings.etcd.data_root, metrics, stop)
             beginning = _Beginning(settings, metrics, pulse, notifier, stop, clock, always)
             return _look_after(beginning, teller)
     except CannotListen as error:

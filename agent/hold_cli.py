@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Protocol
 from agent.config_cli import add_settings_arguments, load_settings
 from agent.model.hold import TAG, Hold
 from agent.telemetry.plain import plain
+from agent.terminal import one_line
 from agent.whoami import whoami
 
 if TYPE_CHECKING:
@@ -80,7 +81,7 @@ def hold(desk: Desk, word: str | None, who: str, why: str, now: datetime, *, as_
     if as_json:
         print(json.dumps({"held": found is not None, "hold": plain(found)}, indent=2))
     else:
-        print("The cluster is not held." if found is None else f"The cluster is {found}{_for(found, now)}")
+        print("The cluster is not held." if found is None else one_line(f"The cluster is {found}{_for(found, now)}"))
     return 0
 
 

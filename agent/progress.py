@@ -11,6 +11,8 @@ from contextlib import contextmanager
 from time import perf_counter
 from typing import TextIO
 
+from agent.terminal import one_line, unfiltered
+
 OnBytes = Callable[[int], None]
 
 EVERY_SECONDS = 0.2
@@ -26,6 +28,7 @@ def progress(
     if not stream.isatty():
         yield lambda _: None
         return
+    stream, label = unfiltered(stream), one_line(label)
     began, shown = elapsed(), [-EVERY_SECONDS]
 
     def on_bytes(done: int) -> None:

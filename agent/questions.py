@@ -12,6 +12,7 @@ from typing import Any
 
 import urllib3
 
+from agent import bounded
 from agent.config_cli import load_settings
 from agent.decide import Ask, decide, object_to
 from agent.decide.holding import hold_on
@@ -19,10 +20,12 @@ from agent.decide.objections import veto
 from agent.loop import plan
 from agent.model.actions import Action, CallHuman
 from agent.model.cluster import Member, Membership, MemberStatus
+from agent.model.documents import Document, load
 from agent.model.faults import Refused, Unavailable
 from agent.model.generation import GenerationRecord
 from agent.model.hold import Hold
 from agent.model.known import Ignorance, Unknown
+from agent.model.limits import AGENT_STATUS, PEM_FILE
 from agent.model.memory import Memory, remember
 from agent.model.observation import Observation
 from agent.model.policy import Policy
@@ -30,7 +33,9 @@ from agent.model.round import Round
 from agent.settings import Settings
 from agent.telemetry import describe
 from agent.telemetry.recovery import judge, report_line, verdict
+from agent.terminal import one_line
 from agent.wiring import Wired, server_tls_of, wire
+from agent.world.http_request import fetch
 
 TIMEOUT_SECONDS = 5.0
 A_DAY = timedelta(days=1)
@@ -92,7 +97,7 @@ def _reason_lines(because: str, recovery: Mapping[str, Any] | None) -> Iterator[
 
 def _labelled(label: str, lines: Iterable[str]) -> Iterator[str]:
     for number, line in enumerate(lines):
-        yield f"{'' if number else label:>18}  {line}"
+        yield one_line(f"{'' if number else label:>18}  {line}")
 
 
 def _look(wired: Wired) -> Round:
@@ -197,13 +202,14 @@ def ask_the_agent(settings: Settings) -> dict[str, Any]:
     # by its authority alone: a certificate of yours need not name loopback
     trust: dict[str, Any] = {} if files is None else {"ca_certs": str(files.ca), "assert_hostname": False}
     try:
-        pool = urllib3.PoolManager(**trust)
-        answer = pool.request("GET", url, timeout=TIMEOUT_SECONDS, retries=False)
-        found: dict[str, Any] = answer.json()
-    except (urllib3.exceptions.HTTPError, ValueError) as error:
+        if files is not None:
+            bounded.checked(files.ca, PEM_FILE)
+        with urllib3.PoolManager(**trust) as pool:
+            found = load(fetch(pool, url, AGENT_STATUS, TIMEOUT_SECONDS)[1], AGENT_STATUS)
+        return Document({"/status": found}).mapping("/status")
+    except (urllib3.exceptions.HTTPError, OSError, ValueError) as error:
         hint = "is it running? `systemctl status etcd-asg-agent` and `journalctl -u etcd-asg-agent` tell"
         raise Unavailable(Ignorance.UNREACHABLE, f"the agent does not answer at {url} ({error}); {hint}") from error
-    return found
 
 
 def refuse_beside_a_busy_agent(settings: Settings) -> None:
@@ -257,7 +263,7 @@ def _row(member: Member, status: MemberStatus | Unknown | None) -> dict[str, Any
 
 def _print_table(membership: Membership, rows: list[dict[str, Any]]) -> None:
     print(f"cluster {membership.cluster_id}, read through {membership.via}")
-    shown = [{key: "-" if value is None else str(value) for key, value in row.items()} for row in rows]
+    shown = [{key: "-" if value is None else one_line(str(value)) for key, value in row.items()} for row in rows]
     widths = {key: max(len(key), *(len(row[key]) for row in shown)) for key in shown[0]}
     for row in [{key: key for key in widths}, *shown]:
         print("  ".join(f"{row[key]:<{width}}" for key, width in widths.items()).rstrip())

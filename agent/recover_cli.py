@@ -41,6 +41,7 @@ from agent.model.snapshot import ELSEWHERE, Manifest, Origin, SnapshotName
 from agent.progress import OnBytes, progress
 from agent.snapshot_cli import age, latest, named
 from agent.telemetry.recovery import report_line, verdict
+from agent.terminal import one_line
 from agent.whoami import whoami
 
 if TYPE_CHECKING:
@@ -379,7 +380,7 @@ class _Audience:
 
     def hear(self, lines: Iterable[str]) -> None:
         for line in () if self.silent else lines:
-            print(line, file=self.to)
+            print(one_line(line), file=self.to)
 
 
 def _draft_lines(drafted: Draft) -> Iterator[str]:

@@ -8,11 +8,12 @@ for `config show` and for the documentation alike.
 import ipaddress
 import re
 import reprlib
-import tomllib
 from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 from typing import Protocol
+
+from agent import settings_toml
 
 
 class Wrong(ValueError):
@@ -301,10 +302,10 @@ class Texts:
     def read_text(self, text: str) -> tuple[str, ...]:
         if text.lstrip().startswith("["):
             try:
-                return self.read(tomllib.loads(f"texts = {text}")["texts"])
+                return self.read(settings_toml.parse(f"texts = {text}")["texts"])
             except Wrong:
                 raise
-            except (ValueError, RecursionError):
+            except ValueError:
                 raise Wrong(self.expected) from None
         return self.read([part.strip() for part in text.split(",") if part.strip()])
 
@@ -339,10 +340,10 @@ class Table:
     def read_text(self, text: str) -> tuple[tuple[str, str], ...]:
         if text.lstrip().startswith("{"):
             try:
-                return self.read(tomllib.loads(f"table = {text}")["table"])
+                return self.read(settings_toml.parse(f"table = {text}")["table"])
             except Wrong:
                 raise
-            except (ValueError, RecursionError):
+            except ValueError:
                 raise Wrong(self.expected) from None
         pairs = [part.split("=", 1) for part in text.split(",") if part.strip()]
         if any(len(pair) != 2 for pair in pairs):

@@ -13,7 +13,6 @@ import dataclasses
 import difflib
 import re
 import reprlib
-import tomllib
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta
@@ -21,6 +20,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, Self
 
+from agent import settings_toml
 from agent.setting_kinds import (
     PORT,
     AbsolutePath,
@@ -638,7 +638,7 @@ class _Reading:
     def file(self, path: Path) -> None:
         source = _printable(str(path))
         try:
-            tables = tomllib.loads(path.read_bytes().decode())
+            tables = settings_toml.read(path)
         except FileNotFoundError:
             if path != DEFAULT_PATH:
                 self._unreadable(source, "no such file", "a TOML file that can be read")
@@ -649,10 +649,7 @@ class _Reading:
         except UnicodeDecodeError:
             self._unreadable(source, "bytes that are not UTF-8", "a TOML file in UTF-8")
             return
-        except (
-            ValueError,
-            RecursionError,
-        ) as error:  # TOMLDecodeError, a path with a NUL, an endless number or nesting
+        except ValueError as error:  # TOMLDecodeError, OverLimit, a path with a NUL, an endless number
             self._unreadable(source, _printable(f"{error}"), "valid TOML")
             return
         for section, content in tables.items():

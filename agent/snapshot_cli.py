@@ -38,6 +38,7 @@ from agent.model.snapshot import (
     SnapshotName,
 )
 from agent.progress import OnBytes, progress
+from agent.terminal import one_line
 
 if TYPE_CHECKING:
     from agent.wiring import Wired
@@ -411,7 +412,7 @@ def drill(shelf: Shelf, taker: Taker, which: str, me: InstanceId, *, as_json: bo
     if as_json:
         print(record.to_json(), end="")
     else:
-        print(f"{record.result.value}  {name}  in {record.duration_seconds:.1f} s: {record.detail}")
+        print(f"{record.result.value}  {name}  in {record.duration_seconds:.1f} s: {one_line(record.detail)}")
     return 0 if record.result is DrillResult.PASSED else EXIT_FAILED
 
 
@@ -433,4 +434,4 @@ def _print_json(**fields: Any) -> None:
 def _print_table(columns: Sequence[str], rows: Sequence[dict[str, str]]) -> None:
     widths = {key: max(len(key), *(len(row[key]) for row in rows)) for key in columns}
     for row in [{key: key for key in columns}, *rows]:
-        print("  ".join(f"{row[key]:<{widths[key]}}" for key in columns).rstrip())
+        print("  ".join(f"{one_line(row[key]):<{widths[key]}}" for key in columns).rstrip())

@@ -20,6 +20,7 @@ from agent.model.known import Ignorance
 from agent.model.observation import Me
 from agent.model.policy import Policy
 from agent.settings import Settings
+from agent.world import etcd_log
 from agent.world.addressed_cloud import AddressedCloud, EtcdAtAnyAddress
 from agent.world.aws import Aws
 from agent.world.bucket import S3Bucket
@@ -329,7 +330,7 @@ def supervisor(settings: Settings, clock: SystemClock) -> Supervisor:
     """Who runs etcd here."""
     etcd = settings.etcd
     if etcd.supervisor == "process":
-        return ProcessSupervisor(etcd.binary, etcd.data_root, etcd.data_root / "etcd.log", clock)
+        return ProcessSupervisor(etcd.binary, etcd.data_root, etcd.data_root / etcd_log.NAME, clock)
     return SystemdSupervisor(etcd.data_root, clock, etcd.binary)
 
 

@@ -208,6 +208,16 @@ groups:
           summary: "The agent on {{ $labels.instance }} met an unexpected exception."
           runbook: "docs/operate.md#etcdagentexceptions"
 
+      - alert: EtcdQuarantineFillsDisk
+        expr: >-
+          etcd_asg_agent_quarantine_bytes > etcd_asg_agent_disk_free_bytes
+          or (etcd_asg_agent_quarantine_bytes > 0 and etcd_asg_agent_disk_free_bytes < 0.2 * etcd_asg_agent_disk_size_bytes)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The data disk of {{ $labels.instance }} is filling up, and quarantine/ takes {{ $value | humanize }}B of it."
+          runbook: "docs/operate.md#etcdquarantinefillsdisk"
+
       - alert: EtcdAgentVetoed
         expr: sum by (job, instance) (increase(etcd_asg_agent_vetoes_total[15m])) > 10
         labels: {severity: warning}

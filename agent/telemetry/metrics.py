@@ -44,6 +44,11 @@ CERTIFIED = {
     "authority_expiry_timestamp_seconds": "When the first of the authorities that are trusted ends, in Unix time.",
     "etcd_reload_due": "1 while this etcd trusts others than Parameter Store says, and is to restart, else 0.",
 }
+DISK = {
+    "quarantine_bytes": "Disk space that quarantine/ takes. Only an operator frees it.",
+    "disk_size_bytes": "Size of the filesystem of etcd.data_root.",
+    "disk_free_bytes": "Space that is available to etcd on the filesystem of etcd.data_root.",
+}
 OTHER = "other"
 """The label of a value that nobody announced: a bug in the caller, but no reason for unbounded series."""
 
@@ -103,6 +108,9 @@ class Metrics:
             "quorum_margin", "Voters that answer, less the quorum: how many more may fail; below 0 there is no quorum."
         )
         self._members = gauge("members", "Members of the cluster by state, as this agent sees them.", "state")
+
+        self._disk = [gauge(name, text) for name, text in DISK.items()]
+        self.disk(quarantine_bytes=None, size_bytes=None, free_bytes=None)
 
         self._spot = gauge(
             "spot_interruption",
@@ -328,6 +336,11 @@ class Metrics:
         for each in (*CAUSES, OTHER):
             found = None if cause is None else _bounded(cause, CAUSES)
             self._cause.labels(each).set(_known(None if found is None else each == found))
+
+    def disk(self, *, quarantine_bytes: int | None, size_bytes: int | None, free_bytes: int | None) -> None:
+        """The space below etcd.data_root. None: it cannot be measured."""
+        for gauge, value in zip(self._disk, (quarantine_bytes, size_bytes, free_bytes), strict=True):
+            gauge.set(_known(value))
 
     def held(self, held: bool | None) -> None:
         """Whether an operator's pause is on. None: nobody here has been told."""

@@ -11,6 +11,8 @@ from collections.abc import Set as AbstractSet
 from datetime import datetime, timedelta
 from enum import Enum
 
+from agent.model.limits import LOG_TEXT, clipped
+
 HIDDEN = "[hidden]"
 
 _SECRET_NAMES = re.compile(
@@ -39,7 +41,7 @@ def plain(value: object, depth: int = 0) -> object:
     if value is None or isinstance(value, bool):
         return value
     if isinstance(value, str):
-        return without_secrets(str(value))
+        return _text(value)
     if depth > _DEEPEST:
         return "…"
     if isinstance(value, int | float):
@@ -51,6 +53,10 @@ def plain(value: object, depth: int = 0) -> object:
     if isinstance(value, timedelta):
         return value.total_seconds()
     return _container(value, depth + 1)
+
+
+def _text(value: object) -> str:
+    return clipped(without_secrets(str(value)), LOG_TEXT.most)
 
 
 def _number(value: float) -> object:
@@ -73,6 +79,6 @@ def _container(value: object, depth: int) -> object:
     if isinstance(value, bytes | bytearray):
         return f"{len(value)} bytes"
     try:
-        return without_secrets(str(value))
+        return _text(value)
     except Exception:  # noqa: BLE001 - somebody's __str__; what it raises is not worth the agent's life
         return f"<{type(value).__name__}>"

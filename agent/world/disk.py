@@ -24,6 +24,8 @@ from __future__ import annotations
 import os
 import re
 import shutil
+from collections.abc import Iterator
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -31,7 +33,7 @@ from agent.model.disk import BROKEN, Data, Disk, Identity
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import Nonce
 from agent.model.known import Ignorance
-from agent.world import durable, identity_file
+from agent.world import durable, identity_file, quarantine
 from agent.world.doors import Clock
 from agent.world.etcd_data import state_of
 from agent.world.scratch import remove_unless_in_use
@@ -53,7 +55,7 @@ class DataRoot:
         self._boot = boot_id.replace("-", "")
         self.data = root / "data"
         self._identity = root / "identity.json"
-        self._quarantine = root / "quarantine"
+        self._quarantine = root / quarantine.NAME
         self.scratch = root / "scratch"
 
     def seed(self, sha256: str) -> Path:
@@ -78,7 +80,7 @@ class DataRoot:
             data=data,
             seeds=seeds,
             restored=restored,
-            broken_at=_broken_at(set_aside),
+            broken_at=tuple(_broken_at(set_aside)),
             on_root=self._on_root,
         )
 
@@ -187,9 +189,10 @@ class DataRoot:
         return "unknown" if identity is None else f"g{identity.generation:06d}"
 
 
-def _broken_at(quarantined: list[str]) -> tuple[datetime, ...]:
-    found = [match[1] for match in map(SET_ASIDE_BROKEN.fullmatch, quarantined) if match]
-    return tuple(datetime.strptime(each, "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC) for each in found)
+def _broken_at(quarantined: list[str]) -> Iterator[datetime]:
+    for match in filter(None, map(SET_ASIDE_BROKEN.fullmatch, quarantined)):
+        with suppress(ValueError):  # no date, so not a name that the agent gave
+            yield datetime.strptime(match[1], "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
 
 
 def _names(folder: Path) -> list[str]:

@@ -25,6 +25,7 @@ from typing import Any, Final
 from agent.model.faults import Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import Ignorance
+from agent.model.limits import PASSWORD
 from agent.world import etcd_lazily as lib
 from agent.world.durable import explained
 from agent.world.etcd_channels import Link
@@ -40,7 +41,6 @@ TURNED_OFF: Final = "authentication is not enabled"
 IS_A_LEARNER: Final = "rpc not supported for learner"
 
 OTHERS_MAY: Final = stat.S_IRWXG | stat.S_IRWXO
-LONGEST: Final = 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,13 +56,13 @@ class Login:
         try:
             with path.open("rb") as file:
                 mode = stat.S_IMODE(path.stat().st_mode)
-                line = file.readline(LONGEST + 1).rstrip(b"\r\n").decode()
+                line = file.readline(PASSWORD.most + 1).rstrip(b"\r\n").decode()
         except (OSError, ValueError) as error:
             said = explained(error) if isinstance(error, OSError) else "it is no text"
             raise Unavailable(Ignorance.OURS, f"auth.password_file {path}: {said}") from error
         if mode & OTHERS_MAY:
             raise Unavailable(Ignorance.OURS, f"auth.password_file {path}: others may read it: chmod 0600")
-        if not line or len(line) > LONGEST:
+        if not line or len(line) > PASSWORD.most:
             raise Unavailable(Ignorance.OURS, f"auth.password_file {path}: its first line is no password")
         return line
 

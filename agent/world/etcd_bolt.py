@@ -10,7 +10,6 @@ afterwards. With `pread`, not a map: a map of a file that somebody cuts short ki
 
 from __future__ import annotations
 
-import json
 import os
 import struct
 from collections.abc import Iterator
@@ -19,6 +18,7 @@ from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path
 
+from agent.model.documents import load
 from agent.model.faults import Unavailable
 from agent.model.ids import MemberId, PeerUrl
 from agent.model.known import Ignorance
@@ -275,6 +275,6 @@ def _member(key: bytes, value: bytes) -> MemberEntry:
 
 def member_from(member: MemberId, text: bytes) -> MemberEntry:
     """etcd's membership.Member in JSON, in the database and in membership changes alike. Raises ValueError and kin."""
-    said = json.loads(text)
+    said = load(text)
     urls = tuple(PeerUrl(str(url)) for url in said.get("peerURLs") or ())
     return MemberEntry(member, str(said.get("name") or ""), urls, bool(said.get("isLearner", False)))

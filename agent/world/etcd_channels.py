@@ -13,9 +13,11 @@ from pathlib import Path
 from typing import Any, Final, Generic, TypeVar
 from urllib.parse import urlsplit
 
+from agent import bounded
 from agent.model.faults import Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import Ignorance
+from agent.model.limits import PEM_FILE
 from agent.world import etcd_lazily as lib
 from agent.world.protobuf_fields import texts
 
@@ -66,7 +68,8 @@ class TlsFiles:
     def stamp(self) -> tuple[tuple[int, int, int], ...]:
         """Differs after any of the files was written or replaced."""
         paths = (path for path in (self.ca, self.cert, self.key) if path is not None)
-        return tuple((seen.st_mtime_ns, seen.st_ino, seen.st_size) for seen in (path.stat() for path in paths))
+        files = (bounded.checked(path, PEM_FILE) for path in paths)
+        return tuple((seen.st_mtime_ns, seen.st_ino, seen.st_size) for seen in files)
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,18 +4,19 @@ from __future__ import annotations
 
 import re
 from datetime import timedelta
-from time import perf_counter
 
 import urllib3
 
 from agent.model.faults import Unavailable
 from agent.model.known import Ignorance
+from agent.model.limits import ETCD_METRICS, OverLimit
+from agent.world.http_request import fetch
 
 HAS_LEADER = re.compile(rb"^etcd_server_has_leader (\S+)$", re.MULTILINE)
 IS_LEARNER = re.compile(rb"^etcd_server_is_learner 1$", re.MULTILINE)
-SYNCED = re.compile(rb'^etcd_disk_wal_fsync_duration_seconds_bucket\{le="([^"]+)"\} (\d+)$', re.MULTILINE)
-MAX_BYTES = 8 << 20
-CHUNK_BYTES = 64 << 10
+SYNCED = re.compile(
+    rb'^etcd_disk_wal_fsync_duration_seconds_bucket\{le="(\+Inf|\d+(?:\.\d+)?)"\} (\d{1,20})$', re.MULTILINE
+)
 
 
 def leader_seen(url: str, deadline: timedelta) -> bool:
@@ -39,23 +40,16 @@ def sync_histogram(url: str, deadline: timedelta) -> dict[float, int]:
 
 
 def _page(url: str, seconds: float) -> bytes:
-    """The whole deadline counts, however slowly the page drips in."""
-    end = perf_counter() + seconds
     try:
-        with urllib3.PoolManager(num_pools=1, timeout=seconds, retries=False) as pool:
-            answer = pool.request("GET", url, preload_content=False, redirect=False)
-            if answer.status != 200:
-                raise Unavailable(Ignorance.FAILED, f"{url} answered {answer.status}")
-            found = b""
-            for chunk in answer.stream(CHUNK_BYTES):
-                found += chunk
-                if perf_counter() > end:
-                    raise Unavailable(Ignorance.TIMEOUT, f"{url} did not end in time")
-                if len(found) > MAX_BYTES:
-                    raise Unavailable(Ignorance.MALFORMED, f"{url} goes on and on: is it etcd's?")
-            return found
+        with urllib3.PoolManager(num_pools=1) as pool:
+            status, body = fetch(pool, url, ETCD_METRICS, seconds)
+    except OverLimit as error:
+        raise Unavailable(Ignorance.MALFORMED, f"{url} is {error}: is it etcd's?") from error
     except (urllib3.exceptions.HTTPError, ValueError) as error:
         raise _silence(error, url) from error
+    if status != 200:
+        raise Unavailable(Ignorance.FAILED, f"{url} answered {status}")
+    return body
 
 
 def _silence(error: Exception, url: str) -> Unavailable:

@@ -7,7 +7,6 @@ checksum is CRC-32C, and runs on over all records of all segments; every segment
 
 from __future__ import annotations
 
-import json
 import struct
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -15,7 +14,9 @@ from enum import IntEnum
 
 import google_crc32c
 
+from agent.model.documents import load
 from agent.model.ids import MemberId
+from agent.model.limits import RAFT_FILE
 from agent.model.members import MemberEntry
 from agent.world.etcd_bolt import member_from
 from agent.world.etcd_damage import Damage
@@ -25,8 +26,6 @@ FRAME = struct.Struct("<q")
 UNUSED = bytes(FRAME.size)  # where a frame would begin: the rest is space that etcd has reserved
 LENGTH_MASK = (1 << 56) - 1
 SECTOR_BYTES = 512  # etcd's minSectorSize: what a disk writes whole or not at all
-
-MAX_RECORD_BYTES = 1 << 30  # far above --max-request-bytes, far below what a flipped bit makes of a length
 
 METADATA, ENTRY, STATE, CRC, SNAPSHOT = 1, 2, 3, 4, 5  # walpb.Record's types
 
@@ -182,7 +181,7 @@ def parsed(data: bytes, name: str, last: bool) -> Segment:
         if data.startswith(UNUSED, at):
             break
         end, behind = _frame(data, at)
-        if end - begin > MAX_RECORD_BYTES:
+        if end - begin > RAFT_FILE.most:  # far above --max-request-bytes: a flipped bit in the length
             raise Damage(f"log: {name}: the record at byte {at} is longer than any")
         if behind > size:
             return _broken_off(builder, at, last, b"\0" * SECTOR_BYTES)
@@ -267,7 +266,7 @@ def _change(index: int, entry_type: int, data: bytes) -> Change:
     said = numbers(data)
     context = texts(data).get(4, b"{}")
     entry = member_from(MemberId(said.get(3, 0)), context)
-    return Change(index, ChangeKind(said.get(2, 0)), entry, promotes=json.loads(context).get("isPromote") is True)
+    return Change(index, ChangeKind(said.get(2, 0)), entry, promotes=load(context).get("isPromote") is True)
 
 
 def promotion(index: int, term: int, learner: MemberId) -> bytes:

@@ -34,9 +34,11 @@ from pathlib import Path
 
 import google_crc32c
 
+from agent import bounded
 from agent.model.faults import Unavailable
 from agent.model.ids import ClusterId, MemberId
 from agent.model.known import Ignorance
+from agent.model.limits import RAFT_FILE
 from agent.model.members import MemberEntry
 from agent.world.etcd_bolt import Contents, member_from
 from agent.world.etcd_damage import Damage
@@ -197,6 +199,7 @@ def _begins_at(path: Path) -> int:
 
 
 def _segment(path: Path, last: bool, keep: Keep) -> Segment:
+    bounded.checked(path, RAFT_FILE)  # an OSError, not Damage: etcd may well run on it
     if last:
         return _last_segment(path)
     return keep(path, lambda: parsed(path.read_bytes(), path.name, last=False))
@@ -257,6 +260,7 @@ def snapshot_membership(path: Path, mark: Mark) -> Membership | None:
     Unavailable where etcd's list is there in a way that we do not know.
     """
     try:
+        bounded.checked(path, RAFT_FILE)
         outer = path.read_bytes()
     except FileNotFoundError:
         return None
@@ -273,7 +277,7 @@ def snapshot_membership(path: Path, mark: Mark) -> Membership | None:
         return None
     try:
         return Membership(voters, learners, *_store(texts(content).get(1, b"")))
-    except (KeyError, ValueError, TypeError, AttributeError) as error:
+    except (KeyError, ValueError, TypeError, AttributeError, RecursionError) as error:
         raise Unavailable(Ignorance.MALFORMED, f"{path.name} lists the members in a way that is not known") from error
 
 

@@ -9,21 +9,25 @@ is refused (401), then asked for once more. No proxy, no redirect and no retry: 
 
 from __future__ import annotations
 
-import json
+import reprlib
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime, timedelta
+from ipaddress import ip_address
 from pathlib import Path
 from time import perf_counter
 from typing import Any
 
 import urllib3
 
-from agent.model.addresses import Family, Wanted, in_url, normal
+from agent.model.addresses import Family, Wanted, in_url
+from agent.model.documents import YEARS, load
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.known import Ignorance
+from agent.model.limits import IMDS_ANSWER, OverLimit
 from agent.model.observation import Me
 from agent.model.spot import SpotAction, SpotNotice
+from agent.world.http_request import fetch
 from agent.world.routes import IMDS_ENDPOINT, IMDS_MODE, Routes, routes
 
 LINK_LOCAL = "http://169.254.169.254"
@@ -70,8 +74,8 @@ class Imds:
         self._boot_id = boot_id
         self._on_call = on_call
         self._token: str | None = None
-        seconds = timeout.total_seconds()
-        self._http = urllib3.PoolManager(timeout=urllib3.Timeout(connect=seconds, read=seconds), retries=False)
+        self._seconds = timeout.total_seconds()
+        self._http = urllib3.PoolManager()
 
     def me(self) -> Me:
         document = self._identity()
@@ -93,12 +97,12 @@ class Imds:
         if wanted.family is not Family.IPV6:
             ipv4 = document.get("privateIp") or self._read("local-ipv4", "/latest/meta-data/local-ipv4")
             if ipv4:
-                return str(ipv4).strip()
+                return _ip(ipv4)
             if wanted.family is Family.IPV4:
                 raise _none(Family.IPV4, wanted)
         ipv6 = self._read("ipv6", "/latest/meta-data/ipv6")
         if ipv6 and ipv6.strip():
-            return normal(ipv6.strip())
+            return _ip(ipv6)
         if wanted.family is Family.IPV6:
             raise _none(Family.IPV6, wanted)
         raise Unavailable(
@@ -165,6 +169,8 @@ class Imds:
             hint = "check the instance's metadata options: HttpEndpoint and HttpPutResponseHopLimit"
             why = Ignorance.FAILED if status >= 500 else Ignorance.DENIED
             raise Unavailable(why, f"IMDS gave no token at {self._endpoint} ({status}): {hint}")
+        if not (text.isascii() and text.strip().isprintable()):
+            raise Unavailable(Ignorance.MALFORMED, f"the token from {self._endpoint} fits no header: is this IMDS?")
         self._token = text.strip()
         return self._token
 
@@ -184,11 +190,19 @@ class Imds:
     def _answer(self, what: str, method: str, path: str, headers: Mapping[str, str]) -> tuple[int, str]:
         url = self._endpoint + path
         try:
-            answer = self._http.request(method, url, headers=dict(headers), redirect=False)
-            text = answer.data.decode()
+            status, body = fetch(self._http, url, IMDS_ANSWER, self._seconds, method=method, headers=headers)
+            return status, body.decode()
+        except OverLimit as error:
+            raise Unavailable(Ignorance.MALFORMED, f"IMDS's {what} is {error}") from error
         except (urllib3.exceptions.HTTPError, UnicodeDecodeError) as error:
             raise _silence(error, f"IMDS did not answer {what} at {self._endpoint}") from error
-        return answer.status, text
+
+
+def _ip(said: object) -> str:
+    try:
+        return str(ip_address(str(said).strip()))
+    except ValueError:
+        raise Unavailable(Ignorance.MALFORMED, f"IMDS gives {reprlib.repr(said)} as an IP address") from None
 
 
 def _none(family: Family, wanted: Wanted) -> NoAddress:
@@ -220,7 +234,7 @@ def _judged(what: str, status: int, text: str) -> str | None:
 
 def _object(what: str, said: str) -> Mapping[str, Any]:
     try:
-        document = json.loads(said)
+        document = load(said, IMDS_ANSWER)
     except ValueError as error:
         raise Unavailable(Ignorance.MALFORMED, f"IMDS's {what} is no JSON: {error}") from error
     if not isinstance(document, dict):
@@ -241,4 +255,6 @@ def _time(document: Mapping[str, Any], key: str, what: str) -> datetime:
         moment = datetime.fromisoformat(_text(document, key, what))
     except ValueError as error:
         raise Unavailable(Ignorance.MALFORMED, f"IMDS's {what} has a {key} that is no time: {error}") from error
+    if moment.year not in YEARS:
+        raise Unavailable(Ignorance.MALFORMED, f"IMDS's {what} has a {key} in the year {moment.year}")
     return moment if moment.tzinfo else moment.replace(tzinfo=UTC)

@@ -15,6 +15,8 @@ import struct
 from collections.abc import Mapping
 from pathlib import Path
 
+from agent.terminal import escaped
+
 SOCKET = Path("/run/systemd/journal/socket")
 PATIENCE_SECONDS = 1.0
 LONGEST_NAME = 64
@@ -59,7 +61,7 @@ def _send(out: socket.socket, event: bytes) -> None:
 
 def _field(name: str, value: str) -> bytes:
     """`NAME=value`, or with its length in front where the value has more than one line."""
-    said = value.encode(errors="replace")
+    said = escaped(value).encode()  # `journalctl -o cat` and `--all` print control characters as they are
     if b"\n" not in said:
         return b"%s=%s\n" % (name.encode(), said)
     return b"%s\n%s%s\n" % (name.encode(), struct.pack("<Q", len(said)), said)

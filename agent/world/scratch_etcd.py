@@ -219,6 +219,6 @@ def _in_words(line: str) -> str:
     try:
         said = json.loads(line)
         text = ": ".join(str(said[key]) for key in ("msg", "error") if said.get(key))
-    except (ValueError, AttributeError, TypeError):
+    except (ValueError, AttributeError, TypeError, RecursionError):
         text = line
     return " ".join(text.split())[:300]

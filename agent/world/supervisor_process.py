@@ -21,9 +21,11 @@ from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
 
+from agent import bounded
 from agent.model.disk import EtcdProcess, EtcdRunning, EtcdStopped
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import Ignorance
+from agent.model.limits import DOCUMENT
 from agent.world import durable
 from agent.world.doors import Clock
 
@@ -42,7 +44,7 @@ AFTER_SIGKILL = timedelta(seconds=10)
 
 
 class ProcessSupervisor:
-    """`agent.world.supervisor.Supervisor` without systemd. etcd's output is appended to `log`."""
+    """`agent.world.supervisor.Supervisor` without systemd. etcd's output is appended to `log` (see `etcd_log`)."""
 
     def __init__(self, binary: str, data_root: Path, log: Path, clock: Clock) -> None:
         self._binary = binary
@@ -106,7 +108,7 @@ class ProcessSupervisor:
         if self._known is not None:
             yield self._known
         with suppress(OSError, ValueError):
-            yield int(self._lock.read_text())
+            yield int(bounded.file(self._lock, DOCUMENT))
         yield from sorted((int(each.name) for each in Path("/proc").iterdir() if each.name.isdecimal()), reverse=True)
 
     # ---- start -----------------------------------------------------------------------------------------------------

@@ -9,7 +9,9 @@ from __future__ import annotations
 from contextlib import suppress
 from pathlib import Path
 
+from agent import bounded
 from agent.model.faults import Trouble
+from agent.model.limits import DOCUMENT, OverLimit
 from agent.model.versions import number_of
 from agent.world import durable
 
@@ -19,8 +21,9 @@ NAME = "etcd-version"
 def read(root: Path) -> str | None:
     """The noted version; None without a note that makes sense."""
     path = root / NAME
-    with durable.refusing(f"reading {path}"):
-        noted = path.read_text(encoding="utf-8", errors="replace").strip() if path.is_file() else ""
+    noted = ""
+    with durable.refusing(f"reading {path}"), suppress(OverLimit):
+        noted = bounded.file(path, DOCUMENT).decode(errors="replace").strip() if path.is_file() else ""
     return noted if number_of(noted) else None
 
 

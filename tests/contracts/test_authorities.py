@@ -193,3 +193,16 @@ def test_keys_do_not_show_in_print(store: AuthorityStore) -> None:
     for each in (keys, pair):
         assert "PRIVATE" not in repr(each)
         assert "PRIVATE" not in str(each)
+
+
+def test_an_authority_with_any_invalid_field_is_unknown(store: AuthorityStore, path: str) -> None:
+    store.create(1, "i-a")
+    name = f"{path}/000001/authority"
+    good = json.loads(ssm().get_parameter(Name=name, WithDecryption=True)["Parameter"]["Value"])
+    changes: list[dict[str, object]] = [{"cluster": 7}, {"peers": []}, {"clients": None}]
+    for (one, other), key in itertools.product(itertools.permutations(["peers", "clients"]), ["certificate", "key"]):
+        changes += [{one: good[one] | {key: wrong}} for wrong in (7, "no PEM", good[other][key])]
+    for text in ("[" * 4000, *(json.dumps(good | change) for change in changes)):
+        ssm().put_parameter(Name=name, Type="SecureString", Value=text, Overwrite=True)
+        with pytest.raises(Unavailable, match=r"is no authority of ours$"):
+            store.keys([1])

@@ -368,3 +368,26 @@ def test_data_of_the_family_that_is_gone_waits_for_an_operator(imds: Stand) -> N
 def test_the_setting_overrides(imds: Stand) -> None:
     imds.texts[LOCAL_IPV6] = "2001:db8::5"
     assert imds.door(wanted=lambda: wanted("ipv6", "http://10.0.1.5:2380")).me().private_ip == "2001:db8::5"
+
+
+@pytest.mark.parametrize(
+    "notice", ["[" * 50_000, '{"action": "stop", "time": "0001-01-01T00:00:00+14:00"}'], ids=["deep", "year 1"]
+)
+def test_a_notice_beyond_the_limits_is_unknown(imds: Stand, notice: str) -> None:
+    imds.texts[SPOT] = notice
+    with pytest.raises(Unavailable, match=r"32 levels|year 1"):
+        imds.door().spot_notice()
+
+
+def test_the_rest_of_a_large_answer_is_not_taken_for_the_next_one(imds: Stand) -> None:
+    imds.texts[STATE], door = "x" * 100_000, imds.door()
+    with pytest.raises(Unavailable, match="limit of 64 KiB"):
+        door.target_lifecycle_state()
+    assert door.region() == "eu-west-1"
+
+
+@pytest.mark.parametrize("address", [7, ["10.0.1.5"], "<html>"])
+def test_what_is_no_address_does_not_become_a_peer_url(imds: Stand, address: object) -> None:
+    imds.texts[DOCUMENT] = json.dumps(IDENTITY | {"privateIp": address})
+    with pytest.raises(Unavailable, match="as an IP address"):
+        imds.door().me()

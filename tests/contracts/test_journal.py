@@ -56,6 +56,11 @@ EVENTS = [
 ]
 
 
+def test_control_characters_arrive_as_text(journald: socket.socket) -> None:
+    assert Journal(Path(journald.getsockname())).send({"WHY": "a\x1b[2J\r"})
+    assert received(journald) == {"WHY": r"a\x1b[2J\r"}
+
+
 @pytest.mark.parametrize("event", EVENTS, ids=["short", "lines", "longer than a datagram"])
 def test_an_event_arrives_as_it_was_sent(event: dict[str, str], journald: socket.socket) -> None:
     assert Journal(Path(journald.getsockname())).send(event)

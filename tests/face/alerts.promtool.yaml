@@ -234,6 +234,29 @@ tests:
         eval_time: 100m
         exp_samples: [{labels: '{job="anew"}', value: 1}]
 
+  # The quarantine alerts when it exceeds the free space, or is not empty on a disk that is 80 % full.
+  - interval: 1m
+    input_series:
+      - {series: 'etcd_asg_agent_quarantine_bytes{instance="large"}', values: '50+0x20'}
+      - {series: 'etcd_asg_agent_disk_free_bytes{instance="large"}', values: '40+0x20'}
+      - {series: 'etcd_asg_agent_disk_size_bytes{instance="large"}', values: '100+0x20'}
+      - {series: 'etcd_asg_agent_quarantine_bytes{instance="tight"}', values: '5+0x20'}
+      - {series: 'etcd_asg_agent_disk_free_bytes{instance="tight"}', values: '15+0x20'}
+      - {series: 'etcd_asg_agent_disk_size_bytes{instance="tight"}', values: '100+0x20'}
+      - {series: 'etcd_asg_agent_quarantine_bytes{instance="roomy"}', values: '20+0x20'}
+      - {series: 'etcd_asg_agent_disk_free_bytes{instance="roomy"}', values: '70+0x20'}
+      - {series: 'etcd_asg_agent_disk_size_bytes{instance="roomy"}', values: '100+0x20'}
+      - {series: 'etcd_asg_agent_quarantine_bytes{instance="empty"}', values: '0+0x20'}
+      - {series: 'etcd_asg_agent_disk_free_bytes{instance="empty"}', values: '10+0x20'}
+      - {series: 'etcd_asg_agent_disk_size_bytes{instance="empty"}', values: '100+0x20'}
+      - {series: 'etcd_asg_agent_quarantine_bytes{instance="unknown"}', values: 'NaN+0x20'}
+      - {series: 'etcd_asg_agent_disk_free_bytes{instance="unknown"}', values: '10+0x20'}
+      - {series: 'etcd_asg_agent_disk_size_bytes{instance="unknown"}', values: '100+0x20'}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertstate="firing",alertname="EtcdQuarantineFillsDisk"})
+        eval_time: 17m
+        exp_samples: [{labels: '{instance="large"}', value: 1}, {labels: '{instance="tight"}', value: 1}]
+
   # A harmful setting that any agent sees is one alert; what is unknown, or only shown, is none.
   - interval: 1m
     input_series:

@@ -13,11 +13,13 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from agent import bounded
 from agent.doctor.judging.certificates import Pair, Shaken
 from agent.doctor.looking.installation import entry
 from agent.doctor.looking.known import known
 from agent.model.faults import Refused
 from agent.model.known import Ignorance
+from agent.model.limits import PEM_FILE
 
 STEPS = 20
 """More than a handshake ever takes."""
@@ -63,6 +65,8 @@ def _context(protocol: int) -> ssl.SSLContext:
 
 
 def _load(context: ssl.SSLContext, cert: Path, key: Path, authority: Path) -> None:
+    for path in (cert, key, authority):
+        bounded.checked(path, PEM_FILE)
     try:
         context.load_cert_chain(cert, key, password=lambda: b"")  # etcd knows no password either
         context.load_verify_locations(authority)

@@ -1,0 +1,61 @@
+"""Escapes the characters that a terminal would obey instead of showing them.
+
+Tags, member names, reasons and error messages come from outside. `escaping` filters both output streams, so that no
+command can forget it. A line break passes that filter; `one_line` escapes it where foreign text is part of a line.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+import unicodedata
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, redirect_stderr, redirect_stdout
+from typing import Any, TextIO, cast
+
+NOT_PLAIN = re.compile(r"[^\n\t -~]")
+
+
+def escaped(text: str) -> str:
+    """The text with control and invisible characters as Python spells them. Line breaks and tabs stay."""
+    return NOT_PLAIN.sub(lambda found: _visible(found[0]), text)
+
+
+def one_line(text: str) -> str:
+    """As `escaped`, with line breaks escaped too."""
+    return escaped(text).replace("\n", r"\n")
+
+
+def _visible(character: str) -> str:
+    harmless = character.isprintable() or unicodedata.category(character) == "Zs"
+    return character if harmless else ascii(character)[1:-1]
+
+
+class _Escaping:
+    def __init__(self, stream: TextIO) -> None:
+        self.stream = stream
+
+    def write(self, text: str) -> int:
+        encoding = self.stream.encoding or "utf-8"
+        self.stream.write(escaped(text).encode(encoding, "backslashreplace").decode(encoding))
+        return len(text)
+
+    def writelines(self, lines: Iterable[str]) -> None:
+        for line in lines:
+            self.write(line)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.stream, name)
+
+
+@contextmanager
+def escaping() -> Iterator[None]:
+    """Filter standard output and standard error. Pipes too: they often end on a terminal."""
+    out, err = (stream and cast("TextIO", _Escaping(stream)) for stream in (sys.stdout, sys.stderr))  # None: closed
+    with redirect_stdout(out), redirect_stderr(err):
+        yield
+
+
+def unfiltered(stream: TextIO | _Escaping) -> TextIO:
+    """The stream behind the filter, for the agent's own control sequences."""
+    return stream.stream if isinstance(stream, _Escaping) else stream
