@@ -93,7 +93,7 @@ class Desk:
 
     def generation(self, *founders: InstanceId) -> None:
         raw = json.loads(record(InstanceId("i-a")).to_json())
-        urls = dict.fromkeys(founders, "http://10.9.9.9:2380")
+        urls = {name: f"http://10.9.9.{number}:2380" for number, name in enumerate(founders, 1)}
         text = json.dumps({**raw, "cluster": self.cluster, "founders": urls})
         assert self.side.bucket.create_generation(GenerationRecord.from_json(text))
 

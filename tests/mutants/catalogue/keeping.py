@@ -116,8 +116,8 @@ KEEPING = (
             Change(
                 "world/disk.py",
                 "        if prepare:\n            self._prepare()\n"
-                "        durable.write(self._identity, _to_json(identity))\n",
-                "        durable.write(self._identity, _to_json(identity))\n"
+                "        durable.write(self._identity, identity_file.to_json(identity))\n",
+                "        durable.write(self._identity, identity_file.to_json(identity))\n"
                 "        if prepare:\n            self._prepare()\n",
             ),
         ),
