@@ -47,6 +47,7 @@ from agent.model.actions import (
     Wait,
     WriteClaim,
     WriteFormed,
+    WriteLocation,
 )
 from agent.model.cluster import Membership
 from agent.model.faults import Refused, Unavailable
@@ -60,7 +61,7 @@ DONE = Result(Outcome.DONE)
 ToTheCluster = AddLearner | PromoteMember | UpdatePeerUrl | MoveLeader | Disarm | Compact | EndDowngrade
 OnThisInstance = StampIdentity | StartEtcd | StopEtcd | Quarantine | PutInPlace | ReloadEtcd
 OfTheGroup = CompleteHook | LetRootBeReplaced | HeartbeatHook | AskToBeReplaced | ProtectFromScaleIn
-InTheBucket = FileReport | CreateGeneration | WriteClaim | WriteFormed | MarkBad | ExpireSnapshots
+InTheBucket = FileReport | CreateGeneration | WriteClaim | WriteFormed | WriteLocation | MarkBad | ExpireSnapshots
 
 
 def act(world: World, action: Action, o: Observation) -> Result:
@@ -77,7 +78,7 @@ def _effect(world: World, action: Action, o: Observation) -> Result:
     match action:
         case Rest() | Wait() | CallHuman():
             return DONE
-        case FileReport() | CreateGeneration() | WriteClaim() | WriteFormed() | MarkBad() | ExpireSnapshots():
+        case _ if isinstance(action, InTheBucket):
             return _write(world.bucket, action)
         case StampIdentity() | StartEtcd() | StopEtcd() | Quarantine() | PutInPlace() | ReloadEtcd():
             return _done(lambda: _prepare(world.host, action))
@@ -109,6 +110,8 @@ def _write(bucket: Bucket, action: InTheBucket) -> Result:
             return _once(bucket.write_claim(generation, claim), "a claim with another nonce exists")
         case WriteFormed(generation=generation, formed=formed):
             return _once(bucket.write_formed(generation, formed), "formed.json says something else")
+        case WriteLocation(generation=generation, location=location):
+            return _once(bucket.write_location(generation, location), "location.json names another location")
         case MarkBad(name=name, why=why):
             return _done(lambda: bucket.mark_bad(name, why))
         case ExpireSnapshots(names=names):

@@ -68,7 +68,7 @@ def _hold(args: argparse.Namespace) -> int:
         print("etcd-asg-agent: hold on needs --why, for whoever finds the cluster held", file=sys.stderr)
         return EXIT_USAGE
     desk, who = bucket_only(load_settings(args)).bucket, args.who or whoami()
-    return hold(desk, args.word, who, args.why, SystemClock().now().replace(microsecond=0), as_json=args.json)
+    return hold(desk, args.word, who, args.why, SystemClock().wall().replace(microsecond=0), as_json=args.json)
 
 
 def hold(desk: Desk, word: str | None, who: str, why: str, now: datetime, *, as_json: bool) -> int:

@@ -19,6 +19,7 @@ from agent.model.fleet import Fleet
 from agent.model.generation import FIRST, Exclusion, FiledReport, Formed, GenerationRecord
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
 from agent.model.known import Ignorance, Unknown
+from agent.model.location import Location
 from agent.model.memory import Memory
 from agent.model.observation import Me, Observation
 from agent.model.policy import Policy
@@ -33,6 +34,8 @@ class Records(Protocol):
     def head(self, after: GenerationRecord | None) -> GenerationRecord | None: ...
 
     def formed(self, generation: GenerationNumber) -> Formed | None: ...
+
+    def location(self, generation: GenerationNumber) -> Location | None: ...
 
     def reports(self, generation: GenerationNumber) -> tuple[FiledReport, ...]: ...
 
@@ -99,6 +102,7 @@ def inquire(post: Post) -> Case:
         me=post.me,
         head=head,
         formed=formed,
+        location=None if head is None else head.location or ask(lambda: bucket.location(about)),
         fleet=fleet,
         reports=filed,
         exclusions=exclusions,

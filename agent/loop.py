@@ -31,7 +31,7 @@ from agent.model.actions import (
 from agent.model.containment import OnException, Where, attempt, named, reraise
 from agent.model.disk import Disk
 from agent.model.known import NOT_ASKED
-from agent.model.memory import Memory, forget_asking, remember, remember_hold, remember_result, still_valid
+from agent.model.memory import Memory, forget_asking, remember, remember_hold, remember_result
 from agent.model.observation import Me, Observation
 from agent.model.policy import Policy
 from agent.model.round import Round
@@ -51,7 +51,6 @@ class GaveUp(Exception):
 def plan(world: World, me: Me, memory: Memory, policy: Policy, on_exception: OnException = reraise) -> Round:
     """Observe and decide, and do nothing."""
     world = for_reading(world, on_exception)
-    memory = still_valid(memory, world.clock.now())
     o, memory = _with_its_course(world, observe(world, me, memory, policy), memory, policy)
     memory = remember(memory, o, policy)
     decided = _decide(o, memory, policy, on_exception)
@@ -137,7 +136,7 @@ def _pause(decision: Decision, result: Result, o: Observation, memory: Memory, p
 
 def _resting(o: Observation, memory: Memory, policy: Policy) -> timedelta:
     """Beside the leader, while a member is silent, EC2 may say every moment that it is gone."""
-    if not memory.silent_since:
+    if not memory.silent_since or not o.beside_the_leader:
         return policy.loop_interval
     return growing(min(memory.silent_since.values()), o.now, policy.busy_interval, policy.loop_interval)
 

@@ -7,6 +7,7 @@ depends on that. Nothing here decides; a read that fails becomes an Unknown, and
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from datetime import timedelta
 from functools import partial
 from typing import TypeVar
 from urllib.parse import urlsplit
@@ -14,14 +15,16 @@ from urllib.parse import urlsplit
 from agent.decide import Ask, worth_asking
 from agent.decide.attention import ails, may_be_the_last
 from agent.decide.seeding import manifest_wanted
+from agent.decide.standing_in import checks_the_others
 from agent.decide.upgrading import changes_the_version, wants_a_snapshot_first
 from agent.model.cluster import Answers, Membership, MemberStatus
 from agent.model.copying import replace
 from agent.model.disk import Data, Disk, EtcdRunning, Stage
 from agent.model.faults import Refused, Unavailable
 from agent.model.fleet import Fleet
-from agent.model.generation import FIRST, Formed, GenerationRecord
-from agent.model.ids import ClientUrl, ClusterId, InstanceId, MemberId
+from agent.model.founders import instance_of
+from agent.model.generation import FIRST, FOREIGN, Formed, GenerationRecord
+from agent.model.ids import ClientUrl, ClusterId, MemberId
 from agent.model.known import NOT_ASKED, Ignorance, Unknown
 from agent.model.memory import Memory, groups_are_due
 from agent.model.observation import BucketVerdict, Me, Observation
@@ -44,10 +47,7 @@ def ask(read: Callable[[], T]) -> T | Unknown:
 
 def observe(world: World, me: Me, memory: Memory, policy: Policy) -> Observation:
     """One round's facts."""
-    near = _near(world, me, policy)
-    watches = near.beside_the_leader or policy.protect_voters or memory.must_reload
-    if watches and isinstance(near.membership, Membership):
-        near = _with_others(world, near, memory, policy)  # the leader's agent watches the others
+    near = _with_a_watch(world, _near(world, me, policy), memory, policy)
     asks = worth_asking(near, memory, policy)
     # before the head: an etcd starts after its record was written, so whoever listens is known if it is of this bucket
     near = _with_listeners(world, near, memory, policy) if Ask.LISTENING in asks else near
@@ -61,6 +61,8 @@ def observe(world: World, me: Me, memory: Memory, policy: Policy) -> Observation
         rebalance=ask(world.metadata.rebalance_recommended) if Ask.REBALANCE in asks else NOT_ASKED,
     )
     o = _with_documents(world, o, memory)
+    if o.is_foreign:
+        return with_hold(world, o) if Ask.HOLD in asks else o  # that cluster is not ours to ask
     if Ask.OTHERS in asks and o.head is not None and o.formed is not None:
         # where nothing has formed there is no list to ask for, and an etcd that starts keeps callers waiting
         o = _with_others(world, o, memory, policy)
@@ -88,6 +90,7 @@ def _near(world: World, me: Me, policy: Policy) -> Observation:
     """Our own disk, process and etcd; costs no request that leaves the instance, but for a quorum's read."""
     process = ask(world.host.process)
     now, nonce = world.clock.now(), world.clock.nonce()
+    clock_step = timedelta(seconds=round((world.clock.wall() - now).total_seconds()))
     disk, etcd_version, work = ask(world.host.disk), ask(world.host.etcd_version), world.workshop.state()
     local: MemberStatus | Unknown = NOT_ASKED
     leader_seen: bool | Unknown = False
@@ -102,6 +105,7 @@ def _near(world: World, me: Me, policy: Policy) -> Observation:
         now=now,
         nonce=nonce,
         me=me,
+        clock_step=clock_step,
         disk=disk,
         etcd_version=etcd_version,
         process=process,
@@ -112,6 +116,18 @@ def _near(world: World, me: Me, policy: Policy) -> Observation:
         membership=membership,
     )
     return _with_data_versions(world, o)
+
+
+def _with_a_watch(world: World, near: Observation, memory: Memory, policy: Policy) -> Observation:
+    """Add the other members' status. A follower's occasional check is kept only if it finds a silent member.
+
+    Metrics that are derived from the answers would otherwise come and go with each check.
+    """
+    always = near.beside_the_leader or policy.protect_voters or memory.must_reload
+    if not isinstance(near.membership, Membership) or not (always or checks_the_others(near, memory)):
+        return near
+    o = _with_others(world, near, memory, policy)
+    return o if always or not all(map(o.answers.answered, o.answers.of)) else near
 
 
 def _with_data_versions(world: World, o: Observation) -> Observation:
@@ -168,8 +184,11 @@ def _head(world: World, asks: frozenset[Ask], near: Observation, memory: Memory)
 
 def _fleet(world: World, near: Observation, memory: Memory, groups_too: bool) -> Fleet | Unknown:
     known = near.membership if isinstance(near.membership, Membership) else memory.membership
-    names = frozenset(InstanceId(each.name) for each in known.members if each.started) if known else frozenset()
-    names |= frozenset(memory.named_since)
+    named = {instance_of(each, memory.head, memory.formed) for each in known.members} if known else set()
+    named |= set(memory.named_since)
+    if isinstance(near.disk, Disk) and near.disk.identity is not None:
+        named |= {near.disk.identity.instance} - {near.me.instance}  # the disk was moved or copied from there
+    names = frozenset(filter(None, named))
     return ask(lambda: world.cloud.fleet(names, groups_too))
 
 
@@ -182,6 +201,9 @@ def _with_documents(world: World, o: Observation, memory: Memory) -> Observation
         o = replace(o, formed=memory.formed)
     elif not isinstance(o.head, Unknown):
         o = replace(o, formed=ask(lambda: world.bucket.formed(record.generation)))
+    location = record.location or (memory.location if memory.head == record else None)
+    if location is not None or not isinstance(o.head, Unknown):
+        o = replace(o, location=location or ask(lambda: world.bucket.location(record.generation)))
     idle = not isinstance(o.process, EtcdRunning) and isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
     if idle and not isinstance(o.head, Unknown) and o.me.instance in record.founders:
         o = replace(o, claim=ask(lambda: world.bucket.claim(record.generation, o.me.instance)))
@@ -236,6 +258,8 @@ def _with_upkeep(world: World, o: Observation, asks: frozenset[Ask], policy: Pol
         o = replace(o, dns=ask(partial(world.dns.records, policy.dns.watched)))
     if Ask.TARGETS in asks and world.targets is not None:
         o = replace(o, targets=ask(world.targets.groups))
+    if Ask.FOREIGN in asks:
+        o = replace(o, foreign_reports=ask(lambda: world.bucket.reports(FOREIGN)))
     if Ask.DRILL in asks:
         o = replace(o, last_drill=ask(world.bucket.last_drill))
     return o

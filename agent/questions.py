@@ -115,6 +115,7 @@ def _look(wired: Wired) -> Round:
         no_quorum_since=long_ago,
         leaderless_since=None,
         ended_since=dict.fromkeys(first.memory.ended_since, long_ago),
+        listed_at=tuple(now - timedelta(seconds=ago) for ago in range(300, 0, -30)),
     )
     second = plan(wired.world, wired.me, seeded, wired.policy)
     return with_since_when(second, seeded, wired.policy)

@@ -233,7 +233,7 @@ def _issue(args: argparse.Namespace) -> int:
         return _usage(f"--client: got {args.client!r}; expected up to 63 letters, digits and ._@-")
     authorities, keys = _read(_store(_settings(args)))
     bundle = "".join(keys[each].clients.certificate for each in authorities.trusted)
-    until = issue_client(keys[authorities.issuer], bundle, args.client, args.out, SystemClock().now(), life)
+    until = issue_client(keys[authorities.issuer], bundle, args.client, args.out, SystemClock().wall(), life)
     print(f"{args.out}/{args.client}.crt, .key and {args.out}/ca.crt: valid until {until:%Y-%m-%dT%H:%M:%SZ}")
     return 0
 
@@ -336,7 +336,7 @@ def _membership(settings: Settings) -> Membership:
     from agent.wiring import wire
 
     wired = wire(settings)
-    tomorrow = wired.world.clock.now() + timedelta(days=1)
+    tomorrow = wired.world.clock.wall() + timedelta(days=1)
     found = plan(wired.world, wired.me, Memory(asked_at={"bucket": tomorrow}), wired.policy).observation.membership
     if isinstance(found, Unknown):
         raise Unavailable(found.why, f"no quorum answers, so nobody can vouch for a member list: {found}")

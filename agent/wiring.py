@@ -263,7 +263,7 @@ def authority_store(settings: Settings, aws: Aws) -> AuthorityStore:
 
     storage = settings.storage
     cluster = "/".join(filter(None, (f"s3://{storage.bucket}", storage.prefix, settings.cluster.name)))
-    return AuthorityStore(aws, settings.authority_path, settings.tls.kms_key_id, cluster, SystemClock().now)
+    return AuthorityStore(aws, settings.authority_path, settings.tls.kms_key_id, cluster, SystemClock().wall)
 
 
 def operators_authority_store(settings: Settings) -> AuthorityStore:
@@ -282,7 +282,7 @@ def _certificates(settings: Settings, aws: Aws, me: Me, names: tuple[str, ...]) 
         authority_store(settings, aws),
         Here(me.instance, me.private_ip, names),
         settings.tls.life,
-        clock.now,
+        clock.wall,
         clock.nonce,
         settings.timing.etcd_status_timeout,
     )

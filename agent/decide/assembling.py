@@ -140,12 +140,13 @@ def record_of(
         cluster=policy.cluster,
         token=f"{policy.cluster}-{number:06d}-{o.nonce[:8]}",
         created_by=o.me.instance,
-        created_at=o.now,
+        created_at=o.wall,
         agent=policy.agent_version,
         nonce=o.nonce,
         founders=dict(sorted(founders.items())),
         cause=cause,
         seed=seed,
+        location=o.me.location,
     )
 
 

@@ -23,6 +23,7 @@ from agent.decide.snapshotting import (
     newest_of,
     turn_of,
 )
+from agent.decide.standing_in import misses_a_member
 from agent.decide.upgrading import changes_the_version
 from agent.model.certificates import Issued
 from agent.model.cluster import Membership, MemberStatus, quorum_of
@@ -70,6 +71,7 @@ class Ask(StrEnum):
     AUTHORITIES = "authorities"
     TRUSTING = "trusting"  # a handshake with every member
     TARGETS = "targets"
+    FOREIGN = "foreign_reports"
 
 
 def worth_asking(near: Observation, memory: Memory, policy: Policy) -> frozenset[Ask]:
@@ -88,6 +90,7 @@ def worth_asking(near: Observation, memory: Memory, policy: Policy) -> frozenset
         Ask.DNS: _dns_every(near, memory, policy),
         Ask.TARGETS: _targets_every(near, memory, policy),
         Ask.ALARMS: policy.patient_interval if _told_of_alarms(near) else None,
+        Ask.FOREIGN: HOLD_LOOKS * policy.head_interval if near.beside_the_leader else None,
         Ask.HOLD: _hold_every(memory, policy),
         Ask.AUTHORITIES: _authorities_every(near, memory, policy),
         Ask.TRUSTING: _trusting_every(near, memory, policy),
@@ -196,7 +199,7 @@ def _authorities_every(near: Observation, memory: Memory, policy: Policy) -> tim
     """Whose certificates are wanted: seldom while ours are fresh, for whoever changes it can wait."""
     if not policy.issues_certificates:
         return None
-    fresh = isinstance(near.issued, Issued) and not near.issued.is_worn(near.now)
+    fresh = isinstance(near.issued, Issued) and not near.issued.is_worn(near.wall)
     wanted = (near.me.private_ip, policy.certificate_names)
     fresh = fresh and isinstance(near.issued, Issued) and (near.issued.address, near.issued.names) == wanted
     if not fresh:
@@ -217,7 +220,7 @@ def _targets_every(near: Observation, memory: Memory, policy: Policy) -> timedel
     if not policy.target_groups or not (is_settled(near) or is_spare(near, memory) or waits):
         return None
     ending = memory.spot if memory.spot is not None and memory.spot.takes_the_disk else None
-    if ending is not None and ending.at - near.now < SHORT:
+    if ending is not None and ending.at - near.wall < SHORT:
         return None
     last, turned = memory.asked_at.get(Ask.TARGETS), (memory.serving_since, memory.going_since)
     if last is not None and any(each is not None and last < each for each in turned):
@@ -264,6 +267,8 @@ def _fleet_every(near: Observation, memory: Memory, policy: Policy) -> timedelta
     if is_settled(near):
         if memory.fleet is None or memory.arriving_since is not None:  # a launching hook may wait
             return policy.patient_trouble_interval
+        if not near.beside_the_leader and misses_a_member(near, memory):
+            return policy.patient_trouble_interval
         if not near.beside_the_leader:
             return policy.fleet_interval if _may_need_protection(near, memory, policy) else None
         return _troubled(memory, near, policy) or policy.fleet_interval
@@ -307,7 +312,7 @@ def _restarts_in_place(near: Observation) -> bool:
     """
     if not isinstance(near.disk, Disk) or near.disk.identity is None:
         return False
-    moved = near.disk.identity.peer_url != near.me.peer_url
+    moved = (near.disk.identity.instance, near.disk.identity.peer_url) != (near.me.instance, near.me.peer_url)
     learner = isinstance(near.local, MemberStatus) and near.local.is_learner
     return near.disk.data is Data.PRESENT and not moved and not learner and not changes_the_version(near)
 

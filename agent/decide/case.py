@@ -80,6 +80,8 @@ def life_of(case: Case) -> tuple[Life, str]:
         return Life.SERVES, f"a leader is seen by {', '.join(sorted(seers))}"
     if case.head is None:
         return _without_a_record(case)
+    if case.o.is_foreign:
+        return Life.UNTOLD, f"it belongs to {case.o.location}, and may serve there"
     if isinstance(case.verdict, Lost):
         return Life.LOST, "it is proven that it can never have a leader again"
     quiet = silent(case) - case.written_off

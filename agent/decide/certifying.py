@@ -70,7 +70,7 @@ def miss_the_authority(s: Situation) -> Decision | None:
     issued = s.o.issued
     if not s.policy.issues_certificates or not isinstance(issued, Issued) or s.o.authorities is not None:
         return None
-    if not issued.is_nearly_over(s.o.now):
+    if not issued.is_nearly_over(s.o.wall):
         return None
     why = f"our certificates end at {issued.expires_at:%FT%XZ}, and there is no authority in Parameter Store"
     return do(CallHuman(GONE, Reason.NO_AUTHORITY), why)
@@ -91,7 +91,7 @@ def _why_issue(s: Situation, authorities: Authorities, issued: Issued | None) ->
         return f"its certificates are to carry these names: {', '.join(s.policy.certificate_names) or 'none'}"
     if issued.authorities != authorities and not late:
         return f"its certificates are of another time: now {authorities}"
-    if issued.is_worn(s.o.now):
+    if issued.is_worn(s.o.wall):
         return f"its certificates expire at {issued.expires_at:%Y-%m-%dT%H:%M:%SZ}"
     return None
 

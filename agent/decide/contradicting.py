@@ -27,7 +27,11 @@ def refuse_an_unsound_bucket(s: Situation) -> Decision | None:
 
 def refuse_a_garbled_record(s: Situation) -> Decision | None:
     """A record that cannot be read may be of a newer agent, or not ours at all."""
-    for what in (s.o.head, s.o.formed, s.o.claim):
+    return alert_if_garbled(s.o.head, s.o.formed, s.o.claim)
+
+
+def alert_if_garbled(*documents: object) -> Decision | None:
+    for what in documents:
         if isinstance(what, Unknown) and what.why is Ignorance.MALFORMED:
             hint = "look at the object; restore its first version, or upgrade the agent"
             return do(CallHuman(hint, Reason.GARBLED_RECORD), what.detail)

@@ -156,7 +156,7 @@ def _unfit(s: Situation) -> str | None:
 
 def healed_lately(s: Situation) -> bool:
     """A clock that was set back or forward meanwhile must not keep an instance from healing for long."""
-    return any(abs(s.o.now - at) < HEALED_LATELY for at in s.disk.broken_at)
+    return any(abs(s.o.wall - at) < HEALED_LATELY for at in s.disk.broken_at)
 
 
 def what_keeps_etcd_down(s: Situation) -> Obstacle | None:

@@ -55,6 +55,7 @@ from agent.model.actions import (
     Wait,
     WriteClaim,
     WriteFormed,
+    WriteLocation,
 )
 from agent.model.disk import Data, Disk, Stage
 from agent.model.fleet import Described
@@ -122,7 +123,7 @@ def is_held_back(action: Action, disk: Disk) -> bool:
             return False
         case BeginTask():
             return True
-        case Rest() | Wait() | CallHuman() | FileReport() | HeartbeatHook() | WriteFormed():
+        case Rest() | Wait() | CallHuman() | FileReport() | HeartbeatHook() | WriteFormed() | WriteLocation():
             return False
         case ExpireSnapshots() | Quarantine() | IssueCertificates():
             return False

@@ -58,6 +58,7 @@ from typing import Any
 
 from agent.model.cluster import quorum_of
 from agent.model.fleet import UNKNOWN_FOR, Fleet, Instance, InstanceState
+from agent.model.founders import instance_of
 from agent.model.generation import Exclusion, FiledReport, Formed, GenerationRecord, Holding, Report, Seat, Sight
 from agent.model.ids import InstanceId, MemberId
 from agent.model.known import Unknown
@@ -72,6 +73,8 @@ OLD_ENOUGH = timedelta(hours=1)
 
 OLD_ENOUGH_BY_OTHER_CLOCKS = timedelta(hours=2)
 """The same where the age is by a clock that is not ours, which may be an hour off."""
+
+ELSEWHERE = "so the cluster may run in another account or region"
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +108,9 @@ class Lost:
 
 def judge_loss(o: Observation, memory: Memory, policy: Policy) -> Lost | NotProven:
     """Whether the head generation can never have a leader again, or everything that keeps us from knowing it."""
+    if o.is_foreign:
+        why = f"belongs to {o.location}, where nothing can be seen from here (`recover --from MANIFEST` replaces it)"
+        return NotProven((Blocked("the newest generation", why),))
     facts = _facts(o, memory, policy)
     if isinstance(facts, NotProven):
         return facts
@@ -165,14 +171,33 @@ class _Facts:
             return "its Auto Scaling group terminated it"
         unknown_for = self.o.now - self.memory.ended_since.get(name, self.o.now)
         if name in self.fleet.unheard_of and unknown_for >= UNKNOWN_FOR and self._known_for_long(name):
-            return "EC2 has not known it for minutes, and it is older than an hour"
+            return None if self.doubt else "EC2 has not known it for minutes, and it is older than an hour"
         return None
+
+    @cached_property
+    def doubt(self) -> str:
+        """Why the instances that EC2 does not know may run all the same; "" if nothing suggests that.
+
+        EC2 lists a terminated instance for about an hour. An unknown one that wrote to the bucket within that time
+        probably runs in another account or region. If the bucket names our own location, minutes are enough.
+        """
+        location, listed, unknown = self.o.location, self.o.snapshots, self.fleet.unheard_of - self.fleet.ended_by_group
+        if isinstance(location, Unknown) or isinstance(listed, Unknown):
+            return "the cluster's location or its snapshots could not be read"
+        lately = (UNKNOWN_FOR if location is not None else OLD_ENOUGH).total_seconds()
+        for filed in (each for each in self.filed if each.report.data is not Holding.NONE):
+            if filed.report.instance in unknown and filed.age_seconds < lately:
+                return f"{filed.report.instance} reported {filed.age_seconds:.0f} s ago, {ELSEWHERE}"
+        ages = [each.age_seconds for each in listed if each.usable and each.name.generation == self.record.generation]
+        if min(ages, default=lately) < lately and (self.manifest is None or self.manifest.instance in unknown):
+            return f"a snapshot was stored {min(ages):.0f} s ago, {ELSEWHERE}"
+        return ""
 
     def _known_for_long(self, name: InstanceId) -> bool:
         since = self.memory.named_since.get(name)
         if since is not None and self.o.now - since >= OLD_ENOUGH:
             return True
-        age = self.o.now - self.record.created_at
+        age = min(self.o.now, self.o.wall) - self.record.created_at  # a step of the clock makes nothing older
         return name in self.record.founders and age >= OLD_ENOUGH_BY_OTHER_CLOCKS
 
 
@@ -287,7 +312,7 @@ def _members(facts: _Facts) -> Sequence[MemberEntry]:
     told += facts.manifest.members if facts.manifest is not None else ()
     if not facts.told_by_data:
         formed = facts.formed.voters if facts.formed is not None else {}
-        told += [MemberEntry(member, name, ()) for member, name in formed.items()]
+        told += [MemberEntry(member, name, ()) for member, name in formed.items() if name]  # the rest: `_founders`
     named = {(entry.id, entry.name): entry for entry in told if entry.name}
     started = {member for member, _ in named}
     unstarted = {(entry.id, entry.name): entry for entry in told if entry.id not in started}
@@ -299,8 +324,9 @@ def _unaccounted(facts: _Facts, entry: MemberEntry) -> str | None:
     """Why it is not known what became of this member's data; None where it is."""
     if any(each.member_id == entry.id for each in facts.holders) or str(entry.id) in facts.written_off:
         return None
-    if entry.name:
-        return _absent(facts, InstanceId(entry.name))
+    name = instance_of(entry, facts.record, facts.formed)
+    if name:
+        return _absent(facts, name)
     here = [each for each in facts.fresh.values() if each.peer_url in entry.peer_urls]
     if any(each.data is Holding.NONE or each.member_id != entry.id for each in here):
         return None
@@ -316,6 +342,8 @@ def _absent(facts: _Facts, name: InstanceId) -> str | None:
     report = facts.fresh.get(name)
     if report is None:
         instance = facts.fleet.find(name)
+        if name in facts.fleet.unheard_of and facts.doubt:
+            return f"is unknown to EC2, but {facts.doubt}"
         return f"is not here, and EC2 {f'says {instance.state}' if instance else 'does not prove that it ended'}"
     return "has no data, and may still start as a founder" if report.seat is Seat.OPEN else None
 
@@ -383,7 +411,7 @@ def _evidence(facts: _Facts) -> dict[str, Any]:
     ended = {name: facts.end_of(InstanceId(name)) for name in names}
     return {
         "judged_by": facts.o.me.instance,
-        "judged_at": facts.o.now.isoformat(),
+        "judged_at": facts.o.wall.isoformat(),
         "reports": {name: _said(report) for name, report in sorted(facts.fresh.items())},
         "members": [each.to_document() for each in members],
         "ended": {name: why for name, why in ended.items() if why is not None},

@@ -10,7 +10,7 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import assert_never
 
-from agent.decide.objections_to_succession import failing, to_creating, to_stopping_a_survivor
+from agent.decide.objections_to_succession import failing, long_unknown, to_creating, to_stopping_a_survivor
 from agent.model.actions import (
     Action,
     AddLearner,
@@ -49,6 +49,7 @@ from agent.model.actions import (
     Wait,
     WriteClaim,
     WriteFormed,
+    WriteLocation,
 )
 from agent.model.addresses import in_url
 from agent.model.certificates import Issued
@@ -56,7 +57,7 @@ from agent.model.cluster import Alarm, AlarmKind, Member, Membership, MemberStat
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Identity, Obstacle, ObstacleKind, Stage
 from agent.model.dns import RecordSet, RecordType
 from agent.model.fleet import Fleet, InstanceState, Transition
-from agent.model.generation import Claim, GenerationRecord
+from agent.model.generation import Claim, GenerationRecord, Holding
 from agent.model.ids import InstanceId, MemberId, Nonce
 from agent.model.known import Unknown
 from agent.model.members import Damaged, Survey
@@ -75,6 +76,7 @@ HARMLESS = (
     FileReport,
     HeartbeatHook,
     WriteFormed,
+    WriteLocation,
     ExpireSnapshots,
     Quarantine,
     ProtectFromScaleIn,
@@ -152,7 +154,7 @@ def _to_changing_the_cluster(action: OnTheCluster, o: Observation, memory: Memor
 def _to_changing_this_instance(action: OnThisInstance, o: Observation, memory: Memory) -> tuple[str, ...]:
     match action:
         case StopEtcd(why="rescue"):
-            return to_stopping_a_survivor(o)
+            return to_stopping_a_survivor(o, memory)
         case StopEtcd(why="leave"):
             return _to_stopping_the_last(o, memory)
         case StopEtcd() | Quarantine():
@@ -237,14 +239,15 @@ def _to_removing(member: MemberId, o: Observation, memory: Memory) -> tuple[str,
 
 
 def _is_dead(entry: Member, o: Observation, memory: Memory) -> bool:
-    if isinstance(o.fleet, Unlisted) and entry.name:
-        said = [each.state for each in o.fleet.described.instances if each.id == entry.name]
+    seats = {} if memory.head is None else memory.head.founders
+    name = InstanceId(entry.name or next((each for each in seats if entry.peer_urls == (seats[each],)), ""))
+    if isinstance(o.fleet, Unlisted) and name:
+        said = [each.state for each in o.fleet.described.instances if each.id == name]
         silent = not isinstance(o.answers.of.get(entry.id), MemberStatus)
         return said == [InstanceState.SHUTTING_DOWN] or (silent and said == [InstanceState.TERMINATED])
-    if not isinstance(o.fleet, Fleet) or not entry.name:
+    if not isinstance(o.fleet, Fleet) or not name:
         return False
     states = {each.id: each.state for each in o.fleet.instances}
-    name = InstanceId(entry.name)
     if states.get(name) is InstanceState.SHUTTING_DOWN:
         return True
     if isinstance(o.answers.of.get(entry.id), MemberStatus) or o.me.instance not in states:
@@ -252,8 +255,7 @@ def _is_dead(entry: Member, o: Observation, memory: Memory) -> bool:
     if name in states:
         return states[name] in (InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED)
     aged = o.now - memory.seen_since.get(entry.id, o.now) >= timedelta(hours=1)
-    looked = o.now - memory.ended_since.get(name, o.now) >= timedelta(minutes=5)
-    forgotten = name in o.fleet.unheard_of and looked and aged
+    forgotten = name in long_unknown(o, memory) and aged
     return name in o.fleet.ended_by_group or forgotten
 
 
@@ -293,7 +295,7 @@ def _to_reloading(o: Observation) -> tuple[str, ...]:
         every_member_answers_and_has_a_leader=all(
             isinstance(each, MemberStatus) and each.leader is not None for each in spoken
         ),
-        its_certificates_are_valid=isinstance(o.issued, Issued) and o.issued.expires_at > o.now,
+        its_certificates_are_valid=isinstance(o.issued, Issued) and o.issued.expires_at > o.wall,
         it_starts_again_on_its_own_data=identity is not None and identity.stage is not Stage.FENCED,
     )
 
@@ -382,7 +384,21 @@ def _to_updating(action: UpdatePeerUrl, o: Observation) -> tuple[str, ...]:
     return failing(
         it_is_a_voter_of_a_list_with_a_quorum=entry is not None and not entry.is_learner,
         no_etcd_of_ours_listens_elsewhere=not elsewhere,
+        this_disk_is_no_copy=not _may_be_a_copy(o),
     )
+
+
+def _may_be_a_copy(o: Observation) -> bool:
+    """Another instance wrote this data, and that member answers, or the instance can still run it."""
+    identity = o.disk.identity if isinstance(o.disk, Disk) else None
+    if identity is None or identity.instance == o.me.instance or not isinstance(o.process, EtcdStopped):
+        return False
+    answering = [each.member_id for each in o.answers.of.values() if isinstance(each, MemberStatus)]
+    listed = o.fleet.instances if isinstance(o.fleet, Fleet) else ()
+    filed = () if isinstance(o.reports, Unknown) else o.reports
+    able = {each.id for each in listed if each.state is not InstanceState.TERMINATED}
+    able -= {each.report.instance for each in filed if each.report.data is Holding.NONE}
+    return identity.member_id in answering or identity.instance in able
 
 
 def _to_moving_the_lead(member: MemberId, o: Observation) -> tuple[str, ...]:
@@ -504,7 +520,7 @@ def _is_taken_soon(o: Observation, memory: Memory) -> bool:
     if not isinstance(o.spot, SpotNotice) or not _is_taken(o):
         return False
     minute, heard = timedelta(minutes=1), memory.spot_since or o.now
-    return o.spot.at - o.now <= minute or o.now - heard >= minute
+    return o.spot.at - o.wall <= minute or o.now - heard >= minute
 
 
 def _to_setting_aside(action: Action, o: Observation) -> tuple[str, ...]:
@@ -538,15 +554,17 @@ def _to_fencing(before: Identity | None, o: Observation, memory: Memory) -> tupl
     if before is None:
         return ("there is no identity to fence",)
     newer = isinstance(o.head, GenerationRecord) and o.head.generation > before.generation
-    absent = learner = False
+    absent = learner = copy = False
     stopped = isinstance(o.process, EtcdStopped)
     if isinstance(o.membership, Membership) and (stopped or _waits_in_vain(o, memory)):
         ours = [each for each in o.membership.members if before.member_id in (each.id, None)]
         ours = [each for each in ours if before.member_id is not None or each.name == before.instance]
         absent = not ours and before.cluster_id in (None, o.membership.cluster_id)
         learner = stopped and bool(ours) and all(each.is_learner for each in ours)
+        answers = any(isinstance(o.answers.of.get(each.id), MemberStatus) for each in ours)
+        copy = stopped and answers and before.instance != o.me.instance
     left = stopped and before.member_id in memory.removed and (_is_told_to_go(o) or _is_taken(o))
-    return failing(a_newer_generation_or_a_quorum_has_replaced_us=newer or absent or learner or left)
+    return failing(a_newer_generation_or_a_quorum_has_replaced_us=newer or absent or learner or left or copy)
 
 
 def _to_fencing_what_ends(o: Observation) -> tuple[str, ...]:
@@ -653,6 +671,7 @@ def _to_starting_existing(o: Observation) -> tuple[str, ...]:
     return failing(
         etcd_has_stopped=isinstance(o.process, EtcdStopped),
         its_data_is_of_no_newer_version=not _is_too_old(o),
+        this_disk_is_no_copy=not _may_be_a_copy(o),
         the_identity_may_start=identity.stage is not Stage.FENCED,
         no_newer_generation_is_known=head is not None
         and not (isinstance(head, GenerationRecord) and head.generation != identity.generation),

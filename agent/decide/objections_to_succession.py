@@ -5,6 +5,8 @@ Like `objections`, of which it is a part: written from the promises, and sharing
 
 from __future__ import annotations
 
+from datetime import timedelta
+
 from agent.model.disk import Data, Disk
 from agent.model.fleet import Fleet, InstanceState
 from agent.model.generation import Exclusion, FiledReport, GenerationRecord, Holding, Report, Seat, Sight
@@ -25,6 +27,14 @@ def failing(**demands: bool) -> tuple[str, ...]:
     return tuple(name.replace("_", " ") + " is not so" for name, holds in demands.items() if not holds)
 
 
+def long_unknown(o: Observation, memory: Memory) -> set[InstanceId]:
+    """The instances that EC2 has not known for five minutes, with an answer in each of these minutes."""
+    ages = [(o.now - at) / timedelta(minutes=1) for at in memory.listed_at]
+    answered = all(any(minute <= age <= minute + 1 for age in ages) for minute in range(5))
+    unknown = o.fleet.unheard_of if isinstance(o.fleet, Fleet) and answered else frozenset()
+    return {name for name in unknown if o.now - memory.ended_since.get(name, o.now) >= timedelta(minutes=5)}
+
+
 def to_creating(record: GenerationRecord, o: Observation, memory: Memory) -> tuple[str, ...]:
     if isinstance(o.reports, Unknown):
         return ("the reports are not known",)
@@ -34,7 +44,7 @@ def to_creating(record: GenerationRecord, o: Observation, memory: Memory) -> tup
         there_is_a_founder=len(record.founders) > 0,
         every_founder_was_heard=all(heard.get(name) == url for name, url in record.founders.items()),
     )
-    return always + (_to_beginning(record, o, memory) if o.head is None else _to_succeeding(record, o))
+    return always + (_to_beginning(record, o, memory) if o.head is None else _to_succeeding(record, o, memory))
 
 
 def _to_beginning(record: GenerationRecord, o: Observation, memory: Memory) -> tuple[str, ...]:
@@ -51,7 +61,7 @@ def _to_beginning(record: GenerationRecord, o: Observation, memory: Memory) -> t
     )
 
 
-def _to_succeeding(record: GenerationRecord, o: Observation) -> tuple[str, ...]:
+def _to_succeeding(record: GenerationRecord, o: Observation, memory: Memory) -> tuple[str, ...]:
     """A generation that replaces another: only one that can never come back, and never from less than there is."""
     if not isinstance(o.head, GenerationRecord) or isinstance(o.reports, Unknown):
         return ("the generation before is not known",)
@@ -60,7 +70,7 @@ def _to_succeeding(record: GenerationRecord, o: Observation) -> tuple[str, ...]:
     sources = {f"survivor {each.instance}" for each in sound}
     enough = all(_has_all_of(o.manifest, each, record) for each in _without_dead_branches(sound))
     source = None if record.seed is None else record.seed.source
-    return _to_calling_it_lost(o) + failing(
+    return _to_calling_it_lost(o, memory) + failing(
         it_is_the_next_generation=record.generation == o.head.generation + 1,
         no_survivor_has_more_than_its_source=source in sources or enough,
         what_had_formed_is_not_begun_anew_empty=record.seed is not None
@@ -104,9 +114,9 @@ def _verified(o: Observation) -> set[str]:
     return made | (set(o.disk.seeds) if isinstance(o.disk, Disk) else set())
 
 
-def to_stopping_a_survivor(o: Observation) -> tuple[str, ...]:
+def to_stopping_a_survivor(o: Observation, memory: Memory) -> tuple[str, ...]:
     heard = [each for each in _speaking_holders(o) if each.instance == o.me.instance]
-    return _to_calling_it_lost(o) + failing(
+    return _to_calling_it_lost(o, memory) + failing(
         no_quorum_answered=isinstance(o.membership, Unknown), our_own_report_was_heard=len(heard) == 1
     )
 
@@ -132,7 +142,7 @@ def _speaking_holders(o: Observation) -> list[Report]:
     return [each for each in _speaking(o) if each.data is not Holding.NONE]
 
 
-def _to_calling_it_lost(o: Observation) -> tuple[str, ...]:
+def _to_calling_it_lost(o: Observation, memory: Memory) -> tuple[str, ...]:
     """Everybody was heard, nobody sees a leader, and no list of anybody's finds a majority among those with data."""
     if not isinstance(o.fleet, Fleet) or isinstance(o.reports, Unknown) or isinstance(o.exclusions, Unknown):
         return ("who is here, and who has ended, is not known",)
@@ -142,13 +152,15 @@ def _to_calling_it_lost(o: Observation) -> tuple[str, ...]:
     pools = {each.name for each in o.fleet.groups if each.takes_back}
     asleep = {each.id for each in o.fleet.instances if each.warmed and each.group not in pools}
     alive = [each.id for each in o.fleet.instances if each.id not in gone | asleep]
-    gone |= o.fleet.ended_by_group | o.fleet.unheard_of | off
+    gone |= o.fleet.ended_by_group | long_unknown(o, memory) | off
     held = {each.member_id for each in _speaking_holders(o)}
     lists = [members for each in _speaking_holders(o) for members in (each.members, each.restart_members)]
     voters = [[each.id for each in members if not each.is_learner] for members in lists if members]
     named = {each.name for members in lists for each in members if each.id not in held and each.name}
     open_seats = [each.instance for each in speaking.values() if each.seat is Seat.OPEN]
     return failing(
+        the_cluster_is_of_this_location=isinstance(o.location, Unknown)
+        or len({o.location, o.me.location} - {None}) < 2,
         everybody_alive_was_heard=all(each in speaking or each in off for each in alive),
         nobody_sees_a_leader=all(each.sight is Sight.LONG_LEADERLESS for each in speaking.values()),
         every_member_is_accounted_for=all(name in gone or name in speaking for name in named),

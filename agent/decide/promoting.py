@@ -7,12 +7,14 @@ never guessed. It allows one learner at a time, so two cannot overshoot the targ
 from __future__ import annotations
 
 from agent.decide.situation import Situation, do, wait
+from agent.decide.standing_in import is_overdue
 from agent.model.actions import Blocker, Decision, PromoteMember, Rest
 from agent.model.cluster import Member, Membership, voter_target
 from agent.model.disk import Stage
 from agent.model.fleet import Described
 from agent.model.known import Unknown
 from agent.model.lifecycle import ON_THE_WAY_OUT, course_of
+from agent.model.unlisted import described
 
 
 def staying(membership: Membership, fleet: Described) -> list[Member]:
@@ -64,6 +66,20 @@ def promote_myself(s: Situation) -> Decision | None:
         return wait(Blocker.IGNORANCE, "a learner in want of the desired capacity, which EC2 does not tell")
     target, voters = voters_wanted(membership, lately), len(staying(membership, lately))
     return do(PromoteMember(entry.id), f"{voters} of {target} voters, and we are a learner")
+
+
+def promote_a_waiting_learner(s: Situation) -> Decision | None:
+    """A voter is missing, and the agent of a running learner does not promote it: the leader's agent does."""
+    membership, fleet = s.o.membership, described(s.o.fleet)
+    if isinstance(membership, Unknown) or fleet is None or not s.o.beside_the_leader:
+        return None
+    if has_its_voters(membership, fleet) or not is_overdue(s.memory.members_since, s.o):
+        return None
+    fit = {str(each.id) for each in fleet.up if each.lifecycle == "InService" and each.hold is None}
+    for learner in membership.learners:
+        if learner.name in fit and s.o.answers.answered(learner.id):
+            return do(PromoteMember(learner.id), f"a voter is missing, and the agent of {learner} has not promoted it")
+    return None
 
 
 def _as_a_spare_saw_it(s: Situation) -> Described | None:

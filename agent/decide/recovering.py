@@ -332,7 +332,7 @@ def _seen(local: MemberStatus | Unknown) -> str:
 
 def what_blocks(s: Situation) -> str:
     """Since when there is no quorum, and what keeps the generation from being called lost; "" while that is early."""
-    since = s.memory.no_quorum_since
+    since = s.o.dated(s.memory.no_quorum_since)
     if not s.without_a_cluster or since is None:
         return ""
     verdict = judge_loss(_as_last_seen(s), s.memory, s.policy)

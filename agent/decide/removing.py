@@ -1,8 +1,7 @@
-"""The leader's agent takes the dead out of the member list: one at a time, on proof, if quorum survives it.
+"""Dead members are taken out of the member list: one at a time, on proof, if the quorum survives it.
 
-Unreachable, stopped, missing from a listing, throttled: all of that is ignorance, and removes nobody.
-Being beside the leader is not a lock, and need not be one: two agents that both believe it would remove the
-same member by ID, and etcd serialises membership changes.
+Unreachable, stopped, missing from a listing or throttled is no proof. The leader's agent acts at once, the other
+agents after a delay (see `standing_in`).
 """
 
 from __future__ import annotations
@@ -10,10 +9,11 @@ from __future__ import annotations
 from datetime import timedelta
 
 from agent.decide.situation import Situation, do
+from agent.decide.standing_in import is_overdue
 from agent.model.actions import Decision, RemoveMember
 from agent.model.cluster import Answers, Member, Membership, quorum_of
 from agent.model.ids import MemberId
-from agent.model.known import Unknown
+from agent.model.known import NOT_ASKED, Unknown
 
 SLOWEST_TRANSFER_BYTES_PER_SECOND = 10_000_000
 """A learner that receives the database answers nobody meanwhile; at this speed it is still not stalled."""
@@ -22,25 +22,41 @@ SLOWEST_TRANSFER_BYTES_PER_SECOND = 10_000_000
 def remove_a_departed_member(s: Situation) -> Decision | None:
     """A member whose instance is proven gone."""
     membership = s.o.membership
-    if isinstance(membership, Unknown) or not s.o.beside_the_leader:
+    if isinstance(membership, Unknown):
         return None
     for member in sorted(membership.members, key=lambda each: (not each.is_learner, each.id)):
-        proof = s.proof_of_end(member)
+        proof = s.proof_of_end(member) if s.o.beside_the_leader or _stands_in(s, member, membership) else None
         if proof is not None and quorum_survives_without(member, membership, s.o.answers):
             return do(RemoveMember(member.id), f"{member}: {proof}")
     return None
 
 
 def remove_a_stalled_learner(s: Situation) -> Decision | None:
-    """A learner that never started or stopped catching up keeps everybody else from joining."""
+    """A learner that never started or stopped catching up keeps everybody else from joining.
+
+    Only the leader's agent judges a learner that has started: another agent may be the one that is cut off from it.
+    """
     membership = s.o.membership
-    if isinstance(membership, Unknown) or not s.o.beside_the_leader:
+    if isinstance(membership, Unknown):
         return None
     for learner in membership.learners:
         progress = s.memory.learners.get(learner.id)
-        if progress is not None and s.o.now - progress.since >= patience_with_learners(s):
-            return do(RemoveMember(learner.id), f"learner {learner} has made no progress since {progress.since:%X}")
+        judges = s.o.beside_the_leader or (not learner.started and s.running and _stands_in(s, learner, membership))
+        if judges and progress is not None and s.o.now - progress.since >= patience_with_learners(s):
+            since = s.o.dated(progress.since)
+            return do(RemoveMember(learner.id), f"learner {learner} has made no progress since {since:%X}")
     return None
+
+
+def _stands_in(s: Situation, member: Member, membership: Membership) -> bool:
+    """Whether the leader's agent has left this silent member of our cluster in the list for too long.
+
+    That agent may know of a hold. So an old "not held" is not enough here: the read before the action must succeed.
+    """
+    if isinstance(s.o.hold, Unknown) and s.o.hold != NOT_ASKED:
+        return False
+    ours = s.memory.formed is not None and s.memory.formed.cluster_id == membership.cluster_id
+    return ours and member != s.own_entry(membership) and is_overdue(s.memory.silent_since.get(member.id), s.o)
 
 
 def patience_with_learners(s: Situation) -> timedelta:

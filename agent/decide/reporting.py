@@ -16,7 +16,7 @@ from agent.model.cluster import MemberStatus
 from agent.model.disk import Data, Stage
 from agent.model.generation import FIRST, Claim, FiledReport, GenerationRecord, Holding, Report, Seat, Sight
 from agent.model.ids import GenerationNumber, MemberId
-from agent.model.known import Unknown
+from agent.model.known import NOT_ASKED, Unknown
 from agent.model.members import Damaged, LogPosition, MemberEntry, Survey
 
 Entries = tuple[MemberEntry, ...]
@@ -27,17 +27,21 @@ def file_report(s: Situation) -> Decision | None:
 
     This comes before the contradictions on purpose. Where the bucket was emptied, a disk with data is what
     keeps the others from founding beside it, so its agent must have said so before it calls a human.
+
+    The report is renewed even if the other reports cannot be read. After a failed write, the next round is left to
+    the other rules: a bucket that takes no writes must not keep etcd from being restarted.
     """
-    if isinstance(s.o.reports, Unknown):
+    if s.o.reports == NOT_ASKED or s.memory.report_failed:
         return None
+    filed = () if isinstance(s.o.reports, Unknown) else s.o.reports
     if s.o.head is None:
         because = "there is no generation yet: telling the others what is here"
-        return _file(s, FIRST, _before_the_first(s), because, s.o.reports)
+        return _file(s, FIRST, _before_the_first(s), because, filed)
     record = s.record
     if record is None or not s.without_a_cluster:
         return None
     because = f"no quorum of generation {record.generation} answers: telling the others what is here"
-    return _file(s, record.generation, _about(s, record), because, s.o.reports)
+    return _file(s, record.generation, _about(s, record), because, filed)
 
 
 def _file(
@@ -83,7 +87,7 @@ def _about(s: Situation, record: GenerationRecord) -> Report:
         member_id=identity.member_id if identity and identity.generation == record.generation else None,
         seat=_seat(s, record) if data is Holding.NONE else Seat.NONE,
         sight=_sight(s),
-        leaderless_since=s.memory.leaderless_since,
+        leaderless_since=s.o.dated(s.memory.leaderless_since),
         etcd_version=s.memory.etcd_version if isinstance(s.o.etcd_version, Unknown) else s.o.etcd_version,
     )
     if data is Holding.NONE or identity is None:

@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+from agent.decide.contradicting import alert_if_garbled
 from agent.decide.situation import Situation, do
 from agent.model.actions import Blocker, Decision, Rest, Wait
 from agent.model.cluster import quorum_of
 from agent.model.disk import EtcdRunning
 from agent.model.known import Unknown
+
+
+def recall_a_garbled_record(s: Situation) -> Decision | None:
+    """Keep the alert on between two reads of the record. Healing and snapshots come first."""
+    return alert_if_garbled(s.memory.head_unread)
 
 
 def rest(s: Situation) -> Decision:

@@ -13,8 +13,8 @@ from agent.model.actions import Action, Blocker, Decision, Wait
 from agent.model.cluster import Member, Membership
 from agent.model.disk import Data, Disk, EtcdProcess, EtcdRunning, Identity
 from agent.model.fleet import GOING, UNKNOWN_FOR, Described, Fleet, InstanceState
+from agent.model.founders import instance_of
 from agent.model.generation import GenerationRecord
-from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.model.memory import Memory
 from agent.model.observation import Me, Observation
@@ -106,7 +106,7 @@ class Situation:
         if self.spot is None or not self.spot.takes_the_disk:
             return None
         heard = self.memory.spot_since or self.o.now
-        return min(self.spot.at, heard + NOTICE) - self.o.now
+        return min(self.spot.at - self.o.wall, heard + NOTICE - self.o.now)
 
     @property
     def let_go(self) -> bool:
@@ -137,9 +137,7 @@ class Situation:
         if not isinstance(work, Ended) or work.trouble is None:
             return True
         doublings = max(0, min(self.memory.failures - 1, 10))
-        since = self.o.now - work.at
-        # in the future where the clock was set back: the memory was emptied then, and this is not part of it
-        return since < timedelta(0) or since >= min(RETRY * 2.0**doublings, RETRY_AT_MOST)
+        return self.o.now - work.at >= min(RETRY * 2.0**doublings, RETRY_AT_MOST)
 
     def refused(self, task: Task) -> str | None:
         """Why this very task can never be done, if that is how it ended just now."""
@@ -169,32 +167,29 @@ class Situation:
         because a zone is impaired, what it says of the instance itself is the only proof.
         """
         told, fleet = described(self.o.fleet), self.o.fleet
-        if told is None or not member.started or member.name == self.me.instance:
+        name = instance_of(member, self.record, self.memory.formed)
+        if told is None or name in ("", self.me.instance):
             return None
-        instance = told.find(member.name)
+        instance = told.find(name)
         if instance is not None and instance.state is InstanceState.SHUTTING_DOWN:
             return f"EC2 says that {instance.id} is {instance.state}"
         if self.o.answers.answered(member.id):
             return None
         if isinstance(fleet, Unknown):
             ended = instance is not None and instance.state is InstanceState.TERMINATED
-            return f"EC2 says that {member.name} is terminated" if ended else None
+            return f"EC2 says that {name} is terminated" if ended else None
         if fleet.find(self.me.instance) is None:
             return None
         if instance is not None:
             return f"EC2 says that {instance.id} is {instance.state}" if instance.state in GOING else None
-        if member.name in fleet.ended_by_group:
-            return f"its Auto Scaling group reports that it terminated {member.name}"
-        unknown_for = self.o.now - self.memory.ended_since.get(_instance(member), self.o.now)
+        if name in fleet.ended_by_group:
+            return f"its Auto Scaling group reports that it terminated {name}"
+        unknown_for = self.o.now - self.memory.ended_since.get(name, self.o.now)
         seen_since = self.memory.seen_since.get(member.id, self.o.now)
         old = self.o.now - seen_since >= OLD_ENOUGH
-        if member.name in fleet.unheard_of and unknown_for >= UNKNOWN_FOR and old:
-            return f"EC2 has not known {member.name} for minutes, and the member is older than an hour"
+        if name in fleet.unheard_of and unknown_for >= UNKNOWN_FOR and old:
+            return f"EC2 has not known {name} for minutes, and the member is older than an hour"
         return None
-
-
-def _instance(member: Member) -> InstanceId:
-    return InstanceId(member.name)
 
 
 def wait(blocker: Blocker, because: str) -> Decision:

@@ -149,7 +149,7 @@ def _tls(
     from agent.doctor.looking import certificates
 
     pairs = certificates.pairs(_tls_files(settings), _address(me))
-    yield from judging.judge(settings.tls.mode, pairs, account, clock.now())
+    yield from judging.judge(settings.tls.mode, pairs, account, clock.wall())
     password = settings.auth.password_file
     if password is not None:
         yield from judging.judge_password(known(lambda: looking.entry(password)), password, account)
@@ -185,7 +185,7 @@ def _clock_and_aws(settings: Settings, imds: Imds | Unknown, me: Me | Unknown, c
         yield from time.judge(region, known(looking_at_clocks.kept))
         yield unknown("aws", region, "fleet, permissions and bucket were not looked at", "set AWS_REGION, or mend IMDS")
         return
-    date = known(lambda: looking_at_clocks.compared(settings.storage.bucket, region, clock.now))
+    date = known(lambda: looking_at_clocks.compared(settings.storage.bucket, region, clock.wall))
     yield from time.judge(date, known(looking_at_clocks.kept))
     yield from _aws(settings, region, imds, me)
 

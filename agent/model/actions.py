@@ -12,6 +12,7 @@ from agent.model.dns import RecordSet
 from agent.model.fleet import Transition
 from agent.model.generation import Claim, Formed, GenerationRecord, Report
 from agent.model.ids import GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
+from agent.model.location import Location
 from agent.model.snapshot import SnapshotName
 from agent.model.work import Task
 
@@ -46,6 +47,9 @@ class Reason(StrEnum):
     GARBLED_RECORD = "garbled-record"  # a record, claim or formed.json that makes no sense
     UNSIGNED_DATA = "unsigned-data"  # etcd's data without an identity
     FOREIGN_CLUSTER = "foreign-cluster"  # data of a cluster of another name
+    FOREIGN_BUCKET = "foreign-bucket"  # the cluster in this bucket belongs to another account or region
+    SHARED_BUCKET = "shared-bucket"  # agents of another account or region use this cluster's place in the bucket
+    COPIED_DISK = "copied-disk"  # data of an instance that may still run the same member
     BUCKET_BEHIND_DISK = "bucket-behind-disk"  # the disk knows a generation that the bucket does not
     RECORDS_MISSING = "records-missing"  # snapshots or data, and no generation that made them
     CLUSTER_ELSEWHERE = "cluster-elsewhere"  # no generation in the bucket, and an etcd runs in the fleet
@@ -123,6 +127,14 @@ class WriteFormed:
 
     generation: GenerationNumber
     formed: Formed
+
+
+@dataclass(frozen=True, slots=True)
+class WriteLocation:
+    """Record the account and region of a generation whose record names none."""
+
+    generation: GenerationNumber
+    location: Location
 
 
 @dataclass(frozen=True, slots=True)
@@ -337,6 +349,7 @@ Action = (
     | CreateGeneration
     | WriteClaim
     | WriteFormed
+    | WriteLocation
     | StampIdentity
     | StartEtcd
     | StopEtcd

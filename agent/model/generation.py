@@ -15,10 +15,14 @@ from typing import Any
 from agent.model.documents import Document, dump
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.limits import DOCUMENT, clipped
+from agent.model.location import Location, location_field
 from agent.model.members import LogEnd, LogPosition, MemberEntry
 from agent.model.snapshot import MANIFEST, SnapshotName
 
 FIRST = GenerationNumber(1)
+
+FOREIGN = GenerationNumber(0)
+"""Agents of another account or region report under this number, which no proof reads."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +58,7 @@ class GenerationRecord:
     founders: Mapping[InstanceId, PeerUrl]
     cause: Cause
     seed: Seed | None = None
+    location: Location | None = None  # None: written by an older agent, or on an operator's machine
 
     def to_json(self) -> str:
         """Evidence that would make the record too large to read is left out: no decision depends on it."""
@@ -79,6 +84,7 @@ class GenerationRecord:
             founders=dict(sorted(self.founders.items())),
             seed=seed,
             cause={"kind": self.cause.kind, "evidence": dict(evidence)},
+            **location_field(self.location),
         )
 
     @classmethod
@@ -96,6 +102,7 @@ class GenerationRecord:
             founders=_founders(doc),
             seed=None if doc.is_null("seed") else _seed(doc.within("seed")),
             cause=Cause(cause.name("kind"), cause.mapping("evidence") if cause.has("evidence") else {}),
+            location=Location.within(doc),
         )
 
 
@@ -203,6 +210,7 @@ class Report:
     restart_members: tuple[MemberEntry, ...] = ()  # the older one that a restart might go by; empty: no other
     trouble: str = ""  # what is wrong with its data, or why it cannot be rescued from here
     etcd_version: str = ""  # of the installed one: who cannot read a seed is no founder; "" as long as it is unknown
+    location: Location | None = None  # only in reports under `FOREIGN`
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "trouble", clipped(self.trouble))  # here, so that it equals what is read back
@@ -225,6 +233,7 @@ class Report:
             revision=self.revision,
             members=[each.to_document() for each in self.members],
             restart_members=[each.to_document() for each in self.restart_members],
+            **location_field(self.location),
             trouble=self.trouble,
             etcd_version=self.etcd_version,
         )
@@ -243,6 +252,7 @@ class Report:
             seat=doc.choice("seat", Seat),
             sight=doc.choice("sight", Sight),
             leaderless_since=None if doc.is_null("leaderless_since") else doc.time("leaderless_since"),
+            location=Location.within(doc),
             running=doc.flag("running"),
             position=None if doc.is_null("position") else LogPosition.from_document(doc.within("position")),
             revision=None if doc.is_null("revision") else doc.integer("revision"),

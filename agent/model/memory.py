@@ -45,12 +45,13 @@ from agent.model.cluster import Answers, Membership, MemberStatus
 from agent.model.copying import replace
 from agent.model.disk import EtcdRunning, EtcdStopped, Obstacle, Stage
 from agent.model.dns import RecordSet
-from agent.model.fleet import Described, Fleet, InstanceState, Transition
-from agent.model.generation import Formed, GenerationRecord, Report
+from agent.model.fleet import UNKNOWN_FOR, Described, Fleet, InstanceState, Transition
+from agent.model.generation import FiledReport, Formed, GenerationRecord, Report
 from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.lifecycle import HERE_TO_STAY, Course, course_of
+from agent.model.location import Location
 from agent.model.observation import BucketVerdict, Observation
 from agent.model.policy import Policy
 from agent.model.snapshot import DrillRecord, DrillResult, Listed, Manifest, Rescued
@@ -72,7 +73,7 @@ class Progress:
 
 @dataclass(frozen=True)  # no slots: `replace` copies its __dict__
 class Memory:
-    """Times are this instance's clock. None: not (any longer) so, or never seen."""
+    """Times are monotonic. None: not (any longer) so, or never seen."""
 
     asked_at: Mapping[str, datetime] = field(default_factory=dict)
     """When each field of the Observation was last asked for, answered or not."""
@@ -80,6 +81,9 @@ class Memory:
     """When the last look began."""
     head: GenerationRecord | None = None
     formed: Formed | None = None  # of `head`; written once, so it never goes stale
+    location: Location | None = None  # likewise
+    head_unread: Unknown | None = None  # why the last read of the head failed
+    foreign_reports: tuple[FiledReport, ...] = ()  # as last read, and only beside the leader
     fleet: Fleet | None = None
     """The last whole listing, with what was said since about some of its instances."""
     fleet_read_at: datetime | None = None  # when the last whole listing was read
@@ -99,6 +103,8 @@ class Memory:
     learners: Mapping[MemberId, Progress] = field(default_factory=dict)
     ended_since: Mapping[InstanceId, datetime] = field(default_factory=dict)
     """Whom EC2 said to have ended, or not to know, in its last answer; and since which look in a row."""
+    listed_at: tuple[datetime, ...] = ()
+    """When EC2 answered during the last minutes, while it does not know some instance. For the safety checks."""
     no_quorum_since: datetime | None = None
     unsettled_since: datetime | None = None
     """Since when this instance has had no working member, or took the last step towards one."""
@@ -108,6 +114,7 @@ class Memory:
     reported: Report | None = None
     """What we last filed, and know to be in the bucket since `reported_at`."""
     reported_at: datetime | None = None
+    report_failed: bool = False  # in the last round
     leaderless_since: datetime | None = None
     """Since when nobody here has seen a leader; kept while it cannot be told."""
     named_since: Mapping[InstanceId, datetime] = field(default_factory=dict)
@@ -204,7 +211,7 @@ class Memory:
         return min((each for each in told if each is not None), default=None)
 
 
-KEPT = ("fleet", "bucket", "hold", "dns", "targets")
+KEPT = ("fleet", "bucket", "hold", "dns", "targets", "foreign_reports")
 """What an effect of ours does not make worth asking for again."""
 
 FIELDS = tuple(each.name for each in fields(Observation))
@@ -213,6 +220,9 @@ SHORT_LIFE_SECONDS = 30
 
 A_LOOK = timedelta(seconds=30)
 """A round takes no longer, however slow its neighbours are."""
+
+LONGEST_GAP = timedelta(minutes=1)
+"""After a longer time without an answer from EC2, the time for which it has not known an instance starts again."""
 
 DEFRAGMENTED_LATELY = timedelta(hours=1)
 """A database that is fragmented again so soon is written anew all the time: defragmenting it is in vain."""
@@ -225,15 +235,6 @@ PROVEN_LOST = "recover"
 
 COPYING = "await-copy"
 """The rule that speaks while a log is made a snapshot. That proves no loss; one that was proven before stays so."""
-
-
-def still_valid(memory: Memory, now: datetime) -> Memory:
-    """The memory to begin a round with: an empty one, as after a restart, where the clock was set back meanwhile.
-
-    Else what is measured by that clock would not pass, and what was asked for not be asked again, until it is as late
-    as it was.
-    """
-    return Memory() if memory.as_of is not None and memory.as_of - now > A_LOOK else memory
 
 
 def remember(memory: Memory, o: Observation, policy: Policy) -> Memory:
@@ -252,11 +253,14 @@ def remember(memory: Memory, o: Observation, policy: Policy) -> Memory:
     memory = _remember_trust(memory, o)
     memory = remember_hold(memory, o)
     leaving_since = _leaving_since(before, memory, o)
+    foreign = memory.foreign_reports if isinstance(o.foreign_reports, Unknown) else o.foreign_reports
     confirmed = memory.end_is_confirmed or _own_course(described(o.fleet), o) is Course.LEAVING
     return replace(
         memory,
         asked_at=_asked_at(memory, o),
         as_of=o.now,
+        location=o.location if isinstance(o.location, Location) else None,
+        foreign_reports=foreign if o.beside_the_leader else (),
         bucket=memory.bucket if isinstance(o.bucket, Unknown) else o.bucket,
         published=memory.published if isinstance(o.dns, Unknown) else o.dns,
         targets=memory.targets if isinstance(o.targets, Unknown) else o.targets,
@@ -340,6 +344,7 @@ def _forget_an_unused_fleet(memory: Memory) -> Memory:
 def remember_result(memory: Memory, decision: Decision, result: Result, now: datetime) -> Memory:
     """The memory after an action: what it may have changed is worth asking for again."""
     done = result.outcome is Outcome.DONE
+    memory = replace(memory, report_failed=isinstance(decision.action, FileReport) and not done)
     if memory.head is not None and _is_lost(memory.head.generation, decision.rule, memory):
         memory = replace(memory, proven_lost=memory.head.generation, proven_lost_at=now)
     if isinstance(decision.action, PublishRecords):
@@ -454,6 +459,8 @@ def _asked_at(memory: Memory, o: Observation) -> dict[str, datetime]:
 
 
 def _remember_head(memory: Memory, o: Observation) -> Memory:
+    if o.head != NOT_ASKED:
+        memory = replace(memory, head_unread=o.head if isinstance(o.head, Unknown) else None)
     head = memory.head if isinstance(o.head, Unknown) else o.head
     formed = memory.formed if head == memory.head else None
     if not isinstance(o.formed, Unknown) and not isinstance(o.head, Unknown):
@@ -483,6 +490,9 @@ def _remember_fleet(memory: Memory, o: Observation, policy: Policy) -> Memory:
         ended_since = {**dict.fromkeys(sorted(terminated), o.now), **before}
         return replace(memory, fleet=known, described=told, described_at=o.now, ended_since=ended_since)
     ended = sorted(terminated | told.ended_by_group | told.unheard_of)
+    missing = told.unheard_of - told.ended_by_group
+    unbroken = memory.fleet_read_at is not None and o.now - memory.fleet_read_at <= LONGEST_GAP
+    counted = {name: since for name, since in memory.ended_since.items() if unbroken or name not in missing}
     return replace(
         memory,
         fleet=told,
@@ -490,7 +500,8 @@ def _remember_fleet(memory: Memory, o: Observation, policy: Policy) -> Memory:
         described=None,
         described_at=None,
         groups_read_at=o.now if groups_too else memory.groups_read_at,
-        ended_since={name: memory.ended_since.get(name, o.now) for name in ended},
+        ended_since={name: counted.get(name, o.now) for name in ended},
+        listed_at=(*(at for at in memory.listed_at if o.now - at <= UNKNOWN_FOR), o.now) if missing else (),
     )
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from agent.model.certificates import Authorities, Issued
 from agent.model.cluster import Alarm, Answers, Membership, MemberStatus
@@ -20,6 +20,7 @@ from agent.model.hold import Hold
 from agent.model.ids import InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.known import NOT_ASKED, Ignorance, Unknown
 from agent.model.lifecycle import IN_THE_POOL, course_of
+from agent.model.location import Location
 from agent.model.members import Damaged, MemberEntry, Survey
 from agent.model.snapshot import DrillRecord, Listed, Manifest
 from agent.model.spot import SpotNotice
@@ -36,6 +37,7 @@ class Me:
     peer_url: PeerUrl
     boot_id: str
     zone: str = ""
+    location: Location | None = None  # None: an operator's machine
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,11 +58,12 @@ BucketVerdict = BucketSound | BucketUnsound
 
 @dataclass(frozen=True)  # no slots: `replace` copies its __dict__
 class Observation:
-    """One round's facts. `now` is this instance's clock: good for durations, never compared with others'."""
+    """One round's facts. `now` is monotonic and measures durations; dates from elsewhere compare with `wall`."""
 
     now: datetime
     nonce: Nonce  # fresh in every round: what a write of this round is signed with
     me: Me
+    clock_step: timedelta = timedelta(0)  # how far the wall clock was set forward since the agent started
     disk: Disk | Unknown = NOT_ASKED
     etcd_version: str | Unknown = NOT_ASKED  # of the installed binary
     data_version: str | Unknown | None = NOT_ASKED  # the cluster's, by our own data while etcd is stopped; None: none
@@ -76,6 +79,8 @@ class Observation:
     bucket: BucketVerdict | Unknown = NOT_ASKED
     head: GenerationRecord | Unknown | None = NOT_ASKED  # None: there is no generation yet
     formed: Formed | Unknown | None = NOT_ASKED  # of the head
+    location: Location | Unknown | None = NOT_ASKED  # of the head; None: the bucket names none
+    foreign_reports: tuple[FiledReport, ...] | Unknown = NOT_ASKED  # of agents in another location
     claim: Claim | Unknown | None = NOT_ASKED  # our own, of the head
     reports: tuple[FiledReport, ...] | Unknown = NOT_ASKED  # for the head, or for generation 1
     exclusions: tuple[Exclusion, ...] | Unknown = NOT_ASKED  # for the head
@@ -101,8 +106,21 @@ class Observation:
     """Which authorities each member's running etcd takes certificates from."""
 
     @property
+    def wall(self) -> datetime:
+        return self.now + self.clock_step
+
+    def dated(self, moment: datetime | None) -> datetime | None:
+        """The wall time of a monotonic moment."""
+        return None if moment is None else moment + self.clock_step
+
+    @property
+    def is_foreign(self) -> bool:
+        """Whether the head generation belongs to another account or region than this instance."""
+        return isinstance(self.location, Location) and self.me.location not in (None, self.location)
+
+    @property
     def beside_the_leader(self) -> bool:
-        """Our own etcd says that it leads; only this agent removes others."""
+        """Our own etcd says that it leads."""
         return isinstance(self.local, MemberStatus) and self.local.leads
 
     @property

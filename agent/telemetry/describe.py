@@ -29,7 +29,7 @@ def evidence(o: Observation) -> dict[str, Any]:
         if not (isinstance(value, Unknown) and value.why is Ignorance.NOT_ASKED)
     }
     shown = {name: {"unknown": plain(v)} if isinstance(v, Unknown) else plain(v) for name, v in asked.items()}
-    return {**shown, "work": work(o.work)}
+    return {**shown, "now": plain(o.wall), "work": work(o.work)}
 
 
 def work(state: Work) -> dict[str, Any]:
@@ -99,12 +99,11 @@ def hazards(seen: Seen | Unknown) -> dict[str, Any]:
 
 def whole_round(played: Round, judged: Lost | NotProven | None) -> dict[str, Any]:
     """Evidence, decision, objections and outcome of a round; and of a lost quorum, what its recovery waits for."""
-    recovery = (
-        {} if judged is None else {"recovery": {"since": plain(played.memory.no_quorum_since), **verdict(judged)}}
-    )
+    since = played.observation.dated(played.memory.no_quorum_since)
+    recovery = {} if judged is None else {"recovery": {"since": plain(since), **verdict(judged)}}
     return {
         "instance": played.observation.me.instance,
-        "at": plain(played.observation.now),
+        "at": plain(played.observation.wall),
         "hold": hold(played),
         "decision": decision(played.decision),
         "decided": decision(played.decided),

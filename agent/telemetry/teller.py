@@ -256,7 +256,7 @@ class Teller:
 
     def _count_round(self, played: Round) -> None:
         if not played.failed:
-            ended_at = played.observation.now + played.took
+            ended_at = played.observation.wall + played.took
             self._metrics.looped(max(0.0, played.took.total_seconds()), ended_at.timestamp())
 
     def _gauges(self, o: Observation) -> None:
@@ -297,13 +297,14 @@ class Teller:
         self._metrics.caused_by(None if memory.head is None else memory.head.cause.kind)
         if memory.snapshots is not None and memory.snapshots_read_at is not None:
             newest = None if memory.head is None else newest_of(memory.head, memory.snapshots)
-            self._metrics.listed(newest=_newest(newest, memory.snapshots_read_at), states=_counted(memory.snapshots))
+            read_at = memory.snapshots_read_at + o.clock_step
+            self._metrics.listed(newest=_newest(newest, read_at), states=_counted(memory.snapshots))
         # A member that is cut off hears of no writes, and a learner's agent reads of no snapshots.
-        self._metrics.behind(_timestamp(memory.behind_since) if is_settled(o) else None)
+        self._metrics.behind(_timestamp(o.dated(memory.behind_since)) if is_settled(o) else None)
         if o.last_drill is None:
             self._metrics.drilled(at=0, seconds=None, result=None)
         elif isinstance(o.last_drill, DrillRecord):
-            at = o.now.timestamp() - o.last_drill.age_seconds
+            at = o.wall.timestamp() - o.last_drill.age_seconds
             result, took = o.last_drill.result.value, o.last_drill.duration_seconds
             self._metrics.drilled(at=at, seconds=took, result=result)
 

@@ -19,6 +19,7 @@ from agent.model.generation import FIRST, Claim, Exclusion, FiledReport, Formed,
 from agent.model.hold import Hold, released
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import Ignorance
+from agent.model.location import Location
 from agent.model.observation import BucketSound, BucketUnsound, BucketVerdict
 from agent.model.snapshot import DrillRecord, Listed, Manifest, SnapshotName
 from agent.world import snapshot_listing
@@ -141,6 +142,13 @@ class S3Bucket:
         found = self._objects.put_once(_formed_key(generation), formed.to_json(), Formed.from_json)
         return found is None or found == formed
 
+    def location(self, generation: GenerationNumber) -> Location | None:
+        return self._objects.read(_location_key(generation), Location.from_json)
+
+    def write_location(self, generation: GenerationNumber, location: Location) -> bool:
+        found = self._objects.put_once(_location_key(generation), location.to_json(), Location.from_json)
+        return found is None or found == location
+
     # ---- reports ---------------------------------------------------------------------------------------------------
 
     def reports(self, generation: GenerationNumber) -> tuple[FiledReport, ...]:
@@ -238,6 +246,10 @@ def _claim_key(generation: GenerationNumber, instance: InstanceId) -> str:
 
 def _formed_key(generation: GenerationNumber) -> str:
     return f"generations/{numbered(generation)}/formed.json"
+
+
+def _location_key(generation: GenerationNumber) -> str:
+    return f"generations/{numbered(generation)}/location.json"
 
 
 def _excluded(generation: GenerationNumber) -> str:

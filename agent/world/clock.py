@@ -10,6 +10,12 @@ from datetime import UTC, datetime, timedelta
 
 from agent.model.ids import Nonce
 
+MONOTONIC = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+"""Linux's CLOCK_BOOTTIME also counts hibernation, so a fact from before it does not look fresh."""
+
+ZERO = datetime.now(UTC) - timedelta(seconds=time.clock_gettime(MONOTONIC))
+"""Shared by all clocks of this process, so that their moments can be compared."""
+
 
 class SystemClock:
     """`agent.world.doors.Clock` on this instance's own clock. Setting `stop` ends a sleep at once."""
@@ -18,6 +24,9 @@ class SystemClock:
         self._stop = stop or threading.Event()
 
     def now(self) -> datetime:
+        return ZERO + timedelta(seconds=time.clock_gettime(MONOTONIC))
+
+    def wall(self) -> datetime:
         return datetime.now(UTC)
 
     def sleep(self, duration: timedelta) -> None:

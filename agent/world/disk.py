@@ -167,7 +167,7 @@ class DataRoot:
 
     def _new_folder(self, doing: str, why: str) -> Path:
         """A folder that was not there before: nothing in the quarantine is ever written over."""
-        name = f"{self._clock.now():%Y%m%dT%H%M%SZ}-{self._generation()}-{SLUG.sub('-', why.lower()).strip('-')[:60]}"
+        name = f"{self._clock.wall():%Y%m%dT%H%M%SZ}-{self._generation()}-{SLUG.sub('-', why.lower()).strip('-')[:60]}"
         with durable.refusing(doing):
             self._quarantine.mkdir(mode=0o700, exist_ok=True)
             for attempt in range(ATTEMPTS):

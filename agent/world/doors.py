@@ -22,6 +22,7 @@ from agent.model.generation import Claim, Exclusion, FiledReport, Formed, Genera
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.known import Unknown
+from agent.model.location import Location
 from agent.model.members import Damaged, MemberEntry, Survey
 from agent.model.observation import BucketVerdict, Me
 from agent.model.snapshot import DrillRecord, Listed, Manifest, SnapshotName
@@ -34,7 +35,11 @@ class Clock(Protocol):
     """Time and chance."""
 
     def now(self) -> datetime:
-        """This instance's time, in UTC."""
+        """Monotonic time, for durations. It starts at the wall time and ignores every later step of that clock."""
+        ...
+
+    def wall(self) -> datetime:
+        """The wall time in UTC, for dates that are stored, shown, or compared with dates from elsewhere."""
         ...
 
     def sleep(self, duration: timedelta) -> None: ...
@@ -119,6 +124,12 @@ class Bucket(Protocol):
 
     def write_formed(self, generation: GenerationNumber, formed: Formed) -> bool:
         """Write it once. False: it says something else already."""
+        ...
+
+    def location(self, generation: GenerationNumber) -> Location | None: ...
+
+    def write_location(self, generation: GenerationNumber, location: Location) -> bool:
+        """Write it once. False: it names another location already."""
         ...
 
     def reports(self, generation: GenerationNumber) -> tuple[FiledReport, ...]:

@@ -25,6 +25,7 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.known import Ignorance
 from agent.model.limits import IMDS_ANSWER, OverLimit
+from agent.model.location import Location
 from agent.model.observation import Me
 from agent.model.spot import SpotAction, SpotNotice
 from agent.world.http_request import fetch
@@ -86,6 +87,7 @@ class Imds:
             peer_url=PeerUrl(f"{self._scheme}://{in_url(address)}:{self._peer_port}"),
             boot_id=self._read_boot_id(),
             zone=_text(document, "availabilityZone"),
+            location=Location(_text(document, "accountId"), _text(document, "region")),
         )
 
     def _address(self, document: Mapping[str, Any]) -> str:

@@ -66,7 +66,7 @@ class Taking:
         )
 
     def _named(self, generation: GenerationNumber, revision: int) -> SnapshotName:
-        return SnapshotName(generation, revision, self._clock.now().replace(microsecond=0))
+        return SnapshotName(generation, revision, self._clock.wall().replace(microsecond=0))
 
     def _signed(self, name: SnapshotName, origin: Origin, uploaded: Uploaded) -> dict[str, Any]:
         """What every manifest of ours says of who took it, and of what was stored."""

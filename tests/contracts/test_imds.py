@@ -21,6 +21,7 @@ from agent.model.addresses import wanted
 from agent.model.faults import Refused, Trouble, Unavailable
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.known import Ignorance
+from agent.model.location import Location
 from agent.model.observation import Me
 from agent.model.spot import SpotAction, SpotNotice
 from agent.world.imds import LINK_LOCAL, OVER_IPV6, Imds, endpoint_from
@@ -34,6 +35,7 @@ DOCUMENT = "/latest/dynamic/instance-identity/document"
 IDENTITY: dict[str, Any] = {
     "instanceId": "i-0a",
     "privateIp": "10.0.1.5",
+    "accountId": "111111111111",
     "availabilityZone": "eu-west-1b",
     "region": "eu-west-1",
 }
@@ -126,6 +128,7 @@ def test_who_we_are(imds: Stand, tmp_path: Path) -> None:
         peer_url=PeerUrl("https://10.0.1.5:2390"),
         boot_id="b007",
         zone="eu-west-1b",
+        location=Location("111111111111", "eu-west-1"),
     )
     assert imds.door().region() == "eu-west-1"
 

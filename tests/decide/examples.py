@@ -50,6 +50,7 @@ THROTTLED = Unknown(Ignorance.THROTTLED, "slow down")
 SILENT = Unknown(Ignorance.UNREACHABLE, "did not answer Status")
 LONG_AGO = NOW - timedelta(hours=3)
 A_MINUTE_AGO = NOW - timedelta(minutes=1)
+EVERY_MINUTE = tuple(NOW - timedelta(minutes=ago) for ago in range(5, -1, -1))
 POSITION = LogPosition(last_term=7, last_index=1000, committed_index=1000)
 """Of a member that has nothing beyond what is committed and applied, see `status`."""
 
@@ -299,6 +300,7 @@ def a_healthy_three(seen_by: InstanceId = A) -> Example:
         bucket=BucketSound(),
         head=record(A, B, C),
         formed=formed(A, B, C),
+        location=None,
         claim=NOT_ASKED,
         lifecycle_target="InService",
     )
@@ -308,6 +310,7 @@ def a_healthy_three(seen_by: InstanceId = A) -> Example:
         formed=formed(A, B, C),
         fleet=listed,
         fleet_read_at=NOW,
+        listed_at=EVERY_MINUTE,
         groups_read_at=NOW,
         bucket=BucketSound(),
         membership=members,

@@ -180,7 +180,7 @@ class TestAnEtcdThatRunsInTheFleet:
 
 @pytest.mark.parametrize("unread", ["reports", "snapshots", "fleet", "bucket", "listening"])
 def test_no_answer_is_not_no(unread: str) -> None:
-    example = before_the_first_generation(A).remembering(fleet=None, fleet_read_at=None)
+    example = before_the_first_generation(A).remembering(fleet=None, fleet_read_at=None, report_failed=True)
     assert waiting_for(example.seeing(**{unread: THROTTLED})) is Blocker.IGNORANCE
 
 

@@ -105,7 +105,7 @@ def test_and_less_often_the_longer_it_is_silent() -> None:
 def test_at_first_everything_is_asked_that_is_not_at_hand() -> None:
     """But for the others, while our own etcd lists them."""
     first = a_healthy_three().remembering(bucket=None, head=None, snapshots=None, hold=NOT_ASKED)
-    assert asked(first, None) == {Ask.HEAD, Ask.BUCKET, Ask.FLEET, Ask.SNAPSHOTS, Ask.HOLD}
+    assert asked(first, None) == {Ask.HEAD, Ask.BUCKET, Ask.FLEET, Ask.SNAPSHOTS, Ask.HOLD, Ask.FOREIGN}
 
 
 def test_whether_an_etcd_runs_in_the_fleet_is_looked_at_only_before_the_first_generation() -> None:

@@ -12,6 +12,7 @@ from agent.model.disk import Data, Disk
 from agent.model.generation import FIRST
 from agent.model.ids import ClusterId
 from agent.model.known import NOT_ASKED, Ignorance, Unknown
+from agent.model.memory import remember
 from agent.model.observation import BucketUnsound
 from tests.decide.examples import (
     CLUSTER,
@@ -145,3 +146,12 @@ def test_an_unknown_version_is_not_a_bad_one() -> None:
 def test_a_report_is_the_one_effect_that_comes_before_the_call() -> None:
     example = a_stopped_member(A).seeing(head=None, formed=NOT_ASKED, reports=())
     assert isinstance(example.remembering(head=None).action, FileReport)
+
+
+def test_the_alert_for_a_garbled_record_stays_on_until_the_record_is_read_again() -> None:
+    example, rules = a_healthy_three(), []
+    for head in (Unknown(Ignorance.MALFORMED, "nonsense"), NOT_ASKED, example.o.head, NOT_ASKED):
+        example = example.seeing(head=head)
+        example = replace(example, memory=remember(example.memory, example.o, example.policy))
+        rules.append(example.rule)
+    assert rules == ["garbled-record", "still-garbled", "rest", "rest"]

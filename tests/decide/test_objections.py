@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -458,7 +459,9 @@ class TestSucceeding:
         assert vetoed(self.create, self.ready.seeing(reports=alone))
         gone = fleet(*(instance(each, InstanceState.TERMINATED) for each in (A, B)), instance(D), instance(E))
         known = replace(gone, unheard_of=frozenset({InstanceId(ghost.name)}))
-        assert not vetoed(self.create, self.ready.seeing(reports=alone, fleet=known))
+        unknown = self.ready.seeing(reports=alone, fleet=known)
+        assert vetoed(self.create, unknown)
+        assert not vetoed(self.create, unknown.remembering(ended_since={ghost.name: NOW - timedelta(minutes=5)}))
 
 
 class TestTheSource:

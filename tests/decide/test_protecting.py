@@ -178,7 +178,7 @@ def test_after_a_try_without_an_answer_the_group_is_asked_what_came_of_it() -> N
     tried = remember_result(thin().memory, Decision(PROTECT, "because"), Result(Outcome.MAYBE), NOW)
     whole = minding(a_healthy_three(B))
     later = replace(whole.o, now=NOW + timedelta(minutes=1))
-    memory = replace(tried, asked_at={"fleet": NOW}, fleet_read_at=NOW)
+    memory = replace(tried, asked_at={"fleet": NOW}, fleet_read_at=NOW, silent_since={})
     assert Ask.FLEET in worth_asking(later, memory, whole.policy)
     read = replace(memory, fleet_read_at=NOW + timedelta(seconds=1))
     assert Ask.FLEET not in worth_asking(later, read, whole.policy), "it said that nothing had come of it"

@@ -151,7 +151,7 @@ class TestTheSurvivor:
         example = with_a_tail(running=False).seeing(work=working)
         assert waiting(example, Blocker.RESCUE, "RescueLog, 3 MB so far")
         blind = example.seeing(fleet=THROTTLED, reports=THROTTLED, head=THROTTLED)
-        assert waiting(blind.remembering(proven_lost_at=None), Blocker.RESCUE)
+        assert waiting(blind.remembering(proven_lost_at=None, report_failed=True), Blocker.RESCUE)
 
     def test_who_goes_into_a_warm_pool_with_an_empty_disk_has_no_part_in_it(self) -> None:
         pooled = with_nobody_left().seeing(lifecycle_target="Warmed:Stopped")
@@ -593,7 +593,8 @@ class TestStayingDown:
 
     @pytest.mark.parametrize("field", ["fleet", "reports", "exclusions", "head"])
     def test_between_two_steps_of_a_rescue_an_unread_fact_restarts_nothing(self, field: str) -> None:
-        assert waiting(self.down.seeing(**{field: THROTTLED}), Blocker.RESCUE, "60 s ago")
+        unread = self.down.seeing(**{field: THROTTLED}).remembering(report_failed=True)
+        assert waiting(unread, Blocker.RESCUE, "60 s ago")
 
     def test_but_not_for_long(self) -> None:
         late = self.down.seeing(fleet=THROTTLED).remembering(proven_lost_at=NOW - STAY_DOWN - timedelta(seconds=1))

@@ -10,6 +10,7 @@ import pytest
 
 from agent.model.actions import Blocker, RemoveMember, Rest, Wait
 from agent.model.fleet import GOING, LIVE, InstanceState
+from agent.model.memory import remember
 from tests.decide.examples import (
     LONG_AGO,
     MEMBERS,
@@ -178,3 +179,15 @@ class TestStalledLearners:
     def test_nor_has_a_learner_that_votes_by_now(self) -> None:
         example = with_a_stalled_learner(10).seeing(membership=membership(*map(voter, (A, B, C, D))))
         assert example.action == Rest()
+
+
+@pytest.mark.parametrize(("gap_seconds", "removed"), [(60, True), (61, False)])
+def test_a_minute_without_an_answer_restarts_the_count(gap_seconds: int, removed: bool) -> None:
+    before = with_a_forgotten_member().remembering(fleet_read_at=NOW - timedelta(seconds=gap_seconds))
+    after = replace(before, memory=remember(before.memory, before.o, before.policy))
+    assert isinstance(after.decided.action, RemoveMember) is removed
+
+
+def test_the_safety_check_wants_an_answer_in_each_of_the_five_minutes() -> None:
+    twice = with_a_forgotten_member().remembering(listed_at=(NOW - timedelta(minutes=5), NOW))
+    assert twice.objections_to(RemoveMember(MEMBERS[C]))

@@ -125,10 +125,6 @@ class TestMoved:
             assert isinstance(action, StartEtcd)
             assert (action.launch.peer_url, action.launch.known_at) == (url, known_at)
 
-    def test_a_volume_on_another_instance_keeps_its_member(self) -> None:
-        example = a_moved_member().seeing(me=me(D))
-        assert example.action == UpdatePeerUrl(MEMBERS[B], peer(D))
-
     def test_so_does_that_of_a_founder_that_ran_and_was_never_stamped(self) -> None:
         """It died between its first start and its first answer, and came back elsewhere."""
         there = replace(voter(B), peer_urls=(peer(D),))

@@ -154,11 +154,6 @@ class TestNotNow:
     def test_a_drill_is_in_nobodys_way(self) -> None:
         assert newest(5).seeing(work=Working(Drill(snapshot_name()), NOW)).action == TAKE
 
-    def test_nor_waits_for_a_clock_that_was_set_back(self) -> None:
-        """The last task then ended in the future."""
-        failed = Ended(TAKE.task, NOW, NOW + timedelta(hours=1), THROTTLED)
-        assert newest(5).seeing(work=failed).action == TAKE
-
     def test_a_failing_one_backs_off(self) -> None:
         def failed(seconds_ago: float, failures: int) -> Example:
             work = Ended(TAKE.task, LONG_AGO, NOW - timedelta(seconds=seconds_ago), THROTTLED)

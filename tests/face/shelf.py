@@ -32,6 +32,9 @@ class Shelf:
         assert after is None, "a command looks from the beginning"
         return self.record
 
+    def location(self, generation: GenerationNumber) -> None:
+        return None
+
     def formed(self, generation: GenerationNumber) -> Formed | None:
         return None
 

@@ -37,6 +37,7 @@ def test_whom_ec2_does_not_know_in_one_moment_is_not_proven_to_have_ended() -> N
     post: Any = SimpleNamespace(
         bucket=SimpleNamespace(
             head=lambda known: head,
+            location=lambda generation: None,
             formed=lambda generation: None,
             reports=lambda generation: (),
             exclusions=lambda generation: (),

@@ -46,7 +46,6 @@ from agent.model.memory import (
     is_settled,
     remember,
     remember_result,
-    still_valid,
 )
 from agent.model.observation import BucketSound
 from agent.model.policy import Policy
@@ -326,19 +325,6 @@ class TestLeaving:
         over = remember_result(asked, Decision(CompleteHook(Transition.TERMINATING), "x"), Result(outcome), NOW)
         known = {Transition.TERMINATING: NOW} if outcome is Outcome.DONE else {}
         assert over == replace(asked, completed=known)
-
-
-class TestAClockThatIsSet:
-    memory = after(a_healthy_three())
-
-    def test_what_was_measured_by_a_clock_that_was_set_back_is_forgotten(self) -> None:
-        assert self.memory.as_of == NOW
-        assert still_valid(self.memory, NOW - timedelta(hours=1)) == Memory()
-
-    def test_it_is_kept_while_the_clock_goes_on_and_where_it_was_only_put_right(self) -> None:
-        assert still_valid(self.memory, LATER) is self.memory
-        assert still_valid(self.memory, NOW - A_LOOK) is self.memory
-        assert still_valid(Memory(), NOW) == Memory()
 
 
 class TestSettled:

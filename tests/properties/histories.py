@@ -710,6 +710,8 @@ class World:
             ),
             formed=self.formed,
             reports=self.filed(),
+            location=None,
+            snapshots=(),
             exclusions=tuple(Exclusion(each, "", "", now, FOR_GOOD) for each in self.exclusions),
         )
         memory = Memory(named_since=named_since, ended_since=ended_since)

@@ -6,6 +6,7 @@ House rule: nothing of `agent.decide` is called here, neither rules nor objectio
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from datetime import timedelta
 
 from agent.model.actions import (
@@ -148,6 +149,8 @@ def replacement_is_sound(example: Example) -> None:
 
 
 def _has_ended(entry: Member, o: Observation, memory: Memory) -> bool:
+    if not entry.name and memory.head is not None:
+        entry = replace(entry, name="".join(name for name, at in memory.head.founders.items() if at in entry.peer_urls))
     if isinstance(o.fleet, Unknown) or not entry.name:
         return False
     states = {str(each.id): each.state for each in o.fleet.instances}
@@ -179,7 +182,8 @@ def _is_our_lost_life(entry: Member, o: Observation) -> bool:
 def _is_stalled(entry: Member, o: Observation, memory: Memory, policy: Policy) -> bool:
     progress = memory.learners.get(entry.id)
     leads = isinstance(o.local, MemberStatus) and o.local.leader == o.local.member_id
-    return entry.is_learner and leads and progress is not None and o.now - progress.since >= policy.join_timeout
+    judges = leads or not entry.name
+    return entry.is_learner and judges and progress is not None and o.now - progress.since >= policy.join_timeout
 
 
 # ---- who may come, vote and move
@@ -202,7 +206,7 @@ def promotion_is_sound(action: PromoteMember, example: Example) -> None:
     """A quorum of n voters stood behind the list, and the learner runs: that is a quorum of n + 1."""
     _, entry = entry_of(action, example.o)
     assert entry.is_learner
-    assert is_ours(entry, example.o)
+    assert is_ours(entry, example.o) or (example.o.beside_the_leader and example.o.answers.answered(entry.id))
     assert isinstance(example.o.process, EtcdRunning)
 
 
@@ -423,6 +427,8 @@ def _is_replaced(identity: Identity, o: Observation) -> bool:
         ours = [each for each in o.membership.members if each.name == identity.instance]
     else:
         ours = [each for each in o.membership.members if each.id == identity.member_id]
+    if identity.instance != o.me.instance and any(o.answers.answered(each.id) for each in ours):
+        return True  # a copy of that member's disk
     same = identity.cluster_id in (None, o.membership.cluster_id)
     return same and all(each.is_learner for each in ours)
 

@@ -192,7 +192,7 @@ def recollections(name: str) -> list[Any]:
     return found
 
 
-SEEN = {each.name: pool(each.name) for each in fields(Observation) if each.name not in ("now", "nonce")}
+SEEN = {each.name: pool(each.name) for each in fields(Observation) if each.name not in ("now", "nonce", "clock_step")}
 KNOWN = {each.name: recollections(each.name) for each in fields(Memory)}
 
 

@@ -1,6 +1,6 @@
 """`make simulate`: as many seeds as wanted, and the story of each that fails.
 
-    python -m tests.simulation [--seeds 1000] [--first 0] [--jobs 2]
+    python -m tests.simulation [--seeds 1000] [--first 0] [--jobs 2] [--steps 20]
     python -m tests.simulation --first 4711 --seeds 1 --story       told from beginning to end
 
 Every seed is one world and one walk of faults through it (`tests.simulation.seeds`), the same here as in `make test`.
@@ -12,9 +12,11 @@ from __future__ import annotations
 import argparse
 import multiprocessing
 import time
+from collections import Counter
 from collections.abc import Iterator, Sequence
+from functools import partial
 
-from tests.simulation.seeds import Ended, play, play_seed, trial_of
+from tests.simulation.seeds import STEPS, Ended, play, play_seed, trial_of
 from tests.simulation.sim import Sim
 
 LAST_LINES = 60
@@ -27,7 +29,7 @@ EVERY = 30
 def main() -> int:
     chosen = _parser().parse_args()
     seeds = range(chosen.first, chosen.first + chosen.seeds)
-    return _tell_whole(seeds) if chosen.story else _run(seeds, chosen.jobs)
+    return _tell_whole(seeds, chosen.steps) if chosen.story else _run(seeds, chosen.jobs, chosen.steps)
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -37,39 +39,45 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--first", type=int, default=0, help="the first seed")
     parser.add_argument("--seeds", type=int, default=1000, help="how many")
     parser.add_argument("--jobs", type=int, default=2, help="processes")
+    parser.add_argument("--steps", type=int, default=STEPS, help="faults in each walk")
     parser.add_argument("--story", action="store_true", help="tell the whole story of each seed, failed or not")
     return parser
 
 
-def _run(seeds: Sequence[int], jobs: int) -> int:
+def _run(seeds: Sequence[int], jobs: int, steps: int) -> int:
     print(
         f"calm: {_calm_rate():.1f} seeds/s/core, of {CALM_MINUTES} virtual minutes of three instances each", flush=True
     )
     began = said = time.monotonic()
     failed, done, minutes, spent, helped = list[int](), 0, 0.0, 0.0, 0
-    for ended, seconds in _played(seeds, jobs):
+    met = Counter[str]()
+    for ended, seconds in _played(seeds, jobs, steps):
+        met.update(ended.met)
         done, minutes, spent = done + 1, minutes + ended.minutes, spent + seconds
         helped += ended.by_an_operator
         if ended.broke is not None:
             failed.append(ended.trial.seed)
-            _tell_failed(ended)
+            _tell_failed(ended, steps)
         if time.monotonic() - said >= EVERY:
             said = time.monotonic()
             print(f"{done} of {len(seeds)} seeds, {len(failed)} failed, {said - began:.0f} s", flush=True)
     rate = f"{done / spent:.2f} seeds/s/core, {minutes / done:.1f} virtual minutes a seed" if done else "nothing to do"
     count = f"{done} seeds, {len(failed)} failed, {helped} needed an operator"
     print(f"{count}, in {time.monotonic() - began:.0f} s with {jobs} jobs: {rate}")
+    for kind, times in sorted(met.items()):
+        print(f"{times:6d} seeds: {kind}")
     if failed:
         print(f"failed: {' '.join(map(str, sorted(failed)))}")
     return 1 if failed else 0
 
 
-def _played(seeds: Sequence[int], jobs: int) -> Iterator[tuple[Ended, float]]:
+def _played(seeds: Sequence[int], jobs: int, steps: int) -> Iterator[tuple[Ended, float]]:
+    one = partial(play_seed, steps=steps)
     if jobs < 2:
-        yield from map(play_seed, seeds)
+        yield from map(one, seeds)
         return
     with multiprocessing.get_context("spawn").Pool(jobs) as pool:
-        yield from pool.imap_unordered(play_seed, seeds)
+        yield from pool.imap_unordered(one, seeds)
 
 
 def _calm_rate() -> float:
@@ -82,7 +90,7 @@ def _calm_rate() -> float:
 # ---- stories
 
 
-def _tell_failed(ended: Ended) -> None:
+def _tell_failed(ended: Ended, length: int) -> None:
     """Its shortest story: who saw what, who did what, and which check broke."""
     seed, steps = ended.trial.seed, ended.trial.steps
     shown = ended.story[-LAST_LINES:]
@@ -91,13 +99,13 @@ def _tell_failed(ended: Ended) -> None:
     print("\n".join(f"   {step}" for step in steps))
     print(f"   the last {len(shown)} of {len(ended.story)} lines:")
     print("\n".join(shown))
-    print(f"== all of seed {seed}: python -m tests.simulation --first {seed} --seeds 1 --story\n", flush=True)
+    print(f"== all of it: python -m tests.simulation --first {seed} --seeds 1 --steps {length} --story\n", flush=True)
 
 
-def _tell_whole(seeds: Sequence[int]) -> int:
+def _tell_whole(seeds: Sequence[int], steps: int) -> int:
     broken = 0
     for seed in seeds:
-        ended = play(trial_of(seed))
+        ended = play(trial_of(seed, steps))
         broken += ended.broke is not None
         print("\n".join(ended.story))
         print(f"seed {seed}: {ended.broke or 'all promises held'}; {ended.minutes:.1f} virtual minutes; {ended.trace}")

@@ -37,6 +37,7 @@ AT_EASE = frozenset(
         "defragment",
         "publish-names",
         "register",
+        "shared-bucket",
     }
 )
 """The rules that speak where all is well."""

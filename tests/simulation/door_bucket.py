@@ -14,6 +14,7 @@ from agent.model.generation import Claim, Exclusion, FiledReport, Formed, Genera
 from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import Ignorance
+from agent.model.location import Location
 from agent.model.observation import BucketSound, BucketUnsound, BucketVerdict
 from agent.model.snapshot import BAD, DATA, MANIFEST, DrillRecord, Listed, Manifest, SnapshotName
 from tests.simulation.doors import Door
@@ -147,6 +148,13 @@ class SimBucket(Door):
     def write_formed(self, generation: GenerationNumber, formed: Formed) -> bool:
         key = f"generations/{generation:06d}/formed.json"
         return self._once(key, formed.to_json(), Formed.from_json, formed.__eq__)
+
+    def location(self, generation: GenerationNumber) -> Location | None:
+        return self._read(f"generations/{generation:06d}/location.json", Location.from_json)
+
+    def write_location(self, generation: GenerationNumber, location: Location) -> bool:
+        key = f"generations/{generation:06d}/location.json"
+        return self._once(key, location.to_json(), Location.from_json, location.__eq__)
 
     def exclusions(self, generation: GenerationNumber) -> tuple[Exclusion, ...]:
         found = self._below(f"generations/{generation:06d}/excluded/", Exclusion.from_json)

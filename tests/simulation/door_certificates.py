@@ -40,7 +40,7 @@ class SimCertificates(Door):
 
     def issue(self, authorities: Authorities) -> None:
         def effect() -> None:
-            now, machine = self.agent.world.clock.now(), self.machine
+            now, machine = self.agent.world.clock.wall(), self.machine
             until = now + AUTHORITY_LIFE
             machine.issued = Issued(
                 authorities, machine.id, machine.ip, now, now + LIFE, until, self.agent.policy.certificate_names

@@ -81,7 +81,7 @@ class SimHost(Door):
             self.sim.promises.may_be_set_aside(self.machine, "moves away")
             self.machine.quarantine.append(self.machine.data)
             if why.endswith(BROKEN):
-                self.machine.broken_at.append(self.agent.world.clock.now())
+                self.machine.broken_at.append(self.agent.world.clock.wall())
             self.machine.identity, self.machine.data, self.machine.prepared = None, None, False
 
         self.write(effect)
@@ -278,7 +278,8 @@ class SimWorkshop(Door):
         return self.machine.data
 
     def _upload(self, data: DataDir, content: Entry, generation: int, origin: Origin, rescued: Rescued | None) -> Steps:
-        name = SnapshotName(generation, content.revision, self._now().replace(microsecond=0))  # type: ignore[arg-type]
+        taken_at = self.agent.world.clock.wall().replace(microsecond=0)
+        name = SnapshotName(generation, content.revision, taken_at)  # type: ignore[arg-type]
         sha256 = f"{number(name, self.agent.name, data.lineage.cluster_id, content.position):064x}"
         self.sim.contents[sha256] = content
         self.sim.alarmed[sha256] = frozenset(data.lineage.alarms)

@@ -164,7 +164,16 @@ class Door:
 
 
 class SimClock(Door):
+    def __init__(self, agent: Agent) -> None:
+        super().__init__(agent)
+        self._skew_at_start: timedelta | None = None
+
     def now(self) -> datetime:
+        if self._skew_at_start is None:
+            self._skew_at_start = self.machine.skew
+        return self.sim.now + self._skew_at_start
+
+    def wall(self) -> datetime:
         return self.sim.now + self.machine.skew
 
     def sleep(self, duration: timedelta) -> None:
@@ -183,7 +192,7 @@ class SimMetadata(Door):
     def me(self) -> Me:
         machine = self.machine
         url = PeerUrl(f"http://{machine.ip}:{machine.peer_port}")
-        return Me(machine.id, machine.ip, url, str(machine.boot), machine.zone)
+        return Me(machine.id, machine.ip, url, str(machine.boot), machine.zone, self.sim.location)
 
     def target_lifecycle_state(self) -> str | None:
         self.read()

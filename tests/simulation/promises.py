@@ -257,6 +257,9 @@ class Promises:
         data = machine.data
         if data is None or data.lineage.superseded_at is not None:
             return
+        others = (each.data for each in self.sim.machines.values() if each is not machine and each.exists)
+        if any(each is not None and each.member == data.member for each in others):
+            return  # a copy of that member's disk
         entry = data.lineage.members.get(data.member)
         if entry is not None and not entry.is_learner and not self._ends_in_the_bucket(machine, data):
             raise Broken(f"{machine.id} {doing} voter {entry} of a lineage that lives")

@@ -23,6 +23,8 @@ from tests.simulation.walk import Step, Walk, draw
 WITHIN = 900
 """Seconds: a learner's time-out, twice (one per ghost), etcd's back-off, a recovery, and everybody's patience."""
 
+STEPS = 20
+"""Of a walk. Shorter walks meet each fault in a healthier cluster, and cost less."""
 
 SETTINGS = ("replace_unhealthy", "protect_voters", "target_groups")
 """Of the agent, off by default."""
@@ -41,11 +43,11 @@ class Trial:
     steps: tuple[Step, ...]
 
 
-def trial_of(seed: int) -> Trial:
+def trial_of(seed: int, steps: int = STEPS) -> Trial:
     chance = random.Random(f"trial {seed}")
     instances, settles = chance.choice((1, 2, 3, 3, 3, 4, 5, 6, 7)), chance.random() < 0.75
     groups, settings = chance.choice((1, 1, 3)), frozenset(each for each in SETTINGS if chance.random() < 0.2)
-    return Trial(seed, instances, groups, settings, 0.5 if seed % 2 else 0.0, settles, draw(chance))
+    return Trial(seed, instances, groups, settings, 0.5 if seed % 2 else 0.0, settles, draw(chance, steps))
 
 
 @dataclass(slots=True)
@@ -59,6 +61,7 @@ class Ended:
     steps: int = 0  # taken
     generations: int = 0
     by_an_operator: bool = False  # it had to wait for one, and was right to
+    met: frozenset[str] = frozenset()  # see `Walk.met`
 
     @property
     def trace(self) -> str:
@@ -99,7 +102,8 @@ def play(trial: Trial) -> Ended:
     except Exception as error:  # noqa: BLE001 - whatever the agent raises is a bug, and has a story
         broke = f"{type(error).__name__}: {error}"
         sim.tell(f"CRASHED: {broke}")
-    return Ended(trial, sim.story, sim.elapsed / 60, broke, walk.taken, len(sim.records), by_an_operator)
+    met = frozenset(walk.met)
+    return Ended(trial, sim.story, sim.elapsed / 60, broke, walk.taken, len(sim.records), by_an_operator, met)
 
 
 def _is_as_it_should_be(sim: Sim, walk: Walk) -> None:
@@ -139,7 +143,7 @@ def _without_a_chunk(trial: Trial, chunk: int) -> Iterator[Trial]:
         yield replace(trial, steps=trial.steps[:start] + trial.steps[start + chunk :])
 
 
-def play_seed(seed: int) -> tuple[Ended, float]:
+def play_seed(seed: int, steps: int = STEPS) -> tuple[Ended, float]:
     """How it ended, and the seconds of a core that it took: what a process of `make simulate` does with each seed.
 
     What failed comes back shrunk. A world is full of circles, none of which can go before its seed is done: they are
@@ -148,7 +152,7 @@ def play_seed(seed: int) -> tuple[Ended, float]:
     gc.disable()
     began = time.process_time()
     try:
-        ended = play(trial_of(seed))
+        ended = play(trial_of(seed, steps))
     finally:
         gc.enable()
     gc.collect()

@@ -26,6 +26,7 @@ from agent.model.fleet import Group, InstanceState
 from agent.model.generation import FIRST, Cause, Exclusion, GenerationRecord, Report
 from agent.model.hold import Hold, released
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
+from agent.model.location import Location
 from agent.model.members import LogEnd
 from agent.model.snapshot import BAD, DATA, MANIFEST, Manifest, SnapshotName
 from agent.model.spot import SpotAction, SpotNotice
@@ -53,6 +54,9 @@ DEEPEST = 3
 
 class Sim:
     """The world; `agents` play their rounds in it."""
+
+    location: Location | None = Location("111111111111", "eu-west-1")  # None: agents that do not record one
+    first_serial = 1
 
     def __init__(
         self,
@@ -118,7 +122,7 @@ class Sim:
 
     def launch(self, *, ip: str | None = None, after: float = 0.0) -> InstanceId:
         """A new instance, whose agent speaks `after` seconds."""
-        serial = len(self.machines) + 1
+        serial = len(self.machines) + self.first_serial
         name = InstanceId(f"i-{serial:04d}")
         zone, group = f"z{(serial - 1) % 3}", f"g{(serial - 1) % self.group_count}"
         self.machines[name] = Machine(name, ip or f"10.0.0.{serial}", zone, group, self.now, etcd=self.image)
@@ -282,6 +286,11 @@ class Sim:
     def kill_agent(self, name: InstanceId, after: float = 1.0) -> None:
         self._new_agent(name, after)
         self.tell(f"the agent of {name} is killed")
+
+    def stop_agent(self, name: InstanceId) -> None:
+        """As `systemctl stop`: etcd runs on. `kill_agent` starts it again."""
+        self._end_agent(name)
+        self.tell(f"the agent of {name} is stopped")
 
     def kill_etcd(self, name: InstanceId) -> None:
         self._cut_off(self.machines[name], -9)
@@ -550,7 +559,8 @@ class Sim:
         key = f"{token} {sorted(founders)}"
         if key not in self.lineages:
             ids = {name: MemberId(number(each, token)) for name, each in founders}
-            members = {ids[name]: Member(ids[name], name, (each,)) for name, each in founders}
+            named = sha256 is None  # a restored member has no name until it starts
+            members = {ids[name]: Member(ids[name], name if named else "", (each,)) for name, each in founders}
             content = None if sha256 is None else self.contents[sha256]
             first = Entry(1, len(members), members, 1 if content is None else content.revision + 10**9, content)
             alarms = set() if sha256 is None else set(self.alarmed[sha256])

@@ -10,6 +10,7 @@ whole again by itself.
 
 from __future__ import annotations
 
+import dataclasses
 import random
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -24,6 +25,7 @@ from tests.simulation.agents import Agent
 from tests.simulation.doors import SETTLED, Faults
 from tests.simulation.logs import Lineage, keeps_a_quorum
 from tests.simulation.machines import Machine
+from tests.simulation.second_fleet import SecondFleet
 from tests.simulation.sim import Sim
 
 DOORS = ("s3", "ec2", "imds", "etcd")
@@ -67,6 +69,10 @@ FAULTS = {
     "forget": 1,
     "rot": 1,
     "hold": 1,
+    "trouble_one_agent": 2,
+    "lose_a_founder": 2,
+    "miss_a_member_twice": 1,
+    "copy_the_settings": 1,
 }
 """Every fault is a method of `Walk`; the number is its weight."""
 
@@ -105,7 +111,7 @@ class Step:
         return f"after {self.pause:.1f} s{sooner}: {self.fault} ({self.chance})"
 
 
-def draw(chance: random.Random, length: int = 20) -> tuple[Step, ...]:
+def draw(chance: random.Random, length: int) -> tuple[Step, ...]:
     """The steps of a walk."""
     faults = chance.choices(list(FAULTS), weights=list(FAULTS.values()), k=length)
     return tuple(
@@ -130,6 +136,9 @@ class Walk:
         self.to_zero = False  # there was a time when nobody was wanted: what came afterwards was restored
         self.took_a_quorum = False  # of the disks, for good: what only they held is lost
         self.random = random.Random(0)
+        self.met: set[str] = set()  # the kinds of trouble that took place: a step may find nothing to harm
+        self.lasts_until = 0.0  # seconds: a step that has a second part keeps the walk from ending
+        self.loses_a_founder_of = 0  # a generation
         sim.promises.nobody_else_fails = False
 
     def play(self) -> None:
@@ -138,6 +147,7 @@ class Walk:
         self._plan()
         while self.taken < len(self.steps):
             self.sim.run(60, until=lambda: self.taken >= len(self.steps))
+        self.sim.run(max(0.0, self.lasts_until - self.sim.elapsed))
         self.end()
 
     def _plan(self) -> None:
@@ -147,6 +157,9 @@ class Walk:
 
     def _notice(self, rule: str) -> None:
         number = self.taken
+        if self.loses_a_founder_of in self.sim.records:
+            self.loses_a_founder_of = 0
+            self.sim.after(0, self._end_a_founder)
         if number < len(self.steps) and self.steps[number].moment == rule:
             self.sim.after(0, lambda: self._take(number))
 
@@ -168,6 +181,7 @@ class Walk:
     def end(self) -> None:
         """All faults end: everything that still exists is up, and the fleet has its size."""
         self.sim.weather, self.sim.agenda = Faults, []
+        self.loses_a_founder_of = 0
         self.sim.release()
         for name in sorted(self.sim.machines):
             self._come_back(self.sim.machines[name])
@@ -190,6 +204,7 @@ class Walk:
             self._ends(machine.id)
         if machine.state is InstanceState.STOPPED:
             self.sim.reboot(machine.id)
+        self._start_agent(machine)
         self.sim.go_on_replacing(machine.id)
 
     # ---- who
@@ -292,6 +307,25 @@ class Walk:
     def kill_agent(self) -> None:
         machine = self.anybody()
         if machine.up:
+            self.sim.kill_agent(machine.id)
+
+    def trouble_one_agent(self) -> None:
+        """One agent is stopped or cut off from one service, and another instance is lost meanwhile."""
+        agent, door = self.some_agent(), self.random.choice((None, *DOORS))
+        if agent is None:
+            return
+        self.met.add(f"one agent without {door}" if door else "one agent stopped")
+        if door is None:
+            self.sim.stop_agent(agent.name)
+            self.for_a_while(lambda: self._start_agent(agent.machine))
+        else:
+            agent.faults.down.add(door)
+            self.sim.tell(f"{door} does not answer {agent.name}")
+            self.for_a_while(lambda: agent.faults.down.discard(door))
+        self.lose()
+
+    def _start_agent(self, machine: Machine) -> None:
+        if machine.up and machine.id not in self.sim.agents:
             self.sim.kill_agent(machine.id)
 
     def pause_agent(self) -> None:
@@ -400,6 +434,27 @@ class Walk:
                 self.sim.terminate(machine.id)
         self.sim.after(self.random.uniform(0, 60), self.fill)
 
+    def lose_a_founder(self) -> None:
+        """All instances end. So does an initial member of the restored cluster, before its first start."""
+        generation = max(self.sim.records, default=0)
+        if not self.fatal or not any(name.generation == generation for name, _ in self.sim.sound_snapshots()):
+            return
+        for machine in self.machines():
+            self.sim.terminate(machine.id)
+        self.took_a_quorum, self.loses_a_founder_of = True, generation + 1
+        self._last_for(60)
+        self.fill()
+
+    def _end_a_founder(self) -> None:
+        unstarted = [each for each in self.machines() if each.id in self.sim.newest().founders and each.data is None]
+        if unstarted:
+            self.met.add("an initial member ends without a name")
+            self.sim.terminate(self.random.choice(unstarted).id)
+            self.launch()
+
+    def _last_for(self, seconds: float) -> None:
+        self.lasts_until = max(self.lasts_until, self.sim.elapsed + seconds)
+
     def move_volume(self) -> None:
         """An instance ends, and its disk goes on in another one."""
         machine = self.anybody()
@@ -408,6 +463,9 @@ class Walk:
     def set_clock(self) -> None:
         """An instance whose clock is an hour off, or right again, from one moment to the next, or with a reboot."""
         name, seconds = self.anybody().id, self.random.choice((-3600, -60, 0, 60, 3600))
+        step = seconds - self.sim.machines[name].skew.total_seconds()
+        if abs(step) > 30:
+            self.met.add(f"a clock steps {'forward' if step > 0 else 'back'}")
         self.sim.set_clock(name, seconds)
         if self.random.random() < 0.3:
             self.sim.reboot(name)
@@ -466,6 +524,43 @@ class Walk:
             self.for_a_while(agent.cloud.see_clearly)
         names = ", ".join(each.name for each in agents)
         self.sim.tell(f"EC2's listings for {names}: {kind} {name if kind in LISTINGS_LACK else ''}")
+
+    def miss_a_member_twice(self) -> None:
+        """EC2 does not know an old, stopped instance for 25 s, gives no answer for five minutes, and does so again."""
+        machine, agents = self.anybody(), list(self.sim.agents.values())
+        if machine.data is None or not machine.up or any(each.cloud.denied for each in agents):
+            return
+        machine.launched_at -= SETTLED
+        for agent in agents:
+            older = {**agent.memory.seen_since, machine.data.member: agent.world.clock.now() - SETTLED}
+            agent.memory = dataclasses.replace(agent.memory, seen_since=older)
+
+        def answer(*denied: InstanceId) -> None:
+            for each in agents:
+                each.faults.down.discard("ec2")
+                each.cloud.see_clearly()
+                each.cloud.denied.update(denied)
+
+        def fall_silent() -> None:
+            answer()
+            for each in agents:
+                each.faults.down.add("ec2")
+
+        self.met.add("EC2 misses a member twice, with no answer between")
+        self.sim.stop(machine.id)
+        answer(machine.id)
+        self.sim.after(25, fall_silent)
+        self.sim.after(310, lambda: answer(machine.id))
+        self.sim.after(335, answer)
+        self.sim.after(335, lambda: self._boot(machine.id))
+        self._last_for(335)
+
+    def copy_the_settings(self) -> None:
+        """For a group in another region, which runs for long enough to believe its EC2."""
+        if self.sim.records:
+            self.met.add("a second group has copied settings")
+            SecondFleet(self.sim, 360)
+            self._last_for(360)
 
     def _one_or_all(self) -> list[Agent]:
         if self.random.random() < 0.3:

@@ -6,6 +6,7 @@ from tests.mutants.catalogue.addresses import ADDRESSES
 from tests.mutants.catalogue.archiving import ARCHIVING
 from tests.mutants.catalogue.certifying import CERTIFYING
 from tests.mutants.catalogue.contradictions import CONTRADICTIONS
+from tests.mutants.catalogue.false_deaths import FALSE_DEATHS
 from tests.mutants.catalogue.founding import FOUNDING
 from tests.mutants.catalogue.ignorance import IGNORANCE
 from tests.mutants.catalogue.keeping import KEEPING
@@ -21,6 +22,7 @@ from tests.mutants.catalogue.ways import WAYS
 
 MUTANTS = (
     *REMOVING,
+    *FALSE_DEATHS,
     *IGNORANCE,
     *FOUNDING,
     *LIVING,

@@ -54,7 +54,7 @@ CERTIFYING = (
         "nobody is told that certificates end and no others can be issued",
         "assert False",
         ("tests/decide/test_certifying.py",),
-        (Change("decide/certifying.py", "    if not issued.is_nearly_over(s.o.now):\n", "    if True:\n"),),
+        (Change("decide/certifying.py", "    if not issued.is_nearly_over(s.o.wall):\n", "    if True:\n"),),
     ),
     Mutant(
         "a-lost-authority-is-forgotten",
@@ -96,8 +96,8 @@ CERTIFYING = (
         (
             Change(
                 "decide/certifying.py",
-                "    if issued.is_worn(s.o.now):\n",
-                "    if issued.is_worn(s.o.now) and False:\n",
+                "    if issued.is_worn(s.o.wall):\n",
+                "    if issued.is_worn(s.o.wall) and False:\n",
             ),
         ),
     ),

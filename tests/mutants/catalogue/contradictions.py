@@ -12,11 +12,7 @@ CONTRADICTIONS = (
         "a founder never starts, because its claim cannot be read, and nobody is told",
         "a_garbled_record",
         BY_VALUES,
-        (
-            Change(
-                "decide/contradicting.py", "for what in (s.o.head, s.o.formed, s.o.claim):", "for what in (s.o.head,):"
-            ),
-        ),
+        (Change("decide/contradicting.py", "s.o.head, s.o.formed, s.o.claim", "s.o.head"),),
     ),
     Mutant(
         "nobody-is-told-of-a-lost-identity",

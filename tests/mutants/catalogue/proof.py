@@ -88,10 +88,10 @@ PROOF = (
             ),
             Change(
                 "decide/loss.py",
-                '        instance = facts.fleet.find(name)\n        return f"is not here',
+                "        instance = facts.fleet.find(name)\n",
                 "        instance = facts.fleet.find(name)\n"
                 "        if instance is not None and instance.state is InstanceState.STOPPED:\n"
-                '            return None\n        return f"is not here',
+                "            return None\n",
             ),
             Change(
                 "decide/objections_to_succession.py",

@@ -32,9 +32,9 @@ REMOVING = (
         (
             Change(
                 "decide/situation.py",
-                '        if member.name in fleet.ended_by_group:\n            return f"its Auto',
+                '        if name in fleet.ended_by_group:\n            return f"its Auto',
                 '        return f"no listing shows {member.name}"\n'
-                '        if member.name in fleet.ended_by_group:\n            return f"its Auto',
+                '        if name in fleet.ended_by_group:\n            return f"its Auto',
             ),
             Change("decide/objections.py", "return name in o.fleet.ended_by_group or forgotten", "return True"),
         ),
@@ -102,12 +102,12 @@ REMOVING = (
         (
             Change(
                 "decide/situation.py",
-                "if member.name in fleet.unheard_of and unknown_for >= UNKNOWN_FOR and old:",
-                "if member.name in fleet.unheard_of:",
+                "if name in fleet.unheard_of and unknown_for >= UNKNOWN_FOR and old:",
+                "if name in fleet.unheard_of:",
             ),
             Change(
                 "decide/objections.py",
-                "forgotten = name in o.fleet.unheard_of and looked and aged",
+                "forgotten = name in long_unknown(o, memory) and aged",
                 "forgotten = name in o.fleet.unheard_of",
             ),
         ),
@@ -186,7 +186,7 @@ REMOVING = (
         "an agent whose clock is put right by an hour asks EC2 nothing for that hour, and the dead stay members",
         "set_back",
         story("living", "the_dead_are_removed_while_a_clock_is_set_back_an_hour"),
-        (Change("model/memory.py", "memory.as_of - now > A_LOOK", "memory.as_of - now > timedelta.max"),),
+        (Change("observe.py", "now, nonce = world.clock.now()", "now, nonce = world.clock.wall()"),),
     ),
     Mutant(
         "stalled-learners-stay",
@@ -196,7 +196,7 @@ REMOVING = (
         (
             Change(
                 "decide/removing.py",
-                "if progress is not None and s.o.now - progress.since >= patience_with_learners(s):",
+                "if judges and progress is not None and s.o.now - progress.since >= patience_with_learners(s):",
                 "if progress is None:",
             ),
         ),

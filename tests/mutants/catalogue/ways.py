@@ -46,7 +46,7 @@ WAYS = (
         (
             Change(
                 "decide/healing.py",
-                "    return any(abs(s.o.now - at) < HEALED_LATELY for at in s.disk.broken_at)\n",
+                "    return any(abs(s.o.wall - at) < HEALED_LATELY for at in s.disk.broken_at)\n",
                 "    return False\n",
             ),
         ),

@@ -1,0 +1,64 @@
+"""Data that another instance wrote: a volume that has moved, or a copy of a disk that is still in use.
+
+Two etcds with one member ID ruin that member, so such data starts only once the original cannot run any more.
+
+    the original                                    this disk is   action
+    answers as that member                          a copy         fence it; the instance joins as a new member
+    has ended, or reports that it has no data       moved          restart the member here
+    is silent, and its instance runs or is stopped  unknown        alert the operator
+    is silent, and EC2 does not tell yet            unknown        wait
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from agent.decide.situation import Situation, do, wait
+from agent.model.actions import Blocker, CallHuman, Decision, Reason, StampIdentity
+from agent.model.disk import Stage
+from agent.model.fleet import UNKNOWN_FOR, Fleet, InstanceState
+from agent.model.generation import Holding
+from agent.model.ids import InstanceId
+from agent.model.known import Unknown
+
+
+def check_a_disk_from_elsewhere(s: Situation) -> Decision | None:
+    """Another instance wrote this data: fence a copy, and hold back the start until the original has ended."""
+    identity, membership = s.identity, s.o.membership
+    if identity is None or identity.instance == s.me.instance or not s.holds_data or s.running:
+        return None
+    entry = None if isinstance(membership, Unknown) else s.own_entry(membership)
+    if entry is not None and s.o.answers.answered(entry.id):
+        why = f"this disk is a copy: member {entry} runs on another instance"
+        return do(StampIdentity(replace(identity, stage=Stage.FENCED)), why)
+    owners = {identity.instance, InstanceId(entry.name if entry else "")} - {"", s.me.instance}
+    return next(filter(None, (_await_the_end_of(each, s) for each in sorted(owners))), None)
+
+
+def _await_the_end_of(owner: InstanceId, s: Situation) -> Decision | None:
+    told = s.described_lately
+    instance = None if told is None else told.find(owner)
+    if _has_ended(owner, s) or _reports_no_data(owner, s):
+        return None
+    if instance is None or not instance.live:
+        return wait(Blocker.IGNORANCE, f"this disk was written on {owner}, and EC2 has not confirmed its end yet")
+    hint = "if the volume was moved, terminate that instance; if it is a copy, bring that member back"
+    why = f"this disk may be a copy: it was written on {owner}, which is {instance.state} and does not answer"
+    return do(CallHuman(hint, Reason.COPIED_DISK), why)
+
+
+def _has_ended(owner: InstanceId, s: Situation) -> bool:
+    told, fleet = s.described_lately, s.o.fleet
+    instance = None if told is None else told.find(owner)
+    if instance is not None:
+        return instance.state is InstanceState.TERMINATED
+    if not isinstance(fleet, Fleet):
+        return False
+    unknown_for = s.o.now - s.memory.ended_since.get(owner, s.o.now)
+    return owner in fleet.ended_by_group or (owner in fleet.unheard_of and unknown_for >= UNKNOWN_FOR)
+
+
+def _reports_no_data(owner: InstanceId, s: Situation) -> bool:
+    filed = () if isinstance(s.o.reports, Unknown) else s.o.reports
+    fresh = (each.report for each in filed if each.age_seconds <= s.policy.report_max_age.total_seconds())
+    return any(each.instance == owner and each.data is Holding.NONE for each in fresh)

@@ -1,0 +1,34 @@
+"""When an agent does the work of another one that is stopped or cut off from AWS.
+
+The leader's agent removes dead members, and a learner's agent promotes its learner. If that has not happened after
+`STAND_IN_AFTER`, other agents do it on the same evidence. No lock is needed: both changes name a member ID, and etcd
+applies membership changes one at a time.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+
+from agent.model.memory import Memory
+from agent.model.observation import Observation
+
+STAND_IN_AFTER = timedelta(seconds=20)
+
+CHECK_SECONDS = 15
+"""A follower's agent asks the other members for their status this often, and in every round while one is silent."""
+
+
+def is_overdue(since: datetime | None, o: Observation) -> bool:
+    """Whether the responsible agent has had its time to act."""
+    return since is not None and o.now - since >= STAND_IN_AFTER
+
+
+def checks_the_others(o: Observation, memory: Memory) -> bool:
+    """Whether a follower's agent asks the other members in this round."""
+    last = memory.as_of or o.now
+    return bool(memory.silent_since) or o.now.timestamp() // CHECK_SECONDS != last.timestamp() // CHECK_SECONDS
+
+
+def misses_a_member(o: Observation, memory: Memory) -> bool:
+    """Whether a member has been silent for so long that a follower's agent asks EC2 about it."""
+    return is_overdue(min(memory.silent_since.values(), default=None), o)

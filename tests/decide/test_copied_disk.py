@@ -1,0 +1,85 @@
+"""D boots with data that B wrote."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from agent.model.actions import (
+    Blocker,
+    CallHuman,
+    Reason,
+    StampIdentity,
+    UpdatePeerUrl,
+    Wait,
+)
+from agent.model.disk import Stage
+from agent.model.fleet import InstanceState
+from tests.decide.examples import (
+    LONG_AGO,
+    MEMBERS,
+    TIMEOUT,
+    A,
+    B,
+    C,
+    D,
+    E,
+    Example,
+    a_stopped_member,
+    answers,
+    fleet,
+    fresh,
+    identity,
+    instance,
+    me,
+    membership,
+    nothing,
+    peer,
+    voter,
+)
+
+MOVE = UpdatePeerUrl(MEMBERS[B], peer(D))
+OTHERS = (instance(A), instance(C), instance(D))
+
+
+def with_a_silent_original(state: InstanceState = InstanceState.RUNNING) -> Example:
+    listed = fleet(*OTHERS, instance(B, state))
+    return a_stopped_member(B).seeing(me=me(D), answers=answers(A, C, silent=(B,)), fleet=listed)
+
+
+def test_a_copy_of_a_member_that_answers_is_fenced_whatever_ec2_says() -> None:
+    clone = with_a_silent_original(InstanceState.TERMINATED).seeing(answers=answers(A, B, C))
+    assert clone.action == StampIdentity(identity(B, Stage.FENCED))
+    assert clone.objections_to(MOVE)
+
+
+@pytest.mark.parametrize("state", [InstanceState.RUNNING, InstanceState.STOPPED])
+def test_while_the_original_can_come_back_the_data_is_neither_started_nor_fenced(state: InstanceState) -> None:
+    clone = with_a_silent_original(state)
+    assert isinstance(clone.action, CallHuman)
+    assert clone.action.reason is Reason.COPIED_DISK
+    for action in (MOVE, a_stopped_member(B).action, StampIdentity(identity(B, Stage.FENCED))):
+        assert clone.objections_to(action)
+
+
+def test_the_volume_of_a_terminated_instance_has_moved() -> None:
+    assert with_a_silent_original(InstanceState.SHUTTING_DOWN).action == Wait(Blocker.IGNORANCE)
+    assert with_a_silent_original(InstanceState.TERMINATED).action == MOVE
+
+
+def test_so_has_that_of_an_instance_that_reports_an_empty_disk() -> None:
+    assert with_a_silent_original().seeing(reports=fresh(nothing(B))).action == MOVE
+
+
+def test_one_answer_without_the_original_proves_nothing() -> None:
+    clone = with_a_silent_original().seeing(fleet=fleet(*OTHERS, unheard_of=frozenset({B})))
+    assert clone.action == Wait(Blocker.IGNORANCE)
+    assert clone.seeing(fleet=TIMEOUT).remembering(fleet=None).action == Wait(Blocker.IGNORANCE)
+    assert clone.remembering(ended_since={B: LONG_AGO}).action == MOVE
+
+
+def test_the_member_may_have_moved_to_a_third_instance_since_the_copy() -> None:
+    moved = membership(voter(A), replace(voter(E), id=MEMBERS[B]), voter(C))
+    listed = fleet(*OTHERS, instance(B, InstanceState.TERMINATED), instance(E))
+    assert isinstance(with_a_silent_original().seeing(membership=moved, fleet=listed).action, CallHuman)

@@ -1,0 +1,101 @@
+"""Other agents do the work of one that is in trouble."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+
+from agent.decide.attention import Ask, worth_asking
+from agent.decide.standing_in import checks_the_others
+from agent.model.actions import (
+    Outcome,
+    PromoteMember,
+    RemoveMember,
+    Rest,
+    Result,
+)
+from agent.model.fleet import InstanceState
+from agent.model.founders import instance_of
+from agent.model.hold import Hold
+from agent.model.memory import remember_result
+from tests.decide.examples import (
+    LONG_AGO,
+    MEMBERS,
+    NOW,
+    TIMEOUT,
+    A,
+    B,
+    C,
+    D,
+    Example,
+    a_healthy_three,
+    a_lost_three,
+    answers,
+    fleet,
+    formed,
+    instance,
+    learner,
+    membership,
+    record,
+    status,
+    voter,
+    with_a_stalled_learner,
+    with_member_down,
+)
+
+
+def silent_for(seconds: int) -> Example:
+    """As B sees it: C was terminated, and A leads."""
+    example = with_member_down(a_healthy_three(B), C, InstanceState.TERMINATED)
+    return example.remembering(silent_since={MEMBERS[C]: NOW - timedelta(seconds=seconds)})
+
+
+def test_a_follower_gives_the_leaders_agent_twenty_seconds() -> None:
+    assert (silent_for(19).action, silent_for(20).action) == (Rest(), RemoveMember(MEMBERS[C]))
+    assert [Ask.FLEET in worth_asking(*silent_for(each).values) for each in (19, 20)] == [False, True]
+
+
+def test_a_follower_that_cannot_read_the_hold_does_not_stand_in() -> None:
+    assert silent_for(20).seeing(hold=TIMEOUT).action == Rest()
+
+
+def test_a_follower_checks_the_others_every_fifteen_seconds_and_while_one_is_silent() -> None:
+    def checks(example: Example) -> int:
+        moments = (NOW + timedelta(seconds=each) for each in range(0, 60, 3))
+        rounds = (example.seeing(now=at).remembering(as_of=at - timedelta(seconds=3)) for at in moments)
+        return sum(checks_the_others(each.o, each.memory) for each in rounds)
+
+    assert (checks(a_healthy_three(B)), checks(silent_for(1))) == (4, 20)
+
+
+def test_a_follower_removes_a_stalled_learner_only_if_it_never_started() -> None:
+    stalled = with_a_stalled_learner().seeing(local=status(A, leader=B))
+    stalled = stalled.remembering(silent_since={MEMBERS[D]: LONG_AGO})
+    assert stalled.action == RemoveMember(MEMBERS[D])
+    assert stalled.seeing(membership=membership(voter(A), voter(B), voter(C), learner(D))).action == Rest()
+
+
+def test_the_leaders_agent_promotes_a_learner_that_is_left_waiting() -> None:
+    waiting = a_healthy_three().seeing(membership=membership(voter(A), voter(B), learner(C)))
+    assert waiting.action == PromoteMember(MEMBERS[C])
+    assert waiting.remembering(members_since=NOW).action == Rest()
+    assert waiting.seeing(answers=answers(A, B, silent=(C,))).action == Rest()
+    held = replace(instance(C), hold=Hold("a tag", "a test", NOW))
+    for unfit in (held, instance(C, lifecycle="Terminating:Wait")):
+        assert waiting.seeing(fleet=fleet(instance(A), instance(B), unfit)).action == Rest()
+
+
+def test_an_initial_member_without_a_name_is_found_by_its_address() -> None:
+    nameless = replace(voter(C), name="")
+    assert silent_for(20).seeing(membership=membership(voter(A), voter(B), nameless)).action == RemoveMember(MEMBERS[C])
+    later = replace(nameless, id=MEMBERS[D])
+    assert instance_of(later, record(A, B, C), formed(A, B, C)) == ""
+
+
+def test_a_report_is_renewed_while_the_others_are_unreadable_and_a_failure_leaves_a_round_to_other_rules() -> None:
+    example = a_lost_three().seeing(reports=TIMEOUT)
+    rules = []
+    for _ in range(3):
+        rules.append(example.rule)
+        example = replace(example, memory=remember_result(example.memory, example.decided, Result(Outcome.MAYBE), NOW))
+    assert rules == ["file-report", "wait-for-quorum", "file-report"]

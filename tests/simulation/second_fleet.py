@@ -1,0 +1,33 @@
+"""A group in another region, with a copy of the first one's settings. The two share only the bucket and the time."""
+
+from __future__ import annotations
+
+from agent.model.generation import GenerationRecord
+from agent.model.location import Location
+from tests.simulation.machines import Broken
+from tests.simulation.sim import Sim
+
+THREE_HOURS = 3 * 3600
+
+
+class SecondFleet(Sim):
+    """Runs beside `first` for so many seconds. Its clock is ahead, so every record looks old to it."""
+
+    location = Location("111111111111", "us-west-2")
+    first_serial = 201
+
+    def __init__(self, first: Sim, seconds: float) -> None:
+        super().__init__(first.random.getrandbits(32), 0, desired=1)
+        self.now, self.objects, self.contents, self.story = first.now, first.objects, first.contents, first.story
+        self.agent = self.agents[self.launch()]
+        self.set_clock(self.agent.name, THREE_HOURS)
+        self._first, self._until = first, first.elapsed + seconds
+        self._catch_up()
+
+    def _catch_up(self) -> None:
+        self.run(self._first.elapsed - self.elapsed)
+        if self.elapsed < self._until:
+            self._first.after(2, self._catch_up)
+
+    def generation_begins(self, record: GenerationRecord) -> None:
+        raise Broken(f"a group in another region writes generation {record.generation}")
