@@ -69,8 +69,8 @@ FAULTS = {
     "forget": 1,
     "rot": 1,
     "hold": 1,
-    "trouble_one_agent": 2,
-    "lose_a_founder": 2,
+    "trouble_one_agent": 4,
+    "lose_a_founder": 3,
     "miss_a_member_twice": 1,
     "copy_the_settings": 1,
 }
