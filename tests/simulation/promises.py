@@ -32,6 +32,7 @@ from agent.model.generation import Claim, GenerationRecord
 from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
 from agent.model.known import NOT_ASKED, Unknown
+from agent.model.lifecycle import Course, course_of
 from agent.model.round import Round
 from agent.model.snapshot import MANIFEST, SnapshotName
 from tests.properties.oracle import is_forbidden_while_held
@@ -291,7 +292,7 @@ class Promises:
         ]
         if late and any(self.sim.is_fresh(each) for each in holders):
             return
-        if any(each.leaving and each.id == entry.name and each is by for each in holders):
+        if by in holders and by.id == entry.name and (by.leaving or self._has_only_imds(by)):
             return  # it is told to leave, and takes itself out
         if any(each.data and each.data.unfit and each.id == entry.name and each is by for each in holders):
             return  # no etcd runs on its data any more
@@ -300,6 +301,14 @@ class Promises:
             raise Broken(f"{by.id} removes {entry}, which serves on {serving[0].id}")
         if any(each.id == entry.name for each in holders) and not entry.is_learner:
             raise Broken(f"{by.id} removes voter {entry}, whose data can come back on {holders[0].id}")
+
+    def _has_only_imds(self, machine: Machine) -> bool:
+        """IMDS says `Terminated`, and AWS has not told the agent since that only the root volume is replaced."""
+        agent = self.sim.agents.get(machine.id)
+        if agent is None or machine.target is None or machine.target() != "Terminated":
+            return False
+        told = agent.memory.all_told
+        return told is None or course_of(told.lifecycle_of(machine.id)) is not Course.REPLACING
 
     def at_replacement(self, machine: Machine) -> None:
         """Its group ends it with its disk: the others serve without it."""
@@ -330,7 +339,8 @@ class Promises:
 
     def at_deregistering(self, machine: Machine, group: str) -> None:
         """By who serves no clients any more, or soon; and never by the last one."""
-        if machine.id in {each.name for each in self.sim.current().voters} and not _goes(machine):
+        goes = _goes(machine) or self._has_only_imds(machine)
+        if machine.id in {each.name for each in self.sim.current().voters} and not goes:
             raise Broken(f"{machine.id} is no target any more, and a voter that stays")
         if not self.sim.targets[group] - {machine.id}:
             raise Broken(f"{machine.id} was the last target of {group}")
