@@ -35,7 +35,7 @@ class Limit:
             raise self.exceeded()
 
 
-DOCUMENT = Limit("a stored document", 4 * MIB)
+DOCUMENT = Limit("a stored document", MIB)
 NESTING = Limit("nesting", 32, "levels")
 FREE_TEXT = Limit("free text in a document", 4096, "characters")
 LOG_TEXT = Limit("one text in the log or in /status", 16384, "characters")

@@ -65,7 +65,7 @@ def test_a_deep_hold_holds(bucket: S3Bucket, cluster: str) -> None:
 def test_a_huge_hold_holds_and_is_not_downloaded_whole(aws: Aws, bucket: S3Bucket, cluster: str) -> None:
     off = '{"held": false, "who": "me", "when": "2026-01-01T00:00:00Z", "why": ""}'
     place(cluster, "hold.json", off.ljust(DOCUMENT.most + 100))
-    assert "limit of 4 MiB" in str(bucket.hold())
+    assert "limit of 1 MiB" in str(bucket.hold())
     answer = Objects(aws, REAL, "etcd", cluster).get("hold.json")
     assert answer is not None
     assert len(answer["Body"]) == DOCUMENT.most + 1
@@ -76,6 +76,6 @@ def test_a_huge_hold_holds_and_is_not_downloaded_whole(aws: Aws, bucket: S3Bucke
 def test_what_could_not_be_read_is_not_written(bucket: S3Bucket, cluster: str) -> None:
     with pytest.raises(Refused, match=r"was not written.*'founders'"):
         bucket.create_generation(replace(record(cluster), founders={}))
-    with pytest.raises(Refused, match=r"was not written.*limit of 4 MiB"):
+    with pytest.raises(Refused, match=r"was not written.*limit of 1 MiB"):
         bucket.file_report(ONE, replace(report(), boot_id="x" * DOCUMENT.most))
     assert (bucket.head(None), bucket.reports(ONE)) == (None, ())

@@ -142,7 +142,7 @@ def test_a_certificate_file_must_be_small_and_regular(tmp_path: Path) -> None:
 
 def test_a_large_identity_is_unknown(tmp_path: Path) -> None:
     over(limits.DOCUMENT, tmp_path / "identity.json")
-    with pytest.raises(Unavailable, match="limit of 4 MiB"):
+    with pytest.raises(Unavailable, match="limit of 1 MiB"):
         DataRoot(tmp_path, SystemClock(), "b").read()
 
 

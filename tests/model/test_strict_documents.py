@@ -131,7 +131,7 @@ class TestEachField:
     def test_deep_and_large_documents_are_refused(self, kind: str) -> None:
         with pytest.raises(ValueError, match="limit of 32 levels"):
             READERS[kind]('{"a": ' + "[" * 100_000 + "]" * 100_000 + "}")
-        with pytest.raises(ValueError, match="limit of 4 MiB"):
+        with pytest.raises(ValueError, match="limit of 1 MiB"):
             READERS[kind](json.dumps(RELEASED[kind]) + " " * DOCUMENT.most)
 
 
