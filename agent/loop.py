@@ -13,6 +13,7 @@ from functools import partial
 
 from agent.act import act
 from agent.decide import decide, object_to
+from agent.decide.agentless import with_agentless_groups
 from agent.decide.attention import growing, waiting_interval
 from agent.decide.course import as_its_group_says, end_is_outdated, must_ask_its_group
 from agent.decide.holding import is_held_back
@@ -78,6 +79,7 @@ def _with_its_course(world: World, o: Observation, memory: Memory, policy: Polic
     """IMDS alone does not say where Auto Scaling takes this instance: its group does."""
     if must_ask_its_group(o, memory, policy):
         o = with_groups(world, o, memory)
+    o = with_agentless_groups(o, memory, policy)
     outdated = end_is_outdated(o, memory)
     if outdated != memory.end_is_outdated:
         memory = replace(memory, end_is_outdated=outdated)

@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 
 from agent.decide import Ask, worth_asking
 from agent.decide.attention import ails, may_be_the_last
+from agent.decide.large_fleet import SKIPPED, is_far_back
 from agent.decide.seeding import manifest_wanted
 from agent.decide.standing_in import checks_the_others
 from agent.decide.upgrading import changes_the_version, wants_a_snapshot_first
@@ -23,8 +24,8 @@ from agent.model.disk import Data, Disk, EtcdRunning, Stage
 from agent.model.faults import Refused, Unavailable
 from agent.model.fleet import Fleet
 from agent.model.founders import instance_of
-from agent.model.generation import FIRST, FOREIGN, Formed, GenerationRecord
-from agent.model.ids import ClientUrl, ClusterId, MemberId
+from agent.model.generation import FIRST, FOREIGN, FiledReport, Formed, GenerationRecord
+from agent.model.ids import ClientUrl, ClusterId, GenerationNumber, MemberId
 from agent.model.known import NOT_ASKED, Ignorance, Unknown
 from agent.model.memory import Memory, groups_are_due
 from agent.model.observation import BucketVerdict, Me, Observation
@@ -60,7 +61,7 @@ def observe(world: World, me: Me, memory: Memory, policy: Policy) -> Observation
         spot=ask(world.metadata.spot_notice) if Ask.LIFECYCLE in asks else NOT_ASKED,
         rebalance=ask(world.metadata.rebalance_recommended) if Ask.REBALANCE in asks else NOT_ASKED,
     )
-    o = _with_documents(world, o, memory)
+    o = _with_documents(world, _unless_the_fleet_grew(o, memory), memory)
     if o.is_foreign:
         return with_hold(world, o) if Ask.HOLD in asks else o  # that cluster is not ours to ask
     if Ask.OTHERS in asks and o.head is not None and o.formed is not None:
@@ -161,6 +162,14 @@ def _with_listeners(world: World, near: Observation, memory: Memory, policy: Pol
     urls = {policy.client_url(each.private_ip): each.id for each in memory.fleet.up if each.private_ip}
     found = ask(lambda: world.etcd.listening(sorted(urls)))
     return replace(near, listening=found if isinstance(found, Unknown) else frozenset(urls[each] for each in found))
+
+
+def _unless_the_fleet_grew(o: Observation, memory: Memory) -> Observation:
+    """Drops "no etcd listens" if EC2 now lists more instances than were tried: the last listing may be minutes old."""
+    if o.listening != frozenset() or not isinstance(o.fleet, Fleet) or memory.fleet is None:
+        return o
+    untried = {each.private_ip for each in o.fleet.up} - {each.private_ip for each in memory.fleet.up}
+    return replace(o, listening=NOT_ASKED) if untried else o
 
 
 def _bucket(world: World, asks: frozenset[Ask], memory: Memory) -> BucketVerdict | Unknown:
@@ -268,7 +277,7 @@ def _with_upkeep(world: World, o: Observation, asks: frozenset[Ask], policy: Pol
 def _with_assembly(world: World, o: Observation, asks: frozenset[Ask], memory: Memory, policy: Policy) -> Observation:
     """Before the first generation, and where a quorum is lost: who else is here, and with what."""
     if o.head is None:
-        return replace(o, reports=ask(lambda: world.bucket.reports(FIRST)))
+        return replace(o, reports=_reports(world, FIRST, o, memory))
     record = memory.head if isinstance(o.head, Unknown) else o.head
     if record is None or isinstance(o.membership, Membership):
         return o
@@ -278,10 +287,17 @@ def _with_assembly(world: World, o: Observation, asks: frozenset[Ask], memory: M
         return o
     o = replace(
         o,
-        reports=ask(lambda: world.bucket.reports(record.generation)),
+        reports=_reports(world, record.generation, o, memory),
         exclusions=ask(lambda: world.bucket.exclusions(record.generation)),
     )
     return _with_our_own(world, o, policy)
+
+
+def _reports(world: World, of: GenerationNumber, o: Observation, memory: Memory) -> tuple[FiledReport, ...] | Unknown:
+    """Each costs a request: 300 agents that all read them in every round would exceed what S3 serves."""
+    if not isinstance(o.fleet, Fleet) and is_far_back(o, memory):
+        return SKIPPED
+    return ask(lambda: world.bucket.reports(of))
 
 
 def _with_our_own(world: World, o: Observation, policy: Policy) -> Observation:
@@ -322,6 +338,8 @@ def _endpoints(o: Observation, memory: Memory, policy: Policy) -> Sequence[Clien
         found.update(url for each in membership.members for url in each.client_urls[:1])
     if membership is None or isinstance(o.membership, Unknown):
         ips = [each.private_ip for each in fleet.up] if fleet is not None else []
+        if membership is not None and o.fleet == NOT_ASKED and is_far_back(o, memory):
+            ips = []  # the known members will do until the fleet is read again
         founders = record.founders.values() if record is not None else ()
         ips += [urlsplit(url).hostname for url in founders]
         found.update(policy.client_url(ip) for ip in ips if ip)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from agent.decide.agentless import NOTE, noted_in
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import Blocker, CallHuman, CreateGeneration, Decision, Reason
 from agent.model.cluster import quorum_of, voter_target
@@ -93,7 +94,7 @@ def _wanted(s: Situation, fleet: Fleet) -> int:
 
 
 def _who_is_missing(fleet: Fleet, present: dict[Instance, Report]) -> str:
-    missing = [instance.id for instance in fleet.up if instance not in present and not instance.leaving]
+    missing = [instance.id for instance in fleet.own_up if instance not in present and not instance.leaving]
     names = f", waiting for {', '.join(missing)}" if missing else ""
     return f"{len(present)} of {fleet.desired_capacity} instances have reported{names}"
 
@@ -103,8 +104,13 @@ def _found(s: Situation, fleet: Fleet, present: dict[Instance, Report]) -> Decis
     if founders is None:
         return wait(Blocker.ADDRESS, "two founders report the same peer URL")
     cause = Cause("first", {"desired_capacity": fleet.desired_capacity, "reported": [i.id for i in present]})
-    record = new_record(s, FIRST, founders, cause, None)
-    return do(CreateGeneration(record), f"{len(present)} instances are ready for generation 1")
+    record = new_record(s, FIRST, founders, _noting(cause, fleet.agentless), None)
+    without = f"; no agent has reported from group {', '.join(fleet.agentless)}" if fleet.agentless else ""
+    return do(CreateGeneration(record), f"{len(present)} instances are ready for generation 1{without}")
+
+
+def _noting(cause: Cause, agentless: list[str]) -> Cause:
+    return Cause(cause.kind, {**cause.evidence, NOTE: agentless}) if agentless else cause
 
 
 def seat(fleet: Fleet, present: dict[Instance, Report]) -> dict[InstanceId, PeerUrl] | None:
@@ -144,7 +150,7 @@ def record_of(
         agent=policy.agent_version,
         nonce=o.nonce,
         founders=dict(sorted(founders.items())),
-        cause=cause,
+        cause=_noting(cause, noted_in(o.head)),
         seed=seed,
         location=o.me.location,
     )

@@ -11,6 +11,7 @@ from datetime import datetime, timedelta
 from enum import StrEnum
 
 from agent.decide.draining import SHORT
+from agent.decide.large_fleet import is_far_back, least_fleet_interval
 from agent.decide.promoting import voters_wanted
 from agent.decide.protecting import is_unsure
 from agent.decide.recovering import STAY_DOWN
@@ -76,10 +77,11 @@ class Ask(StrEnum):
 
 def worth_asking(near: Observation, memory: Memory, policy: Policy) -> frozenset[Ask]:
     """From what is known without asking anybody else: which other doors to open in this round."""
+    fleet_every = _fleet_every(near, memory, policy)
     wanted = {
         Ask.HEAD: _head_every(near, memory, policy),
         Ask.BUCKET: None if memory.bucket is not None else policy.patient_interval,
-        Ask.FLEET: _fleet_every(near, memory, policy),
+        Ask.FLEET: None if fleet_every is None else max(fleet_every, least_fleet_interval(near, memory, policy)),
         Ask.LIFECYCLE: policy.loop_interval if _has_data(near) and not memory.going_since else policy.busy_interval,
         Ask.REBALANCE: REBALANCE_EVERY,
         Ask.LISTENING: timedelta(0) if _may_found(near, memory) else None,
@@ -96,12 +98,16 @@ def worth_asking(near: Observation, memory: Memory, policy: Policy) -> frozenset
         Ask.TRUSTING: _trusting_every(near, memory, policy),
     }
     due = frozenset(ask for ask, every in wanted.items() if every is not None and _due(ask, every, near, memory))
+    if Ask.LISTENING in due and Ask.FLEET not in due and is_far_back(near, memory):
+        due -= {Ask.LISTENING}
     may_expire = Ask.SNAPSHOTS in due and turn_of(near.membership, near.local) == 0
     return due | {Ask.HEAD} if may_expire else due  # nothing is let go of by the head of some time ago
 
 
 def _due(ask: Ask, every: timedelta, near: Observation, memory: Memory) -> bool:
-    last = memory.asked_at.get(ask)
+    last, backoff = memory.asked_at.get(ask), memory.backoffs.get(ask)
+    if backoff is not None and near.now < backoff.until:
+        return False
     return last is None or near.now - last >= every
 
 
@@ -243,6 +249,8 @@ def _hold_every(memory: Memory, policy: Policy) -> timedelta:
 
 def waiting_interval(o: Observation, memory: Memory, policy: Policy) -> timedelta:
     """Between rounds while something is under way: often at first, and ever less often the longer it takes."""
+    if is_far_back(o, memory):
+        return policy.patient_interval
     since = memory.unsettled_since or memory.going_since
     return growing(since, o.now, policy.busy_interval, policy.patient_interval)
 

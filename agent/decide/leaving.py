@@ -323,8 +323,9 @@ def _spare_without_end(s: Situation, membership: Membership) -> Member | None:
     said = [s.o.answers.of.get(each.id) for each in membership.members]
     if not all(isinstance(each, MemberStatus) and is_promotable(s, each) for each in said):
         return None
-    waiting = [each.id for each in fleet.up if each.lifecycle == "Pending:Wait" and not membership.named(each.id)]
-    in_service = [each for each in fleet.up if each.lifecycle in LET_IN]
+    up = fleet.own_up
+    waiting = [each.id for each in up if each.lifecycle == "Pending:Wait" and not membership.named(each.id)]
+    in_service = [each for each in up if each.lifecycle in LET_IN]
     wanted = fleet.desired_capacity if fleet.uncounted is None else len(membership.members)
     first = waiting[:1] == [s.me.instance] and len(in_service) <= wanted
     return before[0] if first else None

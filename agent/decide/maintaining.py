@@ -156,7 +156,7 @@ def _who_comes_or_goes(fleet: Fleet | None, membership: Membership) -> str | Non
         return "the fleet is not known"
     names = {each.name for each in membership.members}
     full = bool(membership.learners) and has_its_voters(membership, fleet)  # whoever is left waits for a place
-    moving = [each.id for each in fleet.up if each.leaving or (each.id not in names and not full)]
+    moving = [each.id for each in fleet.own_up if each.leaving or (each.id not in names and not full)]
     return f"{', '.join(moving)} comes or goes" if moving else None
 
 

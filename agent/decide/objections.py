@@ -500,7 +500,7 @@ def _to_stopping_the_last(o: Observation, memory: Memory) -> tuple[str, ...]:
     return failing(
         this_instance_is_leaving=_is_told_to_go(o),
         nobody_else_is_wanted=_is_wanted_alone(o, memory)
-        or (isinstance(o.fleet, Fleet) and {each.desired_capacity for each in o.fleet.groups} == {0}),
+        or (isinstance(o.fleet, Fleet) and {each.desired_capacity for each in o.fleet.own_groups} == {0}),
         no_other_member_exists=[each.name for each in members] == [o.me.instance],
     )
 

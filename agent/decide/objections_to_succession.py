@@ -53,7 +53,7 @@ def _to_beginning(record: GenerationRecord, o: Observation, memory: Memory) -> t
     return failing(
         there_is_no_generation=record.generation == 1 and record.seed is None,
         there_are_no_snapshots=o.snapshots == (),
-        the_number_of_instances_wanted_is_known=fleet is None or all(each.uncounted is None for each in fleet.groups),
+        the_number_of_instances_wanted_is_known=fleet is None or not any(each.uncounted for each in fleet.own_groups),
         ec2_lists_the_whole_fleet=not isinstance(o.fleet, Unlisted) and memory.described is None,
         no_report_tells_of_data=not any(_holds_data(each, fleet) for each in o.reports),
         no_etcd_runs_in_the_fleet=o.listening == frozenset(),

@@ -36,7 +36,7 @@ def voters_wanted(membership: Membership, fleet: Described) -> int:
         return voter_target(fleet.desired_capacity)
     voters = len(membership.voters)
     at_least = 3 if voters == 2 else voters - 1 + voters % 2  # of two one may be on its way out, and a third one gone
-    in_service = [*(each.lifecycle for each in fleet.up), *dict(fleet.undescribed).values()].count("InService")
+    in_service = [*(each.lifecycle for each in fleet.own_up), *dict(fleet.undescribed).values()].count("InService")
     return max(at_least, len(staying(membership, fleet)) | 1, voter_target(in_service))
 
 

@@ -97,6 +97,7 @@ class Group:
     hold: Hold | None = None  # by a tag of the group
     takes_back: bool = False  # its warm pool takes instances back on scale-in, with what is on their disks
     uncounted: str | None = None  # why the number of instances that it wants is not known: `why_uncounted`
+    agentless: bool = False  # it has the tags and runs no agent: see `agent.decide.agentless`
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,19 +126,35 @@ class Described:
         return self.find(instance) is not None or self.lifecycle_of(instance) is not None
 
     @property
+    def own_groups(self) -> tuple[Group, ...]:
+        """The groups whose capacity is the cluster's."""
+        return tuple(each for each in self.groups if not each.agentless)
+
+    @property
+    def agentless(self) -> list[str]:
+        """The names of the other groups."""
+        return [each.name for each in self.groups if each.agentless]
+
+    @property
     def desired_capacity(self) -> int:
         """In instances, unless `uncounted`. 0 is always none."""
-        return sum(group.desired_capacity for group in self.groups)
+        return sum(group.desired_capacity for group in self.own_groups)
 
     @property
     def uncounted(self) -> str | None:
         """Which group's desired capacity is not a number of instances, and why; None: each is one."""
-        return next((f"group {each.name}: {each.uncounted}" for each in self.groups if each.uncounted), None)
+        return next((f"group {each.name}: {each.uncounted}" for each in self.own_groups if each.uncounted), None)
 
     @property
     def up(self) -> tuple[Instance, ...]:
         """Whose agents can be expected to speak, warm pools apart."""
         return tuple(each for each in self.instances if each.state in UP and not each.warmed)
+
+    @property
+    def own_up(self) -> tuple[Instance, ...]:
+        """The same without the instances of agentless groups: for counting, never for a proof."""
+        others = self.agentless
+        return tuple(each for each in self.up if each.group not in others)
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,6 +27,7 @@ class Hazard(StrEnum):
     LAUNCH_FIRST = "launch-before-terminate"
     ZONAL_SHIFT = "zonal-shift"
     CAPACITY_UNIT = "capacity-unit"
+    AGENTLESS = "group-without-agent"
     DELETION = "deletion-protection"
 
 
@@ -116,6 +117,8 @@ class GroupSettings:
     """It has a terminating hook."""
     refreshes: tuple[Refresh, ...] | Unknown = ()
     checks: tuple[StatusCheck, ...] | Unknown = ()
+    agentless: bool = False
+    """It has the cluster's tags and no agent. Its other settings are then no concern of the cluster's."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,6 +165,7 @@ def found(seen: Seen) -> tuple[Found, ...]:
         Found(row.hazard, group.name, fact, row.consequence, command, row.severe)
         for row in HAZARDS
         for group in seen.groups
+        if group.agentless == (row.hazard is Hazard.AGENTLESS)
         for fact, command in row.facts(group, seen)
     )
 
@@ -312,6 +316,12 @@ def _capacity_unit(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
         yield f"group {group.name}: {group.uncounted}", _update(group, *unit, *size)
 
 
+def _agentless(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
+    fact = f"group {group.name} has the cluster's tags and no agent: take a tag (KEY) off it and off its instances"
+    tag = f"ResourceId={group.name},ResourceType=auto-scaling-group,Key=KEY"
+    yield fact, _aws("autoscaling", "delete-tags", "--tags", tag)
+
+
 def _deletion(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
     if group.deletion_protection == "none":
         fact = f"group {group.name} has no deletion protection"
@@ -367,6 +377,12 @@ HAZARDS = (
         "where an instance counts for more than one, the agent cannot tell how many members are wanted: "
         "it forms no cluster there, and keeps as many voters as there are",
         _capacity_unit,
+    ),
+    Row(
+        Hazard.AGENTLESS,
+        frozenset({Source.GROUP}),
+        "a lost quorum is not recovered automatically: the agents wait for a report from each of its instances",
+        _agentless,
     ),
     Row(
         Hazard.DELETION,

@@ -57,6 +57,7 @@ from agent.model.policy import Policy
 from agent.model.snapshot import DrillRecord, DrillResult, Listed, Manifest, Rescued
 from agent.model.spot import SpotNotice
 from agent.model.targets import TargetGroup
+from agent.model.throttling import Backoff, backoffs_after
 from agent.model.unlisted import described
 from agent.model.work import Defragment, Drill, Ended, RescueLog, TakeSnapshot
 
@@ -91,6 +92,7 @@ class Memory:
     """What EC2 said about some instances since, because it lists none; None: its last answer was a whole listing."""
     described_at: datetime | None = None
     groups_read_at: datetime | None = None
+    backoffs: Mapping[str, Backoff] = field(default_factory=dict)  # by the Observation's field that was throttled
     bucket: BucketVerdict | None = None
     membership: Membership | None = None
     members_since: datetime | None = None
@@ -238,7 +240,7 @@ COPYING = "await-copy"
 
 
 def remember(memory: Memory, o: Observation, policy: Policy) -> Memory:
-    """The memory after this observation. The policy's only part in it is what counts as a look at groups."""
+    """The memory after this observation."""
     stepped = not isinstance(o.head, Unknown) and o.head != memory.head
     unsettled_since = o.now if stepped else _since(memory.unsettled_since, o.now)
     before = memory
@@ -266,6 +268,7 @@ def remember(memory: Memory, o: Observation, policy: Policy) -> Memory:
         targets=memory.targets if isinstance(o.targets, Unknown) else o.targets,
         targets_read_at=memory.targets_read_at if isinstance(o.targets, Unknown) else o.now,
         leaving_since=leaving_since,
+        backoffs=backoffs_after(memory.backoffs, o, policy),
         end_is_confirmed=confirmed and leaving_since is not None,
         pooled=memory.pooled if isinstance(o.lifecycle_target, Unknown) else o.pooled,
         serving_since=_since(memory.serving_since, o.now) if is_settled(o) else None,

@@ -73,6 +73,8 @@ class Ec2Cloud:
         self._own_group: str | None = None
         self._groups: Groups | None = None
         self._instances = Instances(aws)
+        self._beating = dict[Transition, list[dict[str, str]]]()  # the hooks that took the last heartbeat
+        self._known_ended = frozenset[InstanceId]()
         self._seen = dict[InstanceId, Instance]()  # by the last whole listing, and later by ID
         self._listed_last = frozenset[InstanceId]()  # whose groups count: others were asked for by ID
 
@@ -137,6 +139,7 @@ class Ec2Cloud:
     # ---- lifecycle hooks -------------------------------------------------------------------------------------------
 
     def complete_hook(self, transition: Transition) -> None:
+        self._beating.pop(transition, None)
         for where in self._hooks(transition):
             with _unless_over():
                 self._aws.call(
@@ -145,12 +148,16 @@ class Ec2Cloud:
 
     def heartbeat_hook(self, transition: Transition) -> None:
         """Refused: nothing keeps this instance for its agent."""
-        hooks = self._hooks(transition)
+        hooks = self._beating.pop(transition, None) or self._hooks(transition)
         if not hooks:
             raise Refused(f"the group has no {transition.name.lower()} hook that waits for the agent", Ignorance.OURS)
+        taken = []
         for where in hooks:
             with _unless_over():
                 self._aws.call(Asked("autoscaling", "RecordLifecycleActionHeartbeat"), **where)
+                taken.append(where)
+        if taken == hooks:  # hundreds of instances may wait in a hook: one call a heartbeat, not three
+            self._beating[transition] = hooks
 
     def protect(self, protected: bool) -> None:
         group = self._group_now()
@@ -284,7 +291,7 @@ class Ec2Cloud:
 
     def _ended(self, unheard_of: frozenset[InstanceId], groups: Sequence[Group]) -> frozenset[InstanceId]:
         """Whom their group terminated with success. Activities that cannot be read just now prove nothing."""
-        ended = frozenset[InstanceId]()
+        ended = unheard_of & self._known_ended  # it stays true, and reading it takes up to ten calls
         for group in groups:
             if ended == unheard_of:
                 break
@@ -292,6 +299,7 @@ class Ec2Cloud:
                 ended |= unheard_of & frozenset(self._terminated_by(group.name))
             except Unavailable:
                 continue
+        self._known_ended = ended
         return ended
 
     def _terminated_by(self, group: str) -> Iterator[InstanceId]:

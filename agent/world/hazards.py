@@ -55,6 +55,7 @@ def _group(
     replaces = zones.get("ImpairedZoneHealthCheckBehavior") == "ReplaceUnhealthy"
     return GroupSettings(
         name=name,
+        agentless=group.agentless,
         desired=int(raw["DesiredCapacity"]) if group.uncounted is None else len(raw.get("Instances", ())),
         uncounted=why_uncounted(raw.get("DesiredCapacityType") or "", weights),
         unweighted=_unweighted(raw),

@@ -436,6 +436,9 @@ def test_only_a_successful_terminate_activity_proves_an_end(ground: Ground, name
     fleet = door.fleet(frozenset({STRANGER}), False)
     assert fleet.unheard_of == {STRANGER}
     assert fleet.ended_by_group == ({STRANGER} if proves else frozenset())
+    calls.clear()
+    assert door.fleet(frozenset({STRANGER}), False).ended_by_group == fleet.ended_by_group
+    assert ("DescribeScalingActivities" in operations()) != proves, "a proven end is not read again"
 
 
 def test_activities_that_cannot_be_read_prove_nothing_and_hide_nobody(ground: Ground) -> None:
@@ -651,6 +654,19 @@ def test_the_terminating_hook_is_kept(ground: Ground) -> None:
     ground.gateway.spoil(f"{BEAT}.*LifecycleHookName=terminating", 200, answered(BEAT[7:]))
     door.heartbeat_hook(Transition.TERMINATING)
     assert operations() == ["DescribeInstances", "DescribeLifecycleHooks", "RecordLifecycleActionHeartbeat"]
+
+
+def test_further_heartbeats_are_one_call_each_until_one_fails(ground: Ground) -> None:
+    door = with_hooks(ground)
+    ground.gateway.spoil(BEAT, 500, skip=2)
+    ground.gateway.spoil(BEAT, 200, answered(BEAT[7:]), times=3)
+    door.heartbeat_hook(Transition.TERMINATING)
+    door.heartbeat_hook(Transition.TERMINATING)
+    with pytest.raises(Unavailable):
+        door.heartbeat_hook(Transition.TERMINATING)
+    door.heartbeat_hook(Transition.TERMINATING)
+    lookup = ["DescribeInstances", "DescribeLifecycleHooks"]
+    assert operations() == [*lookup, *[BEAT[7:]] * 3, *lookup, BEAT[7:]]
 
 
 def test_somebody_elses_hook_is_neither_completed_nor_kept(ground: Ground) -> None:

@@ -236,7 +236,7 @@ def test_a_bucket_that_does_not_answer_is_one_line(
     desk: Desk, gateway: Gateway, capsys: pytest.CaptureFixture[str]
 ) -> None:
     for words in (("snapshot", "list"), ("recover", "--from", "latest")):
-        gateway.spoil("generations", status=503, times=5)
+        gateway.spoil("generations", status=503, times=1000)
         assert desk.run(*words) == 1
         out, err = capsys.readouterr()
         assert (out, err.count("\n")) == ("", 1)

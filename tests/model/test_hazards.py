@@ -80,6 +80,7 @@ HARMFUL = [
         seen(replace(MODULES, uncounted="its desired capacity counts weights", weighted=("i-1", "i-2"))),
         "terminate-instance-in-auto-scaling-group --instance-id i-1 --no-should-decrement-desired-capacity",
     ),
+    (Hazard.AGENTLESS, seen(replace(MODULES, agentless=True, health_checks=frozenset({"ELB"}))), "ResourceId=etcd,"),
     (Hazard.DELETION, seen(replace(MODULES, deletion_protection="none")), "--deletion-protection prevent-all-deletion"),
 ]
 

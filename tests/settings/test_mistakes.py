@@ -298,3 +298,9 @@ def test_a_missing_file_and_a_folder(tmp_path: Path) -> None:
 def test_a_section_that_is_no_table(tmp_path: Path) -> None:
     (problem,) = problems_of('cluster = "prod"\n[storage]\nbucket = "acme"', tmp_path=tmp_path)
     assert str(problem).endswith("config.toml): got 'prod'; expected a table: [cluster]")
+
+
+def test_aes256_takes_no_kms_key(tmp_path: Path) -> None:
+    toml = GOOD.replace("[storage]", '[storage]\nencryption = "AES256"\nkms_key_id = "abc"')
+    (problem,) = problems_of(toml, tmp_path=tmp_path)
+    assert problem.key == "storage.encryption"

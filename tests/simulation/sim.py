@@ -104,6 +104,7 @@ class Sim:
         self.held_since: datetime | None = None
         self.partitions = 0
         self.longest_step = 3.0  # seconds, of a task: how large the database is
+        self.longest_turn_ms = 40  # turns are taken one after the other: hundreds of agents need shorter ones
         self.story: list[str] = []
         self.weather: Callable[[], Faults] = Faults  # what every new agent meets
         self.planned = 0
@@ -690,7 +691,7 @@ class Sim:
             if happen is None or at > end:
                 self.now = max(self.now, end)
                 return
-            self.now = max(self.now, at) + timedelta(milliseconds=self.random.randrange(1, 40))
+            self.now = max(self.now, at) + timedelta(milliseconds=self.random.randrange(1, self.longest_turn_ms))
             happen()
 
     def _due(self) -> Iterator[tuple[datetime, Callable[[], None]]]:

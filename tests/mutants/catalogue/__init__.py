@@ -15,6 +15,7 @@ from tests.mutants.catalogue.living import LIVING
 from tests.mutants.catalogue.proof import PROOF
 from tests.mutants.catalogue.removing import REMOVING
 from tests.mutants.catalogue.replacing import REPLACING
+from tests.mutants.catalogue.sharing import SHARING
 from tests.mutants.catalogue.succession import SUCCESSION
 from tests.mutants.catalogue.upgrading import UPGRADING
 from tests.mutants.catalogue.upkeep import UPKEEP
@@ -36,6 +37,7 @@ MUTANTS = (
     *WAYS,
     *CERTIFYING,
     *UPGRADING,
+    *SHARING,
     *ARCHIVING,
     *ADDRESSES,
 )

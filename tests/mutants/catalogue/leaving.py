@@ -393,7 +393,7 @@ LEAVING = (
             Change("decide/leaving.py", "    if not s.let_go or not _goes_to_zero(s):\n", "    if not s.let_go:\n"),
             Change(
                 "decide/objections.py",
-                "isinstance(o.fleet, Fleet) and {each.desired_capacity for each in o.fleet.groups} == {0}",
+                "isinstance(o.fleet, Fleet) and {each.desired_capacity for each in o.fleet.own_groups} == {0}",
                 "True",
             ),
         ),

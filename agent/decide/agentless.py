@@ -1,0 +1,69 @@
+"""Finds Auto Scaling groups that carry the cluster's tags and run no agent, such as web servers tagged by mistake.
+
+Their desired capacity does not count. That is decided once, where the first cluster cannot form otherwise, and noted in
+each generation's record. As soon as one noted group shows an agent all count again: they were only late.
+
+This changes how many instances are expected, and nothing about safety. Silence does not prove that an instance has no
+data: the search for a running etcd and the proof of a loss still cover every instance.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from agent.model.cluster import Membership, quorum_of
+from agent.model.fleet import Fleet, InstanceState
+from agent.model.generation import GenerationRecord
+from agent.model.known import Unknown
+from agent.model.memory import Memory
+from agent.model.observation import Observation
+from agent.model.policy import Policy
+
+NOTE = "groups_without_agent"
+"""The key in a record's evidence."""
+
+
+def noted_in(record: GenerationRecord | Unknown | None) -> list[str]:
+    """The groups that did not count when the first cluster formed."""
+    note = record.cause.evidence.get(NOTE) if isinstance(record, GenerationRecord) else None
+    return [str(each) for each in note] if isinstance(note, list) else []
+
+
+def with_agentless_groups(o: Observation, memory: Memory, policy: Policy) -> Observation:
+    """The same observation, with those groups marked in its fleet."""
+    fleet = o.fleet
+    if not isinstance(fleet, Fleet) or len(fleet.groups) < 2:
+        return o
+    agents = _instances_with_an_agent(o, memory)
+    ours = {each.group for each in fleet.instances if each.id in agents}
+    silent = _long_running(fleet, o, policy) - ours
+    if o.head is None:
+        found = silent if _cannot_form(fleet, agents, o, memory, policy) else set()
+    else:
+        noted = noted_in(memory.head if isinstance(o.head, Unknown) else o.head)
+        found = silent.intersection(noted) if ours.isdisjoint(noted) else set()
+    groups = tuple(replace(each, agentless=each.name in found) for each in fleet.groups)
+    return replace(o, fleet=replace(fleet, groups=groups))
+
+
+def _instances_with_an_agent(o: Observation, memory: Memory) -> set[str]:
+    """This one, the members, and those that have filed a report, however long ago."""
+    membership = o.membership if isinstance(o.membership, Membership) else memory.membership
+    members = () if membership is None else membership.members
+    reports = () if isinstance(o.reports, Unknown) else o.reports
+    return {o.me.instance, *(each.name for each in members), *(each.report.instance for each in reports)}
+
+
+def _long_running(fleet: Fleet, o: Observation, policy: Policy) -> set[str | None]:
+    """The groups with an instance on which an agent would have started by now."""
+    running = (each for each in fleet.up if each.state is InstanceState.RUNNING and not each.leaving)
+    return {each.group for each in running if o.wall - each.launched_at >= policy.founding_grace}
+
+
+def _cannot_form(fleet: Fleet, agents: set[str], o: Observation, memory: Memory, policy: Policy) -> bool:
+    """The grace is over, and the instances with an agent are no majority of what all groups want."""
+    since = memory.assembling_since
+    if isinstance(o.reports, Unknown) or since is None or o.now - since < policy.founding_grace:
+        return False
+    reported = sum(each.id in agents for each in fleet.up)
+    return fleet.uncounted is not None or reported < quorum_of(fleet.desired_capacity)

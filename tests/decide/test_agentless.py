@@ -1,0 +1,106 @@
+"""A group that has the cluster's tags and no agent: when its capacity does not count, and what it still blocks."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from agent.decide.agentless import NOTE, noted_in, with_agentless_groups
+from agent.decide.assembling import record_of
+from agent.decide.loss import NotProven, judge_loss
+from agent.model.actions import Blocker, CreateGeneration, Wait
+from agent.model.fleet import Fleet, Group, InstanceState
+from agent.model.generation import Cause
+from agent.model.ids import GenerationNumber
+from tests.decide.examples import (
+    LONG_AGO,
+    NOW,
+    THROTTLED,
+    A,
+    B,
+    C,
+    D,
+    Example,
+    a_healthy_three,
+    a_lost_three,
+    before_the_first_generation,
+    filed,
+    instance,
+    record,
+)
+
+WEB = Group("web", 14)
+
+
+def beside(example: Example, group: Group = WEB, **changes: Any) -> Example:
+    """With one instance of that group in the listing."""
+    own = example.o.fleet
+    assert isinstance(own, Fleet)
+    server = replace(instance(D), **{"id": "i-web", "group": group.name, **changes})
+    seen = example.seeing(fleet=replace(own, instances=(*own.instances, server), groups=(*own.groups, group)))
+    return replace(seen, o=with_agentless_groups(*seen.values))
+
+
+def wanted(example: Example) -> int:
+    assert isinstance(example.o.fleet, Fleet)
+    return example.o.fleet.desired_capacity
+
+
+def after_the_grace(*reported: Any) -> Example:
+    return before_the_first_generation(A, *reported).remembering(assembling_since=LONG_AGO)
+
+
+def noting(example: Example, *groups: str) -> Example:
+    return example.seeing(head=replace(record(A, B, C), cause=Cause("first", {NOTE: list(groups)})))
+
+
+@pytest.mark.parametrize("group", [WEB, Group("web", 1, uncounted="it counts vCPUs")])
+def test_the_first_cluster_forms_without_it_and_notes_that(group: Group) -> None:
+    action = beside(after_the_grace(), group).action
+    assert isinstance(action, CreateGeneration)
+    assert (list(action.record.founders), noted_in(action.record)) == ([A, B, C], ["web"])
+
+
+def test_silent_instances_of_a_group_with_an_agent_are_waited_for() -> None:
+    assert beside(after_the_grace(A)).action == Wait(Blocker.ASSEMBLY)
+
+
+COUNTS = {
+    "the grace is not over": beside(after_the_grace().remembering(assembling_since=NOW)),
+    "its instances are new": beside(after_the_grace(), launched_at=NOW),
+    "its instances are stopped": beside(after_the_grace(), state=InstanceState.STOPPED),
+    "one reported long ago": beside(after_the_grace().seeing(reports=(filed(D, age_seconds=9999),)), id=D),
+    "the reports are unknown": beside(after_the_grace().seeing(reports=THROTTLED)),
+    "there is a majority anyway": beside(after_the_grace(), Group("web", 2)),
+    "the record does not note it": beside(a_healthy_three()),
+}
+
+
+@pytest.mark.parametrize("case", COUNTS)
+def test_it_counts_where(case: str) -> None:
+    assert wanted(COUNTS[case]) > 3
+
+
+def test_all_count_again_once_a_noted_group_has_a_member() -> None:
+    assert wanted(beside(noting(a_healthy_three(), "web"))) == 3
+    assert wanted(beside(noting(a_healthy_three(), "web", "group"))) == 17
+
+
+def test_the_proof_of_a_loss_still_waits_for_its_instances() -> None:
+    lost = beside(noting(a_lost_three(), "web"))
+    verdict = judge_loss(*lost.values)
+    assert wanted(lost) == 3
+    assert isinstance(verdict, NotProven)
+    assert [each.who for each in verdict.blockers] == ["i-web"]
+
+
+def test_the_next_generation_keeps_the_note() -> None:
+    lost = noting(a_lost_three(), "web")
+    assert noted_in(record_of(lost.o, lost.policy, GenerationNumber(2), {}, Cause("operator", {}), None)) == ["web"]
+
+
+def test_a_fleet_of_one_group_is_left_as_it_is() -> None:
+    example = after_the_grace(A)
+    assert with_agentless_groups(*example.values) == example.o

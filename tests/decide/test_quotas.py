@@ -1,0 +1,88 @@
+"""How often AWS is asked after a throttle, and by the agents of a large fleet."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+from itertools import pairwise
+from typing import Any
+
+import pytest
+
+from agent.decide import Ask, worth_asking
+from agent.decide.attention import waiting_interval
+from agent.decide.large_fleet import SKIPPED, least_fleet_interval, place_in_the_queue
+from agent.model.actions import FileReport
+from agent.model.ids import InstanceId
+from agent.model.known import NOT_ASKED
+from agent.model.memory import remember
+from tests.decide.examples import (
+    NOW,
+    THROTTLED,
+    TIMEOUT,
+    A,
+    D,
+    Example,
+    a_learner,
+    a_newcomer,
+    about_to_join,
+    before_the_first_generation,
+    fleet,
+    instance,
+    with_an_entry,
+)
+
+
+def pauses(*answers: object) -> list[int]:
+    """Seconds between the reads of the fleet that get these answers, with a round in every second."""
+    example, left, asked = a_newcomer().remembering(asked_at={}), list(answers), []
+    for second in range(300):
+        example = example.seeing(now=NOW + timedelta(seconds=second), fleet=NOT_ASKED).remembering(unsettled_since=None)
+        if left and Ask.FLEET in worth_asking(*example.values):
+            example = example.seeing(fleet=left.pop(0))
+            asked.append(second)
+        example = replace(example, memory=remember(example.memory, example.o, example.policy))
+    return [later - earlier for earlier, later in pairwise(asked)]
+
+
+def test_each_throttle_doubles_the_pause_and_an_answer_ends_it() -> None:
+    answer = a_newcomer().o.fleet
+    assert pauses(*[THROTTLED] * 5, answer, THROTTLED, answer) == [4, 8, 16, 30, 30, 2, 4]
+    assert pauses(TIMEOUT, TIMEOUT, TIMEOUT) == [2, 2]
+
+
+def behind(example: Example, count: int, **changes: Any) -> Example:
+    """In a fleet of 300, of which so many have a lower ID."""
+    names = (InstanceId(f"i-{'!' if n < count else 'z'}{n}") for n in range(299))
+    others = (replace(instance(D), id=name, **changes) for name in names)
+    return example.remembering(fleet=fleet(instance(example.o.me.instance), *others, desired=300))
+
+
+def test_300_instances_that_wait_read_the_fleet_less_than_three_times_a_second() -> None:
+    example = behind(a_newcomer(), 0)
+    assert example.memory.fleet is not None
+    agents = (example.seeing(me=replace(example.o.me, instance=each.id)) for each in example.memory.fleet.instances)
+    seconds = [least_fleet_interval(*each.values).total_seconds() for each in agents]
+    assert (min(seconds), max(seconds)) == (2, 300)
+    assert sum(1 / each for each in seconds) < 3
+
+
+def test_an_instance_that_has_or_starts_a_member_does_not_queue() -> None:
+    examples = (behind(each, 100) for each in (a_learner(), with_an_entry(), about_to_join()))
+    assert [place_in_the_queue(each.o, each.memory) for each in examples] == [0, 0, 100]
+
+
+@pytest.mark.parametrize("changes", [{"group": "web"}, {"lifecycle": "Pending:Wait"}])
+def test_each_group_and_lifecycle_state_has_its_own_queue(changes: dict[str, str]) -> None:
+    example = behind(a_newcomer(), 100, **changes)
+    assert place_in_the_queue(example.o, example.memory) == 0
+
+
+def test_far_back_an_agent_reports_and_does_little_else() -> None:
+    founding = before_the_first_generation(A).remembering(
+        assembling_since=NOW, asked_at={"fleet": NOW - timedelta(seconds=20)}
+    )
+    first, last = behind(founding, 0), behind(founding, 299)
+    assert worth_asking(*first.values) - worth_asking(*last.values) == {Ask.FLEET, Ask.LISTENING}
+    assert waiting_interval(*last.values) == last.policy.patient_interval
+    assert isinstance(last.seeing(reports=SKIPPED).action, FileReport)
