@@ -10,10 +10,8 @@ from __future__ import annotations
 import argparse
 import json
 import sys
-import tempfile
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
-from pathlib import Path
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Protocol, TextIO
 
 from agent.config_cli import add_settings_arguments, load_settings
@@ -32,12 +30,13 @@ from agent.decide.by_hand import (
 )
 from agent.decide.case import Case, Life, life_of, unheard
 from agent.decide.loss import Lost, known_log_end
+from agent.decide.source_checks import Access, checked
 from agent.model.faults import Refused, Unavailable
 from agent.model.generation import Cause, Exclusion, FiledReport, GenerationRecord, Seed
 from agent.model.ids import InstanceId
 from agent.model.known import Ignorance
 from agent.model.observation import Me
-from agent.model.snapshot import ELSEWHERE, Manifest, Origin, SnapshotName
+from agent.model.snapshot import ELSEWHERE, Inspection, Manifest, Origin, SnapshotName
 from agent.progress import OnBytes, progress
 from agent.snapshot_cli import age, latest, named
 from agent.telemetry.recovery import report_line, verdict
@@ -82,7 +81,7 @@ class Store(Protocol):
 
     def verify(self, manifest: Manifest, on_bytes: OnBytes) -> None: ...
 
-    def fetch_foreign(self, url: str, into: Path, on_bytes: OnBytes) -> None: ...
+    def inspect(self, backup: Manifest | str, on_bytes: OnBytes) -> Inspection: ...
 
     def adopt(self, url: str, name: SnapshotName, on_bytes: OnBytes) -> Uploaded: ...
 
@@ -118,6 +117,7 @@ class Order:
     why: str = ""
     dry_run: bool = False
     as_json: bool = False
+    access: Access = field(default_factory=Access)  # by the settings that it names
 
 
 # ---- the command line -----------------------------------------------------------------------------------------------
@@ -157,9 +157,12 @@ def _recover(args: argparse.Namespace) -> int:
     from agent.inquiry import inquire
     from agent.wiring import command_post
 
-    post = command_post(load_settings(args))
+    settings = load_settings(args)
+    post = command_post(settings)
+    logs_in = settings.auth.password_file is not None or settings.tls.mode in ("ca", "files")
+    access = Access(logs_in, settings.storage.kms_key_id)
     exclude = tuple(map(InstanceId, dict.fromkeys(args.exclude)))
-    order = Order(args.source, exclude, args.why, dry_run=args.dry_run, as_json=args.json)
+    order = Order(args.source, exclude, args.why, dry_run=args.dry_run, as_json=args.json, access=access)
     asked = _type_in if sys.stdin.isatty() else None
     person = Person(whoami(), asked, yes=args.yes, replace_living=args.replace_living_cluster)
     return recover(post, post.store, lambda: inquire(post), post.can_bump_revisions, order, person)
@@ -187,6 +190,8 @@ def recover(
     try:
         source = _source(post, case, order)
         drafted = _possible(draft(case, source, exclude, bumps))
+        found = _inspected(store, source)
+        drafted = _possible(checked(drafted, found, case.policy.quota_bytes, order.access))
     except Refused as refused:
         if order.source is None and life_of(case)[0] is Life.LOST:
             audience.hear(("\nwithout this command:", *(f"  - {line}" for line in outlook(case))))
@@ -199,9 +204,14 @@ def recover(
     if not _agreed(drafted, person, case.policy.cluster):
         _tell(case, drafted, order, wrote=(), said="nothing was done: it was not agreed to")
         return EXIT_FAILED
-    source = _in_the_bucket(post, store, case, source)
+    source = _in_the_bucket(post, store, case, source, 0 if found is None else found.revision)
+    if found is not None and found.size_bytes is None and isinstance(source, FromSnapshot):
+        found = replace(found, size_bytes=source.manifest.size_bytes)
+        sized = _possible(checked(drafted, found, case.policy.quota_bytes, order.access))
+        audience.hear(f"  ! {line}" for line in sized.warnings if line not in drafted.warnings)
     case = inquire()
     drafted = _still(drafted, draft(case, source, exclude, bumps))
+    drafted = _possible(checked(drafted, found, case.policy.quota_bytes, order.access))
     if drafted.idle or drafted.exclusions:
         return _tell(case, drafted, order, _write_off(post, drafted), said="the agents take it from here")
     record = _record(case, drafted, source, order, person)
@@ -239,6 +249,13 @@ def _source(post: Place, case: Case, order: Order) -> Source:
     if manifest is None:
         raise Refused(f"{name} has no manifest, so it is no snapshot: see `etcd-asg-agent snapshot list`")
     return FromSnapshot(manifest, marked_bad=any(each.bad for each in case.listed if each.name == name))
+
+
+def _inspected(store: Store, source: Source) -> Inspection | None:
+    if not isinstance(source, FromSnapshot | FromUrl):
+        return None
+    with progress("reading the backup", 0, sys.stderr) as on_bytes:
+        return store.inspect(source.url if isinstance(source, FromUrl) else source.manifest, on_bytes)
 
 
 def _or_an_older_one(case: Case, name: SnapshotName) -> str:
@@ -281,10 +298,10 @@ def _write_off(post: Place, drafted: Draft) -> tuple[str, ...]:
     return tuple(f"generations/{drafted.generation:06d}/excluded/{each.key}" for each in drafted.exclusions)
 
 
-def _in_the_bucket(post: Place, store: Store, case: Case, source: Source) -> Source:
+def _in_the_bucket(post: Place, store: Store, case: Case, source: Source, revision: int) -> Source:
     """The seed, verified before any record names it; what lies elsewhere is taken in first."""
     if isinstance(source, FromUrl):
-        manifest = import_snapshot(post, store, case, source.url)
+        manifest = import_snapshot(post, store, case, source.url, revision)
         return FromSnapshot(manifest)
     if isinstance(source, FromSnapshot):
         with progress("verifying the snapshot", source.manifest.size_bytes, sys.stderr) as on_bytes:
@@ -292,9 +309,9 @@ def _in_the_bucket(post: Place, store: Store, case: Case, source: Source) -> Sou
     return source
 
 
-def import_snapshot(post: Place, store: Store, case: Case, url: str) -> Manifest:
+def import_snapshot(post: Place, store: Store, case: Case, url: str, revision: int) -> Manifest:
     """A file that plain etcd saved becomes a snapshot of ours: uploaded, verified, with a manifest."""
-    name = SnapshotName(ELSEWHERE, _revision_in(store, url), case.o.now.replace(microsecond=0))
+    name = SnapshotName(ELSEWHERE, revision, case.o.now.replace(microsecond=0))
     with progress("taking the file in", 0, sys.stderr) as on_bytes:
         uploaded = store.adopt(url, name, on_bytes)
     manifest = Manifest(
@@ -310,26 +327,6 @@ def import_snapshot(post: Place, store: Store, case: Case, url: str) -> Manifest
     )
     store.commit(manifest)
     return manifest
-
-
-def _revision_in(store: Store, url: str) -> int:
-    """Only the whole file tells; 0 where there is no room for it. The name alone depends on it."""
-    from agent.world.etcd_bolt import read
-    from agent.world.etcd_damage import Damage
-
-    with tempfile.TemporaryDirectory(prefix="etcd-asg-agent-") as folder:
-        file = Path(folder) / "snapshot.db"
-        try:
-            with progress("reading the file", 0, sys.stderr) as on_bytes:
-                store.fetch_foreign(url, file, on_bytes)
-            return read(file).revision
-        except Damage as damage:
-            raise Refused(f"{url}: {damage}", Ignorance.MALFORMED) from damage
-        except Refused as refused:
-            if refused.unknown.why is not Ignorance.OURS:
-                raise
-            print(f"its revision is not known ({refused}): it is called 0", file=sys.stderr)
-            return 0
 
 
 def _still(drafted: Draft, again: Draft | Refusal) -> Draft:

@@ -26,10 +26,10 @@ from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import Ignorance
 from agent.model.policy import Policy
 from agent.model.retention import expired, kept_for
+from agent.model.rollback import standing
 from agent.model.snapshot import (
-    BAD,
-    DATA,
-    MANIFEST,
+    ELSEWHERE,
+    SUFFIXES,
     DrillRecord,
     DrillResult,
     Listed,
@@ -234,6 +234,7 @@ def _row(shelf: Shelf, head: GenerationRecord | None, each: Listed, is_best: boo
         "stored_bytes": each.stored_bytes,
         "state": state,
         "why": (too_new if is_best else why) or archiving.state_of(each),
+        "undone": each.undone,
         "seed_of_head": head is not None and seed_of(head) == each.name,
         "recovery_would_use": is_best and not too_new and not each.archived,
         "archived": [asdict(one) | {"restore_command": one.restore_command} for one in each.archived],
@@ -265,7 +266,7 @@ def latest(head: GenerationRecord | None, listed: Iterable[Listed]) -> SnapshotN
     """What a recovery would use now; where there is no generation, the newest sound one of the newest there was."""
     if head is not None:
         return best_snapshot(head, listed)
-    return max((each.name for each in listed if each.usable), default=None)
+    return max((each.name for each in standing(listed)), default=None)
 
 
 def named(text: str, head: GenerationRecord | None, listed: Sequence[Listed]) -> SnapshotName:
@@ -275,7 +276,7 @@ def named(text: str, head: GenerationRecord | None, listed: Sequence[Listed]) ->
         if found is None:
             raise Refused("there is no sound snapshot: see `etcd-asg-agent snapshot list`")
         return found
-    stem = next((text.removesuffix(end) for end in (DATA, MANIFEST, BAD) if text.endswith(end)), text)
+    stem = next((text.removesuffix(end) for end in SUFFIXES if text.endswith(end)), text)
     name = SnapshotName.parse(stem if stem.startswith("snapshots/") else f"snapshots/{stem}")
     if name is None:
         raise Refused(f"{text!r} is no snapshot's name: `etcd-asg-agent snapshot list` prints them")
@@ -358,7 +359,10 @@ RESCUE = "what a survivor holds is rescued by its agent; `etcd-asg-agent plan` s
 
 
 def what_to_take(wired: Wired) -> tuple[GenerationNumber, MemberStatus]:
-    """Our own generation, and what our etcd says of itself. Refused unless it is a voter of a cluster that works."""
+    """Our own generation, and what our etcd says of itself. Refused unless it is a voter of a cluster that works.
+
+    Data with another cluster ID was restored by hand. It is of no generation, so no agent restores it unasked.
+    """
     world, disk = wired.world, wired.world.host.disk()
     assert isinstance(disk, Disk)
     if disk.identity is None:
@@ -378,7 +382,8 @@ def what_to_take(wired: Wired) -> tuple[GenerationNumber, MemberStatus]:
         world.etcd.membership(endpoint)
     except Unavailable as trouble:
         raise Unavailable(trouble.unknown.why, f"no quorum answers ({trouble}): {RESCUE}") from trouble
-    return generation, status
+    formed = world.bucket.formed(generation)
+    return (generation if formed is None or formed.cluster_id == status.cluster_id else ELSEWHERE), status
 
 
 def take(taker: Taker, generation: GenerationNumber, expected_bytes: int, *, as_json: bool) -> int:
@@ -394,6 +399,8 @@ def take(taker: Taker, generation: GenerationNumber, expected_bytes: int, *, as_
     )
     print(f"      size  {manifest.size_bytes / 1e6:.1f} MB, {manifest.stored_bytes / 1e6:.1f} MB in the bucket")
     print(f"    sha256  {manifest.sha256}")
+    if generation == ELSEWHERE:
+        print(f"This data has another cluster ID. To adopt it: etcd-asg-agent recover --from {manifest.name}")
     return 0
 
 

@@ -15,6 +15,7 @@ from agent.decide.situation import do, wait
 from agent.model.actions import Blocker, CallHuman, Decision, Reason
 from agent.model.archived import restore_commands
 from agent.model.generation import GenerationRecord
+from agent.model.rollback import standing
 from agent.model.snapshot import Listed, SnapshotName
 
 
@@ -53,7 +54,7 @@ def what_to_do(archived: Listed) -> str:
 
 def newest_readable(record: GenerationRecord, listed: Iterable[Listed]) -> Listed | None:
     """The newest snapshot that this generation can be restored from without waiting for S3."""
-    able = (each for each in listed if each.usable and not each.archived and is_of_its_past(each.name, record))
+    able = (each for each in standing(listed) if not each.archived and is_of_its_past(each.name, record))
     return max(able, key=in_history, default=None)
 
 

@@ -21,6 +21,7 @@ from agent.model.cluster import quorum_of
 from agent.model.generation import Exclusion
 from agent.model.ids import GenerationNumber, InstanceId, PeerUrl
 from agent.model.policy import Policy
+from agent.model.rollback import revisions_undone
 from agent.model.snapshot import ELSEWHERE, Listed, Manifest
 from agent.model.versions import can_bump_revisions
 
@@ -223,6 +224,8 @@ def _replacing(
     number = next_number(case)
     bump = 0 if isinstance(source, FromNothing) else bump_for(case.policy, source, tool_bumps)
     bump *= bumps_between(source.manifest.name.generation if isinstance(source, FromSnapshot) else ELSEWHERE, number)
+    if bump and isinstance(source, FromSnapshot):
+        bump += revisions_undone(case.listed, source.manifest.name)
     return Draft(
         number,
         founders=founders,
@@ -322,7 +325,9 @@ def _doubts(
     if quiet and case.fresh:
         yield f"not heard lately: {', '.join(quiet)}; do their agents run?"
     if isinstance(source, FromSnapshot):
-        if source.marked_bad:
+        if any(each.undone and each.name == source.manifest.name for each in case.listed):
+            yield "this snapshot was undone when the disks were put back: everything written since then is lost"
+        elif source.marked_bad:
             yield "somebody marked this snapshot as bad; it is verified again before anything is written"
         if case.head is not None and not is_of_its_past(source.manifest.name, case.head):
             yield f"this snapshot is of another lineage than generation {case.head.generation}: compare what it holds"

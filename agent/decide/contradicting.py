@@ -78,7 +78,10 @@ def refuse_a_strange_cluster_id(s: Situation) -> Decision | None:
     if local.cluster_id == formed.cluster_id:
         return None
     why = f"our etcd has cluster ID {local.cluster_id}, generation {identity.generation} has {formed.cluster_id}"
-    hint = "stop this etcd and keep its data directory: it holds another lineage"
+    hint = (
+        "to adopt data restored by hand: stop the writers, `snapshot take` here, then `recover --from` the name "
+        "that it prints; if this data is not wanted, stop this etcd and keep its data directory"
+    )
     return do(CallHuman(hint, Reason.STRANGE_CLUSTER_ID), why)
 
 

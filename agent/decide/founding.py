@@ -20,6 +20,7 @@ from __future__ import annotations
 from agent.decide import archiving
 from agent.decide.seeding import seed_of
 from agent.decide.situation import Situation, do, wait
+from agent.decide.stuck_tasks import alert_if_stuck
 from agent.model.actions import (
     BeginTask,
     Blocker,
@@ -85,7 +86,9 @@ def _restore(s: Situation, record: GenerationRecord, seed: Seed) -> Decision:
         why = f"the seed of generation {record.generation} cannot be restored: {refused}"
         return do(CallHuman(hint, Reason.BAD_SEED), why)
     if not s.task_is_due:
-        return wait(Blocker.RESTORE, f"restoring the seed of generation {record.generation}{_how_far(work)}")
+        return alert_if_stuck(s.o.work) or wait(
+            Blocker.RESTORE, f"restoring the seed of generation {record.generation}{_how_far(work)}"
+        )
     return do(BeginTask(task), f"the seed of generation {record.generation} is here and verified: restore it")
 
 
@@ -108,7 +111,7 @@ def _fetch(s: Situation, record: GenerationRecord, seed: Seed) -> Decision:
         why = f"the seed {seed.manifest} is not what the record says: {refused}"
         return do(CallHuman(ANOTHER_SEED, Reason.BAD_SEED), why)
     if not s.task_is_due:
-        return wait(Blocker.RESTORE, f"fetching the seed {seed.manifest}{_how_far(work)}")
+        return alert_if_stuck(s.o.work) or wait(Blocker.RESTORE, f"fetching the seed {seed.manifest}{_how_far(work)}")
     return do(BeginTask(FetchSeed(manifest)), f"the seed {seed.manifest} is to be restored: fetch and verify it")
 
 

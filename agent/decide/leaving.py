@@ -59,6 +59,7 @@ from agent.decide.promoting import has_its_voters, voters_wanted
 from agent.decide.removing import quorum_survives_without
 from agent.decide.situation import Situation, do, wait
 from agent.decide.snapshotting import take_snapshot
+from agent.decide.stuck_tasks import alert_if_stuck
 from agent.decide.upgrading import check_a_newcomer
 from agent.model.actions import (
     BeginTask,
@@ -216,7 +217,9 @@ def save_the_last_log(s: Situation) -> Decision | None:
         return None
     if not s.task_is_due:
         trouble = s.o.work.trouble if isinstance(s.o.work, Ended) else "another task is not over"
-        return wait(Blocker.RESCUE, f"the last voter's log could not be saved yet: {trouble}")
+        return alert_if_stuck(s.o.work) or wait(
+            Blocker.RESCUE, f"the last voter's log could not be saved yet: {trouble}"
+        )
     rescued = Rescued(s.me.instance, survey.member_id, survey.position)
     return do(BeginTask(RescueLog(identity.generation, rescued)), "the last voter, and this instance ends")
 

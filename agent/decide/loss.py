@@ -54,8 +54,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import cached_property
+from math import inf
 from typing import Any
 
+from agent.model import rollback
 from agent.model.cluster import quorum_of
 from agent.model.fleet import UNKNOWN_FOR, Fleet, Instance, InstanceState
 from agent.model.founders import instance_of
@@ -220,18 +222,27 @@ def _facts(o: Observation, memory: Memory, policy: Policy) -> _Facts | NotProven
 def written_off(exclusions: tuple[Exclusion, ...], o: Observation) -> frozenset[InstanceId]:
     """Of whom an operator's word still holds: nobody has heard of a longer log since.
 
-    Not of a later term only: where no quorum was lost at all, one and the same leader leads on.
+    Not of a later term only: where no quorum was lost at all, one and the same leader leads on. A rollback makes
+    logs shorter, so it ends every earlier exclusion.
     """
-    known = known_log_end(o)
+    known, put_back = known_log_end(o), _seconds_since_a_rollback(o)
+    exclusions = tuple(each for each in exclusions if (o.wall - each.at).total_seconds() <= put_back)
     return frozenset(each.instance for each in exclusions if each.known_to >= known)
 
 
+def _seconds_since_a_rollback(o: Observation) -> float:
+    if isinstance(o.snapshots, Unknown) or not isinstance(o.head, GenerationRecord):
+        return inf
+    return rollback.seconds_since(o.snapshots, o.head.generation)
+
+
 def known_log_end(o: Observation) -> LogEnd:
-    """How far the head generation's log reaches, by whatever anybody told of it, however long ago.
+    """How far the head generation's log reaches, by whatever anybody told of it, since its last rollback.
 
     Of the manifests only one of a cluster that served tells: the term of a member that is alone may be any.
     """
-    reports = () if isinstance(o.reports, Unknown) else o.reports
+    put_back = _seconds_since_a_rollback(o)
+    reports = [] if isinstance(o.reports, Unknown) else [each for each in o.reports if each.age_seconds <= put_back]
     ends = [each.report.position.end for each in reports if each.report.position is not None]
     if isinstance(o.manifest, Manifest) and isinstance(o.head, GenerationRecord):
         served = o.manifest.origin is Origin.SCHEDULE and o.manifest.name.generation == o.head.generation

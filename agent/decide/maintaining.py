@@ -70,7 +70,7 @@ def _make_room(s: Situation, membership: Membership, full: list[Alarm], said: st
     """Every member answers."""
     statuses = _statuses(s, membership)
     newest = None if s.record is None else newest_of(s.record, s.memory.snapshots or ())
-    if newest is None:
+    if newest is None or newest.name.revision > max(each.revision for each in statuses.values()):  # or it was undone
         return wait(Blocker.MAINTENANCE, f"{said}; nothing is compacted before there is a snapshot")
     safe = min(newest.name.revision, *(each.revision for each in statuses.values()))
     if s.memory.compacted is None or s.memory.compacted < safe:

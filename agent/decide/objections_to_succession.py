@@ -126,13 +126,17 @@ def _speaking(o: Observation) -> list[Report]:
     if not isinstance(o.fleet, Fleet) or isinstance(o.reports, Unknown) or isinstance(o.exclusions, Unknown):
         return []
     ended = {each.id for each in o.fleet.instances if each.state is InstanceState.TERMINATED}
-    ended |= o.fleet.ended_by_group | _written_off(o.exclusions, o.reports)
+    ended |= o.fleet.ended_by_group | _written_off(o.exclusions, o.reports, o)
     recent = [each.report for each in o.reports if each.age_seconds <= RECENT_SECONDS]
     return [each for each in recent if each.instance not in ended]
 
 
-def _written_off(exclusions: tuple[Exclusion, ...], filed: tuple[FiledReport, ...]) -> set[InstanceId]:
-    """Not whom an operator gave up before the cluster came back: logs have gone on since."""
+def _written_off(exclusions: tuple[Exclusion, ...], filed: tuple[FiledReport, ...], o: Observation) -> set[InstanceId]:
+    """Not whom an operator gave up before the cluster came back: logs have gone on since, or were put back."""
+    for mark in () if isinstance(o.snapshots, Unknown) else o.snapshots:
+        if mark.undone and isinstance(o.head, GenerationRecord) and mark.name.generation == o.head.generation:
+            filed = tuple(each for each in filed if each.age_seconds <= mark.age_seconds)
+            exclusions = tuple(each for each in exclusions if (o.wall - each.at).total_seconds() <= mark.age_seconds)
     positions = [each.report.position for each in filed if each.report.position is not None]
     longest = max(((each.last_term, each.last_index) for each in positions), default=(0, 0))
     return {each.instance for each in exclusions if (each.known_to.term, each.known_to.index) >= longest}
@@ -147,7 +151,7 @@ def _to_calling_it_lost(o: Observation, memory: Memory) -> tuple[str, ...]:
     if not isinstance(o.fleet, Fleet) or isinstance(o.reports, Unknown) or isinstance(o.exclusions, Unknown):
         return ("who is here, and who has ended, is not known",)
     speaking = {each.instance: each for each in _speaking(o)}
-    off = _written_off(o.exclusions, o.reports)
+    off = _written_off(o.exclusions, o.reports, o)
     gone = {each.id for each in o.fleet.instances if each.state is InstanceState.TERMINATED}
     pools = {each.name for each in o.fleet.groups if each.takes_back}
     asleep = {each.id for each in o.fleet.instances if each.warmed and each.group not in pools}

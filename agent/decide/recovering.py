@@ -28,6 +28,7 @@ from agent.decide.leaving import its_hook, the_hook_is_due
 from agent.decide.loss import Lost, NotProven, judge_loss
 from agent.decide.seeding import best_snapshot, best_survivor, bumps_between, holds_all_of
 from agent.decide.situation import Situation, do, wait
+from agent.decide.stuck_tasks import alert_if_stuck
 from agent.model.actions import (
     BeginTask,
     Blocker,
@@ -48,6 +49,7 @@ from agent.model.ids import GenerationNumber
 from agent.model.known import NOT_ASKED, Ignorance, Unknown
 from agent.model.members import LogPosition
 from agent.model.observation import BucketSound, Observation
+from agent.model.rollback import revisions_undone
 from agent.model.snapshot import Manifest, Origin, Rescued
 from agent.model.versions import can_bump_revisions
 from agent.model.work import Ended, FetchSeed, RescueLog, TakeSnapshot, Work, Working, in_the_way
@@ -162,7 +164,9 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
     if working is not None:
         return wait(Blocker.RESCUE, f"our {log} is the most complete; {_progress(working)}")
     if not s.task_is_due:
-        return wait(Blocker.RESCUE, f"our {log} is the most complete, and could not be rescued yet: {_trouble(s)}")
+        return alert_if_stuck(s.o.work) or wait(
+            Blocker.RESCUE, f"our {log} is the most complete, and could not be rescued yet: {_trouble(s)}"
+        )
     if s.running and _serves_all(s.o.local, position) and not _is_a_stranger(s.o.work):
         task = TakeSnapshot(record.generation, Origin.RESCUE, rescued)
         return do(BeginTask(task), f"our etcd serves all that our {log} holds, and it is the most complete")
@@ -226,7 +230,9 @@ def _fetch(s: Situation, manifest: Manifest) -> Decision:
     if archived is not None:
         return archiving.await_its_restore(archived)
     if not s.task_is_due:
-        return wait(Blocker.RESTORE, f"{manifest.name} could not be fetched yet: {_trouble(s)}")
+        return alert_if_stuck(s.o.work) or wait(
+            Blocker.RESTORE, f"{manifest.name} could not be fetched yet: {_trouble(s)}"
+        )
     return do(BeginTask(task), f"{manifest.name} is what there is to restore: fetch and verify it")
 
 
@@ -248,6 +254,8 @@ def _seed(s: Situation, record: GenerationRecord, manifest: Manifest, source: st
     key, revision = manifest.name.manifest_key, manifest.name.revision
     together = can_bump is True and all(can_bump_revisions(each) for each in _versions_reported(s))
     bump *= bumps_between(manifest.name.generation, record.generation + 1)
+    assert not isinstance(s.o.snapshots, Unknown)
+    bump += revisions_undone(s.o.snapshots, manifest.name) if bump else 0
     return Seed(key, revision, manifest.sha256, source, bump if together else 0)
 
 

@@ -19,6 +19,7 @@ from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown
 from agent.model.members import LogEnd
 from agent.model.observation import Observation
+from agent.model.rollback import standing
 from agent.model.snapshot import ELSEWHERE, MANIFEST, Listed, Manifest, SnapshotName
 
 
@@ -68,7 +69,7 @@ def seed_of(record: GenerationRecord) -> SnapshotName | None:
 
 def best_snapshot(record: GenerationRecord, listed: Iterable[Listed]) -> SnapshotName | None:
     """The newest that this generation can be restored from."""
-    usable = (each for each in listed if each.usable and is_of_its_past(each.name, record))
+    usable = (each for each in standing(listed) if is_of_its_past(each.name, record))
     newest = max(usable, key=in_history, default=None)
     return None if newest is None else newest.name
 

@@ -5,6 +5,8 @@ takes one when the newest is an interval old. Each further one waits half an int
 and does not do it (dead, cut off, without room) is followed by the next within an interval, and nobody needs to know
 why. Nothing is taken where nothing was written: raft's applied index says so. What is written after such a rest is
 waited for in the same order, however old the newest is by then, or all would stream the same database at once.
+
+A leader that is behind the newest snapshot takes one at once: see `agent.model.rollback`.
 """
 
 from __future__ import annotations
@@ -24,11 +26,12 @@ from agent.model.memory import Memory, is_settled
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.retention import expired
+from agent.model.rollback import is_ahead, is_current, standing
 from agent.model.snapshot import Listed, Manifest, Origin
 from agent.model.work import Drill, TakeSnapshot, Working
 
 MOST_AT_ONCE = 5
-"""So many go in one round, each in three calls, and nothing else happens meanwhile. The next ones after a listing."""
+"""So many go in one round, each in four calls, and nothing else happens meanwhile. The next ones after a listing."""
 
 DRILL_AGAIN = timedelta(hours=6)
 """After one that could not be carried out: each try fetches the whole database onto etcd's disk."""
@@ -48,6 +51,8 @@ def take_snapshot(s: Situation) -> Decision | None:
         if age is None
         else f"the last is {age.total_seconds():.0f} s old"
     )
+    if looks_put_back(s.o, s.o.manifest, record):
+        why = "the leader is behind the newest snapshot: the disks may have been put back to an older copy"
     return do(BeginTask(TakeSnapshot(record.generation, Origin.SCHEDULE)), why)
 
 
@@ -84,7 +89,7 @@ def age_of_the_last(record: GenerationRecord, listed: tuple[Listed, ...]) -> tim
 
 
 def _sound(record: GenerationRecord, listed: tuple[Listed, ...]) -> list[Listed]:
-    return [each for each in listed if each.usable and each.name.generation == record.generation]
+    return [each for each in standing(listed) if each.name.generation == record.generation]
 
 
 def _is_due(s: Situation, record: GenerationRecord, listed: tuple[Listed, ...], turn: int) -> bool:
@@ -94,7 +99,16 @@ def _is_due(s: Situation, record: GenerationRecord, listed: tuple[Listed, ...], 
         return since is not None and s.o.now - since >= patience_of(turn, s.policy)
     if is_too_new(s.o.manifest, s.o.answers.of.values()) and s.o.beside_the_leader:
         return True  # a downgrade has ended, and no member could restore the newest
+    if looks_put_back(s.o, s.o.manifest, record):
+        return True
     return is_turn(s.o, s.memory, s.policy, age, turn) and not is_up_to_date(s.o.local, s.o.manifest, newest)
+
+
+def looks_put_back(o: Observation, manifest: Manifest | Unknown | None, record: GenerationRecord) -> bool:
+    """Whether our etcd leads and is behind this snapshot. No proof: its status may be older than the listing."""
+    if not isinstance(o.local, MemberStatus) or not isinstance(manifest, Manifest):
+        return False
+    return o.local.leads and manifest.name.generation == record.generation and is_ahead(manifest, o.local)
 
 
 def is_too_new(manifest: Manifest | Unknown | None, members: Collection[MemberStatus | Unknown]) -> bool:
@@ -127,7 +141,7 @@ def is_up_to_date(local: MemberStatus | Unknown, manifest: Manifest | Unknown | 
         return False
     if isinstance(local, Unknown) or not isinstance(manifest, Manifest) or manifest.name != newest.name:
         return False
-    return manifest.raft_index >= local.applied_index
+    return is_current(manifest, local)
 
 
 def expire_snapshots(s: Situation) -> Decision | None:

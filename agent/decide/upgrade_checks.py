@@ -14,6 +14,7 @@ from agent.model.generation import GenerationRecord
 from agent.model.known import Unknown
 from agent.model.observation import Observation
 from agent.model.policy import Policy
+from agent.model.rollback import is_current
 from agent.model.snapshot import Manifest
 from agent.model.versions import (
     Minor,
@@ -137,7 +138,7 @@ def missing_snapshot(
         yield Problem(Blocker.UPGRADE, "no snapshot of this generation can be read", fix)
         return
     age = timedelta(seconds=round(newest.age_seconds))
-    written_since = any(each.applied_index > manifest.raft_index for each in answering(members))
+    written_since = any(not is_current(manifest, each) for each in answering(members))
     if age > FRESH * policy.snapshot_interval and written_since:
         yield Problem(Blocker.UPGRADE, f"the newest snapshot is {age} old", fix)
     elif minor_of(manifest.etcd_version) != line:

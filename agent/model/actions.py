@@ -64,6 +64,7 @@ class Reason(StrEnum):
     ARCHIVED_SNAPSHOT = "archived-snapshot"  # what is to be restored is in an archive of S3, and no restore is ordered
     BAD_SEED = "bad-seed"  # the snapshot a generation begins from cannot be restored
     RESTORE_TOOL = "restore-tool"  # none beside etcd, or one that cannot do what the others' does
+    RECOVERY_STUCK = "recovery-stuck"  # a rescue or a restore lacks room on the disk, or a permission
     DATABASE_FULL = "database-full"  # etcd's NOSPACE alarm
     DISK_FULL = "disk-full"
     DISK_FAILS = "disk-fails"  # or is read-only

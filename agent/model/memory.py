@@ -54,6 +54,7 @@ from agent.model.lifecycle import HERE_TO_STAY, Course, course_of
 from agent.model.location import Location
 from agent.model.observation import BucketVerdict, Observation
 from agent.model.policy import Policy
+from agent.model.rollback import is_current
 from agent.model.snapshot import DrillRecord, DrillResult, Listed, Manifest, Rescued
 from agent.model.spot import SpotNotice
 from agent.model.targets import TargetGroup
@@ -586,7 +587,7 @@ def _remember_snapshots(memory: Memory, o: Observation) -> Memory:
     if isinstance(o.manifest, Manifest):
         memory = replace(memory, manifest=o.manifest)
     if isinstance(o.local, MemberStatus):
-        since = _since(memory.behind_since, o.now) if _is_behind(memory, o.local.applied_index) else None
+        since = _since(memory.behind_since, o.now) if _is_behind(memory, o.local) else None
         memory = replace(memory, behind_since=since)
     if isinstance(o.last_drill, DrillRecord):
         at = o.now - timedelta(seconds=o.last_drill.age_seconds)
@@ -595,12 +596,12 @@ def _remember_snapshots(memory: Memory, o: Observation) -> Memory:
     return _remember_work(memory, o.work) if isinstance(o.work, Ended) else memory
 
 
-def _is_behind(memory: Memory, applied_index: int) -> bool:
+def _is_behind(memory: Memory, local: MemberStatus) -> bool:
     """Whether the snapshot of the last manifest lacks something. Raft's index begins anew with each generation."""
     manifest, head = memory.manifest, memory.head
     if manifest is None or head is None or manifest.name.generation != head.generation:
         return True
-    return manifest.raft_index < applied_index
+    return not is_current(manifest, local)
 
 
 def _remember_work(memory: Memory, work: Ended) -> Memory:

@@ -20,8 +20,8 @@ def expired(listed: Iterable[Listed], head: GenerationRecord, policy: Policy) ->
     """Every snapshot that the policy does not keep, oldest first.
 
     Kept whatever the policy says: the newest sound one of each generation, the newest that S3 has not archived, the
-    last one that was stored (takers' clocks differ, and the next is due by its age), the head's seed, and everything
-    where there is no sound one that is newer.
+    last one that was stored (takers' clocks differ, and the next is due by its age), the head's seed, the last
+    undone one of each generation, and everything where there is no sound one that is newer.
     """
     every = sorted(listed, key=lambda each: each.name)
     kept = kept_for(every, head, policy)
@@ -39,10 +39,14 @@ def kept_for(listed: Iterable[Listed], head: GenerationRecord, policy: Policy) -
     if readable is not None:
         reasons.setdefault(readable, "the newest sound one that can be read without a restore")
     youngest = min(each.age_seconds for each in every if each.usable)
+    newest = sound[-1]
+    undone = sorted((each.name for each in every if each.undone), key=lambda name: name.taken_at)
+    for name in {name.generation: name for name in undone}.values():
+        reasons.setdefault(name, "the last one before the disks were put back")
     for each in every:
         if each.usable and each.age_seconds == youngest:
             reasons.setdefault(each.name, "the last sound one that was stored")
-        if each.name >= max(sound):
+        if each.name >= newest:
             reasons.setdefault(each.name, "there is no newer sound one")
         elif not each.usable and each.age_seconds - youngest <= BROKEN_OFF_FOR.total_seconds():
             reasons.setdefault(each.name, "not sound, and kept for a day to be looked at")

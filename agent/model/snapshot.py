@@ -3,6 +3,7 @@
     snapshots/000001/00000000000000123456-20261122T070000Z.db.zst   the data: etcd's own snapshot, compressed
     snapshots/000001/00000000000000123456-20261122T070000Z.json     the manifest, written last: the commit point
     snapshots/000001/00000000000000123456-20261122T070000Z.bad      somebody read it, and it is not what was written
+    snapshots/000001/00000000000000123456-20261122T070000Z.undone   beside `.bad`: it is intact, but see `rollback`
 
 Data without a manifest is an upload that broke off, and is nothing. Names order by generation first and by
 revision second: a revision means something only within its own generation, because a recovery may begin at a
@@ -19,6 +20,7 @@ from enum import StrEnum
 from agent.model.archived import Archived
 from agent.model.documents import Document, dump
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId
+from agent.model.known import Unknown
 from agent.model.limits import clipped
 from agent.model.members import LogEnd, LogPosition, MemberEntry
 
@@ -28,7 +30,9 @@ NAME = re.compile(r"snapshots/(\d{6,})/(\d{20})-(\d{8}T\d{6}Z)")
 ELSEWHERE = GenerationNumber(0)
 """For a file that plain etcd made and that was taken in: no generation's past but of the one that begins with it."""
 
-DATA, MANIFEST, BAD = ".db.zst", ".json", ".bad"
+DATA, MANIFEST, BAD, UNDONE = ".db.zst", ".json", ".bad", ".undone"
+SUFFIXES = (MANIFEST, DATA, BAD, UNDONE)
+"""In the order of deletion: no manifest stands without its data, or without its marks."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -53,6 +57,10 @@ class SnapshotName:
     @property
     def bad_key(self) -> str:
         return f"{self}{BAD}"
+
+    @property
+    def undone_key(self) -> str:
+        return f"{self}{UNDONE}"
 
     @classmethod
     def parse(cls, text: str) -> SnapshotName | None:
@@ -219,6 +227,7 @@ class Listed:
     committed: bool  # it has a manifest
     bad: bool = False
     archived: tuple[Archived, ...] = ()  # its data, its manifest or both, where S3 refuses to give them out now
+    undone: bool = False  # why it is `bad`: all disks were put back to a state before it
 
     @property
     def usable(self) -> bool:
@@ -227,6 +236,16 @@ class Listed:
     @property
     def manifest_archived(self) -> bool:
         return any(each.key.endswith(MANIFEST) for each in self.archived)
+
+
+@dataclass(frozen=True, slots=True)
+class Inspection:
+    """What a backup was found to hold, before a cluster is restored from it."""
+
+    size_bytes: int | None = None  # uncompressed; None: not known
+    revision: int = 0  # 0: not known
+    users: tuple[str, ...] | Unknown | None = None  # None: etcd's authentication is off
+    kms_key: str = ""  # the ARN of the key that the instance role needs for it; "": none
 
 
 class DrillResult(StrEnum):

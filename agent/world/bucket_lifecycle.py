@@ -34,15 +34,11 @@ def expiring_rule(rules: Iterable[Mapping[str, Any]], prefix: str) -> str | None
 
 
 def rule_for_snapshots(rules: Iterable[Mapping[str, Any]], prefix: str) -> tuple[str, Harm] | None:
-    """The first rule that deletes or archives current objects below `prefix`: its ID, and which of the two it does."""
-    for rule in rules:
-        if rule.get("Status") == "Enabled" and _overlaps(_prefix_of(rule), prefix):
-            name = str(rule.get("ID") or "without an ID")
-            if _expires(rule):
-                return name, Harm.DELETES
-            if _archives(rule.get("Transitions", ())):
-                return name, Harm.ARCHIVES
-    return None
+    """The first rule that deletes current objects below `prefix`, else the first that archives them."""
+    matching = [rule for rule in rules if rule.get("Status") == "Enabled" and _overlaps(_prefix_of(rule), prefix)]
+    harmful = [(rule, Harm.DELETES) for rule in matching if _expires(rule)]
+    harmful += [(rule, Harm.ARCHIVES) for rule in matching if _archives(rule.get("Transitions", ()))]
+    return next(((str(rule.get("ID") or "without an ID"), harm) for rule, harm in harmful), None)
 
 
 def _overlaps(one: str, other: str) -> bool:

@@ -78,6 +78,12 @@ def read(path: Path) -> Contents:
     raise Unavailable(Ignorance.FAILED, f"{path} changed under every one of {ATTEMPTS} looks")
 
 
+def users(path: Path) -> tuple[str, ...] | None:
+    """The users in a database that no etcd writes to; None where authentication is off. Raises Damage, and OSError."""
+    with path.open("rb", buffering=0) as file, _making_sense():
+        return _Database(file.fileno()).users()
+
+
 def as_snapshot(path: Path) -> Iterator[bytes]:
     """The database of a *stopped* etcd as etcd itself would stream it: what is in use, and its SHA-256.
 
@@ -127,14 +133,23 @@ class _Database:
         metas = (_meta_at(head, 0), *(_meta_at(head, size) for size in SIZES))
         return max((meta for meta in metas if meta is not None), key=lambda meta: meta.txid, default=None)
 
-    def contents(self) -> Contents:
+    def users(self) -> tuple[str, ...] | None:
+        buckets = self._buckets()
+        if dict(self._pairs(buckets.get(b"auth"))).get(b"authEnabled") != b"\x01":
+            return None
+        return tuple(name.decode(errors="replace") for name, _ in self._pairs(buckets.get(b"authUsers")))
+
+    def _buckets(self) -> dict[bytes, bytes]:
         if self.meta is None:
             raise Damage("database: neither of its two meta pages is whole")
         size, used = os.fstat(self._file).st_size, self.meta.pages * self.meta.page_size
         if size < used:
             raise Damage(f"database: {size} bytes long, and {used} are in use")
+        return {key: value for flags, key, value in self._elements(self.meta.root) if flags & IS_BUCKET}
+
+    def contents(self) -> Contents:
         with _making_sense():
-            buckets = {key: value for flags, key, value in self._elements(self.meta.root) if flags & IS_BUCKET}
+            buckets = self._buckets()
             meta = dict(self._pairs(buckets.get(b"meta")))
             return Contents(
                 consistent_index=_number(meta, b"consistent_index"),

@@ -17,7 +17,7 @@ from agent.model.documents import Document, dump
 from agent.model.faults import Unavailable
 from agent.model.known import Ignorance
 from agent.model.limits import clipped
-from agent.model.snapshot import BAD, DATA, MANIFEST, DrillRecord, Listed, Manifest, SnapshotName
+from agent.model.snapshot import BAD, DATA, MANIFEST, SUFFIXES, UNDONE, DrillRecord, Listed, Manifest, SnapshotName
 from agent.world.aws_errors import AlreadyThere
 from agent.world.objects import Objects, StoredObject
 from agent.world.snapshot_archive import archived
@@ -39,7 +39,7 @@ def snapshots(objects: Objects) -> tuple[Listed, ...]:
 
 
 def _taken_apart(key: str) -> tuple[SnapshotName, str] | None:
-    for suffix in (DATA, MANIFEST, BAD):
+    for suffix in SUFFIXES:
         name = SnapshotName.parse(key.removesuffix(suffix)) if key.endswith(suffix) else None
         if name is not None and f"{name}{suffix}" == key:
             return name, suffix
@@ -55,6 +55,7 @@ def _listed(name: SnapshotName, parts: Mapping[str, StoredObject], frozen: Mappi
         committed=MANIFEST in parts,
         bad=BAD in parts,
         archived=tuple(frozen[key] for key in (name.data_key, name.manifest_key) if key in frozen),
+        undone=BAD in parts and UNDONE in parts,
     )
 
 
@@ -90,6 +91,13 @@ def mark_bad(objects: Objects, name: SnapshotName, why: str) -> None:
         objects.put(name.bad_key, dump(snapshot=str(name), why=clipped(why)), once=True)
 
 
+def mark_undone(objects: Objects, name: SnapshotName, by: SnapshotName) -> None:
+    """Mark a snapshot of an abandoned history. `.bad` is the commit point, because agents of every version obey it."""
+    with suppress(AlreadyThere):
+        objects.put(name.undone_key, dump(snapshot=str(name), by=str(by)), once=True)
+    mark_bad(objects, name, f"undone: the disks were put back, and the cluster went on from revision {by.revision}")
+
+
 def why_bad(objects: Objects, name: SnapshotName) -> str | None:
     """What was said of it; None where nobody left word."""
     return objects.read(name.bad_key, lambda text: clipped(Document(text).text("why")))
@@ -98,7 +106,7 @@ def why_bad(objects: Objects, name: SnapshotName) -> str | None:
 def expire(objects: Objects, names: Iterable[SnapshotName]) -> None:
     """Delete: the manifest first, so that no manifest ever stands without its data. Deleting twice is no error."""
     for name in names:
-        for key in (name.manifest_key, name.data_key, name.bad_key):
+        for key in (f"{name}{suffix}" for suffix in SUFFIXES):
             assert key.startswith(SNAPSHOTS)
             objects.delete(key)
 

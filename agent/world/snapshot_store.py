@@ -24,7 +24,7 @@ from __future__ import annotations
 import re
 from collections.abc import Generator, Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from pathlib import Path
 from threading import Lock
@@ -34,13 +34,14 @@ from boto3.s3.transfer import TransferConfig, create_transfer_manager
 
 from agent.model.faults import Refused, Trouble, Unavailable
 from agent.model.known import Ignorance
-from agent.model.snapshot import Manifest, SnapshotName
+from agent.model.snapshot import Inspection, Listed, Manifest, SnapshotName
 from agent.world import heap, snapshot_listing, stale_uploads
 from agent.world import snapshot_download as download
 from agent.world.aws import Aws
 from agent.world.aws_errors import Asked, NotFound, translated
 from agent.world.objects import Objects
 from agent.world.read_ahead import Source, reading
+from agent.world.snapshot_inspection import inspected
 from agent.world.snapshot_listing import SNAPSHOTS
 from agent.world.snapshot_stream import CompressedSnapshot, OnBytes, TrailedDigest, Uploaded, check
 
@@ -154,6 +155,14 @@ class SnapshotStore:
         if found is not None and found != manifest:
             raise Refused(f"{name.manifest_key}: {found.instance} wrote another manifest there", Ignorance.MALFORMED)
 
+    def listed(self) -> tuple[Listed, ...]:
+        """Every snapshot, whole or not."""
+        return snapshot_listing.snapshots(self._objects)
+
+    def mark_undone(self, name: SnapshotName, by: SnapshotName) -> None:
+        """Keep recoveries off a snapshot of an abandoned history; `by` is of the living one."""
+        snapshot_listing.mark_undone(self._objects, name, by)
+
     def adopt(self, url: str, name: SnapshotName, on_bytes: OnBytes = lambda _: None) -> Uploaded:
         """Take in what `etcdctl snapshot save` wrote, from `s3://BUCKET/KEY`: as it is, or packed by zstd or gzip.
 
@@ -200,6 +209,16 @@ class SnapshotStore:
         with self._foreign(url) as pieces, download.whole_or_nothing(into) as file:
             download.write_all(file, download.counted(pieces, passed, on_bytes))
             check(passed, download.untrailed(url))
+
+    def inspect(self, backup: Manifest | str, on_bytes: OnBytes = lambda _: None) -> Inspection:
+        """What one of our snapshots holds, or a file at a URL, whose KMS key does not matter: `adopt` copies it."""
+        if isinstance(backup, str):
+            return inspected(backup, Inspection(), lambda file: self.fetch_foreign(backup, file, on_bytes))
+        known = Inspection(backup.size_bytes, backup.name.revision)
+        found = inspected(str(backup.name), known, lambda file: self.fetch(backup, file, on_bytes))
+        objects, key = self._objects, backup.name.data_key
+        answer = objects.aws.call(objects.asked("HeadObject", key), Bucket=objects.bucket, Key=objects.root + key)
+        return replace(found, kms_key=answer.get("SSEKMSKeyId", ""))
 
     def _of(self, manifest: Manifest, on_bytes: OnBytes) -> Generator[bytes, None, None]:
         if manifest.cluster != self._objects.cluster:

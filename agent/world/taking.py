@@ -5,11 +5,13 @@ House rules. The member's data directory is read and never written; what runs, r
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from itertools import chain
 from typing import Any
 
+from agent.model import rollback
 from agent.model.faults import Refused
 from agent.model.ids import ClientUrl, GenerationNumber
 from agent.model.known import Ignorance
@@ -30,6 +32,8 @@ from agent.world.snapshot_stream import Uploaded
 from agent.world.workplace import Workplace, working_on
 from agent.world.workshop import OnBytes
 
+log = logging.getLogger(__name__)
+
 
 class Taking:
     """Takes and rescues: uploads, and writes the manifest last."""
@@ -45,13 +49,16 @@ class Taking:
     def take(
         self, generation: GenerationNumber, origin: Origin, rescued: Rescued | None, on_bytes: OnBytes
     ) -> Manifest:
-        """A snapshot of our own running etcd."""
+        """A snapshot of our own running etcd. Marks the snapshots that a rollback has undone, once it is stored."""
         endpoint = self._place.endpoint
+        listed = self._store.listed() if rescued is None else ()
+        if rollback.beyond(listed, generation, 0):
+            self._etcd.membership(endpoint)  # linearizable: a member that only lags catches up here, or fails
         members, status = self._etcd.members_locally(endpoint), self._etcd.status(endpoint)
         name = self._named(generation, status.revision)
         with self._stream(endpoint, status.revision) as (blobs, fingerprint):
             uploaded = self._store.upload(name, blobs, on_bytes)
-        return self._commit(
+        manifest = self._commit(
             Manifest(
                 **self._signed(name, origin, uploaded),
                 etcd_version=status.version,
@@ -64,6 +71,14 @@ class Taking:
                 rescued=rescued,
             )
         )
+        self._mark_undone(rollback.beyond(listed, generation, status.revision), name)
+        return manifest
+
+    def _mark_undone(self, names: list[SnapshotName], by: SnapshotName) -> None:
+        for name in names:
+            self._store.mark_undone(name, by)
+        if names:
+            log.warning("the disks were put back: recovery uses %s, and %s is marked as undone", by, names[-1])
 
     def _named(self, generation: GenerationNumber, revision: int) -> SnapshotName:
         return SnapshotName(generation, revision, self._clock.wall().replace(microsecond=0))

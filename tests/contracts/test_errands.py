@@ -16,6 +16,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
@@ -28,7 +29,7 @@ from agent.model.generation import Seed
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, Nonce, PeerUrl
 from agent.model.known import Ignorance
 from agent.model.members import Damaged, Survey
-from agent.model.snapshot import DrillResult, Fingerprint, Manifest, Origin, Rescued, SnapshotName
+from agent.model.snapshot import DrillResult, Fingerprint, Inspection, Manifest, Origin, Rescued, SnapshotName
 from agent.model.work import Drill, FetchSeed, RescueLog, RestoreSeed, TakeSnapshot
 from agent.world import etcd_wal
 from agent.world.clock import SystemClock
@@ -631,3 +632,65 @@ def test_a_snapshot_that_cannot_be_uploaded_is_let_go_of_at_once(
             desk.errands.take(GenerationNumber(1), Origin.SCHEDULE, None, silently)
         assert desk.called[-1] == "Snapshot", "over, although somebody keeps the error and all that hangs on it"
         assert caught.value.__traceback__ is not None
+
+
+# ---- disks put back, and a look into a backup -----------------------------------------------------------------------
+
+
+def forged(desk: Desk, of: Manifest, revisions: int) -> SnapshotName:
+    name = replace(of.name, revision=of.name.revision + revisions, taken_at=of.name.taken_at - timedelta(minutes=1))
+    sent = desk.store.upload(name, [bytes(4096), sha256(bytes(4096)).digest()])
+    desk.store.commit(replace(of, name=name, stored_bytes=sent.stored_bytes))
+    return name
+
+
+def test_only_what_was_ahead_before_the_snapshot_began_is_marked_as_undone(
+    version: EtcdVersion, three: Cluster, tmp_path: Path
+) -> None:
+    desk = desk_at(tmp_path, version, three.servers[1].client_url)
+    first = desk.errands.take(GENERATION, Origin.DEMAND, None, silently)
+    ahead, overtaking = forged(desk, first, 100), list[SnapshotName]()
+    put(desk.where.endpoint, ["since"])
+
+    def slowly(_: int) -> None:
+        if not overtaking:
+            overtaking.append(forged(desk, first, 50))
+
+    second = desk.errands.take(GENERATION, Origin.DEMAND, None, slowly)
+    assert [each.name for each in desk.bucket.snapshots() if each.undone] == [ahead]
+    assert [each.name for each in desk.bucket.snapshots() if each.usable] == [first.name, second.name, *overtaking]
+    desk.store.delete([ahead])
+    assert len(desk.bucket.snapshots()) == 3
+
+
+@pytest.mark.long
+def test_a_member_without_a_quorum_undoes_nothing(version: EtcdVersion, tmp_path: Path) -> None:
+    with running(version.etcd, tmp_path, 2) as cluster:
+        desk = desk_at(tmp_path, version, cluster.servers[0].client_url)
+        forged(desk, desk.errands.take(GENERATION, Origin.DEMAND, None, silently), 100)
+        put(desk.where.endpoint, ["since"])
+        cluster.servers[1].kill()
+        with pytest.raises(Unavailable):
+            desk.errands.take(GENERATION, Origin.DEMAND, None, silently)
+    assert [each.usable for each in desk.bucket.snapshots()] == [True, True]
+
+
+def test_a_backup_is_inspected_for_its_size_users_key_and_archive(version: EtcdVersion, tmp_path: Path) -> None:
+    file, url, key = tmp_path / "saved.db", f"s3://{REAL}/saved.db", "arn:aws:kms:eu-west-1:123456789012:key/other"
+    with running(version.etcd, tmp_path, 1) as cluster:
+        endpoint = cluster.servers[0].client_url
+        desk = desk_at(tmp_path, version, endpoint)
+        told(version, endpoint, "user", "add", "root:secret")
+        plain = desk.errands.take(GENERATION, Origin.DEMAND, None, silently)
+        told(version, endpoint, "auth", "enable")
+        told(version, endpoint, "--user=root:secret", "snapshot", "save", str(file))
+    where = {"Bucket": REAL, "Key": f"etcd/{plain.cluster}/{plain.name.data_key}"}
+    s3().put_object(
+        **where, Body=s3().get_object(**where)["Body"].read(), ServerSideEncryption="aws:kms", SSEKMSKeyId=key
+    )
+    assert desk.store.inspect(plain) == Inspection(plain.size_bytes, 1, None, key)
+    s3().put_object(Bucket=REAL, Key=file.name, Body=file.read_bytes())
+    assert desk.store.inspect(url) == Inspection(file.stat().st_size, 1, ("root",))
+    s3().put_object(Bucket=REAL, Key=file.name, Body=file.read_bytes(), StorageClass="GLACIER")
+    with pytest.raises(Refused, match="restore-object"):
+        desk.store.inspect(url)

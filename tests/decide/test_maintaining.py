@@ -19,7 +19,21 @@ from agent.model.known import Unknown
 from agent.model.memory import Memory, remember, remember_result
 from agent.model.work import Defragment, Drill, Ended, Idle, Working
 from tests.decide import examples as told
-from tests.decide.examples import LONG_AGO, MEMBERS, NOW, SILENT, TIMEOUT, A, B, C, D, E, Example
+from tests.decide.examples import (
+    LONG_AGO,
+    MEMBERS,
+    NOW,
+    SILENT,
+    TIMEOUT,
+    A,
+    B,
+    C,
+    D,
+    E,
+    Example,
+    a_snapshot,
+    snapshot_name,
+)
 
 MB = 1_000_000
 NOSPACE = Alarm(MEMBERS[B], AlarmKind.NOSPACE)
@@ -201,6 +215,9 @@ class TestAFullDatabase:
         assert waiting.action == Wait(Blocker.MAINTENANCE)
         assert full().remembering(snapshots=None).objections_to(Compact(800)) != ()
         assert full().remembering(head=None).seeing(head=TIMEOUT).action == Wait(Blocker.MAINTENANCE)
+
+    def test_nothing_is_compacted_for_a_snapshot_of_an_undone_history(self) -> None:
+        assert full().remembering(snapshots=(a_snapshot(snapshot_name(2800)),)).action == Wait(Blocker.MAINTENANCE)
 
     def test_nothing_while_somebody_is_not_well(self) -> None:
         unwell = except_for(full(), C, SILENT)

@@ -158,10 +158,16 @@ def to(storage_class: str) -> list[dict[str, object]]:
         (replace(BUCKET, precondition=Unknown(Ignorance.OURS, "there is no such bucket")), {"bucket": Level.FAILURE}),
         (
             replace(BUCKET, lifecycle=[EXPIRING]),
-            {"bucket-lifecycle": Level.FAILURE, "bucket-snapshots": Level.WARNING},
+            {"bucket-lifecycle": Level.FAILURE, "bucket-lifecycle-snapshots": Level.WARNING},
         ),
-        (replace(BUCKET, lifecycle=[of_snapshots(Expiration={"Days": 14})]), {"bucket-snapshots": Level.WARNING}),
-        (replace(BUCKET, lifecycle=[of_snapshots(Transitions=to("GLACIER"))]), {"bucket-snapshots": Level.WARNING}),
+        (
+            replace(BUCKET, lifecycle=[of_snapshots(Expiration={"Days": 14})]),
+            {"bucket-lifecycle-snapshots": Level.WARNING},
+        ),
+        (
+            replace(BUCKET, lifecycle=[of_snapshots(Transitions=to("GLACIER"))]),
+            {"bucket-lifecycle-snapshots": Level.WARNING},
+        ),
         (replace(BUCKET, lifecycle=[of_snapshots(Transitions=to("GLACIER_IR"))]), {}),
         (replace(BUCKET, lifecycle=[of_snapshots(NoncurrentVersionExpiration={"NoncurrentDays": 7})]), {}),
         (replace(BUCKET, lifecycle=DENIED), {"bucket-lifecycle": Level.UNKNOWN}),
@@ -371,3 +377,9 @@ def test_rules_that_are_not_there_are_none() -> None:
     seen = looking.bucket(Objects(Told(answer), "acme", "etcd", "prod"))
     assert (seen.lifecycle, seen.encryption, seen.blocks) == ([], (), {})
     assert isinstance(seen.versioning, Unknown)
+
+
+def test_a_rule_that_archives_snapshots_does_not_hide_one_that_deletes_them() -> None:
+    rules = [of_snapshots(Transitions=to("GLACIER")), of_snapshots(Expiration={"Days": 14})]
+    (found,) = (each for each in bucket.judge(replace(BUCKET, lifecycle=rules)) if each.level is Level.WARNING)
+    assert " deletes " in found.found

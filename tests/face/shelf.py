@@ -9,8 +9,9 @@ from pathlib import Path
 from agent.model.faults import Trouble
 from agent.model.generation import Exclusion, FiledReport, Formed, GenerationRecord
 from agent.model.ids import GenerationNumber
-from agent.model.snapshot import DrillRecord, Listed, Manifest, Origin, SnapshotName
+from agent.model.snapshot import DrillRecord, Inspection, Listed, Manifest, Origin, SnapshotName
 from agent.progress import OnBytes
+from agent.world.snapshot_inspection import inspected
 from agent.world.snapshot_stream import Uploaded
 
 
@@ -80,7 +81,8 @@ class Store:
 
     trouble: dict[SnapshotName, Trouble] = field(default_factory=dict)
     database: bytes = b""
-    no_room: Trouble | None = None
+    no_room: Trouble | OSError | None = None
+    holds: Inspection = field(default_factory=Inspection)
     read: list[SnapshotName] = field(default_factory=list)
     adopted: list[tuple[str, SnapshotName]] = field(default_factory=list)
     committed: list[Manifest] = field(default_factory=list)
@@ -91,7 +93,10 @@ class Store:
         if manifest.name in self.trouble:
             raise self.trouble[manifest.name]
 
-    def fetch_foreign(self, url: str, into: Path, on_bytes: OnBytes) -> None:
+    def inspect(self, backup: Manifest | str, on_bytes: OnBytes) -> Inspection:
+        return inspected(backup, Inspection(), self._fetch) if isinstance(backup, str) else self.holds
+
+    def _fetch(self, into: Path) -> None:
         if self.no_room is not None:
             raise self.no_room
         into.write_bytes(self.database)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import json
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -16,7 +17,7 @@ from agent.model.generation import Exclusion, GenerationRecord
 from agent.model.ids import InstanceId
 from agent.model.known import Ignorance
 from agent.model.observation import Me
-from agent.model.snapshot import ELSEWHERE, Listed, Origin
+from agent.model.snapshot import ELSEWHERE, Inspection, Listed, Origin
 from agent.recover_cli import Order, Person, recover
 from agent.snapshot_cli import latest
 from tests.decide.examples import (
@@ -438,11 +439,11 @@ def test_another_record_that_came_first_is_an_error() -> None:
 # ---- a file made elsewhere ------------------------------------------------------------------------------------------
 
 URL = "s3://backups/prod.db"
+FULL = OSError(errno.ENOSPC, "No space left on device")
 
 
 def test_a_file_is_taken_in_before_the_record_names_it() -> None:
-    no_room = Refused("no space left", Ignorance.OURS)
-    desk = Desk([case_of(with_nobody_left())], store=Store(no_room=no_room))
+    desk = Desk([case_of(with_nobody_left())], store=Store(no_room=FULL))
     assert desk.recover(source=URL) == 0
     ((url, name),) = desk.store.adopted
     assert (url, name.generation, name.revision) == (URL, ELSEWHERE, 0)
@@ -453,14 +454,14 @@ def test_a_file_is_taken_in_before_the_record_names_it() -> None:
 
 
 def test_into_an_empty_bucket_it_is_taken_for_generation_1() -> None:
-    desk = Desk([seeing(nothing(A), head=None, listed=())], store=Store(no_room=Refused("", Ignorance.OURS)))
+    desk = Desk([seeing(nothing(A), head=None, listed=())], store=Store(no_room=FULL))
     assert desk.recover(source=URL) == 0
     assert desk.record.generation == 1
 
 
 def test_a_file_whose_record_was_refused_is_restored_by_nobody() -> None:
     """It may well have the highest revision in the bucket."""
-    desk = Desk([case_of(with_nobody_left()), ALIVE], store=Store(no_room=Refused("", Ignorance.OURS)))
+    desk = Desk([case_of(with_nobody_left()), ALIVE], store=Store(no_room=FULL))
     with pytest.raises(Refused, match="things changed meanwhile"):
         desk.recover(source=URL)
     ((_, name),) = desk.store.adopted
@@ -469,6 +470,27 @@ def test_a_file_whose_record_was_refused_is_restored_by_nobody() -> None:
     assert latest(record(A, B, C), (left,)) is None
     assert latest(the_next(manifest()), (left,)) is None
     assert latest(the_next(manifest(left.name)), (left,)) == left.name, "but for whoever began with it"
+
+
+@pytest.mark.parametrize("dry_run", [True, False])
+def test_a_living_cluster_is_not_replaced_from_a_backup_over_the_quota(dry_run: bool) -> None:
+    desk = Desk([ALIVE], store=Store(holds=Inspection(3 << 30)))
+    with pytest.raises(Refused, match=r"3072.0 MiB .* 2048.0 MiB.* etcd.quota_backend_bytes"):
+        desk.recover(CERTAIN, source="latest", dry_run=dry_run)
+    assert desk.shelf.written == []
+
+
+def test_without_room_for_a_file_its_size_is_checked_after_the_import() -> None:
+    desk = Desk([replace(ALIVE, policy=replace(ALIVE.policy, quota_bytes=1024))], store=Store(no_room=FULL))
+    with pytest.raises(Refused, match="quota_backend_bytes"):
+        desk.recover(CERTAIN, source=URL)
+    assert desk.shelf.written == []
+
+
+def test_a_dry_run_says_that_s3_does_not_give_a_file_out() -> None:
+    desk = Desk([ALIVE], store=Store(no_room=Refused("S3 has archived it", Ignorance.OURS)))
+    with pytest.raises(Refused, match="archived"):
+        desk.recover(source=URL, dry_run=True)
 
 
 def test_a_file_that_is_none_of_etcds_is_refused() -> None:

@@ -182,6 +182,9 @@ class SimBucket(Door):
 
     def snapshots(self) -> tuple[Listed, ...]:
         self.read()
+        return self.listing()
+
+    def listing(self) -> tuple[Listed, ...]:
         return tuple(self._listed(name) for name in self.sim.snapshot_names(self.agent.objects))
 
     def _listed(self, name: SnapshotName) -> Listed:
@@ -190,7 +193,8 @@ class SimBucket(Door):
         moved = (self.sim.archived.get(key) for key in (name.data_key, name.manifest_key)) if self.sim.archived else ()
         archived = tuple(each for each in moved if each is not None)
         size = None if data is None else 1
-        return Listed(name, age, size, parts[MANIFEST] is not None, parts[BAD] is not None, archived)
+        undone = parts[BAD] is not None and name.undone_key in self.agent.objects
+        return Listed(name, age, size, parts[MANIFEST] is not None, parts[BAD] is not None, archived, undone)
 
     def manifest(self, name: SnapshotName) -> Manifest | None:
         found = self._read(name.manifest_key, manifest_of)
@@ -209,7 +213,9 @@ class SimBucket(Door):
     def expire(self, names: Sequence[SnapshotName]) -> None:
         def effect() -> None:
             self.sim.promises.at_expiry(names)
-            for key in (key for name in names for key in (name.manifest_key, name.data_key, name.bad_key)):
+            for key in (
+                key for name in names for key in (name.manifest_key, name.data_key, name.bad_key, name.undone_key)
+            ):
                 self.agent.objects.pop(key, None)
 
         self.agent.s3.call(3 * len(names) - 1)  # one request for each object

@@ -7,7 +7,7 @@ from collections.abc import Generator
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
-from agent.model import versions
+from agent.model import rollback, versions
 from agent.model.actions import Launch
 from agent.model.disk import BROKEN, Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, Obstacle
 from agent.model.faults import Refused, Unavailable
@@ -29,6 +29,8 @@ from agent.model.work import (
     Working,
     in_the_way,
 )
+from tests.simulation import putting_back
+from tests.simulation.door_bucket import SimBucket
 from tests.simulation.door_etcd import entry_of
 from tests.simulation.doors import Door
 from tests.simulation.logs import DataDir, Entry, voters_in
@@ -258,7 +260,19 @@ class SimWorkshop(Door):
             raise Unavailable(Ignorance.TIMEOUT, "our etcd does not answer")
         if data.member not in voters_in(data.applied):
             raise Final("etcdserver: rpc not supported for learner")
-        return (yield from self._upload(data, data.applied, task.generation, task.origin, task.rescued))
+        listed = SimBucket(self.agent).listing() if task.rescued is None else ()
+        content = (
+            self.sim.raft.read_linearizably(machine) if rollback.beyond(listed, task.generation, 0) else data.applied
+        )
+        manifest = yield from self._upload(data, content, task.generation, task.origin, task.rescued)
+        for name in rollback.beyond(listed, task.generation, content.revision):
+            putting_back.at_marking(self.sim, name, data.lineage)
+            for key in (name.undone_key, name.bad_key):
+                if key not in self.sim.objects:
+                    self._put(key, "undone")
+        if task.rescued is None:
+            data.lineage.saved.add(content)
+        return manifest
 
     def _rescue(self, task: RescueLog) -> Steps:
         """Of a copy of the whole log, what its end is not known to be committed included."""

@@ -31,6 +31,7 @@ class Entry:
     before: Entry | None  # None, or what the lineage was restored from, for a lineage's first
     write: bool = False  # a client's
     acknowledged: bool = False  # and the client was told so
+    undone: bool = False  # all disks were put back to a state before it
 
     @property
     def position(self) -> tuple[int, int]:
@@ -74,6 +75,7 @@ class Lineage:
     term: int = 1
     version: tuple[int, int] = (0, 0)  # of the cluster: the lowest that all its members have run at one time
     downgrade_to: tuple[int, int] | None = None  # while etcd's downgrade is enabled
+    saved: set[Entry] = field(default_factory=set)  # by snapshot tasks that finished since the disks were put back
 
     def __post_init__(self) -> None:
         self.committed = self.first  # the last entry that any leader has committed

@@ -36,6 +36,7 @@ from agent.model.lifecycle import Course, course_of
 from agent.model.round import Round
 from agent.model.snapshot import MANIFEST, SnapshotName
 from tests.properties.oracle import is_forbidden_while_held
+from tests.simulation import putting_back
 from tests.simulation.logs import DataDir, Entry, Lineage, Members, acknowledged
 from tests.simulation.machines import Broken, Machine, number
 
@@ -114,6 +115,8 @@ class Promises:
         seed = self.sim.contents.get(record.seed.sha256)
         if seed is None:
             raise Broken(f"generation {record.generation} starts from what nobody ever took")
+        if seed.undone and lineage is not None:
+            putting_back.at_restoring(self.sim, lineage, seed)
         self._is_enough(record, before, acknowledged(seed))
 
     def _is_enough(self, record: GenerationRecord, before: GenerationRecord, seed: set[Entry]) -> None:

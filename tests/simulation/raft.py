@@ -205,6 +205,13 @@ class Raft:
         assert data.appended is not None
         data.committed = data.applied = data.lineage.committed = data.appended
 
+    def read_linearizably(self, machine: Machine) -> Entry:
+        """What this member has applied once it has caught up with its leader."""
+        leader = self.leader_of(machine)
+        if leader is None or leader.data is None or leader.data.committed is None or not machine.speaks:
+            raise Unavailable(Ignorance.TIMEOUT, "etcdserver: request timed out")
+        return leader.data.committed
+
     def propose(self, leader: Machine, members: Members) -> None:
         """A change of membership, appended, replicated and committed.
 

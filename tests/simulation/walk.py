@@ -21,6 +21,7 @@ from agent.model.disk import Obstacle, ObstacleKind
 from agent.model.fleet import InstanceState
 from agent.model.ids import InstanceId
 from agent.model.lifecycle import Course, course_of
+from tests.simulation import putting_back
 from tests.simulation.agents import Agent
 from tests.simulation.doors import SETTLED, Faults
 from tests.simulation.logs import Lineage, keeps_a_quorum
@@ -54,6 +55,8 @@ FAULTS = {
     "wipe": 3,
     "disaster": 2,
     "move_volume": 1,
+    "put_back_together": 2,
+    "put_back_alone": 3,
     "set_clock": 2,
     "bad_weather": 5,
     "odd_listings": 3,
@@ -455,6 +458,14 @@ class Walk:
     def _last_for(self, seconds: float) -> None:
         self.lasts_until = max(self.lasts_until, self.sim.elapsed + seconds)
 
+    def put_back_together(self) -> None:
+        if putting_back.together(self.sim, self.random):
+            self.met.add("disks put back together")
+
+    def put_back_alone(self) -> None:
+        if putting_back.alone(self.sim, self.random, self.anybody()):
+            self.met.add("disks put back alone")
+
     def move_volume(self) -> None:
         """An instance ends, and its disk goes on in another one."""
         machine = self.anybody()
@@ -582,7 +593,7 @@ class Walk:
         names = [name for name, _ in self.sim.sound_snapshots() if seed is None or name.manifest_key != seed.manifest]
         if names and any(map(self._leaves_a_quorum, self.machines())):
             name = self.random.choice(names)
-            self.sim.objects[name.data_key] = ("rotten", self.sim.now)
+            self.sim.objects[name.data_key] = ("rotten", self.sim.objects[name.data_key][1])
             self.sim.tell(f"{name} rots")
 
     def hold(self) -> None:

@@ -86,7 +86,7 @@ def _lifecycle(seen: BucketSeen) -> Iterator[Finding]:
         waits = "a recovery from an archived snapshot waits until an operator restores it: minutes to hours"
         gone = "the newest is the only backup where nothing is written, or the group is at zero"
         fix = "remove that action: the agents delete old snapshots (snapshots.keep_*); noncurrent versions may expire"
-        yield warning("bucket-snapshots", found, waits if harm[1] is Harm.ARCHIVES else gone, fix)
+        yield warning("bucket-lifecycle-snapshots", found, waits if harm[1] is Harm.ARCHIVES else gone, fix)
 
 
 def _versioning(seen: BucketSeen) -> Iterator[Finding]:

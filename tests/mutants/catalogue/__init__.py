@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.mutants.catalogue.addresses import ADDRESSES
 from tests.mutants.catalogue.archiving import ARCHIVING
+from tests.mutants.catalogue.backups import BACKUPS
 from tests.mutants.catalogue.certifying import CERTIFYING
 from tests.mutants.catalogue.contradictions import CONTRADICTIONS
 from tests.mutants.catalogue.false_deaths import FALSE_DEATHS
@@ -39,5 +40,6 @@ MUTANTS = (
     *UPGRADING,
     *SHARING,
     *ARCHIVING,
+    *BACKUPS,
     *ADDRESSES,
 )

@@ -15,7 +15,7 @@ ARCHIVING = (
         (
             Change(
                 "decide/seeding.py",
-                "usable = (each for each in listed if each.usable and is_of_its_past(each.name, record))",
+                "usable = (each for each in standing(listed) if is_of_its_past(each.name, record))",
                 "usable = (e for e in listed if e.usable and not e.archived and is_of_its_past(e.name, record))",
             ),
         ),

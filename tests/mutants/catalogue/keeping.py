@@ -61,7 +61,7 @@ KEEPING = (
         (
             Change(
                 "decide/snapshotting.py",
-                "return manifest.raft_index >= local.applied_index",
+                "return is_current(manifest, local)",
                 "return manifest.raft_index < 0",
             ),
         ),
@@ -74,7 +74,7 @@ KEEPING = (
         (
             Change(
                 "decide/snapshotting.py",
-                "[each for each in listed if each.usable and each.name.generation == record.generation]",
+                "[each for each in standing(listed) if each.name.generation == record.generation]",
                 "[each for each in listed if each.name.generation == record.generation]",
             ),
         ),

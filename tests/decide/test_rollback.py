@@ -1,0 +1,140 @@
+"""All disks were put back to an older copy: every decision that orders snapshots, or compares one with a log."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from agent.decide import Ask, worth_asking
+from agent.decide.by_hand import Draft, FromSnapshot, draft
+from agent.decide.loss import known_log_end, written_off
+from agent.decide.seeding import best_snapshot
+from agent.model.actions import BeginTask, CreateGeneration
+from agent.model.disk import Data, Disk
+from agent.model.generation import FIRST, FiledReport
+from agent.model.policy import Policy
+from agent.model.retention import expired
+from agent.model.rollback import beyond, standing
+from agent.model.snapshot import ELSEWHERE, Manifest, SnapshotName
+from agent.model.work import TakeSnapshot
+from tests.decide.examples import (
+    LONG_AGO,
+    NOW,
+    A,
+    B,
+    C,
+    D,
+    E,
+    Example,
+    a_healthy_three,
+    a_snapshot,
+    fleet,
+    holding,
+    instance,
+    manifest,
+    record,
+    snapshot_name,
+    with_nobody_left,
+)
+from tests.decide.test_case import case_of, excluded
+
+HEAD, TAKES = record(A, B, C), BeginTask(TakeSnapshot(FIRST))
+UNDONE = a_snapshot(snapshot_name(2800, minutes_ago=5), bad=True, undone=True)
+
+
+def with_the_newest(example: Example, newest: Manifest) -> Example:
+    facts = {"snapshots": (a_snapshot(newest.name),), "manifest": newest}
+    return example.seeing(**facts).remembering(**facts, snapshots_read_at=NOW, behind_since=LONG_AGO)
+
+
+def restoring() -> Example:
+    verified = Disk(None, Data.ABSENT, frozenset({manifest().sha256}))
+    return with_nobody_left().seeing(snapshots=(a_snapshot(), UNDONE), disk=verified)
+
+
+@pytest.mark.parametrize("ahead", [manifest(snapshot_name(901)), manifest(raft_index=1001), manifest(raft_term=8)])
+def test_a_leader_behind_the_newest_snapshot_takes_one_at_once(ahead: Manifest) -> None:
+    leader = with_the_newest(a_healthy_three(A), ahead)
+    assert leader.action == TAKES
+    assert Ask.SNAPSHOTS in worth_asking(*leader.values)
+    assert with_the_newest(a_healthy_three(B), ahead).action != TAKES, "a follower may only lag"
+
+
+def test_a_follower_behind_the_newest_snapshot_takes_one_at_its_turn() -> None:
+    ahead = manifest(snapshot_name(2800, minutes_ago=20), raft_index=2850)
+    assert with_the_newest(a_healthy_three(B), ahead).action == TAKES
+
+
+@pytest.mark.parametrize(
+    ("taken", "stored", "wins"),
+    [(1, 1, 900), (21, 1, 2800), (1, 19, 2800), (18, 0, 2800)],
+    ids=["put back", "slow upload", "wrong clock", "copied bucket"],
+)
+def test_without_marks_a_lower_revision_wins_only_by_both_clocks(taken: int, stored: int, wins: int) -> None:
+    lower = a_snapshot(snapshot_name(900, minutes_ago=taken), age_seconds=stored * 60)
+    best = best_snapshot(HEAD, (lower, a_snapshot(snapshot_name(2800, minutes_ago=20))))
+    assert best is not None
+    assert best.revision == wins
+
+
+def test_only_a_higher_revision_of_the_same_generation_is_undone() -> None:
+    names = (
+        snapshot_name(900),
+        snapshot_name(901),
+        snapshot_name(999, 2),
+        snapshot_name(999, 0, 60),
+        snapshot_name(1, 0),
+    )
+    listed = [a_snapshot(each) for each in names]
+    assert beyond([*listed, UNDONE], FIRST, 900) == [names[1]]
+    assert beyond(listed, ELSEWHERE, 1) == []
+    assert standing(listed) == listed
+
+
+def test_revisions_are_raised_beyond_the_undone_ones() -> None:
+    example = restoring()
+    assert isinstance(example.action, CreateGeneration)
+    assert example.action.record.seed is not None
+    by_hand = draft(case_of(example, listed=example.o.snapshots), FromSnapshot(manifest()), (), tool_bumps=True)
+    assert isinstance(by_hand, Draft)
+    assert example.action.record.seed.bump_revision == by_hand.bump_revision == 10**9 + 2000
+
+
+def test_an_operator_may_return_to_the_undone_state() -> None:
+    source = FromSnapshot(manifest(UNDONE.name), marked_bad=True)
+    found = draft(case_of(restoring(), listed=(UNDONE,)), source, (), tool_bumps=True)
+    assert isinstance(found, Draft)
+    assert "was undone" in found.warnings[-1]
+
+
+@pytest.mark.parametrize(("minutes_ago", "holds"), [(6, False), (1, True)])
+def test_an_earlier_exclusion_ends(minutes_ago: int, holds: bool) -> None:
+    exclusions = (replace(excluded(A), at=NOW - timedelta(minutes=minutes_ago)),)
+    example = restoring().seeing(fleet=fleet(instance(A), instance(D), instance(E)), exclusions=exclusions)
+    assert bool(written_off(exclusions, example.o)) is holds
+    assert bool(example.objections_to(restoring().action)) is not holds
+
+
+def test_a_report_of_the_undone_history_does_not_prolong_an_exclusion() -> None:
+    assert known_log_end(restoring().seeing(reports=(FiledReport(holding(A, B, C), 600),)).o) == manifest().end
+
+
+def test_retention_keeps_the_last_undone_snapshot() -> None:
+    old = [a_snapshot(snapshot_name(each, minutes_ago=9000 - each), bad=True, undone=True) for each in (1, 2)]
+    assert expired([*old, a_snapshot()], HEAD, Policy(cluster="prod")) == (old[0].name,)
+
+
+def test_retention_compares_each_snapshot_a_few_times() -> None:
+    compared = []
+
+    class Revision(int):
+        __hash__ = int.__hash__
+
+        def __eq__(self, other: object) -> bool:
+            compared.append(other)
+            return super().__eq__(other)
+
+    expired([a_snapshot(SnapshotName(FIRST, Revision(each), NOW)) for each in range(500)], HEAD, Policy(cluster="prod"))
+    assert 500 < len(compared) < 20 * 500
