@@ -116,3 +116,9 @@ def test_paths_and_patience_are_those_of_the_default_settings() -> None:
         assert unit(name)["Service"]["ReadWritePaths"] == str(settings.etcd.data_root)
     assert int(service["TimeoutStopSec"]) > settings.timing.etcd_stop_timeout.total_seconds()
     assert service["Environment"] == f"AGENT_ETCD_BINARY={DECLARED['etcd.binary'].default}"
+
+
+def test_etcd_gets_no_proxy_from_systemd() -> None:
+    """The names that Go reads."""
+    unset = set(unit(ETCD)["Service"]["UnsetEnvironment"].split())
+    assert unset >= {"HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy"}
