@@ -1,7 +1,6 @@
 """`etcd-asg-agent config check | show | example`: the settings as a person or a script wants to see them.
 
-House rules: nothing here knows a setting by name; every command answers with its exit code: 0, or 2 for settings that
-have problems.
+House rules: every command answers with its exit code: 0, or 2 for settings that have problems.
 """
 
 import argparse
@@ -65,14 +64,46 @@ def config_check(args: argparse.Namespace) -> int:
         settings = load_settings(args)
     except SettingsError as error:
         return print_problems(error, as_json=args.json)
-    if reserved := reserved_names(settings):
-        return print_problems(SettingsError(reserved), as_json=args.json)
+    flags, unchecked = _ask_etcd(settings)
+    for each in () if args.json else unchecked:
+        print(f"etcd.extra was not fully checked: {each}. Run this check on an instance.", file=sys.stderr)
+    if problems := (*reserved_names(settings), *flags):
+        return print_problems(SettingsError(problems), as_json=args.json)
     chosen = sum(source != "default" for source in settings.origins.values())
     if args.json:
-        print(json.dumps({"ok": True, "problems": []}, indent=2))
+        print(json.dumps({"ok": True, "problems": [], **({"unchecked": unchecked} if unchecked else {})}, indent=2))
     else:
         print(f"The settings are good: {chosen} given, {len(DECLARED) - chosen} left at their defaults.")
     return 0
+
+
+def _ask_etcd(settings: Settings) -> tuple[list[Problem], list[str]]:
+    """The flags of `[etcd] extra` that the installed etcd does not take, and what cannot be checked on this machine."""
+    extra, binary = dict(settings.etcd.extra), settings.etcd.binary
+    if not extra:
+        return [], []
+    from agent.model.cluster import minor_of
+    from agent.model.etcd_flags import Effect, fix_for
+    from agent.model.faults import Trouble
+    from agent.world.etcd_trial import try_flags
+    from agent.world.host import EtcdBinary
+
+    try:
+        version = EtcdBinary(binary).version()
+        verdicts = try_flags(binary, version, extra)
+    except Trouble as trouble:
+        return [], [str(trouble)]
+    problems = [
+        Problem(
+            "etcd.extra",
+            settings.origins["etcd.extra"],
+            f"{each.flag} = {json.dumps(extra[each.flag])}, which etcd {version} {each.effect} ({each.message})",
+            f"a flag that it takes; {fix_for(each.flag, extra, minor_of(version))}",
+        )
+        for each in verdicts
+        if each.effect is not Effect.NO_ACCESS
+    ]
+    return problems, [str(each) for each in verdicts if each.effect is Effect.NO_ACCESS]
 
 
 def config_show(args: argparse.Namespace) -> int:

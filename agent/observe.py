@@ -20,7 +20,7 @@ from agent.decide.standing_in import checks_the_others
 from agent.decide.upgrading import changes_the_version, wants_a_snapshot_first
 from agent.model.cluster import Answers, Membership, MemberStatus
 from agent.model.copying import replace
-from agent.model.disk import Data, Disk, EtcdRunning, Stage
+from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
 from agent.model.faults import Refused, Unavailable
 from agent.model.fleet import Fleet
 from agent.model.founders import instance_of
@@ -71,6 +71,7 @@ def observe(world: World, me: Me, memory: Memory, policy: Policy) -> Observation
         o = replace(o, survey=ask(world.host.survey), obstacle=ask(world.host.obstacle))
     elif may_be_the_last(o, memory):
         o = replace(o, survey=ask(world.host.survey))
+    o = _with_fitness(world, o, asks, memory)
     o = _with_snapshots(world, o, asks, memory)
     o = _with_upkeep(world, o, asks, policy)
     o = with_hold(world, o) if Ask.HOLD in asks else o
@@ -217,6 +218,18 @@ def _with_documents(world: World, o: Observation, memory: Memory) -> Observation
     if idle and not isinstance(o.head, Unknown) and o.me.instance in record.founders:
         o = replace(o, claim=ask(lambda: world.bucket.claim(record.generation, o.me.instance)))
     return o
+
+
+def _with_fitness(world: World, o: Observation, asks: frozenset[Ask], memory: Memory) -> Observation:
+    """Whether an etcd could start here and, while no quorum answers, which settings serving members have."""
+    new = isinstance(o.process, EtcdStopped) and isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
+    alone = isinstance(o.membership, Unknown) and (o.head is None or Ask.ASSEMBLY in asks or o.issued is None)
+    if (new or alone) and o.obstacle == NOT_ASKED:
+        o = replace(o, obstacle=ask(world.host.obstacle))
+    fleet = described(o.fleet) or memory.all_told
+    if not alone or fleet is None or world.agents is None:
+        return o
+    return replace(o, serving=world.agents.serving([each for each in fleet.own_up if each.id != o.me.instance]))
 
 
 def _with_snapshots(world: World, o: Observation, asks: frozenset[Ask], memory: Memory) -> Observation:

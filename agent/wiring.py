@@ -37,6 +37,8 @@ from agent.world.etcd_launch import EtcdSettings, ServerTls
 from agent.world.etcd_restore import can_bump_revisions, restore_tool
 from agent.world.host import InstanceHost
 from agent.world.imds import Imds, endpoint_from
+from agent.world.other_agents import HttpAgents
+from agent.world.proxies import imds_without_proxy
 from agent.world.retries import Retries
 from agent.world.root_volume import is_on_root_volume
 from agent.world.route53 import Route53
@@ -170,6 +172,7 @@ def wire(settings: Settings, counting: Counting | None = None, stop: threading.E
         dns=Route53(aws, settings.dns.zone_id) if settings.dns.zone_id else None,
         certificates=_certificates(settings, aws, me, chosen.certificate_names),
         targets=Elbv2(aws, me.instance, balanced) if balanced else None,
+        agents=HttpAgents(settings.http.listen.port, patient, chosen.patient_trouble_interval),
     )
     return Wired(aws, world, chosen, me, errands, store)
 
@@ -225,8 +228,8 @@ def aws_of(settings: Settings, region: str, counting: Counting, family: Family =
     `family` is that of the instance's address; where there is none, the routes alone decide how AWS is reached.
     """
     timing = settings.timing
-    os.environ.update(for_botocore(os.environ, routes(), family))
     clock, encryption = SystemClock(), settings.storage.encryption
+    os.environ.update(for_botocore(os.environ, routes(), family) | imds_without_proxy(os.environ))
     try:
         return Aws(
             region,

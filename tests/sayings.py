@@ -14,7 +14,13 @@ from pathlib import Path
 
 AGENT = Path(__file__).resolve().parents[1] / "agent"
 FILLED_IN = "…"
-OF_OBSTACLES = {"DISK": "DISK_FAILS", "FULL": "DISK_FULL", "PORT": "PORT_TAKEN", "BINARY": "WRONG_ETCD"}
+OF_OBSTACLES = {
+    "DISK": "DISK_FAILS",
+    "FULL": "DISK_FULL",
+    "PORT": "PORT_TAKEN",
+    "BINARY": "WRONG_ETCD",
+    "FLAGS": "UNFIT_FLAG",
+}
 COMMANDS = ("quarantine_cli", "questions", "recover_cli", "snapshot_cli", "upgrade_cli", "wiring")
 PASSED_ON = "kind"  # `problem.kind`: the words stand where the `Problem` is made
 LEVELS = frozenset({"warning", "error", "exception", "critical"})

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from agent.decide.agentless import NOTE, noted_in
+from agent.decide.initial_members import able_to_start, why_left_out
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import Blocker, CallHuman, CreateGeneration, Decision, Reason
 from agent.model.cluster import quorum_of, voter_target
@@ -55,9 +56,10 @@ def found_the_first_generation(s: Situation) -> Decision | None:
         return do(CallHuman(UNCOUNTED_HINT, Reason.UNCOUNTED_CAPACITY), why)
     if fleet.desired_capacity < 1:
         return wait(Blocker.IGNORANCE, "no Auto Scaling group says how many instances there should be")
-    present = present_now(s, fleet, s.o.reports)
+    reported = present_now(s, fleet, s.o.reports)
+    present = able_to_start(reported, None)
     if len(present) < _wanted(s, fleet):
-        return wait(Blocker.ASSEMBLY, _who_is_missing(fleet, present))
+        return wait(Blocker.ASSEMBLY, _who_is_missing(fleet, reported))
     if not isinstance(s.o.bucket, BucketSound):
         return wait(Blocker.IGNORANCE, f"the bucket has not yet been proven to honour preconditions: {s.o.bucket}")
     if isinstance(s.o.listening, Unknown):
@@ -96,7 +98,7 @@ def _wanted(s: Situation, fleet: Fleet) -> int:
 def _who_is_missing(fleet: Fleet, present: dict[Instance, Report]) -> str:
     missing = [instance.id for instance in fleet.own_up if instance not in present and not instance.leaving]
     names = f", waiting for {', '.join(missing)}" if missing else ""
-    return f"{len(present)} of {fleet.desired_capacity} instances have reported{names}"
+    return f"{len(present)} of {fleet.desired_capacity} instances have reported{names}{why_left_out(present, None)}"
 
 
 def _found(s: Situation, fleet: Fleet, present: dict[Instance, Report]) -> Decision:

@@ -15,6 +15,7 @@ from typing import assert_never
 from agent.decide import archiving
 from agent.decide.assembling import seat_at
 from agent.decide.case import Case, Life, life_of, silent
+from agent.decide.initial_members import left_out
 from agent.decide.loss import NotProven, lists_of
 from agent.decide.seeding import best_snapshot, best_survivor, bumps_between, holds_all_of, is_of_its_past
 from agent.model.cluster import quorum_of
@@ -248,6 +249,11 @@ def _founders(case: Case, without: frozenset[InstanceId]) -> dict[InstanceId, Pe
     }
     if not urls:
         return Refusal("no instance is up that could found the next generation: start some first")
+    candidates = {each.id for each in urls}
+    unable = left_out([each for each in case.fresh if each.instance in candidates], case.head)
+    urls = {each: url for each, url in urls.items() if each.id not in unable}
+    if not urls:
+        return Refusal(f"no instance can start etcd: {'; '.join(f'{name}: {why}' for name, why in unable.items())}")
     speaking = {each: url for each, url in urls.items() if each.id in reported}
     enough = len(speaking) >= max(1, min(len(urls), case.fleet.desired_capacity))
     founders = seat_at(case.fleet, speaking if enough else urls)

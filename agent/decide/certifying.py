@@ -21,6 +21,8 @@ from __future__ import annotations
 
 from datetime import timedelta
 
+from agent.decide.checking_settings import alert_on_a_difference
+from agent.decide.reporting import file_report
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import Blocker, CallHuman, CreateAuthority, Decision, IssueCertificates, Reason, ReloadEtcd
 from agent.model.certificates import TRY_AGAIN, Authorities, Issued
@@ -62,7 +64,15 @@ def _without_an_authority(s: Situation, issued: Issued | None) -> Decision | Non
         return None if _tried_lately(s, issued) else do(CreateAuthority(), "no generation and no authority: the first")
     if issued is not None:
         return None  # there is something to do yet: see `miss_the_authority`
-    return do(CallHuman(GONE, Reason.NO_AUTHORITY), "there is no certificate authority in Parameter Store")
+    if _only_leaves(s) or file_report(s) is not None:
+        return None  # a recovery waits for the report of every instance
+    gone = do(CallHuman(GONE, Reason.NO_AUTHORITY), "there is no certificate authority in Parameter Store")
+    return alert_on_a_difference(s) or gone
+
+
+def _only_leaves(s: Situation) -> bool:
+    """A terminating instance without data needs no certificates to complete its hook."""
+    return s.leaving and not s.holds_data
 
 
 def miss_the_authority(s: Situation) -> Decision | None:
@@ -110,9 +120,11 @@ def await_certificates(s: Situation) -> Decision | None:
     """
     if not s.policy.issues_certificates or s.running or isinstance(s.o.issued, Issued):
         return None
+    if _only_leaves(s):
+        return None
     trouble = next((each for each in (s.o.issued, s.o.authorities) if isinstance(each, Unknown)), None)
     said = "none were issued" if trouble is None or trouble == NOT_ASKED else str(trouble)
-    return wait(Blocker.CERTIFICATES, f"this instance has no certificates yet: {said}")
+    return alert_on_a_difference(s) or wait(Blocker.CERTIFICATES, f"this instance has no certificates yet: {said}")
 
 
 def reload_authorities(s: Situation) -> Decision | None:

@@ -5,9 +5,11 @@ it a case for Auto Scaling or for a human.
     after its start        while it is down)
     once                   -                                          -                    back off, start again
     twice or more          the disk is full, a port is taken, no      -                    name it to a human, and start
-                           etcd, an older etcd than the data's                             again now and then
+                           etcd, an older etcd than the data's,                            again now and then
+                           flags that etcd refuses
     twice or more          the disk fails or is read-only             a quorum without us  ask to be replaced
     twice or more          none; its files are damaged                a quorum without us  remove our own member
+    twice or more          none; raft says that its log lost entries  a quorum without us  remove our own member
     LOOP times or more     none; its files look sound                 a quorum without us  remove our own member
     as either of these     and HEALED_LATELY here already             a quorum without us  ask to be replaced
     twice or more          any of these, and we are leaving           a quorum without us  remove our own member
@@ -30,13 +32,14 @@ from __future__ import annotations
 
 from datetime import timedelta
 
+from agent.decide.checking_settings import REFUSED_FLAG
 from agent.decide.leaving import its_hook, the_hook_is_due
 from agent.decide.removing import quorum_survives_without
 from agent.decide.restarting import etcd_start_due_in
 from agent.decide.situation import Situation, do
 from agent.model.actions import AskToBeReplaced, CallHuman, CompleteHook, Decision, Reason, RemoveMember
 from agent.model.cluster import Member, Membership, MemberStatus, is_newer_minor
-from agent.model.disk import Obstacle, ObstacleKind, Stage
+from agent.model.disk import EtcdStopped, Obstacle, ObstacleKind, Stage
 from agent.model.generation import GenerationRecord
 from agent.model.known import Unknown
 from agent.model.members import Damaged
@@ -107,6 +110,7 @@ UNNAMED = CallHuman(
 )
 
 CALLS = {
+    ObstacleKind.FLAGS: REFUSED_FLAG,
     ObstacleKind.DISK: CallHuman("look at the kernel's log, and replace the instance or its volume", Reason.DISK_FAILS),
     ObstacleKind.FULL: CallHuman(
         "make room on the disk of etcd.data_root (quarantine/ may hold old data), or enlarge it", Reason.DISK_FULL
@@ -138,6 +142,8 @@ def _broken(s: Situation) -> str | None:
         return None
     if isinstance(s.o.survey, Damaged):
         return f"{down}, and its data is damaged ({s.o.survey.why})"
+    if isinstance(s.process, EtcdStopped) and s.process.lost_entries:
+        return f"{down}, and its disk was put back to an older copy (etcd: {s.process.message})"
     return f"{down}, and nothing else keeps it" if lives >= LOOP else None
 
 

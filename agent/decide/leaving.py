@@ -53,6 +53,7 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import datetime, timedelta
 
+from agent.decide.checking_settings import check_the_settings
 from agent.decide.draining import SHORT
 from agent.decide.holding import hold_on
 from agent.decide.promoting import has_its_voters, voters_wanted
@@ -158,6 +159,8 @@ def _why_it_is_not_in(s: Situation) -> str | None:
     hold, since = hold_on(s.o, s.memory), s.memory.unsettled_since
     if hold is not None:
         return f"{hold}"
+    if check_the_settings(s) is not None:
+        return "its settings do not fit"  # a hook that times out with CONTINUE would have a member terminated
     if isinstance(s.o.membership, Unknown):
         return "no quorum answers" if since is None or s.o.now - since < LONG_RECOVERY else None
     if not s.running and _learners_before(s, s.o.membership) and arrive(s) is None:

@@ -267,7 +267,8 @@ def _cannot_run(entry: Member, o: Observation, memory: Memory) -> bool:
     silent = not isinstance(o.answers.of.get(entry.id), MemberStatus)
     lives = memory.etcd_short_lives if _is_told_to_go(o) else memory.etcd_unexplained
     leaves = _is_told_to_go(o)
-    for_its_data = o.obstacle is None and (lives >= 8 or isinstance(o.survey, Damaged))
+    put_back = isinstance(o.process, EtcdStopped) and "is out of range [lastIndex(" in o.process.message
+    for_its_data = o.obstacle is None and (lives >= 8 or isinstance(o.survey, Damaged) or put_back)
     return mine and silent and isinstance(o.process, EtcdStopped) and lives >= 2 and (leaves or for_its_data)
 
 

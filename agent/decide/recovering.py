@@ -24,6 +24,7 @@ from datetime import timedelta
 
 from agent.decide import archiving
 from agent.decide.assembling import new_record, present_now, seat
+from agent.decide.initial_members import able_to_start, why_left_out
 from agent.decide.leaving import its_hook, the_hook_is_due
 from agent.decide.loss import Lost, NotProven, judge_loss
 from agent.decide.seeding import best_snapshot, best_survivor, bumps_between, holds_all_of
@@ -274,11 +275,13 @@ def _create(
     assert not isinstance(s.o.reports, Unknown)
     reported = present_now(s, s.o.fleet, s.o.reports)
     present = {each: said for each, said in reported.items() if not is_newer_minor(of_etcd, said.etcd_version)}
-    founders = seat(s.o.fleet, present)
+    founders = seat(s.o.fleet, able_to_start(present, record))
     if founders is None:
         return wait(Blocker.ADDRESS, "two founders of the next generation report the same peer URL")
     if not founders and the_hook_is_due(s):
         return do(CompleteHook(its_hook(s)), f"{why}: whoever comes next does not need this disk")
+    if not founders and present:
+        return wait(Blocker.ASSEMBLY, f"no instance can start the next generation{why_left_out(present, record)}")
     if not founders:
         return wait(Blocker.ASSEMBLY, "nobody is there to found the next generation: those who are up are leaving")
     if not isinstance(s.o.bucket, BucketSound):

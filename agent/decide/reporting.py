@@ -13,13 +13,23 @@ from dataclasses import replace
 from agent.decide.situation import Situation, do
 from agent.model.actions import Decision, FileReport
 from agent.model.cluster import MemberStatus
-from agent.model.disk import Data, Stage
+from agent.model.disk import Data, Obstacle, ObstacleKind, Stage
 from agent.model.generation import FIRST, Claim, FiledReport, GenerationRecord, Holding, Report, Seat, Sight
 from agent.model.ids import GenerationNumber, MemberId
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.members import Damaged, LogPosition, MemberEntry, Survey
+from agent.model.shared_settings import SharedSettings
+from agent.model.versions import CORRUPTING_VERSIONS
 
 Entries = tuple[MemberEntry, ...]
+
+CANNOT_START = {
+    ObstacleKind.DISK: "its disk fails",
+    ObstacleKind.FULL: "its disk is full",
+    ObstacleKind.PORT: "a port of its etcd is taken",
+    ObstacleKind.BINARY: "it has no etcd",
+    ObstacleKind.FLAGS: "its etcd refuses the settings",
+}
 
 
 def file_report(s: Situation) -> Decision | None:
@@ -73,17 +83,30 @@ def _before_the_first(s: Situation) -> Report:
     """
     data = Holding.INTACT if s.holds_data else Holding.NONE
     generation = None if s.identity is None else s.identity.generation
-    return Report(s.me.instance, s.me.peer_url, s.me.boot_id, data, generation, sight=Sight.UNTOLD)
+    return replace(_of_this_instance(s, data), generation=generation, sight=Sight.UNTOLD)
+
+
+def _of_this_instance(s: Situation, data: Holding) -> Report:
+    """The part of every report by which initial members are chosen."""
+    (tls_mode,) = SharedSettings.of(s.policy).tls_modes
+    report = Report(s.me.instance, s.me.peer_url, s.me.boot_id, data)
+    return replace(report, tls_mode=tls_mode, client_port=s.policy.client_port, cannot_start=_cannot_start(s))
+
+
+def _cannot_start(s: Situation) -> str:
+    """In words that do not change from round to round."""
+    if s.policy.issues_certificates and s.o.issued is None:
+        return "it has no certificates"
+    if isinstance(s.o.etcd_version, str) and s.o.etcd_version in CORRUPTING_VERSIONS:
+        return f"etcd {s.o.etcd_version} must not be used"
+    return CANNOT_START[s.o.obstacle.kind] if isinstance(s.o.obstacle, Obstacle) else ""
 
 
 def _about(s: Situation, record: GenerationRecord) -> Report:
     identity, local, survey = s.identity, s.o.local, s.o.survey
     data = _holding(s, record)
-    nothing = Report(
-        s.me.instance,
-        s.me.peer_url,
-        s.me.boot_id,
-        data,
+    nothing = replace(
+        _of_this_instance(s, data),
         member_id=identity.member_id if identity and identity.generation == record.generation else None,
         seat=_seat(s, record) if data is Holding.NONE else Seat.NONE,
         sight=_sight(s),

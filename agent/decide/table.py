@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from agent.decide import (
     assembling,
     certifying,
+    checking_settings,
     contradicting,
     copied_disk,
     draining,
@@ -97,6 +98,7 @@ RULES: tuple[Rule, ...] = (
     Rule("replace-root", replacing.let_the_root_volume_go),
     Rule("leave", leaving.leave),
     Rule("step-aside", leaving.step_aside),
+    Rule("check-settings", checking_settings.check_the_settings),
     Rule("arrive", leaving.arrive),
     Rule("reload-authorities", certifying.reload_authorities),
     Rule("promote-myself", promoting.promote_myself),

@@ -72,7 +72,9 @@ def _versions(settings: Settings, seen: installation.Installation) -> Iterator[F
     wants_bump = settings.snapshots.bump_revision > 0
     installed = looking_at_versions.versions(settings.etcd.binary, wants_bump=wants_bump)
     yield from versions.judge(installed)
-    yield from versions.judge_flags(installed.etcd, dict(settings.etcd.extra))
+    if extra := dict(settings.etcd.extra):
+        verdicts = looking_at_versions.flags(settings.etcd.binary, installed.etcd, extra)
+        yield from versions.judge_flags(installed.etcd, extra, verdicts)
 
 
 def _installed(settings: Settings, seen: installation.Installation) -> Iterator[Finding]:

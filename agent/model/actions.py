@@ -71,6 +71,7 @@ class Reason(StrEnum):
     PORT_TAKEN = "port-taken"  # one of etcd's
     WRONG_ETCD = "wrong-etcd"  # none, or an older one than the data needs
     NO_AUTHORITY = "no-authority"  # tls.mode = "ca", and none in Parameter Store although the cluster was founded
+    SETTINGS_DIFFER = "settings-differ"  # the cluster has another name, TLS mode or client port than this instance
     UNNAMED_DATA = "unnamed-data"  # damaged before etcd told which member it is
     UNFIT_INSTANCE = "unfit-instance"  # no member lives here for long
     DOWNGRADE = "downgrade"  # an older etcd than the cluster's version

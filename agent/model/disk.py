@@ -78,6 +78,12 @@ class EtcdStopped:
     """No etcd process of ours. `exit_code` where somebody saw it end (etcd exits 0 when it was removed)."""
 
     exit_code: int | None = None
+    message: str = ""  # etcd's own fatal message, if it is known
+
+    @property
+    def lost_entries(self) -> bool:
+        """Raft ended it because its log lacks entries that it once acknowledged: the disk is an older copy."""
+        return "tocommit(" in self.message and "is out of range" in self.message
 
 
 EtcdProcess = EtcdRunning | EtcdStopped
@@ -90,6 +96,7 @@ class ObstacleKind(StrEnum):
     FULL = "full"
     PORT = "port"  # somebody else listens on one of etcd's
     BINARY = "binary"  # none, or not one for this data
+    FLAGS = "flags"  # etcd refuses `[etcd] extra` or the files of `[tls]`
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from enum import StrEnum
 
 from agent.model.versions import Minor, dotted
 
@@ -70,6 +71,38 @@ class UnfitFlag:
 
     def __str__(self) -> str:
         return f"etcd {dotted(self.line)} {'refuses' if self.refused else 'ignores'} {self.flag} in [etcd] extra"
+
+
+class Effect(StrEnum):
+    """What a flag did to a trial start of the installed etcd."""
+
+    REFUSED = "refuses"
+    IGNORED = "ignores"
+    NO_ACCESS = "cannot open a file for"  # it may succeed as another user, or in etcd's own unit
+
+
+@dataclass(frozen=True, slots=True)
+class FlagVerdict:
+    """A flag that the installed etcd did not take in a trial (`agent.world.etcd_trial`), with etcd's own message."""
+
+    flag: str
+    effect: Effect
+    message: str
+
+    def __str__(self) -> str:
+        return f"etcd {self.effect} {self.flag}: {self.message}"
+
+
+def is_for_another_line(flag: str, extra: Mapping[str, str], line: Minor) -> bool:
+    """Whether ignoring this flag loses nothing: its form for this line is set, too, or it turns off what is gone."""
+    known = flag in V2_API or flag in RENAMED_IN_3_6 or _is_replaced(flag, extra)
+    return known and flag not in dict(_ignored(extra, line))
+
+
+def fix_for(flag: str, extra: Mapping[str, str], line: Minor | None) -> str:
+    """What to do about a flag that etcd does not take."""
+    known = () if line is None else unfit_flags(extra, line)
+    return next((each.fix for each in known if each.flag == flag), "correct or remove it: see `etcd --help`")
 
 
 def unfit_flags(extra: Mapping[str, str], line: Minor) -> tuple[UnfitFlag, ...]:

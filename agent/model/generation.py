@@ -211,6 +211,9 @@ class Report:
     trouble: str = ""  # what is wrong with its data, or why it cannot be rescued from here
     etcd_version: str = ""  # of the installed one: who cannot read a seed is no founder; "" as long as it is unknown
     location: Location | None = None  # only in reports under `FOREIGN`
+    tls_mode: str = ""  # released agents report neither this nor the next two
+    client_port: int | None = None
+    cannot_start: str = ""  # why no etcd can start on this instance
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "trouble", clipped(self.trouble))  # here, so that it equals what is read back
@@ -236,6 +239,9 @@ class Report:
             **location_field(self.location),
             trouble=self.trouble,
             etcd_version=self.etcd_version,
+            tls_mode=self.tls_mode,
+            client_port=self.client_port,
+            cannot_start=self.cannot_start,
         )
 
     @classmethod
@@ -260,6 +266,9 @@ class Report:
             restart_members=_entries(doc, "restart_members"),
             trouble=doc.text("trouble"),
             etcd_version=doc.text("etcd_version") if doc.has("etcd_version") else "",
+            tls_mode=doc.text("tls_mode") if doc.has("tls_mode") else "",
+            client_port=None if doc.lacks("client_port") else doc.integer("client_port"),
+            cannot_start=doc.text("cannot_start") if doc.has("cannot_start") else "",
         )
 
 

@@ -22,6 +22,7 @@ from agent.model.known import NOT_ASKED, Ignorance, Unknown
 from agent.model.lifecycle import IN_THE_POOL, course_of
 from agent.model.location import Location
 from agent.model.members import Damaged, MemberEntry, Survey
+from agent.model.shared_settings import ServingMember
 from agent.model.snapshot import DrillRecord, Listed, Manifest
 from agent.model.spot import SpotNotice
 from agent.model.targets import TargetGroup
@@ -88,6 +89,7 @@ class Observation:
     manifest: Manifest | Unknown | None = NOT_ASKED  # of the newest snapshot that the head could be restored from
     survey: Survey | Damaged | Unknown = NOT_ASKED  # of our own data directory
     obstacle: Obstacle | Unknown | None = NOT_ASKED  # what would keep any etcd from running here; None: nothing
+    serving: tuple[ServingMember, ...] | Unknown = NOT_ASKED  # by their agents, while no quorum answers this one
     own_list: tuple[MemberEntry, ...] | Unknown = NOT_ASKED  # what our own etcd has applied, without a quorum
     leader_seen: bool | Unknown = NOT_ASKED  # by our own etcd or, without one, by any member that answers
     alarms: tuple[Alarm, ...] | Unknown = NOT_ASKED

@@ -17,7 +17,7 @@ from agent.model.certificates import Authorities, Issued
 from agent.model.cluster import Alarm, Membership, MemberStatus
 from agent.model.disk import Disk, EtcdProcess, Identity, Obstacle
 from agent.model.dns import RecordSet, RecordType
-from agent.model.fleet import Fleet, Transition
+from agent.model.fleet import Fleet, Instance, Transition
 from agent.model.generation import Claim, Exclusion, FiledReport, Formed, GenerationRecord, Report
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
@@ -25,6 +25,7 @@ from agent.model.known import Unknown
 from agent.model.location import Location
 from agent.model.members import Damaged, MemberEntry, Survey
 from agent.model.observation import BucketVerdict, Me
+from agent.model.shared_settings import ServingMember
 from agent.model.snapshot import DrillRecord, Listed, Manifest, SnapshotName
 from agent.model.spot import SpotNotice
 from agent.model.targets import TargetGroup
@@ -268,7 +269,7 @@ class Host(Protocol):
         ...
 
     def obstacle(self) -> Obstacle | None:
-        """What would keep any etcd from running here, whatever its data is; asked while none runs.
+        """What would keep any etcd from running here, whatever its data is. While one runs: only refused flags.
 
         None: a small file could be written and synced, etcd's ports are free, and there is an etcd.
         """
@@ -352,6 +353,14 @@ class Workshop(Protocol):
         ...
 
 
+class OtherAgents(Protocol):
+    """The agents of other instances."""
+
+    def serving(self, instances: Sequence[Instance]) -> tuple[ServingMember, ...]:
+        """Those that lately said that they serve. An instance that is not listed may serve, too."""
+        ...
+
+
 @dataclass(frozen=True, slots=True)
 class World:
     """All doors of one agent."""
@@ -366,3 +375,4 @@ class World:
     dns: Dns | None = None  # None: the operator wants nothing published
     certificates: Certificates | None = None  # None: others issue them, or there are none
     targets: TargetGroups | None = None  # None: the operator names no target groups
+    agents: OtherAgents | None = None  # None: they are not asked

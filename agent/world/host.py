@@ -12,19 +12,19 @@ from datetime import timedelta
 from pathlib import Path
 
 from agent.model.actions import Launch
-from agent.model.disk import Disk, EtcdProcess, EtcdRunning, Identity, Obstacle
+from agent.model.disk import Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, Obstacle
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import Nonce, PeerUrl
 from agent.model.known import Ignorance
 from agent.model.members import Damaged, Survey
-from agent.world import durable, etcd_bolt, version_note
+from agent.world import durable, etcd_bolt, etcd_exit, version_note
 from agent.world.disk import DataRoot
 from agent.world.etcd_damage import Damage
 from agent.world.etcd_launch import EtcdSettings, etcd_environment
 from agent.world.etcd_restore import can_bump_revisions, restore_tool
 from agent.world.etcd_survey import SegmentMemory, survey
 from agent.world.etcd_v2_requests import v2_requests_to_replay
-from agent.world.obstacles import is_in_use, obstacle
+from agent.world.obstacles import FlagTrials, is_in_use, obstacle
 from agent.world.supervisor import Supervisor
 
 VERSION = re.compile(r"^etcd Version: (\S+)", re.MULTILINE)
@@ -49,6 +49,7 @@ class InstanceHost:
         self._stop_timeout = stop_timeout
         self._binary = binary
         self._segments = SegmentMemory()
+        self._flags = FlagTrials(binary, settings)
         self._bumps: tuple[object, bool] | None = None
         self.etcd_version: Callable[[], str] = EtcdBinary(binary).version
 
@@ -82,9 +83,11 @@ class InstanceHost:
         return v2_requests_in(self._disk.data)
 
     def obstacle(self) -> Obstacle | None:
-        etcd = self._settings
+        etcd, state = self._settings, self._supervisor.state()
         ports = (etcd.client_port, etcd.peer_port, etcd.metrics_port)
-        return obstacle(self._disk.root, etcd.private_ip, ports, self.etcd_version)
+        idle = isinstance(state, EtcdStopped) and self._disk.root.exists()  # the first identity creates it
+        found = obstacle(self._disk.root, etcd.private_ip, ports, self.etcd_version) if idle else None
+        return found or self._flags.obstacle(self.etcd_version(), has_failed=_has_failed(state))
 
     def can_bump_revisions(self) -> bool:
         """Asked of the tool once, and again when another was installed."""
@@ -107,17 +110,30 @@ class InstanceHost:
 
     def process(self) -> EtcdProcess:
         state = self._supervisor.state()
-        return replace(state, peer_urls=_told_to_listen_at(state.pid)) if isinstance(state, EtcdRunning) else state
+        if isinstance(state, EtcdRunning):
+            return replace(state, peer_urls=_told_to_listen_at(state.pid))
+        message = etcd_exit.fatal_message(self._disk.root / etcd_exit.COPY) if _has_failed(state) else ""
+        return replace(state, message=message)
 
     def start(self, launch: Launch) -> None:
         etcd = self._settings
         own = (etcd.client_port, etcd.metrics_port)
         if launch.known_at is not None and is_in_use(etcd.private_ip, launch.known_at, own):
             launch = replace(launch, known_at=None)  # a member that nobody finds is better than one that cannot start
-        self._supervisor.start(etcd_environment(launch, etcd, self.etcd_version()))
+        version, root = self.etcd_version(), self._disk.root
+        environment = etcd_environment(launch, etcd, version)
+        retries = _has_failed(self._supervisor.state())
+        etcd_exit.discard_the_copy(root)
+        self._flags.forget()
+        self._supervisor.start(etcd_exit.with_a_copy(environment, root, version) if retries else environment)
 
     def stop(self) -> None:
         self._supervisor.stop(self._stop_timeout)
+
+
+def _has_failed(state: EtcdProcess) -> bool:
+    """etcd exits 1 after a fatal message and 2 after a panic."""
+    return isinstance(state, EtcdStopped) and state.exit_code in (1, 2)
 
 
 def v2_requests_in(data: Path) -> int:

@@ -11,15 +11,23 @@ import os
 import socket
 from collections.abc import Callable, Sequence
 from pathlib import Path
+from time import perf_counter
 from urllib.parse import urlsplit
 
 from agent.model.disk import Obstacle, ObstacleKind
-from agent.model.faults import Refused
+from agent.model.etcd_flags import Effect
+from agent.model.faults import Refused, Unavailable
 from agent.model.ids import PeerUrl
+from agent.model.known import Unknown
 from agent.world import durable
+from agent.world.etcd_launch import EtcdSettings
+from agent.world.etcd_trial import try_flags
 
 LEAST_FREE_BYTES = 96 << 20
 """etcd allocates its write-ahead log in segments of 64 MB ahead of time, and needs some for its database."""
+
+TRIAL_AGAIN_SECONDS = 60
+"""After a trial that found an obstacle, or failed."""
 
 FULL = frozenset({errno.ENOSPC, errno.EDQUOT})
 FAILING = frozenset({errno.EIO, errno.EROFS, errno.ENXIO, errno.ENODEV})
@@ -34,13 +42,48 @@ def obstacle(root: Path, address: str, ports: Sequence[int], etcd_version: Calla
     return _of_the_disk(root) or _of_the_ports(address, ports)
 
 
+class FlagTrials:
+    """Finds flags that keep etcd from starting. A trial starts an etcd, so its result is kept."""
+
+    def __init__(self, binary: str, settings: EtcdSettings) -> None:
+        self._binary = binary
+        self._settings = settings
+        self._tried: tuple[str, bool] | None = None
+        self._found: Obstacle | Unknown | None = None
+        self._at = 0.0
+
+    def forget(self) -> None:
+        """At each start of etcd: a file that a flag names may have changed."""
+        self._tried = None
+
+    def obstacle(self, version: str, *, has_failed: bool) -> Obstacle | None:
+        """Files count only after the real etcd has failed: its unit may have access that the agent's has not."""
+        stale = self._found is not None and perf_counter() - self._at >= TRIAL_AGAIN_SECONDS
+        if stale or self._tried != (version, has_failed):
+            self._found = self._try(version, has_failed=has_failed)
+            self._tried, self._at = (version, has_failed), perf_counter()
+        if isinstance(self._found, Unknown):
+            raise Unavailable(self._found.why, self._found.detail)
+        return self._found
+
+    def _try(self, version: str, *, has_failed: bool) -> Obstacle | Unknown | None:
+        fatal = (Effect.REFUSED, Effect.NO_ACCESS) if has_failed else (Effect.REFUSED,)
+        tls = self._settings.tls if has_failed else None
+        try:
+            verdicts = try_flags(self._binary, version, dict(self._settings.extra), tls)
+        except (Unavailable, Refused) as trouble:
+            return trouble.unknown
+        said = "; ".join(str(each) for each in verdicts if each.effect in fatal)
+        return Obstacle(ObstacleKind.FLAGS, f"the settings do not fit: {said}") if said else None
+
+
 def _of_the_disk(root: Path) -> Obstacle | None:
     """By writing a little, as durably as etcd does."""
     doing, probe = f"writing to {root}", root / ".probe"
     try:
         probe.write_bytes(bytes(4096))
         durable.sync_any(probe)
-        probe.unlink()
+        probe.unlink(missing_ok=True)  # `plan` may look at the same time
         found = os.statvfs(root)
     except OSError as error:
         why = f"{doing}: {durable.explained(error)}"

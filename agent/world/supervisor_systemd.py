@@ -82,9 +82,16 @@ class SystemdSupervisor:
         told = {**environment, BINARY: self._binary}  # which etcd the unit runs
         durable.write(self._environment_file, environment_file(told), mode=0o600)
         self._ask("reset-failed", self._unit)  # or a few failures in a row would be held against it
+        before = self._ended_at()
         self._ask("start", "--no-block", self._unit)
-        if not self._wait(START_TIMEOUT, lambda state: isinstance(state, EtcdRunning)):
+        # an etcd that refuses its flags or its data may end between two looks
+        if not self._wait(START_TIMEOUT, lambda state: isinstance(state, EtcdRunning) or self._ended_at() > before):
             raise Unavailable(Ignorance.TIMEOUT, f"{self._unit} was asked to start, and does not run: see journalctl")
+
+    def _ended_at(self) -> int:
+        """When etcd last ended, in microseconds since the boot; 0 if systemd knows of no run."""
+        shown = self._show().get("ExecMainExitTimestampMonotonic", "")
+        return int(shown) if shown.isdecimal() else 0
 
     def stop(self, timeout: timedelta) -> None:
         """systemd sends SIGTERM, and SIGKILL after the unit's TimeoutStopSec=, which `timeout` should exceed."""

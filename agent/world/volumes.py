@@ -21,6 +21,7 @@ from agent.model.volumes import Launch, Volume
 from agent.world.aws import Aws
 from agent.world.aws_errors import Asked
 from agent.world.imds import Imds, endpoint_from
+from agent.world.proxies import imds_without_proxy
 from agent.world.routes import for_botocore, routes
 
 BOOTS = Path("/var/lib/etcd-data-volume/boots")
@@ -40,7 +41,7 @@ def attached_here(volume_id: str, boots: Path) -> Attached:
     """`attached` to the instance that this process runs on."""
     imds = Imds(endpoint_from(os.environ))
     me = imds.me()
-    os.environ.update(for_botocore(os.environ, routes(), family_of(me.private_ip)))
+    os.environ.update(for_botocore(os.environ, routes(), family_of(me.private_ip)) | imds_without_proxy(os.environ))
     return attached(Aws(os.environ.get("AWS_REGION") or imds.region()), me, volume_id, boots)
 
 

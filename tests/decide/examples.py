@@ -193,7 +193,8 @@ def filed(
     name: InstanceId, data: str = "none", age_seconds: float = 1.0, generation: GenerationNumber | None = None
 ) -> FiledReport:
     """Where there is no record: before the first generation, or after it was lost."""
-    return FiledReport(Report(name, peer(name), "boot-1", Holding(data), generation, sight=Sight.UNTOLD), age_seconds)
+    report = Report(name, peer(name), "boot-1", Holding(data), generation, sight=Sight.UNTOLD)
+    return FiledReport(replace(report, tls_mode="off", client_port=2379), age_seconds)
 
 
 def entry(name: InstanceId, *, is_learner: bool = False) -> MemberEntry:
@@ -204,7 +205,7 @@ def entry(name: InstanceId, *, is_learner: bool = False) -> MemberEntry:
 def nothing(name: InstanceId, **changes: Any) -> Report:
     """What an agent with an empty disk reports of a generation that has been leaderless for a minute."""
     report = Report(name, peer(name), "boot-1", Holding.NONE, leaderless_since=A_MINUTE_AGO, etcd_version="3.5.30")
-    return replace(report, **changes)
+    return replace(report, **{"tls_mode": "off", "client_port": 2379, **changes})
 
 
 def holding(name: InstanceId, *others: InstanceId, **changes: Any) -> Report:

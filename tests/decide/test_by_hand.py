@@ -213,6 +213,13 @@ def test_whoever_leaves_or_has_no_address_founds_nothing() -> None:
     assert set(drafted(case).founders) == {B}
 
 
+def test_an_instance_that_cannot_start_is_no_initial_member() -> None:
+    full = nothing(D, cannot_start="its disk is full")
+    case = seeing(full, nothing(E), within=fleet(instance(D), instance(E)))
+    assert set(drafted(case).founders) == {E}
+    assert f"{D}: its disk is full" in refused(case, LATEST, E)
+
+
 def test_without_reports_founders_are_found_by_their_addresses() -> None:
     case = seeing(within=fleet(instance(A), instance(B), instance(C)), head=None)
     assert drafted(case).founders == {each: peer(each) for each in (A, B, C)}

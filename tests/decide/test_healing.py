@@ -22,7 +22,7 @@ from agent.model.actions import (
     Wait,
 )
 from agent.model.cluster import Answers
-from agent.model.disk import BROKEN, Data, Disk, EtcdRunning, Obstacle, ObstacleKind, Stage
+from agent.model.disk import BROKEN, Data, Disk, EtcdRunning, EtcdStopped, Obstacle, ObstacleKind, Stage
 from agent.model.fleet import Transition
 from agent.model.known import Unknown
 from agent.model.spot import SpotAction, SpotNotice
@@ -74,6 +74,24 @@ class TestHealing:
     def test_data_that_looks_sound_has_more_tries(self) -> None:
         assert a_broken_member(lives=LOOP - 1, damaged=False).action == Wait(Blocker.BACKOFF)
         assert a_broken_member(lives=LOOP, damaged=False).action == REMOVE_B
+
+    def test_a_disk_that_was_put_back_is_given_up_on_etcds_message(self) -> None:
+        panic = EtcdStopped(2, "tocommit(52) is out of range [lastIndex(9)]. Was the raft log corrupted?")
+        example = a_broken_member(damaged=False).seeing(process=panic)
+        assert example.action == REMOVE_B
+        for doubt in (
+            example.seeing(process=EtcdStopped(2, "panic: runtime error: index out of range")),
+            example.seeing(answers=answers(A, silent=(B, C))),
+            example.seeing(answers=answers(A, B, C)),
+            example.seeing(obstacle=TIMEOUT),
+        ):
+            assert doubt.decided.action != REMOVE_B
+            assert doubt.objections_to(REMOVE_B)
+
+    def test_refused_flags_say_nothing_against_the_data(self) -> None:
+        example = a_broken_member(lives=LOOP, damaged=False).seeing(obstacle=Obstacle(ObstacleKind.FLAGS, "10MB"))
+        assert isinstance(example.action, CallHuman)
+        assert example.decided.because == "10MB"
 
     def test_then_it_is_fenced_set_aside_by_its_name_and_joins_anew(self) -> None:
         removed = a_broken_member().seeing(membership=membership(voter(A), voter(C)), answers=answers(A, C))

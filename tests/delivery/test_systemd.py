@@ -284,6 +284,40 @@ def test_etcd_that_dies_is_started_again_by_the_agent(machine: Booted) -> None:
     wait_until(lambda: pid(machine, ETCD) not in (0, etcd) and serves(machine), 90, "another etcd")
 
 
+def test_a_proxy_in_systemds_environment_does_not_reach_etcd(machine: Booted) -> None:
+    etcd = pid(machine, ETCD)
+    machine.run("systemctl", "set-environment", "HTTP_PROXY=http://proxy.test", "INHERITED=yes")
+    try:
+        machine.run("systemctl", "stop", ETCD)
+        wait_until(lambda: pid(machine, ETCD) not in (0, etcd) and serves(machine), 90, "another etcd")
+    finally:
+        machine.run("systemctl", "unset-environment", "HTTP_PROXY", "INHERITED")
+    environment = machine.run("cat", f"/proc/{pid(machine, ETCD)}/environ").stdout
+    assert "INHERITED=yes" in environment
+    assert "proxy.test" not in environment
+
+
+def test_the_confined_agent_learns_why_etcd_ends(machine: Booted) -> None:
+    """By a trial of the flags, and from the copy of etcd's log. The journal keeps the message, too."""
+    settings, message = machine.root / "etc/etcd-asg-agent/config.toml", "unexpected TLS cipher suite"
+    good = settings.read_text()
+    settings.write_text(f'{good}\n[etcd.extra]\ncipher-suites = "strong"\n')
+
+    def knows() -> bool:
+        status = json.loads(machine.run("etcd-asg-agent", "status", "--json", check=False).stdout or "{}")
+        process = status.get("observation", {}).get("process", {})
+        return message in process.get("message", "") and message in status["decision"]["because"]
+
+    try:
+        machine.run("systemctl", "restart", AGENT)
+        machine.run("systemctl", "stop", ETCD)
+        wait_until(knows, 90, "etcd's message in the agent's status")
+        assert message in str(machine.journal(f"--unit={ETCD}", "--lines=20"))
+    finally:
+        settings.write_text(good)
+        machine.run("systemctl", "restart", AGENT)
+
+
 def test_a_stuck_loop_is_ended_by_the_watchdog(machine: Booted) -> None:
     """A read of the disk that never returns. Other threads run on, and a timer would go on feeding the watchdog."""
     before, etcd = restarts(machine), pid(machine, ETCD)

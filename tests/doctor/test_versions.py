@@ -8,6 +8,7 @@ import pytest
 
 from agent.doctor.finding import Finding, Level
 from agent.doctor.judging.versions import Installed, judge, judge_flags
+from agent.model.etcd_flags import Effect, FlagVerdict
 from agent.model.known import Ignorance, Unknown
 
 GOOD = Installed("3.6.18", "/usr/local/bin/etcdutl", "3.6.18", bumps=True, wants_bump=True)
@@ -70,7 +71,10 @@ def test_the_advice_stays_within_the_line(version: str, line: str) -> None:
 
 
 def test_a_refused_flag_fails_and_an_ignored_one_warns() -> None:
-    extra = {"v2-deprecation": "not-yet", "experimental-memory-mlock": "true"}
-    assert [each.level for each in judge_flags("3.7.5", extra)] == [Level.FAILURE, Level.WARNING]
-    assert not list(judge_flags("3.5.37", extra))
-    assert not list(judge_flags(Unknown(Ignorance.OURS, "there is no etcd"), extra))
+    extra = {"experimental-memory-mlock": "true"}
+    verdicts = tuple(FlagVerdict("experimental-memory-mlock", each, "etcd's message") for each in Effect)
+    findings = list(judge_flags("3.7.5", extra, verdicts))
+    assert [each.level for each in findings] == [Level.FAILURE, Level.WARNING, Level.WARNING]
+    assert "rename it to memory-mlock" in findings[1].fix
+    missing = Unknown(Ignorance.OURS, "there is no etcd")
+    assert [each.level for each in judge_flags(missing, extra, missing)] == [Level.UNKNOWN]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model.etcd_flags import unfit_flags
+from agent.model.etcd_flags import Effect, FlagVerdict, fix_for, is_for_another_line, unfit_flags
 from agent.model.versions import LINES
 
 CASES = [
@@ -43,3 +43,17 @@ def test_what_each_line_does(extra: dict[str, str], expected: str) -> None:
 def test_the_fix_names_the_replacement(flag: str, fix: str) -> None:
     (unfit,) = unfit_flags({flag: "true"}, (3, 7))
     assert unfit.fix.startswith(fix)
+
+
+def test_an_ignored_flag_is_no_mistake_beside_its_other_form() -> None:
+    both = {"memory-mlock": "true", "experimental-memory-mlock": "true"}
+    assert is_for_another_line("memory-mlock", both, (3, 5))
+    assert is_for_another_line("experimental-memory-mlock", both, (3, 7))
+    assert not is_for_another_line("memory-mlock", {"memory-mlock": "true"}, (3, 5))
+    assert not is_for_another_line("mlock", {"mlock": "true"}, (3, 5))
+
+
+def test_a_verdict_has_etcds_message_and_the_tables_fix() -> None:
+    assert str(FlagVerdict("cors", Effect.REFUSED, "invalid value")) == "etcd refuses cors: invalid value"
+    assert fix_for("memory-mlock", {"memory-mlock": "true"}, (3, 5)) == "rename it to experimental-memory-mlock"
+    assert "etcd --help" in fix_for("cors", {"cors": "%"}, None)

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from agent.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.model.cluster import minor_of
-from agent.model.etcd_flags import unfit_flags
+from agent.model.etcd_flags import Effect, FlagVerdict, fix_for
 from agent.model.known import Ignorance, Unknown
 from agent.model.versions import LINES, Number, advice_on, never_use, number_of, what_to_install
 
@@ -56,14 +56,22 @@ def judge(installed: Installed) -> Iterator[Finding]:
     yield from _tool(installed)
 
 
-def judge_flags(version: str | Unknown, extra: Mapping[str, str]) -> Iterator[Finding]:
-    """One finding for each flag of `[etcd] extra` that the installed etcd refuses or ignores."""
-    line = minor_of(version) if isinstance(version, str) else None
-    for each in () if line is None else unfit_flags(extra, line):
-        if each.refused:
-            yield failure("etcd-flags", str(each), "etcd does not start", each.fix)
+def judge_flags(
+    version: str | Unknown, extra: Mapping[str, str], verdicts: tuple[FlagVerdict, ...] | Unknown
+) -> Iterator[Finding]:
+    """One finding for each flag of `[etcd] extra` that the installed etcd did not take in a trial."""
+    check = "etcd-flags"
+    if isinstance(verdicts, Unknown):
+        yield unknown(check, verdicts, "[etcd] extra was not checked", "run `config check` where etcd can start")
+        return
+    for each in verdicts:
+        fix = fix_for(each.flag, extra, minor_of(str(version)))
+        if each.effect is Effect.REFUSED:
+            yield failure(check, str(each), "etcd does not start", fix)
+        elif each.effect is Effect.IGNORED:
+            yield warning(check, str(each), "the setting has no effect", fix)
         else:
-            yield warning("etcd-flags", str(each), "the setting has no effect", each.fix)
+            yield warning(check, str(each), "etcd does not start unless its own unit can open that file", fix)
 
 
 def _etcd(version: str | Unknown) -> Iterator[Finding]:

@@ -1,18 +1,21 @@
-"""Asks etcd and the tool beside it for their versions."""
+"""Asks etcd and the tool beside it for their versions, and etcd whether it takes the operator's flags."""
 
 from __future__ import annotations
 
 import os
 import re
 import subprocess
+from collections.abc import Mapping
 from pathlib import Path
 
 from agent.doctor.judging.versions import Installed
 from agent.doctor.looking.known import known
+from agent.model.etcd_flags import FlagVerdict
 from agent.model.faults import Refused
 from agent.model.known import Ignorance, Unknown
 from agent.world import durable
 from agent.world.etcd_restore import can_bump_revisions, restore_tool
+from agent.world.etcd_trial import try_flags
 from agent.world.host import EtcdBinary
 
 TOOL_VERSION = re.compile(r"^(?:etcdutl|etcdctl) version: (\S+)", re.MULTILINE)
@@ -28,6 +31,10 @@ def versions(binary: str, *, wants_bump: bool) -> Installed:
         bumps=tool if isinstance(tool, Unknown) else known(lambda: can_bump_revisions(tool)),
         wants_bump=wants_bump,
     )
+
+
+def flags(binary: str, version: str | Unknown, extra: Mapping[str, str]) -> tuple[FlagVerdict, ...] | Unknown:
+    return version if isinstance(version, Unknown) else known(lambda: try_flags(binary, version, extra))
 
 
 def _tool_version(tool: Path) -> str:

@@ -16,6 +16,7 @@ from tests.mutants.catalogue.living import LIVING
 from tests.mutants.catalogue.proof import PROOF
 from tests.mutants.catalogue.removing import REMOVING
 from tests.mutants.catalogue.replacing import REPLACING
+from tests.mutants.catalogue.settings import SETTINGS
 from tests.mutants.catalogue.sharing import SHARING
 from tests.mutants.catalogue.succession import SUCCESSION
 from tests.mutants.catalogue.upgrading import UPGRADING
@@ -37,6 +38,7 @@ MUTANTS = (
     *UPKEEP,
     *WAYS,
     *CERTIFYING,
+    *SETTINGS,
     *UPGRADING,
     *SHARING,
     *ARCHIVING,

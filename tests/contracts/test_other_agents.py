@@ -1,0 +1,68 @@
+"""Reading another agent's settings from its `/status`, over loopback."""
+
+from __future__ import annotations
+
+import json
+import ssl
+import threading
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import replace
+from datetime import timedelta
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from agent.model.shared_settings import SharedSettings
+from agent.telemetry.describe import evidence
+from agent.world.clock import SystemClock
+from agent.world.other_agents import HttpAgents
+from tests.contracts.tls_material import Authority
+from tests.decide.examples import SILENT, A, B, a_healthy_three, instance
+
+
+def status(name: str = A, **seen: Any) -> bytes:
+    return json.dumps({"instance": name, "observation": evidence(a_healthy_three().seeing(**seen).o)}).encode()
+
+
+def read(body: Iterable[bytes], tls: ssl.SSLContext | None = None) -> list[SharedSettings]:
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.wfile.write(b"HTTP/1.0 200 OK\r\n\r\n")
+            with suppress(OSError):
+                self.wfile.writelines(body)
+
+    with HTTPServer(("127.0.0.1", 0), Handler) as server:
+        if tls is not None:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+        try:
+            agents = HttpAgents(server.server_port, SystemClock(), timedelta(0))
+            return [each.settings for each in agents.serving([replace(instance(A), private_ip="127.0.0.1")])]
+        finally:
+            server.shutdown()
+
+
+def test_a_serving_member_tells_its_settings() -> None:
+    assert read([status()]) == [SharedSettings(("off",), 2379, "prod")]
+
+
+def test_also_over_tls(tmp_path: Path) -> None:
+    pair, context = Authority(tmp_path, "ca").issue("member"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(pair.cert, pair.key)
+    assert read([status(issued=SILENT)], context) == [SharedSettings(("ca",), 2379, "prod")]
+
+
+@pytest.mark.parametrize(
+    "body",
+    [status(membership=SILENT), status(B), b"<html>", b"[" * 100_000],
+    ids=["no-quorum", "other", "html", "deep"],
+)
+def test_other_answers_say_nothing(body: bytes) -> None:
+    assert read([body]) == []
+
+
+def test_an_answer_that_never_ends_is_cut_off() -> None:
+    assert read(b" " for _ in iter(lambda: threading.Event().wait(0.05), True)) == []

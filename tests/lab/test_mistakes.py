@@ -1,0 +1,160 @@
+"""Ordinary mistakes, with real agents and etcd: other settings, refused flags, a proxy, a disk that is put back."""
+
+from __future__ import annotations
+
+import shutil
+import socket
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+import pytest
+
+from agent.decide.healing import LOOP
+from agent.lab.client import Instance, Lab
+from agent.lab.ledger import Ledger
+from tests.etcd_versions import LINES, of_line
+from tests.lab.conftest import MakeLab
+from tests.lab.evidence import etcd_pids, log_size, member_id, quarantined
+from tests.lab.harness import agent_status, wait_until, wait_whole
+from tests.lab.losing import (
+    PACE,
+    TIMING_UNDER_LOAD,
+    acted,
+    document,
+    on_machine,
+    record_key,
+    terminate_for_good,
+    wait_formed,
+)
+from tests.lab.test_healing import a_follower
+
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
+
+SETTINGS = {"timing": {**TIMING_UNDER_LOAD, "etcd_restart_backoff_max": "2s"}}
+CA = {"tls": {"mode": "ca"}}
+
+
+def wait_alert(instance: Instance, text: str) -> None:
+    def alerts() -> bool:
+        decision = (agent_status(instance) or {}).get("decision") or {}
+        return decision.get("action") == "CallHuman" and text in decision["because"]
+
+    wait_until(alerts, 90, f"the alert {text!r}", every_s=0.3)
+
+
+def wait_new(lab: Lab, *known: Instance) -> Instance:
+    old = {each.id for each in known}
+    return wait_until(lambda: next((each for each in lab.instances() if each.id not in old), None), 60, "an instance")
+
+
+def test_tls_by_replacement_leaves_a_member_that_takes_writes(make_lab: MakeLab) -> None:
+    lab = make_lab(settings=SETTINGS, pace=PACE)
+    wait_whole(lab, 3, 120)
+    wait_formed(lab, 1)
+    first, second, survivor = lab.instances()
+    lab.change(settings=SETTINGS | CA)
+    with Ledger(lambda: (survivor.address,)) as ledger:
+        wait_until(lambda: ledger.acknowledged, 30, "a write")
+    terminate_for_good(lab, first, second)
+    wait_formed(lab, 2, 180)
+    assert list(document(lab, record_key(2))["founders"]) == [survivor.id]
+    assert ledger.missing(survivor.address) == []
+    with Ledger(lambda: (survivor.address,)) as later:
+        wait_until(lambda: later.acknowledged, 30, "a write")
+    wait_alert(wait_new(lab, first, second, survivor), f'tls.mode is "ca" here and "off" on {survivor.id}')
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "said"),
+    [
+        ({**CA, "http": {"tls": True}}, {"tls": {"mode": "off"}, "http": {"tls": False}}, '"off" here and "ca" on'),
+        ({}, {"etcd": {"client_port": 4001}}, "etcd.client_port is 4001 here and 2379 on"),
+        ({}, {"cluster": {"name": "new"}, "etcd": {"client_port": 4001}}, 'cluster.name is "new" here and "lab" on'),
+        ({}, {"etcd": {"extra": {"max-txn-ops": "many"}}}, 'invalid value "many"'),
+    ],
+    ids=["tls-off", "port", "name", "flag"],
+)
+def test_a_new_instance_names_the_mistake(make_lab: MakeLab, before: Any, after: Any, said: str) -> None:
+    lab = make_lab(instances=1, settings=SETTINGS | before, pace=PACE, launch_hook_s=60)
+    wait_formed(lab, 1, 120)
+    (member,) = lab.instances()
+    lab.change(settings=SETTINGS | after)
+    lab.scale(2)
+    new = wait_new(lab, member)
+    wait_alert(new, said)
+    assert lab.instance(new.id).lifecycle == "Pending:Wait"
+    assert not acted(new, "AddLearner")
+
+
+def test_the_mode_changes_through_a_group_at_zero(make_lab: MakeLab) -> None:
+    """As docs/tls.md describes it."""
+    lab = make_lab(instances=1, settings=SETTINGS, pace=PACE, terminate_hook_s=60)
+    wait_formed(lab, 1, 120)
+    lab.scale(0)
+    wait_until(lambda: not lab.instances(), 120, "an empty group")
+    lab.change(settings=SETTINGS | CA)
+    lab.scale(1)
+    new = wait_new(lab)
+    wait_alert(new, '"ca" here and "off" in generation 1')
+    done = on_machine(lab, new, "tls", "init", "--number", "1")
+    assert done.returncode == 0, done.stderr
+    wait_formed(lab, 2, 120)
+    assert document(lab, record_key(2))["seed"] is not None
+
+
+def test_a_refused_flag_says_nothing_against_the_data(make_lab: MakeLab) -> None:
+    lab = make_lab(settings=SETTINGS, pace=PACE)
+    before = wait_whole(lab, 3, 120)
+    victim = a_follower(lab)
+    wait_until(lambda: member_id(victim), 30, "the member's ID on its disk")
+    since = log_size(victim)
+    lab.change(settings=SETTINGS | {"etcd": {"extra": {"max-request-bytes": "10MB"}}})
+    lab.reboot(victim.id)
+    wait_alert(victim, 'invalid value "10MB" for ETCD_MAX_REQUEST_BYTES')
+    log = victim.disk / "etcd.log"
+    wait_until(lambda: log.read_text().count("failed to verify flags") > LOOP + 1, 120, "more starts than data gets")
+    assert not acted(victim, "RemoveMember", since)
+    lab.change(settings=SETTINGS | {"etcd": {"extra": {}}})
+    lab.reboot(victim.id)
+    assert wait_whole(lab, 3, 120) == before
+    assert not quarantined(victim)
+
+
+def test_a_proxy_is_used_for_neither_etcd_nor_credentials(make_lab: MakeLab) -> None:
+    lab = make_lab(instances=0, settings=SETTINGS, pace=PACE)
+    with socket.create_server(("127.0.0.1", 0)) as proxy:
+        url = f"http://127.0.0.1:{proxy.getsockname()[1]}"
+        names = ("HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy", "grpc_proxy")
+        lab.change(environment=dict.fromkeys(names, url) | {"NO_PROXY": urlsplit(lab.endpoint).netloc})
+        lab.scale(1)
+        wait_formed(lab, 1)
+        (etcd,) = etcd_pids(lab.instances()[0].id)
+        assert url not in Path(f"/proc/{etcd}/environ").read_text(), "Go would use it beyond loopback"
+        proxy.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            proxy.accept()
+
+
+@pytest.mark.parametrize("of", LINES)
+def test_a_disk_that_was_put_back_is_replaced_on_etcds_message(make_lab: MakeLab, of: str, tmp_path: Path) -> None:
+    """A new leader would not know what the member had acknowledged, and just catch it up: elections are slow here."""
+    lab = make_lab(settings={"etcd": {"election_ms": 2400}}, pace=PACE, etcd=str(of_line(of).etcd))
+    wait_whole(lab, 3, 120)
+    victim = a_follower(lab)
+    wait_until(lambda: member_id(victim), 30, "the member's ID on its disk")
+    lab.freeze(victim.id)
+    shutil.copytree(victim.disk / "data", tmp_path / "older", ignore=shutil.ignore_patterns("*.tmp"))
+    lab.thaw(victim.id)
+    with Ledger(lambda: (victim.address,)) as ledger:
+        wait_until(lambda: len(ledger.acknowledged) > 20, 60, "some writes")
+    lab.freeze(victim.id)
+    (victim.disk / "data").rename(tmp_path / "newer")
+    (tmp_path / "older").rename(victim.disk / "data")
+    lab.reboot(victim.id)
+    (removal, *_) = wait_until(lambda: acted(victim, "RemoveMember"), 120, "the member's removal")
+    assert "etcd ended 2 times" in removal["because"]
+    assert "tocommit(" in removal["because"]
+    wait_until(lambda: quarantined(victim), 60, "the data in quarantine")
+    wait_whole(lab, 3, 120)
+    assert ledger.missing(victim.address) == []
