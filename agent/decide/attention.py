@@ -31,7 +31,7 @@ from agent.model.certificates import Issued
 from agent.model.cluster import Membership, MemberStatus, quorum_of
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
 from agent.model.known import Unknown
-from agent.model.memory import CRASHES, Memory, is_settled
+from agent.model.memory import CRASHES, LONGEST_GAP, Memory, is_settled
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.work import Ended, Working, in_the_way
@@ -79,6 +79,8 @@ class Ask(StrEnum):
 def worth_asking(near: Observation, memory: Memory, policy: Policy) -> frozenset[Ask]:
     """From what is known without asking anybody else: which other doors to open in this round."""
     fleet_every = _fleet_every(near, memory, policy)
+    if fleet_every is not None and memory.listed_at:  # a longer interval would restart the count each time
+        fleet_every = min(fleet_every, LONGEST_GAP / 2)
     wanted = {
         Ask.HEAD: _head_every(near, memory, policy),
         Ask.BUCKET: None if memory.bucket is not None else policy.patient_interval,

@@ -21,7 +21,7 @@ from agent.model.actions import BeginTask, Decision, ExpireSnapshots
 from agent.model.cluster import Membership, MemberStatus, is_newer_minor
 from agent.model.generation import GenerationRecord
 from agent.model.ids import MemberId
-from agent.model.known import Unknown
+from agent.model.known import Ignorance, Unknown
 from agent.model.memory import Memory, is_settled
 from agent.model.observation import Observation
 from agent.model.policy import Policy
@@ -173,7 +173,9 @@ def drill(s: Situation) -> Decision | None:
     failed_at = s.memory.drill_failed_at
     if isinstance(s.o.work, Working) or (failed_at is not None and s.o.now - failed_at < DRILL_AGAIN):
         return None
-    if turn_of(s.o.membership, s.o.local) != 0 or isinstance(s.o.last_drill, Unknown):
+    # an invalid record counts as none: only the next drill replaces it
+    unread = isinstance(s.o.last_drill, Unknown) and s.o.last_drill.why is not Ignorance.MALFORMED
+    if turn_of(s.o.membership, s.o.local) != 0 or unread:
         return None
     last = s.memory.last_drill_at  # by what was read in this round, or a later try that failed here for good
     if last is not None and s.o.now - last < every:

@@ -311,7 +311,6 @@ def a_healthy_three(seen_by: InstanceId = A) -> Example:
         formed=formed(A, B, C),
         fleet=listed,
         fleet_read_at=NOW,
-        listed_at=EVERY_MINUTE,
         groups_read_at=NOW,
         bucket=BucketSound(),
         membership=members,
@@ -340,7 +339,7 @@ def with_a_forgotten_member(gone: InstanceId = C, minutes: float = 5) -> Example
     return (
         with_member_down(a_healthy_three(), gone)
         .seeing(fleet=listed)
-        .remembering(ended_since={gone: NOW - timedelta(minutes=minutes)})
+        .remembering(ended_since={gone: NOW - timedelta(minutes=minutes)}, listed_at=EVERY_MINUTE)
     )
 
 
@@ -521,6 +520,7 @@ def a_lost_three(seen_by: InstanceId = A) -> Example:
         leaderless_since=A_MINUTE_AGO,
         named_since=dict.fromkeys((A, B, C), A_MINUTE_AGO),
         ended_since=dict.fromkeys((B, C), A_MINUTE_AGO),
+        listed_at=EVERY_MINUTE,
         snapshots=(a_snapshot(),),
         snapshots_read_at=NOW,
         manifest=manifest(),

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from agent.decide.attention import Ask, worth_asking
 from agent.model.actions import Blocker, RemoveMember, Rest, Wait
 from agent.model.fleet import GOING, LIVE, InstanceState
 from agent.model.memory import remember
@@ -191,3 +192,9 @@ def test_a_minute_without_an_answer_restarts_the_count(gap_seconds: int, removed
 def test_the_safety_check_wants_an_answer_in_each_of_the_five_minutes() -> None:
     twice = with_a_forgotten_member().remembering(listed_at=(NOW - timedelta(minutes=5), NOW))
     assert twice.objections_to(RemoveMember(MEMBERS[C]))
+
+
+def test_long_intervals_in_the_settings_leave_no_such_gap() -> None:
+    example = with_a_forgotten_member().remembering(asked_at={"fleet": NOW - timedelta(seconds=30)})
+    slow = replace(example.policy, trouble_interval=timedelta(minutes=2), patient_trouble_interval=timedelta(minutes=2))
+    assert Ask.FLEET in worth_asking(example.o, example.memory, slow)

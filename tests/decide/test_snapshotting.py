@@ -244,6 +244,9 @@ class TestDrills:
         assert self.drilled(None).seeing(last_drill=THROTTLED).action == Rest()
         assert self.drilled(None).seeing(last_drill=NOT_ASKED).action == Rest()
 
+    def test_an_invalid_record_counts_as_none(self) -> None:
+        assert self.drilled(None).seeing(last_drill=Unknown(Ignorance.MALFORMED)).rule == "drill"
+
     def test_not_where_there_is_nothing_to_restore(self) -> None:
         bad = (a_snapshot(bad=True, name=snapshot_name(minutes_ago=1)),)
         nothing_sound = self.drilled(None).seeing(snapshots=NOT_ASKED)
