@@ -45,6 +45,7 @@ from agent.model.snapshot import Manifest, Rescued
 from agent.model.work import Drill, Ended, FetchSeed, RescueLog, TakeSnapshot
 from tests.decide.examples import (
     A_MINUTE_AGO,
+    EVERY_MINUTE,
     LONG_AGO,
     MEMBERS,
     NONCE,
@@ -149,7 +150,7 @@ class TestRemoving:
 
     def test_a_forgotten_instance_may_go_on_minutes_of_looks_and_an_hour(self) -> None:
         listed = fleet(instance(A), instance(B), unheard_of=frozenset({C}))
-        example = self.gone.seeing(fleet=listed)
+        example = self.gone.seeing(fleet=listed).remembering(listed_at=EVERY_MINUTE)
         assert not vetoed(RemoveMember(MEMBERS[C]), example.remembering(ended_since={C: LONG_AGO}))
         assert vetoed(RemoveMember(MEMBERS[C]), example.remembering(ended_since={C: A_MINUTE_AGO}))
         assert vetoed(

@@ -33,7 +33,7 @@ DOORS = ("s3", "ec2", "imds", "etcd")
 
 DOORS_FAIL = ("down", "refuse", "garbled", "throttled")
 OF_DOORS = (*DOORS_FAIL, "impaired")  # that is a zone, and EC2 lists nobody meanwhile
-REQUESTS_FAIL = ("flaky", "storms", "lost_replies", "late", "tasks_fail")
+REQUESTS_FAIL = ("flaky", "storms", "lost_replies", "late", "tasks_fail", "s3_fails")
 LISTINGS_LACK = ("hidden", "unlisted", "denied")
 
 FAULTS = {
