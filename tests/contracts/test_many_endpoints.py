@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 import threading
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
@@ -22,12 +23,15 @@ PATIENT = Deadlines(status=timedelta(seconds=30))
 
 @pytest.fixture
 def answering() -> Iterator[list[ClientUrl]]:
-    """40 ports that answer Status."""
+    """40 ports that answer Status slowly: a channel that is closed too early loses its answer."""
     said = wire.StatusResponse(header=wire.ResponseHeader(cluster_id=1, member_id=1)).SerializeToString()
-    methods: dict[str, grpc.RpcMethodHandler[bytes, bytes]] = {
-        "Status": grpc.unary_unary_rpc_method_handler(lambda *_: said)
-    }
-    with ThreadPoolExecutor(1) as pool:
+
+    def status(*_: object) -> bytes:
+        time.sleep(0.1)
+        return said
+
+    methods: dict[str, grpc.RpcMethodHandler[bytes, bytes]] = {"Status": grpc.unary_unary_rpc_method_handler(status)}
+    with ThreadPoolExecutor(BATCH) as pool:
         server = grpc.server(
             pool,
             [grpc.method_handlers_generic_handler("etcdserverpb.Maintenance", methods)],

@@ -78,7 +78,7 @@ COUNTS = {
 }
 
 
-@pytest.mark.parametrize("case", COUNTS)
+@pytest.mark.parametrize("case", COUNTS, ids=lambda each: each.replace(" ", "-"))
 def test_it_counts_where(case: str) -> None:
     assert wanted(COUNTS[case]) > 3
 
