@@ -50,7 +50,7 @@ def _failures(found: Inspection, quota_bytes: int, access: Access) -> Iterator[s
 
 def _doubts(found: Inspection, access: Access) -> Iterator[str]:
     if isinstance(found.users, Unknown):
-        yield f"the backup was not inspected for users and roles ({found.users.detail}): TMPDIR needs room for it"
+        yield f"the backup was not inspected for users and roles in TMPDIR: {found.users.detail}"
     elif found.users is not None and access.logs_in:
         yield f"{_authentication(found.users)}: its passwords and roles apply, and the agents' user needs the role root"
     if found.kms_key and access.kms_key_id not in (found.kms_key, found.kms_key.rpartition("/")[2]):

@@ -102,3 +102,10 @@ def test_etcd_reads_what_is_older_and_not_what_is_newer() -> None:
     assert not is_newer_minor("3.5.30", than="3.5.1")
     assert not is_newer_minor("3.4.44", than="3.5.1")
     assert not is_newer_minor("main", than="3.5.1"), "what says nothing forbids nothing"
+
+
+def test_the_mark_of_an_undone_snapshot_lies_beside_it() -> None:
+    stem = "snapshots/000001/00000000000000000812-20261122T070000Z"
+    name = SnapshotName.parse(stem)
+    assert name is not None
+    assert name.undone_key == f"{stem}.undone"
