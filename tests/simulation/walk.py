@@ -73,7 +73,7 @@ FAULTS = {
     "rot": 1,
     "hold": 1,
     "trouble_one_agent": 4,
-    "lose_a_founder": 3,
+    "lose_a_founder": 4,
     "miss_a_member_twice": 1,
     "copy_the_settings": 1,
 }
