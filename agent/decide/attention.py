@@ -30,7 +30,7 @@ from agent.decide.upgrading import changes_the_version
 from agent.model.certificates import Issued
 from agent.model.cluster import Membership, MemberStatus, quorum_of
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
-from agent.model.known import Unknown
+from agent.model.known import Ignorance, Unknown
 from agent.model.memory import CRASHES, LONGEST_GAP, Memory, is_settled
 from agent.model.observation import Observation
 from agent.model.policy import Policy
@@ -49,6 +49,8 @@ SHARE_OF_THE_WAIT = 1 / 50
 REBALANCE_EVERY = timedelta(seconds=30)
 """It steers nothing, and a metric is scraped about as often."""
 
+GARBLED_EVERY = timedelta(seconds=45)
+"""An invalid record is read again this often, so that its alert ends soon after the repair."""
 
 TRUST_EVERY = timedelta(seconds=30)
 """What our etcd trusts changes only with its start."""
@@ -119,7 +121,8 @@ def _head_every(near: Observation, memory: Memory, policy: Policy) -> timedelta:
         return timedelta(0)  # it may be proven lost in any round, or replaced already
     told = memory.head is not None and memory.formed is not None  # else somebody waits for us to write formed.json
     if told and (is_settled(near) or is_spare(near, memory)):
-        return policy.head_interval
+        garbled = memory.head_unread is not None and memory.head_unread.why is Ignorance.MALFORMED
+        return min(GARBLED_EVERY, policy.head_interval) if garbled else policy.head_interval
     if isinstance(near.process, EtcdRunning) and not _never_stamped(near):
         return policy.patient_interval  # serving or trying to: a newer head would fence us
     return timedelta(0)  # in every round: the rounds themselves come ever less often

@@ -45,17 +45,16 @@ def test_a_dead_member_is_replaced_while_another_zone_is_impaired(
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_an_agent_that_starts_in_the_impaired_zone_waits_as_if_held(begin: Begin, seed: int) -> None:
-    """It cannot read its instance's tags, and one of them may be a hold."""
+    """It cannot read its instance's tags, and one of them may be a hold. An agent in another zone stands in."""
     sim = whole(begin, seed)
     leader = sim.leader_agent().name
     dead = next(each for each in sim.live() if each != leader)
     impair(sim, sim.machines[leader].zone)
     sim.kill_agent(leader)
     sim.terminate(dead)
-    sim.run(90)
-    assert dead in sim.voters()
-    impair(sim)
+    sim.run_until(lambda: sim.agents[leader].rule == "hold", within=20)
     sim.run_until(lambda: dead not in sim.voters(), within=120)
+    assert not any(f"{leader} remove-departed" in line for line in sim.story)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
