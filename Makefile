@@ -85,7 +85,7 @@ test: setup ## everything that must hold: lint, types, layers, unit tests with c
 	$(call STEP,ran on these versions; labs that name no line on $(ETCD_LINE))
 	@$(GET_ETCD)
 	@grep '^SKIPPED' $(TEST_LOG) || echo "nothing was skipped"
-	@echo "not part of this run: make long, chaos, mutants, delivery, terraform"
+	@echo "not part of this run: make long, chaos, bad-day, mutants, delivery, terraform"
 
 LONG := $(BIN)/python -m pytest -q -n 2 --dist worksteal
 
@@ -150,6 +150,11 @@ simulate: setup ## SEEDS=1000 FIRST=0 JOBS=2 STEPS=20: whole fleets in virtual t
 chaos: setup ## real etcd broken in every way we know (CASE=name,name TIMES=3, RANDOM_MINUTES=60 SEED=7, ETCD_LINE=3.7)
 	@$(GET_ETCD) $(ETCD_LINE)
 	@$(BIN)/python -m tests.chaos --case '$(CASE)' --times $(or $(TIMES),1) --random $(or $(RANDOM_MINUTES),0) --seed $(SEED)
+
+.PHONY: bad-day
+bad-day: setup ## one lab, trouble after trouble: no leaks, no log floods (MINUTES=60, ONLY='s3-down hold'; needs root)
+	@$(GET_ETCD) $(ETCD_LINE)
+	@$(BIN)/python -m tests.chaos.bad_day --minutes $(or $(MINUTES),60) --only $(ONLY)
 
 .PHONY: packages
 packages: ## .deb and .rpm for each distribution and processor, into dist/packages (PACKAGES='--target debian12 --arch amd64')
