@@ -32,10 +32,13 @@ from agent.model.memory import Memory
 from agent.model.observation import BucketUnsound, BucketVerdict
 from agent.model.round import Round
 from agent.settings import Settings, Timing
+from agent.telemetry.decisions import LONG_GAP
 from agent.telemetry.describe import in_a_line
-from agent.telemetry.exceptions import ENTRY, ExceptionFilter, log_exception
+from agent.telemetry.exceptions import ENTRY, RepeatFilter, log_exception
 from agent.telemetry.log import facts, set_up
 from agent.telemetry.metrics import Metrics
+from agent.telemetry.outages import kind_of
+from agent.telemetry.repeats import Repeats
 from agent.telemetry.status import CannotListen, Pulse, ServerFiles, Sources, StatusServer
 from agent.telemetry.teller import Teller
 from agent.wiring import Wired, policy, server_tls_of, wire
@@ -74,7 +77,7 @@ def run(args: argparse.Namespace) -> int:
     rules = [*(rule.name for rule in RULES), HOLD]
     blockers = [blocker.value for blocker in Blocker]
     metrics = Metrics(version=__version__, rules=rules, blockers=blockers, on_exception=log_exception)
-    ExceptionFilter(metrics.raised, clock.elapsed).install()
+    RepeatFilter(metrics.raised, clock.elapsed).install()
     teller = Teller(policy(settings), metrics, log_exception)
     pulse = Pulse(clock.elapsed, SLOWEST_ROUND_SECONDS)
     sources = Sources(metrics.exposition, pulse.alive, teller.ready, teller.status)
@@ -182,7 +185,7 @@ def _wire_when_possible(begin: _Beginning, teller: Teller) -> Wired | None:
 
     Waiting is what such an agent is for, so it counts as started: nothing that waits for its start waits for IMDS.
     """
-    said = ""
+    said, repeats = False, Repeats()
     while not begin.stop.is_set():
         try:
             return wire(begin.settings, begin.metrics, begin.stop)
@@ -191,9 +194,9 @@ def _wire_when_possible(begin: _Beginning, teller: Teller) -> Wired | None:
             waiting = f"waiting for {what}: {trouble}"
             if not said:
                 begin.notifier.ready(waiting)
-            if str(trouble) != said:
+            if repeats.is_news((what, kind_of(trouble.unknown.why)), begin.clock.now(), LONG_GAP):
                 _warn_of_waiting(trouble)
-            said = str(trouble)
+            said = True
             teller.waits(f"for {what}: {trouble}")
             begin.progress(waiting)
             begin.clock.sleep(RETRY)

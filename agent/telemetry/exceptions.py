@@ -1,4 +1,5 @@
-"""Counts every unexpected exception of the process, and logs each distinct one once an hour."""
+"""Counts every unexpected exception of the process, and logs each distinct one, and each warning of a client or
+library, once an hour."""
 
 from __future__ import annotations
 
@@ -22,10 +23,11 @@ def log_exception(where: Where, error: BaseException | None) -> None:
     log.error("unexpected exception", exc_info=error, extra=facts(where=where, runbook=ENTRY))
 
 
-class ExceptionFilter(logging.Filter):
+class RepeatFilter(logging.Filter):
     """Sees every record of the agent's that has a traceback, so `log.exception` is all that other code needs.
 
-    Two exceptions are the same if their type and their stack are: the text may differ each time.
+    Two exceptions are the same if their type and their stack are: the text may differ each time. Warnings from
+    `agent.world` and libraries come once for each failed call; two are the same if one line of code logged them.
     """
 
     def __init__(self, count: Callable[[Where], None], elapsed: Callable[[], float]) -> None:
@@ -41,12 +43,16 @@ class ExceptionFilter(logging.Filter):
         threading.excepthook = lambda ended: log_exception(Where.OTHER, ended.exc_value)
 
     def filter(self, record: logging.LogRecord) -> bool:
-        if not record.exc_info or record.levelno < logging.ERROR or not super().filter(record):
-            return True
+        ours = super().filter(record)
+        if not ours or not record.exc_info or record.levelno < logging.ERROR:
+            of_a_call = record.levelno >= logging.WARNING and (not ours or record.name.startswith("agent.world."))
+            return not of_a_call or self._is_due((record.pathname, record.lineno))
         with suppress(Exception):  # the metrics may be what is broken
             self._count(getattr(record, "facts", {}).get("where", Where.OTHER))
         kind, _, stack = record.exc_info
-        key = (kind, *((frame.f_code.co_filename, line) for frame, line in traceback.walk_tb(stack)))
+        return self._is_due((kind, *((frame.f_code.co_filename, line) for frame, line in traceback.walk_tb(stack))))
+
+    def _is_due(self, key: Hashable) -> bool:
         with self._lock:
             now = self._elapsed()
             self._logged_at = {each: at for each, at in self._logged_at.items() if now - at < AGAIN_AFTER_SECONDS}

@@ -12,13 +12,13 @@ from agent.decide.holding import hold_on
 from agent.decide.loss import Blocked, Lost, NotProven
 from agent.decide.serving import unready
 from agent.decide.snapshotting import newest_of
-from agent.model.actions import CallHuman, Decision, FileReport, Outcome, Rest, Wait
+from agent.model.actions import CallHuman, FileReport, Rest, Wait
 from agent.model.certificates import Issued
 from agent.model.cluster import Membership, MemberStatus, quorum_of
 from agent.model.containment import OnException, Where, attempt, named, reraise
 from agent.model.disk import Disk
 from agent.model.fleet import Group
-from agent.model.generation import FiledReport, GenerationRecord, Report
+from agent.model.generation import FiledReport, GenerationRecord
 from agent.model.hazards import Found, Seen, by_reason, found, unread, verdicts
 from agent.model.hold import Hold
 from agent.model.known import NOT_ASKED, Unknown
@@ -30,38 +30,15 @@ from agent.model.snapshot import DrillRecord, Listed
 from agent.model.versions import Advice, advice_on
 from agent.model.work import Ended, Work, Working
 from agent.telemetry import describe
+from agent.telemetry.decisions import LONG_GAP, Decisions
 from agent.telemetry.log import facts
 from agent.telemetry.metrics import Metrics, Newest
+from agent.telemetry.outages import Outages, service_of
 from agent.telemetry.recovery import judge
+from agent.telemetry.repeats import Repeats
 from agent.telemetry.versions import version_notes
 
 log = logging.getLogger(__name__)
-
-DOORS: Mapping[str, str] = {
-    "disk": "host",
-    "process": "host",
-    "survey": "host",
-    "can_bump_revisions": "host",
-    "etcd_version": "host",
-    "data_version": "host",
-    "last_run": "host",
-    "v2_requests": "host",
-    "local": "etcd",
-    "membership": "etcd",
-    "own_list": "etcd",
-    "leader_seen": "etcd",
-    "alarms": "etcd",
-    "fleet": "ec2",
-    "lifecycle_target": "imds",
-    "spot": "imds",
-    "rebalance": "imds",
-    "dns": "route53",
-    "issued": "host",
-    "authorities": "ssm",
-    "trusting": "etcd",
-    "targets": "elbv2",
-}
-"""Behind which door each field of an Observation lies; the others lie in the bucket."""
 
 HAZARD_ENTRY = "docs/operate.md#etcdquorumendangered"
 
@@ -75,9 +52,10 @@ class Teller:
         self._policy, self._cluster, self._metrics = policy, policy.cluster, metrics
         self._last: Round | None = None
         self._waiting = "for the first round to end"
-        self._said: tuple[str, str, str] | None = None
-        self._reported: Report | None = None
-        self._unknown: dict[str, Unknown] = {}
+        self._outages = Outages()
+        self._decisions = Decisions(self._outages)
+        self._repeats = Repeats()
+        self._blockers_logged: list[frozenset[str]] = []
         self._ended: Ended | None = None
         self._advice: Advice | None = None  # on the installed etcd's version
         self._hold: Hold | Unknown | None = NOT_ASKED
@@ -94,10 +72,10 @@ class Teller:
         self._last, self._lost_round = played, ""
         o, memory = played.observation, played.memory
         steps: tuple[Callable[[], None], ...] = (
-            lambda: self._log_ignorance(o),
+            lambda: self._outages.tell(o, memory.etcd_running_since),
             lambda: self._tell_of_hold(hold_on(o, memory)),
             lambda: self._tell_of_version(o.etcd_version),
-            lambda: self._log_decision(played),
+            lambda: self._decisions.tell(played),
             lambda: self._tell_of_work(o.work),
             lambda: self._tell_of_recovery(played),
             lambda: self._count_unknown(o),
@@ -155,18 +133,6 @@ class Teller:
 
     # -- logs
 
-    def _log_ignorance(self, o: Observation) -> None:
-        """A change is a line. What nobody asked for in this round is as unknown as it was when somebody last did."""
-        unknown = o.ignorance()
-        for name, why in unknown.items():
-            before = self._unknown.get(name)
-            if before is None or before.why is not why.why:
-                log.warning("cannot tell", extra=facts(what=name, why=why.why, detail=why.detail))
-        told = [name for name in self._unknown if not isinstance(getattr(o, name), Unknown)]
-        for name in told:
-            log.info("can tell again", extra=facts(what=name))
-        self._unknown = {name: why for name, why in {**self._unknown, **unknown}.items() if name not in told}
-
     def _tell_of_hold(self, hold: Hold | Unknown | None) -> None:
         """A line where it begins, where it is another, and where it ends."""
         if isinstance(hold, Hold) and hold != self._hold:
@@ -186,22 +152,6 @@ class Teller:
         self._advice = advice
         self._metrics.advised("" if advice is None else advice.kind)
 
-    def _log_decision(self, played: Round) -> None:
-        decision, result = played.decision, played.result
-        if isinstance(decision.action, FileReport) and result.outcome is Outcome.DONE:
-            if decision.action.report == self._reported:
-                return  # the same again, to keep it fresh: an interlude in whatever we wait for
-            self._reported = decision.action.report
-        said = (decision.rule, _kind(decision), str(result.outcome))
-        if isinstance(decision.action, Rest | Wait | CallHuman):
-            if said != self._said:
-                level = logging.ERROR if isinstance(decision.action, CallHuman) else logging.INFO
-                log.log(level, _MESSAGES[type(decision.action)], extra=_facts_of(decision))
-        elif result.outcome is not Outcome.REFUSED or said != self._said:
-            level = logging.INFO if result.outcome is Outcome.DONE else logging.WARNING
-            log.log(level, "acted", extra=_facts_of(decision, outcome=result.outcome, detail=result.detail))
-        self._said = said
-
     def _tell_of_work(self, work: Work) -> None:
         """A task's begin is an action and logged as one; its end is a line, and counted, once."""
         if isinstance(work, Working):
@@ -212,11 +162,10 @@ class Teller:
             return
         self._ended, task, outcome = work, type(work.task).__name__, describe.outcome(work)
         self._metrics.task_ended(task, outcome)
-        said = facts(task=task, outcome=outcome, seconds=(work.at - work.since).total_seconds(), **_made(work))
-        log.log(logging.INFO if work.trouble is None else logging.WARNING, "task ended", extra=said)
+        self._decisions.task_ended(work)
 
     def _tell_of_recovery(self, played: Round) -> None:
-        """Whether the generation is lost; a line where that changes, or who stands in the way.
+        """Whether the generation is lost, and what blocks the proof.
 
         EC2 is not asked in every round: what was found stays told until it is found anew, or a quorum answers.
         """
@@ -224,9 +173,8 @@ class Teller:
         answered = isinstance(o.membership, Membership)
         if answered or judged is not None or self._head != played.memory.head:
             self._judged, self._head = judged, played.memory.head
-        if judged is not None and _who(judged) != _who(before):
-            message = "recovery waits" if isinstance(judged, NotProven) else "the generation is proven lost"
-            log.warning(message, extra=facts(blockers=list(map(str, _blockers(judged)))))
+        if judged is not None:
+            self._log_recovery(judged, before, o.now)
         known = answered or self._judged is not None
         self._metrics.recovering(
             proven_lost=isinstance(self._judged, Lost) if known else None,
@@ -234,11 +182,25 @@ class Teller:
             reports=None if isinstance(o.reports, Unknown) else len(_fresh(o.reports, self._policy)),
         )
 
+    def _log_recovery(self, judged: Lost | NotProven, before: Lost | NotProven | None, now: datetime) -> None:
+        """Blockers come and go with the age of reports: log them only if no recent line has named these instances."""
+        generation = None if self._head is None else self._head.generation
+        if isinstance(judged, Lost):
+            if not isinstance(before, Lost) and self._repeats.is_news((Lost, generation), now, LONG_GAP, times=2):
+                log.warning("the generation is proven lost", extra=facts(blockers=[]))
+            return
+        if self._repeats.is_news((NotProven, generation), now, LONG_GAP):
+            self._blockers_logged = []
+        names = frozenset(each.who for each in judged.blockers if each.who.startswith("i-"))
+        if not any(names <= each for each in self._blockers_logged):
+            self._blockers_logged.append(names)
+            log.warning("recovery waits", extra=facts(blockers=list(map(str, judged.blockers))))
+
     # -- metrics
 
     def _count_unknown(self, o: Observation) -> None:
         for name, why in o.ignorance().items():
-            self._metrics.unknown_read(DOORS.get(name, "s3"), why.why)
+            self._metrics.unknown_read(service_of(name), why.why)
 
     def _count_decision(self, played: Round) -> None:
         action = played.decision.action
@@ -323,30 +285,9 @@ def _facts_of_hazard(each: Found) -> dict[str, Any]:
     )
 
 
-_MESSAGES = {Rest: "all is well", Wait: "waiting", CallHuman: "a human is needed"}
-
-
 def _timestamp(since: datetime | None) -> float:
     """In Unix time; 0 where it is not so."""
     return 0.0 if since is None else since.timestamp()
-
-
-def _kind(decision: Decision) -> str:
-    match decision.action:
-        case Wait(blocker=blocker):
-            return blocker
-        case CallHuman(reason=reason):
-            return reason
-        case action:
-            return type(action).__name__
-
-
-def _facts_of(decision: Decision, **more: object) -> dict[str, Any]:
-    action = {"action": type(decision.action).__name__, **describe.decision(decision)["details"]}
-    entry = describe.runbook(decision.action)
-    if entry is not None:
-        more["runbook"] = entry
-    return facts(rule=decision.rule, because=decision.because, **action, **more)
 
 
 def _margin(o: Observation) -> int | None:
@@ -366,20 +307,8 @@ def _states(o: Observation, membership: Membership) -> dict[str, int]:
     return counted
 
 
-def _made(ended: Ended) -> dict[str, object]:
-    """What a task made, or what kept it from that."""
-    if ended.trouble is not None:
-        return {"why": ended.trouble.why, "detail": ended.trouble.detail}
-    return {} if ended.manifest is None else {"snapshot": str(ended.manifest.name)}
-
-
 def _blockers(judged: Lost | NotProven | None) -> tuple[Blocked, ...]:
     return judged.blockers if isinstance(judged, NotProven) else ()
-
-
-def _who(judged: Lost | NotProven | None) -> frozenset[str] | None:
-    """Who stands in the way: what changes less often than what is said of them."""
-    return None if judged is None else frozenset(each.who for each in _blockers(judged))
 
 
 def _fresh(filed: Sequence[FiledReport], policy: Policy) -> list[FiledReport]:

@@ -75,6 +75,15 @@ def test_what_goes_wrong_is_unknown_and_ends_no_look(caplog: pytest.LogCaptureFi
     assert [each.message for each in caplog.records] == ["looking at AWS's settings failed"]
 
 
+def test_an_exception_while_reporting_ends_no_look() -> None:
+    def tell(_seen: object) -> None:
+        raise KeyError
+
+    clock = Paused()
+    Lookout(lambda: (ETCD,), lambda _: WELL, tell, clock).run(lambda: len(clock.pauses) > 2)
+    assert clock.pauses == [FIRST, EVERY, EVERY]
+
+
 @pytest.mark.parametrize(
     ("result", "counted"), [("denied", "could-not-look"), ("ours", "could-not-look"), ("ok", "ok")]
 )

@@ -86,7 +86,7 @@ def waits_for(lab: Lab, survivor: Instance, *others: Instance) -> None:
     assert status is not None
     assert status["recovery"]["since"]
     assert not status["recovery"]["proven_lost"]
-    waiting = [each["because"] for each in events(survivor) if each["message"] == "waiting"]
+    waiting = [str(each) for each in events(survivor) if each["message"] in ("waiting", "recovery waits")]
     assert any(all(name in because for name in names) for because in waiting), "its log does not name them"
     assert names <= blockers(lab, survivor)
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from agent.model.containment import Where, attempt
-from agent.telemetry.exceptions import AGAIN_AFTER_SECONDS, ExceptionFilter, log_exception
+from agent.telemetry.exceptions import AGAIN_AFTER_SECONDS, RepeatFilter, log_exception
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.teller import Teller
 from tests.decide import examples
@@ -27,7 +27,7 @@ def test_each_is_counted_and_a_distinct_one_is_logged_once_an_hour(
     metrics: Metrics, caplog: pytest.LogCaptureFixture, request: pytest.FixtureRequest
 ) -> None:
     now = 0.0
-    once = ExceptionFilter(metrics.raised, lambda: now)
+    once = RepeatFilter(metrics.raised, lambda: now)
     caplog.handler.addFilter(once)
     request.addfinalizer(lambda: caplog.handler.removeFilter(once))
 
@@ -42,6 +42,14 @@ def test_each_is_counted_and_a_distinct_one_is_logged_once_an_hour(
         logged.append(len(caplog.records))
     assert logged == [3, 3, 3, 6]
     assert [value(metrics, "exceptions_total", where=each) for each in ("rule", "other", "read")] == [8, 4, 0]
+
+
+@pytest.mark.parametrize(("logger", "lines"), [("botocore", 1), ("agent.world.errands", 1), ("agent.daemon", 5)])
+def test_a_warning_that_comes_with_each_call_is_logged_once(metrics: Metrics, logger: str, lines: int) -> None:
+    once = RepeatFilter(metrics.raised, lambda: 0)
+    records = [logging.LogRecord(logger, logging.WARNING, "a.py", 1, f"try {n}", (), None) for n in range(5)]
+    assert sum(map(once.filter, records)) == lines
+    assert value(metrics, "exceptions_total", where="other") == 0
 
 
 def test_one_in_a_metric_costs_that_metric(metrics: Metrics, caplog: pytest.LogCaptureFixture) -> None:

@@ -224,13 +224,13 @@ def lost(*reports: Report) -> Round:
     return replace(round_of(o), memory=example.memory)
 
 
-def test_what_recovery_waits_for_is_a_line_when_it_changes(metrics: Metrics, caplog: pytest.LogCaptureFixture) -> None:
+def test_what_recovery_waits_for_is_a_line_when_it_grows(metrics: Metrics, caplog: pytest.LogCaptureFixture) -> None:
     teller = Teller(POLICY, metrics)
     d, e = examples.nothing(examples.D), examples.nothing(examples.E)
     a = examples.holding(examples.A, examples.B, examples.C)
     quorum = examples.a_healthy_three()
     with caplog.at_level(logging.INFO):
-        for played in (lost(a), lost(a), lost(a, d), lost(a, d, e), lost(a, d, e)):
+        for played in (lost(a, d), lost(a), lost(a), lost(a, d), lost(a, d, e), lost(a, d, e)):
             teller.tell(played)
         assert value(metrics, "recovery_proven_lost") == 1
         assert (value(metrics, "recovery_blockers"), value(metrics, "reports_fresh")) == (0, 3)

@@ -1,0 +1,121 @@
+"""Logs failed reads: one line when a service's outage begins and one when it ends, however many facts it hides."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+
+from agent.model.known import Ignorance, Unknown
+from agent.model.observation import Observation
+from agent.telemetry.log import facts
+
+log = logging.getLogger("agent.telemetry.teller")  # the `logger` field that operators filter on
+
+SERVICES: Mapping[str, str] = {
+    "disk": "host",
+    "process": "host",
+    "survey": "host",
+    "can_bump_revisions": "host",
+    "etcd_version": "host",
+    "data_version": "host",
+    "last_run": "host",
+    "v2_requests": "host",
+    "local": "etcd",
+    "membership": "etcd",
+    "own_list": "etcd",
+    "leader_seen": "etcd",
+    "alarms": "etcd",
+    "fleet": "ec2",
+    "lifecycle_target": "imds",
+    "spot": "imds",
+    "rebalance": "imds",
+    "dns": "route53",
+    "issued": "host",
+    "authorities": "ssm",
+    "trusting": "etcd",
+    "targets": "elbv2",
+}
+
+PASSING = frozenset({Ignorance.TIMEOUT, Ignorance.UNREACHABLE, Ignorance.THROTTLED, Ignorance.FAILED})
+"""One outage shows as any of these in turn. Other reasons are about one permission or document."""
+STEADY_READS = 15
+"""An outage that returns within so many good reads is flapping, and ends only after so many in a row."""
+FORGOTTEN_AFTER = timedelta(minutes=30)
+"""Without a failure. A fact that failed may never be read again, and its outage must not hide the next."""
+STARTUP = timedelta(seconds=30)
+"""An etcd that was started this recently is not expected to answer."""
+
+
+def service_of(fact: str) -> str:
+    """The service from which a field of the Observation is read."""
+    return SERVICES.get(fact, "s3")
+
+
+def kind_of(why: Ignorance) -> Ignorance | None:
+    """The reason, or None for all that pass by themselves."""
+    return None if why in PASSING else why
+
+
+@dataclass
+class _Outage:
+    failed_at: datetime
+    names: list[str] = field(default_factory=list)  # of the facts, in the order of their first failure
+    good_reads: int = 0
+    ends_after: int = 1
+
+    @property
+    def over(self) -> bool:
+        return self.good_reads >= self.ends_after
+
+
+class Outages:
+    """The outages that were logged, by service and kind."""
+
+    def __init__(self) -> None:
+        self._outages: dict[tuple[str, Ignorance | None], _Outage] = {}
+
+    def is_out(self, service: str) -> bool:
+        """Whether the log says that this service does not answer."""
+        return (service, None) in self._outages and not self._outages[service, None].over
+
+    def tell(self, o: Observation, etcd_running_since: datetime | None) -> None:
+        """Log what this round's reads change."""
+        starting = etcd_running_since is not None and o.now - etcd_running_since < STARTUP
+        failed: dict[tuple[str, Ignorance | None], dict[str, Unknown]] = {}
+        for name, unknown in o.ignorance().items():
+            failed.setdefault((service_of(name), kind_of(unknown.why)), {})[name] = unknown
+        ended = []
+        for key, outage in list(self._outages.items()):
+            answered = key not in failed and not all(isinstance(getattr(o, each), Unknown) for each in outage.names)
+            old = o.now - outage.failed_at > FORGOTTEN_AFTER
+            if answered:
+                was_over = outage.over
+                outage.good_reads = STEADY_READS if old else outage.good_reads + 1
+                ended += outage.names if outage.over and not was_over else []
+            if outage.good_reads >= STEADY_READS or (old and key in failed):
+                del self._outages[key]
+        for key, unknowns in failed.items():
+            if key != ("etcd", None) or not starting:
+                self._failed(self._outages.setdefault(key, _Outage(o.now)), unknowns, o.now)
+        if ended:
+            log.info("can tell again", extra=facts(**_what(ended)))
+
+    def _failed(self, outage: _Outage, unknowns: Mapping[str, Unknown], now: datetime) -> None:
+        if outage.over:
+            outage.names, outage.ends_after = [], STEADY_READS
+        new = [name for name in unknowns if name not in outage.names]
+        if new:
+            first = unknowns[new[0]]
+            said = facts(**_what(new), why=first.why, detail=first.detail)
+            if outage.names and first.why in PASSING and service_of(new[0]) != "host":
+                log.debug("cannot tell", extra=said)
+            else:
+                log.warning("cannot tell", extra=said)
+        outage.names += new
+        outage.failed_at, outage.good_reads = now, 0
+
+
+def _what(names: list[str]) -> dict[str, object]:
+    return {"what": names[0], **({"also": names[1:]} if names[1:] else {})}

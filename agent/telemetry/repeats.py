@@ -1,0 +1,37 @@
+"""Tells a new event from the repetition of one that goes on."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+
+@dataclass
+class _Series:
+    began: datetime
+    ends: datetime
+    count: int = 0
+
+
+class Repeats:
+    """Series of equal events. A series that has ended takes no memory."""
+
+    def __init__(self) -> None:
+        self._series: dict[Hashable, _Series] = {}
+
+    def is_news(self, event: Hashable, now: datetime, gap: timedelta, *, times: int = 1) -> bool:
+        """Note the event. True for the first `times` of its series; a `gap` without the event ends a series."""
+        series = self._note(event, now, gap)
+        series.count += 1
+        return series.count <= times
+
+    def lasted(self, event: Hashable, now: datetime, gap: timedelta) -> timedelta:
+        """Note the event without counting it, and return the age of its series."""
+        return now - self._note(event, now, gap).began
+
+    def _note(self, event: Hashable, now: datetime, gap: timedelta) -> _Series:
+        self._series = {key: each for key, each in self._series.items() if now < each.ends}
+        series = self._series.setdefault(event, _Series(now, now))
+        series.ends = now + gap
+        return series
