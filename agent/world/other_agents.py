@@ -36,7 +36,7 @@ class HttpAgents:
         self._last: tuple[datetime, tuple[ServingMember, ...]] | None = None
 
     def serving(self, instances: Sequence[Instance]) -> tuple[ServingMember, ...]:
-        if self._last is None or abs(self._clock.now() - self._last[0]) >= self._interval:
+        if self._last is None or self._clock.now() - self._last[0] >= self._interval:
             oldest = sorted(instances, key=lambda each: each.launched_at)[:MOST_INSTANCES]
             with ThreadPoolExecutor(MOST_INSTANCES) as pool:
                 found = tuple(filter(None, pool.map(self._ask, oldest)))

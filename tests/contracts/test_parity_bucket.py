@@ -19,6 +19,7 @@ from agent.model.generation import Claim
 from agent.model.hold import Hold, released
 from agent.model.ids import ClusterId, Nonce
 from agent.model.known import Ignorance
+from agent.model.location import Location
 from agent.model.observation import BucketSound
 from agent.model.snapshot import DrillRecord, DrillResult
 from agent.world.aws import Aws
@@ -349,6 +350,7 @@ READS: dict[str, Callable[[Bucket], object]] = {
     "head": lambda door: door.head(None),
     "successor": lambda door: door.head(record(CLUSTER)),
     "formed": lambda door: door.formed(ONE),
+    "location": lambda door: door.location(ONE),
     "claim": lambda door: door.claim(ONE, A),
     "reports": lambda door: door.reports(ONE),
     "exclusions": lambda door: door.exclusions(ONE),
@@ -506,3 +508,10 @@ def test_a_hold_that_makes_no_sense_holds_and_one_that_cannot_be_read_is_unknown
     ground.go_down()
     with pytest.raises(Unavailable):
         ground.door.hold()
+
+
+def test_the_first_location_stays(ground: Ground) -> None:
+    here, there = Location("111111111111", "eu-west-1"), Location("111111111111", "us-west-2")
+    assert ground.door.location(ONE) is None
+    assert [ground.door.write_location(ONE, each) for each in (here, there, here)] == [True, False, True]
+    assert ground.door.location(ONE) == here

@@ -12,6 +12,7 @@ from agent.decide.loss import Lost, NotProven
 from agent.model.fleet import Fleet, InstanceState
 from agent.model.generation import Exclusion, Report, Sight
 from agent.model.ids import InstanceId
+from agent.model.location import Location
 from agent.model.memory import Memory
 from agent.model.policy import Policy
 from tests.decide.examples import (
@@ -155,3 +156,10 @@ def test_the_examples_are_what_they_say() -> None:
     assert case.memory.formed == formed(A, B, C)
     assert case.o.manifest == manifest()
     assert case.fleet.find(B) == instance(B, TERMINATED)
+
+
+def test_a_cluster_of_another_region_may_serve_there() -> None:
+    example = a_lost_three(D)
+    here = replace(example.o.me, location=Location("111111111111", "us-west-2"))
+    case = case_of(example.seeing(me=here, location=Location("111111111111", "eu-west-1")))
+    assert life_of(case) == (Life.UNTOLD, "it belongs to account 111111111111, eu-west-1, and may serve there")
