@@ -71,7 +71,7 @@ def observe(world: World, me: Me, memory: Memory, policy: Policy) -> Observation
         o = replace(o, survey=ask(world.host.survey), obstacle=ask(world.host.obstacle))
     elif may_be_the_last(o, memory):
         o = replace(o, survey=ask(world.host.survey))
-    o = _with_fitness(world, o, asks, memory)
+    o = _with_agent_ports(world, _with_fitness(world, o, asks, memory))
     o = _with_snapshots(world, o, asks, memory)
     o = _with_upkeep(world, o, asks, policy)
     o = with_hold(world, o) if Ask.HOLD in asks else o
@@ -85,7 +85,7 @@ def with_hold(world: World, o: Observation) -> Observation:
 
 def with_groups(world: World, o: Observation, memory: Memory) -> Observation:
     """The same observation, with the fleet and its lifecycle states of this moment."""
-    return replace(o, fleet=_fleet(world, o, memory, groups_too=True))
+    return _with_agent_ports(world, replace(o, fleet=_fleet(world, o, memory, groups_too=True)))
 
 
 def _near(world: World, me: Me, policy: Policy) -> Observation:
@@ -230,6 +230,13 @@ def _with_fitness(world: World, o: Observation, asks: frozenset[Ask], memory: Me
     if not alone or fleet is None or world.agents is None:
         return o
     return replace(o, serving=world.agents.serving([each for each in fleet.own_up if each.id != o.me.instance]))
+
+
+def _with_agent_ports(world: World, o: Observation) -> Observation:
+    """Before the first generation: where an agent runs, whichever bucket it reports to."""
+    if o.head is not None or not isinstance(o.fleet, Fleet) or len(o.fleet.groups) < 2 or world.agents is None:
+        return o
+    return replace(o, agent_ports=ask(partial(world.agents.listening, o.fleet.up)))
 
 
 def _with_snapshots(world: World, o: Observation, asks: frozenset[Ask], memory: Memory) -> Observation:

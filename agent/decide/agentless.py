@@ -3,8 +3,9 @@
 Their desired capacity does not count. That is decided once, where the first cluster cannot form otherwise, and noted in
 each generation's record. As soon as one noted group shows an agent all count again: they were only late.
 
-This changes how many instances are expected, and nothing about safety. Silence does not prove that an instance has no
-data: the search for a running etcd and the proof of a loss still cover every instance.
+A group whose agents use another bucket or prefix files no report here either, and both sides could form a cluster. So
+the agent's port is tried on every instance, and a silent group gets the time to form its own cluster first. The search
+for a running etcd and the proof of a loss still cover every instance.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from dataclasses import replace
 from agent.model.cluster import Membership, quorum_of
 from agent.model.fleet import Fleet, InstanceState
 from agent.model.generation import GenerationRecord
-from agent.model.known import Unknown
+from agent.model.known import NOT_ASKED, Unknown
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.model.policy import Policy
@@ -35,7 +36,8 @@ def with_agentless_groups(o: Observation, memory: Memory, policy: Policy) -> Obs
     if not isinstance(fleet, Fleet) or len(fleet.groups) < 2:
         return o
     agents = _instances_with_an_agent(o, memory)
-    ours = {each.group for each in fleet.instances if each.id in agents}
+    heard = frozenset() if isinstance(o.agent_ports, Unknown) else o.agent_ports
+    ours = {each.group for each in fleet.instances if each.id in agents | heard}
     silent = _long_running(fleet, o, policy) - ours
     if o.head is None:
         found = silent if _cannot_form(fleet, agents, o, memory, policy) else set()
@@ -55,15 +57,17 @@ def _instances_with_an_agent(o: Observation, memory: Memory) -> set[str]:
 
 
 def _long_running(fleet: Fleet, o: Observation, policy: Policy) -> set[str | None]:
-    """The groups with an instance on which an agent would have started by now."""
+    """The groups with an instance on which an agent would have started an etcd by now."""
     running = (each for each in fleet.up if each.state is InstanceState.RUNNING and not each.leaving)
-    return {each.group for each in running if o.wall - each.launched_at >= policy.founding_grace}
+    return {each.group for each in running if o.wall - each.launched_at >= 2 * policy.founding_grace}
 
 
 def _cannot_form(fleet: Fleet, agents: set[str], o: Observation, memory: Memory, policy: Policy) -> bool:
     """The grace is over, and the instances with an agent are no majority of what all groups want."""
     since = memory.assembling_since
     if isinstance(o.reports, Unknown) or since is None or o.now - since < policy.founding_grace:
+        return False
+    if isinstance(o.agent_ports, Unknown) and o.agent_ports != NOT_ASKED:
         return False
     reported = sum(each.id in agents for each in fleet.up)
     return fleet.uncounted is not None or reported < quorum_of(fleet.desired_capacity)

@@ -77,6 +77,7 @@ class Observation:
     fleet: Fleet | Unknown = NOT_ASKED
     listening: frozenset[InstanceId] | Unknown = NOT_ASKED
     """On whose client port somebody listened just before the head was read; asked before the first generation only."""
+    agent_ports: frozenset[InstanceId] | Unknown = NOT_ASKED  # likewise for the agent's port, with several groups
     bucket: BucketVerdict | Unknown = NOT_ASKED
     head: GenerationRecord | Unknown | None = NOT_ASKED  # None: there is no generation yet
     formed: Formed | Unknown | None = NOT_ASKED  # of the head

@@ -356,6 +356,10 @@ class Workshop(Protocol):
 class OtherAgents(Protocol):
     """The agents of other instances."""
 
+    def listening(self, instances: Sequence[Instance]) -> frozenset[InstanceId]:
+        """Those that accept a connection on the agent's port."""
+        ...
+
     def serving(self, instances: Sequence[Instance]) -> tuple[ServingMember, ...]:
         """Those that lately said that they serve. An instance that is not listed may serve, too."""
         ...

@@ -12,8 +12,8 @@ from datetime import timedelta
 from pathlib import Path
 
 from agent.model.actions import Launch
-from agent.model.disk import Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, Obstacle
-from agent.model.faults import Refused, Unavailable
+from agent.model.disk import Data, Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, Obstacle
+from agent.model.faults import Refused, Trouble, Unavailable
 from agent.model.ids import Nonce, PeerUrl
 from agent.model.known import Ignorance
 from agent.model.members import Damaged, Survey
@@ -87,7 +87,20 @@ class InstanceHost:
         ports = (etcd.client_port, etcd.peer_port, etcd.metrics_port)
         idle = isinstance(state, EtcdStopped) and self._disk.root.exists()  # the first identity creates it
         found = obstacle(self._disk.root, etcd.private_ip, ports, self.etcd_version) if idle else None
-        return found or self._flags.obstacle(self.etcd_version(), has_failed=_has_failed(state))
+        return found or self._unfit_flags(has_failed=_has_failed(state))
+
+    def _unfit_flags(self, *, has_failed: bool) -> Obstacle | None:
+        """No trial where the data explains the failure: one that cannot run must not keep the member from healing."""
+        has_data = has_failed and self._disk.read().data is Data.PRESENT
+        if has_data and self._data_is_at_fault():
+            return None
+        return self._flags.obstacle(self.etcd_version(), has_failed=has_failed, has_data=has_data)
+
+    def _data_is_at_fault(self) -> bool:
+        state = self.process()
+        with suppress(Trouble):
+            return (isinstance(state, EtcdStopped) and state.lost_entries) or isinstance(self.survey(), Damaged)
+        return False
 
     def can_bump_revisions(self) -> bool:
         """Asked of the tool once, and again when another was installed."""

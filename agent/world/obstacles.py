@@ -48,7 +48,7 @@ class FlagTrials:
     def __init__(self, binary: str, settings: EtcdSettings) -> None:
         self._binary = binary
         self._settings = settings
-        self._tried: tuple[str, bool] | None = None
+        self._tried: tuple[str, bool, bool] | None = None
         self._found: Obstacle | Unknown | None = None
         self._at = 0.0
 
@@ -56,18 +56,21 @@ class FlagTrials:
         """At each start of etcd: a file that a flag names may have changed."""
         self._tried = None
 
-    def obstacle(self, version: str, *, has_failed: bool) -> Obstacle | None:
-        """Files count only after the real etcd has failed: its unit may have access that the agent's has not."""
+    def obstacle(self, version: str, *, has_failed: bool, has_data: bool = True) -> Obstacle | None:
+        """A file that the trial cannot open may be open to etcd's own unit.
+
+        So it counts only after the real etcd has failed, and only to keep data from being blamed.
+        """
         stale = self._found is not None and perf_counter() - self._at >= TRIAL_AGAIN_SECONDS
-        if stale or self._tried != (version, has_failed):
-            self._found = self._try(version, has_failed=has_failed)
-            self._tried, self._at = (version, has_failed), perf_counter()
+        if stale or self._tried != (version, has_failed, has_data):
+            self._found = self._try(version, has_failed=has_failed, has_data=has_data)
+            self._tried, self._at = (version, has_failed, has_data), perf_counter()
         if isinstance(self._found, Unknown):
             raise Unavailable(self._found.why, self._found.detail)
         return self._found
 
-    def _try(self, version: str, *, has_failed: bool) -> Obstacle | Unknown | None:
-        fatal = (Effect.REFUSED, Effect.NO_ACCESS) if has_failed else (Effect.REFUSED,)
+    def _try(self, version: str, *, has_failed: bool, has_data: bool) -> Obstacle | Unknown | None:
+        fatal = (Effect.REFUSED, Effect.NO_ACCESS) if has_failed and has_data else (Effect.REFUSED,)
         tls = self._settings.tls if has_failed else None
         try:
             verdicts = try_flags(self._binary, version, dict(self._settings.extra), tls)

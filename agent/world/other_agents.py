@@ -16,11 +16,14 @@ from contextlib import closing, suppress
 from datetime import datetime, timedelta
 from urllib.parse import urlsplit
 
+from agent.model.addresses import in_url
 from agent.model.documents import Document
 from agent.model.fleet import Instance
+from agent.model.ids import ClientUrl, InstanceId
 from agent.model.limits import DOCUMENT
 from agent.model.shared_settings import ServingMember, SharedSettings
 from agent.world.doors import Clock
+from agent.world.listeners import accepting
 
 MOST_INSTANCES = 8
 DEADLINE = timedelta(seconds=1)
@@ -29,11 +32,17 @@ DEADLINE = timedelta(seconds=1)
 class HttpAgents:
     """`agent.world.doors.OtherAgents` at the port on which this agent listens itself. Asks once an `interval`."""
 
-    def __init__(self, port: int, clock: Clock, interval: timedelta) -> None:
+    def __init__(self, port: int, clock: Clock, interval: timedelta, deadline: timedelta = DEADLINE) -> None:
+        self._deadline = deadline
         self._port = port
         self._clock = clock
         self._interval = interval
         self._last: tuple[datetime, tuple[ServingMember, ...]] | None = None
+
+    def listening(self, instances: Sequence[Instance]) -> frozenset[InstanceId]:
+        addresses = {each.private_ip: each.id for each in instances if each.private_ip}
+        urls = {ClientUrl(f"http://{in_url(ip)}:{self._port}"): name for ip, name in addresses.items()}
+        return frozenset(urls[each] for each in accepting(list(urls), self._deadline))
 
     def serving(self, instances: Sequence[Instance]) -> tuple[ServingMember, ...]:
         if self._last is None or self._clock.now() - self._last[0] >= self._interval:
@@ -47,7 +56,7 @@ class HttpAgents:
         """`http.tls` may differ with `tls.mode`, so both are tried."""
         for tls in (False, True) if instance.private_ip else ():
             try:
-                status = Document(_status(str(instance.private_ip), self._port, tls=tls))
+                status = Document(_status(str(instance.private_ip), self._port, self._deadline, tls=tls))
                 return ServingMember(instance.id, _settings(status)) if status.text("instance") == instance.id else None
             except (TimeoutError, ConnectionRefusedError, ValueError):
                 break
@@ -65,8 +74,8 @@ def _settings(status: Document) -> SharedSettings:
     return SharedSettings((mode,), url.port, identity.text("cluster"))
 
 
-def _status(host: str, port: int, *, tls: bool) -> str:
-    seconds = DEADLINE.total_seconds()
+def _status(host: str, port: int, within: timedelta, *, tls: bool) -> str:
+    seconds = within.total_seconds()
     with (
         socket.create_connection((host, port), seconds) as raw,
         closing(http.client.HTTPConnection(host, port)) as connection,

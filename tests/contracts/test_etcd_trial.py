@@ -84,6 +84,7 @@ def test_a_missing_file_counts_only_after_etcd_has_failed(tmp_path: Path) -> Non
     trials = FlagTrials(str(default().etcd), EtcdSettings(tmp_path, "127.0.0.1", extra=extra))
     assert trials.obstacle(str(default()), has_failed=False) is None
     assert "/key: no such file" in str(trials.obstacle(str(default()), has_failed=True))
+    assert trials.obstacle(str(default()), has_failed=True, has_data=False) is None, "it would never join"
 
 
 @pytest.mark.every_line

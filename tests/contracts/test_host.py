@@ -666,3 +666,16 @@ def test_a_stopped_etcd_finds_nothing_in_its_way(root: Path, supervisor: StandIn
     disk = DataRoot(root, SystemClock(), "b1")
     ports = EtcdSettings(disk.data, "127.0.0.1", client_port=0, metrics_port=0, peer_port=0)
     assert InstanceHost(disk, supervisor, str(binary), ports).obstacle() is None
+
+
+def test_a_trial_that_cannot_run_does_not_shield_damaged_data(root: Path, supervisor: StandIn, binary: Path) -> None:
+    disk = DataRoot(root, SystemClock(), "b1")
+    settings = EtcdSettings(
+        disk.data, "127.0.0.1", extra=(("log-level", "warn"),), client_port=0, peer_port=0, metrics_port=0
+    )
+    host = InstanceHost(disk, supervisor, str(binary), settings)
+    supervisor.now = EtcdStopped(1)
+    with pytest.raises(Unavailable, match="a trial of"):
+        host.obstacle()
+    with_data(root)
+    assert host.obstacle() is None

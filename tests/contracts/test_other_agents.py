@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import socket
 import ssl
 import threading
 from collections.abc import Iterable
@@ -27,7 +28,7 @@ def status(name: str = A, **seen: Any) -> bytes:
     return json.dumps({"instance": name, "observation": evidence(a_healthy_three().seeing(**seen).o)}).encode()
 
 
-def read(body: Iterable[bytes], tls: ssl.SSLContext | None = None) -> list[SharedSettings]:
+def read(body: Iterable[bytes], tls: ssl.SSLContext | None = None, seconds: float = 30) -> list[SharedSettings]:
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
             self.wfile.write(b"HTTP/1.0 200 OK\r\n\r\n")
@@ -39,7 +40,7 @@ def read(body: Iterable[bytes], tls: ssl.SSLContext | None = None) -> list[Share
             server.socket = tls.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.serve_forever, args=(0.01,)).start()
         try:
-            agents = HttpAgents(server.server_port, SystemClock(), timedelta(0))
+            agents = HttpAgents(server.server_port, SystemClock(), timedelta(0), timedelta(seconds=seconds))
             return [each.settings for each in agents.serving([replace(instance(A), private_ip="127.0.0.1")])]
         finally:
             server.shutdown()
@@ -65,4 +66,10 @@ def test_other_answers_say_nothing(body: bytes) -> None:
 
 
 def test_an_answer_that_never_ends_is_cut_off() -> None:
-    assert read(b" " for _ in iter(lambda: threading.Event().wait(0.05), True)) == []
+    assert read((b" " for _ in iter(lambda: threading.Event().wait(0.05), True)), seconds=1) == []
+
+
+def test_an_agent_is_found_by_its_port() -> None:
+    fleet = [replace(instance(A), private_ip="127.0.0.1"), replace(instance(B), private_ip="127.0.0.2")]
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        assert HttpAgents(server.getsockname()[1], SystemClock(), timedelta(0)).listening(fleet) == {A}

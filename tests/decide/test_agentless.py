@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -72,6 +73,9 @@ COUNTS = {
     "its instances are new": beside(after_the_grace(), launched_at=NOW),
     "its instances are stopped": beside(after_the_grace(), state=InstanceState.STOPPED),
     "one reported long ago": beside(after_the_grace().seeing(reports=(filed(D, age_seconds=9999),)), id=D),
+    "an agent there uses another bucket": beside(after_the_grace().seeing(agent_ports=frozenset({"i-web"}))),
+    "its ports could not be tried": beside(after_the_grace().seeing(agent_ports=THROTTLED)),
+    "it may be forming its own cluster": beside(after_the_grace(), launched_at=NOW - timedelta(minutes=3)),
     "the reports are unknown": beside(after_the_grace().seeing(reports=THROTTLED)),
     "there is a majority anyway": beside(after_the_grace(), Group("web", 2)),
     "the record does not note it": beside(a_healthy_three()),

@@ -28,7 +28,7 @@ class BesideWebServers(Sim):
 @pytest.mark.parametrize("seed", seeds(2))
 def test_web_servers_change_neither_the_number_of_voters_nor_the_way_to_zero(seed: int) -> None:
     sim = BesideWebServers(seed, 4)
-    sim.run_until(sim.whole, within=150)
+    sim.run_until(sim.whole, within=270)
     sim.run(70)
     assert (len(sim.voters()), len(sim.learners())) == (3, 1)
     sim.desired = 0
@@ -40,7 +40,7 @@ def test_web_servers_change_neither_the_number_of_voters_nor_the_way_to_zero(see
 @pytest.mark.long
 def test_a_recovery_waits_until_the_web_servers_have_lost_the_tag() -> None:
     sim = BesideWebServers(0, 3)
-    sim.run_until(lambda: bool(snapshots(sim)), within=240)
+    sim.run_until(lambda: bool(snapshots(sim)), within=360)
     lose(sim, *sim.agents)
     for _ in range(3):
         sim.launch()
@@ -54,8 +54,8 @@ def test_a_recovery_waits_until_the_web_servers_have_lost_the_tag() -> None:
 def test_groups_that_were_only_late_get_their_voters(begin: Begin, seed: int) -> None:
     sim = begin(seed, 2, desired=5, groups=5)
     for _ in range(3):
-        sim.launch(after=200)
-    sim.run_until(sim.formed, within=150)
+        sim.launch(after=320)
+    sim.run_until(sim.formed, within=270)
     sim.run_until(sim.whole, within=240)
     assert len(sim.voters()) == 5
 
