@@ -352,7 +352,9 @@ def test_a_joiner_that_is_in_nobodys_list_ends_and_leaves_the_place_empty(ground
     for _ in range(2):
         ground.door.start(Launch(ME, ground.peer_url, "existing", "", everybody))
         ground.until(lambda: not_running(ground), "it runs")
-        assert ground.door.process() == EtcdStopped(1)
+        ended = ground.door.process()
+        assert isinstance(ended, EtcdStopped)
+        assert ended.exit_code == 1
         assert ground.door.disk().data is Data.EMPTY
 
 
