@@ -79,6 +79,7 @@ class TestANewInstance:
             (CA, replace(PLAIN, tls_modes=("files",)), 'tls.mode is "ca" here and "files"'),
             ({"client_port": 4001}, PLAIN, "etcd.client_port is 4001 here and 2379"),
         ],
+        ids=["tls-on", "tls-off", "another-mode", "client-port"],
     )
     def test_names_both_values(self, ours: dict[str, Any], theirs: SharedSettings, said: str) -> None:
         example = cut_off(having(a_newcomer(), **ours), theirs)
