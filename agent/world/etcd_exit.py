@@ -57,6 +57,6 @@ def message_of(line: str) -> str:
     try:
         said = json.loads(line)
         text = ": ".join(str(said[key]) for key in ("msg", "error") if said.get(key))
-    except (ValueError, AttributeError, TypeError):
+    except (ValueError, AttributeError, TypeError, RecursionError):
         text = line
     return " ".join(text.split())[:MESSAGE_CHARACTERS]

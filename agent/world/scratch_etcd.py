@@ -6,7 +6,6 @@ knows, with an environment that says nothing of the agent's. It ends with the `w
 
 from __future__ import annotations
 
-import json
 import os
 import shutil
 import signal
@@ -24,6 +23,7 @@ from agent.model.known import Ignorance
 from agent.world import durable
 from agent.world.attached import attached
 from agent.world.etcd import Deadlines, EtcdDoor
+from agent.world.etcd_exit import message_of
 from agent.world.etcd_launch import variable
 from agent.world.supervisor_process import INHERITED
 
@@ -206,19 +206,10 @@ def last_words(log: Path) -> str:
     except OSError as error:
         return durable.explained(error)
     telling = [line for line in lines if _is_telling(line)]
-    return _in_words((telling or lines or ["it said nothing"])[-1])
+    return message_of((telling or lines or ["it said nothing"])[-1])
 
 
 def _is_telling(line: str) -> bool:
     return (
         line.startswith(("panic:", "fatal error:", "Error:")) or '"level":"fatal"' in line or '"level":"panic"' in line
     )
-
-
-def _in_words(line: str) -> str:
-    try:
-        said = json.loads(line)
-        text = ": ".join(str(said[key]) for key in ("msg", "error") if said.get(key))
-    except (ValueError, AttributeError, TypeError, RecursionError):
-        text = line
-    return " ".join(text.split())[:300]

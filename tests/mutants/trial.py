@@ -18,7 +18,7 @@ from tests.mutants.mutant import Mutant
 REPOSITORY = Path(__file__).resolve().parents[2]
 PATIENCE_SECONDS = 1800
 
-BROKEN = re.compile(r"^(?:FAILED|ERROR) tests/(\S+?)test_([^/\s]+)\.py::(\S+) - (.*)$", re.MULTILINE)
+BROKEN = re.compile(r"^(?:FAILED|ERROR) tests/(\S+?)test_([^/\s]+)\.py::(.+?) - (.*)$", re.MULTILINE)
 PASSED = re.compile(r"(\d+) passed")
 A_CHECK = re.compile(r"(?:[\w.]*Broken|AssertionError|assert|Failed)\b:?\s*")
 """How a check speaks; anything else (a NameError, say) is a mutant that only fell over."""
