@@ -400,12 +400,11 @@ def test_nor_by_an_agent_that_stood_still_for_minutes(begin: Begin, seed: int) -
 def test_the_dead_are_removed_while_a_clock_is_set_back_an_hour(begin: Begin, seed: int) -> None:
     sim = whole(begin, seed)
     leader = sim.leader_agent().name
-    sim.set_clock(leader, -3600)
+    for name in sim.live():
+        sim.set_clock(name, -3600)
     dead = next(name for name in sim.live() if name != leader)
     sim.terminate(dead)
-    sim.launch()
-    sim.run_until(sim.whole, within=60)
-    assert dead not in sim.voters()
+    sim.run_until(lambda: dead not in sim.voters(), within=15)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
