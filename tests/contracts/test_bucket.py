@@ -406,7 +406,8 @@ def test_what_expires_goes_manifest_first_and_takes_nothing_else_with_it(
     gateway.clear()
     bucket.expire([NAME])
     deleted = [line.split()[1] for line in gateway.heard if line.startswith("DELETE")]
-    assert deleted == [f"/{REAL}/etcd/{cluster}/{key}" for key in (NAME.manifest_key, NAME.data_key, NAME.bad_key)]
+    keys = (NAME.manifest_key, NAME.data_key, NAME.bad_key, NAME.undone_key)
+    assert deleted == [f"/{REAL}/etcd/{cluster}/{key}" for key in keys]
     assert [each.name for each in bucket.snapshots()] == [LATER]
     bucket.expire([NAME])
 

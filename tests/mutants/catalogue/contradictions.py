@@ -83,7 +83,7 @@ CONTRADICTIONS = (
         "an-etcd-that-loses-writes-is-started",
         "a human is called once it runs, when it may have lost some already",
         "known_to_lose_writes",
-        story("seldom_met", "an_etcd_that_is_known_to_lose_writes_is_not_started"),
+        BY_VALUES,
         (
             Change(
                 "decide/contradicting.py",

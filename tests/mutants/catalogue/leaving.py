@@ -156,8 +156,8 @@ LEAVING = (
     Mutant(
         "nobody-looks-who-else-leaves",
         "two are told in the same moment, and one hands its lead to the other",
-        "not_handed_to_one_that_leaves",
-        story("leaving", "the_lead_is_not_handed_to_one_that_leaves"),
+        "who_else_leaves",
+        ("tests/decide/test_leaving.py",),
         (
             Change(
                 "decide/leaving.py",
@@ -339,8 +339,8 @@ LEAVING = (
     Mutant(
         "an-unused-entry-stays",
         "told to go before its etcd ever started: nobody joins for two minutes",
-        "took longer",
-        story("leaving", "an_entry_that_was_never_used_goes_with_its_instance"),
+        "is_given_back_first",
+        ("tests/decide/test_leaving.py",),
         (Change("decide/leaving.py", "return _give_back_an_entry(s) or _complete(", "return _complete("),),
     ),
     Mutant(
@@ -387,8 +387,8 @@ LEAVING = (
     Mutant(
         "the-only-voter-stops-too-soon",
         "it is replaced, and clients find nobody until the next one has restored its log (and its objection)",
-        "serves_until_there_is_another",
-        story("seldom_met", "the_only_voter_serves_until_there_is_another"),
+        "StopEtcd",
+        ("tests/decide/test_leaving.py",),
         (
             Change("decide/leaving.py", "    if not s.let_go or not _goes_to_zero(s):\n", "    if not s.let_go:\n"),
             Change(
