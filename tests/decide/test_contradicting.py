@@ -155,7 +155,3 @@ def test_the_alert_for_a_garbled_record_stays_on_until_the_record_is_read_again(
         example = replace(example, memory=remember(example.memory, example.o, example.policy))
         rules.append(example.rule)
     assert rules == ["garbled-record", "still-garbled", "rest", "rest"]
-
-
-def test_an_etcd_that_is_known_to_lose_writes_is_named_before_its_start() -> None:
-    assert a_stopped_member().seeing(etcd_version="3.5.2").rule == "corrupting-version"

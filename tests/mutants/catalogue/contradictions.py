@@ -82,7 +82,7 @@ CONTRADICTIONS = (
     Mutant(
         "an-etcd-that-loses-writes-is-started",
         "a human is called once it runs, when it may have lost some already",
-        "known_to_lose_writes",
+        "loses_writes_is_refused",
         BY_VALUES,
         (
             Change(
