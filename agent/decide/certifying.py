@@ -58,7 +58,7 @@ def issue_certificates(s: Situation) -> Decision | None:
 
 def _without_an_authority(s: Situation, issued: Issued | None) -> Decision | None:
     """Only before there is any generation may an agent take "none" for "not yet"."""
-    if isinstance(s.o.head, Unknown):
+    if isinstance(s.o.head, Unknown) or s.o.is_foreign:  # its authority lies in that other account or region
         return None
     if s.o.head is None and issued is None and not s.holds_data:
         return None if _tried_lately(s, issued) else do(CreateAuthority(), "no generation and no authority: the first")

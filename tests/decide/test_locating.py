@@ -90,6 +90,11 @@ def test_the_copy_reports_and_then_names_both_locations(example: Example) -> Non
         assert f"belongs to {THERE}, and this instance runs in {HERE}" in then.decided.because
 
 
+def test_the_copy_does_not_blame_its_missing_certificate_authority() -> None:
+    copy = here(a_newcomer()).seeing(location=THERE, authorities=None, issued=None)
+    assert replace(copy, policy=replace(copy.policy, issues_certificates=True)).rule == "foreign-bucket"
+
+
 def test_an_instance_of_the_copy_can_be_terminated() -> None:
     copy = here(a_newcomer()).seeing(location=THERE, lifecycle_target="Terminated", membership=NOT_ASKED)
     assert type(copy.remembering(leaving_since=NOW, heartbeat_at=NOW).action).__name__ == "CompleteHook"
