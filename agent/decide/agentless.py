@@ -57,9 +57,14 @@ def _instances_with_an_agent(o: Observation, memory: Memory) -> set[str]:
 
 
 def _long_running(fleet: Fleet, o: Observation, policy: Policy) -> set[str | None]:
-    """The groups with an instance on which an agent would have started an etcd by now."""
+    """The groups with an instance on which an agent would have started an etcd by now.
+
+    Groups take turns by name, so that two which were launched together do not give each other up at the same moment.
+    """
+    here = fleet.find(o.me.instance)
+    turn = sum(each.name < ((here and here.group) or "") for each in fleet.groups) if o.head is None else 0
     running = (each for each in fleet.up if each.state is InstanceState.RUNNING and not each.leaving)
-    return {each.group for each in running if o.wall - each.launched_at >= 2 * policy.founding_grace}
+    return {each.group for each in running if o.wall - each.launched_at >= (2 + turn / 2) * policy.founding_grace}
 
 
 def _cannot_form(fleet: Fleet, agents: set[str], o: Observation, memory: Memory, policy: Policy) -> bool:

@@ -6,7 +6,10 @@ Two etcds with one member ID ruin that member, so such data starts only once the
     answers as that member                          a copy         fence it; the instance joins as a new member
     has ended, or reports that it has no data       moved          restart the member here
     is silent, and its instance runs or is stopped  unknown        alert the operator
+    has ended, but ran while this disk was here     unknown        alert the operator: it may have written on
     is silent, and EC2 does not tell yet            unknown        wait
+
+An instance that reports data of the same member counts as an original, too.
 """
 
 from __future__ import annotations
@@ -17,7 +20,7 @@ from agent.decide.situation import Situation, do, wait
 from agent.model.actions import Blocker, CallHuman, Decision, Reason, StampIdentity
 from agent.model.disk import Stage
 from agent.model.fleet import UNKNOWN_FOR, Fleet, InstanceState
-from agent.model.generation import Holding
+from agent.model.generation import Holding, Report
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 
@@ -31,19 +34,25 @@ def check_a_disk_from_elsewhere(s: Situation) -> Decision | None:
     if entry is not None and s.o.answers.answered(entry.id):
         why = f"this disk is a copy: member {entry} runs on another instance"
         return do(StampIdentity(replace(identity, stage=Stage.FENCED)), why)
-    owners = {identity.instance, InstanceId(entry.name if entry else "")} - {"", s.me.instance}
-    return next(filter(None, (_await_the_end_of(each, s) for each in sorted(owners))), None)
+    twins = {each.instance for each in _fresh(s) if each.member_id is not None and each.member_id == identity.member_id}
+    owners = {identity.instance, InstanceId(entry.name if entry else ""), *twins} - {"", s.me.instance}
+    doubt = next(filter(None, (_await_the_end_of(each, s) for each in sorted(owners))), None)
+    if doubt is not None and isinstance(doubt.action, CallHuman) and entry is not None and s.hears_of_its_end:
+        why = "this instance is leaving, and a quorum answers without this disk, which may be a copy"
+        return do(StampIdentity(replace(identity, stage=Stage.FENCED)), why)
+    return doubt
 
 
 def _await_the_end_of(owner: InstanceId, s: Situation) -> Decision | None:
-    told = s.described_lately
+    told, ran = s.described_lately, s.memory.original_ran == owner
     instance = None if told is None else told.find(owner)
-    if _has_ended(owner, s) or _reports_no_data(owner, s):
+    emptied = any(each.instance == owner and each.data is Holding.NONE for each in _fresh(s))
+    if emptied or (_has_ended(owner, s) and not ran):
         return None
-    if instance is None or not instance.live:
+    if not ran and (instance is None or not instance.live):
         return wait(Blocker.IGNORANCE, f"this disk was written on {owner}, and EC2 has not confirmed its end yet")
-    hint = "if the volume was moved, terminate that instance; if it is a copy, bring that member back"
-    why = f"this disk may be a copy: it was written on {owner}, which is {instance.state} and does not answer"
+    hint = "if the volume was moved, terminate that instance and restart this agent; else terminate this instance"
+    why = f"this disk may be a copy: {owner} has or had the same member, and does not answer"
     return do(CallHuman(hint, Reason.COPIED_DISK), why)
 
 
@@ -58,7 +67,6 @@ def _has_ended(owner: InstanceId, s: Situation) -> bool:
     return owner in fleet.ended_by_group or (owner in fleet.unheard_of and unknown_for >= UNKNOWN_FOR)
 
 
-def _reports_no_data(owner: InstanceId, s: Situation) -> bool:
+def _fresh(s: Situation) -> list[Report]:
     filed = () if isinstance(s.o.reports, Unknown) else s.o.reports
-    fresh = (each.report for each in filed if each.age_seconds <= s.policy.report_max_age.total_seconds())
-    return any(each.instance == owner and each.data is Holding.NONE for each in fresh)
+    return [each.report for each in filed if each.age_seconds <= s.policy.report_max_age.total_seconds()]

@@ -398,7 +398,7 @@ def _may_be_a_copy(o: Observation) -> bool:
     listed = o.fleet.instances if isinstance(o.fleet, Fleet) else ()
     filed = () if isinstance(o.reports, Unknown) else o.reports
     able = {each.id for each in listed if each.state is not InstanceState.TERMINATED}
-    able -= {each.report.instance for each in filed if each.report.data is Holding.NONE}
+    able -= {each.report.instance for each in filed if each.report.data is Holding.NONE and each.age_seconds <= 60}
     return identity.member_id in answering or identity.instance in able
 
 
@@ -563,7 +563,7 @@ def _to_fencing(before: Identity | None, o: Observation, memory: Memory) -> tupl
         absent = not ours and before.cluster_id in (None, o.membership.cluster_id)
         learner = stopped and bool(ours) and all(each.is_learner for each in ours)
         answers = any(isinstance(o.answers.of.get(each.id), MemberStatus) for each in ours)
-        copy = stopped and answers and before.instance != o.me.instance
+        copy = stopped and (answers or _is_told_to_go(o) or _is_taken(o)) and before.instance != o.me.instance
     left = stopped and before.member_id in memory.removed and (_is_told_to_go(o) or _is_taken(o))
     return failing(a_newer_generation_or_a_quorum_has_replaced_us=newer or absent or learner or left or copy)
 

@@ -7,7 +7,7 @@ never guessed. It allows one learner at a time, so two cannot overshoot the targ
 from __future__ import annotations
 
 from agent.decide.situation import Situation, do, wait
-from agent.decide.standing_in import is_overdue
+from agent.decide.standing_in import may_stand_in
 from agent.model.actions import Blocker, Decision, PromoteMember, Rest
 from agent.model.cluster import Member, Membership, voter_target
 from agent.model.disk import Stage
@@ -73,7 +73,7 @@ def promote_a_waiting_learner(s: Situation) -> Decision | None:
     membership, fleet = s.o.membership, described(s.o.fleet)
     if isinstance(membership, Unknown) or fleet is None or not s.o.beside_the_leader:
         return None
-    if has_its_voters(membership, fleet) or not is_overdue(s.memory.members_since, s.o):
+    if has_its_voters(membership, fleet) or not may_stand_in(s.memory.members_since, s.o):
         return None
     fit = {str(each.id) for each in fleet.up if each.lifecycle == "InService" and each.hold is None}
     for learner in membership.learners:

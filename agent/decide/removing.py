@@ -9,11 +9,11 @@ from __future__ import annotations
 from datetime import timedelta
 
 from agent.decide.situation import Situation, do
-from agent.decide.standing_in import is_overdue
+from agent.decide.standing_in import may_stand_in
 from agent.model.actions import Decision, RemoveMember
 from agent.model.cluster import Answers, Member, Membership, quorum_of
 from agent.model.ids import MemberId
-from agent.model.known import NOT_ASKED, Unknown
+from agent.model.known import Unknown
 
 SLOWEST_TRANSFER_BYTES_PER_SECOND = 10_000_000
 """A learner that receives the database answers nobody meanwhile; at this speed it is still not stalled."""
@@ -49,14 +49,9 @@ def remove_a_stalled_learner(s: Situation) -> Decision | None:
 
 
 def _stands_in(s: Situation, member: Member, membership: Membership) -> bool:
-    """Whether the leader's agent has left this silent member of our cluster in the list for too long.
-
-    That agent may know of a hold. So an old "not held" is not enough here: the read before the action must succeed.
-    """
-    if isinstance(s.o.hold, Unknown) and s.o.hold != NOT_ASKED:
-        return False
+    """Whether the leader's agent has left this silent member of our cluster in the list for too long."""
     ours = s.memory.formed is not None and s.memory.formed.cluster_id == membership.cluster_id
-    return ours and member != s.own_entry(membership) and is_overdue(s.memory.silent_since.get(member.id), s.o)
+    return ours and member != s.own_entry(membership) and may_stand_in(s.memory.silent_since.get(member.id), s.o)
 
 
 def patience_with_learners(s: Situation) -> timedelta:

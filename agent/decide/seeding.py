@@ -73,8 +73,8 @@ def best_snapshot(record: GenerationRecord, listed: Iterable[Listed]) -> Snapsho
     If an operator began it with an undone snapshot, the older generation's others are of the history that was rejected.
     """
     listed, seed = tuple(listed), seed_of(record)
-    if any(each.undone and each.name == seed for each in listed):
-        listed = tuple(each for each in listed if each.name.generation == record.generation)
+    if any(each.name == seed and (each.undone or (each.usable and each not in standing(listed))) for each in listed):
+        listed = tuple(each for each in listed if each.name.generation == record.generation or each.name == seed)
     usable = (each for each in standing(listed) if is_of_its_past(each.name, record))
     newest = max(usable, key=in_history, default=None)
     return None if newest is None else newest.name

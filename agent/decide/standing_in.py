@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
+from agent.model.known import NOT_ASKED, Unknown
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 
@@ -18,9 +19,14 @@ CHECK_SECONDS = 15
 """A follower's agent asks the other members for their status this often, and in every round while one is silent."""
 
 
-def is_overdue(since: datetime | None, o: Observation) -> bool:
+def _is_overdue(since: datetime | None, o: Observation) -> bool:
     """Whether the responsible agent has had its time to act."""
     return since is not None and o.now - since >= STAND_IN_AFTER
+
+
+def may_stand_in(since: datetime | None, o: Observation) -> bool:
+    """The responsible agent may know of a hold. So an old "not held" will not do: the read before the action counts."""
+    return _is_overdue(since, o) and (o.hold == NOT_ASKED or not isinstance(o.hold, Unknown))
 
 
 def checks_the_others(o: Observation, memory: Memory) -> bool:
@@ -31,4 +37,4 @@ def checks_the_others(o: Observation, memory: Memory) -> bool:
 
 def misses_a_member(o: Observation, memory: Memory) -> bool:
     """Whether a member has been silent for so long that a follower's agent asks EC2 about it."""
-    return is_overdue(min(memory.silent_since.values(), default=None), o)
+    return _is_overdue(min(memory.silent_since.values(), default=None), o)

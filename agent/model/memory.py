@@ -108,6 +108,8 @@ class Memory:
     """Whom EC2 said to have ended, or not to know, in its last answer; and since which look in a row."""
     listed_at: tuple[datetime, ...] = ()
     """When EC2 answered during the last minutes, while it does not know some instance. For the safety checks."""
+    original_ran: InstanceId | None = None
+    """The other instance that wrote this disk, if EC2 has listed it as running since this agent started."""
     no_quorum_since: datetime | None = None
     unsettled_since: datetime | None = None
     """Since when this instance has had no working member, or took the last step towards one."""
@@ -262,6 +264,7 @@ def remember(memory: Memory, o: Observation, policy: Policy) -> Memory:
         memory,
         asked_at=_asked_at(memory, o),
         as_of=o.now,
+        original_ran=memory.original_ran or _running_original(o),
         location=o.location if isinstance(o.location, Location) else None,
         foreign_reports=foreign if o.beside_the_leader else (),
         bucket=memory.bucket if isinstance(o.bucket, Unknown) else o.bucket,
@@ -292,6 +295,13 @@ def _leaving_since(before: Memory, memory: Memory, o: Observation) -> datetime |
         refuted = now in HERE_TO_STAY and not memory.end_is_confirmed and not memory.pooled
         return None if refuted else memory.leaving_since
     return _since(memory.leaving_since, o.now) if o.leaving else None
+
+
+def _running_original(o: Observation) -> InstanceId | None:
+    identity, told = None if isinstance(o.disk, Unknown) else o.disk.identity, described(o.fleet)
+    if identity is None or told is None or identity.instance == o.me.instance:
+        return None
+    return next((each.id for each in told.up if each.id == identity.instance), None)
 
 
 def _own_course(told: Described | None, o: Observation) -> Course | None:

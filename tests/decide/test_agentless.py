@@ -108,3 +108,9 @@ def test_the_next_generation_keeps_the_note() -> None:
 def test_a_fleet_of_one_group_is_left_as_it_is() -> None:
     example = after_the_grace(A)
     assert with_agentless_groups(*example.values) == example.o
+
+
+def test_of_two_groups_that_were_launched_together_the_first_by_name_forms_first() -> None:
+    launched_at = NOW - timedelta(minutes=4)
+    assert wanted(beside(after_the_grace(), Group("web", 3), launched_at=launched_at)) == 3
+    assert wanted(beside(after_the_grace(), Group("app", 3), launched_at=launched_at)) == 6

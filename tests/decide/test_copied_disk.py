@@ -16,9 +16,11 @@ from agent.model.actions import (
 )
 from agent.model.disk import Stage
 from agent.model.fleet import InstanceState
+from agent.model.memory import remember
 from tests.decide.examples import (
     LONG_AGO,
     MEMBERS,
+    NOW,
     TIMEOUT,
     A,
     B,
@@ -30,6 +32,7 @@ from tests.decide.examples import (
     answers,
     fleet,
     fresh,
+    holding,
     identity,
     instance,
     me,
@@ -83,3 +86,25 @@ def test_the_member_may_have_moved_to_a_third_instance_since_the_copy() -> None:
     moved = membership(voter(A), replace(voter(E), id=MEMBERS[B]), voter(C))
     listed = fleet(*OTHERS, instance(B, InstanceState.TERMINATED), instance(E))
     assert isinstance(with_a_silent_original().seeing(membership=moved, fleet=listed).action, CallHuman)
+
+
+def test_an_original_that_ran_beside_this_disk_may_have_written_on_before_it_ended() -> None:
+    before, after = with_a_silent_original(), with_a_silent_original(InstanceState.TERMINATED)
+    assert isinstance(replace(after, memory=remember(before.memory, before.o, before.policy)).action, CallHuman)
+
+
+def test_of_two_copies_neither_starts() -> None:
+    listed = fleet(*OTHERS, instance(B, InstanceState.TERMINATED), instance(E))
+    twin = fresh(holding(E, member_id=MEMBERS[B]))
+    assert isinstance(with_a_silent_original().seeing(fleet=listed, reports=twin).action, CallHuman)
+
+
+def test_an_old_report_of_an_empty_disk_says_nothing() -> None:
+    clone = with_a_silent_original().seeing(reports=fresh(nothing(B), age_seconds=600))
+    assert isinstance(clone.action, CallHuman)
+    assert clone.objections_to(MOVE)
+
+
+def test_a_suspected_copy_can_be_terminated_while_a_quorum_answers() -> None:
+    leaves = with_a_silent_original().seeing(lifecycle_target="Terminated").remembering(leaving_since=NOW)
+    assert leaves.action == StampIdentity(identity(B, Stage.FENCED))

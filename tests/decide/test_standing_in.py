@@ -78,6 +78,7 @@ def test_a_follower_removes_a_stalled_learner_only_if_it_never_started() -> None
 def test_the_leaders_agent_promotes_a_learner_that_is_left_waiting() -> None:
     waiting = a_healthy_three().seeing(membership=membership(voter(A), voter(B), learner(C)))
     assert waiting.action == PromoteMember(MEMBERS[C])
+    assert waiting.seeing(hold=TIMEOUT).action == Rest()
     assert waiting.remembering(members_since=NOW).action == Rest()
     assert waiting.seeing(answers=answers(A, B, silent=(C,))).action == Rest()
     held = replace(instance(C), hold=Hold("a tag", "a test", NOW))

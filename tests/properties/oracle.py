@@ -427,7 +427,7 @@ def _is_replaced(identity: Identity, o: Observation) -> bool:
         ours = [each for each in o.membership.members if each.name == identity.instance]
     else:
         ours = [each for each in o.membership.members if each.id == identity.member_id]
-    if identity.instance != o.me.instance and any(o.answers.answered(each.id) for each in ours):
+    if identity.instance != o.me.instance and any(o.answers.answered(each.id) or loses_its_disk(o) for each in ours):
         return True  # a copy of that member's disk
     same = identity.cluster_id in (None, o.membership.cluster_id)
     return same and all(each.is_learner for each in ours)
