@@ -70,7 +70,7 @@ def test_a_follower_behind_the_newest_snapshot_takes_one_at_its_turn() -> None:
 @pytest.mark.parametrize(
     ("taken", "stored", "wins"),
     [(1, 1, 900), (21, 1, 2800), (1, 19, 2800), (18, 0, 2800)],
-    ids=["put back", "slow upload", "wrong clock", "copied bucket"],
+    ids=["put-back", "slow-upload", "wrong-clock", "copied-bucket"],
 )
 def test_without_marks_a_lower_revision_wins_only_by_both_clocks(taken: int, stored: int, wins: int) -> None:
     lower = a_snapshot(snapshot_name(900, minutes_ago=taken), age_seconds=stored * 60)
