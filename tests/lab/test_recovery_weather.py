@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import subprocess
 from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -23,7 +24,7 @@ from agent.lab.spec import LabSpec
 from agent.model.snapshot import BAD, Manifest, SnapshotName
 from agent.world.scratch_etcd import scratch_etcd
 from tests import etcd_versions
-from tests.lab.evidence import log_size
+from tests.lab.evidence import etcd_pids, log_size
 from tests.lab.founding import WAITING_FOR_US, start_all, wait_for_machines
 from tests.lab.harness import agent_status, stays, tell_logs, wait_until, wait_whole
 from tests.lab.losing import PACE, QUICK, rescues, terminate_for_good, wait_recovered
@@ -75,6 +76,15 @@ def lose_everything(lab: Lab) -> set[str]:
     gone = lab.instances()
     terminate_for_good(lab, *gone)
     return {each.id for each in gone}
+
+
+@contextmanager
+def before_everything_is_lost(lab: Lab) -> Iterator[None]:
+    """No agent lists what is forged in the block: a serving member would mark a higher revision as undone."""
+    with lab.weather(service="s3", operation="ListObjectsV2", match="/snapshots/", status=403):
+        yield
+        gone = lose_everything(lab)
+        wait_until(lambda: not any(map(etcd_pids, gone)), 30, "the old members have ended")
 
 
 def replacements_run(lab: Lab, gone: set[str]) -> bool:
@@ -256,11 +266,11 @@ def test_bad_snapshots_are_refused_marked_and_named_and_the_next_best_is_used(fl
     flipped = bytearray(data)
     flipped[len(data) // 2] ^= 0x10
     names = [later(sound.name, number) for number in (1, 2, 3, 4)]
-    shelf.forge(sound, names[0], data[: len(data) // 2], stored_bytes=len(data) // 2)
-    shelf.forge(sound, names[1], bytes(flipped))
-    shelf.forge(sound, names[2], cluster="another")
-    shelf.forge(sound, names[3], sha256="0" * 64)
-    lose_everything(fleet)
+    with before_everything_is_lost(fleet):
+        shelf.forge(sound, names[0], data[: len(data) // 2], stored_bytes=len(data) // 2)
+        shelf.forge(sound, names[1], bytes(flipped))
+        shelf.forge(sound, names[2], cluster="another")
+        shelf.forge(sound, names[3], sha256="0" * 64)
     wait_recovered(fleet, generation + 1)
     assert_made_from(fleet, generation + 1, sound)
     assert_everywhere(fleet, "story", "sound")
@@ -280,8 +290,8 @@ def test_a_snapshot_of_a_newer_etcd_calls_a_human_who_may_take_an_older_one(flee
     shelf = Shelf(fleet)
     generation = shelf.head()
     sound = saved(fleet, "story", "of today")
-    future = shelf.forge(sound, later(sound.name, 1), etcd_version="3.99.0")
-    lose_everything(fleet)
+    with before_everything_is_lost(fleet):
+        future = shelf.forge(sound, later(sound.name, 1), etcd_version="3.99.0")
     wait_until(lambda: len(fleet.instances()) == 3, 30, "three replacements")
     wait_until(lambda: all(says(each, "3.99.0") for each in fleet.instances()), 60, "every agent names the version")
     assert sample(fleet, "needs_human") == 3

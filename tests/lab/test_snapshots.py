@@ -10,6 +10,7 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from itertools import pairwise
 from typing import Any
@@ -21,7 +22,7 @@ from agent.lab.spec import LabSpec
 from agent.model.snapshot import MANIFEST, Manifest, SnapshotName
 from tests.lab.harness import Writer, leader, metrics, statuses, stays, wait_until, wait_whole
 from tests.lab.losing import count_keys, hash_kv
-from tests.lab.shelf import TWO_DAYS_LATER, Shelf, fill, first_in_turn, largest_file, later, lines_about, peak_of
+from tests.lab.shelf import TWO_DAYS_LATER, Shelf, fill, first_in_turn, largest_file, lines_about, peak_of
 from tests.lab.watching import CALM, PATIENT_S, wait_calm, well_kept_lab
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
@@ -317,21 +318,25 @@ def says(instance: Instance, result: str) -> bool:
 
 @pytest.mark.long
 def test_a_drill_of_a_snapshot_with_a_flipped_bit_fails_and_says_so(big: Lab) -> None:
-    shelf, turn = Shelf(big), big.instance(first_in_turn(big))
+    """In an idle cluster, at its revision: a forged higher one would be marked as undone."""
+    shelf = Shelf(big)
+    applied = max(each.revision for each in statuses(big).values())
+    wait_until(lambda: shelf.newest().name.revision >= applied, 120, "a snapshot of the last write")
     newest = shelf.newest()
     flipped = bytearray(shelf.body(newest.name.data_key))
     flipped[len(flipped) // 2] ^= 1
-    forged = shelf.forge(newest, later(newest.name, 1_000_000), bytes(flipped), raft_index=0)
+    name = replace(newest.name, taken_at=newest.name.taken_at + timedelta(minutes=10))
+    forged = shelf.forge(newest, name, bytes(flipped), raft_index=0)
 
     def about_it() -> list[dict[str, Any]]:
+        shelf.put(name.manifest_key, forged.to_json().encode())  # of one revision, the last one stored is the newest
         return [each for each in drills(shelf).values() if each["snapshot"] == str(forged.name)]
 
     try:
-        with Writer(big, through=(turn.address,)) as writer:
-            record = wait_until(about_it, 120, "a record of the drill")[0]  # by a thread in no hurry at all
-            by = big.instance(record["instance"])
-            wait_until(lambda: says(by, "failed"), 10, "a metric that tells of the failed drill")
-        assert not writer.failed
+        record = wait_until(about_it, 120, "a record of the drill")[0]  # by a thread in no hurry at all
+        by = big.instance(record["instance"])
+        wait_until(lambda: says(by, "failed"), 10, "a metric that tells of the failed drill")
+        wait_whole(big, 3)
         assert record["result"] == "failed"
         assert str(forged.name) in record["detail"]
         wait_until(lambda: not list((by.disk / "scratch").rglob("*")), 10, "an empty scratch")
