@@ -81,8 +81,6 @@ class Ask(StrEnum):
 def worth_asking(near: Observation, memory: Memory, policy: Policy) -> frozenset[Ask]:
     """From what is known without asking anybody else: which other doors to open in this round."""
     fleet_every = _fleet_every(near, memory, policy)
-    if fleet_every is not None and memory.listed_at:  # a longer interval would restart the count each time
-        fleet_every = min(fleet_every, LONGEST_GAP / 2)
     wanted = {
         Ask.HEAD: _head_every(near, memory, policy),
         Ask.BUCKET: None if memory.bucket is not None else policy.patient_interval,
@@ -103,10 +101,20 @@ def worth_asking(near: Observation, memory: Memory, policy: Policy) -> frozenset
         Ask.TRUSTING: _trusting_every(near, memory, policy),
     }
     due = frozenset(ask for ask, every in wanted.items() if every is not None and _due(ask, every, near, memory))
+    if fleet_every is not None and _count_is_at_risk(near, memory, policy):
+        due |= {Ask.FLEET}
     if Ask.LISTENING in due and Ask.FLEET not in due and is_far_back(near, memory):
         due -= {Ask.LISTENING}
     may_expire = Ask.SNAPSHOTS in due and turn_of(near.membership, near.local) == 0
     return due | {Ask.HEAD} if may_expire else due  # nothing is let go of by the head of some time ago
+
+
+def _count_is_at_risk(near: Observation, memory: Memory, policy: Policy) -> bool:
+    """EC2 does not know an instance, and without an answer soon that count restarts: ask in spite of any backoff."""
+    if not memory.listed_at or is_far_back(near, memory):
+        return False
+    paused = near.now - memory.asked_at.get(Ask.FLEET, near.now) >= min(policy.trouble_interval, policy.loop_interval)
+    return paused and LONGEST_GAP / 4 < near.now - memory.listed_at[-1] <= LONGEST_GAP
 
 
 def _due(ask: Ask, every: timedelta, near: Observation, memory: Memory) -> bool:

@@ -34,6 +34,10 @@ def check_a_disk_from_elsewhere(s: Situation) -> Decision | None:
     if entry is not None and s.o.answers.answered(entry.id):
         why = f"this disk is a copy: member {entry} runs on another instance"
         return do(StampIdentity(replace(identity, stage=Stage.FENCED)), why)
+    running = [each.id for each in s.described_lately.up] if s.described_lately else []
+    if identity.instance in running and identity.maybe_copy_of != identity.instance:
+        why = f"this disk may be a copy: it was written on {identity.instance}, which still runs"
+        return do(StampIdentity(replace(identity, maybe_copy_of=identity.instance)), why)
     twins = {each.instance for each in _fresh(s) if each.member_id is not None and each.member_id == identity.member_id}
     owners = {identity.instance, InstanceId(entry.name if entry else ""), *twins} - {"", s.me.instance}
     doubt = next(filter(None, (_await_the_end_of(each, s) for each in sorted(owners))), None)
@@ -44,14 +48,14 @@ def check_a_disk_from_elsewhere(s: Situation) -> Decision | None:
 
 
 def _await_the_end_of(owner: InstanceId, s: Situation) -> Decision | None:
-    told, ran = s.described_lately, s.memory.original_ran == owner
+    told, ran = s.described_lately, s.identity is not None and s.identity.maybe_copy_of == owner
     instance = None if told is None else told.find(owner)
     emptied = any(each.instance == owner and each.data is Holding.NONE for each in _fresh(s))
     if emptied or (_has_ended(owner, s) and not ran):
         return None
     if not ran and (instance is None or not instance.live):
         return wait(Blocker.IGNORANCE, f"this disk was written on {owner}, and EC2 has not confirmed its end yet")
-    hint = "if the volume was moved, terminate that instance and restart this agent; else terminate this instance"
+    hint = "if it is a copy, terminate this instance; the runbook has the steps for a volume that was moved"
     why = f"this disk may be a copy: {owner} has or had the same member, and does not answer"
     return do(CallHuman(hint, Reason.COPIED_DISK), why)
 

@@ -397,7 +397,7 @@ def _may_be_a_copy(o: Observation) -> bool:
     answering = [each.member_id for each in o.answers.of.values() if isinstance(each, MemberStatus)]
     listed = o.fleet.instances if isinstance(o.fleet, Fleet) else ()
     filed = () if isinstance(o.reports, Unknown) else o.reports
-    able = {each.id for each in listed if each.state is not InstanceState.TERMINATED}
+    able = {each.id for each in listed if each.state is not InstanceState.TERMINATED} | {identity.maybe_copy_of}
     able -= {each.report.instance for each in filed if each.report.data is Holding.NONE and each.age_seconds <= 60}
     return identity.member_id in answering or identity.instance in able
 

@@ -47,6 +47,7 @@ class Identity:
     peer_url: PeerUrl
     member_id: MemberId | None = None
     cluster_id: ClusterId | None = None
+    maybe_copy_of: InstanceId | None = None  # that instance ran while its data was already on another one
 
 
 @dataclass(frozen=True, slots=True)

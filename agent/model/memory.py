@@ -39,6 +39,7 @@ from agent.model.actions import (
     StartEtcd,
     StopEtcd,
     Wait,
+    WriteLocation,
 )
 from agent.model.certificates import Issued
 from agent.model.cluster import Answers, Membership, MemberStatus
@@ -84,7 +85,7 @@ class Memory:
     head: GenerationRecord | None = None
     formed: Formed | None = None  # of `head`; written once, so it never goes stale
     location: Location | None = None  # likewise
-    head_unread: Unknown | None = None  # why the last read of the head failed
+    head_unread: Unknown | None = None  # why the last read of the head, or of its location, failed
     foreign_reports: tuple[FiledReport, ...] = ()  # as last read, and only beside the leader
     fleet: Fleet | None = None
     """The last whole listing, with what was said since about some of its instances."""
@@ -108,8 +109,6 @@ class Memory:
     """Whom EC2 said to have ended, or not to know, in its last answer; and since which look in a row."""
     listed_at: tuple[datetime, ...] = ()
     """When EC2 answered during the last minutes, while it does not know some instance. For the safety checks."""
-    original_ran: InstanceId | None = None
-    """The other instance that wrote this disk, if EC2 has listed it as running since this agent started."""
     no_quorum_since: datetime | None = None
     unsettled_since: datetime | None = None
     """Since when this instance has had no working member, or took the last step towards one."""
@@ -264,7 +263,6 @@ def remember(memory: Memory, o: Observation, policy: Policy) -> Memory:
         memory,
         asked_at=_asked_at(memory, o),
         as_of=o.now,
-        original_ran=memory.original_ran or _running_original(o),
         location=o.location if isinstance(o.location, Location) else None,
         foreign_reports=foreign if o.beside_the_leader else (),
         bucket=memory.bucket if isinstance(o.bucket, Unknown) else o.bucket,
@@ -295,13 +293,6 @@ def _leaving_since(before: Memory, memory: Memory, o: Observation) -> datetime |
         refuted = now in HERE_TO_STAY and not memory.end_is_confirmed and not memory.pooled
         return None if refuted else memory.leaving_since
     return _since(memory.leaving_since, o.now) if o.leaving else None
-
-
-def _running_original(o: Observation) -> InstanceId | None:
-    identity, told = None if isinstance(o.disk, Unknown) else o.disk.identity, described(o.fleet)
-    if identity is None or told is None or identity.instance == o.me.instance:
-        return None
-    return next((each.id for each in told.up if each.id == identity.instance), None)
 
 
 def _own_course(told: Described | None, o: Observation) -> Course | None:
@@ -372,8 +363,8 @@ def remember_result(memory: Memory, decision: Decision, result: Result, now: dat
     memory = _remember_a_try_to_start(memory, decision.action, result.outcome)
     if isinstance(decision.action, Rest | Wait | CallHuman | BeginTask) or result.outcome is Outcome.REFUSED:
         return memory  # nothing has changed yet
-    if isinstance(decision.action, ExpireSnapshots):
-        return memory  # what was not deleted is seen by the next listing, and that is soon enough
+    if isinstance(decision.action, ExpireSnapshots | WriteLocation):
+        return memory  # what was not done is seen by the next read, and that is soon enough
     if isinstance(decision.action, CompleteHook | LetRootBeReplaced):
         hook = decision.action.transition if isinstance(decision.action, CompleteHook) else Transition.TERMINATING
         return replace(memory, completed={**memory.completed, hook: now}) if done else memory
@@ -474,7 +465,8 @@ def _asked_at(memory: Memory, o: Observation) -> dict[str, datetime]:
 
 def _remember_head(memory: Memory, o: Observation) -> Memory:
     if o.head != NOT_ASKED:
-        memory = replace(memory, head_unread=o.head if isinstance(o.head, Unknown) else None)
+        unread = (each for each in (o.head, o.location) if isinstance(each, Unknown))
+        memory = replace(memory, head_unread=next(unread, None))
     head = memory.head if isinstance(o.head, Unknown) else o.head
     formed = memory.formed if head == memory.head else None
     if not isinstance(o.formed, Unknown) and not isinstance(o.head, Unknown):

@@ -28,7 +28,7 @@ class Backoff:
 def backoffs_after(before: Mapping[str, Backoff], o: Observation, policy: Policy) -> dict[str, Backoff]:
     """Each throttle in a row doubles that read's pause; any other outcome ends it.
 
-    The longest pause is 30 s by default: a proof that needs an answer in every minute survives it.
+    The longest pause is 30 s by default. A proof that needs an answer in every minute overrides it.
     """
     after = {name: each for name, each in before.items() if getattr(o, name) == NOT_ASKED}
     for name in READS:

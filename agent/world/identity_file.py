@@ -34,6 +34,7 @@ def to_json(identity: Identity) -> str:
         peer_url=identity.peer_url,
         member_id=None if identity.member_id is None else str(identity.member_id),
         cluster_id=None if identity.cluster_id is None else str(identity.cluster_id),
+        **({"maybe_copy_of": identity.maybe_copy_of} if identity.maybe_copy_of else {}),
     )
 
 
@@ -48,4 +49,5 @@ def from_json(text: str) -> Identity:
         peer_url=doc.peer_url("peer_url"),
         member_id=None if doc.is_null("member_id") else MemberId(doc.hexadecimal("member_id")),
         cluster_id=None if doc.is_null("cluster_id") else ClusterId(doc.hexadecimal("cluster_id")),
+        maybe_copy_of=None if doc.lacks("maybe_copy_of") else InstanceId(doc.name("maybe_copy_of")),
     )

@@ -14,9 +14,9 @@ from agent.model.actions import (
     UpdatePeerUrl,
     Wait,
 )
-from agent.model.disk import Stage
+from agent.model.disk import Data, Disk, Stage
 from agent.model.fleet import InstanceState
-from agent.model.memory import remember
+from agent.world import identity_file
 from tests.decide.examples import (
     LONG_AGO,
     MEMBERS,
@@ -43,12 +43,14 @@ from tests.decide.examples import (
 )
 
 MOVE = UpdatePeerUrl(MEMBERS[B], peer(D))
+SUSPECTED = replace(identity(B), maybe_copy_of=B)
 OTHERS = (instance(A), instance(C), instance(D))
 
 
-def with_a_silent_original(state: InstanceState = InstanceState.RUNNING) -> Example:
+def with_a_silent_original(state: InstanceState = InstanceState.STOPPED) -> Example:
     listed = fleet(*OTHERS, instance(B, state))
-    return a_stopped_member(B).seeing(me=me(D), answers=answers(A, C, silent=(B,)), fleet=listed)
+    clone = a_stopped_member(B).seeing(me=me(D), answers=answers(A, C, silent=(B,)), fleet=listed)
+    return clone.seeing(disk=Disk(SUSPECTED, Data.PRESENT)) if state is InstanceState.RUNNING else clone
 
 
 def test_a_copy_of_a_member_that_answers_is_fenced_whatever_ec2_says() -> None:
@@ -89,8 +91,12 @@ def test_the_member_may_have_moved_to_a_third_instance_since_the_copy() -> None:
 
 
 def test_an_original_that_ran_beside_this_disk_may_have_written_on_before_it_ended() -> None:
-    before, after = with_a_silent_original(), with_a_silent_original(InstanceState.TERMINATED)
-    assert isinstance(replace(after, memory=remember(before.memory, before.o, before.policy)).action, CallHuman)
+    first = with_a_silent_original(InstanceState.RUNNING).seeing(disk=Disk(identity(B), Data.PRESENT))
+    assert first.action == StampIdentity(SUSPECTED)
+    stored = identity_file.from_json(identity_file.to_json(SUSPECTED))
+    later = with_a_silent_original(InstanceState.TERMINATED).seeing(disk=Disk(stored, Data.PRESENT))
+    assert isinstance(later.action, CallHuman)
+    assert later.objections_to(MOVE)
 
 
 def test_of_two_copies_neither_starts() -> None:

@@ -10,13 +10,16 @@ from agent.decide.loss import Lost, judge_loss
 from agent.model.actions import (
     CallHuman,
     FileReport,
+    Outcome,
     Rest,
+    Result,
     StopEtcd,
     WriteLocation,
 )
 from agent.model.generation import FIRST, FOREIGN, GenerationRecord, Report
-from agent.model.known import NOT_ASKED
+from agent.model.known import NOT_ASKED, Ignorance, Unknown
 from agent.model.location import Location
+from agent.model.memory import remember, remember_result
 from tests.decide.examples import (
     LONG_AGO,
     NOW,
@@ -121,3 +124,13 @@ def test_the_location_is_stored_and_read_back() -> None:
     assert Location.from_json(HERE.to_json()) == HERE
     assert GenerationRecord.from_json(replace(record(A), location=HERE).to_json()).location == HERE
     assert Report.from_json(nothing(D, location=HERE).to_json()).location == HERE
+
+
+def test_an_invalid_location_raises_an_alert() -> None:
+    example = here(a_healthy_three()).seeing(location=Unknown(Ignorance.MALFORMED, "location.json"))
+    assert replace(example, memory=remember(example.memory, example.o, example.policy)).rule == "still-garbled"
+
+
+def test_a_failed_write_of_the_location_waits_for_the_next_read() -> None:
+    example = here(a_healthy_three()).remembering(asked_at={"head": NOW})
+    assert remember_result(example.memory, example.decided, Result(Outcome.MAYBE), NOW).asked_at == {"head": NOW}

@@ -12,6 +12,7 @@ from agent.decide.attention import Ask, worth_asking
 from agent.model.actions import Blocker, RemoveMember, Rest, Wait
 from agent.model.fleet import GOING, LIVE, InstanceState
 from agent.model.memory import remember
+from agent.model.throttling import Backoff
 from tests.decide.examples import (
     LONG_AGO,
     MEMBERS,
@@ -194,7 +195,12 @@ def test_the_safety_check_wants_an_answer_in_each_of_the_five_minutes() -> None:
     assert twice.objections_to(RemoveMember(MEMBERS[C]))
 
 
-def test_long_intervals_in_the_settings_leave_no_such_gap() -> None:
-    example = with_a_forgotten_member().remembering(asked_at={"fleet": NOW - timedelta(seconds=30)})
-    slow = replace(example.policy, trouble_interval=timedelta(minutes=2), patient_trouble_interval=timedelta(minutes=2))
-    assert Ask.FLEET in worth_asking(example.o, example.memory, slow)
+@pytest.mark.parametrize(("seconds", "asks"), [(10, False), (30, True), (90, False)])
+def test_a_backoff_is_overridden_while_an_answer_can_still_save_the_count(seconds: int, asks: bool) -> None:
+    throttled_at = NOW - timedelta(seconds=5)
+    example = with_a_forgotten_member().remembering(
+        listed_at=(NOW - timedelta(seconds=seconds),),
+        asked_at={"fleet": throttled_at},
+        backoffs={"fleet": Backoff(throttled_at, NOW + timedelta(seconds=25))},
+    )
+    assert (Ask.FLEET in worth_asking(*example.values)) is asks
