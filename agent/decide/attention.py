@@ -12,6 +12,7 @@ from enum import StrEnum
 
 from agent.decide.draining import SHORT
 from agent.decide.large_fleet import is_far_back, least_fleet_interval
+from agent.decide.locating import foreign_agents
 from agent.decide.promoting import voters_wanted
 from agent.decide.protecting import is_unsure
 from agent.decide.recovering import STAY_DOWN
@@ -95,7 +96,7 @@ def worth_asking(near: Observation, memory: Memory, policy: Policy) -> frozenset
         Ask.DNS: _dns_every(near, memory, policy),
         Ask.TARGETS: _targets_every(near, memory, policy),
         Ask.ALARMS: policy.patient_interval if _told_of_alarms(near) else None,
-        Ask.FOREIGN: HOLD_LOOKS * policy.head_interval if near.beside_the_leader else None,
+        Ask.FOREIGN: _foreign_every(memory, policy) if near.beside_the_leader else None,
         Ask.HOLD: _hold_every(memory, policy),
         Ask.AUTHORITIES: _authorities_every(near, memory, policy),
         Ask.TRUSTING: _trusting_every(near, memory, policy),
@@ -255,6 +256,11 @@ def _told_of_alarms(near: Observation) -> bool:
     """Beside the leader, and etcd's own Status speaks of a full database."""
     status = near.local
     return near.beside_the_leader and isinstance(status, MemberStatus) and any("NOSPACE" in e for e in status.errors)
+
+
+def _foreign_every(memory: Memory, policy: Policy) -> timedelta:
+    """Hourly by default; more often while it alerts, so that the alert ends soon after its cause."""
+    return policy.head_interval if foreign_agents(memory) else 12 * policy.head_interval
 
 
 def _hold_every(memory: Memory, policy: Policy) -> timedelta:

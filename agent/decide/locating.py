@@ -11,7 +11,7 @@ from datetime import timedelta
 from agent.decide.situation import Situation, do
 from agent.model.actions import CallHuman, Decision, FileReport, Reason, WriteLocation
 from agent.model.generation import FOREIGN, Holding, Report
-from agent.model.memory import is_settled
+from agent.model.memory import Memory, is_settled
 
 REPORT_EVERY = timedelta(minutes=1)
 STILL_THERE_SECONDS = 5 * REPORT_EVERY.total_seconds()
@@ -39,10 +39,15 @@ def write_location(s: Situation) -> Decision | None:
 
 def warn_of_a_shared_bucket(s: Situation) -> Decision | None:
     """Agents of another account or region have reported lately. Every other rule comes first, so healing goes on."""
-    lately = (each.report for each in s.memory.foreign_reports if each.age_seconds <= STILL_THERE_SECONDS)
+    lately = foreign_agents(s.memory)
     foreign = [f"{each.instance} ({each.location})" for each in lately if each.location != s.me.location]
     if not foreign:
         return None
     hint = "give that group its own storage.prefix, and take this one out of its IAM policy"
     why = f"instances of another account or region use this cluster's settings: {', '.join(foreign[:3])}"
     return do(CallHuman(hint, Reason.SHARED_BUCKET), why)
+
+
+def foreign_agents(memory: Memory) -> list[Report]:
+    """The reports from other locations that were recent when they were last read."""
+    return [each.report for each in memory.foreign_reports if each.age_seconds <= STILL_THERE_SECONDS]

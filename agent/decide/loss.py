@@ -185,7 +185,7 @@ class _Facts:
         """
         location, listed, unknown = self.o.location, self.o.snapshots, self.fleet.unheard_of - self.fleet.ended_by_group
         if isinstance(location, Unknown) or isinstance(listed, Unknown):
-            return f"its location is {location}" if isinstance(location, Unknown) else f"its snapshots are {listed}"
+            return "the cluster's location or its snapshots could not be read"
         lately = (UNKNOWN_FOR if location is not None else OLD_ENOUGH).total_seconds()
         for filed in (each for each in self.filed if each.report.data is not Holding.NONE):
             if filed.report.instance in unknown and filed.age_seconds < lately:

@@ -98,6 +98,11 @@ def _handler(gateway: Gateway, upstream: int) -> type[BaseHTTPRequestHandler]:
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
 
+        def handle(self) -> None:
+            """A client may reset its connection at any time. The traceback would land in a later test's stderr."""
+            with contextlib.suppress(ConnectionError):
+                super().handle()
+
         def handle_any(self) -> None:
             size = int(self.headers.get("Content-Length") or 0)
             if gateway.fault_for(f"{self.command} {self.path} ", early=True):

@@ -79,5 +79,5 @@ def test_an_instance_of_another_account_starts_nothing_and_both_sides_alert(lab:
     lab.imds(foreign.id, IDENTITY, json.dumps(document))
     lab.start_again(foreign.id)
     wait_until(lambda: "foreign-bucket" in alerts(foreign), 60, "the foreign agent's alert")
-    wait_until(lambda: any("shared-bucket" in alerts(each) for each in serving), 90, "the cluster's alert")
+    wait_until(lambda: any("shared-bucket" in alerts(each) for each in serving), 180, "the cluster's alert")
     assert (etcd_pids(foreign.id), generations(lab)) == ((), [1])

@@ -83,14 +83,16 @@ def test_a_copy_in_another_region_leaves_an_idle_cluster_alone_and_both_alert(be
     sim.raft.idle = True
     sim.run(400)
     sim.skip(2 * AN_HOUR)
-    second = SecondFleet(sim, 1000)
-    sim.run(930)
+    second = SecondFleet(sim, AN_HOUR + 600)
+    sim.run(400)
+    sim.skip(AN_HOUR - 420)
+    sim.run(60)
     sim.run_until(lambda: alert_of(second.agent) is Reason.FOREIGN_BUCKET, within=10)
     assert alert_of(sim.leader_agent()) is Reason.SHARED_BUCKET
     lose(sim, a_follower(sim))
     replace_the_lost(sim, within=5)
     sim.run_until(sim.whole, within=60)
-    sim.run_until(lambda: sim.leader_agent().rule == "rest", within=1000)
+    sim.run_until(lambda: sim.leader_agent().rule == "rest", within=1300)
 
 
 def test_upgraded_agents_add_the_location_to_a_record_without_one(begin: Begin) -> None:

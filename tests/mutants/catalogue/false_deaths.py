@@ -44,7 +44,11 @@ FALSE_DEATHS = (
         "the alert outlasts the copy",
         "alerts_while_the_copy_reports",
         ("tests/decide/test_locating.py",),
-        (Change("decide/locating.py", " if each.age_seconds <= STILL_THERE_SECONDS", ""),),
+        (
+            Change(
+                "decide/locating.py", "foreign_agents(s.memory)", "[each.report for each in s.memory.foreign_reports]"
+            ),
+        ),
     ),
     Mutant(
         "new-snapshots-are-no-sign-of-life",
