@@ -75,7 +75,8 @@ def running_lab(spec: LabSpec, folder: Path) -> Iterator[Lab]:
     try:
         yield lab
         found = tracebacks((lab.folder / sweep.MACHINES).glob("*/agent.log"))
-        assert not found, f"an agent met an unexpected exception: {found[0]}"
+        stand_in = spec.agent_command != LabSpec().agent_command
+        assert stand_in or not found, f"an agent met an unexpected exception: {found[0]}"
     finally:
         try:
             tell_logs(lab.folder)

@@ -300,6 +300,8 @@ class Promises:
         if any(each.data and each.data.unfit and each.id == entry.name and each is by for each in holders):
             return  # no etcd runs on its data any more
         serving = [each for each in holders if each.speaks and each.reaches(by)]
+        if entry.is_learner:  # one that moved while no quorum could be told is not where the leader sends its entries
+            serving = [each for each in serving if set(each.listens_at) & set(entry.peer_urls)]
         if serving and not (entry.is_learner and (blind or self.sim.is_fresh(serving[0]))):
             raise Broken(f"{by.id} removes {entry}, which serves on {serving[0].id}")
         if any(each.id == entry.name for each in holders) and not entry.is_learner:
