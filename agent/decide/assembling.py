@@ -15,7 +15,7 @@ from agent.decide.situation import Situation, do, wait
 from agent.model.actions import Blocker, CallHuman, CreateGeneration, Decision, Reason
 from agent.model.cluster import quorum_of, voter_target
 from agent.model.fleet import Fleet, Instance
-from agent.model.generation import FIRST, Cause, FiledReport, GenerationRecord, Holding, Report, Seed
+from agent.model.generation import FIRST, Cause, FiledReport, GenerationRecord, Holding, Report, Seed, fresh_reports
 from agent.model.ids import GenerationNumber, InstanceId, PeerUrl
 from agent.model.known import Unknown
 from agent.model.observation import BucketSound, Observation
@@ -83,8 +83,7 @@ def _lives(s: Situation, fleet: Fleet, filed: FiledReport) -> bool:
 
 def present_now(s: Situation, fleet: Fleet, reports: Sequence[FiledReport]) -> dict[Instance, Report]:
     """The instances that are up, have come to stay, and have spoken just now."""
-    most = s.policy.report_max_age.total_seconds()
-    fresh = {each.report.instance: each.report for each in reports if each.age_seconds <= most}
+    fresh = {each.instance: each for each in fresh_reports(reports, s.policy.report_max_age)}
     return {instance: fresh[instance.id] for instance in fleet.up if instance.id in fresh and not instance.leaving}
 
 

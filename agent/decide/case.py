@@ -9,7 +9,7 @@ from enum import StrEnum
 from agent.decide.loss import Lost, NotProven, judge_loss, written_off
 from agent.model.cluster import Membership, MemberStatus
 from agent.model.fleet import Fleet
-from agent.model.generation import Exclusion, FiledReport, GenerationRecord, Holding, Report, Sight
+from agent.model.generation import Exclusion, FiledReport, GenerationRecord, Holding, Report, Sight, fresh_reports
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.memory import Memory
 from agent.model.observation import Observation
@@ -35,8 +35,7 @@ class Case:
 
     @property
     def fresh(self) -> tuple[Report, ...]:
-        most = self.policy.report_max_age.total_seconds()
-        return tuple(each.report for each in self.filed if each.age_seconds <= most)
+        return fresh_reports(self.filed, self.policy.report_max_age)
 
     @property
     def holders(self) -> tuple[Report, ...]:

@@ -20,7 +20,7 @@ from agent.decide.situation import Situation, do, wait
 from agent.model.actions import Blocker, CallHuman, Decision, Reason, StampIdentity
 from agent.model.disk import Stage
 from agent.model.fleet import UNKNOWN_FOR, Fleet, InstanceState
-from agent.model.generation import Holding, Report
+from agent.model.generation import Holding, Report, fresh_reports
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 
@@ -71,6 +71,5 @@ def _has_ended(owner: InstanceId, s: Situation) -> bool:
     return owner in fleet.ended_by_group or (owner in fleet.unheard_of and unknown_for >= UNKNOWN_FOR)
 
 
-def _fresh(s: Situation) -> list[Report]:
-    filed = () if isinstance(s.o.reports, Unknown) else s.o.reports
-    return [each.report for each in filed if each.age_seconds <= s.policy.report_max_age.total_seconds()]
+def _fresh(s: Situation) -> tuple[Report, ...]:
+    return () if isinstance(s.o.reports, Unknown) else fresh_reports(s.o.reports, s.policy.report_max_age)

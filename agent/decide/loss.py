@@ -61,7 +61,17 @@ from agent.model import rollback
 from agent.model.cluster import quorum_of
 from agent.model.fleet import UNKNOWN_FOR, Fleet, Instance, InstanceState
 from agent.model.founders import instance_of
-from agent.model.generation import Exclusion, FiledReport, Formed, GenerationRecord, Holding, Report, Seat, Sight
+from agent.model.generation import (
+    Exclusion,
+    FiledReport,
+    Formed,
+    GenerationRecord,
+    Holding,
+    Report,
+    Seat,
+    Sight,
+    fresh_reports,
+)
 from agent.model.ids import InstanceId, MemberId
 from agent.model.known import Unknown
 from agent.model.members import LogEnd, MemberEntry
@@ -139,8 +149,7 @@ class _Facts:
     @cached_property
     def fresh(self) -> dict[InstanceId, Report]:
         """Who speaks now: neither ended nor written off."""
-        most = self.policy.report_max_age.total_seconds()
-        lately = [each.report for each in self.filed if each.age_seconds <= most]
+        lately = fresh_reports(self.filed, self.policy.report_max_age)
         return {each.instance: each for each in lately if self.end_of(each.instance) is None and not self.off(each)}
 
     @cached_property

@@ -45,7 +45,7 @@ from agent.model.actions import (
 )
 from agent.model.cluster import MemberStatus, is_newer_minor
 from agent.model.disk import Data, Identity, Stage
-from agent.model.generation import Cause, Claim, GenerationRecord, Report, Seed
+from agent.model.generation import Cause, Claim, GenerationRecord, Report, Seed, fresh_reports
 from agent.model.ids import GenerationNumber
 from agent.model.known import NOT_ASKED, Ignorance, Unknown
 from agent.model.members import LogPosition
@@ -263,8 +263,7 @@ def _seed(s: Situation, record: GenerationRecord, manifest: Manifest, source: st
 def _versions_reported(s: Situation) -> list[str]:
     """Of the etcds of whoever may be a founder."""
     assert not isinstance(s.o.reports, Unknown)
-    most = s.policy.report_max_age.total_seconds()
-    return [each.report.etcd_version for each in s.o.reports if each.age_seconds <= most]
+    return [each.etcd_version for each in fresh_reports(s.o.reports, s.policy.report_max_age)]
 
 
 def _create(

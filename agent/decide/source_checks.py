@@ -11,9 +11,9 @@ from dataclasses import dataclass, replace
 
 from agent.decide.by_hand import Draft, Refusal
 from agent.model.known import Unknown
+from agent.model.limits import MIB
 from agent.model.snapshot import Inspection
 
-MIB = 1 << 20
 NAMED_USERS = 5
 
 

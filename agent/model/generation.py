@@ -6,9 +6,9 @@ fields they do not know, so that a newer agent may add some; a missing or invali
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import Any
 
@@ -315,3 +315,8 @@ class FiledReport:
 
     report: Report
     age_seconds: float
+
+
+def fresh_reports(filed: Iterable[FiledReport], max_age: timedelta) -> tuple[Report, ...]:
+    """The reports that are recent enough to describe the present."""
+    return tuple(each.report for each in filed if each.age_seconds <= max_age.total_seconds())

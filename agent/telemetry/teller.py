@@ -18,7 +18,7 @@ from agent.model.cluster import Membership, MemberStatus, quorum_of
 from agent.model.containment import OnException, Where, attempt, named, reraise
 from agent.model.disk import Disk
 from agent.model.fleet import Group
-from agent.model.generation import FiledReport, GenerationRecord
+from agent.model.generation import GenerationRecord, fresh_reports
 from agent.model.hazards import Found, Seen, by_reason, found, unread, verdicts
 from agent.model.hold import Hold
 from agent.model.known import NOT_ASKED, Unknown
@@ -179,7 +179,9 @@ class Teller:
         self._metrics.recovering(
             proven_lost=isinstance(self._judged, Lost) if known else None,
             blockers=len(_blockers(self._judged)) if known else None,
-            reports=None if isinstance(o.reports, Unknown) else len(_fresh(o.reports, self._policy)),
+            reports=None
+            if isinstance(o.reports, Unknown)
+            else len(fresh_reports(o.reports, self._policy.report_max_age)),
         )
 
     def _log_recovery(self, judged: Lost | NotProven, before: Lost | NotProven | None, now: datetime) -> None:
@@ -309,10 +311,6 @@ def _states(o: Observation, membership: Membership) -> dict[str, int]:
 
 def _blockers(judged: Lost | NotProven | None) -> tuple[Blocked, ...]:
     return judged.blockers if isinstance(judged, NotProven) else ()
-
-
-def _fresh(filed: Sequence[FiledReport], policy: Policy) -> list[FiledReport]:
-    return [each for each in filed if each.age_seconds <= policy.report_max_age.total_seconds()]
 
 
 def _newest(found: Listed | None, read_at: datetime) -> Newest:

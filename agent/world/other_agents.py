@@ -67,9 +67,9 @@ class HttpAgents:
 
 def _settings(status: Document) -> SharedSettings:
     """ValueError unless the agent has a member and has read a quorum's member list in its last round."""
-    seen = Document(status.mapping("observation"))
-    url = urlsplit(Document(seen.mapping("membership")).text("via"))
-    identity = Document(Document(seen.mapping("disk")).mapping("identity"))
+    seen = status.within("observation")
+    url = urlsplit(seen.within("membership").text("via"))
+    identity = seen.within("disk").within("identity")
     mode = "ca" if "issued" in seen.value else "files" if url.scheme == "https" else "off"
     return SharedSettings((mode,), url.port, identity.text("cluster"))
 

@@ -155,8 +155,8 @@ PROOF = (
         (
             Change(
                 "decide/loss.py",
-                "lately = [each.report for each in self.filed if each.age_seconds <= most]",
-                "lately = [each.report for each in self.filed if each.age_seconds <= most * 10**6]",
+                "lately = fresh_reports(self.filed, self.policy.report_max_age)",
+                "lately = fresh_reports(self.filed, self.policy.report_max_age * 10**6)",
             ),
             Change("decide/objections_to_succession.py", "RECENT_SECONDS = 60.0", "RECENT_SECONDS = 1e9"),
         ),
