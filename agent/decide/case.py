@@ -83,6 +83,8 @@ def life_of(case: Case) -> tuple[Life, str]:
         return Life.UNTOLD, f"it belongs to {case.o.location}, and may serve there"
     if isinstance(case.verdict, Lost):
         return Life.LOST, "it is proven that it can never have a leader again"
+    if "location" in case.o.ignorance():
+        return Life.UNTOLD, f"its account and region are {case.o.location}: it may serve in others than ours"
     quiet = silent(case) - case.written_off
     if quiet:
         names = ", ".join(sorted(quiet))

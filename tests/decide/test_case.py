@@ -18,6 +18,7 @@ from agent.model.policy import Policy
 from tests.decide.examples import (
     NOW,
     POSITION,
+    TIMEOUT,
     A,
     B,
     C,
@@ -163,3 +164,10 @@ def test_a_cluster_of_another_region_may_serve_there() -> None:
     here = replace(example.o.me, location=Location("111111111111", "us-west-2"))
     case = case_of(example.seeing(me=here, location=Location("111111111111", "eu-west-1")))
     assert life_of(case) == (Life.UNTOLD, "it belongs to account 111111111111, eu-west-1, and may serve there")
+
+
+def test_an_unreadable_location_is_not_taken_for_ours() -> None:
+    listed = fleet(instance(D), instance(E), unheard_of=frozenset({A, B, C}))
+    example = a_lost_three(D).seeing(fleet=listed, reports=fresh(nothing(D), nothing(E)))
+    assert life_of(case_of(example))[0] is Life.LEADERLESS
+    assert life_of(case_of(example.seeing(location=TIMEOUT)))[0] is Life.UNTOLD
