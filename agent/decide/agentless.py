@@ -14,19 +14,16 @@ from dataclasses import replace
 
 from agent.model.cluster import Membership, quorum_of
 from agent.model.fleet import Fleet, InstanceState
-from agent.model.generation import GenerationRecord
+from agent.model.generation import AGENTLESS, GenerationRecord
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 
-NOTE = "groups_without_agent"
-"""The key in a record's evidence."""
-
 
 def noted_in(record: GenerationRecord | Unknown | None) -> list[str]:
     """The groups that did not count when the first cluster formed."""
-    note = record.cause.evidence.get(NOTE) if isinstance(record, GenerationRecord) else None
+    note = record.cause.evidence.get(AGENTLESS) if isinstance(record, GenerationRecord) else None
     return [str(each) for each in note] if isinstance(note, list) else []
 
 

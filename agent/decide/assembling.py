@@ -9,13 +9,23 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from agent.decide.agentless import NOTE, noted_in
+from agent.decide.agentless import noted_in
 from agent.decide.initial_members import able_to_start, why_left_out
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import Blocker, CallHuman, CreateGeneration, Decision, Reason
 from agent.model.cluster import quorum_of, voter_target
 from agent.model.fleet import Fleet, Instance
-from agent.model.generation import FIRST, Cause, FiledReport, GenerationRecord, Holding, Report, Seed, fresh_reports
+from agent.model.generation import (
+    AGENTLESS,
+    FIRST,
+    Cause,
+    FiledReport,
+    GenerationRecord,
+    Holding,
+    Report,
+    Seed,
+    fresh_reports,
+)
 from agent.model.ids import GenerationNumber, InstanceId, PeerUrl
 from agent.model.known import Unknown
 from agent.model.observation import BucketSound, Observation
@@ -111,7 +121,7 @@ def _found(s: Situation, fleet: Fleet, present: dict[Instance, Report]) -> Decis
 
 
 def _noting(cause: Cause, agentless: list[str]) -> Cause:
-    return Cause(cause.kind, {**cause.evidence, NOTE: agentless}) if agentless else cause
+    return Cause(cause.kind, {**cause.evidence, AGENTLESS: agentless}) if agentless else cause
 
 
 def seat(fleet: Fleet, present: dict[Instance, Report]) -> dict[InstanceId, PeerUrl] | None:

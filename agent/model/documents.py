@@ -157,10 +157,6 @@ class Document:
         """A document within this one."""
         return Document(self.mapping(key))
 
-    def optional(self, key: str) -> Document | None:
-        """A document within this one; None if the field is missing or null."""
-        return None if self.lacks(key) else self.within(key)
-
     def sequence(self, key: str, read: Callable[[Document, str], T]) -> tuple[T, ...]:
         """A list, each element read by one of the methods above: `doc.sequence("names", Document.text)`."""
         return tuple(read(Document({key: each}), key) for each in self._get(key, list))

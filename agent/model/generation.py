@@ -21,6 +21,9 @@ from agent.model.snapshot import MANIFEST, SnapshotName
 
 FIRST = GenerationNumber(1)
 
+AGENTLESS = "groups_without_agent"
+"""The only key of a record's evidence that decisions depend on: see `agent.decide.agentless`."""
+
 FOREIGN = GenerationNumber(0)
 """Agents of another account or region report under this number, which no proof reads."""
 
@@ -61,9 +64,12 @@ class GenerationRecord:
     location: Location | None = None  # None: written by an older agent, or on an operator's machine
 
     def to_json(self) -> str:
-        """Evidence that would make the record too large to read is left out: no decision depends on it."""
+        """Evidence that would make the record too large to read is left out."""
         whole = self._with_evidence(self.cause.evidence)
-        return whole if len(whole) <= DOCUMENT.most else self._with_evidence({"left_out": str(DOCUMENT.exceeded())})
+        if len(whole) <= DOCUMENT.most:
+            return whole
+        needed = {key: value for key, value in self.cause.evidence.items() if key == AGENTLESS}
+        return self._with_evidence({**needed, "left_out": str(DOCUMENT.exceeded())})
 
     def _with_evidence(self, evidence: Mapping[str, Any]) -> str:
         seed = self.seed and {

@@ -2,7 +2,8 @@
 one under `tests/simulation`.
 
 Every method may raise `Unavailable` (no answer; a write may have landed) or `Refused` (a definite no).
-None of them retries a write; `agent.loop` is the retry. All of them return within their own deadlines.
+Only requests to S3 are retried (`agent.world.retries`); for all others the next round is the retry. Each method
+returns within its own deadline.
 """
 
 from __future__ import annotations

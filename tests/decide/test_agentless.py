@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide.agentless import NOTE, noted_in, with_agentless_groups
+from agent.decide.agentless import noted_in, with_agentless_groups
 from agent.decide.assembling import record_of
 from agent.decide.loss import NotProven, judge_loss
 from agent.model.actions import Blocker, CreateGeneration, Wait
@@ -54,7 +54,7 @@ def after_the_grace(*reported: Any) -> Example:
 
 
 def noting(example: Example, *groups: str) -> Example:
-    return example.seeing(head=replace(record(A, B, C), cause=Cause("first", {NOTE: list(groups)})))
+    return example.seeing(head=replace(record(A, B, C), cause=Cause("first", {"groups_without_agent": list(groups)})))
 
 
 @pytest.mark.parametrize("group", [WEB, Group("web", 1, uncounted="it counts vCPUs")])

@@ -149,10 +149,7 @@ def test_a_flag_is_true_or_false_and_a_number_is_no_flag() -> None:
     doc = Document('{"yes": true, "one": 1, "none": null, "within": {"x": 1}}')
     assert doc.flag("yes")
     assert doc.lacks("none")
-    assert doc.optional("none") is None
-    within = doc.optional("within")
-    assert within is not None
-    assert within.integer("x") == 1
+    assert doc.within("within").integer("x") == 1
     with pytest.raises(ValueError, match="'one'"):
         doc.flag("one")
     with pytest.raises(ValueError, match="'yes'"):

@@ -213,5 +213,7 @@ def test_free_text_is_cut_when_written_and_when_read(kind: str, key: str) -> Non
 def test_a_record_keeps_the_evidence_of_1000_instances_and_is_readable_with_any() -> None:
     large = replace(read("record"), cause=Cause("quorum-lost", {f"i-{n}": RELEASED["report"] for n in range(1000)}))
     assert GenerationRecord.from_json(large.to_json()) == large
-    found = GenerationRecord.from_json(replace(large, cause=Cause("operator", {"why": "x" * DOCUMENT.most})).to_json())
-    assert found == replace(large, cause=Cause("operator", {"left_out": str(DOCUMENT.exceeded())}))
+    needed = {"groups_without_agent": ["web"]}
+    huge = replace(large, cause=Cause("operator", {**needed, "why": "x" * DOCUMENT.most}))
+    found = GenerationRecord.from_json(huge.to_json())
+    assert found == replace(large, cause=Cause("operator", {**needed, "left_out": str(DOCUMENT.exceeded())}))
