@@ -1,4 +1,4 @@
-"""One round after another: observe, remember, decide, object, act, pace. The loop is the only retry.
+"""One round after another: observe, remember, decide, object, act, pace.
 
 An agent's end is not a member's end: nothing here stops etcd or changes membership when the agent stops.
 An unexpected exception goes to `on_exception`; `agent.model.containment` lists what it costs in each place.
@@ -18,6 +18,7 @@ from agent.decide.attention import growing, waiting_interval
 from agent.decide.course import as_its_group_says, end_is_outdated, must_ask_its_group
 from agent.decide.holding import is_held_back
 from agent.decide.objections import veto
+from agent.decide.recovering import lacks_only_a_listing
 from agent.model.actions import (
     Blocker,
     CallHuman,
@@ -52,7 +53,10 @@ class GaveUp(Exception):
 def plan(world: World, me: Me, memory: Memory, policy: Policy, on_exception: OnException = reraise) -> Round:
     """Observe and decide, and do nothing."""
     world = for_reading(world, on_exception)
-    o, memory = _with_its_course(world, observe(world, me, memory, policy), memory, policy)
+    o = observe(world, me, memory, policy)
+    if must_ask_its_group(o, memory, policy) or lacks_only_a_listing(o, memory, policy):
+        o = with_groups(world, o, memory)
+    o, memory = _with_its_course(with_agentless_groups(o, memory, policy), memory)
     memory = remember(memory, o, policy)
     decided = _decide(o, memory, policy, on_exception)
     if o.hold == NOT_ASKED and isinstance(o.disk, Disk) and is_held_back(decided.action, o.disk):
@@ -75,11 +79,8 @@ def _decide(o: Observation, memory: Memory, policy: Policy, on_exception: OnExce
     return decided
 
 
-def _with_its_course(world: World, o: Observation, memory: Memory, policy: Policy) -> tuple[Observation, Memory]:
+def _with_its_course(o: Observation, memory: Memory) -> tuple[Observation, Memory]:
     """IMDS alone does not say where Auto Scaling takes this instance: its group does."""
-    if must_ask_its_group(o, memory, policy):
-        o = with_groups(world, o, memory)
-    o = with_agentless_groups(o, memory, policy)
     outdated = end_is_outdated(o, memory)
     if outdated != memory.end_is_outdated:
         memory = replace(memory, end_is_outdated=outdated)

@@ -114,7 +114,8 @@ def _count_is_at_risk(near: Observation, memory: Memory, policy: Policy) -> bool
     """EC2 does not know an instance, and without an answer soon that count restarts: ask in spite of any backoff."""
     if not memory.listed_at or is_far_back(near, memory):
         return False
-    paused = near.now - memory.asked_at.get(Ask.FLEET, near.now) >= min(policy.trouble_interval, policy.loop_interval)
+    tried_at = memory.asked_at.get(Ask.FLEET)  # None after a round that filed a report
+    paused = tried_at is None or near.now - tried_at >= min(policy.trouble_interval, policy.loop_interval)
     return paused and LONGEST_GAP / 4 < near.now - memory.listed_at[-1] <= LONGEST_GAP
 
 

@@ -25,6 +25,7 @@ from datetime import timedelta
 from agent.decide import archiving
 from agent.decide.assembling import new_record, present_now, seat
 from agent.decide.initial_members import able_to_start, why_left_out
+from agent.decide.large_fleet import least_fleet_interval
 from agent.decide.leaving import its_hook, the_hook_is_due
 from agent.decide.loss import Lost, NotProven, judge_loss
 from agent.decide.seeding import best_snapshot, best_survivor, bumps_between, holds_all_of
@@ -49,7 +50,9 @@ from agent.model.generation import Cause, Claim, GenerationRecord, Report, Seed,
 from agent.model.ids import GenerationNumber
 from agent.model.known import NOT_ASKED, Ignorance, Unknown
 from agent.model.members import LogPosition
+from agent.model.memory import Memory
 from agent.model.observation import BucketSound, Observation
+from agent.model.policy import Policy
 from agent.model.rollback import revisions_undone
 from agent.model.snapshot import Manifest, Origin, Rescued
 from agent.model.versions import can_bump_revisions
@@ -89,6 +92,19 @@ def recover(s: Situation) -> Decision | None:
     hint = "look into quarantine/ on every instance; `recover --from MANIFEST`, `--from URL` or `--from empty` decide"
     why = f"generation {record.generation} is lost, and there is nothing to restore it from"
     return do(CallHuman(hint, Reason.NOTHING_TO_RESTORE), why)
+
+
+def lacks_only_a_listing(o: Observation, memory: Memory, policy: Policy) -> bool:
+    """Whether the last listing would prove the loss. The proof needs one of this round, so it is read ahead of time.
+
+    While EC2 throttles, only the round after a report reads it. A large fleet keeps its queue.
+    """
+    if o.fleet != NOT_ASKED or memory.fleet is None or isinstance(o.exclusions, Unknown):
+        return False
+    just_reported = memory.reported_at is not None and memory.reported_at >= (memory.as_of or o.now)
+    if ("fleet" in memory.backoffs and not just_reported) or least_fleet_interval(o, memory, policy):
+        return False
+    return isinstance(judge_loss(replace(o, fleet=memory.fleet), memory, policy), Lost)
 
 
 def stay_down(s: Situation) -> Decision | None:

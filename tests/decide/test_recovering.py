@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any
 
 import pytest
 
-from agent.decide.recovering import STAY_DOWN
+from agent.decide.recovering import STAY_DOWN, lacks_only_a_listing
 from agent.model.actions import (
     BeginTask,
     Blocker,
@@ -30,6 +30,7 @@ from agent.model.known import NOT_ASKED, Ignorance, Unknown
 from agent.model.members import LogEnd, LogPosition
 from agent.model.observation import BucketUnsound
 from agent.model.snapshot import Origin, Rescued, SnapshotName
+from agent.model.throttling import Backoff
 from agent.model.work import Drill, Ended, FetchSeed, RescueLog, TakeSnapshot, Task, Working
 from tests.decide.examples import (
     A_MINUTE_AGO,
@@ -681,3 +682,17 @@ class TestGivingUpASeat:
         assert not isinstance(self.moved(head=record(B, C)).action, StampIdentity)
         assert self.moved(head=TIMEOUT).action == Wait(Blocker.IGNORANCE)
         assert a_stopped_member(A).seeing(me=replace(me(A), peer_url=peer(D)), formed=None).rule == "tell-of-move"
+
+
+def test_the_fleet_is_read_early_if_only_that_is_missing_from_the_proof() -> None:
+    ready = a_lost_three().seeing(fleet=NOT_ASKED)
+    assert lacks_only_a_listing(*ready.values)
+    assert not lacks_only_a_listing(*ready.seeing(fleet=TIMEOUT).values)
+    assert not lacks_only_a_listing(*ready.seeing(reports=()).values)
+
+
+@pytest.mark.parametrize(("reported_at", "reads"), [(NOW, True), (LONG_AGO, False), (None, False)])
+def test_a_throttled_fleet_is_read_early_only_after_a_report(reported_at: datetime | None, reads: bool) -> None:
+    backoffs = {"fleet": Backoff(NOW, NOW + timedelta(seconds=30))}
+    ready = a_lost_three().seeing(fleet=NOT_ASKED).remembering(backoffs=backoffs, as_of=NOW, reported_at=reported_at)
+    assert lacks_only_a_listing(*ready.values) is reads

@@ -7,7 +7,8 @@ import pytest
 from agent.model.fleet import Group
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
-from tests.simulation.disasters import Begin, lose, replace_the_lost, seeds, snapshots, whole
+from tests.simulation.disasters import AN_HOUR, Begin, backed_up, lose, replace_the_lost, seeds, snapshots, whole
+from tests.simulation.doors import Faults
 from tests.simulation.machines import Machine
 from tests.simulation.sim import Sim
 
@@ -71,6 +72,21 @@ def test_a_member_is_replaced_soon_after_a_throttle_ends(begin: Begin, seed: int
     for agent in sim.agents.values():
         agent.faults.throttled.clear()
     sim.run_until(sim.whole, within=60)
+
+
+@pytest.mark.parametrize(("forgotten", "minutes"), [(False, 3), (True, 10)])
+@pytest.mark.parametrize("seed", seeds(1))
+def test_a_group_comes_back_while_four_calls_in_five_are_throttled(
+    begin: Begin, seed: int, forgotten: bool, minutes: int
+) -> None:
+    sim = backed_up(begin, seed)
+    sim.forgotten.update(sim.live() if forgotten else ())
+    lose(sim, *sim.live())
+    sim.skip(3 * AN_HOUR)
+    sim.weather = lambda: Faults(throttled={"ec2"})
+    replace_the_lost(sim, within=5)
+    took = sim.run_until(lambda: sim.formed(2), within=60 * minutes)
+    assert all(each.calls["ec2"] < took / 2 for each in sim.agents.values())
 
 
 def test_an_old_listing_does_not_tell_that_no_etcd_runs(begin: Begin) -> None:
