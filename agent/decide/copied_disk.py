@@ -9,20 +9,23 @@ Two etcds with one member ID ruin that member, so such data starts only once the
     has ended, but ran while this disk was here     unknown        alert the operator: it may have written on
     is silent, and EC2 does not tell yet            unknown        wait
 
-An instance that reports data of the same member counts as an original, too.
+An instance that reports data of the same member counts as an original, too. Without a quorum only the reports show
+such an instance, so the start waits for them.
 """
 
 from __future__ import annotations
 
 from dataclasses import replace
 
+from agent.decide.loss import sign_of_life
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import Blocker, CallHuman, Decision, Reason, StampIdentity
 from agent.model.disk import Stage
 from agent.model.fleet import UNKNOWN_FOR, Fleet, InstanceState
 from agent.model.generation import Holding, Report, fresh_reports
-from agent.model.ids import InstanceId
+from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import Unknown
+from agent.model.observation import Observation
 
 
 def check_a_disk_from_elsewhere(s: Situation) -> Decision | None:
@@ -44,6 +47,8 @@ def check_a_disk_from_elsewhere(s: Situation) -> Decision | None:
     if doubt is not None and isinstance(doubt.action, CallHuman) and entry is not None and s.hears_of_its_end:
         why = "this instance is leaving, and a quorum answers without this disk, which may be a copy"
         return do(StampIdentity(replace(identity, stage=Stage.FENCED)), why)
+    if doubt is None and isinstance(membership, Unknown) and isinstance(s.o.reports, Unknown):
+        return wait(Blocker.IGNORANCE, f"this disk may have a second copy: the reports are {s.o.reports}")
     return doubt
 
 
@@ -65,10 +70,18 @@ def _has_ended(owner: InstanceId, s: Situation) -> bool:
     instance = None if told is None else told.find(owner)
     if instance is not None:
         return instance.state is InstanceState.TERMINATED
-    if not isinstance(fleet, Fleet):
+    if not isinstance(fleet, Fleet) or s.identity is None:
         return False
     unknown_for = s.o.now - s.memory.ended_since.get(owner, s.o.now)
-    return owner in fleet.ended_by_group or (owner in fleet.unheard_of and unknown_for >= UNKNOWN_FOR)
+    forgotten = owner in fleet.unheard_of and unknown_for >= UNKNOWN_FOR
+    return owner in fleet.ended_by_group or (forgotten and not _may_run_elsewhere(s.o, fleet, s.identity.generation))
+
+
+def _may_run_elsewhere(o: Observation, fleet: Fleet, generation: GenerationNumber) -> bool:
+    """Whether the cluster may belong to another account or region, whose instances this EC2 never knew."""
+    if isinstance(o.membership, Unknown):
+        return bool(sign_of_life(o, fleet, generation))
+    return not any(fleet.find(each.name) for each in o.membership.members)
 
 
 def _fresh(s: Situation) -> tuple[Report, ...]:

@@ -4,11 +4,11 @@ IMDS costs nothing and is asked all the time. No document says what its `target-
 is replaced, and it may be `Terminated`. So the group's listing decides, and is read as soon as IMDS speaks of an end:
 
     the group lists it as             IMDS says       this instance
-    leaving, pooled, or not at all    anything        goes where IMDS says
+    leaving or pooled                 anything        goes where IMDS says
     replacing its root volume         anything        is on its way through the terminating hook
     arriving                          `Terminated`    arrives: an answer from before the root volume was replaced
     staying                           `Terminated`    is not known to leave: the listing is read again
-    it did not answer                 anything        goes where IMDS says; what the listing last said of a root volume
+    not at all, or it did not answer  anything        goes where IMDS says; what the listing last said of a root volume
                                                       holds, and a `Terminated` from before an arrival stays outdated
 
 A settled member looks at its group as seldom as for a newer generation, whatever IMDS says: it may say nothing of a
@@ -76,20 +76,17 @@ def as_its_group_says(o: Observation, memory: Memory) -> Observation:
 
 
 def _is_of_now(o: Observation, memory: Memory) -> bool:
-    """AWS has told of this instance since IMDS began to speak of an end."""
+    """Whether the group has told this instance's state since IMDS began to speak of an end."""
     if o.fleet != NOT_ASKED:
         told = described(o.fleet)
-        return told is not None and told.tells_of(o.me.instance)
-    since, told_at = memory.leaving_since, memory.told_of(o.me.instance)
-    return since is None or (told_at is not None and told_at >= since)
+        return told is not None and told.lifecycle_of(o.me.instance) is not None
+    return memory.leaving_since is None or memory.lifecycle_was_read(o.me.instance, memory.leaving_since)
 
 
 def _state(o: Observation, memory: Memory) -> str | None:
     """This instance's lifecycle state, as Auto Scaling last told of it."""
-    told = described(o.fleet)
-    if told is None or not (isinstance(told, Fleet) or told.tells_of(o.me.instance)):
-        told = memory.all_told
-    return None if told is None else told.lifecycle_of(o.me.instance)
+    states = (each.lifecycle_of(o.me.instance) for each in (described(o.fleet), memory.all_told) if each is not None)
+    return next(filter(None, states), memory.own_lifecycle)
 
 
 def only_reboots(o: Observation, memory: Memory, disk: Disk) -> bool:

@@ -28,6 +28,7 @@ from agent.model.actions import (
 )
 from agent.model.cluster import Member, Membership, MemberStatus
 from agent.model.disk import Data, Identity, Stage
+from agent.model.founders import instance_of
 from agent.model.generation import Claim, GenerationRecord
 from agent.model.known import Unknown
 
@@ -126,7 +127,7 @@ def _add(s: Situation, identity: Identity, membership: Membership) -> Decision:
 def _reap_own(s: Situation, membership: Membership) -> Decision | None:
     """Entries of this instance, or at its address, from a life whose disk is gone."""
     for entry in membership.members:
-        if entry.name == s.me.instance:
+        if instance_of(entry, s.record, s.memory.formed) == s.me.instance:
             return _remove_own(s, entry, membership, "it is this instance's, whose disk is empty")
         if s.me.peer_url in entry.peer_urls:
             return _reap_at_our_address(s, entry, membership)

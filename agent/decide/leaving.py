@@ -391,13 +391,13 @@ def _step_out(s: Situation, entry: Member, membership: Membership) -> Decision:
 def _remove(s: Situation, entry: Member, because: str) -> Decision:
     """Not on IMDS's word alone, while its group may still say that only the root volume is replaced."""
     if _is_unconfirmed(s) and s.time_left is None:
-        return wait(Blocker.IGNORANCE, "this instance is to end by IMDS's word, and its group was not read since then")
+        return wait(Blocker.IGNORANCE, "this instance is to end by IMDS's word, and its group has not confirmed that")
     return do(RemoveMember(entry.id), because)
 
 
 def _is_unconfirmed(s: Situation) -> bool:
-    since, told_at = s.memory.leaving_since, s.memory.told_of(s.me.instance)
-    if since is None or (told_at is not None and told_at >= since):
+    since = s.memory.leaving_since
+    if since is None or s.memory.lifecycle_was_read(s.me.instance, since):
         return False
     return s.o.now - since < CONFIRMATION and _is_kept(s, since)
 

@@ -59,7 +59,7 @@ from typing import Any
 
 from agent.model import rollback
 from agent.model.cluster import quorum_of
-from agent.model.fleet import UNKNOWN_FOR, Fleet, Instance, InstanceState
+from agent.model.fleet import OLD_ENOUGH, UNKNOWN_FOR, Fleet, Instance, InstanceState
 from agent.model.founders import instance_of
 from agent.model.generation import (
     Exclusion,
@@ -72,16 +72,13 @@ from agent.model.generation import (
     Sight,
     fresh_reports,
 )
-from agent.model.ids import InstanceId, MemberId
+from agent.model.ids import GenerationNumber, InstanceId, MemberId
 from agent.model.known import Unknown
 from agent.model.members import LogEnd, MemberEntry
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.snapshot import Manifest, Origin
-
-OLD_ENOUGH = timedelta(hours=1)
-"""Terminated instances stay in DescribeInstances for about an hour, and a new one may not be there yet."""
 
 OLD_ENOUGH_BY_OTHER_CLOCKS = timedelta(hours=2)
 """The same where the age is by a clock that is not ours, which may be an hour off."""
@@ -163,9 +160,7 @@ class _Facts:
 
     @property
     def manifest(self) -> Manifest | None:
-        """The newest of this generation, as far as it was read."""
-        found = self.o.manifest
-        return found if isinstance(found, Manifest) and found.name.generation == self.record.generation else None
+        return _manifest_of(self.o, self.record.generation)
 
     def off(self, report: Report) -> bool:
         """Whoever sees a leader is heard, whatever was said of it."""
@@ -187,22 +182,7 @@ class _Facts:
 
     @cached_property
     def doubt(self) -> str:
-        """Why the instances that EC2 does not know may run all the same; "" if nothing suggests that.
-
-        EC2 lists a terminated instance for about an hour. An unknown one that wrote to the bucket within that time
-        probably runs in another account or region. If the bucket names our own location, minutes are enough.
-        """
-        location, listed, unknown = self.o.location, self.o.snapshots, self.fleet.unheard_of - self.fleet.ended_by_group
-        if isinstance(location, Unknown) or isinstance(listed, Unknown):
-            return "the cluster's location or its snapshots could not be read"
-        lately = (UNKNOWN_FOR if location is not None else OLD_ENOUGH).total_seconds()
-        for filed in (each for each in self.filed if each.report.data is not Holding.NONE):
-            if filed.report.instance in unknown and filed.age_seconds < lately:
-                return f"{filed.report.instance} reported {filed.age_seconds:.0f} s ago, {ELSEWHERE}"
-        ages = [each.age_seconds for each in listed if each.usable and each.name.generation == self.record.generation]
-        if min(ages, default=lately) < lately and (self.manifest is None or self.manifest.instance in unknown):
-            return f"a snapshot was stored {min(ages):.0f} s ago, {ELSEWHERE}"
-        return ""
+        return sign_of_life(self.o, self.fleet, self.record.generation)
 
     def _known_for_long(self, name: InstanceId) -> bool:
         since = self.memory.named_since.get(name)
@@ -228,12 +208,39 @@ def _facts(o: Observation, memory: Memory, policy: Policy) -> _Facts | NotProven
     return NotProven(tuple(unread) or (Blocked("the newest generation", "there is none"),))
 
 
+def sign_of_life(o: Observation, fleet: Fleet, generation: GenerationNumber) -> str:
+    """Why the instances that EC2 does not know may run all the same; "" if nothing suggests that.
+
+    EC2 lists a terminated instance for about an hour. An unknown one that wrote to the bucket within that time
+    probably runs in another account or region. If the bucket names our own location, minutes are enough.
+    """
+    if isinstance(o.location, Unknown) or isinstance(o.snapshots, Unknown) or isinstance(o.reports, Unknown):
+        return "the cluster's location or its snapshots could not be read"
+    unknown = fleet.unheard_of - fleet.ended_by_group
+    lately = (UNKNOWN_FOR if o.location is not None else OLD_ENOUGH).total_seconds()
+    for filed in (each for each in o.reports if each.report.data is not Holding.NONE):
+        if filed.report.instance in unknown and filed.age_seconds < lately:
+            return f"{filed.report.instance} reported {filed.age_seconds:.0f} s ago, {ELSEWHERE}"
+    ages = [each.age_seconds for each in o.snapshots if each.usable and each.name.generation == generation]
+    manifest = _manifest_of(o, generation)
+    if min(ages, default=lately) < lately and (manifest is None or manifest.instance in unknown):
+        return f"a snapshot was stored {min(ages):.0f} s ago, {ELSEWHERE}"
+    return ""
+
+
+def _manifest_of(o: Observation, generation: GenerationNumber) -> Manifest | None:
+    """The newest manifest of this generation, if it was read."""
+    return o.manifest if isinstance(o.manifest, Manifest) and o.manifest.name.generation == generation else None
+
+
 def written_off(exclusions: tuple[Exclusion, ...], o: Observation) -> frozenset[InstanceId]:
     """Of whom an operator's word still holds: nobody has heard of a longer log since.
 
     Not of a later term only: where no quorum was lost at all, one and the same leader leads on. A rollback makes
-    logs shorter, so it ends every earlier exclusion.
+    logs shorter, so it ends every earlier exclusion. Only the snapshots tell of one: without them none is in force.
     """
+    if isinstance(o.snapshots, Unknown):
+        return frozenset()
     known, put_back = known_log_end(o), _seconds_since_a_rollback(o)
     exclusions = tuple(each for each in exclusions if (o.wall - each.at).total_seconds() <= put_back)
     return frozenset(each.instance for each in exclusions if each.known_to >= known)

@@ -65,7 +65,7 @@ from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.model.snapshot import Manifest, Rescued, SnapshotName
 from agent.model.spot import SpotAction, SpotNotice
-from agent.model.unlisted import Unlisted
+from agent.model.unlisted import NOTHING, Unlisted, described
 from agent.model.versions import number_of
 from agent.model.work import Defragment, Drill, Ended, RescueLog, TakeSnapshot
 
@@ -138,7 +138,7 @@ def _to_changing_the_cluster(action: OnTheCluster, o: Observation, memory: Memor
         case PromoteMember(member=member):
             return _to_promoting(member, o)
         case UpdatePeerUrl():
-            return _to_updating(action, o)
+            return _to_updating(action, o, memory)
         case MoveLeader(to=member):
             return _to_moving_the_lead(member, o)
         case EndDowngrade():
@@ -162,7 +162,7 @@ def _to_changing_this_instance(action: OnThisInstance, o: Observation, memory: M
         case StampIdentity():
             return _to_stamping(action, o, memory)
         case StartEtcd(launch=launch):
-            return _to_starting_new(o) if launch.state == "new" else _to_starting_existing(o)
+            return _to_starting_new(o) if launch.state == "new" else _to_starting_existing(o, memory)
         case PutInPlace(nonce=nonce):
             return _to_putting_in_place(nonce, o)
         case BeginTask(task=RescueLog()):
@@ -225,10 +225,11 @@ def _to_removing(member: MemberId, o: Observation, memory: Memory) -> tuple[str,
     entry = _entry(member, o)
     if entry is None or not isinstance(o.membership, Membership):
         return ("the member is in no list that a quorum stood behind",)
-    ours = entry.name == o.me.instance or (entry.name == "" and o.me.peer_url in entry.peer_urls)
+    ours = _instance_of(entry, memory) == o.me.instance or (entry.name == "" and o.me.peer_url in entry.peer_urls)
     own = ours and isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
     stopped = isinstance(o.process, EtcdStopped)
-    stays = _is_replacing_its_root(o, memory) and isinstance(o.disk, Disk) and not o.disk.on_root
+    reboots = _is_replacing_its_root(o, memory) or (memory.own_lifecycle or "").startswith("ReplacingRootVolume")
+    stays = reboots and isinstance(o.disk, Disk) and not o.disk.on_root
     leaves = entry.name == o.me.instance and ((_is_told_to_go(o) and not stays) or _is_taken(o))
     dead = _is_dead(entry, o, memory) or _cannot_run(entry, o, memory)
     return failing(
@@ -238,9 +239,14 @@ def _to_removing(member: MemberId, o: Observation, memory: Memory) -> tuple[str,
     )
 
 
-def _is_dead(entry: Member, o: Observation, memory: Memory) -> bool:
+def _instance_of(entry: Member, memory: Memory) -> InstanceId:
+    """The entry's name; before its first start, the initial member that the record has at its peer URL."""
     seats = {} if memory.head is None else memory.head.founders
-    name = InstanceId(entry.name or next((each for each in seats if entry.peer_urls == (seats[each],)), ""))
+    return InstanceId(entry.name or next((each for each in seats if entry.peer_urls == (seats[each],)), ""))
+
+
+def _is_dead(entry: Member, o: Observation, memory: Memory) -> bool:
+    name = _instance_of(entry, memory)
     if isinstance(o.fleet, Unlisted) and name:
         said = [each.state for each in o.fleet.described.instances if each.id == name]
         silent = not isinstance(o.answers.of.get(entry.id), MemberStatus)
@@ -379,25 +385,27 @@ def _to_promoting(member: MemberId, o: Observation) -> tuple[str, ...]:
     return failing(it_is_a_learner_of_a_list_with_a_quorum=entry is not None and entry.is_learner)
 
 
-def _to_updating(action: UpdatePeerUrl, o: Observation) -> tuple[str, ...]:
+def _to_updating(action: UpdatePeerUrl, o: Observation, memory: Memory) -> tuple[str, ...]:
     entry = _entry(action.member, o)
     elsewhere = isinstance(o.process, EtcdRunning) and action.peer_url not in o.process.peer_urls
     return failing(
         it_is_a_voter_of_a_list_with_a_quorum=entry is not None and not entry.is_learner,
         no_etcd_of_ours_listens_elsewhere=not elsewhere,
-        this_disk_is_no_copy=not _may_be_a_copy(o),
+        this_disk_is_no_copy=not _may_be_a_copy(o, memory),
     )
 
 
-def _may_be_a_copy(o: Observation) -> bool:
-    """Another instance wrote this data, and that member answers, or the instance can still run it."""
+def _may_be_a_copy(o: Observation, memory: Memory) -> bool:
+    """Another instance wrote this data, and that member answers, or the instance is not known to be rid of it."""
     identity = o.disk.identity if isinstance(o.disk, Disk) else None
     if identity is None or identity.instance == o.me.instance or not isinstance(o.process, EtcdStopped):
         return False
     answering = [each.member_id for each in o.answers.of.values() if isinstance(each, MemberStatus)]
-    listed = o.fleet.instances if isinstance(o.fleet, Fleet) else ()
+    told = described(o.fleet) or memory.all_told or NOTHING
+    ended = {each.id for each in told.instances if each.state is InstanceState.TERMINATED} | long_unknown(o, memory)
+    ended |= told.ended_by_group if isinstance(told, Fleet) else set()
     filed = () if isinstance(o.reports, Unknown) else o.reports
-    able = {each.id for each in listed if each.state is not InstanceState.TERMINATED} | {identity.maybe_copy_of}
+    able = ({identity.instance} - ended) | {identity.maybe_copy_of}
     able -= {each.report.instance for each in filed if each.report.data is Holding.NONE and each.age_seconds <= 60}
     return identity.member_id in answering or identity.instance in able
 
@@ -664,7 +672,7 @@ def _to_disarming(alarm: Alarm, o: Observation, memory: Memory) -> tuple[str, ..
     )
 
 
-def _to_starting_existing(o: Observation) -> tuple[str, ...]:
+def _to_starting_existing(o: Observation, memory: Memory) -> tuple[str, ...]:
     if not isinstance(o.disk, Disk) or o.disk.identity is None:
         return ("there is no identity to start under",)
     identity, head = o.disk.identity, o.head
@@ -672,7 +680,7 @@ def _to_starting_existing(o: Observation) -> tuple[str, ...]:
     return failing(
         etcd_has_stopped=isinstance(o.process, EtcdStopped),
         its_data_is_of_no_newer_version=not _is_too_old(o),
-        this_disk_is_no_copy=not _may_be_a_copy(o),
+        this_disk_is_no_copy=not _may_be_a_copy(o, memory),
         the_identity_may_start=identity.stage is not Stage.FENCED,
         no_newer_generation_is_known=head is not None
         and not (isinstance(head, GenerationRecord) and head.generation != identity.generation),

@@ -133,7 +133,9 @@ def _speaking(o: Observation) -> list[Report]:
 
 def _written_off(exclusions: tuple[Exclusion, ...], filed: tuple[FiledReport, ...], o: Observation) -> set[InstanceId]:
     """Not whom an operator gave up before the cluster came back: logs have gone on since, or were put back."""
-    for mark in () if isinstance(o.snapshots, Unknown) else o.snapshots:
+    if isinstance(o.snapshots, Unknown):
+        return set()
+    for mark in o.snapshots:
         if mark.undone and isinstance(o.head, GenerationRecord) and mark.name.generation == o.head.generation:
             filed = tuple(each for each in filed if each.age_seconds <= mark.age_seconds)
             exclusions = tuple(each for each in exclusions if (o.wall - each.at).total_seconds() <= mark.age_seconds)

@@ -12,7 +12,7 @@ from datetime import timedelta
 from agent.model.actions import Action, Blocker, Decision, Wait
 from agent.model.cluster import Member, Membership
 from agent.model.disk import Data, Disk, EtcdProcess, EtcdRunning, Identity
-from agent.model.fleet import GOING, UNKNOWN_FOR, Described, Fleet, InstanceState
+from agent.model.fleet import GOING, OLD_ENOUGH, UNKNOWN_FOR, Described, Fleet, InstanceState
 from agent.model.founders import instance_of
 from agent.model.generation import GenerationRecord
 from agent.model.known import Unknown
@@ -22,9 +22,6 @@ from agent.model.policy import Policy
 from agent.model.spot import NOTICE, SpotNotice
 from agent.model.unlisted import described
 from agent.model.work import Ended, Task, in_the_way
-
-OLD_ENOUGH = timedelta(hours=1)
-"""Terminated instances stay in DescribeInstances for about an hour, and a new one may not be there yet."""
 
 RETRY = timedelta(seconds=2)
 RETRY_AT_MOST = timedelta(minutes=1)

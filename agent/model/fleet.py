@@ -40,6 +40,9 @@ UNKNOWN_FOR = timedelta(minutes=5)
 """For so long EC2 must not have known an ID, in every look, before that says anything. What it answers agrees with what
 is so only after a while: AWS advises to go on asking for "up to about five minutes"."""
 
+OLD_ENOUGH = timedelta(hours=1)
+"""Terminated instances stay in DescribeInstances for about an hour, and a new one may not be there yet."""
+
 GOING = frozenset({InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED})
 """States without a way back: EC2 never returns a terminating instance to life."""
 

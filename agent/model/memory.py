@@ -138,6 +138,8 @@ class Memory:
     drill_failed_at: datetime | None = None  # when this agent last could not carry one out
     drill_in_doubt: bool = False
     """The last record of a drill that was read is of one that failed, or was given up."""
+    own_lifecycle: str | None = None
+    """The last state in which the group listed this instance. A listing that lacks the instance does not change it."""
     arriving_since: datetime | None = None
     """Auto Scaling was still launching this instance when the fleet was last read: a hook may wait for it."""
     leaving_since: datetime | None = None
@@ -206,6 +208,11 @@ class Memory:
         """When AWS last told of this instance, or last listed the fleet without it."""
         by_id = self.described is not None and self.described.tells_of(instance)
         return self.described_at if by_id else self.fleet_read_at
+
+    def lifecycle_was_read(self, instance: InstanceId, since: datetime) -> bool:
+        """Whether the group has told this instance's state since then."""
+        told, at = self.all_told, self.told_of(instance)
+        return told is not None and told.lifecycle_of(instance) is not None and at is not None and at >= since
 
     @property
     def going_since(self) -> datetime | None:
@@ -483,6 +490,7 @@ def _remember_fleet(memory: Memory, o: Observation, policy: Policy) -> Memory:
         return memory
     here = told.find(o.me.instance)
     groups_too = groups_are_due(memory, o.now, policy)
+    memory = replace(memory, own_lifecycle=told.lifecycle_of(o.me.instance) or memory.own_lifecycle)
     if here is not None or isinstance(told, Fleet):
         memory = replace(memory, protected=None if here is None else here.protected)
     if told.tells_of(o.me.instance) or isinstance(told, Fleet):

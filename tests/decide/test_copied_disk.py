@@ -18,6 +18,7 @@ from agent.model.disk import Data, Disk, Stage
 from agent.model.fleet import InstanceState
 from agent.world import identity_file
 from tests.decide.examples import (
+    EVERY_MINUTE,
     LONG_AGO,
     MEMBERS,
     NOW,
@@ -28,6 +29,7 @@ from tests.decide.examples import (
     D,
     E,
     Example,
+    a_snapshot,
     a_stopped_member,
     answers,
     fleet,
@@ -81,7 +83,34 @@ def test_one_answer_without_the_original_proves_nothing() -> None:
     clone = with_a_silent_original().seeing(fleet=fleet(*OTHERS, unheard_of=frozenset({B})))
     assert clone.action == Wait(Blocker.IGNORANCE)
     assert clone.seeing(fleet=TIMEOUT).remembering(fleet=None).action == Wait(Blocker.IGNORANCE)
-    assert clone.remembering(ended_since={B: LONG_AGO}).action == MOVE
+    assert clone.objections_to(MOVE)
+    assert clone.seeing(fleet=TIMEOUT).remembering(fleet=None).objections_to(MOVE)
+
+
+def with_a_forgotten_original() -> Example:
+    clone = with_a_silent_original().seeing(fleet=fleet(*OTHERS, unheard_of=frozenset({B})))
+    return clone.remembering(ended_since={B: LONG_AGO}, listed_at=EVERY_MINUTE)
+
+
+def test_minutes_of_such_answers_do_if_ec2_knows_another_member() -> None:
+    clone = with_a_forgotten_original()
+    assert clone.action == MOVE
+    assert clone.seeing(fleet=fleet(instance(D), unheard_of=frozenset({A, B, C}))).action == Wait(Blocker.IGNORANCE)
+
+
+@pytest.mark.parametrize(
+    "doubt", [{"reports": TIMEOUT}, {"location": TIMEOUT}, {"snapshots": TIMEOUT}, {"snapshots": (a_snapshot(),)}]
+)
+def test_without_a_quorum_the_bucket_must_show_that_the_original_writes_no_more(doubt: dict[str, object]) -> None:
+    alone = with_a_forgotten_original().seeing(membership=TIMEOUT, reports=(), snapshots=(), location=None)
+    assert alone.action == Wait(Blocker.QUORUM)
+    assert alone.seeing(**doubt).action == Wait(Blocker.IGNORANCE)
+
+
+def test_unreadable_reports_may_hide_a_second_copy() -> None:
+    alone = with_a_silent_original(InstanceState.TERMINATED).seeing(membership=TIMEOUT)
+    assert alone.seeing(reports=()).action == Wait(Blocker.QUORUM)
+    assert alone.seeing(reports=TIMEOUT).action == Wait(Blocker.IGNORANCE)
 
 
 def test_the_member_may_have_moved_to_a_third_instance_since_the_copy() -> None:

@@ -22,6 +22,7 @@ from agent.model.work import TakeSnapshot
 from tests.decide.examples import (
     LONG_AGO,
     NOW,
+    TIMEOUT,
     A,
     B,
     C,
@@ -115,6 +116,9 @@ def test_an_earlier_exclusion_ends(minutes_ago: int, holds: bool) -> None:
     example = restoring().seeing(fleet=fleet(instance(A), instance(D), instance(E)), exclusions=exclusions)
     assert bool(written_off(exclusions, example.o)) is holds
     assert bool(example.objections_to(restoring().action)) is not holds
+    blind = example.seeing(snapshots=TIMEOUT)
+    assert not written_off(exclusions, blind.o)
+    assert any("everybody alive was heard" in each for each in blind.objections_to(restoring().action))
 
 
 def test_a_report_of_the_undone_history_does_not_prolong_an_exclusion() -> None:

@@ -106,7 +106,7 @@ def removal_is_sound(action: RemoveMember, example: Example) -> None:
     leaves = is_ours(entry, o) and entry.name == o.me.instance and loses_its_disk(o)
     still = isinstance(o.process, EtcdStopped) or leaves
     assert entry.name != o.me.instance or still, "nobody who stays removes its own running member"
-    ended = _has_ended(entry, o, memory) or _is_our_lost_life(entry, o) or _does_not_run(entry, o, memory)
+    ended = _has_ended(entry, o, memory) or _is_our_lost_life(entry, o, memory) or _does_not_run(entry, o, memory)
     assert leaves or ended or _is_stalled(entry, o, memory, example.policy), "a removal needs evidence"
     if not entry.is_learner:
         _others_have_a_quorum(entry, members, o)
@@ -170,10 +170,11 @@ def _is_forgotten(entry: Member, fleet: Fleet, o: Observation, memory: Memory) -
     return entry.name in fleet.unheard_of and o.now - unknown_since >= timedelta(minutes=5) and old
 
 
-def _is_our_lost_life(entry: Member, o: Observation) -> bool:
+def _is_our_lost_life(entry: Member, o: Observation, memory: Memory) -> bool:
     empty = isinstance(o.disk, Disk) and o.disk.data in (Data.ABSENT, Data.EMPTY)
     stopped = isinstance(o.process, EtcdStopped)
-    ours = entry.name == o.me.instance or (entry.name == "" and o.me.peer_url in entry.peer_urls)
+    addresses = {o.me.peer_url, memory.head and memory.head.founders.get(o.me.instance)}
+    ours = entry.name == o.me.instance or (entry.name == "" and not addresses.isdisjoint(entry.peer_urls))
     joined_as = identity_of(o)
     started_here = joined_as is not None and entry.id == joined_as.member_id and entry.is_learner
     return empty and stopped and (ours or started_here)

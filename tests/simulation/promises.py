@@ -312,8 +312,7 @@ class Promises:
         agent = self.sim.agents.get(machine.id)
         if agent is None or machine.target is None or machine.target() != "Terminated":
             return False
-        told = agent.memory.all_told
-        return told is None or course_of(told.lifecycle_of(machine.id)) is not Course.REPLACING
+        return course_of(agent.memory.own_lifecycle) is not Course.REPLACING
 
     def at_replacement(self, machine: Machine) -> None:
         """Its group ends it with its disk: the others serve without it."""

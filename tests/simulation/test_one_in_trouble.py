@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import pytest
 
 from agent.model.ids import InstanceId
 from tests.simulation.disasters import Begin, backed_up, lose, recovers, replace_the_lost, seeds, whole
+from tests.simulation.machines import Machine
 from tests.simulation.sim import Sim
 from tests.simulation.walk import DOORS
 
@@ -45,12 +48,43 @@ def test_a_follower_removes_a_dead_member_where_no_instance_replaces_it(begin: B
     sim.run_until(lambda: sim.voters() == sim.live(), within=60)
 
 
-def without_one_founder(begin: Begin, seed: int) -> Sim:
-    """A restored cluster, one of whose initial members ended before its first start."""
+def about_to_restore(begin: Begin, seed: int) -> Sim:
     sim = backed_up(begin, seed)
     lose(sim, *sim.live())
     replace_the_lost(sim, within=5)
     sim.run_until(lambda: 2 in sim.records, within=240)
+    return sim
+
+
+PROGRESS: dict[str, Callable[[Machine], bool]] = {
+    "chosen": lambda _: True,
+    "prepared": lambda founder: founder.prepared,
+    "restored": lambda founder: founder.data is not None,
+}
+
+
+@pytest.mark.parametrize("progress", PROGRESS)
+@pytest.mark.parametrize("change", ["address", "address and disk", "disk", "instance"])
+@pytest.mark.parametrize("seed", seeds(1))
+def test_a_founder_that_changes_before_its_first_start_gets_a_member(
+    begin: Begin, seed: int, change: str, progress: str
+) -> None:
+    sim = about_to_restore(begin, seed)
+    founder = sim.machines[min(sim.newest().founders)]
+    sim.run_until(lambda: PROGRESS[progress](founder), within=60)
+    sim.stop(founder.id)
+    sim.run_until(lambda: sim.formed(2), within=120)
+    assert "" in sim.voters()
+    if change == "instance":
+        sim.move_volume(founder.id, sim.launch())
+    else:
+        sim.reboot(founder.id, ip="10.0.9.9" if "address" in change else None, wipe="disk" in change)
+    recovers(sim, within=120)
+
+
+def without_one_founder(begin: Begin, seed: int) -> Sim:
+    """A restored cluster, one of whose initial members ended before its first start."""
+    sim = about_to_restore(begin, seed)
     sim.terminate(min(sim.newest().founders))
     sim.run_until(lambda: sim.formed(2), within=120)
     return sim

@@ -103,6 +103,23 @@ def test_of_several_at_once_with_their_data_on_it_one_goes_after_the_other(begin
     assert written <= sim.kept()
 
 
+@pytest.mark.parametrize("lacks", ["the instance", "the group"])
+@pytest.mark.parametrize(("listed_before", "seconds"), [(False, 40), (True, 120)])
+def test_an_incomplete_listing_confirms_no_end(begin: Begin, lacks: str, listed_before: bool, seconds: int) -> None:
+    sim = whole(begin, 1)
+    before, name = members(sim), leaders_last(sim)[-1]
+    agent = sim.agents[name]
+    sim.replace_root(name, ANSWERS["terminated"])
+    if listed_before:
+        sim.run_until(lambda: agent.memory.leaving_since is not None, within=10)
+    agent.cloud.groups_unseen = lacks == "the group"
+    agent.cloud.denied = {name} if lacks == "the instance" else set()
+    sim.run(seconds)
+    agent.cloud.see_clearly()
+    sim.run_until(lambda: is_back(sim, name), within=480)
+    assert members(sim) == before
+
+
 @pytest.mark.parametrize("seed", SEEDS)
 def test_an_agent_that_knows_nothing_of_its_group_removes_nobody(begin: Begin, seed: int) -> None:
     """IMDS says `Terminated`, and AWS does not answer for a while."""
