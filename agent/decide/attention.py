@@ -13,6 +13,7 @@ from enum import StrEnum
 from agent.decide.draining import SHORT
 from agent.decide.large_fleet import is_far_back, least_fleet_interval
 from agent.decide.locating import foreign_agents
+from agent.decide.naming import unchecked_for
 from agent.decide.promoting import voters_wanted
 from agent.decide.protecting import is_unsure
 from agent.decide.recovering import STAY_DOWN
@@ -213,9 +214,12 @@ def _drill_every(near: Observation, memory: Memory, policy: Policy) -> timedelta
 
 
 def _dns_every(near: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-    """Beside the leader: whether somebody else has changed what we publish."""
-    if policy.dns is None or not near.beside_the_leader or not is_settled(near):
+    """Beside the leader now and then. Beside a follower after a membership change, with pauses that double."""
+    if policy.dns is None or not is_settled(near):
         return None
+    if not near.beside_the_leader:
+        waited = unchecked_for(near, memory)
+        return None if waited is None else min(waited / 2, policy.groups_interval)
     return policy.patient_trouble_interval if memory.published is None else policy.groups_interval
 
 

@@ -11,6 +11,10 @@ A voter's address is in an A record, or in an AAAA record where it is IPv6.
 A voter that is named counts until it has been silent for a while, and no longer once it knows of no leader or its
 instance is on its way out; one that is not named counts once it answers. Nothing is ever deleted; what somebody else
 keeps in the zone is neither read nor touched.
+
+The leader's agent may be stopped or cut off. So after each membership change every follower's agent checks the names,
+until one read finds them right. It adds its own address and drops those of former voters. It does not judge whether
+another voter serves, so agents with different views of the network do not undo each other's writes.
 """
 
 from __future__ import annotations
@@ -19,21 +23,52 @@ from datetime import timedelta
 
 from agent.decide.promoting import staying
 from agent.decide.situation import Situation, do
+from agent.decide.snapshotting import turn_of
+from agent.decide.standing_in import STAND_IN_AFTER
 from agent.model.actions import Decision, PublishRecords
 from agent.model.cluster import Member, Membership, MemberStatus
 from agent.model.dns import DnsNames, RecordSet, endpoint_of
 from agent.model.known import Unknown
+from agent.model.memory import Memory
+from agent.model.observation import Observation
 
 SILENT_FOR = timedelta(seconds=10)
 """A voter that misses an answer or two is not taken out, and put back in, for all clients."""
 
 TRY_AGAIN = timedelta(minutes=1)
 
+BETWEEN_FOLLOWERS = timedelta(seconds=10)
+"""An UPSERT replaces all addresses, so followers take turns to read and write."""
+
 
 def publish_names(s: Situation) -> Decision | None:
-    """Beside the leader, where the published names are not those of the voters that serve."""
+    """The published names are not those of the voters that serve. Followers stand in after a membership change."""
+    return _keep_the_names(s) if s.o.beside_the_leader else _stand_in(s)
+
+
+def unchecked_for(o: Observation, memory: Memory) -> timedelta | None:
+    """The time since the last membership change, if this follower's agent is due to check the names."""
+    changed, checked, turn = memory.members_since, memory.names_checked_at, turn_of(o.membership, o.local)
+    if changed is None or turn is None or memory.going_since is not None or (checked is not None and checked > changed):
+        return None
+    waited = o.now - changed
+    return waited if waited >= STAND_IN_AFTER + turn * BETWEEN_FOLLOWERS else None
+
+
+def _stand_in(s: Situation) -> Decision | None:
+    """Correct the names by a read of this round: other agents write them, too."""
+    names, membership, local, published = s.policy.dns, s.o.membership, s.o.local, s.o.dns
+    if names is None or isinstance(membership, Unknown) or isinstance(local, Unknown) or isinstance(published, Unknown):
+        return None
+    wanted = names.correction(published, membership, local.member_id)
+    if not wanted or unchecked_for(s.o, s.memory) is None:
+        return None
+    return do(PublishRecords(wanted), f"the members have changed, and the leader's agent has not updated {names.name}")
+
+
+def _keep_the_names(s: Situation) -> Decision | None:
     names, membership, published = s.policy.dns, s.o.membership, s.memory.published
-    if names is None or isinstance(membership, Unknown) or not s.o.beside_the_leader or published is None:
+    if names is None or isinstance(membership, Unknown) or published is None:
         return None
     refused_at = s.memory.publishing_refused_at
     if refused_at is not None and s.o.now - refused_at < TRY_AGAIN:

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import timedelta
 from enum import StrEnum
 from ipaddress import IPv4Address, IPv6Address, ip_address
 
 from agent.model.addresses import Family, family_of
-from agent.model.ids import ClientUrl
+from agent.model.cluster import Member, Membership
+from agent.model.ids import ClientUrl, MemberId
 
 
 class RecordType(StrEnum):
@@ -58,6 +60,18 @@ class DnsNames:
         targets = frozenset(f"0 0 {port} {hosts[address]}" for address, port in endpoints)
         return frozenset(found | {RecordSet(*self.watched[-1], seconds, targets)})
 
+    def correction(
+        self, published: frozenset[RecordSet], membership: Membership, own: MemberId
+    ) -> frozenset[RecordSet]:
+        """The records that add this voter's address and drop those of former voters. Empty: no address would change."""
+        named = {value for each in published if each.name == self.name for value in each.values}
+        endpoints = _endpoints_of(each for each in membership.voters if each.id == own)
+        endpoints |= {each for each in _endpoints_of(membership.voters) if each[0] in named}
+        wanted = self.of(endpoints)
+        there = {(each.name, each.values) for each in published}
+        differs = any(each.name == self.name and (each.name, each.values) not in there for each in wanted)
+        return wanted if differs else frozenset()
+
 
 def _type(address: str) -> RecordType:
     return RecordType.AAAA if family_of(address) is Family.IPV6 else RecordType.A
@@ -82,3 +96,8 @@ def endpoint_of(url: ClientUrl) -> tuple[str, int] | None:
     except ValueError:
         return None
     return str(address), int(port)
+
+
+def _endpoints_of(members: Iterable[Member]) -> frozenset[tuple[str, int]]:
+    """The addresses and ports of these members, as far as a record can hold them."""
+    return frozenset(filter(None, (endpoint_of(url) for each in members for url in each.client_urls[:1])))

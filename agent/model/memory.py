@@ -165,7 +165,9 @@ class Memory:
     protected: bool | None = None  # this instance, from scale-in, as last told or set; None: not known
     protection_tried_at: datetime | None = None
     published: frozenset[RecordSet] | None = None
-    """What the cluster's names say, as last read or written; None: to be read."""
+    """What the cluster's names say, as last read beside the leader; None: to be read."""
+    names_checked_at: datetime | None = None
+    """When a read of the names last showed this voter's address, and none of a former voter."""
     publishing_refused_at: datetime | None = None
     targets: tuple[TargetGroup, ...] | None = None
     """Who is in the target groups, as last read; None: to be read, because we have just gone in or out."""
@@ -262,6 +264,7 @@ def remember(memory: Memory, o: Observation, policy: Policy) -> Memory:
     memory = _remember_snapshots(memory, o)
     memory = _remember_spot(memory, o)
     memory = _remember_trust(memory, o)
+    memory = _remember_names(memory, o, policy)
     memory = remember_hold(memory, o)
     leaving_since = _leaving_since(before, memory, o)
     foreign = memory.foreign_reports if isinstance(o.foreign_reports, Unknown) else o.foreign_reports
@@ -273,7 +276,6 @@ def remember(memory: Memory, o: Observation, policy: Policy) -> Memory:
         location=o.location if isinstance(o.location, Location) else None,
         foreign_reports=foreign if o.beside_the_leader else (),
         bucket=memory.bucket if isinstance(o.bucket, Unknown) else o.bucket,
-        published=memory.published if isinstance(o.dns, Unknown) else o.dns,
         targets=memory.targets if isinstance(o.targets, Unknown) else o.targets,
         targets_read_at=memory.targets_read_at if isinstance(o.targets, Unknown) else o.now,
         leaving_since=leaving_since,
@@ -311,6 +313,16 @@ def _remember_spot(memory: Memory, o: Observation) -> Memory:
     if isinstance(o.spot, Unknown):
         return memory
     return replace(memory, spot=o.spot, spot_since=None if o.spot is None else _since(memory.spot_since, o.now))
+
+
+def _remember_names(memory: Memory, o: Observation, policy: Policy) -> Memory:
+    """A follower's agent keeps no copy of the names: it would be out of date when its member becomes the leader."""
+    if policy.dns is None or isinstance(o.local, Unknown) or isinstance(o.membership, Unknown):
+        return memory
+    if not isinstance(o.dns, Unknown):
+        wrong = policy.dns.correction(o.dns, o.membership, o.local.member_id)
+        memory = replace(memory, published=o.dns, names_checked_at=None if wrong else o.now)
+    return memory if o.beside_the_leader else replace(memory, published=None)
 
 
 def _remember_trust(memory: Memory, o: Observation) -> Memory:
@@ -410,6 +422,8 @@ def _remember_publishing(memory: Memory, outcome: Outcome, now: datetime) -> Mem
     """Unless it was refused, what is published now is read again at once."""
     if outcome is Outcome.REFUSED:
         return replace(memory, publishing_refused_at=now)
+    if outcome is not Outcome.DONE and memory.published is None:
+        return memory  # a follower's agent keeps its pauses: several may be trying
     asked_at = {name: when for name, when in memory.asked_at.items() if name != "dns"}
     return replace(memory, asked_at=asked_at, published=None, publishing_refused_at=None)
 

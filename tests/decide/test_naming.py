@@ -102,6 +102,28 @@ def test_nobody_else_writes() -> None:
     assert not isinstance(publishing(a_learner()).decided.action, PublishRecords)
 
 
+def following(name: InstanceId, seconds: int, *published: InstanceId) -> Example:
+    """A follower's agent reads the names, so long after a membership change."""
+    example = publishing(a_healthy_three(name)).seeing(dns=known(*published))
+    return example.remembering(members_since=NOW - timedelta(seconds=seconds), membership=example.o.membership)
+
+
+@pytest.mark.parametrize(("name", "seconds"), [(B, 20), (C, 30)])
+def test_followers_in_turn_add_their_own_address_and_drop_former_voters(name: InstanceId, seconds: int) -> None:
+    assert following(name, seconds - 1, A, D).action == Rest()
+    assert following(name, seconds, A, D).action == PublishRecords(records(A, name))
+
+
+def test_a_follower_does_not_undo_what_the_leaders_agent_decided() -> None:
+    assert following(B, 60, A, B).seeing(answers=answers(A, B, C)).action == Rest()
+    assert following(B, 60, A, B, C).seeing(answers=answers(A, B, silent=(C,))).action == Rest()
+    dropped = following(B, 60, A, C)
+    assert dropped.remembering(names_checked_at=NOW).action == Rest()
+    assert not isinstance(dropped.remembering(leaving_since=NOW).action, PublishRecords)
+    longer = frozenset(replace(each, ttl_seconds=300) for each in known(A, B, C))
+    assert dropped.seeing(dns=longer).action == Rest()
+
+
 def test_another_time_to_live_is_another_record() -> None:
     example = publishing(a_healthy_three(A), A, B, C)
     longer = replace(example, policy=replace(example.policy, dns=replace(NAMES, ttl=timedelta(minutes=5))))
@@ -190,8 +212,18 @@ class TestWhenItIsRead:
         assert self.asks(example, 300)
         assert self.asks(example.remembering(published=None), 15)
 
+    def test_by_a_follower_until_one_read_finds_them_right(self) -> None:
+        for published, again in (((A, B), False), ((A, C), True)):
+            example = following(B, 60, *published)
+            after = replace(example, memory=remember(example.memory, example.o, example.policy))
+            assert (self.asks(after, 29), self.asks(after, 30)) == (False, again)
+            assert after.memory.published is None
+
+    def test_a_follower_pauses_after_a_write_without_a_reply(self) -> None:
+        example = following(B, 60, A).remembering(published=None, asked_at={"dns": NOW})
+        assert remember_result(example.memory, example.decided, Result(Outcome.MAYBE), NOW).asked_at == {"dns": NOW}
+
     def test_by_nobody_else(self) -> None:
-        assert not self.asks(publishing(a_healthy_three(B)), 9999)
         assert not self.asks(a_healthy_three(A), 9999)
         assert not self.asks(publishing(a_healthy_three(A)).seeing(membership=TIMEOUT), 9999)
 

@@ -341,10 +341,9 @@ def completion_is_sound(action: CompleteHook, example: Example) -> None:
 
 
 def publishing_is_sound(action: PublishRecords, example: Example) -> None:
-    """By the leader's own word, of voters alone, and never of nobody; only names below the operator's."""
+    """Only voters, at least one, below the operator's name. A follower changes no other voter's entry."""
     o, names = example.o, example.policy.dns
     assert isinstance(o.local, MemberStatus)
-    assert o.local.leader == o.local.member_id
     assert isinstance(o.membership, Membership)
     assert names is not None
     voters = [url for each in o.membership.members if not each.is_learner for url in each.client_urls]
@@ -354,6 +353,14 @@ def publishing_is_sound(action: PublishRecords, example: Example) -> None:
         assert record.values
         assert record.name.endswith(names.name)
         assert record.type is not RecordType.A or record.values <= addresses
+    if o.local.leader != o.local.member_id:
+        assert not isinstance(o.dns, Unknown)
+        before, after = (
+            {value for each in records if each.name == names.name for value in each.values}
+            for records in (o.dns, action.records)
+        )
+        (own,) = [each for each in o.membership.members if each.id == o.local.member_id]
+        assert all(f"//{each}:" in own.client_urls[0] for each in (before & addresses) ^ after)
 
 
 def reload_is_sound(o: Observation) -> None:

@@ -83,3 +83,24 @@ def test_who_is_stopped_is_a_member_and_not_named(begin: Begin, seed: int) -> No
     assert away in sim.voters()
     sim.reboot(away)
     sim.run_until(lambda: sim.whole() and published(sim) == serving(sim), within=120)
+
+
+@pytest.mark.parametrize("stopped", [True, False], ids=["stopped", "without-route53"])
+def test_followers_correct_the_names_without_the_leaders_agent_and_then_ask_no_more(
+    begin: Begin, stopped: bool
+) -> None:
+    sim = whole(begin, 1, names=NAMES)
+    sim.run_until(lambda: published(sim) == serving(sim), within=60)
+    leader = sim.leader_agent()
+    leader.faults.down.add("route53")
+    if stopped:
+        sim.stop_agent(leader.name)
+    sim.terminate(max({*sim.live()} - {leader.name}))
+    sim.run_until(lambda: published(sim) == serving(sim), within=90)
+    sim.launch(after=3)
+    sim.run_until(lambda: len(sim.voters()) == 3 and published(sim) == serving(sim), within=90)
+    sim.run(30)
+    for agent in sim.agents.values():
+        agent.calls.clear()
+    sim.run(310)
+    assert not any(each.calls["route53"] for each in sim.agents.values() if each is not leader)

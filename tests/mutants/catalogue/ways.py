@@ -260,6 +260,6 @@ WAYS = (
         "three agents write the same records, each by what it has seen itself, and clients find now these, now those",
         "nobody_else_writes",
         ("tests/decide/test_naming.py",),
-        (Change("decide/naming.py", "not s.o.beside_the_leader or published is None", "published is None"),),
+        (Change("decide/naming.py", " if s.o.beside_the_leader else _stand_in(s)", ""),),
     ),
 )
