@@ -16,7 +16,7 @@ from agent.decide import Ask, worth_asking
 from agent.decide.attention import ails, may_be_the_last
 from agent.decide.large_fleet import SKIPPED, is_far_back
 from agent.decide.seeding import manifest_wanted
-from agent.decide.standing_in import checks_the_others
+from agent.decide.standing_in import checks_the_others, show_trouble
 from agent.decide.upgrading import changes_the_version, wants_a_snapshot_first
 from agent.model.cluster import Answers, Membership, MemberStatus
 from agent.model.copying import replace
@@ -121,7 +121,7 @@ def _near(world: World, me: Me, policy: Policy) -> Observation:
 
 
 def _with_a_watch(world: World, near: Observation, memory: Memory, policy: Policy) -> Observation:
-    """Add the other members' status. A follower's occasional check is kept only if it finds a silent member.
+    """Add the other members' status. A follower's occasional check is kept only if it finds a member in trouble.
 
     Metrics that are derived from the answers would otherwise come and go with each check.
     """
@@ -129,7 +129,7 @@ def _with_a_watch(world: World, near: Observation, memory: Memory, policy: Polic
     if not isinstance(near.membership, Membership) or not (always or checks_the_others(near, memory)):
         return near
     o = _with_others(world, near, memory, policy)
-    return o if always or not all(map(o.answers.answered, o.answers.of)) else near
+    return o if always or show_trouble(o.answers) else near
 
 
 def _with_data_versions(world: World, o: Observation) -> Observation:

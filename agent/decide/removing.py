@@ -12,8 +12,11 @@ from agent.decide.situation import Situation, do
 from agent.decide.standing_in import may_stand_in
 from agent.model.actions import Decision, RemoveMember
 from agent.model.cluster import Answers, Member, Membership, quorum_of
-from agent.model.ids import MemberId
+from agent.model.fleet import InstanceState
+from agent.model.ids import InstanceId, MemberId
 from agent.model.known import Unknown
+from agent.model.memory import Progress, is_settled
+from agent.model.unlisted import described
 
 SLOWEST_TRANSFER_BYTES_PER_SECOND = 10_000_000
 """A learner that receives the database answers nobody meanwhile; at this speed it is still not stalled."""
@@ -32,20 +35,31 @@ def remove_a_departed_member(s: Situation) -> Decision | None:
 
 
 def remove_a_stalled_learner(s: Situation) -> Decision | None:
-    """A learner that never started or stopped catching up keeps everybody else from joining.
-
-    Only the leader's agent judges a learner that has started: another agent may be the one that is cut off from it.
-    """
+    """A learner that never started or stopped catching up keeps everybody else from joining."""
     membership = s.o.membership
     if isinstance(membership, Unknown):
         return None
     for learner in membership.learners:
         progress = s.memory.learners.get(learner.id)
-        judges = s.o.beside_the_leader or (not learner.started and s.running and _stands_in(s, learner, membership))
+        judges = s.o.beside_the_leader or (progress is not None and _may_judge(s, learner, membership, progress))
         if judges and progress is not None and s.o.now - progress.since >= patience_with_learners(s):
             since = s.o.dated(progress.since)
             return do(RemoveMember(learner.id), f"learner {learner} has made no progress since {since:%X}")
     return None
+
+
+def _may_judge(s: Situation, learner: Member, membership: Membership, progress: Progress) -> bool:
+    """Whether an agent other than the leader's may call this learner stalled.
+
+    Silence of a learner that has started is not enough: this agent may be the one that is cut off from it.
+    """
+    if not learner.started:
+        return s.running and _stands_in(s, learner, membership)
+    told = described(s.o.fleet)
+    instance = None if told is None else told.find(InstanceId(learner.name))
+    stopped = instance is not None and instance.state is InstanceState.STOPPED
+    overdue = may_stand_in(progress.since + patience_with_learners(s), s.o)
+    return is_settled(s.o) and overdue and (stopped or s.o.answers.answered(learner.id))
 
 
 def _stands_in(s: Situation, member: Member, membership: Membership) -> bool:

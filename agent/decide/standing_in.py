@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
+from agent.model.cluster import Answers
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.memory import Memory
 from agent.model.observation import Observation
@@ -16,7 +17,10 @@ from agent.model.observation import Observation
 STAND_IN_AFTER = timedelta(seconds=20)
 
 CHECK_SECONDS = 15
-"""A follower's agent asks the other members for their status this often, and in every round while one is silent."""
+"""A follower's agent asks the other members for their status this often, and in every round while one is in trouble."""
+
+FAR_BEHIND = 1000
+"""Raft entries. A healthy learner of a busy cluster often has a few left to apply."""
 
 
 def _is_overdue(since: datetime | None, o: Observation) -> bool:
@@ -32,7 +36,19 @@ def may_stand_in(since: datetime | None, o: Observation) -> bool:
 def checks_the_others(o: Observation, memory: Memory) -> bool:
     """Whether a follower's agent asks the other members in this round."""
     last = memory.as_of or o.now
-    return bool(memory.silent_since) or o.now.timestamp() // CHECK_SECONDS != last.timestamp() // CHECK_SECONDS
+    stalls = any(each.since < last for each in memory.learners.values())
+    return (
+        bool(memory.silent_since) or stalls or o.now.timestamp() // CHECK_SECONDS != last.timestamp() // CHECK_SECONDS
+    )
+
+
+def show_trouble(answers: Answers) -> bool:
+    """Whether a member is silent, or a learner knows no leader or is far behind."""
+    return any(
+        isinstance(each, Unknown)
+        or (each.is_learner and (each.leader is None or each.committed_index - each.applied_index >= FAR_BEHIND))
+        for each in answers.of.values()
+    )
 
 
 def misses_a_member(o: Observation, memory: Memory) -> bool:

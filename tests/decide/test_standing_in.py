@@ -6,7 +6,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 from agent.decide.attention import Ask, worth_asking
-from agent.decide.standing_in import checks_the_others
+from agent.decide.standing_in import checks_the_others, show_trouble
 from agent.model.actions import (
     Outcome,
     PromoteMember,
@@ -14,10 +14,11 @@ from agent.model.actions import (
     Rest,
     Result,
 )
+from agent.model.cluster import Answers
 from agent.model.fleet import InstanceState
 from agent.model.founders import instance_of
 from agent.model.hold import Hold
-from agent.model.memory import remember_result
+from agent.model.memory import remember, remember_result
 from tests.decide.examples import (
     LONG_AGO,
     MEMBERS,
@@ -68,11 +69,42 @@ def test_a_follower_checks_the_others_every_fifteen_seconds_and_while_one_is_sil
     assert (checks(a_healthy_three(B)), checks(silent_for(1))) == (4, 20)
 
 
-def test_a_follower_removes_a_stalled_learner_only_if_it_never_started() -> None:
+def test_a_follower_removes_a_silent_learner_that_never_started() -> None:
     stalled = with_a_stalled_learner().seeing(local=status(A, leader=B))
     stalled = stalled.remembering(silent_since={MEMBERS[D]: LONG_AGO})
     assert stalled.action == RemoveMember(MEMBERS[D])
     assert stalled.seeing(membership=membership(voter(A), voter(B), voter(C), learner(D))).action == Rest()
+
+
+def with_a_started_learner(minutes: float) -> Example:
+    members = membership(voter(A), voter(B), voter(C), learner(D))
+    return with_a_stalled_learner(minutes).seeing(local=status(A, leader=B), membership=members)
+
+
+def test_a_follower_removes_a_silent_learner_that_has_started_only_if_ec2_says_stopped() -> None:
+    silent = with_a_started_learner(3).seeing(answers=answers(A, B, C, silent=(D,)))
+    stopped = silent.seeing(fleet=fleet(instance(A), replace(instance(D), state=InstanceState.STOPPED)))
+    assert stopped.action == RemoveMember(MEMBERS[D])
+    assert stopped.seeing(hold=TIMEOUT).action == Rest()
+    assert silent.seeing(fleet=fleet(instance(A), instance(D))).action == Rest()
+    assert silent.seeing(fleet=TIMEOUT).action == Rest()
+
+
+def test_a_follower_watches_a_learner_that_answers_without_progress_and_removes_it() -> None:
+    def removed_after(behind: int) -> int | None:
+        stuck = replace(status(D), is_learner=True, applied_index=5, committed_index=5 + behind)
+        said, example = Answers({**answers(A, B, C).of, MEMBERS[D]: stuck}), with_a_started_learner(0)
+        for seconds in range(0, 180, 3):
+            example = example.seeing(now=NOW + timedelta(seconds=seconds))
+            kept = checks_the_others(example.o, example.memory) and show_trouble(said)
+            example = example.seeing(answers=said if kept else Answers())
+            example = replace(example, memory=remember(example.memory, example.o, example.policy))
+            if example.action == RemoveMember(MEMBERS[D]):
+                return seconds
+        return None
+
+    assert removed_after(behind=1000) in range(140, 180)
+    assert removed_after(behind=3) is None
 
 
 def test_the_leaders_agent_promotes_a_learner_that_is_left_waiting() -> None:

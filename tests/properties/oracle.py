@@ -53,6 +53,7 @@ from agent.model.observation import BucketSound, Observation
 from agent.model.policy import Policy
 from agent.model.snapshot import Manifest, Rescued
 from agent.model.spot import SpotAction, SpotNotice
+from agent.model.unlisted import Unlisted
 from agent.model.work import Defragment, Drill, Ended, FetchSeed, RescueLog, RestoreSeed, TakeSnapshot, Working
 from tests.decide.examples import Example
 
@@ -183,7 +184,10 @@ def _is_our_lost_life(entry: Member, o: Observation, memory: Memory) -> bool:
 def _is_stalled(entry: Member, o: Observation, memory: Memory, policy: Policy) -> bool:
     progress = memory.learners.get(entry.id)
     leads = isinstance(o.local, MemberStatus) and o.local.leader == o.local.member_id
-    judges = leads or not entry.name
+    told = o.fleet.described if isinstance(o.fleet, Unlisted) else o.fleet
+    instances = () if isinstance(told, Unknown) else told.instances
+    stopped = any(each.id == entry.name and each.state is InstanceState.STOPPED for each in instances)
+    judges = leads or not entry.name or stopped or isinstance(o.answers.of.get(entry.id), MemberStatus)
     return entry.is_learner and judges and progress is not None and o.now - progress.since >= policy.join_timeout
 
 

@@ -48,6 +48,13 @@ def test_a_follower_removes_a_dead_member_where_no_instance_replaces_it(begin: B
     sim.run_until(lambda: sim.voters() == sim.live(), within=60)
 
 
+def test_a_follower_removes_a_learner_whose_instance_is_stopped(begin: Begin) -> None:
+    sim = whole(begin, 1, 4)
+    sim.stop_agent(sim.leader_agent().name)
+    sim.stop(InstanceId(sim.learners()[0]))
+    sim.run_until(lambda: not sim.learners(), within=200)
+
+
 def about_to_restore(begin: Begin, seed: int) -> Sim:
     sim = backed_up(begin, seed)
     lose(sim, *sim.live())
