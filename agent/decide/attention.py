@@ -178,12 +178,12 @@ def _snapshots_every(near: Observation, memory: Memory, policy: Policy) -> timed
         return policy.patient_interval  # what is in a snapshot may be compacted away
     if isinstance(near.work, Ended) and memory.snapshots_read_at < near.work.at <= near.now:
         return timedelta(0)  # what it made is to be seen, and what it made superfluous
-    if looks_put_back(near, memory.manifest, head):
+    if looks_put_back(near, memory.manifest, head, listed):
         return policy.patient_interval
     if is_too_new(memory.manifest, [near.local]):
         return policy.patient_trouble_interval  # `status` warns of it until an older version has taken one
     age += near.now - memory.snapshots_read_at
-    if not is_turn(near, memory, policy, age, turn) or is_up_to_date(near.local, memory.manifest, newest):
+    if not is_turn(near, memory, policy, age, turn) or is_up_to_date(near.local, memory.manifest, newest, listed):
         return STILL_THERE if turn == 0 else None
     return policy.patient_interval
 

@@ -26,7 +26,7 @@ from agent.model.memory import Memory, is_settled
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.retention import expired
-from agent.model.rollback import is_ahead, is_current, standing
+from agent.model.rollback import beyond, is_ahead, is_current, standing
 from agent.model.snapshot import Listed, Manifest, Origin
 from agent.model.work import Drill, TakeSnapshot, Working
 
@@ -51,7 +51,7 @@ def take_snapshot(s: Situation) -> Decision | None:
         if age is None
         else f"the last is {age.total_seconds():.0f} s old"
     )
-    if looks_put_back(s.o, s.o.manifest, record):
+    if looks_put_back(s.o, s.o.manifest, record, listed):
         why = "the leader is behind the newest snapshot: the disks may have been put back to an older copy"
     return do(BeginTask(TakeSnapshot(record.generation, Origin.SCHEDULE)), why)
 
@@ -99,16 +99,19 @@ def _is_due(s: Situation, record: GenerationRecord, listed: tuple[Listed, ...], 
         return since is not None and s.o.now - since >= patience_of(turn, s.policy)
     if is_too_new(s.o.manifest, s.o.answers.of.values()) and s.o.beside_the_leader:
         return True  # a downgrade has ended, and no member could restore the newest
-    if looks_put_back(s.o, s.o.manifest, record):
+    if looks_put_back(s.o, s.o.manifest, record, listed):
         return True
-    return is_turn(s.o, s.memory, s.policy, age, turn) and not is_up_to_date(s.o.local, s.o.manifest, newest)
+    return is_turn(s.o, s.memory, s.policy, age, turn) and not is_up_to_date(s.o.local, s.o.manifest, newest, listed)
 
 
-def looks_put_back(o: Observation, manifest: Manifest | Unknown | None, record: GenerationRecord) -> bool:
-    """Whether our etcd leads and is behind this snapshot. No proof: its status may be older than the listing."""
+def looks_put_back(
+    o: Observation, manifest: Manifest | Unknown | None, record: GenerationRecord, listed: tuple[Listed, ...]
+) -> bool:
+    """Whether our etcd leads and is behind a sound snapshot. No proof: its status may be older than the listing."""
     if not isinstance(o.local, MemberStatus) or not isinstance(manifest, Manifest):
         return False
-    return o.local.leads and manifest.name.generation == record.generation and is_ahead(manifest, o.local)
+    behind = is_ahead(manifest, o.local) or bool(beyond(listed, record.generation, o.local.revision))
+    return o.local.leads and manifest.name.generation == record.generation and behind
 
 
 def is_too_new(manifest: Manifest | Unknown | None, members: Collection[MemberStatus | Unknown]) -> bool:
@@ -132,7 +135,9 @@ def is_turn(o: Observation, memory: Memory, policy: Policy, age: timedelta, turn
     return age >= policy.snapshot_interval + patience and waited >= patience
 
 
-def is_up_to_date(local: MemberStatus | Unknown, manifest: Manifest | Unknown | None, newest: Listed) -> bool:
+def is_up_to_date(
+    local: MemberStatus | Unknown, manifest: Manifest | Unknown | None, newest: Listed, listed: tuple[Listed, ...]
+) -> bool:
     """Nothing was written since: not a key, not a lease, not a member. In doubt something was.
 
     One that S3 has archived is followed by a new one at once: a recovery from it would wait for hours.
@@ -141,6 +146,8 @@ def is_up_to_date(local: MemberStatus | Unknown, manifest: Manifest | Unknown | 
         return False
     if isinstance(local, Unknown) or not isinstance(manifest, Manifest) or manifest.name != newest.name:
         return False
+    if beyond(listed, newest.name.generation, local.revision):
+        return False  # undone, and only the next snapshot marks them
     return is_current(manifest, local)
 
 

@@ -55,7 +55,7 @@ from agent.model.lifecycle import HERE_TO_STAY, Course, course_of
 from agent.model.location import Location
 from agent.model.observation import BucketVerdict, Observation
 from agent.model.policy import Policy
-from agent.model.rollback import is_current
+from agent.model.rollback import beyond, is_current
 from agent.model.snapshot import DrillRecord, DrillResult, Listed, Manifest, Rescued
 from agent.model.spot import SpotNotice
 from agent.model.targets import TargetGroup
@@ -133,7 +133,7 @@ class Memory:
     snapshots_read_at: datetime | None = None
     manifest: Manifest | None = None  # the last one read
     behind_since: datetime | None = None
-    """Since when our etcd has applied more than that manifest's snapshot holds."""
+    """Since when our etcd has applied more than that manifest's snapshot holds, or undone snapshots lack marks."""
     last_drill_at: datetime | None = None  # by this instance's clock; or a try that failed here for good
     drill_failed_at: datetime | None = None  # when this agent last could not carry one out
     drill_in_doubt: bool = False
@@ -621,11 +621,11 @@ def _remember_snapshots(memory: Memory, o: Observation) -> Memory:
 
 
 def _is_behind(memory: Memory, local: MemberStatus) -> bool:
-    """Whether the snapshot of the last manifest lacks something. Raft's index begins anew with each generation."""
+    """Whether the last snapshot lacks writes, or undone ones lack marks. Each generation has its own raft index."""
     manifest, head = memory.manifest, memory.head
     if manifest is None or head is None or manifest.name.generation != head.generation:
         return True
-    return not is_current(manifest, local)
+    return not is_current(manifest, local) or bool(beyond(memory.snapshots or (), head.generation, local.revision))
 
 
 def _remember_work(memory: Memory, work: Ended) -> Memory:

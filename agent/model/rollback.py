@@ -6,6 +6,8 @@ The order of arrival in the bucket does not either: a slow upload arrives late, 
 The proof needs no clock: list the snapshots, make a linearizable read, then ask that member for its revision. A
 listed snapshot with a higher revision holds writes that the cluster has given up. The snapshot task stores the living
 state and then marks those as undone. Among the rest the highest revision is the newest again.
+
+The marking may be interrupted. So a snapshot stays due while `beyond` finds any, even those that `standing` leaves out.
 """
 
 from __future__ import annotations

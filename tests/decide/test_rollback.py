@@ -14,6 +14,8 @@ from agent.decide.seeding import best_snapshot
 from agent.model.actions import BeginTask, CreateGeneration
 from agent.model.disk import Data, Disk
 from agent.model.generation import FIRST, FiledReport
+from agent.model.ids import InstanceId
+from agent.model.memory import remember
 from agent.model.policy import Policy
 from agent.model.retention import expired
 from agent.model.rollback import beyond, standing
@@ -78,6 +80,20 @@ def test_without_marks_a_lower_revision_wins_only_by_both_clocks(taken: int, sto
     best = best_snapshot(HEAD, (lower, a_snapshot(snapshot_name(2800, minutes_ago=20))))
     assert best is not None
     assert best.revision == wins
+
+
+@pytest.mark.parametrize(("name", "minutes_ago"), [(A, 0), (B, 20), (C, 20)])
+@pytest.mark.parametrize("marked", [False, True])
+def test_a_snapshot_stays_due_until_the_undone_ones_are_marked(
+    name: InstanceId, minutes_ago: int, marked: bool
+) -> None:
+    living = manifest(snapshot_name(900, minutes_ago=minutes_ago), raft_index=1000)
+    listed = (a_snapshot(living.name), a_snapshot(snapshot_name(2800, minutes_ago=60), bad=marked, undone=marked))
+    example = with_the_newest(a_healthy_three(name), living).seeing(snapshots=listed)
+    example = replace(example, memory=remember(example.memory, example.o, example.policy))
+    assert (example.action == TAKES) is not marked
+    later = example.seeing(now=NOW + timedelta(seconds=15))
+    assert (Ask.SNAPSHOTS in worth_asking(*later.values)) is not marked
 
 
 def test_only_a_higher_revision_of_the_same_generation_is_undone() -> None:

@@ -6,6 +6,7 @@ from datetime import timedelta
 
 import pytest
 
+from agent.model.rollback import CLEARLY_LATER
 from tests.simulation import putting_back
 from tests.simulation.disasters import Begin, backed_up, lose, recovers, replace_the_lost, seeds, snapshots, source
 from tests.simulation.logs import acknowledged, history
@@ -105,3 +106,23 @@ def test_one_disk_alone_undoes_nothing(begin: Begin, seed: int, leads: bool) -> 
     assert wanted <= sim.kept()
     assert len(sim.machines[name].quarantine) == (0 if leads else 1)
     assert snapshots(sim) == sim.snapshot_names()
+
+
+def test_interrupted_marking_is_finished_while_nothing_is_written(begin: Begin) -> None:
+    sim = backed_up(begin, 0)
+    copy, before = sim.current().committed, len(snapshots(sim))
+    sim.run_until(lambda: len(snapshots(sim)) > before, within=600)
+    sim.raft.idle = True
+    for name in sim.live():
+        sim.stop_agent(name)
+    sim.run(CLEARLY_LATER.total_seconds() + 60)
+    assert putting_back.together(sim, sim.random, copy)
+    saved(sim)
+    sim.run(20)
+    marks = {key for key in sim.objects if key.endswith((".bad", ".undone"))}
+    assert marks
+    for key in marks:
+        del sim.objects[key]
+    for name in sim.live():
+        sim.kill_agent(name)
+    sim.run_until(lambda: marks <= sim.objects.keys(), within=45)
