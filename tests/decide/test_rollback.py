@@ -141,6 +141,10 @@ def test_a_report_of_the_undone_history_does_not_prolong_an_exclusion() -> None:
     assert known_log_end(restoring().seeing(reports=(FiledReport(holding(A, B, C), 600),)).o) == manifest().end
 
 
+def test_a_bucket_without_a_generation_has_no_rollback() -> None:
+    assert written_off((excluded(A),), restoring().seeing(head=None).o) == {A}
+
+
 def test_retention_keeps_the_last_undone_snapshot() -> None:
     old = [a_snapshot(snapshot_name(each, minutes_ago=9000 - each), bad=True, undone=True) for each in (1, 2)]
     assert expired([*old, a_snapshot()], HEAD, Policy(cluster="prod")) == (old[0].name,)
