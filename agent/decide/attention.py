@@ -178,7 +178,7 @@ def _snapshots_every(near: Observation, memory: Memory, policy: Policy) -> timed
         return policy.patient_interval  # what is in a snapshot may be compacted away
     if isinstance(near.work, Ended) and memory.snapshots_read_at < near.work.at <= near.now:
         return timedelta(0)  # what it made is to be seen, and what it made superfluous
-    if looks_put_back(near, memory.manifest, head, listed):
+    if looks_put_back(near, memory, memory.manifest, head, listed):
         return policy.patient_interval
     if is_too_new(memory.manifest, [near.local]):
         return policy.patient_trouble_interval  # `status` warns of it until an older version has taken one

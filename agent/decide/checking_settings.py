@@ -23,12 +23,16 @@ def check_the_settings(s: Situation) -> Decision | None:
     """etcd refuses this instance's flags, or the cluster has another name, TLS mode or client port: do not join."""
     if s.pooled:
         return None
-    obstacle = s.o.obstacle
-    if not s.running and isinstance(obstacle, Obstacle) and obstacle.kind is ObstacleKind.FLAGS:
-        return do(REFUSED_FLAG, str(obstacle))
+    if refuses_its_flags(s):
+        return do(REFUSED_FLAG, str(s.o.obstacle))
     if s.record is not None and s.me.instance in s.record.founders and not s.holds_data:
         return None  # the other initial members wait until this one has started or given up its slot
     return alert_on_a_difference(s) if s.o.head is None or s.without_a_cluster else None
+
+
+def refuses_its_flags(s: Situation) -> bool:
+    """Whether etcd is stopped, and a trial has shown that it does not start with these settings."""
+    return not s.running and isinstance(s.o.obstacle, Obstacle) and s.o.obstacle.kind is ObstacleKind.FLAGS
 
 
 def alert_on_a_difference(s: Situation) -> Decision | None:

@@ -30,6 +30,11 @@ def refuse_a_garbled_record(s: Situation) -> Decision | None:
     return alert_if_garbled(s.o.head, s.o.formed, s.o.claim)
 
 
+def alert_if_it_blocks_recovery(s: Situation) -> Decision | None:
+    """The alert for an invalid document that the proof of a loss needs. It replaces a wait, never an action."""
+    return alert_if_garbled(s.o.reports, s.o.exclusions, s.o.location) if s.without_a_cluster else None
+
+
 def alert_if_garbled(*documents: object) -> Decision | None:
     for what in documents:
         if isinstance(what, Unknown) and what.why is Ignorance.MALFORMED:

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from agent.decide.locating import ec2_knows_a_member
 from agent.decide.loss import sign_of_life
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import Blocker, CallHuman, Decision, Reason, StampIdentity
@@ -81,7 +82,7 @@ def _may_run_elsewhere(o: Observation, fleet: Fleet, generation: GenerationNumbe
     """Whether the cluster may belong to another account or region, whose instances this EC2 never knew."""
     if isinstance(o.membership, Unknown):
         return bool(sign_of_life(o, fleet, generation))
-    return not any(fleet.find(each.name) for each in o.membership.members)
+    return not ec2_knows_a_member(fleet, o.membership)
 
 
 def _fresh(s: Situation) -> tuple[Report, ...]:

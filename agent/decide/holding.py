@@ -7,7 +7,7 @@ own data, because an operator does not expect a hold to turn a crash into an out
 heartbeats. Fencing goes on, too: what a newer generation has replaced must not serve, held or not.
 
 Ignorance. A hold that was read stays until an answer says otherwise, and "not held" likewise: whoever cannot reach the
-bucket acts upon its last answer. Who never had one (an agent that was just started, and the bucket is out) waits as if
+bucket acts upon its last answer. Who never had one (an agent that was just started, and S3 or EC2 is out) waits as if
 held, for etcd runs on meanwhile. Right before it does what a hold would hold back, an agent reads `hold.json` anew
 (`agent.loop`): after `hold on` has returned, nothing of it is begun by any agent that reaches the bucket.
 """
@@ -79,6 +79,12 @@ def hold_on(o: Observation, memory: Memory) -> Hold | Unknown | None:
     fleet = memory.all_told if isinstance(o.fleet, Unknown) else o.fleet
     tagged = None if fleet is None else _tagged(fleet, o)
     return told if tagged is None else tagged
+
+
+def unread_tags(o: Observation, memory: Memory) -> Unknown | None:
+    """Unknown if EC2 has never answered. An instance that ends does not wait: that could cost the quorum."""
+    never_read = isinstance(o.fleet, Unknown) and memory.all_told is None
+    return TAGS_UNREAD if never_read and memory.going_since is None else None
 
 
 def _tagged(fleet: Described, o: Observation) -> Hold | Unknown | None:

@@ -10,6 +10,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from agent.decide.contradicting import alert_if_it_blocks_recovery
+from agent.decide.locating import ec2_knows_a_member
 from agent.decide.recovering import what_blocks
 from agent.decide.removing import quorum_survives_without
 from agent.decide.situation import Situation, do, wait
@@ -45,9 +47,11 @@ def join(s: Situation) -> Decision | None:
     if isinstance(s.o.formed, Unknown):
         return wait(Blocker.IGNORANCE, f"whether generation {record.generation} has formed is {s.o.formed}")
     if s.o.formed is None:
-        return wait(Blocker.FORMATION, f"generation {record.generation} has not formed yet{what_blocks(s)}")
+        return alert_if_it_blocks_recovery(s) or wait(
+            Blocker.FORMATION, f"generation {record.generation} has not formed yet{what_blocks(s)}"
+        )
     if isinstance(s.o.membership, Unknown):
-        return wait(
+        return alert_if_it_blocks_recovery(s) or wait(
             Blocker.QUORUM, f"no quorum of generation {record.generation} answers: {s.o.membership}{what_blocks(s)}"
         )
     if s.o.membership.cluster_id != s.o.formed.cluster_id:
@@ -58,6 +62,8 @@ def join(s: Situation) -> Decision | None:
 
 
 def _join(s: Situation, record: GenerationRecord, membership: Membership) -> Decision:
+    if "location" in s.o.ignorance() and not ec2_knows_a_member(s.memory.all_told, membership):
+        return wait(Blocker.IGNORANCE, f"EC2 knows no member, and the cluster's account and region are {s.o.location}")
     identity = s.identity
     if identity is not None and _is_of_this_way(s, identity, record):
         if identity.stage is Stage.JOINING:

@@ -10,6 +10,8 @@ from datetime import timedelta
 
 from agent.decide.situation import Situation, do
 from agent.model.actions import CallHuman, Decision, FileReport, Reason, WriteLocation
+from agent.model.cluster import Membership
+from agent.model.fleet import Described
 from agent.model.generation import FOREIGN, Holding, Report
 from agent.model.memory import Memory, is_settled
 
@@ -28,6 +30,11 @@ def refuse_a_foreign_bucket(s: Situation) -> Decision | None:
         return do(FileReport(FOREIGN, report), why)
     hint = "give this group its own storage.prefix; if that cluster is gone, `recover --from MANIFEST` moves it here"
     return do(CallHuman(hint, Reason.FOREIGN_BUCKET), why)
+
+
+def ec2_knows_a_member(fleet: Described | None, membership: Membership) -> bool:
+    """Whether the cluster runs in this account and region, whatever the bucket says."""
+    return fleet is not None and any(fleet.tells_of(each.name) for each in membership.members)
 
 
 def write_location(s: Situation) -> Decision | None:

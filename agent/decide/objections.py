@@ -192,6 +192,7 @@ def _to_acting_while_held(action: Action, o: Observation, memory: Memory) -> tup
         whether_somebody_holds_the_cluster_is_known=not isinstance(said, Unknown),
         nobody_holds_the_cluster=isinstance(said, Unknown) or said is None,
         no_tag_holds_it=not tagged,
+        the_tags_were_read_or_this_instance_ends=any(each is not None for each in (seen, by_id, memory.going_since)),
     )
 
 

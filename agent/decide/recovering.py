@@ -24,6 +24,8 @@ from datetime import timedelta
 
 from agent.decide import archiving
 from agent.decide.assembling import new_record, present_now, seat
+from agent.decide.checking_settings import refuses_its_flags
+from agent.decide.contradicting import alert_if_it_blocks_recovery
 from agent.decide.initial_members import able_to_start, why_left_out
 from agent.decide.large_fleet import least_fleet_interval
 from agent.decide.leaving import its_hook, the_hook_is_due
@@ -308,16 +310,16 @@ def _create(
 
 
 def give_up_a_seat(s: Situation) -> Decision | None:
-    """A founder at another address than its record's can never start as one: say so for good, by spending its claim.
+    """An initial member cannot start, because its address changed or etcd refuses its flags: spend its claim.
 
     Until then the others must wait for it.
     """
     record, identity = s.o.head, s.identity
-    if not isinstance(record, GenerationRecord) or s.running or s.holds_data:
+    if not isinstance(record, GenerationRecord) or s.running or s.holds_data or isinstance(s.o.claim, Unknown):
         return None
-    if record.founders.get(s.me.instance, s.me.peer_url) == s.me.peer_url or isinstance(s.o.claim, Unknown):
+    because = _why_it_cannot_start(s, record)
+    if because is None:
         return None
-    because = f"generation {record.generation} was to be founded here at {record.founders[s.me.instance]}: too late"
     if s.o.claim is not None:
         return _let_go_of(s.o.claim, s, because)
     if identity is None or identity.generation != record.generation or s.disk.data is not Data.EMPTY:
@@ -329,8 +331,17 @@ def give_up_a_seat(s: Situation) -> Decision | None:
     return do(WriteClaim(record.generation, Claim(s.me.instance, identity.nonce)), because)
 
 
+def _why_it_cannot_start(s: Situation, record: GenerationRecord) -> str | None:
+    """None if this instance can start as an initial member, or is none."""
+    if s.me.instance not in record.founders:
+        return None
+    if record.founders[s.me.instance] != s.me.peer_url:
+        return f"generation {record.generation} was to be founded here at {record.founders[s.me.instance]}: too late"
+    return f"generation {record.generation} cannot start here: {s.o.obstacle}" if refuses_its_flags(s) else None
+
+
 def _let_go_of(claim: Claim, s: Situation, because: str) -> Decision | None:
-    """It claimed its start before it moved, and etcd never ran: without this identity nobody can use the claim."""
+    """It has claimed its start, and etcd never ran: without this identity nobody can use the claim."""
     identity = s.identity
     if identity is None or (identity.stage, identity.nonce) != (Stage.STARTING, claim.nonce):
         return None
@@ -347,7 +358,9 @@ def wait_for_quorum(s: Situation) -> Decision | None:
         return None
     if not isinstance(s.o.local, MemberStatus) and not s.without_a_cluster:
         return wait(Blocker.STARTUP, f"our etcd runs and does not answer yet: {s.o.local}")
-    return wait(Blocker.QUORUM, f"{_seen(s.o.local)}, but no quorum answers: {s.o.membership}{what_blocks(s)}")
+    return alert_if_it_blocks_recovery(s) or wait(
+        Blocker.QUORUM, f"{_seen(s.o.local)}, but no quorum answers: {s.o.membership}{what_blocks(s)}"
+    )
 
 
 def _seen(local: MemberStatus | Unknown) -> str:

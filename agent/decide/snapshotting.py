@@ -6,7 +6,7 @@ and does not do it (dead, cut off, without room) is followed by the next within 
 why. Nothing is taken where nothing was written: raft's applied index says so. What is written after such a rest is
 waited for in the same order, however old the newest is by then, or all would stream the same database at once.
 
-A leader that is behind the newest snapshot takes one at once: see `agent.model.rollback`.
+A voter that is behind the newest snapshot takes one out of turn: see `agent.model.rollback`.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from datetime import timedelta
 from agent.decide import archiving
 from agent.decide.seeding import best_snapshot, in_history
 from agent.decide.situation import Situation, do
+from agent.decide.standing_in import STAND_IN_AFTER
 from agent.model.actions import BeginTask, Decision, ExpireSnapshots
 from agent.model.cluster import Membership, MemberStatus, is_newer_minor
 from agent.model.generation import GenerationRecord
@@ -51,8 +52,8 @@ def take_snapshot(s: Situation) -> Decision | None:
         if age is None
         else f"the last is {age.total_seconds():.0f} s old"
     )
-    if looks_put_back(s.o, s.o.manifest, record, listed):
-        why = "the leader is behind the newest snapshot: the disks may have been put back to an older copy"
+    if looks_put_back(s.o, s.memory, s.o.manifest, record, listed):
+        why = "etcd is behind the newest snapshot: the disks may have been put back to an older copy"
     return do(BeginTask(TakeSnapshot(record.generation, Origin.SCHEDULE)), why)
 
 
@@ -99,19 +100,29 @@ def _is_due(s: Situation, record: GenerationRecord, listed: tuple[Listed, ...], 
         return since is not None and s.o.now - since >= patience_of(turn, s.policy)
     if is_too_new(s.o.manifest, s.o.answers.of.values()) and s.o.beside_the_leader:
         return True  # a downgrade has ended, and no member could restore the newest
-    if looks_put_back(s.o, s.o.manifest, record, listed):
+    if looks_put_back(s.o, s.memory, s.o.manifest, record, listed):
         return True
     return is_turn(s.o, s.memory, s.policy, age, turn) and not is_up_to_date(s.o.local, s.o.manifest, newest, listed)
 
 
 def looks_put_back(
-    o: Observation, manifest: Manifest | Unknown | None, record: GenerationRecord, listed: tuple[Listed, ...]
+    o: Observation,
+    memory: Memory,
+    manifest: Manifest | Unknown | None,
+    record: GenerationRecord,
+    listed: tuple[Listed, ...],
 ) -> bool:
-    """Whether our etcd leads and is behind a sound snapshot. No proof: its status may be older than the listing."""
+    """Whether our etcd is behind a sound snapshot. No proof: its status may be older than the listing.
+
+    A rollback restarts every member. From then on the leader's agent goes first, and the followers' agents in turn.
+    """
     if not isinstance(o.local, MemberStatus) or not isinstance(manifest, Manifest):
         return False
-    behind = is_ahead(manifest, o.local) or bool(beyond(listed, record.generation, o.local.revision))
-    return o.local.leads and manifest.name.generation == record.generation and behind
+    lacks_revisions = bool(beyond(listed, record.generation, o.local.revision))
+    if o.local.leads:
+        return manifest.name.generation == record.generation and (lacks_revisions or is_ahead(manifest, o.local))
+    served, turn = o.now - (memory.serving_since or o.now), turn_of(o.membership, o.local)
+    return lacks_revisions and turn is not None and served >= STAND_IN_AFTER * (turn + 1)
 
 
 def is_too_new(manifest: Manifest | Unknown | None, members: Collection[MemberStatus | Unknown]) -> bool:

@@ -34,7 +34,7 @@ from agent.decide import (
     upgrading,
 )
 from agent.decide.course import only_reboots
-from agent.decide.holding import hold_on, in_spite_of
+from agent.decide.holding import hold_on, in_spite_of, unread_tags
 from agent.decide.situation import Situation, wait
 from agent.model.actions import Blocker, Decision
 from agent.model.known import Unknown
@@ -98,6 +98,7 @@ RULES: tuple[Rule, ...] = (
     Rule("replace-root", replacing.let_the_root_volume_go),
     Rule("leave", leaving.leave),
     Rule("step-aside", leaving.step_aside),
+    Rule("give-up-seat", recovering.give_up_a_seat),
     Rule("check-settings", checking_settings.check_the_settings),
     Rule("arrive", leaving.arrive),
     Rule("reload-authorities", certifying.reload_authorities),
@@ -108,7 +109,6 @@ RULES: tuple[Rule, ...] = (
     Rule("check-first-version", upgrading.check_the_first_cluster),
     Rule("found", assembling.found_the_first_generation),
     Rule("start-as-founder", founding.start_as_a_founder),
-    Rule("give-up-seat", recovering.give_up_a_seat),
     Rule("check-version", upgrading.check_a_newcomer),
     Rule("join", joining.join),
     Rule("take-snapshot", snapshotting.take_snapshot),
@@ -149,5 +149,5 @@ def decide(o: Observation, memory: Memory, policy: Policy) -> Decision:
         return replace(wait(Blocker.IGNORANCE, because), rule=UNSEEN)
     judged = ((rule, rule.judge(situation)) for rule in RULES)  # one after another, until one speaks
     spoken = (replace(decision, rule=rule.name) for rule, decision in judged if decision is not None)
-    hold = hold_on(o, memory)
+    hold = hold_on(o, memory) or unread_tags(o, memory)
     return next(spoken) if hold is None else in_spite_of(hold, spoken, situation.disk)

@@ -7,7 +7,7 @@
     one minor version newer                the checks of a step forward      the same, while a quorum answers
     further ahead                          alert                             alert
     older                                  alert, except in a downgrade      alert
-    unknown                                joins: etcd checks by itself      starts
+    unknown                                joins: etcd checks by itself      starts, unless a newer line ran last
 
 The cluster's version is etcd's own: the lowest that the members run, or the target of a downgrade. A member with data
 reads it in its database, because it cannot change while that member is down. An older etcd is not even started on
@@ -25,9 +25,9 @@ from agent.decide import upgrade_checks as checks
 from agent.decide.situation import Situation, do, wait
 from agent.decide.upgrade_checks import Problem, Statuses
 from agent.model.actions import Blocker, CallHuman, Decision, Reason
-from agent.model.cluster import Membership, MemberStatus, minor_of
+from agent.model.cluster import Membership, MemberStatus, is_newer_minor, minor_of
 from agent.model.disk import Stage
-from agent.model.known import Unknown
+from agent.model.known import Ignorance, Unknown
 from agent.model.observation import Observation
 from agent.model.versions import Minor, dotted, next_minor
 
@@ -64,6 +64,7 @@ def _first(problems: Iterator[Problem]) -> Decision | None:
 
 def _against_a_restart(s: Situation) -> Iterator[Problem]:
     version, line, cluster = str(s.o.etcd_version), _installed(s.o), cluster_version(s.o)
+    yield from _unchecked_downgrade(s.o)
     if line is None or cluster is None:
         return
     if line < cluster and _of_the_data(s.o) is not None:
@@ -79,6 +80,14 @@ def _against_a_restart(s: Situation) -> Iterator[Problem]:
     yield from checks.refused_flags(line, s.policy)
     if line > cluster and minor_of(str(s.o.last_run)) != line:
         yield from _against_a_step(s, version, cluster)
+
+
+def _unchecked_downgrade(o: Observation) -> Iterator[Problem]:
+    """Damaged data is tried all the same: the member heals only after its etcd has failed."""
+    unread = isinstance(o.data_version, Unknown) and o.data_version.why is not Ignorance.MALFORMED
+    if unread and is_newer_minor(str(o.last_run), str(o.etcd_version)):
+        fact = f"etcd {o.etcd_version} is installed, {o.last_run} ran last, and the data's version is {o.data_version}"
+        yield Problem(Blocker.UPGRADE, fact, "make the database file readable, or install the version that ran last")
 
 
 def _against_joining(s: Situation) -> Iterator[Problem]:

@@ -209,10 +209,6 @@ class TestATag:
         assert tagged(A).action == Wait(Blocker.HOLD)
         assert tagged(B).carried_out == example.carried_out
 
-    def test_nobody_knows_of_a_fleet(self) -> None:
-        example = told.a_prepared_founder(A).seeing(fleet=TIMEOUT).remembering(fleet=None)
-        assert isinstance(example.action, WriteClaim)
-
 
 class TestIgnorance:
     def test_the_last_answer_stays(self) -> None:

@@ -62,7 +62,9 @@ def test_a_leader_behind_the_newest_snapshot_takes_one_at_once(ahead: Manifest) 
     leader = with_the_newest(a_healthy_three(A), ahead)
     assert leader.action == TAKES
     assert Ask.SNAPSHOTS in worth_asking(*leader.values)
-    assert with_the_newest(a_healthy_three(B), ahead).action != TAKES, "a follower may only lag"
+    follower = with_the_newest(a_healthy_three(B), ahead)
+    assert follower.remembering(serving_since=NOW).action != TAKES, "the leader's agent goes first"
+    assert (follower.action == TAKES) is (ahead.name.revision == 901)
 
 
 def test_a_follower_behind_the_newest_snapshot_takes_one_at_its_turn() -> None:

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
+from agent.model.disk import Obstacle, ObstacleKind
 from agent.model.ids import InstanceId
 from tests.simulation.disasters import Begin, backed_up, lose, recovers, replace_the_lost, seeds, whole
 from tests.simulation.machines import Machine
@@ -87,6 +88,19 @@ def test_a_founder_that_changes_before_its_first_start_gets_a_member(
     else:
         sim.reboot(founder.id, ip="10.0.9.9" if "address" in change else None, wipe="disk" in change)
     recovers(sim, within=120)
+
+
+@pytest.mark.parametrize("seed", seeds(2))
+def test_founders_whose_flags_are_refused_too_late_make_way_for_the_other(begin: Begin, seed: int) -> None:
+    sim = about_to_restore(begin, seed)
+    fit, *unfit = sorted(sim.newest().founders)
+    for name in unfit:
+        sim.machines[name].obstacle = Obstacle(ObstacleKind.FLAGS, "the settings do not fit")
+    sim.run_until(lambda: sim.formed(3), within=120)
+    assert sim.voters() == [fit]
+    for name in unfit:
+        sim.machines[name].obstacle = None
+    recovers(sim, 3)
 
 
 def without_one_founder(begin: Begin, seed: int) -> Sim:

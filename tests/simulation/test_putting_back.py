@@ -79,7 +79,7 @@ def test_a_follower_takes_it_where_the_leaders_agent_cannot(begin: Begin, seed: 
     sim.raft.idle = True
     sim.run_until(lambda: sim.leader(sim.current()) is not None, within=60)
     sim.leader_agent().faults.tasks_fail = 1.0
-    saved(sim, within=360)
+    saved(sim)
     sim.raft.idle = False
     loses_everything_and_keeps_the_living_history(sim)
 

@@ -1,0 +1,70 @@
+"""A fact that could not be read is not taken for its harmless value."""
+
+from __future__ import annotations
+
+import pytest
+
+from agent.model.actions import AddLearner, Blocker, CallHuman, Reason, RemoveMember, StampIdentity, StartEtcd, Wait
+from agent.model.disk import Obstacle, ObstacleKind, Stage
+from agent.model.known import Ignorance, Unknown
+from tests.decide.examples import (
+    NOW,
+    TIMEOUT,
+    D,
+    Example,
+    a_broken_member,
+    a_founder_with_its_claim,
+    a_lost_three,
+    a_stopped_member,
+    about_to_join,
+    fleet,
+    instance,
+    with_nobody_left,
+)
+
+INVALID = Unknown(Ignorance.MALFORMED, "it is no JSON")
+
+
+def without_ec2(example: Example) -> Example:
+    return example.seeing(fleet=TIMEOUT).remembering(fleet=None, fleet_read_at=None)
+
+
+@pytest.mark.parametrize("example", [a_broken_member(), about_to_join(), a_founder_with_its_claim()])
+def test_tags_that_were_never_read_may_hold_the_cluster(example: Example) -> None:
+    assert without_ec2(example).action == Wait(Blocker.HOLD)
+    assert without_ec2(example).objections_to(example.action)
+
+
+def test_they_stop_neither_a_restart_nor_an_instance_that_ends() -> None:
+    assert isinstance(without_ec2(a_stopped_member()).action, StartEtcd)
+    ends = without_ec2(a_broken_member()).seeing(lifecycle_target="Terminated").remembering(leaving_since=NOW)
+    assert isinstance(ends.action, RemoveMember)
+
+
+def test_without_its_location_a_cluster_is_joined_only_if_ec2_knows_a_member() -> None:
+    here, elsewhere = about_to_join().seeing(location=TIMEOUT), fleet(instance(D))
+    assert isinstance(here.action, AddLearner)
+    assert here.seeing(fleet=elsewhere).remembering(fleet=elsewhere).action == Wait(Blocker.IGNORANCE)
+
+
+def test_an_older_etcd_does_not_start_on_data_of_an_unknown_version() -> None:
+    older = a_stopped_member().seeing(etcd_version="3.4.37", last_run="3.5.30", data_version=TIMEOUT)
+    assert older.action == Wait(Blocker.UPGRADE)
+    assert isinstance(older.seeing(etcd_version="3.5.30").action, StartEtcd)
+    assert isinstance(older.seeing(data_version=INVALID).action, StartEtcd)
+
+
+@pytest.mark.parametrize("document", ["reports", "exclusions", "location"])
+@pytest.mark.parametrize("lost", [a_lost_three(), with_nobody_left()])
+def test_an_invalid_document_that_recovery_needs_raises_an_alert(lost: Example, document: str) -> None:
+    unfiled = lost.seeing(reports=()).remembering(report_failed=True)
+    assert unfiled.seeing(**{document: TIMEOUT}).action == Wait(Blocker.QUORUM)
+    alert = unfiled.seeing(**{document: INVALID}).action
+    assert isinstance(alert, CallHuman)
+    assert alert.reason is Reason.GARBLED_RECORD
+
+
+def test_a_founder_whose_flags_turn_out_to_be_refused_gives_up_its_claim() -> None:
+    action = a_founder_with_its_claim().seeing(obstacle=Obstacle(ObstacleKind.FLAGS, "refused")).action
+    assert isinstance(action, StampIdentity)
+    assert action.identity.stage is Stage.ADDING
