@@ -54,7 +54,8 @@ def plan(world: World, me: Me, memory: Memory, policy: Policy, on_exception: OnE
     """Observe and decide, and do nothing."""
     world = for_reading(world, on_exception)
     o = observe(world, me, memory, policy)
-    if must_ask_its_group(o, memory, policy) or lacks_only_a_listing(o, memory, policy):
+    looks_lost = attempt(Where.RULE, partial(lacks_only_a_listing, o, memory, policy), on_exception)
+    if looks_lost is True or must_ask_its_group(o, memory, policy):
         o = with_groups(world, o, memory)
     o, memory = _with_its_course(with_agentless_groups(o, memory, policy), memory)
     memory = remember(memory, o, policy)

@@ -220,7 +220,8 @@ def _dns_every(near: Observation, memory: Memory, policy: Policy) -> timedelta |
     if not near.beside_the_leader:
         waited = unchecked_for(near, memory)
         return None if waited is None else min(waited / 2, policy.groups_interval)
-    return policy.patient_trouble_interval if memory.published is None else policy.groups_interval
+    unsure = memory.published is None or memory.silent_since  # a silent voter's own agent may publish it again
+    return policy.patient_trouble_interval if unsure else policy.groups_interval
 
 
 def _authorities_every(near: Observation, memory: Memory, policy: Policy) -> timedelta | None:

@@ -10,13 +10,14 @@ Two etcds with one member ID ruin that member, so such data starts only once the
     is silent, and EC2 does not tell yet            unknown        wait
 
 An instance that reports data of the same member counts as an original, too. Without a quorum only the reports show
-such an instance, so the start waits for them.
+such an instance, so the start waits for them while any other instance runs.
 """
 
 from __future__ import annotations
 
 from dataclasses import replace
 
+from agent.decide.contradicting import alert_if_garbled
 from agent.decide.locating import ec2_knows_a_member
 from agent.decide.loss import sign_of_life
 from agent.decide.situation import Situation, do, wait
@@ -48,9 +49,15 @@ def check_a_disk_from_elsewhere(s: Situation) -> Decision | None:
     if doubt is not None and isinstance(doubt.action, CallHuman) and entry is not None and s.hears_of_its_end:
         why = "this instance is leaving, and a quorum answers without this disk, which may be a copy"
         return do(StampIdentity(replace(identity, stage=Stage.FENCED)), why)
-    if doubt is None and isinstance(membership, Unknown) and isinstance(s.o.reports, Unknown):
-        return wait(Blocker.IGNORANCE, f"this disk may have a second copy: the reports are {s.o.reports}")
-    return doubt
+    return doubt or _await_the_reports(s, set(running) - owners - {s.me.instance})
+
+
+def _await_the_reports(s: Situation, others: set[InstanceId]) -> Decision | None:
+    if not others or not isinstance(s.o.membership, Unknown) or not isinstance(s.o.reports, Unknown):
+        return None
+    why = s.o.head if isinstance(s.o.head, Unknown) else s.o.reports
+    unread = wait(Blocker.IGNORANCE, f"another instance may have a copy of this disk: the reports are {why}")
+    return alert_if_garbled(s.o.reports) or unread
 
 
 def _await_the_end_of(owner: InstanceId, s: Situation) -> Decision | None:

@@ -86,7 +86,8 @@ def _is_of_now(o: Observation, memory: Memory) -> bool:
 def _state(o: Observation, memory: Memory) -> str | None:
     """This instance's lifecycle state, as Auto Scaling last told of it."""
     states = (each.lifecycle_of(o.me.instance) for each in (described(o.fleet), memory.all_told) if each is not None)
-    return next(filter(None, states), memory.own_lifecycle)
+    may_end = o.lifecycle_target == ENDS or isinstance(o.lifecycle_target, Unknown)  # else it may have left its group
+    return next(filter(None, states), memory.own_lifecycle if may_end else None)
 
 
 def only_reboots(o: Observation, memory: Memory, disk: Disk) -> bool:

@@ -81,10 +81,13 @@ def hold_on(o: Observation, memory: Memory) -> Hold | Unknown | None:
     return told if tagged is None else tagged
 
 
-def unread_tags(o: Observation, memory: Memory) -> Unknown | None:
-    """Unknown if EC2 has never answered. An instance that ends does not wait: that could cost the quorum."""
-    never_read = isinstance(o.fleet, Unknown) and memory.all_told is None
-    return TAGS_UNREAD if never_read and memory.going_since is None else None
+def reason_to_pause(o: Observation, memory: Memory) -> Hold | Unknown | None:
+    """The hold, or Unknown if EC2 has never told the tags.
+
+    An instance that ends does not wait for EC2: its member could take the quorum along.
+    """
+    hold, never_read = hold_on(o, memory), isinstance(o.fleet, Unknown) and memory.all_told is None
+    return TAGS_UNREAD if hold is None and never_read and memory.going_since is None else hold
 
 
 def _tagged(fleet: Described, o: Observation) -> Hold | Unknown | None:

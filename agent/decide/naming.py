@@ -14,7 +14,7 @@ keeps in the zone is neither read nor touched.
 
 The leader's agent may be stopped or cut off. So after each membership change every follower's agent checks the names,
 until one read finds them right. It adds its own address and drops those of former voters. It does not judge whether
-another voter serves, so agents with different views of the network do not undo each other's writes.
+another voter serves, so agents with different views of the network do not keep overwriting each other.
 """
 
 from __future__ import annotations

@@ -26,6 +26,7 @@ from agent.decide import archiving
 from agent.decide.assembling import new_record, present_now, seat
 from agent.decide.checking_settings import refuses_its_flags
 from agent.decide.contradicting import alert_if_it_blocks_recovery
+from agent.decide.holding import hold_on
 from agent.decide.initial_members import able_to_start, why_left_out
 from agent.decide.large_fleet import least_fleet_interval
 from agent.decide.leaving import its_hook, the_hook_is_due
@@ -99,12 +100,14 @@ def recover(s: Situation) -> Decision | None:
 def lacks_only_a_listing(o: Observation, memory: Memory, policy: Policy) -> bool:
     """Whether the last listing would prove the loss. The proof needs one of this round, so it is read ahead of time.
 
-    While EC2 throttles, only the round after a report reads it. A large fleet keeps its queue.
+    After a failed read, only the round after a report tries again. A large fleet keeps its queue.
     """
     if o.fleet != NOT_ASKED or memory.fleet is None or isinstance(o.exclusions, Unknown):
         return False
+    if hold_on(o, memory) is not None or least_fleet_interval(o, memory, policy):
+        return False
     just_reported = memory.reported_at is not None and memory.reported_at >= (memory.as_of or o.now)
-    if ("fleet" in memory.backoffs and not just_reported) or least_fleet_interval(o, memory, policy):
+    if memory.asked_at.get("fleet") != memory.fleet_read_at and not just_reported:
         return False
     return isinstance(judge_loss(replace(o, fleet=memory.fleet), memory, policy), Lost)
 

@@ -34,6 +34,9 @@ from agent.model.work import Drill, TakeSnapshot, Working
 MOST_AT_ONCE = 5
 """So many go in one round, each in four calls, and nothing else happens meanwhile. The next ones after a listing."""
 
+TRIES_OUT_OF_TURN = 3
+"""Each try to mark undone snapshots uploads the database. After so many failures in a row it waits for its turn."""
+
 DRILL_AGAIN = timedelta(hours=6)
 """After one that could not be carried out: each try fetches the whole database onto etcd's disk."""
 
@@ -118,7 +121,7 @@ def looks_put_back(
     """
     if not isinstance(o.local, MemberStatus) or not isinstance(manifest, Manifest):
         return False
-    lacks_revisions = bool(beyond(listed, record.generation, o.local.revision))
+    lacks_revisions = memory.failures < TRIES_OUT_OF_TURN and bool(beyond(listed, record.generation, o.local.revision))
     if o.local.leads:
         return manifest.name.generation == record.generation and (lacks_revisions or is_ahead(manifest, o.local))
     served, turn = o.now - (memory.serving_since or o.now), turn_of(o.membership, o.local)

@@ -34,7 +34,7 @@ from agent.decide import (
     upgrading,
 )
 from agent.decide.course import only_reboots
-from agent.decide.holding import hold_on, in_spite_of, unread_tags
+from agent.decide.holding import in_spite_of, reason_to_pause
 from agent.decide.situation import Situation, wait
 from agent.model.actions import Blocker, Decision
 from agent.model.known import Unknown
@@ -149,5 +149,5 @@ def decide(o: Observation, memory: Memory, policy: Policy) -> Decision:
         return replace(wait(Blocker.IGNORANCE, because), rule=UNSEEN)
     judged = ((rule, rule.judge(situation)) for rule in RULES)  # one after another, until one speaks
     spoken = (replace(decision, rule=rule.name) for rule, decision in judged if decision is not None)
-    hold = hold_on(o, memory) or unread_tags(o, memory)
+    hold = reason_to_pause(o, memory)
     return next(spoken) if hold is None else in_spite_of(hold, spoken, situation.disk)

@@ -111,6 +111,8 @@ def test_unreadable_reports_may_hide_a_second_copy() -> None:
     alone = with_a_silent_original(InstanceState.TERMINATED).seeing(membership=TIMEOUT)
     assert alone.seeing(reports=()).action == Wait(Blocker.QUORUM)
     assert alone.seeing(reports=TIMEOUT).action == Wait(Blocker.IGNORANCE)
+    no_others = fleet(instance(B, InstanceState.TERMINATED), instance(D))
+    assert alone.seeing(reports=TIMEOUT, fleet=no_others).action == Wait(Blocker.QUORUM)
 
 
 def test_the_member_may_have_moved_to_a_third_instance_since_the_copy() -> None:

@@ -50,6 +50,11 @@ def test_what_arrives_does_not_leave_by_an_old_answer_of_imds(lifecycle: str) ->
     assert meant(listed(lifecycle, TIMEOUT)) == TIMEOUT
 
 
+def test_an_instance_that_has_left_its_group_stays() -> None:
+    detached = listed(None, "Detached").remembering(fleet=None, own_lifecycle="ReplacingRootVolume:Wait")
+    assert meant(detached) == "Detached"
+
+
 def test_an_arrival_that_is_only_remembered_hides_no_termination() -> None:
     arrived = listed("Pending:Wait")
     assert meant(arrived.seeing(fleet=TIMEOUT).remembering(fleet=arrived.o.fleet)) == "Terminated"

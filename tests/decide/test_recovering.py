@@ -25,12 +25,12 @@ from agent.model.actions import (
 from agent.model.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.fleet import InstanceState, Transition
 from agent.model.generation import Exclusion, GenerationRecord, Holding, Seat
+from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import NOT_ASKED, Ignorance, Unknown
 from agent.model.members import LogEnd, LogPosition
 from agent.model.observation import BucketUnsound
 from agent.model.snapshot import Origin, Rescued, SnapshotName
-from agent.model.throttling import Backoff
 from agent.model.work import Drill, Ended, FetchSeed, RescueLog, TakeSnapshot, Task, Working
 from tests.decide.examples import (
     A_MINUTE_AGO,
@@ -685,14 +685,15 @@ class TestGivingUpASeat:
 
 
 def test_the_fleet_is_read_early_if_only_that_is_missing_from_the_proof() -> None:
-    ready = a_lost_three().seeing(fleet=NOT_ASKED)
+    ready = a_lost_three().seeing(fleet=NOT_ASKED).remembering(asked_at={"fleet": NOW}, fleet_read_at=NOW)
     assert lacks_only_a_listing(*ready.values)
     assert not lacks_only_a_listing(*ready.seeing(fleet=TIMEOUT).values)
     assert not lacks_only_a_listing(*ready.seeing(reports=()).values)
+    assert not lacks_only_a_listing(*ready.seeing(hold=Hold("operator", "maintenance", NOW)).values)
 
 
 @pytest.mark.parametrize(("reported_at", "reads"), [(NOW, True), (LONG_AGO, False), (None, False)])
-def test_a_throttled_fleet_is_read_early_only_after_a_report(reported_at: datetime | None, reads: bool) -> None:
-    backoffs = {"fleet": Backoff(NOW, NOW + timedelta(seconds=30))}
-    ready = a_lost_three().seeing(fleet=NOT_ASKED).remembering(backoffs=backoffs, as_of=NOW, reported_at=reported_at)
+def test_a_failed_read_is_repeated_early_only_after_a_report(reported_at: datetime | None, reads: bool) -> None:
+    failed = a_lost_three().seeing(fleet=NOT_ASKED).remembering(asked_at={"fleet": NOW}, fleet_read_at=LONG_AGO)
+    ready = failed.remembering(as_of=NOW, reported_at=reported_at)
     assert lacks_only_a_listing(*ready.values) is reads

@@ -64,6 +64,7 @@ def test_a_leader_behind_the_newest_snapshot_takes_one_at_once(ahead: Manifest) 
     assert Ask.SNAPSHOTS in worth_asking(*leader.values)
     follower = with_the_newest(a_healthy_three(B), ahead)
     assert follower.remembering(serving_since=NOW).action != TAKES, "the leader's agent goes first"
+    assert follower.remembering(failures=3).action != TAKES
     assert (follower.action == TAKES) is (ahead.name.revision == 901)
 
 
