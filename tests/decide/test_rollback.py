@@ -95,6 +95,7 @@ def test_a_snapshot_stays_due_until_the_undone_ones_are_marked(
     example = with_the_newest(a_healthy_three(name), living).seeing(snapshots=listed)
     example = replace(example, memory=remember(example.memory, example.o, example.policy))
     assert (example.action == TAKES) is not marked
+    assert (example.remembering(failures=3).action == TAKES) is (not marked and minutes_ago > 0)
     later = example.seeing(now=NOW + timedelta(seconds=15))
     assert (Ask.SNAPSHOTS in worth_asking(*later.values)) is not marked
 

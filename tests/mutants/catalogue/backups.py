@@ -10,7 +10,7 @@ BACKUPS = (
         "a disaster in the next minutes restores the undone state",
         "takes_one_at_once",
         ("tests/decide/test_rollback.py",),
-        (Change("decide/snapshotting.py", "return o.local.leads and ", "return False and "),),
+        (Change("decide/snapshotting.py", "(lacks_revisions or is_ahead(manifest, o.local))", "False"),),
     ),
     Mutant(
         "one-clock-undoes-a-snapshot",

@@ -93,6 +93,27 @@ FALSE_DEATHS = (
         (Change("model/founders.py", "if member.name or record is None or not initial:", "if member:"),),
     ),
     Mutant(
+        "a-moved-founder-overlooks-its-entry",
+        "its nameless entry stays, and etcd refuses every join",
+        "it took longer",
+        story("one_in_trouble", "a_founder_that_changes_before_its_first_start_gets_a_member"),
+        (Change("decide/joining.py", "instance_of(entry, s.record, s.memory.formed)", "entry.name"),),
+    ),
+    Mutant(
+        "an-unfit-founder-keeps-its-place",
+        "the other initial members wait for it for ever",
+        "it took longer",
+        story("one_in_trouble", "founders_whose_flags_are_refused_too_late_make_way_for_the_other"),
+        (Change("decide/recovering.py", "if refuses_its_flags(s) else", "if s.running else"),),
+    ),
+    Mutant(
+        "any-listing-confirms-an-end",
+        "a member leaves although only its root volume is replaced",
+        "an_incomplete_listing",
+        story("replacing_roots", "an_incomplete_listing_confirms_no_end"),
+        (Change("model/memory.py", " and told.lifecycle_of(instance) is not None", ""),),
+    ),
+    Mutant(
         "a-garbled-record-is-forgotten",
         "the alert lasts one round in a hundred, and never fires",
         "record",

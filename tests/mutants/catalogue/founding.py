@@ -130,12 +130,7 @@ FOUNDING = (
                 "return _give_up_the_seat(s, identity, record) or _add(s, identity, membership)",
                 "return _add(s, identity, membership)",
             ),
-            Change(
-                "decide/recovering.py",
-                "    if record.founders.get(s.me.instance, s.me.peer_url) == s.me.peer_url"
-                " or isinstance(s.o.claim, Unknown):\n",
-                "    if record.founders:\n",
-            ),
+            Change("decide/recovering.py", "if s.me.instance not in record.founders:", "if record.founders:"),
         ),
     ),
     Mutant(
