@@ -1,6 +1,6 @@
 """Three founders on empty disks to the first acknowledged write: our agents, a bare static etcd, and perhaps a peer.
 
-The lower bound for any agent on boto3 is a static etcd that Python starts after making one S3 client, with no request.
+The lower bound for any agent on boto3 is `tests.bench.least_agent`, in the same lab and with our description of EC2.
 etcd's first election takes a random time, so the ratios settle only after some dozens of rounds.
 
 The agents' time runs from the start of the last agent's process; so it holds Python's start-up, IMDS, the proof of the
@@ -17,26 +17,22 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from statistics import mean, median
 
 from agent.lab.client import Lab
 from agent.lab.spec import LabSpec
-from tests.bench import bare, processes
+from agent.world.aws import DESCRIPTIONS
+from tests.bench import bare, least_agent, processes
 from tests.bench.report import Table, spread
 from tests.etcd_versions import EtcdVersion
 
-AFTER_BOTO3 = """#!{python}
-import gc, os, sys
-gc.disable()
-import boto3
-boto3.client("s3", region_name="eu-west-1", aws_access_key_id="none", aws_secret_access_key="none")
-os.execv({etcd!r}, sys.argv)
-"""
+LEAST_AGENT = (sys.executable, least_agent.__file__, "{config}")
 
 SIDES = {
     "bare": "three static etcd processes",
-    "boto3": "the same, each after making one boto3 client",
+    "least": "lower bound: ten boto3 requests on each instance, then etcd",
     "agents": "three agents, from the last one's start",
     "peer": "the peer",
 }
@@ -44,10 +40,12 @@ SIDES = {
 
 def measure(etcd: EtcdVersion, rounds: int, peer: Path | None) -> Table:
     """Rounds in turn; the first is dropped."""
+    lab = LabSpec(instances=3, etcd=str(etcd.etcd))
+    least = replace(lab, agent_command=LEAST_AGENT, environment={"AWS_DATA_PATH": str(DESCRIPTIONS)})
     sides: dict[str, Callable[[Path], float]] = {
         "bare": lambda folder: _bare(etcd.etcd, folder),
-        "boto3": lambda folder: _after_boto3(etcd.etcd, folder),
-        "agents": lambda folder: _agents(etcd, folder),
+        "least": lambda folder: _in_a_lab(least, folder),
+        "agents": lambda folder: _in_a_lab(lab, folder),
     }
     if peer is not None:
         sides["peer"] = lambda folder: _peer(peer, folder)
@@ -70,8 +68,8 @@ def _bare(etcd: Path, folder: Path) -> float:
         return bare.first_write([server.address for server in cluster.servers]) - began
 
 
-def _agents(etcd: EtcdVersion, folder: Path) -> float:
-    lab = Lab.start(LabSpec(instances=3, etcd=str(etcd.etcd)), folder, lifeline=True)
+def _in_a_lab(spec: LabSpec, folder: Path) -> float:
+    lab = Lab.start(spec, folder, lifeline=True)
     try:
         lab.wait_agents(3)
         pids = [each.agent_pid for each in lab.instances() if each.agent_pid]
@@ -79,13 +77,6 @@ def _agents(etcd: EtcdVersion, folder: Path) -> float:
         return bare.first_write(list(lab.addresses())) - max(processes.began(pid) for pid in pids)
     finally:
         lab.down()
-
-
-def _after_boto3(etcd: Path, folder: Path) -> float:
-    starter = folder.with_name("etcd")
-    starter.write_text(AFTER_BOTO3.format(python=sys.executable, etcd=str(etcd)))
-    starter.chmod(0o755)
-    return _bare(starter, folder)
 
 
 def _peer(peer: Path, folder: Path) -> float:
