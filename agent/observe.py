@@ -50,12 +50,11 @@ def observe(world: World, me: Me, memory: Memory, policy: Policy) -> Observation
     """One round's facts."""
     near = _with_a_watch(world, _near(world, me, policy), memory, policy)
     asks = worth_asking(near, memory, policy)
-    # before the head: an etcd starts after its record was written, so whoever listens is known if it is of this bucket
-    near = _with_listeners(world, near, memory, policy) if Ask.LISTENING in asks else near
+    o = replace(near, bucket=_bucket(world, asks, memory), head=_head(world, asks, near, memory))
+    if Ask.LISTENING in asks and not isinstance(o.head, GenerationRecord):
+        o = _with_listeners(world, o, memory, policy)
     o = replace(
-        near,
-        bucket=_bucket(world, asks, memory),
-        head=_head(world, asks, near, memory),
+        o,
         fleet=_fleet(world, near, memory, groups_are_due(memory, near.now, policy)) if Ask.FLEET in asks else NOT_ASKED,
         lifecycle_target=ask(world.metadata.target_lifecycle_state) if Ask.LIFECYCLE in asks else NOT_ASKED,
         spot=ask(world.metadata.spot_notice) if Ask.LIFECYCLE in asks else NOT_ASKED,
@@ -156,13 +155,19 @@ def _leader_seen(world: World, disk: Disk | Unknown, local: MemberStatus | Unkno
     return ask(lambda: world.etcd.has_leader(metrics_url))
 
 
-def _with_listeners(world: World, near: Observation, memory: Memory, policy: Policy) -> Observation:
-    """On whom an etcd runs, of those whom EC2 last called up."""
+def _with_listeners(world: World, o: Observation, memory: Memory, policy: Policy) -> Observation:
+    """Add the instances on which an etcd runs, of those that EC2 last listed as up.
+
+    An etcd starts after its record was written. So if one listens, the head is read again: it may be of this bucket.
+    """
     if memory.fleet is None:
-        return near
+        return o
     urls = {policy.client_url(each.private_ip): each.id for each in memory.fleet.up if each.private_ip}
     found = ask(lambda: world.etcd.listening(sorted(urls)))
-    return replace(near, listening=found if isinstance(found, Unknown) else frozenset(urls[each] for each in found))
+    if isinstance(found, Unknown):
+        return replace(o, listening=found)
+    o = replace(o, listening=frozenset(urls[each] for each in found))
+    return replace(o, head=ask(partial(world.bucket.head, None))) if found else o
 
 
 def _unless_the_fleet_grew(o: Observation, memory: Memory) -> Observation:

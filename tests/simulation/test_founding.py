@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 from datetime import datetime
 from functools import partial
 
 import pytest
 
 from agent.model.actions import CallHuman, Reason
-from agent.model.ids import InstanceId
+from agent.model.ids import ClientUrl, InstanceId
+from agent.model.known import NOT_ASKED
+from agent.observe import observe
 from tests.simulation.agents import Agent
 from tests.simulation.disasters import seeds
+from tests.simulation.door_etcd import SimEtcd
 from tests.simulation.doors import Faults
 from tests.simulation.sim import Sim
 
@@ -197,6 +201,34 @@ def test_newcomers_with_another_prefix_found_nothing_beside_a_living_cluster(beg
     assert not any(key.startswith("generations/") for key in elsewhere)
     for agent in (sim.agents[name] for name in new):
         sim.run_until(partial(calls_for, agent, Reason.CLUSTER_ELSEWHERE), within=120)
+
+
+def waiting_for_the_others(begin: Begin) -> tuple[Sim, Agent]:
+    sim = begin(0, 1, desired=3)
+    sim.run(5)
+    (agent,) = sim.agents.values()
+    return sim, agent
+
+
+def test_no_client_port_is_tried_once_there_is_a_record(begin: Begin) -> None:
+    """An etcd that waits for its quorum accepts the connection and answers nothing: that costs the whole timeout."""
+    sim, agent = waiting_for_the_others(begin)
+    record = sim.proclaim({agent.name: agent.world.metadata.me().peer_url})
+    o = observe(agent.world, agent.world.metadata.me(), agent.memory, agent.policy)
+    assert (o.head, o.listening) == (record, NOT_ASKED)
+
+
+def test_an_etcd_that_starts_after_the_head_was_read_is_not_taken_for_another_cluster(begin: Begin) -> None:
+    sim, agent = waiting_for_the_others(begin)
+    me = agent.world.metadata.me()
+
+    class StartsMeanwhile(SimEtcd):
+        def listening(self, endpoints: Sequence[ClientUrl]) -> frozenset[ClientUrl]:
+            sim.proclaim({agent.name: me.peer_url})
+            return frozenset(endpoints)
+
+    o = observe(replace(agent.world, etcd=StartsMeanwhile(agent)), me, agent.memory, agent.policy)
+    assert (o.head, o.listening) == (sim.newest(), frozenset({agent.name}))
 
 
 @pytest.mark.parametrize("seed", seeds(5))
