@@ -144,7 +144,7 @@ def _names(
     if formed is not None:
         found.update(formed.voters.values())
     for each in filed:
-        found.add(each.report.instance)
+        found.update((each.report.instance, *each.report.unknown_to_ec2))
         told = (entry for members in lists_of(each.report) for entry in members)
         found.update(InstanceId(entry.name) for entry in told if entry.name)
     if isinstance(manifest, Manifest):

@@ -200,7 +200,7 @@ def _head(world: World, asks: frozenset[Ask], near: Observation, memory: Memory)
 def _fleet(world: World, near: Observation, memory: Memory, groups_too: bool) -> Fleet | Unknown:
     known = near.membership if isinstance(near.membership, Membership) else memory.membership
     named = {instance_of(each, memory.head, memory.formed) for each in known.members} if known else set()
-    named |= set(memory.named_since)
+    named |= {*memory.named_since, *memory.expected_since}
     if isinstance(near.disk, Disk) and near.disk.identity is not None:
         named |= {near.disk.identity.instance} - {near.me.instance}  # the disk was moved or copied from there
     names = frozenset(filter(None, named))

@@ -163,6 +163,9 @@ def _to_calling_it_lost(o: Observation, memory: Memory) -> tuple[str, ...]:
     lists = [members for each in _speaking_holders(o) for members in (each.members, each.restart_members)]
     voters = [[each.id for each in members if not each.is_learner] for members in lists if members]
     named = {each.name for members in lists for each in members if each.id not in held and each.name}
+    earlier = {*memory.expected_since, *(name for each in speaking.values() for name in each.unknown_to_ec2)}
+    earlier |= {name for name, state in o.fleet.undescribed if pools or not state.startswith("Warmed:")}
+    unlisted = earlier - {each.id for each in o.fleet.instances}
     open_seats = [each.instance for each in speaking.values() if each.seat is Seat.OPEN]
     return failing(
         the_cluster_is_of_this_location=isinstance(o.location, Unknown)
@@ -170,6 +173,7 @@ def _to_calling_it_lost(o: Observation, memory: Memory) -> tuple[str, ...]:
         everybody_alive_was_heard=all(each in speaking or each in off for each in alive),
         nobody_sees_a_leader=all(each.sight is Sight.LONG_LEADERLESS for each in speaking.values()),
         every_member_is_accounted_for=all(name in gone or name in speaking for name in named),
+        no_instance_is_missing_from_the_listing=unlisted <= gone | set(speaking),
         no_founder_may_still_start=not open_seats,
         no_list_finds_a_majority=all(2 * len(held.intersection(each)) <= len(each) for each in voters),
     )

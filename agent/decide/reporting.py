@@ -14,6 +14,7 @@ from agent.decide.situation import Situation, do
 from agent.model.actions import Decision, FileReport
 from agent.model.cluster import MemberStatus
 from agent.model.disk import Data, Obstacle, ObstacleKind, Stage
+from agent.model.expected import unknown_to_ec2
 from agent.model.generation import FIRST, Claim, FiledReport, GenerationRecord, Holding, Report, Seat, Sight
 from agent.model.ids import GenerationNumber, MemberId
 from agent.model.known import NOT_ASKED, Unknown
@@ -71,9 +72,10 @@ def _says_as_much(earlier: Report, report: Report) -> bool:
     """But for how far the log is: an etcd that serves everybody but its agent writes on all the time.
 
     For a while that is soon enough. Where a generation is lost nothing is written any more, for `leaderless_grace`
-    before that is proven.
+    before that is proven. Which instances EC2 does not know may change with each of its answers, and waits as well.
     """
-    return replace(earlier, position=report.position, revision=report.revision) == report
+    later = replace(earlier, position=report.position, revision=report.revision, unknown_to_ec2=report.unknown_to_ec2)
+    return later == report
 
 
 def _before_the_first(s: Situation) -> Report:
@@ -112,6 +114,7 @@ def _about(s: Situation, record: GenerationRecord) -> Report:
         sight=_sight(s),
         leaderless_since=s.o.dated(s.memory.leaderless_since),
         etcd_version=s.memory.etcd_version if isinstance(s.o.etcd_version, Unknown) else s.o.etcd_version,
+        unknown_to_ec2=unknown_to_ec2(s.memory.expected_since, s.memory.fleet),
     )
     if data is Holding.NONE or identity is None:
         return nothing

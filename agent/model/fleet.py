@@ -61,6 +61,7 @@ class Instance:
     hold: Hold | None = None  # by a tag of its own: this instance's agent alone pauses
     protected: bool | None = None  # from scale-in; None: in no group, or not told
     ipv6: str | None = None  # as EC2 names it; None: it has none, or EC2's answer does not say
+    outsider: bool = False  # found by its ID, and has neither the fleet's tags nor a place in one of its groups
 
     @property
     def live(self) -> bool:
@@ -110,7 +111,7 @@ class Described:
     instances: tuple[Instance, ...]
     groups: tuple[Group, ...]
     undescribed: tuple[tuple[InstanceId, str], ...] = field(default=(), kw_only=True)
-    """Instances that only Auto Scaling tells of, because their zone is impaired, with their lifecycle states."""
+    """Instances that only Auto Scaling lists, with their lifecycle states: their zone is impaired, or EC2 lags."""
 
     def __post_init__(self) -> None:
         ids = [instance.id for instance in self.instances]
@@ -176,6 +177,12 @@ class Fleet(Described):
         """Whether it may have been a member, and be one again: not what waits in a warm pool for its first time."""
         returned = any(each.takes_back for each in self.groups if each.name == instance.group)
         return instance.state is not InstanceState.TERMINATED and (returned or not instance.warmed)
+
+    @property
+    def undescribed_with_data(self) -> tuple[InstanceId, ...]:
+        """The same for the instances that only Auto Scaling lists."""
+        returned = any(each.takes_back for each in self.groups)
+        return tuple(name for name, state in self.undescribed if returned or course_of(state) not in IN_THE_POOL)
 
     @property
     def live(self) -> tuple[Instance, ...]:

@@ -217,9 +217,10 @@ class Report:
     trouble: str = ""  # what is wrong with its data, or why it cannot be rescued from here
     etcd_version: str = ""  # of the installed one: who cannot read a seed is no founder; "" as long as it is unknown
     location: Location | None = None  # only in reports under `FOREIGN`
-    tls_mode: str = ""  # released agents report neither this nor the next two
+    tls_mode: str = ""  # released agents report neither this nor the following fields
     client_port: int | None = None
     cannot_start: str = ""  # why no etcd can start on this instance
+    unknown_to_ec2: tuple[InstanceId, ...] = ()  # listed earlier, and not known to have ended: `agent.model.expected`
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "trouble", clipped(self.trouble))  # here, so that it equals what is read back
@@ -248,6 +249,7 @@ class Report:
             tls_mode=self.tls_mode,
             client_port=self.client_port,
             cannot_start=self.cannot_start,
+            unknown_to_ec2=list(self.unknown_to_ec2),
         )
 
     @classmethod
@@ -275,7 +277,12 @@ class Report:
             tls_mode=doc.text("tls_mode") if doc.has("tls_mode") else "",
             client_port=None if doc.lacks("client_port") else doc.integer("client_port"),
             cannot_start=doc.text("cannot_start") if doc.has("cannot_start") else "",
+            unknown_to_ec2=_instances(doc, "unknown_to_ec2") if doc.has("unknown_to_ec2") else (),
         )
+
+
+def _instances(doc: Document, key: str) -> tuple[InstanceId, ...]:
+    return tuple(map(InstanceId, doc.sequence(key, Document.name)))
 
 
 def _entries(doc: Document, key: str) -> tuple[MemberEntry, ...]:

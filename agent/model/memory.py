@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, fields
 from datetime import datetime, timedelta
 from typing import assert_never
 
+from agent.model import expected
 from agent.model.actions import (
     Action,
     AskToBeReplaced,
@@ -46,8 +47,8 @@ from agent.model.cluster import Answers, Membership, MemberStatus
 from agent.model.copying import replace
 from agent.model.disk import EtcdRunning, EtcdStopped, Obstacle, Stage
 from agent.model.dns import RecordSet
-from agent.model.fleet import UNKNOWN_FOR, Described, Fleet, InstanceState, Transition
-from agent.model.generation import FiledReport, Formed, GenerationRecord, Report
+from agent.model.fleet import OLD_ENOUGH, UNKNOWN_FOR, Described, Fleet, InstanceState, Transition
+from agent.model.generation import FiledReport, Formed, GenerationRecord, Report, fresh_reports
 from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
 from agent.model.known import NOT_ASKED, Unknown
@@ -123,6 +124,8 @@ class Memory:
     """Since when nobody here has seen a leader; kept while it cannot be told."""
     named_since: Mapping[InstanceId, datetime] = field(default_factory=dict)
     """Whom the head's documents and reports name as members, since when we know: EC2 is asked what became of them."""
+    expected_since: expected.ExpectedSince = field(default_factory=dict)
+    """While no quorum answers: the instances that may hold data by earlier listings. EC2 is asked for them, too."""
     proven_lost: GenerationNumber | None = None
     """The generation that was last found to be lost for good: such a finding stays true."""
     proven_lost_at: datetime | None = None
@@ -260,7 +263,7 @@ def remember(memory: Memory, o: Observation, policy: Policy) -> Memory:
     memory = _remember_fleet(memory, o, policy)
     memory = _remember_cluster(memory, o)
     memory = _remember_unexplained(_remember_process(memory, o), o, before=memory)
-    memory = _remember_loss(memory, o)
+    memory = _remember_expected(_remember_loss(memory, o), o, before, policy)
     memory = _remember_snapshots(memory, o)
     memory = _remember_spot(memory, o)
     memory = _remember_trust(memory, o)
@@ -344,7 +347,8 @@ def _remember_trust(memory: Memory, o: Observation) -> Memory:
 
 def _begin_anew(memory: Memory) -> Memory:
     """With a generation its clocks begin: that the one before was without a leader, or lost, says nothing of it."""
-    return replace(memory, no_quorum_since=None, leaderless_since=None, rescue_trouble="", removed=frozenset())
+    memory = replace(memory, no_quorum_since=None, leaderless_since=None)
+    return replace(memory, rescue_trouble="", removed=frozenset(), expected_since={})
 
 
 def forget_asking(memory: Memory) -> Memory:
@@ -588,6 +592,20 @@ def _remember_loss(memory: Memory, o: Observation) -> Memory:
     since = memory.leaderless_since if cannot_tell else _since(memory.leaderless_since, o.now)
     named = {name: memory.named_since.get(name, o.now) for name in sorted(_named(memory, o))}
     return replace(memory, leaderless_since=since, named_since=named)
+
+
+def _remember_expected(memory: Memory, o: Observation, before: Memory, policy: Policy) -> Memory:
+    """The last listing before the loss counts only if EC2 would still show what has been terminated since."""
+    if memory.head is None or not isinstance(o.membership, Unknown):
+        return replace(memory, expected_since={}) if memory.expected_since else memory
+    found, read_at = memory.expected_since, before.fleet_read_at
+    if before.fleet is not None and read_at is not None and o.now - read_at < OLD_ENOUGH:
+        found = expected.after_a_listing(found, before.fleet, read_at)
+    if not isinstance(o.reports, Unknown):
+        found = expected.after_reports(found, fresh_reports(o.reports, policy.report_max_age), o.now)
+    if isinstance(o.fleet, Fleet):
+        found = expected.after_a_listing(found, o.fleet, o.now)
+    return replace(memory, expected_since=found)
 
 
 def _named(memory: Memory, o: Observation) -> set[InstanceId]:

@@ -13,6 +13,7 @@ import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import islice
 from typing import Any
 
@@ -54,6 +55,10 @@ class Groups:
             for _, each in sorted(found.items())
         )
 
+    def undescribed(self, found: Collection[InstanceId]) -> tuple[tuple[InstanceId, str], ...]:
+        """The groups' other instances, with their lifecycle states."""
+        return tuple((name, state) for name, state in sorted(self.lifecycle.items()) if name not in found)
+
 
 class Ec2Cloud:
     """`agent.world.doors.Cloud` on AWS. Without tags, the fleet is this instance's own Auto Scaling group.
@@ -94,7 +99,7 @@ class Ec2Cloud:
             raise Unavailable(Ignorance.MALFORMED, f"EC2's listing does not contain this instance ({self._me})")
         groups = self._current_groups(listed, desired_capacity_too)
         missing = frozenset(groups.lifecycle).union(each for each in also if INSTANCE_ID.fullmatch(each)) - set(listed)
-        found = {**listed, **self._instances.known(missing)}
+        found = {**listed, **self._instances.known(missing, partial(self._belongs, groups))}
         unheard_of = (also & missing) - set(found) - set(groups.lifecycle)
         self._seen, self._listed_last = found, frozenset(listed)
         return Fleet(
@@ -102,6 +107,7 @@ class Ec2Cloud:
             groups=groups.groups,
             unheard_of=unheard_of,
             ended_by_group=self._ended(unheard_of, groups.groups),
+            undescribed=groups.undescribed(found),
         )
 
     def _described_by_id(self, also: frozenset[InstanceId]) -> Described | None:
@@ -125,7 +131,7 @@ class Ec2Cloud:
         zones = {**named, **groups.zones, **{each.id: each.zone for each in self._seen.values()}}
         found = self._instances.outside_impaired_zones(zones)
         self._seen |= found
-        undescribed = tuple((name, state) for name, state in sorted(groups.lifecycle.items()) if name not in found)
+        undescribed = groups.undescribed(found)
         return Described(groups.placed(found), groups.groups, undescribed=undescribed) if found or undescribed else None
 
     def _own_group_without_ec2(self) -> str | None:
@@ -231,6 +237,11 @@ class Ec2Cloud:
     def _has_other_tags(self, described: Mapping[str, Any]) -> bool:
         """Those that AWS was not asked to filter by."""
         return dict(self._tags[TAG_FILTERS:]).items() <= tags_of(described).items()
+
+    def _belongs(self, groups: Groups, described: Mapping[str, Any]) -> bool:
+        """Whether an instance that the listing lacks is one of the fleet all the same."""
+        wanted = dict(self._tags) or {GROUP_TAG: str(self._own_group)}
+        return described.get("InstanceId") in groups.lifecycle or wanted.items() <= tags_of(described).items()
 
     def _learned_own_group(self) -> str:
         assert self._me is not None, "whoever has no tags to go by is an instance"

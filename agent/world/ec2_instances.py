@@ -32,6 +32,8 @@ FAILED_CALLS = 2
 """After so many in one look no further zone is asked: EC2 itself is out, and each call may take its whole timeout."""
 
 Filters = Sequence[Mapping[str, object]]
+Belongs = Callable[[Mapping[str, Any]], bool]
+"""Whether an instance, as EC2 describes it, is one of the fleet."""
 ASKED = Asked("ec2", "DescribeInstances")
 
 
@@ -41,19 +43,21 @@ class Instances:
     def __init__(self, aws: Aws) -> None:
         self._aws = aws
 
-    def listed(
-        self, filters: Filters, belongs: Callable[[Mapping[str, Any]], bool] = lambda _: True
-    ) -> dict[InstanceId, Instance]:
+    def listed(self, filters: Filters, belongs: Belongs = lambda _: True) -> dict[InstanceId, Instance]:
         """Every instance that the filters let through, and that belongs by its description."""
-        return self._read({"Filters": filters, "MaxResults": 1000}, belongs)
+        found = self._filtered(filters, belongs)
+        return {name: each for name, each in found.items() if not each.outsider}
 
-    def known(self, ids: Iterable[InstanceId]) -> dict[InstanceId, Instance]:
+    def known(self, ids: Iterable[InstanceId], belongs: Belongs) -> dict[InstanceId, Instance]:
         """Those of these IDs that EC2 knows. By filter: unknown ones then simply do not come back."""
         wanted, found = sorted(ids), dict[InstanceId, Instance]()
         for start in range(0, len(wanted), IDS_PER_CALL):
             chunk = wanted[start : start + IDS_PER_CALL]
-            found.update(self.listed([{"Name": "instance-id", "Values": chunk}]))
+            found.update(self._filtered([{"Name": "instance-id", "Values": chunk}], belongs))
         return found
+
+    def _filtered(self, filters: Filters, belongs: Belongs) -> dict[InstanceId, Instance]:
+        return self._read({"Filters": filters, "MaxResults": 1000}, belongs)
 
     def one(self, instance: InstanceId) -> Instance | None:
         """This instance, whatever other zones do. None: EC2 does not know it."""
@@ -88,13 +92,11 @@ class Instances:
                 wanted -= refused.ids
         raise Unavailable(Ignorance.FAILED, f"{ASKED}: EC2 goes on refusing IDs that it did not name before")
 
-    def _read(
-        self, which: Mapping[str, object], belongs: Callable[[Mapping[str, Any]], bool] = lambda _: True
-    ) -> dict[InstanceId, Instance]:
+    def _read(self, which: Mapping[str, object], belongs: Belongs = lambda _: True) -> dict[InstanceId, Instance]:
         found = dict[InstanceId, Instance]()
         for reservation in items(self._aws, ASKED, "Reservations", **which):
-            described = filter(belongs, reservation.get("Instances", ()))
-            found.update((each.id, each) for each in map(_instance, described))
+            described = (_instance(each, outsider=not belongs(each)) for each in reservation.get("Instances", ()))
+            found.update((each.id, each) for each in described)
         return found
 
 
@@ -108,7 +110,7 @@ def weight_of(raw: Mapping[str, Any]) -> str:
     return str(raw.get("WeightedCapacity") or "")
 
 
-def _instance(raw: Mapping[str, Any]) -> Instance:
+def _instance(raw: Mapping[str, Any], *, outsider: bool) -> Instance:
     tags = tags_of(raw)
     try:
         launched_at: datetime = raw["LaunchTime"]
@@ -121,6 +123,7 @@ def _instance(raw: Mapping[str, Any]) -> Instance:
             group=tags.get(GROUP_TAG),
             hold=from_tag(tags.get(TAG), str(raw["InstanceId"])),
             ipv6=raw.get("Ipv6Address") or None,
+            outsider=outsider,
         )
     except (KeyError, TypeError, ValueError) as error:
         said = f"EC2 describes {raw.get('InstanceId', 'an instance')} in a way that makes no sense: {error!r}"

@@ -24,6 +24,7 @@ from agent.world.addressed_cloud import AddressedCloud
 from agent.world.aws import Aws
 from agent.world.doors import Cloud
 from agent.world.ec2 import Ec2Cloud, _group
+from agent.world.ec2_instances import GROUP_TAG
 from tests.contracts.aws_stand_in import (
     DROP,
     HANG,
@@ -392,6 +393,28 @@ def test_a_member_that_the_listing_left_out_is_asked_for_and_found(ground: Groun
     fleet = ground.door(found[0]).fleet(frozenset({other}), False)
     assert fleet.find(other) is not None
     assert fleet.unheard_of == frozenset()
+
+
+@pytest.mark.parametrize("tags", [True, False])
+def test_an_instance_that_is_found_by_id_is_an_outsider_only_without_tags_and_group(ground: Ground, tags: bool) -> None:
+    me, grouped, tagged = ground.group("a", 3)
+    other = ground.group("b", 1, tags=False)[0]
+    ec2().delete_tags(Resources=[grouped], Tags=[{"Key": "etcd-cluster"}, {"Key": GROUP_TAG}])
+    asg().detach_instances(
+        AutoScalingGroupName=f"{ground.tag}-a", InstanceIds=[tagged], ShouldDecrementDesiredCapacity=True
+    )
+    ec2().create_tags(Resources=[tagged], Tags=[{"Key": "etcd-cluster", "Value": ground.tag}])
+    ec2().delete_tags(Resources=[tagged], Tags=[{"Key": GROUP_TAG}])
+    door = ground.door(me, tags)
+    door.fleet(NOBODY, False)
+    ground.gateway.spoil("Action=DescribeInstances", 200, _described([me], state="running"))
+    fleet = door.fleet(frozenset({grouped, tagged, other}), False)
+    assert {each.id: each.outsider for each in fleet.instances} == {
+        me: False,
+        grouped: False,
+        tagged: not tags,
+        other: True,
+    }
 
 
 @pytest.mark.parametrize("name", ["etcd1", "", "i-", "i-xyz", "ip-10-0-0-1", "i-0123456789abcdef0,i-1"])

@@ -335,7 +335,7 @@ def test_whom_only_its_group_knows_is_neither_listed_nor_unheard_of(ground: Grou
     ground.be_late_with(late)
     fleet = door.fleet(frozenset({me, other, late}), False)
     assert ids(fleet) == [me, other]
-    assert fleet.unheard_of == frozenset()
+    assert (fleet.unheard_of, fleet.undescribed) == (frozenset(), ((late, "InService"),))
 
 
 # ---- while a zone is impaired

@@ -115,6 +115,13 @@ def test_without_a_generation_nobody_is_written_off() -> None:
     assert "--from" in refused(seeing(nothing(A), head=None), FromSurvivor(), A)
 
 
+def test_an_instance_that_the_listing_lacks_can_be_written_off() -> None:
+    reported = seeing(holding(A, B, C, unknown_to_ec2=(E,)), within=fleet(instance(A)))
+    grouped = seeing(holding(A, B, C), within=fleet(instance(A), undescribed=((E, "InService"),)))
+    for case in (reported, grouped):
+        assert drafted(case, FromSurvivor(), E).exclusions == (excluded(E),)
+
+
 def test_a_stranger_is_a_typing_error() -> None:
     assert "i-typo" in refused(two_of_three_unknown(), FromSurvivor(), InstanceId("i-typo"))
 

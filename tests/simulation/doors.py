@@ -286,7 +286,10 @@ class SimCloud(Door):
         shown = [each for name, each in known.items() if name not in left_out]
         groups = () if self.groups_unseen else self.sim.groups()
         unheard_of = frozenset(filter(INSTANCE_ID.fullmatch, (also - set(known)) | (also & denied)))
-        return Fleet(tuple(map(self._instance, shown)), groups, unheard_of, unheard_of & self.sim.ended_by_group)
+        hidden = [self._instance(each) for name, each in known.items() if name in self.hidden - denied]
+        states = tuple((each.id, each.lifecycle) for each in hidden if each.live and each.lifecycle)
+        ended = unheard_of & self.sim.ended_by_group
+        return Fleet(tuple(map(self._instance, shown)), groups, unheard_of, ended, undescribed=states)
 
     def _without_a_listing(self, also: frozenset[InstanceId]) -> Unavailable:
         """By ID it knows those in other zones that were listed before, that are in a group, or that it is asked for."""

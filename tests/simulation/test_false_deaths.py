@@ -9,7 +9,7 @@ import pytest
 from agent.model.actions import CallHuman, Reason
 from agent.model.ids import InstanceId
 from tests.simulation.agents import Agent
-from tests.simulation.disasters import AN_HOUR, Begin, backed_up, lose, recovers, replace_the_lost, whole
+from tests.simulation.disasters import AN_HOUR, Begin, backed_up, lose, recovers, replace_the_lost, source, whole
 from tests.simulation.second_fleet import SecondFleet
 from tests.simulation.sim import Sim
 
@@ -67,6 +67,50 @@ def test_timers_survive_a_step_of_the_clock(begin: Begin, seconds: int) -> None:
     assert sim.run_until(lambda: gone not in sim.voters(), within=180) > 120
 
 
+# ---- a member that only EC2 tells of
+
+
+def with_an_unnamed_survivor(begin: Begin) -> tuple[Sim, InstanceId]:
+    """It joined after the last snapshot, and is stopped. The other members end; new agents have listed the fleet."""
+    sim = backed_up(begin, 1)
+    lose(sim, a_follower(sim))
+    (survivor,) = replace_the_lost(sim, within=1)
+    sim.run_until(lambda: survivor in sim.voters(), within=60)
+    sim.run(10)
+    assert survivor not in {each.name for each in sim.newest_manifest().members}
+    sim.stop(survivor)
+    lose(sim, *(each for each in sim.live() if each != survivor))
+    replace_the_lost(sim, within=1)
+    sim.run(10)
+    return sim, survivor
+
+
+@pytest.mark.parametrize("how", ["unlisted", "hidden", "denied"])
+def test_a_recovery_waits_for_an_instance_that_drops_out_of_the_listing(begin: Begin, how: str) -> None:
+    sim, survivor = with_an_unnamed_survivor(begin)
+    for agent in sim.agents.values():
+        getattr(agent.cloud, how).add(survivor)
+    sim.run(400)
+    assert list(sim.records) == [1]
+    sim.reboot(survivor)
+    for agent in sim.agents.values():
+        agent.cloud.see_clearly()
+    recovers(sim)
+    assert source(sim) == f"survivor {survivor}"
+
+
+def test_agents_that_never_saw_that_instance_wait_too(begin: Begin) -> None:
+    sim, survivor = with_an_unnamed_survivor(begin)
+    sim.forgotten.add(survivor)
+    sim.run(15)
+    for name in list(sim.agents):
+        sim.kill_agent(name)
+    sim.run(120)
+    assert list(sim.records) == [1]
+    sim.exclude(survivor)
+    sim.run_until(lambda: sim.formed(2), within=60)
+
+
 # ---- copied settings
 
 
@@ -83,6 +127,7 @@ def test_a_copy_in_another_region_leaves_an_idle_cluster_alone_and_both_alert(be
     sim.raft.idle = True
     sim.run(400)
     sim.skip(2 * AN_HOUR)
+    sim.run(5)  # the leader's hourly read comes before the copy's first report
     second = SecondFleet(sim, AN_HOUR + 600)
     sim.run(400)
     sim.skip(AN_HOUR - 420)

@@ -16,6 +16,20 @@ FALSE_DEATHS = (
         ),
     ),
     Mutant(
+        "a-listing-is-complete",
+        "a stopped member that one listing lacks loses its writes to an older snapshot (and its objection)",
+        "still holds are not in",
+        story("false_deaths", "a_recovery_waits_for_an_instance_that_drops_out_of_the_listing"),
+        (Change("model/expected.py", "if holds.get(name, True)}", "if holds.get(name, False)}"),),
+    ),
+    Mutant(
+        "a-missing-instance-is-not-passed-on",
+        "agents that start later restore an older snapshot (and its objection)",
+        "still holds are not in",
+        story("false_deaths", "agents_that_never_saw_that_instance_wait_too"),
+        (Change("model/expected.py", "return () if fleet is None else", "return () if fleet or not fleet else"),),
+    ),
+    Mutant(
         "durations-by-the-wall-clock",
         "a clock that is set forward removes a stopped voter",
         "whose data can come back",
