@@ -25,9 +25,9 @@ T = TypeVar("T")
 TRANSIENT = frozenset({Ignorance.THROTTLED, Ignorance.FAILED, Ignorance.UNREACHABLE})
 
 FIRST_PAUSE_SECONDS = 0.01
-LONGEST_PAUSE_SECONDS = 0.05
-"""Short, because the pauses of a round's dozen requests add up, and a recovery takes a dozen rounds."""
-LONGEST_PAUSE_IN_A_TRANSFER_SECONDS = 0.5
+LONGEST_PAUSE_SECONDS = 0.5
+GROWTH = 1.5
+"""Less than 2: where half of all requests fail, each doubling would add as much to a round as the first pause."""
 
 RETRY_WITHIN = timedelta(seconds=2)
 """No retry begins later after the first attempt, so this is the most that retries add to the slowest call."""
@@ -64,7 +64,7 @@ class Retries:
 
         retrying = Retrying(
             retry=retry_if_exception(is_transient),
-            wait=lambda state: self._pause_seconds(state.attempt_number, LONGEST_PAUSE_SECONDS),
+            wait=lambda state: self._pause_seconds(state.attempt_number),
             stop=stop,
             sleep=lambda seconds: self._sleep(timedelta(seconds=seconds)),
             reraise=True,
@@ -79,7 +79,7 @@ class Retries:
 
     def pause_in_a_transfer(self, attempts: int) -> float | None:
         """Seconds until the next attempt; None: there is none. No round waits for a transfer: it has no time limit."""
-        return self._pause_seconds(attempts, LONGEST_PAUSE_IN_A_TRANSFER_SECONDS) if self._spend(attempts) else None
+        return self._pause_seconds(attempts) if self._spend(attempts) else None
 
     def answered(self) -> None:
         """Refills the budget."""
@@ -93,5 +93,5 @@ class Retries:
             self._left -= 1
             return True
 
-    def _pause_seconds(self, attempts: int, longest: float) -> float:
-        return self._jitter() * min(longest, FIRST_PAUSE_SECONDS * 2.0 ** (attempts - 1))
+    def _pause_seconds(self, attempts: int) -> float:
+        return self._jitter() * min(LONGEST_PAUSE_SECONDS, FIRST_PAUSE_SECONDS * GROWTH ** (attempts - 1))

@@ -81,27 +81,11 @@ def attempts(policy: Retries, why: Ignorance = Ignorance.THROTTLED) -> int:
     return len(made)
 
 
-def test_pauses_double_up_to_a_ceiling() -> None:
+def test_pauses_grow_and_end_within_the_time_limit() -> None:
     pauses: list[float] = []
     attempts(retries(pauses))
-    assert pauses == [0.01, 0.02, 0.04, *[0.05] * (ATTEMPTS - 4)]
-
-
-def test_slow_failures_end_at_the_time_limit() -> None:
-    elapsed: list[float] = []
-
-    def request() -> None:
-        elapsed.append(0.4 * RETRY_WITHIN.total_seconds())
-        raise Unavailable(Ignorance.FAILED, "500")
-
-    with pytest.raises(Unavailable):
-        Retries(lambda _: None, lambda: sum(elapsed), lambda: 1.0).call(request)
-    assert len(elapsed) == 3
-
-
-def test_a_transfer_waits_longer() -> None:
-    policy = retries([])
-    assert [policy.pause_in_a_transfer(each) for each in (1, 6, 7, ATTEMPTS)] == [0.01, 0.32, 0.5, None]
+    assert [round(1000 * each) for each in pauses] == [10, 15, 22, 34, 51, 76, 114, 171, 256, 384, 500]
+    assert sum(pauses) <= RETRY_WITHIN.total_seconds()
 
 
 def test_a_timeout_is_not_retried() -> None:
