@@ -14,6 +14,7 @@ from agent.decide.case import Case
 from agent.decide.loss import lists_of
 from agent.decide.seeding import best_snapshot
 from agent.model.cluster import Membership, MemberStatus
+from agent.model.expected import awaited_in
 from agent.model.faults import Trouble
 from agent.model.fleet import Fleet
 from agent.model.generation import FIRST, Exclusion, FiledReport, Formed, GenerationRecord
@@ -143,8 +144,9 @@ def _names(
     found = set(head.founders) if head is not None else set()
     if formed is not None:
         found.update(formed.voters.values())
+    found.update(awaited_in(filed))
     for each in filed:
-        found.update((each.report.instance, *each.report.unknown_to_ec2))
+        found.add(each.report.instance)
         told = (entry for members in lists_of(each.report) for entry in members)
         found.update(InstanceId(entry.name) for entry in told if entry.name)
     if isinstance(manifest, Manifest):

@@ -21,6 +21,7 @@ from agent.decide.upgrading import changes_the_version, wants_a_snapshot_first
 from agent.model.cluster import Answers, Membership, MemberStatus
 from agent.model.copying import replace
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
+from agent.model.expected import asked_for
 from agent.model.faults import Refused, Unavailable
 from agent.model.fleet import Fleet
 from agent.model.founders import instance_of
@@ -200,7 +201,7 @@ def _head(world: World, asks: frozenset[Ask], near: Observation, memory: Memory)
 def _fleet(world: World, near: Observation, memory: Memory, groups_too: bool) -> Fleet | Unknown:
     known = near.membership if isinstance(near.membership, Membership) else memory.membership
     named = {instance_of(each, memory.head, memory.formed) for each in known.members} if known else set()
-    named |= {*memory.named_since, *memory.expected_since}
+    named |= {*memory.named_since, *asked_for(memory.expected)}
     if isinstance(near.disk, Disk) and near.disk.identity is not None:
         named |= {near.disk.identity.instance} - {near.me.instance}  # the disk was moved or copied from there
     names = frozenset(filter(None, named))

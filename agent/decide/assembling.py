@@ -14,6 +14,7 @@ from agent.decide.initial_members import able_to_start, why_left_out
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import Blocker, CallHuman, CreateGeneration, Decision, Reason
 from agent.model.cluster import quorum_of, voter_target
+from agent.model.expected import missing
 from agent.model.fleet import Fleet, Instance
 from agent.model.generation import (
     AGENTLESS,
@@ -70,11 +71,19 @@ def found_the_first_generation(s: Situation) -> Decision | None:
     present = able_to_start(reported, None)
     if len(present) < _wanted(s, fleet):
         return wait(Blocker.ASSEMBLY, _who_is_missing(fleet, reported))
+    return _wait_for_a_fact(s, fleet) or _found(s, fleet, present)
+
+
+def _wait_for_a_fact(s: Situation, fleet: Fleet) -> Decision | None:
+    """Wait while a fact is unknown that could show another cluster. An unlisted instance has no address to try."""
+    unlisted = ", ".join(missing(s.memory.expected, fleet, s.memory.ended_since, s.o.now))
+    if unlisted:
+        return wait(Blocker.IGNORANCE, f"there is no generation yet, and EC2's listing lacks {unlisted}")
     if not isinstance(s.o.bucket, BucketSound):
         return wait(Blocker.IGNORANCE, f"the bucket has not yet been proven to honour preconditions: {s.o.bucket}")
     if isinstance(s.o.listening, Unknown):
         return wait(Blocker.IGNORANCE, "nobody has looked yet whether an etcd runs anywhere in the fleet")
-    return _found(s, fleet, present)
+    return None
 
 
 def _heard_lately(s: Situation) -> list[InstanceId]:
@@ -84,10 +93,10 @@ def _heard_lately(s: Situation) -> list[InstanceId]:
 
 
 def _lives(s: Situation, fleet: Fleet, filed: FiledReport) -> bool:
-    """Its instance can come back; one that EC2 does not list counts until it has missed several reports."""
+    """Its instance can come back; one that AWS does not list counts until it has missed several reports."""
     instance = fleet.find(filed.report.instance)
     if instance is None:
-        return filed.age_seconds <= 3 * s.policy.report_max_age.total_seconds()
+        return fleet.tells_of(filed.report.instance) or filed.age_seconds <= 3 * s.policy.report_max_age.total_seconds()
     return instance.live
 
 

@@ -101,8 +101,8 @@ def _is_known(case: Case, name: InstanceId) -> bool:
     entries = [entry for each in case.filed for members in lists_of(each.report) for entry in members]
     entries += case.o.manifest.members if isinstance(case.o.manifest, Manifest) else ()
     told = {entry.name for entry in entries} | {str(entry.id) for entry in entries}
-    reported = {named for each in case.filed for named in (each.report.instance, *each.report.unknown_to_ec2)}
-    return name in founders or name in told or name in reported or case.fleet.tells_of(name)
+    reporters = {each.report.instance for each in case.filed}
+    return name in {*founders, *told, *reporters, *case.unlisted} or case.fleet.find(name) is not None
 
 
 # ---- writing off ----------------------------------------------------------------------------------------------------
@@ -198,7 +198,7 @@ def _may_serve(case: Case, exclude: tuple[Exclusion, ...]) -> str:
     up = sorted(silent(case) & {each.instance for each in exclude})
     if not up:
         return ""
-    return f"not heard, though EC2 calls them up: {', '.join(up)}; if they serve, what is written there is lost"
+    return f"not heard, and possibly running: {', '.join(up)}; if they serve, what is written there is lost"
 
 
 # ---- replacing ------------------------------------------------------------------------------------------------------

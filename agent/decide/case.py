@@ -8,6 +8,7 @@ from enum import StrEnum
 
 from agent.decide.loss import Lost, NotProven, judge_loss, written_off
 from agent.model.cluster import Membership, MemberStatus
+from agent.model.expected import Expected, after_a_listing, after_reports, unlisted
 from agent.model.fleet import Fleet
 from agent.model.generation import Exclusion, FiledReport, GenerationRecord, Holding, Report, Sight, fresh_reports
 from agent.model.ids import InstanceId, PeerUrl
@@ -47,7 +48,16 @@ class Case:
 
     @property
     def verdict(self) -> Lost | NotProven:
-        return judge_loss(self.o, self.memory, self.policy)
+        return judge_loss(self.o, replace(self.memory, expected=self._expected), self.policy)
+
+    @property
+    def unlisted(self) -> list[InstanceId]:
+        """The instances that a group or a report tells of, and EC2 does not."""
+        return unlisted(self._expected, self.fleet)
+
+    @property
+    def _expected(self) -> Expected:
+        return after_a_listing(after_reports({}, self.filed, self.o.now), self.fleet, self.o.now)
 
     def writing_off(self, more: tuple[Exclusion, ...]) -> Case:
         """The same, once these are in the bucket."""
@@ -88,7 +98,7 @@ def life_of(case: Case) -> tuple[Life, str]:
     quiet = silent(case) - case.written_off
     if quiet:
         names = ", ".join(sorted(quiet))
-        return Life.UNTOLD, f"not heard, though EC2 calls them up: {names}; they may serve where nobody here can see it"
+        return Life.UNTOLD, f"not heard, and possibly running: {names}; they may serve where nobody here can see it"
     return Life.LEADERLESS, "everybody who is up was heard, and nobody sees a leader"
 
 
@@ -104,12 +114,12 @@ def _without_a_record(case: Case) -> tuple[Life, str]:
 
 
 def silent(case: Case) -> set[InstanceId]:
-    """Who is up, and neither reported lately that it sees no leader nor has an etcd that says so."""
+    """The instances that may be up, and neither reported lately that it sees no leader nor has an etcd that says so."""
     told = {each.instance for each in case.fresh if each.sight in (Sight.LEADERLESS, Sight.LONG_LEADERLESS)}
-    return {each.id for each in case.fleet.up} - told - set(case.answers)
+    return {*(each.id for each in case.fleet.up), *case.unlisted} - told - set(case.answers)
 
 
 def unheard(case: Case) -> tuple[InstanceId, ...]:
     """Every instance that can come back and has not reported lately."""
     told = {each.instance for each in case.fresh}
-    return tuple(each.id for each in case.fleet.live if each.id not in told)
+    return tuple(sorted({*(each.id for each in case.fleet.live), *case.unlisted} - told))

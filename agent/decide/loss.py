@@ -40,9 +40,9 @@ may have been a member.
 
 It is as good as what can be heard, and two things cannot. An instance that ended is taken for the end of its data: a
 volume that outlived it may be attached to another one after the proof, where it is fenced by the next generation's
-record, and counts for nothing any more. Data on an instance that no running agent has seen in a listing, by tag or
-by group, and that no member list names: it may vote, and lead. (That takes member lists that are out of date or lost:
-every instance that they name is asked for.)
+record, and counts for nothing any more. Data on an instance that no listing has shown, by tag or by group, and
+that no member list names: it may vote, and lead. (That takes member lists that are out of date or lost: every instance
+that they name is asked for.)
 
 The rule errs on the side of waiting: a list that is long out of date may ask for a quorum that really needs fewer.
 Then the blockers say which instance it is, and `recover --exclude` is the operator's way out.
@@ -60,6 +60,7 @@ from typing import Any
 
 from agent.model import rollback
 from agent.model.cluster import quorum_of
+from agent.model.expected import missing, unlisted
 from agent.model.fleet import OLD_ENOUGH, UNKNOWN_FOR, Fleet, Instance, InstanceState
 from agent.model.founders import instance_of
 from agent.model.generation import (
@@ -186,8 +187,8 @@ class _Facts:
         return sign_of_life(self.o, self.fleet, self.record.generation)
 
     def _known_for_long(self, name: InstanceId) -> bool:
-        known = (self.memory.named_since, self.memory.expected_since)
-        if any(self.o.now - since.get(name, self.o.now) >= OLD_ENOUGH for since in known):
+        since = self.memory.named_since.get(name)
+        if since is not None and self.o.now - since >= OLD_ENOUGH:
             return True
         age = min(self.o.now, self.o.wall) - self.record.created_at  # a step of the clock makes nothing older
         return name in self.record.founders and age >= OLD_ENOUGH_BY_OTHER_CLOCKS
@@ -287,20 +288,13 @@ def _attendance(facts: _Facts) -> Iterator[Blocked]:
         if filed.report.instance not in listed and _could_come_back(facts, filed.report):
             said = f"has data, is not among the live, and last reported {filed.age_seconds:.0f} s ago"
             yield Blocked(filed.report.instance, said)
-    yield from _missing_from_the_listing(facts)
+    for name in missing(facts.memory.expected, facts.fleet, facts.memory.ended_since, facts.o.now):
+        if name not in facts.fresh and name not in facts.written_off and facts.end_of(name) is None:
+            yield Blocked(name, "belonged to the fleet, has not reported, and EC2 does not say what became of it")
     for name, report in facts.fresh.items():
         if report.sight in SEEN:
             yield Blocked(name, SEEN[report.sight])
     yield from _overtaken(facts)
-
-
-def _missing_from_the_listing(facts: _Facts) -> Iterator[Blocked]:
-    """Instances that may hold data even if no member list names them."""
-    reported = (name for each in facts.fresh.values() for name in each.unknown_to_ec2)
-    names = {*facts.memory.expected_since, *reported, *facts.fleet.undescribed_with_data}
-    for name in sorted(names - set(facts.fresh) - facts.written_off - {each.id for each in facts.fleet.instances}):
-        if facts.end_of(name) is None:
-            yield Blocked(name, "belonged to the fleet, has not reported, and EC2 does not say what became of it")
 
 
 def _overtaken(facts: _Facts) -> Iterator[Blocked]:
@@ -453,6 +447,7 @@ def _evidence(facts: _Facts) -> dict[str, Any]:
         "reports": {name: _said(report) for name, report in sorted(facts.fresh.items())},
         "members": [each.to_document() for each in members],
         "ended": {name: why for name, why in ended.items() if why is not None},
+        "unlisted": unlisted(facts.memory.expected, facts.fleet),
         "excluded": sorted(facts.written_off),
     }
 

@@ -5,9 +5,11 @@ Like `objections`, of which it is a part: written from the promises, and sharing
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from datetime import timedelta
 
 from agent.model.disk import Data, Disk
+from agent.model.expected import Standing
 from agent.model.fleet import Fleet, InstanceState
 from agent.model.generation import Exclusion, FiledReport, GenerationRecord, Holding, Report, Seat, Sight
 from agent.model.ids import InstanceId
@@ -29,10 +31,22 @@ def failing(**demands: bool) -> tuple[str, ...]:
 
 def long_unknown(o: Observation, memory: Memory) -> set[InstanceId]:
     """The instances that EC2 has not known for five minutes, with an answer in each of these minutes."""
+    return _for_five_minutes(o.fleet.unheard_of, o, memory) if isinstance(o.fleet, Fleet) else set()
+
+
+def _for_five_minutes(names: Iterable[InstanceId], o: Observation, memory: Memory) -> set[InstanceId]:
     ages = [(o.now - at) / timedelta(minutes=1) for at in memory.listed_at]
     answered = all(any(minute <= age <= minute + 1 for age in ages) for minute in range(5))
-    unknown = o.fleet.unheard_of if isinstance(o.fleet, Fleet) and answered else frozenset()
+    unknown = names if answered else ()
     return {name for name in unknown if o.now - memory.ended_since.get(name, o.now) >= timedelta(minutes=5)}
+
+
+def _dropped_out(fleet: Fleet, o: Observation, memory: Memory) -> set[InstanceId]:
+    """The known instances that the listing lacks, until EC2 has denied them for five minutes."""
+    earlier = {name for name, each in memory.expected.items() if each.standing is not Standing.RULED_OUT}
+    grouped = {name for name, state in fleet.undescribed if not state.startswith("Warmed:")}
+    lacking = (earlier | grouped) - {each.id for each in fleet.instances}
+    return lacking - _for_five_minutes(lacking, o, memory)
 
 
 def to_creating(record: GenerationRecord, o: Observation, memory: Memory) -> tuple[str, ...]:
@@ -55,6 +69,7 @@ def _to_beginning(record: GenerationRecord, o: Observation, memory: Memory) -> t
         there_are_no_snapshots=o.snapshots == (),
         the_number_of_instances_wanted_is_known=fleet is None or not any(each.uncounted for each in fleet.own_groups),
         ec2_lists_the_whole_fleet=not isinstance(o.fleet, Unlisted) and memory.described is None,
+        the_listing_is_complete=fleet is None or not _dropped_out(fleet, o, memory),
         no_report_tells_of_data=not any(_holds_data(each, fleet) for each in o.reports),
         no_etcd_runs_in_the_fleet=o.listening == frozenset(),
         this_disk_has_no_data=isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT,
@@ -163,9 +178,6 @@ def _to_calling_it_lost(o: Observation, memory: Memory) -> tuple[str, ...]:
     lists = [members for each in _speaking_holders(o) for members in (each.members, each.restart_members)]
     voters = [[each.id for each in members if not each.is_learner] for members in lists if members]
     named = {each.name for members in lists for each in members if each.id not in held and each.name}
-    earlier = {*memory.expected_since, *(name for each in speaking.values() for name in each.unknown_to_ec2)}
-    earlier |= {name for name, state in o.fleet.undescribed if pools or not state.startswith("Warmed:")}
-    unlisted = earlier - {each.id for each in o.fleet.instances}
     open_seats = [each.instance for each in speaking.values() if each.seat is Seat.OPEN]
     return failing(
         the_cluster_is_of_this_location=isinstance(o.location, Unknown)
@@ -173,7 +185,7 @@ def _to_calling_it_lost(o: Observation, memory: Memory) -> tuple[str, ...]:
         everybody_alive_was_heard=all(each in speaking or each in off for each in alive),
         nobody_sees_a_leader=all(each.sight is Sight.LONG_LEADERLESS for each in speaking.values()),
         every_member_is_accounted_for=all(name in gone or name in speaking for name in named),
-        no_instance_is_missing_from_the_listing=unlisted <= gone | set(speaking),
+        the_listing_is_complete=_dropped_out(o.fleet, o, memory) <= gone | set(speaking),
         no_founder_may_still_start=not open_seats,
         no_list_finds_a_majority=all(2 * len(held.intersection(each)) <= len(each) for each in voters),
     )
@@ -186,5 +198,5 @@ def _holds_data(filed: FiledReport, fleet: Fleet | None) -> bool:
     states = {each.id: each.state for each in fleet.instances} if fleet is not None else {}
     state = states.get(filed.report.instance)
     if state is None:
-        return fleet is None or filed.age_seconds < 60
+        return fleet is None or filed.age_seconds < 60 or filed.report.instance in dict(fleet.undescribed)
     return state not in (InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED)

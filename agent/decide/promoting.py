@@ -11,7 +11,7 @@ from agent.decide.standing_in import may_stand_in
 from agent.model.actions import Blocker, Decision, PromoteMember, Rest
 from agent.model.cluster import Member, Membership, voter_target
 from agent.model.disk import Stage
-from agent.model.fleet import Described
+from agent.model.fleet import Described, Fleet
 from agent.model.known import Unknown
 from agent.model.lifecycle import ON_THE_WAY_OUT, course_of
 from agent.model.unlisted import described
@@ -36,7 +36,8 @@ def voters_wanted(membership: Membership, fleet: Described) -> int:
         return voter_target(fleet.desired_capacity)
     voters = len(membership.voters)
     at_least = 3 if voters == 2 else voters - 1 + voters % 2  # of two one may be on its way out, and a third one gone
-    in_service = [*(each.lifecycle for each in fleet.own_up), *dict(fleet.undescribed).values()].count("InService")
+    impaired = () if isinstance(fleet, Fleet) else dict(fleet.undescribed).values()
+    in_service = [*(each.lifecycle for each in fleet.own_up), *impaired].count("InService")
     return max(at_least, len(staying(membership, fleet)) | 1, voter_target(in_service))
 
 

@@ -14,9 +14,19 @@ from agent.decide.situation import Situation, do
 from agent.model.actions import Decision, FileReport
 from agent.model.cluster import MemberStatus
 from agent.model.disk import Data, Obstacle, ObstacleKind, Stage
-from agent.model.expected import unknown_to_ec2
-from agent.model.generation import FIRST, Claim, FiledReport, GenerationRecord, Holding, Report, Seat, Sight
-from agent.model.ids import GenerationNumber, MemberId
+from agent.model.expected import awaited
+from agent.model.generation import (
+    FIRST,
+    Claim,
+    FiledReport,
+    GenerationRecord,
+    Holding,
+    Report,
+    Seat,
+    Sight,
+    fresh_reports,
+)
+from agent.model.ids import GenerationNumber, InstanceId, MemberId
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.members import Damaged, LogPosition, MemberEntry, Survey
 from agent.model.shared_settings import SharedSettings
@@ -72,10 +82,9 @@ def _says_as_much(earlier: Report, report: Report) -> bool:
     """But for how far the log is: an etcd that serves everybody but its agent writes on all the time.
 
     For a while that is soon enough. Where a generation is lost nothing is written any more, for `leaderless_grace`
-    before that is proven. Which instances EC2 does not know may change with each of its answers, and waits as well.
+    before that is proven. The awaited instances may change with every answer of EC2, and are left out as well.
     """
-    later = replace(earlier, position=report.position, revision=report.revision, unknown_to_ec2=report.unknown_to_ec2)
-    return later == report
+    return replace(earlier, position=report.position, revision=report.revision, awaited=report.awaited) == report
 
 
 def _before_the_first(s: Situation) -> Report:
@@ -104,6 +113,13 @@ def _cannot_start(s: Situation) -> str:
     return CANNOT_START[s.o.obstacle.kind] if isinstance(s.o.obstacle, Obstacle) else ""
 
 
+def _awaited(s: Situation) -> tuple[InstanceId, ...]:
+    """Without the others' reports, the same as last time: in a large fleet it would be every instance."""
+    if isinstance(s.o.reports, Unknown):
+        return () if s.memory.reported is None else s.memory.reported.awaited
+    return awaited(s.memory.expected, (each.instance for each in fresh_reports(s.o.reports, s.policy.report_max_age)))
+
+
 def _about(s: Situation, record: GenerationRecord) -> Report:
     identity, local, survey = s.identity, s.o.local, s.o.survey
     data = _holding(s, record)
@@ -114,7 +130,7 @@ def _about(s: Situation, record: GenerationRecord) -> Report:
         sight=_sight(s),
         leaderless_since=s.o.dated(s.memory.leaderless_since),
         etcd_version=s.memory.etcd_version if isinstance(s.o.etcd_version, Unknown) else s.o.etcd_version,
-        unknown_to_ec2=unknown_to_ec2(s.memory.expected_since, s.memory.fleet),
+        awaited=_awaited(s),
     )
     if data is Holding.NONE or identity is None:
         return nothing

@@ -180,7 +180,7 @@ class Fleet(Described):
 
     @property
     def undescribed_with_data(self) -> tuple[InstanceId, ...]:
-        """The same for the instances that only Auto Scaling lists."""
+        """The instances that only Auto Scaling lists, and that may have been members."""
         returned = any(each.takes_back for each in self.groups)
         return tuple(name for name, state in self.undescribed if returned or course_of(state) not in IN_THE_POOL)
 

@@ -220,7 +220,7 @@ class Report:
     tls_mode: str = ""  # released agents report neither this nor the following fields
     client_port: int | None = None
     cannot_start: str = ""  # why no etcd can start on this instance
-    unknown_to_ec2: tuple[InstanceId, ...] = ()  # listed earlier, and not known to have ended: `agent.model.expected`
+    awaited: tuple[InstanceId, ...] = ()  # instances that may hold data, and have not reported: `agent.model.expected`
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "trouble", clipped(self.trouble))  # here, so that it equals what is read back
@@ -249,7 +249,7 @@ class Report:
             tls_mode=self.tls_mode,
             client_port=self.client_port,
             cannot_start=self.cannot_start,
-            unknown_to_ec2=list(self.unknown_to_ec2),
+            awaited=list(self.awaited),
         )
 
     @classmethod
@@ -277,7 +277,7 @@ class Report:
             tls_mode=doc.text("tls_mode") if doc.has("tls_mode") else "",
             client_port=None if doc.lacks("client_port") else doc.integer("client_port"),
             cannot_start=doc.text("cannot_start") if doc.has("cannot_start") else "",
-            unknown_to_ec2=_instances(doc, "unknown_to_ec2") if doc.has("unknown_to_ec2") else (),
+            awaited=_instances(doc, "awaited") if doc.has("awaited") else (),
         )
 
 

@@ -1,7 +1,8 @@
 """What an agent remembers from round to round: how long something has been so, and what was last seen.
 
 Memory is a value: `remember(memory, observation, policy)` gives the next one. It is lost when the agent
-restarts, and nothing but time is lost with it: everything that decides is on disk, in etcd or in the bucket.
+restarts, and nothing but time is lost with it: everything that decides is on disk, in etcd or in the bucket (the
+expected instances are in the reports).
 """
 
 from __future__ import annotations
@@ -11,7 +12,6 @@ from dataclasses import dataclass, field, fields
 from datetime import datetime, timedelta
 from typing import assert_never
 
-from agent.model import expected
 from agent.model.actions import (
     Action,
     AskToBeReplaced,
@@ -47,8 +47,9 @@ from agent.model.cluster import Answers, Membership, MemberStatus
 from agent.model.copying import replace
 from agent.model.disk import EtcdRunning, EtcdStopped, Obstacle, Stage
 from agent.model.dns import RecordSet
+from agent.model.expected import Expected, after_a_listing, after_reports
 from agent.model.fleet import OLD_ENOUGH, UNKNOWN_FOR, Described, Fleet, InstanceState, Transition
-from agent.model.generation import FiledReport, Formed, GenerationRecord, Report, fresh_reports
+from agent.model.generation import FiledReport, Formed, GenerationRecord, Report
 from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
 from agent.model.known import NOT_ASKED, Unknown
@@ -124,8 +125,8 @@ class Memory:
     """Since when nobody here has seen a leader; kept while it cannot be told."""
     named_since: Mapping[InstanceId, datetime] = field(default_factory=dict)
     """Whom the head's documents and reports name as members, since when we know: EC2 is asked what became of them."""
-    expected_since: expected.ExpectedSince = field(default_factory=dict)
-    """While no quorum answers: the instances that may hold data by earlier listings. EC2 is asked for them, too."""
+    expected: Expected = field(default_factory=dict)
+    """While no quorum answers: the instances that listings and reports have told of."""
     proven_lost: GenerationNumber | None = None
     """The generation that was last found to be lost for good: such a finding stays true."""
     proven_lost_at: datetime | None = None
@@ -263,7 +264,7 @@ def remember(memory: Memory, o: Observation, policy: Policy) -> Memory:
     memory = _remember_fleet(memory, o, policy)
     memory = _remember_cluster(memory, o)
     memory = _remember_unexplained(_remember_process(memory, o), o, before=memory)
-    memory = _remember_expected(_remember_loss(memory, o), o, before, policy)
+    memory = _remember_expected(_remember_loss(memory, o), o, before)
     memory = _remember_snapshots(memory, o)
     memory = _remember_spot(memory, o)
     memory = _remember_trust(memory, o)
@@ -348,7 +349,7 @@ def _remember_trust(memory: Memory, o: Observation) -> Memory:
 def _begin_anew(memory: Memory) -> Memory:
     """With a generation its clocks begin: that the one before was without a leader, or lost, says nothing of it."""
     memory = replace(memory, no_quorum_since=None, leaderless_since=None)
-    return replace(memory, rescue_trouble="", removed=frozenset(), expected_since={})
+    return replace(memory, rescue_trouble="", removed=frozenset(), expected={})
 
 
 def forget_asking(memory: Memory) -> Memory:
@@ -521,8 +522,9 @@ def _remember_fleet(memory: Memory, o: Observation, policy: Policy) -> Memory:
         before = {name: since for name, since in memory.ended_since.items() if name not in there}
         ended_since = {**dict.fromkeys(sorted(terminated), o.now), **before}
         return replace(memory, fleet=known, described=told, described_at=o.now, ended_since=ended_since)
-    ended = sorted(terminated | told.ended_by_group | told.unheard_of)
-    missing = told.unheard_of - told.ended_by_group
+    unknown = told.unheard_of.union(told.undescribed_with_data if isinstance(o.membership, Unknown) else ())
+    ended = sorted(terminated | told.ended_by_group | unknown)
+    missing = unknown - told.ended_by_group
     unbroken = memory.fleet_read_at is not None and o.now - memory.fleet_read_at <= LONGEST_GAP
     counted = {name: since for name, since in memory.ended_since.items() if unbroken or name not in missing}
     return replace(
@@ -594,18 +596,18 @@ def _remember_loss(memory: Memory, o: Observation) -> Memory:
     return replace(memory, leaderless_since=since, named_since=named)
 
 
-def _remember_expected(memory: Memory, o: Observation, before: Memory, policy: Policy) -> Memory:
+def _remember_expected(memory: Memory, o: Observation, before: Memory) -> Memory:
     """The last listing before the loss counts only if EC2 would still show what has been terminated since."""
-    if memory.head is None or not isinstance(o.membership, Unknown):
-        return replace(memory, expected_since={}) if memory.expected_since else memory
-    found, read_at = memory.expected_since, before.fleet_read_at
-    if before.fleet is not None and read_at is not None and o.now - read_at < OLD_ENOUGH:
-        found = expected.after_a_listing(found, before.fleet, read_at)
+    if not isinstance(o.membership, Unknown):
+        return replace(memory, expected={}) if memory.expected else memory
+    found, read_at = memory.expected, before.fleet_read_at
+    if not found and before.fleet is not None and read_at is not None and o.now - read_at < OLD_ENOUGH:
+        found = after_a_listing(found, before.fleet, read_at)
     if not isinstance(o.reports, Unknown):
-        found = expected.after_reports(found, fresh_reports(o.reports, policy.report_max_age), o.now)
-    if isinstance(o.fleet, Fleet):
-        found = expected.after_a_listing(found, o.fleet, o.now)
-    return replace(memory, expected_since=found)
+        found = after_reports(found, o.reports, o.now)
+    if described(o.fleet) is not None and memory.fleet is not None:
+        found = after_a_listing(found, memory.fleet, o.now)
+    return replace(memory, expected=found)
 
 
 def _named(memory: Memory, o: Observation) -> set[InstanceId]:

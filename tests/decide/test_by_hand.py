@@ -116,10 +116,12 @@ def test_without_a_generation_nobody_is_written_off() -> None:
 
 
 def test_an_instance_that_the_listing_lacks_can_be_written_off() -> None:
-    reported = seeing(holding(A, B, C, unknown_to_ec2=(E,)), within=fleet(instance(A)))
+    reported = seeing(holding(A, B, C, awaited=(E,)), within=fleet(instance(A)))
     grouped = seeing(holding(A, B, C), within=fleet(instance(A), undescribed=((E, "InService"),)))
     for case in (reported, grouped):
-        assert drafted(case, FromSurvivor(), E).exclusions == (excluded(E),)
+        found = drafted(case, FromSurvivor(), E)
+        assert found.exclusions == (excluded(E),)
+        assert f"possibly running: {E}" in found.grave
 
 
 def test_a_stranger_is_a_typing_error() -> None:
@@ -143,7 +145,7 @@ def test_writing_off_who_is_up_and_unheard_is_grave() -> None:
     found = drafted(two_of_three_unknown(), FromSurvivor(), B)
     assert [each.instance for each in found.exclusions] == [B]
     assert found.generation == 1
-    assert f"not heard, though EC2 calls them up: {B}" in found.grave
+    assert f"not heard, and possibly running: {B}" in found.grave
     assert "still wait for" in said(found)
     assert C in said(found)
 
@@ -202,8 +204,8 @@ def test_a_survivor_that_is_passed_over_is_named() -> None:
 def test_a_living_cluster_is_grave_and_so_is_one_nobody_can_see() -> None:
     alive = a_lost_three(A).seeing(membership=membership(voter(A), voter(B), voter(C)))
     assert "a quorum answers" in drafted(case_of(alive)).grave
-    assert f"though EC2 calls them up: {B}" in drafted(two_of_three_unknown()).grave
-    assert f"though EC2 calls them up: {B}" in drafted(two_of_three_unknown(), LATEST, B).grave, "it may serve on"
+    assert f"and possibly running: {B}" in drafted(two_of_three_unknown()).grave
+    assert f"and possibly running: {B}" in drafted(two_of_three_unknown(), LATEST, B).grave, "it may serve on"
     assert drafted(two_of_three_unknown().writing_off((excluded(B),))).grave == "", "that was agreed to by name"
 
 

@@ -8,14 +8,15 @@ from typing import Any
 
 import pytest
 
-from agent.decide.loss import NotProven, judge_loss
-from agent.model.actions import FileReport, StopEtcd
+from agent.decide.loss import Lost, NotProven, judge_loss
+from agent.model.actions import Blocker, CreateGeneration, FileReport, StopEtcd, Wait
+from agent.model.expected import Sighting, Standing
 from agent.model.fleet import Fleet, Group, Instance, InstanceState
 from agent.model.generation import Exclusion, Report
 from agent.model.members import LogEnd
 from agent.model.memory import remember
 from tests.decide.examples import (
-    A_MINUTE_AGO,
+    EVERY_MINUTE,
     NOW,
     THROTTLED,
     A,
@@ -26,6 +27,7 @@ from tests.decide.examples import (
     Example,
     a_healthy_three,
     a_lost_three,
+    before_the_first_generation,
     fleet,
     fresh,
     holding,
@@ -36,7 +38,8 @@ from tests.decide.examples import (
 
 ENDED = InstanceState.TERMINATED
 REPORTS = (holding(A, B, C), nothing(D))
-UNKNOWN = frozenset({E})
+ONLY_E = frozenset({E})
+INCOMPLETE = ("the listing is complete is not so",)
 
 
 def listing(*more: Instance, **facts: Any) -> Fleet:
@@ -44,39 +47,34 @@ def listing(*more: Instance, **facts: Any) -> Fleet:
 
 
 WITHOUT_E = a_lost_three().seeing(fleet=listing(), reports=fresh(*REPORTS)).remembering(fleet=listing())
-LISTED_EARLIER = WITHOUT_E.remembering(expected_since={E: A_MINUTE_AGO})
-BY_A_REPORT = WITHOUT_E.seeing(reports=fresh(holding(A, B, C), nothing(D, unknown_to_ec2=(E,))))
-BY_ITS_GROUP = WITHOUT_E.seeing(fleet=listing(undescribed=((E, "InService"),)))
+IN_SERVICE = listing(undescribed=((E, "InService"),))
 IN_THE_POOL = listing(undescribed=((E, "Warmed:Stopped"),))
 
 
-def unknown_for(example: Example, time: timedelta) -> Example:
-    example = example.seeing(fleet=listing(unheard_of=UNKNOWN))
-    return example.remembering(ended_since={**example.memory.ended_since, E: NOW - time})
+def expecting(standing: Standing, minutes: int = 1, unknown_minutes: int = 0, example: Example = WITHOUT_E) -> Example:
+    """E has had this standing for so long, and EC2 has not known it for so long."""
+    ended = {**example.memory.ended_since, **({E: NOW - timedelta(minutes=unknown_minutes)} if unknown_minutes else {})}
+    expected = {E: Sighting(standing, NOW - timedelta(minutes=minutes))}
+    return example.remembering(expected=expected, ended_since=ended, listed_at=EVERY_MINUTE)
 
+
+LISTED_EARLIER = expecting(Standing.DESCRIBED)
 
 AWAITED = {
     "listed earlier": LISTED_EARLIER,
-    "named by a report": BY_A_REPORT,
-    "listed by its group": BY_ITS_GROUP,
-    "in a pool that takes members back": WITHOUT_E.seeing(
-        fleet=replace(IN_THE_POOL, groups=(Group("group", 3, takes_back=True),))
-    ),
-    "unknown to EC2 for a minute": unknown_for(
-        WITHOUT_E.remembering(expected_since={E: NOW - timedelta(hours=1)}), timedelta(minutes=1)
-    ),
+    "old, and unknown for four minutes": expecting(Standing.DESCRIBED, 60, 4),
+    "only in its group, and unknown for four minutes": expecting(Standing.IN_A_GROUP, 4, 4),
 }
 
 NOT_AWAITED = {
     "never listed": WITHOUT_E,
+    "ruled out": expecting(Standing.RULED_OUT),
     "it reports": LISTED_EARLIER.seeing(reports=fresh(*REPORTS, nothing(E))),
     "terminated": LISTED_EARLIER.seeing(fleet=listing(instance(E, ENDED))),
-    "terminated by its group": BY_A_REPORT.seeing(fleet=listing(unheard_of=UNKNOWN, ended_by_group=UNKNOWN)),
+    "terminated by its group": LISTED_EARLIER.seeing(fleet=listing(unheard_of=ONLY_E, ended_by_group=ONLY_E)),
     "excluded": LISTED_EARLIER.seeing(exclusions=(Exclusion(E, "gone", "ops", NOW, LogEnd(99, 0)),)),
-    "waits in a pool for its first time": WITHOUT_E.seeing(fleet=IN_THE_POOL),
-    "forgotten by EC2": unknown_for(
-        WITHOUT_E.remembering(expected_since={E: NOW - timedelta(hours=1)}), timedelta(minutes=5)
-    ),
+    "old, and unknown for five minutes": expecting(Standing.DESCRIBED, 60, 5),
+    "only in its group, and unknown for five minutes": expecting(Standing.IN_A_GROUP, 5, 5).seeing(fleet=IN_SERVICE),
 }
 
 
@@ -91,8 +89,7 @@ def rejections(example: Example) -> tuple[str, ...]:
 
 @pytest.mark.parametrize("case", AWAITED)
 def test_rule_and_safety_check_wait(case: str) -> None:
-    assert blockers(AWAITED[case]) == [E]
-    assert rejections(AWAITED[case]) == ("no instance is missing from the listing is not so",)
+    assert (blockers(AWAITED[case]), rejections(AWAITED[case])) == ([E], INCOMPLETE)
 
 
 @pytest.mark.parametrize("case", NOT_AWAITED)
@@ -100,68 +97,133 @@ def test_neither_waits(case: str) -> None:
     assert (blockers(NOT_AWAITED[case]), rejections(NOT_AWAITED[case])) == ([], ())
 
 
-def test_ec2_does_not_forget_an_instance_within_an_hour() -> None:
-    assert blockers(unknown_for(LISTED_EARLIER, timedelta(minutes=10))) == [E]
+def test_a_described_instance_must_be_an_hour_old() -> None:
+    assert blockers(expecting(Standing.DESCRIBED, 59, 10)) == [E]
+
+
+def test_the_safety_check_reads_the_group_itself() -> None:
+    assert rejections(WITHOUT_E.seeing(fleet=IN_SERVICE)) == INCOMPLETE
+    assert rejections(WITHOUT_E.seeing(fleet=IN_THE_POOL)) == ()
+
+
+def test_the_record_names_the_instance_that_was_given_up() -> None:
+    verdict = judge_loss(*expecting(Standing.DESCRIBED, 60, 5).values)
+    assert isinstance(verdict, Lost)
+    assert verdict.evidence["unlisted"] == [E]
+
+
+# ---- the first generation
+
+
+def test_no_first_cluster_forms_while_the_listing_lacks_an_instance() -> None:
+    """It may serve a cluster with other settings, and without an address its port cannot be tried."""
+    complete = before_the_first_generation()
+    assert isinstance(complete.action, CreateGeneration)
+    lacking = expecting(Standing.IN_A_GROUP, example=complete)
+    assert lacking.decided.action == Wait(Blocker.IGNORANCE)
+    assert lacking.decided.because.endswith(f"lacks {E}")
+    assert lacking.objections_to(complete.action) == INCOMPLETE
+    assert isinstance(expecting(Standing.IN_A_GROUP, 5, 5, complete).action, CreateGeneration)
+
+
+def test_an_old_report_of_data_counts_while_the_group_lists_its_instance() -> None:
+    complete = before_the_first_generation()
+    assert isinstance(complete.o.fleet, Fleet)
+    assert isinstance(complete.o.reports, tuple)
+    example = expecting(Standing.IN_A_GROUP, 5, 5, complete).seeing(
+        fleet=replace(complete.o.fleet, undescribed=((E, "InService"),)),
+        reports=complete.o.reports + fresh(holding(E), age_seconds=900),
+    )
+    assert example.decided.because.endswith(f"{E} holds data")
+    assert example.objections_to(complete.action) == ("no report tells of data is not so",)
 
 
 # ---- what is remembered
 
 
-def expected(example: Example) -> set[str]:
-    return set(remember(example.memory, example.o, example.policy).expected_since)
+def standing_after(example: Example) -> Standing | None:
+    found = remember(example.memory, example.o, example.policy).expected.get(E)
+    return None if found is None else found.standing
 
 
 @pytest.mark.parametrize(
-    ("answer", "stays"),
+    ("answer", "standing"),
     [
-        (listing(), True),
-        (THROTTLED, True),
-        (listing(unheard_of=UNKNOWN), True),
-        (listing(instance(E, InstanceState.SHUTTING_DOWN)), True),
-        (listing(instance(E, ENDED)), False),
-        (listing(unheard_of=UNKNOWN, ended_by_group=UNKNOWN), False),
-        (listing(replace(instance(E), outsider=True)), False),
-        (listing(instance(E, lifecycle="Warmed:Running")), False),
+        (listing(), Standing.DESCRIBED),
+        (THROTTLED, Standing.DESCRIBED),
+        (IN_SERVICE, Standing.DESCRIBED),
+        (listing(unheard_of=ONLY_E), Standing.DESCRIBED),
+        (listing(instance(E, InstanceState.SHUTTING_DOWN)), Standing.DESCRIBED),
+        (listing(instance(E, ENDED)), Standing.RULED_OUT),
+        (listing(unheard_of=ONLY_E, ended_by_group=ONLY_E), Standing.RULED_OUT),
+        (listing(replace(instance(E), outsider=True)), Standing.RULED_OUT),
+        (listing(instance(E, lifecycle="Warmed:Running")), Standing.RULED_OUT),
     ],
 )
-def test_only_a_description_ends_the_wait(answer: Any, stays: bool) -> None:
-    assert (E in expected(LISTED_EARLIER.seeing(fleet=answer))) is stays
+def test_only_a_description_rules_an_instance_out(answer: Any, standing: Standing) -> None:
+    assert standing_after(LISTED_EARLIER.seeing(fleet=answer)) is standing
 
 
-@pytest.mark.parametrize(("minutes", "counts"), [(59, True), (60, False)])
-def test_the_last_listing_before_the_loss_counts_for_an_hour(minutes: int, counts: bool) -> None:
+@pytest.mark.parametrize(
+    ("answer", "standing"),
+    [
+        (IN_SERVICE, Standing.IN_A_GROUP),
+        (IN_THE_POOL, None),
+        (replace(IN_THE_POOL, groups=(Group("group", 3, takes_back=True),)), Standing.IN_A_GROUP),
+    ],
+)
+def test_an_instance_that_only_its_group_lists_is_expected(answer: Fleet, standing: Standing | None) -> None:
+    assert standing_after(WITHOUT_E.seeing(fleet=answer)) is standing
+
+
+def test_further_listings_do_not_make_it_younger() -> None:
+    example = LISTED_EARLIER.seeing(fleet=listing(instance(E)))
+    assert remember(example.memory, example.o, example.policy).expected[E] == example.memory.expected[E]
+
+
+@pytest.mark.parametrize(("minutes", "standing"), [(59, Standing.DESCRIBED), (60, None)])
+def test_the_last_listing_before_the_loss_counts_for_an_hour(minutes: int, standing: Standing | None) -> None:
     example = WITHOUT_E.remembering(fleet=listing(instance(E)), fleet_read_at=NOW - timedelta(minutes=minutes))
-    assert (E in expected(example)) is counts
+    assert standing_after(example) is standing
 
 
-@pytest.mark.parametrize(("age_seconds", "counts"), [(1, True), (300, False)])
-def test_a_fresh_report_passes_the_wait_on(age_seconds: int, counts: bool) -> None:
-    example = WITHOUT_E.seeing(reports=fresh(nothing(D, unknown_to_ec2=(E,)), age_seconds=age_seconds))
-    assert (E in expected(example)) is counts
+@pytest.mark.parametrize(("minutes", "standing"), [(59, Standing.DESCRIBED), (60, None)])
+def test_a_report_counts_for_an_hour(minutes: int, standing: Standing | None) -> None:
+    example = WITHOUT_E.seeing(reports=fresh(nothing(D, awaited=(E,)), age_seconds=60 * minutes))
+    assert standing_after(example) is standing
+
+
+def test_a_report_does_not_bring_back_what_was_ruled_out() -> None:
+    """Or agents would pass a web server that lost the tag back and forth for ever."""
+    example = expecting(Standing.RULED_OUT).seeing(reports=fresh(nothing(D, awaited=(E,))))
+    assert standing_after(example) is Standing.RULED_OUT
 
 
 def test_a_quorum_or_the_next_generation_ends_the_wait() -> None:
-    assert expected(a_healthy_three().remembering(expected_since={E: A_MINUTE_AGO})) == set()
-    assert expected(LISTED_EARLIER.seeing(head=record(A, D, generation=2))) == {A, D}
+    assert standing_after(expecting(Standing.DESCRIBED, example=a_healthy_three())) is None
+    assert standing_after(LISTED_EARLIER.seeing(head=record(A, D, generation=2))) is None
 
 
 # ---- what is reported
 
 
-def report_of(example: Example) -> Report:
-    action = example.seeing(reports=()).remembering(reported=None).action
+def report_of(example: Example, reports: Any = ()) -> Report:
+    action = example.seeing(reports=reports).remembering(reported_at=None).action
     assert isinstance(action, FileReport)
-    return action.report
+    return Report.from_json(action.report.to_json())
 
 
-def test_a_report_names_the_expected_instances_that_ec2_does_not_know() -> None:
-    denied = listing(unheard_of=frozenset({E, B}))
-    report = report_of(LISTED_EARLIER.remembering(fleet=denied))
-    assert Report.from_json(report.to_json()).unknown_to_ec2 == (E,)
-    assert report_of(LISTED_EARLIER).unknown_to_ec2 == (), "EC2 has not been asked for its ID yet"
-    assert report_of(LISTED_EARLIER.remembering(fleet=None)).unknown_to_ec2 == ()
+def test_a_report_names_the_described_instances_that_are_silent() -> None:
+    assert report_of(LISTED_EARLIER, fresh(nothing(E), age_seconds=300)).awaited == (E,)
+    assert report_of(LISTED_EARLIER, fresh(nothing(E))).awaited == ()
+    assert report_of(expecting(Standing.IN_A_GROUP)).awaited == ()
+    assert report_of(expecting(Standing.RULED_OUT)).awaited == ()
+
+
+def test_without_the_other_reports_it_names_the_same_as_last_time() -> None:
+    assert report_of(LISTED_EARLIER.remembering(reported=None), THROTTLED).awaited == ()
+    assert report_of(LISTED_EARLIER.remembering(reported=nothing(A, awaited=(E,))), THROTTLED).awaited == (E,)
 
 
 def test_answers_that_keep_changing_do_not_fill_every_round_with_a_report() -> None:
-    filed = LISTED_EARLIER.seeing(reports=fresh(report_of(LISTED_EARLIER)))
-    assert not isinstance(filed.remembering(fleet=listing(unheard_of=UNKNOWN)).action, FileReport)
+    assert not isinstance(LISTED_EARLIER.seeing(reports=fresh(report_of(WITHOUT_E))).action, FileReport)

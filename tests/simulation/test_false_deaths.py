@@ -99,16 +99,35 @@ def test_a_recovery_waits_for_an_instance_that_drops_out_of_the_listing(begin: B
     assert source(sim) == f"survivor {survivor}"
 
 
-def test_agents_that_never_saw_that_instance_wait_too(begin: Begin) -> None:
+def test_an_agent_that_never_saw_that_instance_learns_of_it_from_reports(begin: Begin) -> None:
+    sim, survivor = with_an_unnamed_survivor(begin)
+    sim.agents[sim.launch()].cloud.denied.add(survivor)
+    sim.run(120)
+    assert list(sim.records) == [1]
+
+
+def test_so_do_the_successors_of_all_agents(begin: Begin) -> None:
     sim, survivor = with_an_unnamed_survivor(begin)
     sim.forgotten.add(survivor)
-    sim.run(15)
-    for name in list(sim.agents):
-        sim.kill_agent(name)
+    lose(sim, *sim.live())
+    sim.run(60)
+    replace_the_lost(sim, within=1)
     sim.run(120)
     assert list(sim.records) == [1]
     sim.exclude(survivor)
     sim.run_until(lambda: sim.formed(2), within=60)
+
+
+def test_an_instance_that_only_its_group_lists_delays_a_recovery_by_five_minutes(begin: Begin) -> None:
+    """Auto Scaling may list an instance that EC2 has terminated and forgotten."""
+    sim = backed_up(begin, 1)
+    lose(sim, *sim.live())
+    replace_the_lost(sim, within=1)
+    leftover = sim.launch()
+    sim.stop(leftover)
+    for agent in sim.agents.values():
+        agent.cloud.hidden.add(leftover)
+    assert sim.run_until(lambda: 2 in sim.records, within=360) > 300
 
 
 # ---- copied settings

@@ -12,7 +12,7 @@ FALSE_DEATHS = (
         story("false_deaths", "time_without_an_answer_from_ec2_does_not_count"),
         (
             Change("model/memory.py", "if unbroken or name not in missing", "if name"),
-            Change("decide/objections_to_succession.py", " and answered else", " else"),
+            Change("decide/objections_to_succession.py", "names if answered else ()", "names"),
         ),
     ),
     Mutant(
@@ -20,14 +20,17 @@ FALSE_DEATHS = (
         "a stopped member that one listing lacks loses its writes to an older snapshot (and its objection)",
         "still holds are not in",
         story("false_deaths", "a_recovery_waits_for_an_instance_that_drops_out_of_the_listing"),
-        (Change("model/expected.py", "if holds.get(name, True)}", "if holds.get(name, False)}"),),
+        (
+            Change("model/expected.py", "return set(expected) - _of(expected, Standing.RULED_OUT)", "return set()"),
+            Change("decide/objections_to_succession.py", "(earlier | grouped) -", "grouped -"),
+        ),
     ),
     Mutant(
         "a-missing-instance-is-not-passed-on",
-        "agents that start later restore an older snapshot (and its objection)",
+        "an agent that starts later restores an older snapshot",
         "still holds are not in",
-        story("false_deaths", "agents_that_never_saw_that_instance_wait_too"),
-        (Change("model/expected.py", "return () if fleet is None else", "return () if fleet or not fleet else"),),
+        story("false_deaths", "an_agent_that_never_saw_that_instance_learns_of_it_from_reports"),
+        (Change("decide/reporting.py", "awaited=_awaited(s),", "awaited=(),"),),
     ),
     Mutant(
         "durations-by-the-wall-clock",
