@@ -55,7 +55,7 @@ class Teller:
         self._outages = Outages()
         self._decisions = Decisions(self._outages)
         self._repeats = Repeats()
-        self._blockers_logged: list[frozenset[str]] = []
+        self._blockers_logged: set[str] | None = None
         self._ended: Ended | None = None
         self._advice: Advice | None = None  # on the installed etcd's version
         self._hold: Hold | Unknown | None = NOT_ASKED
@@ -174,7 +174,7 @@ class Teller:
         if answered or judged is not None or self._head != played.memory.head:
             self._judged, self._head = judged, played.memory.head
         if judged is not None:
-            self._log_recovery(judged, before, o.now)
+            self._log_recovery(judged, before, played)
         known = answered or self._judged is not None
         self._metrics.recovering(
             proven_lost=isinstance(self._judged, Lost) if known else None,
@@ -184,18 +184,20 @@ class Teller:
             else len(fresh_reports(o.reports, self._policy.report_max_age)),
         )
 
-    def _log_recovery(self, judged: Lost | NotProven, before: Lost | NotProven | None, now: datetime) -> None:
-        """Blockers come and go with the age of reports: log them only if no recent line has named these instances."""
-        generation = None if self._head is None else self._head.generation
+    def _log_recovery(self, judged: Lost | NotProven, before: Lost | NotProven | None, played: Round) -> None:
+        """Log the blockers once no quorum has answered for the grace, and again only if a further instance blocks."""
+        generation, now = None if self._head is None else self._head.generation, played.observation.now
         if isinstance(judged, Lost):
             if not isinstance(before, Lost) and self._repeats.is_news((Lost, generation), now, LONG_GAP, times=2):
                 log.warning("the generation is proven lost", extra=facts(blockers=[]))
             return
+        if now - (played.memory.no_quorum_since or now) < self._policy.leaderless_grace:
+            return
         if self._repeats.is_news((NotProven, generation), now, LONG_GAP):
-            self._blockers_logged = []
-        names = frozenset(each.who for each in judged.blockers if each.who.startswith("i-"))
-        if not any(names <= each for each in self._blockers_logged):
-            self._blockers_logged.append(names)
+            self._blockers_logged = None
+        names = {each.who for each in judged.blockers if each.who.startswith("i-")}
+        if self._blockers_logged is None or not names <= self._blockers_logged:
+            self._blockers_logged = names.union(self._blockers_logged or ())
             log.warning("recovery waits", extra=facts(blockers=list(map(str, judged.blockers))))
 
     # -- metrics

@@ -242,6 +242,20 @@ def test_what_recovery_waits_for_is_a_line_when_it_grows(metrics: Metrics, caplo
     assert said == ["recovery waits", "recovery waits", proven, proven]
 
 
+def test_recovery_waits_is_no_line_within_the_grace_or_for_the_same_instances(
+    metrics: Metrics, caplog: pytest.LogCaptureFixture
+) -> None:
+    teller = Teller(POLICY, metrics)
+    d, e = examples.nothing(examples.D), examples.nothing(examples.E)
+    a = examples.holding(examples.A, examples.B, examples.C)
+    early = replace(lost(a), memory=replace(lost(a).memory, no_quorum_since=lost(a).observation.now))
+    lines = []
+    for played in (early, lost(a, d), lost(a, e), lost(a)):
+        teller.tell(played)
+        lines.append(sum(each.message == "recovery waits" for each in caplog.records))
+    assert lines == [0, 1, 2, 2]
+
+
 def test_the_status_names_what_recovery_waits_for(metrics: Metrics) -> None:
     teller = Teller(POLICY, metrics)
     a = examples.holding(examples.A, examples.B, examples.C)
