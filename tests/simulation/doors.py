@@ -281,8 +281,9 @@ class SimCloud(Door):
         known = {name: each for name, each in sorted(self.sim.machines.items()) if name not in self.sim.forgotten}
         missing = {name for name in known if self._is_missed(name)}
         denied = self.denied | {name for name in missing if self.sim.now - known[name].launched_at < SETTLED}
-        found_by_id = (also & (missing | self.unlisted)) - denied - self.hidden
-        left_out = (self.hidden | self.unlisted | denied | missing) - found_by_id
+        unlisted = missing | self.unlisted | self.sim.untagged
+        found_by_id = (also & unlisted) - denied - self.hidden
+        left_out = (self.hidden | denied | unlisted) - found_by_id
         shown = [each for name, each in known.items() if name not in left_out]
         groups = () if self.groups_unseen else self.sim.groups()
         unheard_of = frozenset(filter(INSTANCE_ID.fullmatch, (also - set(known)) | (also & denied)))
@@ -317,6 +318,7 @@ class SimCloud(Door):
             group=None if self.groups_unseen else machine.group,
             lifecycle=None if self.groups_unseen else machine.lifecycle,
             protected=None if self.groups_unseen or machine.group is None else machine.protected,
+            outsider=machine.id in self.sim.untagged,
         )
 
 

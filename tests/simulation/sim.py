@@ -97,6 +97,7 @@ class Sim:
         self.born: set[MemberId] = set()
         self.machines: dict[InstanceId, Machine] = {}
         self.forgotten: set[InstanceId] = set()
+        self.untagged: set[InstanceId] = set()  # of no group of the fleet either: EC2 describes them only by ID
         self.ended_by_group: set[InstanceId] = set()
         self.group_count = groups
         self.desired = instances if desired is None else desired

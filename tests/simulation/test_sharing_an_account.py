@@ -38,7 +38,6 @@ def test_web_servers_change_neither_the_number_of_voters_nor_the_way_to_zero(see
     sim.run_until(lambda: not sim.agents, within=180)
 
 
-@pytest.mark.long
 def test_a_recovery_waits_until_the_web_servers_have_lost_the_tag() -> None:
     sim = BesideWebServers(0, 3)
     sim.run_until(lambda: bool(snapshots(sim)), within=360)
@@ -47,7 +46,7 @@ def test_a_recovery_waits_until_the_web_servers_have_lost_the_tag() -> None:
         sim.launch()
     sim.run(120)
     assert max(sim.records) == 1
-    sim.forgotten.update(sim.web)
+    sim.untagged.update(sim.web)
     sim.run_until(lambda: sim.formed(2), within=90)
 
 
