@@ -114,9 +114,10 @@ def _cannot_start(s: Situation) -> str:
 
 
 def _awaited(s: Situation) -> tuple[InstanceId, ...]:
-    """Without the others' reports, the same as last time: in a large fleet it would be every instance."""
+    """Without the others' reports no instance is added: in a large fleet that would be all of them."""
     if isinstance(s.o.reports, Unknown):
-        return () if s.memory.reported is None else s.memory.reported.awaited
+        before = () if s.memory.reported is None else s.memory.reported.awaited
+        return tuple(name for name in awaited(s.memory.expected, ()) if name in before)
     return awaited(s.memory.expected, (each.instance for each in fresh_reports(s.o.reports, s.policy.report_max_age)))
 
 

@@ -220,9 +220,9 @@ def test_a_report_names_the_described_instances_that_are_silent() -> None:
     assert report_of(expecting(Standing.RULED_OUT)).awaited == ()
 
 
-def test_without_the_other_reports_it_names_the_same_as_last_time() -> None:
+def test_without_the_other_reports_it_adds_no_instance_and_keeps_none_of_an_earlier_loss() -> None:
     assert report_of(LISTED_EARLIER.remembering(reported=None), THROTTLED).awaited == ()
-    assert report_of(LISTED_EARLIER.remembering(reported=nothing(A, awaited=(E,))), THROTTLED).awaited == (E,)
+    assert report_of(LISTED_EARLIER.remembering(reported=nothing(A, awaited=(B, E))), THROTTLED).awaited == (E,)
 
 
 def test_answers_that_keep_changing_do_not_fill_every_round_with_a_report() -> None:
