@@ -191,9 +191,10 @@ class Teller:
             if not isinstance(before, Lost) and self._repeats.is_news((Lost, generation), now, LONG_GAP, times=2):
                 log.warning("the generation is proven lost", extra=facts(blockers=[]))
             return
-        if now - (played.memory.no_quorum_since or now) < self._policy.leaderless_grace:
+        since = played.memory.no_quorum_since or now
+        if now - since < self._policy.leaderless_grace:
             return
-        if self._repeats.is_news((NotProven, generation), now, LONG_GAP):
+        if self._repeats.is_news((NotProven, generation, since), now, LONG_GAP):
             self._blockers_logged = None
         names = {each.who for each in judged.blockers if each.who.startswith("i-")}
         if self._blockers_logged is None or not names <= self._blockers_logged:

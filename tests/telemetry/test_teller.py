@@ -242,18 +242,19 @@ def test_what_recovery_waits_for_is_a_line_when_it_grows(metrics: Metrics, caplo
     assert said == ["recovery waits", "recovery waits", proven, proven]
 
 
-def test_recovery_waits_is_no_line_within_the_grace_or_for_the_same_instances(
+def test_recovery_waits_is_logged_after_the_grace_and_once_for_each_instance_and_outage(
     metrics: Metrics, caplog: pytest.LogCaptureFixture
 ) -> None:
     teller = Teller(POLICY, metrics)
     d, e = examples.nothing(examples.D), examples.nothing(examples.E)
     a = examples.holding(examples.A, examples.B, examples.C)
     early = replace(lost(a), memory=replace(lost(a).memory, no_quorum_since=lost(a).observation.now))
+    another = replace(early, memory=replace(early.memory, no_quorum_since=examples.LONG_AGO))
     lines = []
-    for played in (early, lost(a, d), lost(a, e), lost(a)):
+    for played in (early, lost(a, d), lost(a, e), lost(a), another):
         teller.tell(played)
         lines.append(sum(each.message == "recovery waits" for each in caplog.records))
-    assert lines == [0, 1, 2, 2]
+    assert lines == [0, 1, 2, 2, 3]
 
 
 def test_the_status_names_what_recovery_waits_for(metrics: Metrics) -> None:
