@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+from agent.decide.large_fleet import SKIPPED
 from agent.decide.situation import Situation, do
 from agent.model.actions import Decision, FileReport
 from agent.model.cluster import MemberStatus
@@ -114,11 +115,16 @@ def _cannot_start(s: Situation) -> str:
 
 
 def _awaited(s: Situation) -> tuple[InstanceId, ...]:
-    """Without the others' reports no instance is added: in a large fleet that would be all of them."""
-    if isinstance(s.o.reports, Unknown):
-        before = () if s.memory.reported is None else s.memory.reported.awaited
-        return tuple(name for name in awaited(s.memory.expected, ()) if name in before)
-    return awaited(s.memory.expected, (each.instance for each in fresh_reports(s.o.reports, s.policy.report_max_age)))
+    """Reports that cannot be read show no instance as heard.
+
+    An agent that skips them in a large fleet adds none: it would name hundreds, and the agents before it name theirs.
+    """
+    fresh = () if isinstance(s.o.reports, Unknown) else fresh_reports(s.o.reports, s.policy.report_max_age)
+    silent = awaited(s.memory.expected, (s.me.instance, *(each.instance for each in fresh)))
+    if s.o.reports != SKIPPED:
+        return silent
+    before = () if s.memory.reported is None else s.memory.reported.awaited
+    return tuple(name for name in silent if name in before)
 
 
 def _about(s: Situation, record: GenerationRecord) -> Report:

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from agent.decide.large_fleet import SKIPPED
 from agent.decide.loss import Lost, NotProven, judge_loss
 from agent.model.actions import Blocker, CreateGeneration, FileReport, StopEtcd, Wait
 from agent.model.expected import Sighting, Standing
@@ -220,9 +221,14 @@ def test_a_report_names_the_described_instances_that_are_silent() -> None:
     assert report_of(expecting(Standing.RULED_OUT)).awaited == ()
 
 
-def test_without_the_other_reports_it_adds_no_instance_and_keeps_none_of_an_earlier_loss() -> None:
-    assert report_of(LISTED_EARLIER.remembering(reported=None), THROTTLED).awaited == ()
-    assert report_of(LISTED_EARLIER.remembering(reported=nothing(A, awaited=(B, E))), THROTTLED).awaited == (E,)
+def test_reports_that_cannot_be_read_show_no_instance_as_heard() -> None:
+    """Or an agent that can read them, and whose listing lacks the instance, restores an older snapshot."""
+    assert report_of(LISTED_EARLIER.remembering(reported=None), THROTTLED).awaited == (E,)
+
+
+def test_an_agent_that_skips_the_reports_adds_no_instance_and_keeps_none_of_an_earlier_loss() -> None:
+    assert report_of(LISTED_EARLIER.remembering(reported=None), SKIPPED).awaited == ()
+    assert report_of(LISTED_EARLIER.remembering(reported=nothing(A, awaited=(B, E))), SKIPPED).awaited == (E,)
 
 
 def test_answers_that_keep_changing_do_not_fill_every_round_with_a_report() -> None:
