@@ -1,8 +1,8 @@
 """What an agent remembers from round to round: how long something has been so, and what was last seen.
 
 Memory is a value: `remember(memory, observation, policy)` gives the next one. It is lost when the agent
-restarts, and nothing but time is lost with it: everything that decides is on disk, in etcd or in the bucket (the
-expected instances are in the reports).
+restarts, and nothing but time is lost with it: everything that decides is on disk, in etcd or in the bucket. The
+exception is an expected instance that no report names (`agent.model.expected`): the next listing has to show it again.
 """
 
 from __future__ import annotations
@@ -348,8 +348,9 @@ def _remember_trust(memory: Memory, o: Observation) -> Memory:
 
 def _begin_anew(memory: Memory) -> Memory:
     """With a generation its clocks begin: that the one before was without a leader, or lost, says nothing of it."""
-    memory = replace(memory, no_quorum_since=None, leaderless_since=None)
-    return replace(memory, rescue_trouble="", removed=frozenset(), expected={})
+    return replace(
+        memory, no_quorum_since=None, leaderless_since=None, rescue_trouble="", removed=frozenset(), expected={}
+    )
 
 
 def forget_asking(memory: Memory) -> Memory:

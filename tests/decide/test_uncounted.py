@@ -91,6 +91,12 @@ def test_two_voters_that_were_lost_at_once_are_replaced(
     assert voters_wanted(membership(*map(voter, voters), learner(D)), impaired) == len(instances)
 
 
+def test_instances_that_a_whole_listing_lacks_raise_no_number_of_voters() -> None:
+    """They may be another group's web servers."""
+    lagging = weighted(fleet(*map(instance, (A, B, C)), undescribed=((D, "InService"), (E, "InService"))))
+    assert voters_wanted(membership(*map(voter, (A, B, C))), lagging) == 3
+
+
 def test_a_member_that_leaves_does_not_wait_for_as_many_voters_as_there_are_weights() -> None:
     seen = weighted(fleet(instance(A), instance(B, lifecycle="Terminating:Wait"), instance(C)))
     leaves = a_healthy_three(B).seeing(lifecycle_target="Terminated", fleet=seen, answers=answers(A, B, C))
