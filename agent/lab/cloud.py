@@ -165,7 +165,13 @@ class Cloud:
         return self.spec.pace
 
     def settle(self) -> None:
-        """Let time act on EC2, the groups and the machines. The caller holds the lock."""
+        """Let time act on EC2, the groups and the machines. The caller holds the lock.
+
+        Not once the lab is going down: a tick or a request that waited for the lock would boot machines after the
+        cleanup.
+        """
+        if self.down.is_set():
+            return
         now = time.monotonic()
         self.interruptions.settle(self.ec2, now)
         self.walk.settle(self.ec2, now, self.pace)
