@@ -95,6 +95,9 @@ class Gateway:
 
 
 def _handler(gateway: Gateway, upstream: int) -> type[BaseHTTPRequestHandler]:
+    # One request at a time: moto checks `If-None-Match` and writes in two steps, so two writers could both win.
+    moto_lock = threading.Lock()
+
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
 
@@ -131,7 +134,7 @@ def _handler(gateway: Gateway, upstream: int) -> type[BaseHTTPRequestHandler]:
 
         def forward(self, body: bytes) -> tuple[int, dict[str, str], bytes]:
             connection = http.client.HTTPConnection("127.0.0.1", upstream, timeout=30)
-            with contextlib.closing(connection):
+            with moto_lock, contextlib.closing(connection):
                 headers = {key: value for key, value in self.headers.items() if key != "Expect"}
                 connection.request(self.command, self.path, body or None, headers)
                 answer = connection.getresponse()
