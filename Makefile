@@ -76,7 +76,7 @@ test: setup ## everything that must hold: lint, types, layers, unit tests with c
 	@$(MAKE) etcd promtool
 	@mkdir -p .cache && $(MAKE) lint types | tee $(TEST_LOG)
 	$(call STEP,model$(comma) decide$(comma) telemetry: every branch of the decision logic)
-	@$(BIN)/python -m pytest -q $(DRAWN) -n 2 $(MIND) --cov=agent.model --cov=agent.decide --cov-report= --cov-fail-under=100 $(LOGGED)
+	@$(BIN)/python -m pytest -q $(DRAWN) -n 2 $(MIND) --cov=agent.model --cov=agent.decide --cov=agent.safety --cov-report= --cov-fail-under=100 $(LOGGED)
 	$(call STEP,everything else that needs no etcd: properties$(comma) simulation$(comma) settings$(comma) telemetry$(comma) the doors)
 	@$(BIN)/python -m pytest -q $(DRAWN) -n 3 -m "not lab and not etcd and not delivery and not long" \
 		$(foreach folder,$(MIND),--ignore=$(folder)) $(LOGGED)
@@ -222,10 +222,10 @@ lock: ## resolve the dependencies anew (needs uv); lock files carry hashes and n
 	@! grep -nE '://|--(extra-)?index-url|--find-links' requirements.lock requirements-dev.lock
 
 .PHONY: proto
-proto: ## generate the messages of agent/world/etcd_wire.proto anew, in an environment of its own
+proto: ## generate the messages of agent/etcd/wire.proto anew, in an environment of its own
 	@python3 -m venv .cache/proto
 	@.cache/proto/bin/pip install --quiet grpcio-tools==1.62.3 mypy-protobuf==3.6.0 'setuptools<81'
-	@PATH=$(CURDIR)/.cache/proto/bin:$$PATH python -m grpc_tools.protoc -I. --python_out=. --mypy_out=. agent/world/etcd_wire.proto
+	@PATH=$(CURDIR)/.cache/proto/bin:$$PATH python -m grpc_tools.protoc -I. --python_out=. --mypy_out=. agent/etcd/wire.proto
 
 .PHONY: clean
 clean: ## remove .venv, caches and everything else that can be made again

@@ -9,7 +9,7 @@ import json
 from dataclasses import replace
 from pathlib import Path
 
-from agent.world.permissions import Scope, policy
+from agent.aws.permissions import Scope, policy
 
 MODULE = Path(__file__).parent.parent / "terraform-example" / "modules" / "etcd-cluster"
 TEMPLATE = MODULE / "iam-policy.json.tftpl"

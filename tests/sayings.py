@@ -21,7 +21,15 @@ OF_OBSTACLES = {
     "BINARY": "WRONG_ETCD",
     "FLAGS": "UNFIT_FLAG",
 }
-COMMANDS = ("quarantine_cli", "questions", "recover_cli", "snapshot_cli", "upgrade_cli", "wiring")
+COMMANDS = (
+    "cli/quarantine",
+    "cli/status",
+    "cli/recover",
+    "cli/snapshot",
+    "cli/upgrade",
+    "daemon/status_client",
+    "daemon/wiring",
+)
 PASSED_ON = "kind"  # `problem.kind`: the words stand where the `Problem` is made
 LEVELS = frozenset({"warning", "error", "exception", "critical"})
 
@@ -36,10 +44,10 @@ class Saying:
 
 
 def calls() -> list[Saying]:
-    """Every `CallHuman` of the rules."""
+    """Every `AlertOperator` of the rules."""
     return [
         each
-        for room in _rooms("decide")
+        for room in (*_rooms("decide"), *_rooms("safety"))
         for each in (*room.calls(), *room.problems("Reason"))
         if each.about != PASSED_ON
     ]
@@ -49,7 +57,7 @@ def waits() -> list[Saying]:
     """Every `Wait` of the rules."""
     return [
         each
-        for room in _rooms("decide")
+        for room in (*_rooms("decide"), *_rooms("safety"))
         for each in (*room.waits(), *room.problems("Blocker"))
         if each.about != PASSED_ON
     ]
@@ -57,12 +65,12 @@ def waits() -> list[Saying]:
 
 def unsound_buckets() -> list[Saying]:
     """What the bucket's door says of a bucket that is refused: its words are the rule's."""
-    return [each for room in _rooms("world") for each in room.unsound()]
+    return [each for room in _rooms("bucket") for each in room.unsound()]
 
 
 def obstacles() -> list[Saying]:
     """What is found beside the data of an etcd that keeps ending: its words are the rule's."""
-    return [each for place in ("decide", "world") for room in _rooms(place) for each in room.obstacles()]
+    return [each for place in ("decide", "host") for room in _rooms(place) for each in room.obstacles()]
 
 
 def one_line_errors() -> set[str]:
@@ -73,18 +81,21 @@ def one_line_errors() -> set[str]:
 
 def what_blocks_a_recovery() -> set[str]:
     """The words behind a name in `recovery waits for`: why a generation is not proven lost."""
-    room = _Room(ast.parse((AGENT / "decide" / "loss.py").read_text(encoding="utf-8")))
+    room = _Room(ast.parse((AGENT / "decide/recovery/loss.py").read_text(encoding="utf-8")))
     return {each for each in room.reasons() if " " in each}
 
 
 def log_messages() -> set[str]:
     """The messages of the agent's warnings and errors; the lab has its own."""
-    return {each for place in ("", "telemetry", "world", "decide") for room in _rooms(place) for each in room.logged()}
+    return {each for room in _rooms("") for each in room.logged()}
 
 
 @cache
 def _rooms(place: str) -> list[_Room]:
-    return [_Room(ast.parse(path.read_text(encoding="utf-8"))) for path in sorted((AGENT / place).glob("*.py"))]
+    paths = sorted(
+        path for path in (AGENT / place).rglob("*.py") if not {"lab", "doctor"} & set(path.parts[len(AGENT.parts) :])
+    )
+    return [_Room(ast.parse(path.read_text(encoding="utf-8"))) for path in paths]
 
 
 class _Room:
@@ -95,10 +106,10 @@ class _Room:
         self._functions = {each.name: each for each in ast.walk(module) if isinstance(each, ast.FunctionDef)}
 
     def calls(self) -> Iterator[Saying]:
-        """As `do(CallHuman(hint, Reason.X), why)`, or as a constant that some function adds its reason to."""
+        """As `do(AlertOperator(hint, Reason.X), why)`, or as a constant that some function adds its reason to."""
         for scope in (self._module, *self._functions.values()):
             whys = {id(node.args[0]): node.args[1] for node in _own_calls(scope, "do") if len(node.args) == 2}
-            for call in _own_calls(scope, "CallHuman"):
+            for call in _own_calls(scope, "AlertOperator"):
                 why = whys.get(id(call))
                 said = self._texts(why, scope) if why is not None else [""]
                 hints = self._texts(call.args[0], scope)
@@ -131,7 +142,7 @@ class _Room:
 
     def obstacles(self) -> Iterator[Saying]:
         for scope in self._functions.values():
-            for node in _own_calls(scope, "Obstacle"):
+            for node in _own_calls(scope, "StartFailure"):
                 yield from (
                     Saying(OF_OBSTACLES[_member(node.args[0])], each) for each in self._texts(node.args[1], scope)
                 )

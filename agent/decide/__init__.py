@@ -1,7 +1,6 @@
-"""The mind: an ordered table of pure rules, and an independent second look that can only veto."""
+"""The rules: pure functions in an ordered table. The first rule that applies decides what a round does."""
 
-from agent.decide.attention import Ask, worth_asking
-from agent.decide.objections import object_to
+from agent.decide.polling import Reads, facts_to_read
 from agent.decide.table import RULES, Rule, decide
 
-__all__ = ["RULES", "Ask", "Rule", "decide", "object_to", "worth_asking"]
+__all__ = ["RULES", "Reads", "Rule", "decide", "facts_to_read"]

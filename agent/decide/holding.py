@@ -9,7 +9,7 @@ heartbeats. Fencing goes on, too: what a newer generation has replaced must not 
 Ignorance. A hold that was read stays until an answer says otherwise, and "not held" likewise: whoever cannot reach the
 bucket acts upon its last answer. Who never had one (an agent that was just started, and S3 or EC2 is out) waits as if
 held, for etcd runs on meanwhile. Right before it does what a hold would hold back, an agent reads `hold.json` anew
-(`agent.loop`): after `hold on` has returned, nothing of it is begun by any agent that reaches the bucket.
+(`agent.loop.rounds`): after `hold on` has returned, nothing of it is begun by any agent that reaches the bucket.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from typing import assert_never
 from agent.model.actions import (
     Action,
     AddLearner,
+    AlertOperator,
     AskToBeReplaced,
     BeginTask,
     Blocker,
-    CallHuman,
     Compact,
     CompleteHook,
     CreateAuthority,
@@ -39,6 +39,7 @@ from agent.model.actions import (
     LetRootBeReplaced,
     MarkBad,
     MoveLeader,
+    NoAction,
     PromoteMember,
     ProtectFromScaleIn,
     PublishRecords,
@@ -47,7 +48,6 @@ from agent.model.actions import (
     RegisterTarget,
     ReloadEtcd,
     RemoveMember,
-    Rest,
     StampIdentity,
     StartEtcd,
     StopEtcd,
@@ -60,15 +60,16 @@ from agent.model.actions import (
 from agent.model.disk import Data, Disk, Stage
 from agent.model.fleet import Described
 from agent.model.hold import Hold
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
+from agent.model.names import external_name
 from agent.model.observation import Observation
-from agent.model.work import Drill, TakeSnapshot
+from agent.model.work import RestoreTest, TakeSnapshot
 
 HOLD = "hold"
 """The rule's name where something is held back and nothing else is to be done."""
 
-TAGS_UNREAD = Unknown(Ignorance.FAILED, "EC2 does not describe this instance, so its tags are unknown")
+TAGS_UNREAD = Unknown(UnknownReason.FAILED, "EC2 does not describe this instance, so its tags are unknown")
 
 
 def hold_on(o: Observation, memory: Memory) -> Hold | Unknown | None:
@@ -106,10 +107,10 @@ def in_spite_of(hold: Hold | Unknown, decisions: Iterator[Decision], disk: Disk)
     if not is_held_back(first.action, disk):
         return first
     going_on = next(each for each in decisions if not is_held_back(each.action, disk))
-    if not isinstance(going_on.action, Rest | Wait):
+    if not isinstance(going_on.action, NoAction | Wait):
         return going_on
     reason = f"whether the operator holds this cluster was never read ({hold})" if isinstance(hold, Unknown) else hold
-    undone = f"{type(first.action).__name__} (rule {first.rule}: {first.because})"
+    undone = f"{external_name(first.action)} (rule {first.rule}: {first.because})"
     return Decision(Wait(Blocker.HOLD), f"{reason}; held back: {undone}", rule=HOLD)
 
 
@@ -128,11 +129,11 @@ def is_held_back(action: Action, disk: Disk) -> bool:
             return disk.data is not Data.PRESENT  # as a founder, or as a learner: for the first time
         case StopEtcd(why=why):
             return why != "fenced"
-        case BeginTask(task=TakeSnapshot(rescued=None) | Drill()):
+        case BeginTask(task=TakeSnapshot(rescued=None) | RestoreTest()):
             return False
         case BeginTask():
             return True
-        case Rest() | Wait() | CallHuman() | FileReport() | HeartbeatHook() | WriteFormed() | WriteLocation():
+        case NoAction() | Wait() | AlertOperator() | FileReport() | HeartbeatHook() | WriteFormed() | WriteLocation():
             return False
         case ExpireSnapshots() | Quarantine() | IssueCertificates():
             return False

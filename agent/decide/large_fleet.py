@@ -10,7 +10,7 @@ from __future__ import annotations
 from datetime import timedelta
 
 from agent.model.disk import Data, Disk, Stage
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.model.policy import Policy
@@ -21,7 +21,7 @@ SMALL = 10
 FRONT = 3
 """So many of a queue keep the pace of their rounds, and read the reports in each."""
 
-SKIPPED = Unknown(Ignorance.NOT_ASKED, "in a large fleet other agents read them")
+SKIPPED = Unknown(UnknownReason.NOT_ASKED, "in a large fleet other agents read them")
 """In place of the reports. Unlike `NOT_ASKED` it lets this agent file its own."""
 
 

@@ -18,13 +18,13 @@ from agent.doctor.looking.known import known
 from agent.model.addresses import in_url
 from agent.model.disk import EtcdProcess, EtcdRunning
 from agent.model.faults import Refused
-from agent.model.known import Ignorance, Unknown
-from agent.settings import Problem, Settings
+from agent.model.known import Unknown, UnknownReason
+from agent.settings.schema import Problem, Settings
 
 if TYPE_CHECKING:
+    from agent.aws.imds import Imds
     from agent.model.observation import Me
-    from agent.world.clock import SystemClock
-    from agent.world.imds import Imds
+    from agent.system.clock import SystemClock
 
 BOOTED = Path("/run/systemd/system")
 """There where systemd is PID 1: sd_booted(3)."""
@@ -42,9 +42,9 @@ def of_an_image(settings: Settings, settings_file: Path, missing: Sequence[Probl
 
 def of_an_instance(settings: Settings, settings_file: Path) -> Iterator[Finding]:
     """The whole of it, beside a running agent and etcd, too."""
+    from agent.daemon.wiring import Silence, metadata, supervisor
     from agent.doctor.looking import disk
-    from agent.wiring import Silence, metadata, supervisor
-    from agent.world.clock import SystemClock
+    from agent.system.clock import SystemClock
 
     disk.be_a_guest()
     clock = SystemClock()
@@ -131,11 +131,11 @@ def _ports(settings: Settings, etcd: EtcdProcess | Unknown, me: Me | Unknown) ->
 
 def _instance_of_the_agent(settings: Settings) -> str:
     """On which instance the agent behind its port says it is; empty where no round has ended yet."""
-    from agent.questions import ask_the_agent
+    from agent.daemon.status_client import ask_the_agent
 
     said = ask_the_agent(settings)
     if "decision" not in said:
-        raise Refused("what answers there does not speak as an agent does", Ignorance.MALFORMED)
+        raise Refused("what answers there does not speak as an agent does", UnknownReason.MALFORMED)
     return str(said.get("instance") or "")
 
 
@@ -164,7 +164,7 @@ def _tls_files(settings: Settings) -> Mapping[str, tuple[Path | None, Path | Non
             "tls.cert with tls.key and tls.ca": (tls.cert, tls.key, tls.ca),
             "tls.peer_cert with tls.peer_key and tls.peer_ca": (tls.peer_cert, tls.peer_key, tls.peer_ca),
         }
-    from agent.world.certificates import server_tls
+    from agent.tls.certificates import server_tls
 
     issued = server_tls(settings.etcd.data_root)
     if known(lambda: looking.entry(issued.cert)) is None:
@@ -197,17 +197,16 @@ def _region(imds: Imds | Unknown) -> str:
     if named:
         return named
     if isinstance(imds, Unknown):
-        raise Refused(imds.detail, Ignorance.OURS)
+        raise Refused(imds.detail, UnknownReason.OURS)
     return imds.region()
 
 
 def _aws(settings: Settings, region: str, imds: Imds | Unknown, me: Me | Unknown) -> Iterator[Finding]:
+    from agent.aws.hazards import look
+    from agent.aws.objects import Objects
+    from agent.daemon.wiring import OPERATOR, Silence, aws_of, cloud_of, scope_of
     from agent.doctor.judging import bucket, discovery, hazards, permissions
     from agent.doctor.looking import aws as looking_at_aws
-    from agent.iam_cli import scope_of
-    from agent.wiring import OPERATOR, Silence, aws_of, cloud_of
-    from agent.world.hazards import look
-    from agent.world.objects import Objects
 
     storage, tags = settings.storage, settings.discovery.tags
     aws = known(lambda: aws_of(settings, region, Silence()))
@@ -216,7 +215,9 @@ def _aws(settings: Settings, region: str, imds: Imds | Unknown, me: Me | Unknown
         return
     myself = None if isinstance(me, Unknown) else me.instance
     here = OPERATOR if isinstance(me, Unknown) else me
-    cloud = cloud_of(settings, aws, here) if myself or tags else Unknown(Ignorance.OURS, "nothing says which instances")
+    cloud = (
+        cloud_of(settings, aws, here) if myself or tags else Unknown(UnknownReason.OURS, "nothing says which instances")
+    )
     found = looking_at_aws.discovery(imds, me, tags, cloud, settings.etcd.peer_port)
     yield from discovery.judge(found)
     groups = found.groups

@@ -14,9 +14,9 @@ from typing import Any
 import boto3
 from botocore.config import Config
 
+from agent.aws.permissions import Scope, policy
 from agent.lab.addresses import Block
 from agent.lab.spec import REGION, ROLE, ZONES, LabSpec, shares
-from agent.world.permissions import Scope, policy
 
 OPERATOR_KEY = "LABOPERATOR"
 IMAGE = "ami-0000000000000001a"

@@ -1,4 +1,4 @@
-"""What an agent may do: one action a round, each with one effect. `agent.act` is where they happen."""
+"""What an agent may do: one action a round, each with one effect. `agent.loop.act` is where they happen."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ class Reason(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Rest:
+class NoAction:
     """All is well."""
 
 
@@ -93,7 +93,7 @@ class Wait:
 
 
 @dataclass(frozen=True, slots=True)
-class CallHuman:
+class AlertOperator:
     """The facts contradict each other, or the setup is wrong: page, observe, touch nothing."""
 
     hint: str
@@ -338,7 +338,7 @@ class ReloadEtcd:
     """Stop etcd so that it starts again in place: it reads whom to trust only then."""
 
 
-Idle = Rest | Wait | CallHuman
+Idle = NoAction | Wait | AlertOperator
 Action = (
     Idle
     | BeginTask

@@ -1,7 +1,7 @@
 """Whose certificates are trusted, who issues, and what was issued here: the nouns of `tls.mode = "ca"`.
 
 An authority is one number of two certificate authorities, one for peers and one for clients, so that no client's
-certificate opens a peer's port. Numbers only grow, and what decides is written once (`agent.world.authorities`).
+certificate opens a peer's port. Numbers only grow, and what decides is written once (`agent.tls.authorities`).
 """
 
 from __future__ import annotations

@@ -90,7 +90,7 @@ class EtcdStopped:
 EtcdProcess = EtcdRunning | EtcdStopped
 
 
-class ObstacleKind(StrEnum):
+class StartFailureKind(StrEnum):
     """What keeps any etcd from running here, whatever its data is."""
 
     DISK = "disk"  # writes to it fail, or it is read-only
@@ -101,10 +101,10 @@ class ObstacleKind(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Obstacle:
+class StartFailure:
     """Found by looking while etcd does not run. `why` is one line for a person."""
 
-    kind: ObstacleKind
+    kind: StartFailureKind
     why: str
 
     def __str__(self) -> str:

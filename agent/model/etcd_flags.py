@@ -83,7 +83,7 @@ class Effect(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class FlagVerdict:
-    """A flag that the installed etcd did not take in a trial (`agent.world.etcd_trial`), with etcd's own message."""
+    """A flag that the installed etcd did not take in a trial (`agent.host.etcd_trial`), with etcd's own message."""
 
     flag: str
     effect: Effect

@@ -37,7 +37,7 @@ class Cause:
 
 
 @dataclass(frozen=True, slots=True)
-class Seed:
+class SourceSnapshot:
     """The snapshot that a generation starts from."""
 
     manifest: str  # the manifest's key, below the cluster's prefix
@@ -60,7 +60,7 @@ class GenerationRecord:
     nonce: Nonce
     founders: Mapping[InstanceId, PeerUrl]
     cause: Cause
-    seed: Seed | None = None
+    seed: SourceSnapshot | None = None
     location: Location | None = None  # None: written by an older agent, or on an operator's machine
 
     def to_json(self) -> str:
@@ -119,7 +119,7 @@ def _founders(doc: Document) -> dict[InstanceId, PeerUrl]:
     return {InstanceId(name): url for name, url in founders.items()}
 
 
-def _seed(doc: Document) -> Seed:
+def _seed(doc: Document) -> SourceSnapshot:
     key = doc.text("manifest")
     name = SnapshotName.parse(key.removesuffix(MANIFEST))
     if name is None or name.manifest_key != key:
@@ -127,7 +127,7 @@ def _seed(doc: Document) -> Seed:
     if doc.integer("revision") != name.revision:
         raise doc.wrong("revision", f"{name.revision}, as in the manifest's key")
     bump = doc.integer("bump_revision") if doc.has("bump_revision") else 0
-    return Seed(key, name.revision, doc.sha256("sha256"), doc.text("source"), bump)
+    return SourceSnapshot(key, name.revision, doc.sha256("sha256"), doc.text("source"), bump)
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,7 +175,7 @@ class Holding(StrEnum):
     DAMAGED = "damaged"  # a member's data that etcd cannot run on as it is
 
 
-class Seat(StrEnum):
+class InitialSlot(StrEnum):
     """Whether a founder without data may still start the generation under its founder's identity."""
 
     NONE = "none"  # no founder of it
@@ -183,7 +183,7 @@ class Seat(StrEnum):
     SPENT = "spent"  # its claim is in the bucket, and this disk cannot use it
 
 
-class Sight(StrEnum):
+class LeaderView(StrEnum):
     """Whether a reporter sees a raft leader."""
 
     LEADER = "leader"
@@ -206,8 +206,8 @@ class Report:
     generation: GenerationNumber | None = None  # which generation the data belongs to
     cluster_id: ClusterId | None = None
     member_id: MemberId | None = None  # of its data; without data, of the entry that it was about to start as
-    seat: Seat = Seat.NONE
-    sight: Sight = Sight.LONG_LEADERLESS
+    seat: InitialSlot = InitialSlot.NONE
+    sight: LeaderView = LeaderView.LONG_LEADERLESS
     leaderless_since: datetime | None = None  # by the reporter's own clock: for people only
     running: bool = False  # its etcd runs, and answers for itself
     position: LogPosition | None = None  # how far its log reaches; None without data, or where it cannot be told
@@ -263,8 +263,8 @@ class Report:
             generation=None if doc.is_null("generation") else GenerationNumber(doc.integer("generation", FIRST)),
             cluster_id=None if doc.is_null("cluster_id") else ClusterId(doc.hexadecimal("cluster_id")),
             member_id=None if doc.is_null("member_id") else MemberId(doc.hexadecimal("member_id")),
-            seat=doc.choice("seat", Seat),
-            sight=doc.choice("sight", Sight),
+            seat=doc.choice("seat", InitialSlot),
+            sight=doc.choice("sight", LeaderView),
             leaderless_since=None if doc.is_null("leaderless_since") else doc.time("leaderless_since"),
             location=Location.within(doc),
             running=doc.flag("running"),

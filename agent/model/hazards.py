@@ -1,6 +1,6 @@
 """Settings in AWS that end or replace several members at once: when each is harmful, what it does, how to mend it.
 
-`HAZARDS` is the one table. `agent.world.hazards` reads what it is judged by; the doctor and the running agent show what
+`HAZARDS` is the one table. `agent.aws.hazards` reads what it is judged by; the doctor and the running agent show what
 is found. No decision depends on it. What could not be read is unknown: neither harmful nor well.
 """
 

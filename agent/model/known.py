@@ -11,7 +11,7 @@ from enum import StrEnum
 from typing import NoReturn
 
 
-class Ignorance(StrEnum):
+class UnknownReason(StrEnum):
     """Why a read gave no fact. Bounded, because it is a metric label."""
 
     NOT_ASKED = "not-asked"  # nobody needed the answer in this round
@@ -29,7 +29,7 @@ class Ignorance(StrEnum):
 class Unknown:
     """No fact: `why` for machines, `detail` for people."""
 
-    why: Ignorance
+    why: UnknownReason
     detail: str = ""
 
     def __bool__(self) -> NoReturn:
@@ -40,4 +40,4 @@ class Unknown:
         return f"unknown ({self.why}{': ' + self.detail if self.detail else ''})"
 
 
-NOT_ASKED = Unknown(Ignorance.NOT_ASKED)
+NOT_ASKED = Unknown(UnknownReason.NOT_ASKED)

@@ -91,7 +91,7 @@ class LogPosition:
 
 
 @dataclass(frozen=True, slots=True)
-class Survey:
+class DataInspection:
     """What a look at etcd's files found: the write-ahead log to its end, and the database as it was last committed."""
 
     cluster_id: ClusterId

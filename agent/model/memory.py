@@ -14,9 +14,9 @@ from typing import assert_never
 
 from agent.model.actions import (
     Action,
+    AlertOperator,
     AskToBeReplaced,
     BeginTask,
-    CallHuman,
     Compact,
     CompleteHook,
     CreateAuthority,
@@ -29,13 +29,13 @@ from agent.model.actions import (
     IssueCertificates,
     LetRootBeReplaced,
     MoveLeader,
+    NoAction,
     Outcome,
     ProtectFromScaleIn,
     PublishRecords,
     RegisterTarget,
     ReloadEtcd,
     RemoveMember,
-    Rest,
     Result,
     StartEtcd,
     StopEtcd,
@@ -45,7 +45,7 @@ from agent.model.actions import (
 from agent.model.certificates import Issued
 from agent.model.cluster import Answers, Membership, MemberStatus
 from agent.model.copying import replace
-from agent.model.disk import EtcdRunning, EtcdStopped, Obstacle, Stage
+from agent.model.disk import EtcdRunning, EtcdStopped, Stage, StartFailure
 from agent.model.dns import RecordSet
 from agent.model.expected import Expected, after_a_listing, after_reports
 from agent.model.fleet import OLD_ENOUGH, UNKNOWN_FOR, Described, Fleet, InstanceState, Transition
@@ -58,12 +58,12 @@ from agent.model.location import Location
 from agent.model.observation import BucketVerdict, Observation
 from agent.model.policy import Policy
 from agent.model.rollback import beyond, is_current
-from agent.model.snapshot import DrillRecord, DrillResult, Listed, Manifest, Rescued
+from agent.model.snapshot import Listed, Manifest, Rescued, RestoreTestRecord, RestoreTestResult
 from agent.model.spot import SpotNotice
 from agent.model.targets import TargetGroup
 from agent.model.throttling import Backoff, backoffs_after
 from agent.model.unlisted import described
-from agent.model.work import Defragment, Drill, Ended, RescueLog, TakeSnapshot
+from agent.model.work import Defragment, Ended, RescueLog, RestoreTest, TakeSnapshot
 
 
 @dataclass(frozen=True, slots=True)
@@ -386,7 +386,7 @@ def remember_result(memory: Memory, decision: Decision, result: Result, now: dat
     if isinstance(decision.action, CreateAuthority | IssueCertificates):
         return replace(forget_asking(memory), issuing_failed_at=None if done else now)
     memory = _remember_a_try_to_start(memory, decision.action, result.outcome)
-    if isinstance(decision.action, Rest | Wait | CallHuman | BeginTask) or result.outcome is Outcome.REFUSED:
+    if isinstance(decision.action, NoAction | Wait | AlertOperator | BeginTask) or result.outcome is Outcome.REFUSED:
         return memory  # nothing has changed yet
     if isinstance(decision.action, ExpireSnapshots | WriteLocation):
         return memory  # what was not done is seen by the next read, and that is soon enough
@@ -634,10 +634,10 @@ def _remember_snapshots(memory: Memory, o: Observation) -> Memory:
     if isinstance(o.local, MemberStatus):
         since = _since(memory.behind_since, o.now) if _is_behind(memory, o.local) else None
         memory = replace(memory, behind_since=since)
-    if isinstance(o.last_drill, DrillRecord):
+    if isinstance(o.last_drill, RestoreTestRecord):
         at = o.now - timedelta(seconds=o.last_drill.age_seconds)
         at = at if memory.last_drill_at is None else max(at, memory.last_drill_at)
-        memory = replace(memory, last_drill_at=at, drill_in_doubt=o.last_drill.result is not DrillResult.PASSED)
+        memory = replace(memory, last_drill_at=at, drill_in_doubt=o.last_drill.result is not RestoreTestResult.PASSED)
     return _remember_work(memory, o.work) if isinstance(o.work, Ended) else memory
 
 
@@ -654,7 +654,7 @@ def _remember_work(memory: Memory, work: Ended) -> Memory:
     if work.at == memory.work_ended_at:
         return memory
     memory = replace(memory, failures=0 if work.trouble is None else memory.failures + 1, work_ended_at=work.at)
-    if isinstance(work.task, Drill) and work.trouble is not None:
+    if isinstance(work.task, RestoreTest) and work.trouble is not None:
         memory = replace(memory, drill_failed_at=work.at)
     if isinstance(work.task, Defragment):
         return replace(memory, defragmented={**memory.defragmented, work.task.member: work.at})
@@ -663,7 +663,7 @@ def _remember_work(memory: Memory, work: Ended) -> Memory:
     match work.task:
         case RescueLog() | TakeSnapshot(rescued=Rescued()):
             return replace(memory, rescue_trouble=work.trouble.detail)
-        case Drill():
+        case RestoreTest():
             return replace(memory, last_drill_at=work.at)
         case _:
             return memory
@@ -705,7 +705,7 @@ def _remember_unexplained(memory: Memory, o: Observation, before: Memory) -> Mem
     """Short lives in a row with the same etcd installed, and nothing found that kept it from running."""
     version = before.etcd_version if isinstance(o.etcd_version, Unknown) else o.etcd_version
     lives = min(memory.etcd_short_lives, before.etcd_unexplained + memory.etcd_short_lives - before.etcd_short_lives)
-    if isinstance(o.obstacle, Obstacle) or version != before.etcd_version:
+    if isinstance(o.obstacle, StartFailure) or version != before.etcd_version:
         lives = 0
     if (lives, version) == (before.etcd_unexplained, before.etcd_version):
         return memory

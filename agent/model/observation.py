@@ -12,18 +12,18 @@ from datetime import datetime, timedelta
 
 from agent.model.certificates import Authorities, Issued
 from agent.model.cluster import Alarm, Answers, Membership, MemberStatus
-from agent.model.disk import Data, Disk, EtcdProcess, Obstacle
+from agent.model.disk import Data, Disk, EtcdProcess, StartFailure
 from agent.model.dns import RecordSet
 from agent.model.fleet import Fleet
 from agent.model.generation import Claim, Exclusion, FiledReport, Formed, GenerationRecord
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId, MemberId, Nonce, PeerUrl
-from agent.model.known import NOT_ASKED, Ignorance, Unknown
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.lifecycle import IN_THE_POOL, course_of
 from agent.model.location import Location
-from agent.model.members import Damaged, MemberEntry, Survey
+from agent.model.members import Damaged, DataInspection, MemberEntry
 from agent.model.shared_settings import ServingMember
-from agent.model.snapshot import DrillRecord, Listed, Manifest
+from agent.model.snapshot import Listed, Manifest, RestoreTestRecord
 from agent.model.spot import SpotNotice
 from agent.model.targets import TargetGroup
 from agent.model.work import Idle, Work
@@ -88,8 +88,8 @@ class Observation:
     exclusions: tuple[Exclusion, ...] | Unknown = NOT_ASKED  # for the head
     snapshots: tuple[Listed, ...] | Unknown = NOT_ASKED  # oldest first
     manifest: Manifest | Unknown | None = NOT_ASKED  # of the newest snapshot that the head could be restored from
-    survey: Survey | Damaged | Unknown = NOT_ASKED  # of our own data directory
-    obstacle: Obstacle | Unknown | None = NOT_ASKED  # what would keep any etcd from running here; None: nothing
+    survey: DataInspection | Damaged | Unknown = NOT_ASKED  # of our own data directory
+    obstacle: StartFailure | Unknown | None = NOT_ASKED  # what would keep any etcd from running here; None: nothing
     serving: tuple[ServingMember, ...] | Unknown = NOT_ASKED  # by their agents, while no quorum answers this one
     own_list: tuple[MemberEntry, ...] | Unknown = NOT_ASKED  # what our own etcd has applied, without a quorum
     leader_seen: bool | Unknown = NOT_ASKED  # by our own etcd or, without one, by any member that answers
@@ -97,7 +97,7 @@ class Observation:
     can_bump_revisions: bool | Unknown = NOT_ASKED
     dns: frozenset[RecordSet] | Unknown = NOT_ASKED  # what is published under the cluster's own names
     targets: tuple[TargetGroup, ...] | Unknown = NOT_ASKED  # the groups that this instance is to be in; all of them
-    last_drill: DrillRecord | Unknown | None = NOT_ASKED  # None: there never was one
+    last_drill: RestoreTestRecord | Unknown | None = NOT_ASKED  # None: there never was one
     work: Work = field(default_factory=Idle)
     lifecycle_target: str | Unknown | None = NOT_ASKED  # IMDS target-lifecycle-state
     spot: SpotNotice | Unknown | None = NOT_ASKED  # None: EC2 leaves this instance alone
@@ -146,5 +146,5 @@ class Observation:
         return {
             name: value
             for name, value in found.items()
-            if isinstance(value, Unknown) and value.why is not Ignorance.NOT_ASKED
+            if isinstance(value, Unknown) and value.why is not UnknownReason.NOT_ASKED
         }

@@ -248,7 +248,7 @@ class Inspection:
     kms_key: str = ""  # the ARN of the key that the instance role needs for it; "": none
 
 
-class DrillResult(StrEnum):
+class RestoreTestResult(StrEnum):
     """What became of a drill. Bounded, because it is a metric label."""
 
     PASSED = "passed"
@@ -257,12 +257,12 @@ class DrillResult(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class DrillRecord:
+class RestoreTestRecord:
     """`drills/…json`: a snapshot was restored into a scratch etcd and compared with its manifest."""
 
     name: SnapshotName
     instance: InstanceId  # whose agent did it
-    result: DrillResult
+    result: RestoreTestResult
     detail: str  # what was compared, what differed, or why not
     duration_seconds: float
     age_seconds: float = 0.0  # by the bucket's clock on both ends; not part of the document
@@ -282,10 +282,14 @@ class DrillRecord:
         )
 
     @classmethod
-    def from_json(cls, text: str) -> DrillRecord:
+    def from_json(cls, text: str) -> RestoreTestRecord:
         doc = Document(text)
         name = _name(doc)
         took = doc.integer("duration_milliseconds") / 1000
         return cls(
-            name, InstanceId(doc.text("instance")), doc.choice("result", DrillResult), clipped(doc.text("detail")), took
+            name,
+            InstanceId(doc.text("instance")),
+            doc.choice("result", RestoreTestResult),
+            clipped(doc.text("detail")),
+            took,
         )

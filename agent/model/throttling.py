@@ -1,6 +1,6 @@
 """Backoff for reads that AWS throttles: their quota is the account's, so asking again soon harms other callers, too.
 
-S3 is not among them: its limits are per prefix, and reports must stay fresh (see `agent.world.retries`).
+S3 is not among them: its limits are per prefix, and reports must stay fresh (see `agent.aws.retries`).
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
 
-from agent.model.known import NOT_ASKED, Ignorance, Unknown
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 
@@ -33,7 +33,7 @@ def backoffs_after(before: Mapping[str, Backoff], o: Observation, policy: Policy
     after = {name: each for name, each in before.items() if getattr(o, name) == NOT_ASKED}
     for name in READS:
         read = getattr(o, name)
-        if isinstance(read, Unknown) and read.why is Ignorance.THROTTLED:
+        if isinstance(read, Unknown) and read.why is UnknownReason.THROTTLED:
             last = before[name].until - before[name].since if name in before else policy.trouble_interval
             after[name] = Backoff(o.now, o.now + 2 * min(last, policy.patient_trouble_interval))
     return after

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from agent.model.faults import Unavailable
 from agent.model.fleet import Described, Fleet
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 
 NOTHING = Described((), ())
 
@@ -25,7 +25,7 @@ class Unlisted(Unknown):
 class NoListing(Unavailable):
     """EC2 did not list the fleet, and described some of it."""
 
-    def __init__(self, why: Ignorance, detail: str, described: Described) -> None:
+    def __init__(self, why: UnknownReason, detail: str, described: Described) -> None:
         super().__init__(why, detail)
         self.unknown: Unlisted = Unlisted(why, detail, described)
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime
 
-from agent.model.generation import Seed
+from agent.model.generation import SourceSnapshot
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.known import Unknown
 from agent.model.snapshot import Manifest, Origin, Rescued, SnapshotName
@@ -35,17 +35,17 @@ class RescueLog:
 
 
 @dataclass(frozen=True, slots=True)
-class FetchSeed:
+class FetchSource:
     """Download a snapshot, verify it, and keep it here under its digest."""
 
     manifest: Manifest
 
 
 @dataclass(frozen=True, slots=True)
-class RestoreSeed:
+class RestoreSource:
     """Make a data directory out of a verified snapshot, for the identity with this nonce."""
 
-    seed: Seed
+    seed: SourceSnapshot
     nonce: Nonce
     name: InstanceId
     peer_url: PeerUrl
@@ -54,7 +54,7 @@ class RestoreSeed:
 
 
 @dataclass(frozen=True, slots=True)
-class Drill:
+class RestoreTest:
     """Restore a snapshot into a scratch etcd on loopback, and compare it with its manifest."""
 
     name: SnapshotName
@@ -68,7 +68,7 @@ class Defragment:
     endpoint: ClientUrl
 
 
-Task = TakeSnapshot | RescueLog | FetchSeed | RestoreSeed | Drill | Defragment
+Task = TakeSnapshot | RescueLog | FetchSource | RestoreSource | RestoreTest | Defragment
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,4 +106,4 @@ Work = Idle | Working | Ended
 
 def in_the_way(work: Work) -> Working | None:
     """What has to end before anything else begins. A drill gives way to everything, and goes on beside it."""
-    return work if isinstance(work, Working) and not isinstance(work.task, Drill) else None
+    return work if isinstance(work, Working) and not isinstance(work.task, RestoreTest) else None

@@ -8,19 +8,20 @@ from typing import Any
 
 from agent.model.actions import (
     AddLearner,
+    AlertOperator,
     BeginTask,
     Blocker,
-    CallHuman,
     Decision,
     FileReport,
     HeartbeatHook,
+    NoAction,
     Outcome,
     PromoteMember,
-    Rest,
     Result,
     StampIdentity,
     Wait,
 )
+from agent.model.names import external_name
 from agent.model.round import Round
 from agent.model.work import Ended, Task
 from agent.telemetry import describe
@@ -54,11 +55,11 @@ class Decisions:
         decision, result, now = played.decision, played.result, played.observation.now
         action, more = decision.action, {}
         match action:
-            case Rest():
+            case NoAction():
                 level, message, news = logging.INFO, "all is well", self._is_well_again(now)
             case Wait(blocker=blocker):
                 level, message, news = logging.INFO, "waiting", self._begins(decision, blocker, now, SHORT_GAP)
-            case CallHuman(reason=why):
+            case AlertOperator(reason=why):
                 level, message, news = logging.ERROR, "a human is needed", self._begins(decision, why, now, LONG_GAP)
             case _:
                 level = logging.INFO if result.outcome is Outcome.DONE else logging.WARNING
@@ -78,7 +79,9 @@ class Decisions:
             news = self._repeats.is_news((task, outcome, kind_of(work.trouble.why)), work.at, LONG_GAP)
             level = logging.WARNING if news else logging.DEBUG
         seconds = (work.at - work.since).total_seconds()
-        log.log(level, "task ended", extra=facts(task=task.__name__, outcome=outcome, seconds=seconds, **_made(work)))
+        log.log(
+            level, "task ended", extra=facts(task=external_name(task), outcome=outcome, seconds=seconds, **_made(work))
+        )
 
     def _is_well_again(self, now: datetime) -> bool:
         if self._well or (self._flaps_until is not None and now < self._flaps_until):
@@ -115,7 +118,7 @@ class Decisions:
 
 
 def _facts_of(decision: Decision, **more: object) -> dict[str, Any]:
-    action = {"action": type(decision.action).__name__, **describe.decision(decision)["details"]}
+    action = {"action": external_name(decision.action), **describe.decision(decision)["details"]}
     entry = describe.runbook(decision.action)
     if entry is not None:
         more["runbook"] = entry

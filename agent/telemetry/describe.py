@@ -6,10 +6,11 @@ from dataclasses import fields
 from typing import Any
 
 from agent.decide.holding import hold_on
-from agent.decide.loss import Lost, NotProven
-from agent.model.actions import Action, CallHuman, Decision, Wait
+from agent.decide.recovery.loss import Lost, NotProven
+from agent.model.actions import Action, AlertOperator, Decision, Wait
 from agent.model.hazards import Seen, found, unread
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
+from agent.model.names import external_name
 from agent.model.observation import Observation
 from agent.model.round import Round
 from agent.model.work import Ended, Work, Working
@@ -26,7 +27,7 @@ def evidence(o: Observation) -> dict[str, Any]:
     asked = {
         name: value
         for name, value in found.items()
-        if not (isinstance(value, Unknown) and value.why is Ignorance.NOT_ASKED)
+        if not (isinstance(value, Unknown) and value.why is UnknownReason.NOT_ASKED)
     }
     shown = {name: {"unknown": plain(v)} if isinstance(v, Unknown) else plain(v) for name, v in asked.items()}
     return {**shown, "now": plain(o.wall), "work": work(o.work)}
@@ -36,9 +37,9 @@ def work(state: Work) -> dict[str, Any]:
     """What outlasts the rounds: which task, how far it is, or what became of it."""
     match state:
         case Working():
-            return {"state": "working", "task": type(state.task).__name__, **_fields(state)}
+            return {"state": "working", "task": external_name(state.task), **_fields(state)}
         case Ended():
-            return {"state": "ended", "task": type(state.task).__name__, "outcome": outcome(state), **_fields(state)}
+            return {"state": "ended", "task": external_name(state.task), "outcome": outcome(state), **_fields(state)}
         case _:
             return {"state": "idle"}
 
@@ -59,7 +60,7 @@ def _fields(state: Working | Ended) -> dict[str, Any]:
 def decision(decided: Decision) -> dict[str, Any]:
     """A decision with the name of its action."""
     return {
-        "action": type(decided.action).__name__,
+        "action": external_name(decided.action),
         "details": plain(decided.action),
         "rule": decided.rule,
         "because": decided.because,
@@ -70,7 +71,7 @@ def decision(decided: Decision) -> dict[str, Any]:
 def runbook(action: Action) -> str | None:
     """Where the runbook says what it means, and what to do: of a wait, and of a call for a human."""
     match action:
-        case CallHuman(reason=reason):
+        case AlertOperator(reason=reason):
             return f"docs/operate.md#{reason}"
         case Wait(blocker=blocker):
             return f"docs/operate.md#waiting-{blocker}"
@@ -81,7 +82,7 @@ def runbook(action: Action) -> str | None:
 def in_a_line(played: Round) -> str:
     """What the last round came to: systemd's status line."""
     said = played.decision
-    return without_secrets(f"{type(said.action).__name__}, by {said.rule}: {said.because}")
+    return without_secrets(f"{external_name(said.action)}, by {said.rule}: {said.because}")
 
 
 def hold(played: Round) -> Any:

@@ -27,7 +27,7 @@ class RepeatFilter(logging.Filter):
     """Sees every record of the agent's that has a traceback, so `log.exception` is all that other code needs.
 
     Two exceptions are the same if their type and their stack are: the text may differ each time. Warnings from
-    `agent.world` and libraries come once for each failed call; two are the same if one line of code logged them.
+    `agent.clients` and libraries come once for each failed call; two are the same if one line of code logged them.
     """
 
     def __init__(self, count: Callable[[Where], None], elapsed: Callable[[], float]) -> None:

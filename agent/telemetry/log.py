@@ -15,8 +15,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, TextIO
 
+from agent.system.journal import SOCKET, Journal, field_name
 from agent.telemetry.plain import plain, without_secrets
-from agent.world.journal import SOCKET, Journal, field_name
 
 _PRIORITIES = {logging.CRITICAL: 2, logging.ERROR: 3, logging.WARNING: 4, logging.INFO: 6, logging.DEBUG: 7}
 """sd-daemon(3): what journald reads from `<N>` at the head of a line."""

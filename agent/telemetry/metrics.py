@@ -26,7 +26,8 @@ from prometheus_client.exposition import CONTENT_TYPE_LATEST, generate_latest
 from agent.model.actions import Reason
 from agent.model.containment import OnException, Where, attempt, reraise
 from agent.model.hazards import Hazard
-from agent.model.snapshot import DrillResult
+from agent.model.names import external_name
+from agent.model.snapshot import RestoreTestResult
 from agent.model.spot import SpotAction
 from agent.model.versions import ADVICE
 from agent.model.work import Task
@@ -34,9 +35,9 @@ from agent.telemetry.describe import TASK_OUTCOMES
 
 MEMBER_STATES = ("voter", "learner", "unstarted", "unreachable")
 SNAPSHOT_STATES = ("sound", "bad", "unfinished")
-TASKS = tuple(sorted(each.__name__ for each in get_args(Task)))
+TASKS = tuple(sorted(external_name(each) for each in get_args(Task)))
 SPOT_ACTIONS = tuple(each.value for each in SpotAction)
-DRILL_RESULTS = tuple(each.value for each in DrillResult)
+DRILL_RESULTS = tuple(each.value for each in RestoreTestResult)
 REASONS = tuple(each.value for each in Reason)
 CAUSES = ("first", "quorum-lost", "operator")
 CERTIFIED = {

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import Observation
 from agent.telemetry.log import facts
 
@@ -41,7 +41,7 @@ SERVICES: Mapping[str, str] = {
     "targets": "elbv2",
 }
 
-PASSING = frozenset({Ignorance.TIMEOUT, Ignorance.UNREACHABLE, Ignorance.THROTTLED, Ignorance.FAILED})
+PASSING = frozenset({UnknownReason.TIMEOUT, UnknownReason.UNREACHABLE, UnknownReason.THROTTLED, UnknownReason.FAILED})
 """One outage shows as any of these in turn. Other reasons are about one permission or document."""
 STEADY_READS = 15
 """An outage that returns within so many good reads is flapping, and ends only after so many in a row."""
@@ -56,7 +56,7 @@ def service_of(fact: str) -> str:
     return SERVICES.get(fact, "s3")
 
 
-def kind_of(why: Ignorance) -> Ignorance | None:
+def kind_of(why: UnknownReason) -> UnknownReason | None:
     """The reason, or None for all that pass by themselves."""
     return None if why in PASSING else why
 
@@ -77,7 +77,7 @@ class Outages:
     """The outages that were logged, by service and kind."""
 
     def __init__(self) -> None:
-        self._outages: dict[tuple[str, Ignorance | None], _Outage] = {}
+        self._outages: dict[tuple[str, UnknownReason | None], _Outage] = {}
 
     def is_out(self, service: str) -> bool:
         """Whether the log says that this service does not answer."""
@@ -86,7 +86,7 @@ class Outages:
     def tell(self, o: Observation, etcd_running_since: datetime | None) -> None:
         """Log what this round's reads change."""
         starting = etcd_running_since is not None and o.now - etcd_running_since < STARTUP
-        failed: dict[tuple[str, Ignorance | None], dict[str, Unknown]] = {}
+        failed: dict[tuple[str, UnknownReason | None], dict[str, Unknown]] = {}
         for name, unknown in o.ignorance().items():
             failed.setdefault((service_of(name), kind_of(unknown.why)), {})[name] = unknown
         ended = []

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import Any
 
-from agent.decide.loss import Lost, NotProven, judge_loss
-from agent.model.generation import FiledReport, Holding, Report, Sight
+from agent.decide.recovery.loss import Lost, NotProven, judge_loss
+from agent.model.generation import FiledReport, Holding, LeaderView, Report
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.policy import Policy
 from agent.model.round import Round
 
 SIGHTS = {
-    Sight.LEADER: "SEES A LEADER",
-    Sight.LEADERLESS: "no leader for less than the grace",
-    Sight.LONG_LEADERLESS: "no leader",
-    Sight.UNTOLD: "cannot tell whether there is a leader",
+    LeaderView.LEADER: "SEES A LEADER",
+    LeaderView.LEADERLESS: "no leader for less than the grace",
+    LeaderView.LONG_LEADERLESS: "no leader",
+    LeaderView.UNTOLD: "cannot tell whether there is a leader",
 }
 
 
@@ -57,5 +57,5 @@ def _data(report: Report) -> str:
 
 def _sight(report: Report) -> str:
     since = report.leaderless_since
-    at = f" since {since:%FT%XZ}" if since is not None and report.sight is not Sight.LEADER else ""
+    at = f" since {since:%FT%XZ}" if since is not None and report.sight is not LeaderView.LEADER else ""
     return f"{SIGHTS[report.sight]}{at}"

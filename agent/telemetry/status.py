@@ -20,8 +20,8 @@ from pathlib import Path
 from time import perf_counter
 from typing import Self
 
-from agent import bounded
 from agent.model.limits import HTTP_TIME, PEM_FILE
+from agent.system import bounded
 from agent.telemetry.connections import Connections, Render
 from agent.telemetry.log import facts
 from agent.telemetry.page import page

@@ -10,9 +10,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TypeVar
 
+from agent.etcd.client import EtcdClient
 from agent.lab import members
 from agent.model.faults import Refused, Unavailable
-from agent.world.etcd import EtcdDoor
 from tests.contracts.etcd_cluster import Cluster, Server, _free_block
 
 T = TypeVar("T")
@@ -58,7 +58,7 @@ def _put(key: str) -> dict[str, object]:
     return {"request_put": {"key": base64.b64encode(key.encode()).decode(), "value": value}}
 
 
-def replace(cluster: Cluster, door: EtcdDoor, dead: Server) -> float:
+def replace(cluster: Cluster, door: EtcdClient, dead: Server) -> float:
     """Kill a member and bring in another as a learner, then a voter; the seconds from its start to its promotion."""
     alive = [each for each in cluster.servers if each is not dead]
     dead.kill()

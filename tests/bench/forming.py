@@ -21,9 +21,9 @@ from dataclasses import replace
 from pathlib import Path
 from statistics import mean, median
 
+from agent.aws.session import DESCRIPTIONS
 from agent.lab.client import Lab
 from agent.lab.spec import LabSpec
-from agent.world.aws import DESCRIPTIONS
 from tests.bench import bare, least_agent, processes
 from tests.bench.report import Table, spread
 from tests.etcd_versions import EtcdVersion

@@ -14,11 +14,11 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+from agent.etcd.client import EtcdClient
 from agent.lab import members
 from agent.lab.client import Instance, Lab
 from agent.lab.ledger import Ledger
 from agent.lab.spec import LabSpec
-from agent.world.etcd import EtcdDoor
 from tests.bench import bare, processes
 from tests.bench.report import Table, spread
 from tests.contracts.etcd_cluster import Cluster
@@ -99,7 +99,7 @@ def _round(lab: Lab, cluster: Cluster) -> Round:
         removed, promoted = _by_agents(lab, lost)
     dead = random.choice(cluster.servers)
     with Ledger(lambda: [each.address for each in cluster.servers if each is not dead]) as by_hand_ledger:
-        by_hand = bare.replace(cluster, EtcdDoor(), dead)
+        by_hand = bare.replace(cluster, EtcdClient(), dead)
     time.sleep(6)  # etcd wants its members connected for 5 s before it adds another
     return Round(removed, promoted, by_hand, _failed(ledger), _failed(by_hand_ledger))
 

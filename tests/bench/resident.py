@@ -21,20 +21,20 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from agent.aws.session import Aws
+from agent.bucket.client import S3Bucket
+from agent.bucket.snapshot_store import SnapshotStore
+from agent.bucket.snapshot_stream import CompressedSnapshot, Uploaded
+from agent.etcd.client import EtcdClient
+from agent.host.disk import DataRoot
 from agent.model.disk import Identity, Stage
-from agent.model.generation import Seed
+from agent.model.generation import SourceSnapshot
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
 from agent.model.snapshot import Manifest, Origin
-from agent.model.work import FetchSeed, RestoreSeed
-from agent.world.aws import Aws
-from agent.world.bucket import S3Bucket
-from agent.world.clock import SystemClock
-from agent.world.disk import DataRoot
-from agent.world.errands import Errands
-from agent.world.etcd import EtcdDoor
-from agent.world.snapshot_store import SnapshotStore
-from agent.world.snapshot_stream import CompressedSnapshot, Uploaded
-from agent.world.workplace import Workplace
+from agent.model.work import FetchSource, RestoreSource
+from agent.system.clock import SystemClock
+from agent.tasks.context import TaskContext
+from agent.tasks.dispatch import Tasks
 
 ROOT = Path(__file__).resolve().parents[2]
 BUCKET, CLUSTER, ME = "bench", "c1", InstanceId("i-0a")
@@ -82,7 +82,7 @@ class Worker:
 
     def __init__(self, endpoint: str, etcd: str) -> None:
         aws = Aws("eu-west-1")
-        self.place = Workplace(CLUSTER, ME, "0", ClientUrl(endpoint), etcd)
+        self.place = TaskContext(CLUSTER, ME, "0", ClientUrl(endpoint), etcd)
         self.bucket = S3Bucket(aws, BUCKET, "etcd", CLUSTER, "")
         self.stores = {
             "take": SnapshotStore(aws, BUCKET, "etcd", CLUSTER),
@@ -104,19 +104,19 @@ class Worker:
             case _:
                 raise ValueError(order)
 
-    def errands(self, how: str, root: Path) -> tuple[Errands, DataRoot]:
+    def errands(self, how: str, root: Path) -> tuple[Tasks, DataRoot]:
         clock = SystemClock()
         disk = DataRoot(root, clock, "b1")
-        return Errands(self.place, clock, self.bucket, self.stores[how], EtcdDoor(), disk), disk
+        return Tasks(self.place, clock, self.bucket, self.stores[how], EtcdClient(), disk), disk
 
     def restore(self, manifest: Manifest, root: str, name: str, peer_url: str, token: str) -> None:
         """The steps of a founder, up to where its etcd may start on `ROOT/data`."""
         errands, disk = self.errands("take", Path(root))
         who, where, nonce = InstanceId(name), PeerUrl(peer_url), SystemClock().nonce()
         disk.stamp(Identity(CLUSTER, who, FIRST, Stage.STARTING, nonce, where), prepare=True)
-        errands.run(FetchSeed(manifest), lambda _: None)
-        seed = Seed(manifest.name.manifest_key, manifest.name.revision, manifest.sha256, "snapshot")
-        errands.run(RestoreSeed(seed, nonce, who, where, token, ((who, where),)), lambda _: None)
+        errands.run(FetchSource(manifest), lambda _: None)
+        seed = SourceSnapshot(manifest.name.manifest_key, manifest.name.revision, manifest.sha256, "snapshot")
+        errands.run(RestoreSource(seed, nonce, who, where, token, ((who, where),)), lambda _: None)
         disk.put_in_place(nonce)
 
 

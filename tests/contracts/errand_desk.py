@@ -18,16 +18,16 @@ from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 
+from agent.aws.session import Aws
+from agent.bucket.client import S3Bucket
+from agent.bucket.snapshot_store import SnapshotStore
+from agent.etcd.client import EtcdClient
+from agent.host.disk import DataRoot
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.work import Task
-from agent.world.aws import Aws
-from agent.world.bucket import S3Bucket
-from agent.world.clock import SystemClock
-from agent.world.disk import DataRoot
-from agent.world.errands import Errands
-from agent.world.etcd import EtcdDoor
-from agent.world.snapshot_store import SnapshotStore
-from agent.world.workplace import Workplace
+from agent.system.clock import SystemClock
+from agent.tasks.context import TaskContext
+from agent.tasks.dispatch import Tasks
 from tests.contracts.aws_stand_in import REAL, REGION
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -53,12 +53,12 @@ class Desk:
         aws = Aws(REGION, timedelta(seconds=5), timedelta(seconds=20))
         self.where = where
         self.called: list[str] = []  # of etcd, and over
-        self.etcd = EtcdDoor(on_call=lambda method, _result, _seconds: self.called.append(method))
+        self.etcd = EtcdClient(on_call=lambda method, _result, _seconds: self.called.append(method))
         self.root = DataRoot(where.root, SystemClock(), "b1")
         self.bucket = S3Bucket(aws, REAL, "etcd", where.cluster, "")
         self.store = SnapshotStore(aws, REAL, "etcd", where.cluster, "")
-        place = Workplace(where.cluster, where.instance, "0", where.endpoint, str(where.binary))
-        self.errands = Errands(place, SystemClock(), self.bucket, self.store, self.etcd, self.root)
+        place = TaskContext(where.cluster, where.instance, "0", where.endpoint, str(where.binary))
+        self.errands = Tasks(place, SystemClock(), self.bucket, self.store, self.etcd, self.root)
 
     @property
     def left_in_scratch(self) -> list[str]:

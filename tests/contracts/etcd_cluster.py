@@ -20,8 +20,8 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self
 
+from agent.etcd.library import Etcd3Client, etcdrpc
 from agent.model.ids import ClientUrl, MemberId, PeerUrl
-from agent.world.etcd_library import Etcd3Client, etcdrpc
 from tests.contracts.tls_material import Pair
 
 PATIENCE_S = 60.0

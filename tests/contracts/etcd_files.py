@@ -13,9 +13,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from agent.etcd.files import bolt
+from agent.etcd.library import Etcd3Client, etcdrpc, grpc
 from agent.model.ids import ClientUrl
-from agent.world import etcd_bolt
-from agent.world.etcd_library import Etcd3Client, etcdrpc, grpc
 from tests.contracts.etcd_cluster import Server, wait_until
 from tests.etcd_versions import EtcdVersion
 
@@ -161,7 +161,7 @@ def put_v2(server: Server) -> None:
 def await_cluster_version(server: Server, version: EtcdVersion) -> None:
     """Wait until the database on disk has this line as the cluster version."""
     database, wanted = server.data / "member" / "snap" / "db", "{}.{}.0".format(*version.number)
-    wait_until(lambda: etcd_bolt.read(database).cluster_version == wanted, 20, f"the cluster version is not {wanted}")
+    wait_until(lambda: bolt.read(database).cluster_version == wanted, 20, f"the cluster version is not {wanted}")
 
 
 def restart_on(version: EtcdVersion, server: Server, **environment: str) -> None:

@@ -48,7 +48,7 @@ def pass_time(sim: Sim, seconds: float) -> None:
     for _ in range(int(seconds * 10)):
         sim.now += timedelta(seconds=0.1)
         for agent in sim.agents.values():
-            if isinstance(agent.workshop.work, Working) and agent.workshop.due <= sim.now:
+            if isinstance(agent.task_runner.work, Working) and agent.task_runner.due <= sim.now:
                 agent.step()
         sim.check()
 

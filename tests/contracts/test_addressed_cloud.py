@@ -6,10 +6,10 @@ import socket
 from dataclasses import replace
 from datetime import timedelta
 
+from agent.etcd.client import Deadlines
 from agent.model.addresses import Family
 from agent.model.ids import ClientUrl
-from agent.world.addressed_cloud import EtcdAtAnyAddress, addressed, at_the_other
-from agent.world.etcd import Deadlines
+from agent.peers.addressed_cloud import EtcdAtAnyAddress, addressed, at_the_other
 from tests.decide.examples import A, B, C, fleet, instance
 
 BOTH = replace(instance(A), private_ip="10.0.0.1", ipv6="2001:db8::1")

@@ -10,16 +10,16 @@ from typing import Any
 
 import pytest
 
+from agent.aws.objects import Objects, StoredObject
+from agent.aws.session import Aws
+from agent.bucket.client import S3Bucket
+from agent.bucket.snapshot_archive import TIERED_AFTER, archived
+from agent.bucket.snapshot_store import SnapshotStore
 from agent.model.archived import Archived
 from agent.model.faults import Refused
 from agent.model.ids import InstanceId
-from agent.model.known import Ignorance
+from agent.model.known import UnknownReason
 from agent.model.snapshot import Listed, Manifest, Origin
-from agent.world.aws import Aws
-from agent.world.bucket import S3Bucket
-from agent.world.objects import Objects, StoredObject
-from agent.world.snapshot_archive import TIERED_AFTER, archived
-from agent.world.snapshot_store import SnapshotStore
 from tests.contracts.aws_stand_in import REAL, REGION, Gateway, client, s3_error
 from tests.contracts.test_bucket import NAME
 
@@ -119,10 +119,10 @@ def test_a_read_of_an_archived_object_says_what_helps_and_nothing_about_the_snap
     move(cluster, NAME.manifest_key)
     with pytest.raises(Refused, match=SAID) as refused:
         bucket.manifest(NAME)
-    assert refused.value.unknown.why is Ignorance.OURS, "not MALFORMED, for which a snapshot is marked as bad"
+    assert refused.value.unknown.why is UnknownReason.OURS, "not MALFORMED, for which a snapshot is marked as bad"
     with pytest.raises(Refused, match=SAID) as refused:
         SnapshotStore(aws, REAL, "etcd", cluster).verify(manifest)
-    assert refused.value.unknown.why is Ignorance.OURS
+    assert refused.value.unknown.why is UnknownReason.OURS
 
 
 def test_an_archived_record_is_unknown_and_never_absent(aws: Aws, gateway: Gateway, cluster: str) -> None:

@@ -10,13 +10,13 @@ from typing import Any
 
 import pytest
 
-from agent.cli import main
+from agent.aws.session import Aws
+from agent.cli.main import main
 from agent.model.certificates import Authorities
 from agent.model.faults import Refused, Unavailable
-from agent.model.known import Ignorance
-from agent.world.authorities import ALONE, ISSUES, AuthorityStore, authorities_in
-from agent.world.aws import Aws
-from agent.world.signing import Wanted, issue
+from agent.model.known import UnknownReason
+from agent.tls.authorities import ALONE, ISSUES, AuthorityStore, authorities_in
+from agent.tls.signing import Wanted, issue
 from tests.contracts.aws_stand_in import REGION, Gateway, client, moto_behind_a_gateway
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -88,13 +88,13 @@ def test_a_lost_answer_makes_no_second_authority(store: AuthorityStore, gateway:
 @pytest.mark.parametrize(
     ("status", "code", "why"),
     [
-        (400, "ThrottlingException", Ignorance.THROTTLED),
-        (500, "InternalServerError", Ignorance.FAILED),
-        (400, "TooManyUpdates", Ignorance.THROTTLED),
+        (400, "ThrottlingException", UnknownReason.THROTTLED),
+        (500, "InternalServerError", UnknownReason.FAILED),
+        (400, "TooManyUpdates", UnknownReason.THROTTLED),
     ],
 )
 def test_a_failed_read_is_not_none(
-    store: AuthorityStore, gateway: Gateway, status: int, code: str, why: Ignorance
+    store: AuthorityStore, gateway: Gateway, status: int, code: str, why: UnknownReason
 ) -> None:
     gateway.spoil("WithDecryption", status, json.dumps({"__type": code}).encode())
     with pytest.raises(Unavailable) as raised:

@@ -13,14 +13,14 @@ from pathlib import Path
 
 import pytest
 
+from agent.aws.objects import Objects
+from agent.aws.read_ahead import Source
+from agent.aws.session import Aws
+from agent.bucket.snapshot_store import SnapshotStore
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber, InstanceId
-from agent.model.known import Ignorance
+from agent.model.known import UnknownReason
 from agent.model.snapshot import Manifest, Origin, SnapshotName
-from agent.world.aws import Aws
-from agent.world.objects import Objects
-from agent.world.read_ahead import Source
-from agent.world.snapshot_store import SnapshotStore
 from tests.contracts import test_imds as metadata
 from tests.contracts.aws_stand_in import REAL, REGION, Gateway, use_endpoint
 from tests.contracts.test_imds import Stand
@@ -60,7 +60,7 @@ def test_credentials_are_looked_for_until_there_are_some(role: Callable[[], None
     for _ in range(2):
         with pytest.raises(Unavailable, match=r"s3:GetObject on .*: Unable to locate credentials") as none:
             objects.get("x")
-        assert none.value.unknown.why is Ignorance.OURS
+        assert none.value.unknown.why is UnknownReason.OURS
     role()
     assert objects.get("x") is None
 
@@ -69,7 +69,7 @@ def test_so_they_are_for_snapshots(role: Callable[[], None]) -> None:
     store = SnapshotStore(Aws(REGION), REAL, "etcd", "late")
     with pytest.raises(Unavailable, match=r"s3:GetObject on .*: Unable to locate credentials") as none:
         store.verify(NEVER_TAKEN)
-    assert none.value.unknown.why is Ignorance.OURS
+    assert none.value.unknown.why is UnknownReason.OURS
     with pytest.raises(Unavailable, match=r"s3:PutObject on .*: Unable to locate credentials"):
         store.upload(NEVER_TAKEN.name, iter([b""]))
     role()
@@ -120,4 +120,4 @@ def test_tls_that_breaks_in_the_middle_of_an_answer_is_an_answer_that_did_not_co
         for read in (lambda: objects.get("x"), source.whole, lambda: source.range(0, 1000, "a")):
             with pytest.raises(Unavailable, match=r"s3:GetObject on .*SSL") as broken:
                 read()
-            assert broken.value.unknown.why is Ignorance.UNREACHABLE
+            assert broken.value.unknown.why is UnknownReason.UNREACHABLE

@@ -14,24 +14,24 @@ from typing import Any
 
 import pytest
 
+from agent.aws.objects import Objects
+from agent.aws.session import Aws
+from agent.bucket.client import S3Bucket
+from agent.bucket.snapshot_listing import file_drill
+from agent.interfaces import Bucket
 from agent.model.faults import Refused, Unavailable
-from agent.model.generation import Cause, Claim, Exclusion, Formed, GenerationRecord, Holding, Report, Seed
+from agent.model.generation import Cause, Claim, Exclusion, Formed, GenerationRecord, Holding, Report, SourceSnapshot
 from agent.model.hold import Hold
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
-from agent.model.known import Ignorance
+from agent.model.known import UnknownReason
 from agent.model.members import LogEnd
 from agent.model.observation import BucketSound, BucketUnsound
-from agent.model.snapshot import DrillRecord, DrillResult, Manifest, Origin, SnapshotName
-from agent.world.aws import Aws
-from agent.world.bucket import S3Bucket
-from agent.world.doors import Bucket
-from agent.world.objects import Objects
-from agent.world.snapshot_listing import file_drill
+from agent.model.snapshot import Manifest, Origin, RestoreTestRecord, RestoreTestResult, SnapshotName
 from tests.contracts.aws_stand_in import DROP, HANG, REAL, REGION, Gateway, client, s3_error
 
 ONE, TWO = GenerationNumber(1), GenerationNumber(2)
 A, B = InstanceId("i-0a"), InstanceId("i-0b")
-SEED = Seed("snapshots/000001/00000000000000000012-20261122T070000Z.json", 12, "ab" * 32, "snapshot")
+SEED = SourceSnapshot("snapshots/000001/00000000000000000012-20261122T070000Z.json", 12, "ab" * 32, "snapshot")
 clusters = (f"{number}-bucket" for number in itertools.count(1))  # none is another and a "0"
 calls: list[tuple[str, str, str, float]] = []
 
@@ -368,7 +368,7 @@ def test_a_manifest_of_another_cluster_or_snapshot_is_not_believed(bucket: Bucke
         place(cluster, NAME.manifest_key, wrong.to_json().encode())
         with pytest.raises(Unavailable, match="says it is") as raised:
             bucket.manifest(NAME)
-        assert raised.value.unknown.why is Ignorance.MALFORMED
+        assert raised.value.unknown.why is UnknownReason.MALFORMED
 
 
 def test_a_manifest_that_makes_no_sense_is_named(bucket: Bucket, cluster: str) -> None:
@@ -384,7 +384,7 @@ def test_a_proxys_page_is_no_word_on_a_snapshot(bucket: Bucket, gateway: Gateway
     gateway.spoil("^GET .*json", status, b"<html>captive portal</html>", headers={"ETag": '"5f3a"'})
     with pytest.raises(Unavailable, match="is this") as raised:
         bucket.manifest(NAME)
-    assert raised.value.unknown.why is Ignorance.FAILED
+    assert raised.value.unknown.why is UnknownReason.FAILED
     assert bucket.manifest(NAME) == manifest(cluster)
 
 
@@ -425,7 +425,7 @@ def test_the_last_drill_is_the_one_that_was_written_last(aws: Aws, cluster: str)
     objects = Objects(aws, REAL, "etcd", cluster)
     bucket = S3Bucket(aws, REAL, "etcd", cluster)
     assert bucket.last_drill() is None
-    passed = DrillRecord(NAME, A, DrillResult.PASSED, "revision 812, 5 keys", 1.5)
+    passed = RestoreTestRecord(NAME, A, RestoreTestResult.PASSED, "revision 812, 5 keys", 1.5)
     file_drill(objects, passed)
     found = bucket.last_drill()
     assert found is not None
@@ -454,14 +454,14 @@ READS: dict[str, Callable[[Bucket], object]] = {
     "exclusions": lambda door: door.exclusions(ONE),
     "verdict": lambda door: door.verdict(),
 }
-WEATHER: dict[str, tuple[dict[str, Any], Ignorance]] = {
-    "500": ({"status": 500, "body": s3_error("InternalError")}, Ignorance.FAILED),
-    "503": ({"status": 503, "body": s3_error("SlowDown")}, Ignorance.THROTTLED),
-    "hang": ({"status": HANG}, Ignorance.TIMEOUT),
-    "drop": ({"status": DROP}, Ignorance.UNREACHABLE),
-    "expired": ({"status": 400, "body": s3_error("ExpiredToken")}, Ignorance.OURS),
-    "skewed": ({"status": 403, "body": s3_error("RequestTimeTooSkewed")}, Ignorance.OURS),
-    "signature": ({"status": 403, "body": s3_error("SignatureDoesNotMatch")}, Ignorance.OURS),
+WEATHER: dict[str, tuple[dict[str, Any], UnknownReason]] = {
+    "500": ({"status": 500, "body": s3_error("InternalError")}, UnknownReason.FAILED),
+    "503": ({"status": 503, "body": s3_error("SlowDown")}, UnknownReason.THROTTLED),
+    "hang": ({"status": HANG}, UnknownReason.TIMEOUT),
+    "drop": ({"status": DROP}, UnknownReason.UNREACHABLE),
+    "expired": ({"status": 400, "body": s3_error("ExpiredToken")}, UnknownReason.OURS),
+    "skewed": ({"status": 403, "body": s3_error("RequestTimeTooSkewed")}, UnknownReason.OURS),
+    "signature": ({"status": 403, "body": s3_error("SignatureDoesNotMatch")}, UnknownReason.OURS),
 }
 
 
@@ -502,7 +502,9 @@ def test_a_404_that_is_not_in_s3s_words_proves_nothing(
     gateway.spoil("^GET ", 404, body, times=9)
     with pytest.raises(Unavailable) as raised:
         READS[read](bucket)
-    wanted = Ignorance.FAILED if read == "manifest" else Ignorance.MALFORMED  # which would mark a snapshot for good
+    wanted = (
+        UnknownReason.FAILED if read == "manifest" else UnknownReason.MALFORMED
+    )  # which would mark a snapshot for good
     assert raised.value.unknown.why is wanted
 
 
@@ -529,7 +531,7 @@ def test_a_key_that_was_disabled_is_no_fault_of_the_object(bucket: Bucket, gatew
     gateway.spoil("^GET ", 400, s3_error(code))
     with pytest.raises(Refused, match="enable it in KMS") as refused:
         bucket.manifest(NAME)
-    assert refused.value.unknown.why is Ignorance.OURS
+    assert refused.value.unknown.why is UnknownReason.OURS
 
 
 def test_a_missing_right_to_read_lifecycle_rules_is_named(bucket: Bucket, gateway: Gateway) -> None:
@@ -551,7 +553,7 @@ def test_a_listing_that_is_none_is_not_an_empty_one(bucket: Bucket, gateway: Gat
     with pytest.raises(Unavailable) as raised:
         READS[read](bucket)
     # botocore itself makes a 500 of a 200 that is no XML
-    assert raised.value.unknown.why in (Ignorance.MALFORMED, Ignorance.FAILED)
+    assert raised.value.unknown.why in (UnknownReason.MALFORMED, UnknownReason.FAILED)
 
 
 @pytest.mark.parametrize("body", [b"", b"{}", b"[]", b"\xff", b'{"generation": "one"}', b"not json"])
@@ -562,7 +564,7 @@ def test_a_document_that_makes_no_sense_is_unavailable_and_named(
         s3().put_object(Bucket=REAL, Key=f"etcd/{cluster}/{key}", Body=body)
         with pytest.raises(Unavailable, match=key) as raised:
             READS[{"i-0a": "reports", "formed": "formed"}.get(key.split("/")[-1][:-5], "head")](bucket)
-        assert raised.value.unknown.why is Ignorance.MALFORMED
+        assert raised.value.unknown.why is UnknownReason.MALFORMED
 
 
 def test_a_record_of_another_number_or_cluster_is_not_believed(bucket: Bucket, cluster: str) -> None:

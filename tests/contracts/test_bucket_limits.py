@@ -8,12 +8,12 @@ from uuid import uuid4
 
 import pytest
 
+from agent.aws.objects import Objects
+from agent.aws.session import Aws
+from agent.bucket.client import S3Bucket
 from agent.model.faults import Refused, Unavailable
-from agent.model.known import Ignorance
+from agent.model.known import UnknownReason
 from agent.model.limits import DOCUMENT
-from agent.world.aws import Aws
-from agent.world.bucket import S3Bucket
-from agent.world.objects import Objects
 from tests.contracts.aws_stand_in import REAL, REGION, Gateway, client
 from tests.contracts.test_bucket import CLAIM, ONE, B, record, report
 from tests.model.test_snapshot import DRILL
@@ -45,7 +45,7 @@ def test_a_successor_with_invalid_founders_is_unknown(bucket: S3Bucket, cluster:
     place(cluster, "generations/000002.json", json.dumps(second))
     with pytest.raises(Unavailable, match=r"000002\.json: field 'founders'") as raised:
         bucket.head(record(cluster))
-    assert raised.value.unknown.why is Ignorance.MALFORMED
+    assert raised.value.unknown.why is UnknownReason.MALFORMED
 
 
 def test_a_claim_or_a_drill_under_another_key_is_unknown(bucket: S3Bucket, cluster: str) -> None:

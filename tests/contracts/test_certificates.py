@@ -24,10 +24,10 @@ from agent.model.certificates import SOMEBODY_ELSE, Authorities
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, Nonce
 from agent.model.known import Unknown
-from agent.world.authorities import AuthorityStore, Keys
-from agent.world.certificates import Here, InstanceCertificates, client_tls, server_tls
-from agent.world.signing import AUTHORITY_LIFE, Wanted, ends_at, issue, new_authority, subject_of
-from agent.world.tls_handshake import shown_at
+from agent.tls.authorities import AuthorityStore, Keys
+from agent.tls.certificates import Here, InstanceCertificates, client_tls, server_tls
+from agent.tls.handshake import shown_at
+from agent.tls.signing import AUTHORITY_LIFE, Wanted, ends_at, issue, new_authority, subject_of
 
 NOW = datetime.now(UTC).replace(microsecond=0)
 LIFE = timedelta(days=1)

@@ -13,18 +13,18 @@ from typing import Any
 
 import pytest
 
+from agent.aws.ec2 import Ec2Cloud, _group
+from agent.aws.ec2_instances import GROUP_TAG
+from agent.aws.session import Aws
+from agent.interfaces import Cloud
 from agent.model.addresses import Family
 from agent.model.faults import Refused, Unavailable
 from agent.model.fleet import Fleet, Group, InstanceState, Transition
 from agent.model.hold import TAG
 from agent.model.ids import InstanceId
-from agent.model.known import Ignorance
+from agent.model.known import UnknownReason
 from agent.model.unlisted import NoListing
-from agent.world.addressed_cloud import AddressedCloud
-from agent.world.aws import Aws
-from agent.world.doors import Cloud
-from agent.world.ec2 import Ec2Cloud, _group
-from agent.world.ec2_instances import GROUP_TAG
+from agent.peers.addressed_cloud import AddressedCloud
 from tests.contracts.aws_stand_in import (
     DROP,
     HANG,
@@ -504,7 +504,7 @@ def test_a_listing_without_this_instance_is_no_answer(ground: Ground, others: bo
     ground.gateway.spoil("Action=DescribeInstances", 200, _described(found[1:] if others else [], state="running"))
     with pytest.raises(Unavailable, match="does not contain this instance") as raised:
         door.fleet(NOBODY, False)
-    assert raised.value.unknown.why is Ignorance.MALFORMED
+    assert raised.value.unknown.why is UnknownReason.MALFORMED
 
 
 def test_a_listing_without_this_instances_group_is_no_answer(ground: Ground) -> None:
@@ -515,7 +515,7 @@ def test_a_listing_without_this_instances_group_is_no_answer(ground: Ground) -> 
     ground.gateway.spoil("Action=DescribeAutoScalingGroups", 200, _no_groups())
     with pytest.raises(Unavailable, match="does not contain our own group") as raised:
         door.fleet(NOBODY, True)
-    assert raised.value.unknown.why is Ignorance.MALFORMED
+    assert raised.value.unknown.why is UnknownReason.MALFORMED
 
 
 def _no_groups() -> bytes:
@@ -532,7 +532,7 @@ def test_garbage_is_no_empty_fleet(ground: Ground, body: bytes) -> None:
     ground.gateway.spoil("Action=DescribeInstances", 200, body)
     with pytest.raises(Unavailable) as raised:
         door.fleet(NOBODY, False)
-    assert raised.value.unknown.why is Ignorance.MALFORMED
+    assert raised.value.unknown.why is UnknownReason.MALFORMED
 
 
 def test_a_state_that_nobody_knows_is_no_answer(ground: Ground) -> None:
@@ -543,15 +543,15 @@ def test_a_state_that_nobody_knows_is_no_answer(ground: Ground) -> None:
         door.fleet(NOBODY, False)
 
 
-WEATHER: dict[str, tuple[dict[str, Any], Ignorance]] = {
-    "500": ({"status": 500, "code": "InternalError"}, Ignorance.FAILED),
-    "503": ({"status": 503, "code": "Unavailable"}, Ignorance.FAILED),
-    "500 in HTML": ({"status": 500, "body": b"<!doctype html><p>oops"}, Ignorance.MALFORMED),
-    "throttled": ({"status": 503, "code": "RequestLimitExceeded"}, Ignorance.THROTTLED),
-    "hang": ({"status": HANG}, Ignorance.TIMEOUT),
-    "drop": ({"status": DROP}, Ignorance.UNREACHABLE),
-    "bad credentials": ({"status": 401, "code": "AuthFailure"}, Ignorance.OURS),
-    "expired": ({"status": 400, "code": "RequestExpired"}, Ignorance.OURS),
+WEATHER: dict[str, tuple[dict[str, Any], UnknownReason]] = {
+    "500": ({"status": 500, "code": "InternalError"}, UnknownReason.FAILED),
+    "503": ({"status": 503, "code": "Unavailable"}, UnknownReason.FAILED),
+    "500 in HTML": ({"status": 500, "body": b"<!doctype html><p>oops"}, UnknownReason.MALFORMED),
+    "throttled": ({"status": 503, "code": "RequestLimitExceeded"}, UnknownReason.THROTTLED),
+    "hang": ({"status": HANG}, UnknownReason.TIMEOUT),
+    "drop": ({"status": DROP}, UnknownReason.UNREACHABLE),
+    "bad credentials": ({"status": 401, "code": "AuthFailure"}, UnknownReason.OURS),
+    "expired": ({"status": 400, "code": "RequestExpired"}, UnknownReason.OURS),
 }
 
 
@@ -601,14 +601,14 @@ def test_without_credentials_the_fault_is_ours(ground: Ground, monkeypatch: pyte
     bare = Ec2Cloud(Aws(REGION), found[0], (("etcd-cluster", ground.tag),))
     with pytest.raises(Unavailable) as raised:
         bare.fleet(NOBODY, False)
-    assert raised.value.unknown.why is Ignorance.OURS
+    assert raised.value.unknown.why is UnknownReason.OURS
 
 
 def test_nobody_listening_is_unreachable(monkeypatch: pytest.MonkeyPatch, ground: Ground) -> None:
     monkeypatch.setenv("AWS_ENDPOINT_URL", "http://127.0.0.1:9")
     with pytest.raises(Unavailable) as raised:
         Ec2Cloud(Aws(REGION), STRANGER, (("k", "v"),)).fleet(NOBODY, False)
-    assert raised.value.unknown.why is Ignorance.UNREACHABLE
+    assert raised.value.unknown.why is UnknownReason.UNREACHABLE
 
 
 # ---- answers in AWS's own words ------------------------------------------------------------------------------------
@@ -825,4 +825,4 @@ def test_a_page_instead_of_auto_scalings_answer_is_no_answer(ground: Ground) -> 
     ground.gateway.spoil("Action=DescribeAutoScalingGroups", 200, b"<html>welcome</html>")
     with pytest.raises(Unavailable) as raised:
         door.fleet(NOBODY, True)
-    assert raised.value.unknown.why is Ignorance.MALFORMED
+    assert raised.value.unknown.why is UnknownReason.MALFORMED

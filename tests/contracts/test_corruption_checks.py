@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
+from agent.etcd.client import EtcdClient
+from agent.host.etcd_launch import EtcdSettings, etcd_environment
 from agent.model.actions import Launch
 from agent.model.ids import InstanceId
-from agent.world.etcd import EtcdDoor
-from agent.world.etcd_launch import EtcdSettings, etcd_environment
 from tests.contracts.etcd_cluster import PATIENCE_S, Cluster, Server, _free_block, wait_until
 from tests.contracts.etcd_files import end, put
 from tests.etcd_versions import EtcdVersion
@@ -45,7 +45,7 @@ def start(version: EtcdVersion, cluster: Cluster, server: Server, *, compare: bo
 def test_a_changed_value_stops_a_start_that_compares_and_raises_an_alarm_after_a_compaction(
     version: EtcdVersion, tmp_path: Path
 ) -> None:
-    with Cluster(version.etcd, tmp_path, [], _free_block()) as cluster, closing(EtcdDoor()) as client:
+    with Cluster(version.etcd, tmp_path, [], _free_block()) as cluster, closing(EtcdClient()) as client:
         cluster.servers = [cluster.spare() for _ in range(3)]
         for server in cluster.servers:
             start(version, cluster, server, compare=True)

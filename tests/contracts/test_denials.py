@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 from botocore.exceptions import ClientError
 
+from agent.aws.errors import Asked, trouble
+from agent.aws.session import Aws
+from agent.bucket.snapshot_store import SnapshotStore
 from agent.doctor.judging.permissions import Trial, judge
 from agent.model.faults import Refused
-from agent.world.aws import Aws
-from agent.world.aws_errors import Asked, trouble
-from agent.world.snapshot_store import SnapshotStore
 from tests.contracts.aws_stand_in import REAL, REGION, Gateway, client
 from tests.contracts.test_retries import PATIENT
 from tests.contracts.test_snapshot_store import BIG, NAME, SMALL, uploaded

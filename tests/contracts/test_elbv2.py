@@ -8,12 +8,12 @@ from datetime import timedelta
 
 import pytest
 
+from agent.aws.elbv2 import Elbv2
+from agent.aws.session import Aws
+from agent.interfaces import TargetGroups
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import InstanceId
 from agent.model.targets import TargetGroup
-from agent.world.aws import Aws
-from agent.world.doors import TargetGroups
-from agent.world.elbv2 import Elbv2
 from tests.contracts.aws_stand_in import REGION, Gateway, client, moto_behind_a_gateway
 
 numbers = itertools.count(1)

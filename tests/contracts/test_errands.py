@@ -22,28 +22,28 @@ from typing import Any
 
 import pytest
 
+from agent.etcd.client import EtcdClient
+from agent.etcd.files import wal
+from agent.etcd.files.inspection import survey
+from agent.etcd.fingerprints import look
+from agent.etcd.library import etcdrpc, grpc
+from agent.host.client import InstanceHost
+from agent.host.etcd_launch import EtcdSettings
+from agent.host.etcd_restore import restore, restore_tool
+from agent.host.scratch import working_folder
+from agent.host.scratch_etcd import scratch_etcd
+from agent.host.supervisor_process import ProcessSupervisor
 from agent.model.actions import Launch
 from agent.model.disk import Identity, Stage
 from agent.model.faults import Refused, Unavailable
-from agent.model.generation import Seed
+from agent.model.generation import SourceSnapshot
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, Nonce, PeerUrl
-from agent.model.known import Ignorance
-from agent.model.members import Damaged, Survey
-from agent.model.snapshot import DrillResult, Fingerprint, Inspection, Manifest, Origin, Rescued, SnapshotName
-from agent.model.work import Drill, FetchSeed, RescueLog, RestoreSeed, TakeSnapshot
-from agent.world import etcd_wal
-from agent.world.clock import SystemClock
-from agent.world.etcd import EtcdDoor
-from agent.world.etcd_launch import EtcdSettings
-from agent.world.etcd_library import etcdrpc, grpc
-from agent.world.etcd_restore import restore, restore_tool
-from agent.world.etcd_survey import survey
-from agent.world.fingerprints import look
-from agent.world.host import InstanceHost
-from agent.world.scratch import working_folder
-from agent.world.scratch_etcd import scratch_etcd
-from agent.world.supervisor_process import ProcessSupervisor
-from agent.world.workshop import MAY_PASS
+from agent.model.known import UnknownReason
+from agent.model.members import Damaged, DataInspection
+from agent.model.snapshot import Fingerprint, Inspection, Manifest, Origin, Rescued, RestoreTestResult, SnapshotName
+from agent.model.work import FetchSource, RescueLog, RestoreSource, RestoreTest, TakeSnapshot
+from agent.system.clock import SystemClock
+from agent.tasks.runner import MAY_PASS
 from tests import etcd_versions
 from tests.contracts.aws_stand_in import HANG, REAL, Gateway, client, s3_error
 from tests.contracts.errand_desk import ME, NOBODY, Desk, Doomed, Where, a_child_runs, etcd_serves
@@ -146,11 +146,11 @@ def test_a_manifest_has_the_term_of_what_it_holds_and_not_of_elections_after_tha
     with running(version.etcd, tmp_path, 3, ETCD_PRE_VOTE="false") as cluster:
         survivor, *others = cluster.servers
         desk = desk_at(tmp_path / "root", version, survivor.client_url)
-        term = etcd_wal.read(tmp_path / survivor.name).last_term
+        term = wal.read(tmp_path / survivor.name).last_term
         for each in others:
             each.kill()
         wait_until(lambda: desk.etcd.status(survivor.client_url).leader is None, 10, "still sees a leader")
-        wait_until(lambda: etcd_wal.read(tmp_path / survivor.name).state.term > term, 10, "does not campaign")
+        wait_until(lambda: wal.read(tmp_path / survivor.name).state.term > term, 10, "does not campaign")
         assert desk.errands.take(GENERATION, Origin.DEMAND, None, silently).raft_term == term
 
 
@@ -195,7 +195,7 @@ def test_a_fingerprint_at_the_revision_that_was_compacted_last_is_right(
     with served_again(desk, version, manifest, tmp_path) as restored:
         found = look(desk.etcd, restored, now)
     assert found == manifest.fingerprint
-    assert drilled(desk, manifest)[0] is DrillResult.PASSED
+    assert drilled(desk, manifest)[0] is RestoreTestResult.PASSED
 
 
 @contextmanager
@@ -260,7 +260,7 @@ def contents(folder: Path) -> dict[str, tuple[str, int]]:
 
 def rescue_of(desk: Desk) -> RescueLog:
     found = survey(desk.root.data)
-    assert isinstance(found, Survey)
+    assert isinstance(found, DataInspection)
     return RescueLog(GENERATION, Rescued(ME, found.member_id, found.position))
 
 
@@ -277,7 +277,7 @@ def test_a_rescue_loses_nothing_that_was_acknowledged_and_leaves_the_original_as
     assert contents(desk.root.data) == before
     assert desk.left_in_scratch == []
     assert (manifest.name.revision, len(manifest.members), manifest.rescued) == (41, 3, task.rescued)
-    assert manifest.cluster_id == etcd_wal.read(desk.root.data).cluster_id
+    assert manifest.cluster_id == wal.read(desk.root.data).cluster_id
     assert manifest.raft_index >= task.rescued.position.last_index
     assert desk.bucket.manifest(manifest.name) == manifest
     with served_again(desk, version, manifest, tmp_path) as endpoint:
@@ -310,10 +310,10 @@ def test_the_same_with_authentication_on_and_its_drill_compares_the_revision_alo
     with served_again(desk, version, manifest, tmp_path) as endpoint:
         found = etcdctl(version, endpoint, "--user=root:unused", "get", "k", "--prefix", "--keys-only")
         assert found["count"] == 10
-    assert desk.errands.run(Drill(manifest.name), silently) == manifest
+    assert desk.errands.run(RestoreTest(manifest.name), silently) == manifest
     record = desk.bucket.last_drill()
     assert record is not None
-    assert record.result is DrillResult.PASSED
+    assert record.result is RestoreTestResult.PASSED
     assert record.detail == "its revision is (etcd's authentication keeps its keys from us) as the manifest says"
 
 
@@ -382,14 +382,14 @@ def founded(
     block = _free_block()
     founders = {InstanceId(f"i-{number}"): f"{block}.{number}" for number in (1, 2, 3)}
     peers = tuple((name, PeerUrl(f"http://{ip}:2380")) for name, ip in founders.items())
-    seed = Seed(manifest.name.manifest_key, manifest.name.revision, manifest.sha256, "snapshot", bump)
+    seed = SourceSnapshot(manifest.name.manifest_key, manifest.name.revision, manifest.sha256, "snapshot", bump)
     for name, url in peers:
         ours = Desk(Where(folder / name, desk.where.cluster, version.etcd, instance=name))
         host = a_host(ours, version, founders[name])
         host.stamp(Identity("prod", name, GenerationNumber(2), Stage.STARTING, Nonce("n1"), url), prepare=True)
-        assert ours.errands.run(FetchSeed(manifest), silently) == manifest
+        assert ours.errands.run(FetchSource(manifest), silently) == manifest
         assert host.disk().seeds == {manifest.sha256}
-        ours.errands.run(RestoreSeed(seed, Nonce("n1"), name, url, "prod-2", peers), silently)
+        ours.errands.run(RestoreSource(seed, Nonce("n1"), name, url, "prod-2", peers), silently)
         assert host.disk().restored == {Nonce("n1")}
         host.put_in_place(Nonce("n1"))
         running_etcds.callback(host.stop)
@@ -404,7 +404,7 @@ def a_host(desk: Desk, version: EtcdVersion, ip: str) -> InstanceHost:
     return InstanceHost(desk.root, supervisor, str(version.etcd), settings)
 
 
-def serves(door: EtcdDoor, endpoint: ClientUrl) -> bool:
+def serves(door: EtcdClient, endpoint: ClientUrl) -> bool:
     try:
         return len(door.membership(endpoint).members) == 3
     except Exception:  # noqa: BLE001 - not yet
@@ -430,9 +430,9 @@ def three_of_newest(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Desk]:
         yield Desk(Where(folder, "unused", version.etcd, cluster.servers[0].client_url))
 
 
-def drilled(desk: Desk, manifest: Manifest) -> tuple[DrillResult, str]:
+def drilled(desk: Desk, manifest: Manifest) -> tuple[RestoreTestResult, str]:
     """What was filed of it."""
-    assert desk.errands.run(Drill(manifest.name), silently) == manifest
+    assert desk.errands.run(RestoreTest(manifest.name), silently) == manifest
     record = desk.bucket.last_drill()
     assert record is not None
     assert (record.name, record.instance) == (manifest.name, ME)
@@ -441,18 +441,18 @@ def drilled(desk: Desk, manifest: Manifest) -> tuple[DrillResult, str]:
 
 
 def test_a_sound_snapshot_passes(tested: tuple[Desk, Manifest]) -> None:
-    assert drilled(*tested) == (DrillResult.PASSED, "revision, key count and HashKV are as the manifest says")
+    assert drilled(*tested) == (RestoreTestResult.PASSED, "revision, key count and HashKV are as the manifest says")
 
 
 def test_an_operators_drill_and_the_agents_are_not_in_each_others_way(tested: tuple[Desk, Manifest]) -> None:
     """A command beside the running agent: two processes on one scratch folder."""
     desk, manifest = tested
-    with Doomed(desk.where, Drill(manifest.name)).start() as operator:
+    with Doomed(desk.where, RestoreTest(manifest.name)).start() as operator:
         wait_until(lambda: desk.left_in_scratch != [], 30, "the operator does not begin")
-        assert desk.errands.run(Drill(manifest.name), silently) == manifest
+        assert desk.errands.run(RestoreTest(manifest.name), silently) == manifest
         desk.root.clear_scratch()
         assert operator.wait(60) == 0
-    assert drilled(desk, manifest)[0] is DrillResult.PASSED
+    assert drilled(desk, manifest)[0] is RestoreTestResult.PASSED
 
 
 def as_another(desk: Desk, manifest: Manifest, **lies: Any) -> Manifest:
@@ -474,7 +474,7 @@ def test_a_flipped_bit_fails(tested: tuple[Desk, Manifest]) -> None:
     data[len(data) // 2] ^= 0x10
     s3().put_object(Bucket=REAL, Key=key, Body=bytes(data))
     result, detail = drilled(desk, manifest)
-    assert result is DrillResult.FAILED
+    assert result is RestoreTestResult.FAILED
     assert str(manifest.name) in detail
 
 
@@ -491,14 +491,14 @@ def test_another_fingerprint_fails(tested: tuple[Desk, Manifest], lie: dict[str,
     assert manifest.fingerprint is not None
     other = as_another(desk, manifest, fingerprint=replace(manifest.fingerprint, **lie))
     result, detail = drilled(desk, other)
-    assert result is DrillResult.FAILED
+    assert result is RestoreTestResult.FAILED
     assert re.fullmatch(said, detail), detail
 
 
 def test_a_revision_that_it_does_not_reach_fails(tested: tuple[Desk, Manifest]) -> None:
     desk, manifest = tested
     result, detail = drilled(desk, as_another(desk, manifest, name=replace(manifest.name, revision=99)))
-    assert result is DrillResult.FAILED
+    assert result is RestoreTestResult.FAILED
     assert detail.startswith("its revision is 31, and not at least 99; its keys at revision 99 cannot be read: ")
 
 
@@ -512,14 +512,14 @@ def test_a_foreign_file_fails(tested: tuple[Desk, Manifest]) -> None:
     foreign = replace(manifest, name=name, fingerprint=None, **sizes)
     desk.store.commit(foreign)
     result, detail = drilled(desk, foreign)
-    assert result is DrillResult.FAILED
+    assert result is RestoreTestResult.FAILED
     assert "snapshot restore failed" in detail
 
 
 def test_without_room_it_is_skipped(tested: tuple[Desk, Manifest]) -> None:
     desk, manifest = tested
     result, detail = drilled(desk, as_another(desk, manifest, size_bytes=10 << 50))
-    assert result is DrillResult.SKIPPED
+    assert result is RestoreTestResult.SKIPPED
     assert "there is no room to try a restore" in detail
 
 
@@ -527,8 +527,8 @@ def test_what_is_about_us_is_told_and_filed_against_nobody(tested: tuple[Desk, M
     desk, manifest = tested
     gateway.spoil(r"(GET|HEAD) .*\.db\.zst", 403, s3_error("AccessDenied"), times=9)
     with pytest.raises(Refused) as raised:
-        desk.errands.run(Drill(manifest.name), silently)
-    assert raised.value.unknown.why is Ignorance.DENIED
+        desk.errands.run(RestoreTest(manifest.name), silently)
+    assert raised.value.unknown.why is UnknownReason.DENIED
     assert desk.bucket.last_drill() is None
     assert desk.left_in_scratch == []
 
@@ -572,10 +572,10 @@ def test_a_rescue_that_was_killed_is_made_again(stopped: Path, tmp_path: Path, m
 @pytest.mark.parametrize("moment", [a_child_runs, etcd_serves])
 def test_a_drill_that_was_killed_is_done_again(tested: tuple[Desk, Manifest], moment: Any) -> None:
     desk, manifest = tested
-    is_killed_at_its_moment(Doomed(desk.where, Drill(manifest.name), moment), desk)
+    is_killed_at_its_moment(Doomed(desk.where, RestoreTest(manifest.name), moment), desk)
     assert desk.left_in_scratch != []
     assert desk.bucket.last_drill() is None
-    assert drilled(desk, manifest)[0] is DrillResult.PASSED
+    assert drilled(desk, manifest)[0] is RestoreTestResult.PASSED
 
 
 def test_a_fetch_and_a_restore_that_were_killed_are_done_again(
@@ -586,20 +586,20 @@ def test_a_fetch_and_a_restore_that_were_killed_are_done_again(
     before = contents(desk.root.data)
     gateway.clear()
     gateway.spoil(r"GET .*\.db\.zst", HANG)
-    with Doomed(desk.where, FetchSeed(manifest)).start() as agent:
+    with Doomed(desk.where, FetchSource(manifest)).start() as agent:
         wait_until(lambda: any("GET" in each and ".db.zst" in each for each in gateway.heard), 30, "nothing is fetched")
         agent.kill()
     assert desk.root.read().seeds == frozenset()
-    desk.errands.run(FetchSeed(manifest), silently)
+    desk.errands.run(FetchSource(manifest), silently)
     assert desk.root.read().seeds == {manifest.sha256}
     url = PeerUrl("http://127.0.0.1:9")
-    seed = Seed(manifest.name.manifest_key, manifest.name.revision, manifest.sha256, "snapshot")
-    task = RestoreSeed(seed, Nonce("n1"), ME, url, "t", ((ME, url),))
+    seed = SourceSnapshot(manifest.name.manifest_key, manifest.name.revision, manifest.sha256, "snapshot")
+    task = RestoreSource(seed, Nonce("n1"), ME, url, "t", ((ME, url),))
     is_killed_at_its_moment(Doomed(desk.where, task, a_child_runs), desk)
     assert desk.root.read().restored == frozenset()
     desk.errands.run(task, silently)
     assert desk.root.read().restored == {Nonce("n1")}
-    assert isinstance(survey(desk.root.restored(Nonce("n1"))), Survey)
+    assert isinstance(survey(desk.root.restored(Nonce("n1"))), DataInspection)
     assert contents(desk.root.data) == before
 
 

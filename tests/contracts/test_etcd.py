@@ -1,4 +1,4 @@
-"""The contract of `agent.world.doors.Etcd` on real etcd: what it answers, refuses, and admits not to know.
+"""The contract of `agent.interfaces.Etcd` on real etcd: what it answers, refuses, and admits not to know.
 
 Each story runs on every etcd version at hand. Stories that hurt a cluster have one of their own.
 """
@@ -20,16 +20,16 @@ from pathlib import Path
 
 import pytest
 
+from agent.etcd.channels import MAX_CHANNELS, TlsFiles
+from agent.etcd.client import Deadlines, EtcdClient
+from agent.etcd.library import grpc
+from agent.etcd.metrics import sync_histogram
+from agent.interfaces import Etcd
 from agent.model.cluster import Alarm, AlarmKind, Member, Membership, MemberStatus
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, MemberId, PeerUrl
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 from agent.model.members import MemberEntry
-from agent.world.doors import Etcd
-from agent.world.etcd import Deadlines, EtcdDoor
-from agent.world.etcd_channels import MAX_CHANNELS, TlsFiles
-from agent.world.etcd_library import grpc
-from agent.world.etcd_metrics import sync_histogram
 from tests.contracts.etcd_cluster import Cluster, Server, ServerTls, raise_alarm, running, turn_auth_on, wait_until
 from tests.contracts.etcd_files import put, restart_on
 from tests.contracts.tls_material import Authority, Pair
@@ -63,8 +63,8 @@ def heard() -> Heard:
 
 
 @pytest.fixture
-def door(heard: Heard) -> Iterator[EtcdDoor]:
-    door = EtcdDoor(deadlines=DEADLINES, on_call=heard)
+def door(heard: Heard) -> Iterator[EtcdClient]:
+    door = EtcdClient(deadlines=DEADLINES, on_call=heard)
     yield door
     door.close()
 
@@ -175,14 +175,14 @@ def test_all_statuses_at_once_each_with_its_own_answer(door: Etcd, three: Cluste
     said = door.statuses([*alive, NOBODY, strange, plain])
     assert list(said) == [*alive, NOBODY, strange, plain]
     assert all(isinstance(said[endpoint], MemberStatus) for endpoint in alive)
-    assert why(said[NOBODY]) is Ignorance.UNREACHABLE
-    assert why(said[strange]) is Ignorance.MALFORMED
-    assert why(said[plain]) is Ignorance.OURS  # https, and we have no CA
+    assert why(said[NOBODY]) is UnknownReason.UNREACHABLE
+    assert why(said[strange]) is UnknownReason.MALFORMED
+    assert why(said[plain]) is UnknownReason.OURS  # https, and we have no CA
     assert sorted(heard.calls) == [("Status", "ok")] * 3 + [("Status", "unreachable")]
     assert door.statuses([]) == {}
 
 
-def why(answer: MemberStatus | Unknown) -> Ignorance:
+def why(answer: MemberStatus | Unknown) -> UnknownReason:
     assert isinstance(answer, Unknown)
     return answer.why
 
@@ -339,13 +339,13 @@ def test_a_frozen_member_costs_one_deadline_and_answers_when_thawed(door: Etcd, 
         started = time.monotonic()
         with pytest.raises(Unavailable) as caught:
             door.status(frozen.client_url)
-        assert caught.value.unknown.why is Ignorance.TIMEOUT
+        assert caught.value.unknown.why is UnknownReason.TIMEOUT
         said = door.statuses([frozen.client_url, other.client_url])
-        assert why(said[frozen.client_url]) is Ignorance.TIMEOUT
+        assert why(said[frozen.client_url]) is UnknownReason.TIMEOUT
         assert isinstance(said[other.client_url], MemberStatus)
         with pytest.raises(Unavailable) as caught:
             door.membership(frozen.client_url)
-        assert caught.value.unknown.why is Ignorance.TIMEOUT
+        assert caught.value.unknown.why is UnknownReason.TIMEOUT
         assert time.monotonic() - started < 3 + 3 + 4 + SLACK_S
         assert len(door.membership(other.client_url).voters) == 3
     finally:
@@ -366,7 +366,7 @@ def test_a_killed_member_is_unreachable_and_back_within_a_second(door: Etcd, own
     for _ in range(3):
         with pytest.raises(Unavailable) as caught:
             door.status(victim.client_url)
-        assert caught.value.unknown.why is Ignorance.UNREACHABLE
+        assert caught.value.unknown.why is UnknownReason.UNREACHABLE
     assert len(door.membership(other.client_url).voters) == 3
     time.sleep(3)  # long enough for gRPC's backoff to reach its maximum
     victim.start(own_three.servers)
@@ -387,7 +387,7 @@ def test_without_a_quorum_a_member_talks_of_itself_and_nothing_is_certain(door: 
     assert any("no leader" in error for error in status.errors)
     with pytest.raises(Unavailable) as caught:
         door.membership(survivor.client_url)
-    assert caught.value.unknown.why in {Ignorance.TIMEOUT, Ignorance.FAILED}
+    assert caught.value.unknown.why in {UnknownReason.TIMEOUT, UnknownReason.FAILED}
     with pytest.raises(Unavailable):  # for whatever reason: it may happen yet, when the others come back
         door.remove(survivor.client_url, lost)
 
@@ -403,7 +403,7 @@ def test_restarted_without_a_quorum_the_metrics_port_answers_and_the_client_port
     wait_until(lambda: says(lambda: not door.has_leader(metrics)), 10, "says nothing at its metrics port")
     with pytest.raises(Unavailable) as caught:
         door.status(survivor.client_url)
-    assert caught.value.unknown.why in {Ignorance.TIMEOUT, Ignorance.UNREACHABLE}
+    assert caught.value.unknown.why in {UnknownReason.TIMEOUT, UnknownReason.UNREACHABLE}
 
 
 # ---- what is wrong on our side ------------------------------------------------------------------------------------
@@ -422,17 +422,17 @@ class Secured:
     def endpoint(self) -> ClientUrl:
         return self.cluster.servers[0].client_url
 
-    def door(self, ca: Authority | Path, pair: Pair | None = None) -> EtcdDoor:
+    def door(self, ca: Authority | Path, pair: Pair | None = None) -> EtcdClient:
         path = ca if isinstance(ca, Path) else ca.cert
         files = TlsFiles(path, pair.cert, pair.key) if pair else TlsFiles(path)
-        return EtcdDoor(tls=files, deadlines=DEADLINES)
+        return EtcdClient(tls=files, deadlines=DEADLINES)
 
-    def says_ours(self, door: EtcdDoor, endpoint: ClientUrl | None = None) -> None:
+    def says_ours(self, door: EtcdClient, endpoint: ClientUrl | None = None) -> None:
         """Twice, because the second failure may come from gRPC's memory of the first."""
         for _ in range(2):
             with pytest.raises(Unavailable) as caught:
                 door.status(endpoint or self.endpoint)
-            assert caught.value.unknown.why is Ignorance.OURS, caught.value
+            assert caught.value.unknown.why is UnknownReason.OURS, caught.value
         door.close()
 
 
@@ -476,7 +476,7 @@ def test_another_authoritys_server_is_our_failure(tls: Secured) -> None:
 HANDSHAKE = """
 import sys
 from pathlib import Path
-from agent.world.etcd import EtcdDoor, TlsFiles
+from agent.etcd.client import EtcdDoor, TlsFiles
 print(EtcdDoor(TlsFiles(Path(sys.argv[1]))).statuses([sys.argv[2]])[sys.argv[2]].why)
 """
 
@@ -498,9 +498,9 @@ def test_files_that_are_none_are_our_failure(tls: Secured, tmp_path: Path) -> No
 
 
 def test_the_wrong_kind_of_port_is_our_failure(tls: Secured, three: Cluster) -> None:
-    tls.says_ours(EtcdDoor(), ClientUrl(tls.endpoint.replace("https", "http")))
+    tls.says_ours(EtcdClient(), ClientUrl(tls.endpoint.replace("https", "http")))
     tls.says_ours(tls.door(tls.ours), ClientUrl(three.servers[0].client_url.replace("http", "https")))
-    tls.says_ours(EtcdDoor(), ClientUrl(three.servers[0].client_url.replace("2379", "2381")))  # metrics
+    tls.says_ours(EtcdClient(), ClientUrl(three.servers[0].client_url.replace("2379", "2381")))  # metrics
 
 
 @pytest.mark.every_line
@@ -511,12 +511,12 @@ def test_a_certificate_that_etcd_refuses_is_our_failure(mutual_tls: Secured) -> 
 
 
 def test_an_etcd_that_refuses_us_runs_all_the_same(mutual_tls: Secured, tmp_path: Path) -> None:
-    for door in (mutual_tls.door(mutual_tls.ours), mutual_tls.door(tmp_path / "missing.pem"), EtcdDoor()):
+    for door in (mutual_tls.door(mutual_tls.ours), mutual_tls.door(tmp_path / "missing.pem"), EtcdClient()):
         assert door.listening([mutual_tls.endpoint]) == {mutual_tls.endpoint}
         door.close()
 
 
-def test_who_takes_every_connection_and_has_no_status_is_no_etcd(door: EtcdDoor) -> None:
+def test_who_takes_every_connection_and_has_no_status_is_no_etcd(door: EtcdClient) -> None:
     """A proxy in everybody's name."""
     server = grpc.server(ThreadPoolExecutor(1))
     endpoint = ClientUrl(f"http://127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}")
@@ -578,7 +578,7 @@ def test_renewing_files_under_other_threads_calls_raises_nothing_foreign(tls: Se
                 door.statuses([tls.endpoint])
                 door.status(tls.endpoint)
             except Unavailable as fault:
-                if fault.unknown.why is Ignorance.OURS:
+                if fault.unknown.why is UnknownReason.OURS:
                     strange.append(fault)
             except BaseException as error:  # noqa: BLE001 - that there is none is the point
                 strange.append(error)
@@ -610,10 +610,10 @@ def test_authentication_that_does_not_know_us_is_our_failure(version: EtcdVersio
         door = site.door(site.ours, stranger)
         with pytest.raises(Unavailable) as caught:
             door.membership(site.endpoint)
-        assert caught.value.unknown.why is Ignorance.OURS
+        assert caught.value.unknown.why is UnknownReason.OURS
         with pytest.raises(Unavailable) as caught:
             door.remove(site.endpoint, learner)
-        assert caught.value.unknown.why is Ignorance.OURS
+        assert caught.value.unknown.why is UnknownReason.OURS
         door.close()
 
 
@@ -652,7 +652,7 @@ def test_alarms_are_listed_by_whoever_raised_them_and_taken_back(door: Etcd, sin
 
 
 def test_history_is_compacted_and_a_defragmented_database_is_what_is_in_use(
-    door: EtcdDoor, single: Cluster, heard: Heard
+    door: EtcdClient, single: Cluster, heard: Heard
 ) -> None:
     endpoint = single.servers[0].client_url
     for _ in range(3):
@@ -679,7 +679,7 @@ def is_freed(door: Etcd, endpoint: ClientUrl) -> bool:
 
 
 def test_whoever_does_not_answer_is_not_known_to_be_defragmented(heard: Heard) -> None:
-    impatient = EtcdDoor(deadlines=replace(DEADLINES, defragment=timedelta(seconds=0.5)), on_call=heard)
+    impatient = EtcdClient(deadlines=replace(DEADLINES, defragment=timedelta(seconds=0.5)), on_call=heard)
     with pytest.raises(Unavailable):
         impatient.defragment(NOBODY)
     impatient.close()
@@ -705,7 +705,7 @@ def test_a_member_alone_lists_what_it_knows_and_its_metrics_say_that_nobody_lead
     survivor.kill()
     with pytest.raises(Unavailable) as caught:
         door.has_leader(metrics)
-    assert caught.value.unknown.why is Ignorance.UNREACHABLE
+    assert caught.value.unknown.why is UnknownReason.UNREACHABLE
     survivor.start(own_three.servers)
     wait_until(lambda: says(lambda: not door.has_leader(metrics)), 5, "says nothing at its metrics port")
 
@@ -741,7 +741,7 @@ def answer_once(port: socket.socket, page: bytes) -> None:
 
 
 def test_a_snapshot_is_the_database_and_its_digest_also_without_a_quorum(
-    own_three: Cluster, door: EtcdDoor, heard: Heard
+    own_three: Cluster, door: EtcdClient, heard: Heard
 ) -> None:
     survivor, *others = own_three.servers
     put(survivor.client_url, [f"k{number}" for number in range(20)], b"x" * 10_000)
@@ -763,7 +763,7 @@ def test_a_snapshot_is_the_database_and_its_digest_also_without_a_quorum(
         door.count_keys(survivor.client_url, revision + 1)
 
 
-def test_a_snapshot_that_is_let_go_of_early_ends_its_call(single: Cluster, door: EtcdDoor, heard: Heard) -> None:
+def test_a_snapshot_that_is_let_go_of_early_ends_its_call(single: Cluster, door: EtcdClient, heard: Heard) -> None:
     endpoint, threads = single.servers[0].client_url, threading.active_count()
     put(endpoint, [f"k{number}" for number in range(20)], b"x" * 100_000)
     stream = door.snapshot(endpoint)
@@ -777,7 +777,7 @@ def test_a_snapshot_that_is_let_go_of_early_ends_its_call(single: Cluster, door:
 def test_a_snapshot_that_stands_still_is_given_up_and_one_that_is_read_slowly_is_not(
     version: EtcdVersion, tmp_path: Path
 ) -> None:
-    door = EtcdDoor(deadlines=Deadlines(progress=timedelta(seconds=3)))
+    door = EtcdClient(deadlines=Deadlines(progress=timedelta(seconds=3)))
     with running(version.etcd, tmp_path, 1) as cluster:
         server = cluster.servers[0]
         put(server.client_url, [f"k{number}" for number in range(50)], b"x" * 1_000_000)  # more than all buffers hold
@@ -792,14 +792,14 @@ def test_a_snapshot_that_stands_still_is_given_up_and_one_that_is_read_slowly_is
                     pass
         finally:
             server.thaw()
-    assert caught.value.unknown.why is Ignorance.TIMEOUT
+    assert caught.value.unknown.why is UnknownReason.TIMEOUT
     door.close()
 
 
-def test_a_snapshot_of_nobody_is_unavailable(door: EtcdDoor, heard: Heard) -> None:
+def test_a_snapshot_of_nobody_is_unavailable(door: EtcdClient, heard: Heard) -> None:
     with pytest.raises(Unavailable) as caught:
         next(door.snapshot(NOBODY))
-    assert caught.value.unknown.why is Ignorance.UNREACHABLE
+    assert caught.value.unknown.why is UnknownReason.UNREACHABLE
     assert heard.calls == [("Snapshot", "unreachable")]
 
 
@@ -812,12 +812,12 @@ def test_a_port_that_accepts_and_says_nothing_costs_one_deadline(door: Etcd) -> 
         started = time.monotonic()
         with pytest.raises(Unavailable) as caught:
             door.status(endpoint)
-        assert caught.value.unknown.why is Ignorance.TIMEOUT
+        assert caught.value.unknown.why is UnknownReason.TIMEOUT
         assert time.monotonic() - started < 3 + SLACK_S
 
 
 def test_channels_of_the_departed_do_not_pile_up(three: Cluster) -> None:
-    door = EtcdDoor(deadlines=DEADLINES)
+    door = EtcdClient(deadlines=DEADLINES)
     endpoint = three.servers[0].client_url
     for number in range(3 * MAX_CHANNELS):
         door.statuses([endpoint, ClientUrl(f"http://127.0.0.1:{number + 1}")])

@@ -12,13 +12,13 @@ from pathlib import Path
 
 import pytest
 
+from agent.etcd.auth import Login
+from agent.etcd.client import Deadlines, EtcdClient
+from agent.etcd.errors import wants_an_identity
 from agent.model.cluster import Alarm, AlarmKind, Membership, MemberStatus
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, MemberId, PeerUrl
-from agent.model.known import Ignorance, Unknown
-from agent.world.etcd import Deadlines, EtcdDoor
-from agent.world.etcd_auth import Login
-from agent.world.etcd_errors import wants_an_identity
+from agent.model.known import Unknown, UnknownReason
 from tests.contracts.etcd_cluster import Cluster, Server, running, wait_until
 from tests.contracts.etcd_files import put
 from tests.contracts.test_etcd import add_when_settled
@@ -56,14 +56,14 @@ def guarded(version: EtcdVersion, tmp_path_factory: pytest.TempPathFactory) -> I
 
 
 @pytest.fixture
-def door(tmp_path: Path) -> Iterator[EtcdDoor]:
-    door = EtcdDoor(deadlines=QUICK, login=login(tmp_path))
+def door(tmp_path: Path) -> Iterator[EtcdClient]:
+    door = EtcdClient(deadlines=QUICK, login=login(tmp_path))
     yield door
     door.close()
 
 
 @pytest.mark.long
-def test_every_call_goes_through(door: EtcdDoor, guarded: Cluster) -> None:
+def test_every_call_goes_through(door: EtcdClient, guarded: Cluster) -> None:
     leader, other = by_leadership(door, guarded)
     assert {each.version for each in door.statuses([leader, other]).values() if not isinstance(each, Unknown)}
     membership = door.membership(leader)
@@ -79,7 +79,7 @@ def test_every_call_goes_through(door: EtcdDoor, guarded: Cluster) -> None:
     changes_the_membership(door, leader, membership)
 
 
-def changes_the_membership(door: EtcdDoor, leader: ClientUrl, membership: Membership) -> None:
+def changes_the_membership(door: EtcdClient, leader: ClientUrl, membership: Membership) -> None:
     found = add_when_settled(door, leader, PeerUrl("http://127.0.0.1:23804"))
     with pytest.raises(Refused, match="in sync"):
         door.promote(leader, found)
@@ -99,7 +99,7 @@ def test_a_token_of_a_cluster_that_was_is_forgotten(version: EtcdVersion, tmp_pa
         (server,) = cluster.servers
         put(server.client_url, [f"k{number}" for number in range(300)])
         turn_auth_on(version.etcdctl, server.client_url)
-        door = EtcdDoor(deadlines=QUICK, login=login(tmp_path))
+        door = EtcdClient(deadlines=QUICK, login=login(tmp_path))
         assert len(door.membership(server.client_url).voters) == 1
         server.kill()
         assert _status_of(door, server.client_url) is None, "an agent looks in every round, and sees that it has ended"
@@ -119,7 +119,7 @@ def test_a_learner_takes_a_voters_token(version: EtcdVersion, tmp_path: Path) ->
     with running(version.etcd, tmp_path, 1) as cluster:
         voter, learner = cluster.servers[0].client_url, cluster.spare()
         turn_auth_on(version.etcdctl, voter)
-        door = EtcdDoor(deadlines=QUICK, login=login(tmp_path))
+        door = EtcdClient(deadlines=QUICK, login=login(tmp_path))
         add_when_settled(door, voter, learner.peer_url)
         cluster.join(learner)
         wait_until(lambda: _status_of(door, learner.client_url) is not None, 15, "the learner tells nothing", 0.2)
@@ -139,19 +139,19 @@ def test_who_comes_without_a_token_after_the_quorum_is_lost_gets_no_snapshot_and
         survivor, *others = cluster.servers
         for server in others:
             server.kill()
-        restarted = EtcdDoor(deadlines=QUICK, login=login(tmp_path))
+        restarted = EtcdClient(deadlines=QUICK, login=login(tmp_path))
         with pytest.raises(Unavailable) as caught:
             list(restarted.snapshot(survivor.client_url))
-        assert caught.value.unknown.why is Ignorance.STRANGER
+        assert caught.value.unknown.why is UnknownReason.STRANGER
         restarted.close()
 
 
-def _status_of(door: EtcdDoor, endpoint: ClientUrl) -> MemberStatus | None:
+def _status_of(door: EtcdClient, endpoint: ClientUrl) -> MemberStatus | None:
     found = door.statuses([endpoint])[endpoint]
     return found if isinstance(found, MemberStatus) else None
 
 
-def by_leadership(door: EtcdDoor, cluster: Cluster) -> tuple[ClientUrl, ClientUrl]:
+def by_leadership(door: EtcdClient, cluster: Cluster) -> tuple[ClientUrl, ClientUrl]:
     urls = [each.client_url for each in cluster.servers]
     leading = [url for url in urls if door.status(url).leads]
     return leading[0], next(url for url in urls if url not in leading)
@@ -160,7 +160,7 @@ def by_leadership(door: EtcdDoor, cluster: Cluster) -> tuple[ClientUrl, ClientUr
 @pytest.mark.long
 def test_without_an_identity_no_call_is_answered(guarded: Cluster, version: EtcdVersion) -> None:
     """Before that, anybody who reaches the port may compact, and take an alarm back."""
-    nobody, endpoint = EtcdDoor(deadlines=QUICK), guarded.servers[0].client_url
+    nobody, endpoint = EtcdClient(deadlines=QUICK), guarded.servers[0].client_url
     peer, member = PeerUrl("http://127.0.0.1:23804"), MemberId(1)
     calls: dict[str, Callable[[], object]] = {
         "Status": lambda: nobody.status(endpoint),
@@ -187,12 +187,12 @@ def _is_unknown(call: Callable[[], object]) -> bool:
     try:
         call()
     except (Unavailable, Refused) as trouble:
-        return trouble.unknown.why is Ignorance.OURS
+        return trouble.unknown.why is UnknownReason.OURS
     return False
 
 
 @pytest.mark.long
-def test_a_token_that_died_with_its_member_is_renewed(door: EtcdDoor, guarded: Cluster) -> None:
+def test_a_token_that_died_with_its_member_is_renewed(door: EtcdClient, guarded: Cluster) -> None:
     server = guarded.servers[0]
     assert len(door.membership(server.client_url).voters) == 3
     restart(guarded, server)
@@ -216,16 +216,16 @@ def test_a_wrong_password_or_one_that_others_may_read_is_our_failure(
     wrong = login(tmp_path, "another" if mode == 0o600 else PASSWORD, mode or 0o600)
     if mode is None:
         wrong.password_file.unlink()
-    door, endpoint = EtcdDoor(deadlines=QUICK, login=wrong), guarded.servers[0].client_url
+    door, endpoint = EtcdClient(deadlines=QUICK, login=wrong), guarded.servers[0].client_url
     for _ in range(2):
         with pytest.raises(Unavailable) as caught:
             door.membership(endpoint)
-        assert caught.value.unknown.why is Ignorance.OURS
+        assert caught.value.unknown.why is UnknownReason.OURS
         assert PASSWORD not in str(caught.value)
         assert "another" not in str(caught.value)
     with pytest.raises(Unavailable) as caught:
         next(door.snapshot(endpoint))
-    assert caught.value.unknown.why is Ignorance.OURS
+    assert caught.value.unknown.why is UnknownReason.OURS
     door.close()
 
 
@@ -237,7 +237,7 @@ def test_without_authentication_nobody_logs_in(version: EtcdVersion, tmp_path: P
     heard.password_file.unlink()
     with running(version.etcd, tmp_path, 1) as cluster:
         endpoint = cluster.servers[0].client_url
-        door = EtcdDoor(deadlines=QUICK, login=heard, on_call=lambda method, *_: called.append(method))
+        door = EtcdClient(deadlines=QUICK, login=heard, on_call=lambda method, *_: called.append(method))
         assert len(door.membership(endpoint).voters) == 1
         turn_auth_on(version.etcdctl, endpoint)
         heard.password_file.write_text(PASSWORD)

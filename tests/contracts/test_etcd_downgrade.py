@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from agent.etcd.client import EtcdClient
 from agent.model.faults import Refused
-from agent.world.etcd import EtcdDoor
 from tests.contracts.etcd_cluster import running, wait_until
 from tests.etcd_versions import LINES, of_line
 
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.etcd
 
 @pytest.mark.parametrize(("older", "newer"), list(pairwise(LINES)))
 def test_the_older_line_joins_only_after_the_downgrade_is_cancelled(older: str, newer: str, tmp_path: Path) -> None:
-    client, target = EtcdDoor(), of_line(older).number[:2]
+    client, target = EtcdClient(), of_line(older).number[:2]
     with running(of_line(newer).etcd, tmp_path, 1) as cluster:
         url = cluster.servers[0].client_url
         wait_until(lambda: client.status(url).storage_version == f"{newer}.0", 20, "no cluster version")
@@ -45,7 +45,7 @@ def test_the_older_line_joins_only_after_the_downgrade_is_cancelled(older: str, 
 
 @pytest.mark.long
 def test_3_5_hides_a_downgrade_and_cancels_it_without_a_reply(tmp_path: Path) -> None:
-    client = EtcdDoor()
+    client = EtcdClient()
     with running(of_line("3.6").etcd, tmp_path, 1) as cluster:
         (server,), joiner = cluster.servers, cluster.spare()
         url = server.client_url

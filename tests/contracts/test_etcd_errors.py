@@ -8,9 +8,9 @@ from __future__ import annotations
 import pytest
 from grpc import StatusCode
 
+from agent.etcd.errors import meaning, trouble
 from agent.model.faults import Refused, Unavailable
-from agent.model.known import Ignorance
-from agent.world.etcd_errors import meaning, trouble
+from agent.model.known import UnknownReason
 
 REFUSED = [
     (StatusCode.UNAVAILABLE, "etcdserver: unhealthy cluster"),
@@ -33,53 +33,57 @@ CONNECTING = "failed to connect to all addresses; last error: {}: ipv4:127.0.0.1
 
 UNKNOWN = [
     # a live etcd that could not: the change may have happened
-    (StatusCode.UNAVAILABLE, "etcdserver: request timed out", Ignorance.FAILED),
-    (StatusCode.UNKNOWN, "etcdserver: request timed out", Ignorance.FAILED),
-    (StatusCode.UNAVAILABLE, "etcdserver: no leader", Ignorance.FAILED),
-    (StatusCode.UNAVAILABLE, "etcdserver: leader changed", Ignorance.FAILED),
-    (StatusCode.UNAVAILABLE, "etcdserver: server stopped", Ignorance.FAILED),
-    (StatusCode.UNKNOWN, "something that nobody has seen yet", Ignorance.FAILED),
-    (StatusCode.RESOURCE_EXHAUSTED, "etcdserver: too many requests", Ignorance.THROTTLED),
+    (StatusCode.UNAVAILABLE, "etcdserver: request timed out", UnknownReason.FAILED),
+    (StatusCode.UNKNOWN, "etcdserver: request timed out", UnknownReason.FAILED),
+    (StatusCode.UNAVAILABLE, "etcdserver: no leader", UnknownReason.FAILED),
+    (StatusCode.UNAVAILABLE, "etcdserver: leader changed", UnknownReason.FAILED),
+    (StatusCode.UNAVAILABLE, "etcdserver: server stopped", UnknownReason.FAILED),
+    (StatusCode.UNKNOWN, "something that nobody has seen yet", UnknownReason.FAILED),
+    (StatusCode.RESOURCE_EXHAUSTED, "etcdserver: too many requests", UnknownReason.THROTTLED),
     # no answer in time
-    (StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded", Ignorance.TIMEOUT),
-    (StatusCode.DEADLINE_EXCEEDED, "context deadline exceeded", Ignorance.TIMEOUT),
-    (StatusCode.UNKNOWN, "context deadline exceeded", Ignorance.TIMEOUT),
-    (StatusCode.CANCELLED, "Stream removed (RST_STREAM (Received RST_STREAM with error code 8))", Ignorance.TIMEOUT),
+    (StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded", UnknownReason.TIMEOUT),
+    (StatusCode.DEADLINE_EXCEEDED, "context deadline exceeded", UnknownReason.TIMEOUT),
+    (StatusCode.UNKNOWN, "context deadline exceeded", UnknownReason.TIMEOUT),
+    (
+        StatusCode.CANCELLED,
+        "Stream removed (RST_STREAM (Received RST_STREAM with error code 8))",
+        UnknownReason.TIMEOUT,
+    ),
     (
         StatusCode.UNAVAILABLE,
         CONNECTING.format("UNKNOWN", "connection attempt timed out before receiving SETTINGS frame"),
-        Ignorance.TIMEOUT,
+        UnknownReason.TIMEOUT,
     ),
     (
         StatusCode.UNAVAILABLE,
         CONNECTING.format("UNAVAILABLE", "Handshake read failed (Endpoint closing)"),
-        Ignorance.TIMEOUT,
+        UnknownReason.TIMEOUT,
     ),
     # nobody there
     (
         StatusCode.UNAVAILABLE,
         CONNECTING.format("UNKNOWN", "Failed to connect to remote host: Connection refused"),
-        Ignorance.UNREACHABLE,
+        UnknownReason.UNREACHABLE,
     ),
     (
         StatusCode.UNAVAILABLE,
         CONNECTING.format("UNKNOWN", "Failed to connect to remote host: connect() timed out"),
-        Ignorance.UNREACHABLE,
+        UnknownReason.UNREACHABLE,
     ),
-    (StatusCode.UNAVAILABLE, CONNECTING.format("UNKNOWN", "tcp handshaker shutdown"), Ignorance.UNREACHABLE),
+    (StatusCode.UNAVAILABLE, CONNECTING.format("UNKNOWN", "tcp handshaker shutdown"), UnknownReason.UNREACHABLE),
     (
         StatusCode.UNAVAILABLE,
         CONNECTING.format("UNAVAILABLE", "recvmsg:Connection reset by peer (104)"),
-        Ignorance.UNREACHABLE,
+        UnknownReason.UNREACHABLE,
     ),
     (
         StatusCode.UNAVAILABLE,
         "errors resolving etcd.invalid:2379: [field:hostname lookup error: Domain name not found]",
-        Ignorance.UNREACHABLE,
+        UnknownReason.UNREACHABLE,
     ),
-    (StatusCode.UNAVAILABLE, "Stream removed (recvmsg:Connection reset by peer (104))", Ignorance.UNREACHABLE),
-    (StatusCode.UNAVAILABLE, "Socket closed", Ignorance.UNREACHABLE),
-    (StatusCode.CANCELLED, "Channel closed!", Ignorance.UNREACHABLE),
+    (StatusCode.UNAVAILABLE, "Stream removed (recvmsg:Connection reset by peer (104))", UnknownReason.UNREACHABLE),
+    (StatusCode.UNAVAILABLE, "Socket closed", UnknownReason.UNREACHABLE),
+    (StatusCode.CANCELLED, "Channel closed!", UnknownReason.UNREACHABLE),
     # our own certificate, CA, port or identity
     (
         StatusCode.UNAVAILABLE,
@@ -88,13 +92,17 @@ UNKNOWN = [
             "Tls handshake failed (TSI_PROTOCOL_FAILURE): SSL_ERROR_SSL: error:1000007d:SSL routines:"
             "OPENSSL_internal:CERTIFICATE_VERIFY_FAILED: unable to get local issuer certificate: OK",
         ),
-        Ignorance.OURS,
+        UnknownReason.OURS,
     ),
-    (StatusCode.UNAVAILABLE, CONNECTING.format("UNAVAILABLE", "Unwrap failed (TSI_DATA_CORRUPTED)"), Ignorance.OURS),
+    (
+        StatusCode.UNAVAILABLE,
+        CONNECTING.format("UNAVAILABLE", "Unwrap failed (TSI_DATA_CORRUPTED)"),
+        UnknownReason.OURS,
+    ),
     (
         StatusCode.UNAVAILABLE,
         CONNECTING.format("UNKNOWN", "Failed to create security handshaker."),
-        Ignorance.OURS,
+        UnknownReason.OURS,
     ),
     (
         StatusCode.UNAVAILABLE,
@@ -102,18 +110,18 @@ UNKNOWN = [
             "UNKNOWN",
             "Custom verification check failed with error: UNAUTHENTICATED: Hostname Verification Check failed.",
         ),
-        Ignorance.OURS,
+        UnknownReason.OURS,
     ),
-    (StatusCode.UNAVAILABLE, CONNECTING.format("UNAVAILABLE", "Socket closed"), Ignorance.OURS),
+    (StatusCode.UNAVAILABLE, CONNECTING.format("UNAVAILABLE", "Socket closed"), UnknownReason.OURS),
     (
         StatusCode.UNAVAILABLE,
         CONNECTING.format("UNAVAILABLE", "Handshake read failed (Socket closed)"),
-        Ignorance.OURS,
+        UnknownReason.OURS,
     ),
     (
         StatusCode.UNAVAILABLE,
         CONNECTING.format("UNAVAILABLE", "Handshake read failed (recvmsg:Connection reset by peer (104))"),
-        Ignorance.OURS,
+        UnknownReason.OURS,
     ),
     (
         StatusCode.UNAVAILABLE,
@@ -122,15 +130,15 @@ UNKNOWN = [
             "Failed parsing HTTP/2 (Expected SETTINGS frame as the first frame, got frame type 80) "
             "(Trying to connect an http1.x server (HTTP status 400))",
         ),
-        Ignorance.OURS,
+        UnknownReason.OURS,
     ),
-    (StatusCode.INVALID_ARGUMENT, "etcdserver: user name is empty", Ignorance.OURS),
-    (StatusCode.UNKNOWN, "etcdserver: user name is empty", Ignorance.OURS),
-    (StatusCode.UNKNOWN, "auth: user name is empty", Ignorance.OURS),
-    (StatusCode.UNAUTHENTICATED, "etcdserver: invalid auth token", Ignorance.OURS),
-    (StatusCode.PERMISSION_DENIED, "etcdserver: permission denied", Ignorance.OURS),
+    (StatusCode.INVALID_ARGUMENT, "etcdserver: user name is empty", UnknownReason.OURS),
+    (StatusCode.UNKNOWN, "etcdserver: user name is empty", UnknownReason.OURS),
+    (StatusCode.UNKNOWN, "auth: user name is empty", UnknownReason.OURS),
+    (StatusCode.UNAUTHENTICATED, "etcdserver: invalid auth token", UnknownReason.OURS),
+    (StatusCode.PERMISSION_DENIED, "etcdserver: permission denied", UnknownReason.OURS),
     # an answer that makes no sense
-    (StatusCode.INTERNAL, "Exception deserializing response!", Ignorance.MALFORMED),
+    (StatusCode.INTERNAL, "Exception deserializing response!", UnknownReason.MALFORMED),
 ]
 
 
@@ -139,11 +147,11 @@ def test_a_definite_no(code: StatusCode, details: str) -> None:
     error = trouble("MemberAdd", code, details)
     assert isinstance(error, Refused)
     assert str(error) == f"MemberAdd: {details}"
-    assert error.unknown.why is Ignorance.DENIED
+    assert error.unknown.why is UnknownReason.DENIED
 
 
 @pytest.mark.parametrize(("code", "details", "why"), UNKNOWN, ids=[f"{code.name} {text}" for code, text, _ in UNKNOWN])
-def test_no_answer_is_never_a_no(code: StatusCode, details: str, why: Ignorance) -> None:
+def test_no_answer_is_never_a_no(code: StatusCode, details: str, why: UnknownReason) -> None:
     error = trouble("MemberAdd", code, details)
     assert isinstance(error, Unavailable)
     assert error.unknown.why is why

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from agent.host.etcd_launch import EtcdSettings, etcd_environment, variable
 from agent.model import etcd_flags as flags
 from agent.model.actions import Launch
 from agent.model.ids import InstanceId, PeerUrl
-from agent.world.etcd_launch import EtcdSettings, etcd_environment, variable
 from tests.etcd_versions import EtcdVersion, of_line
 from tests.model.test_etcd_flags import CASES
 

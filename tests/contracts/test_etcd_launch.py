@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from agent.host.etcd_launch import EtcdSettings, ServerTls, etcd_environment
 from agent.model.actions import Launch
 from agent.model.cluster import minor_of
 from agent.model.ids import InstanceId, PeerUrl
-from agent.world.etcd_launch import EtcdSettings, ServerTls, etcd_environment
 from tests.contracts.etcd_cluster import wait_until
 from tests.etcd_versions import EtcdVersion
 

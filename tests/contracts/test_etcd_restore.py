@@ -12,14 +12,14 @@ from pathlib import Path
 
 import pytest
 
+from agent.etcd.client import EtcdClient, HashKv
+from agent.etcd.files.inspection import survey
+from agent.host.etcd_restore import can_bump_revisions, copy_data_dir, restore, restore_tool
+from agent.host.scratch_etcd import scratch_etcd
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import PeerUrl
-from agent.model.known import Ignorance
-from agent.model.members import Survey
-from agent.world.etcd import EtcdDoor, HashKv
-from agent.world.etcd_restore import can_bump_revisions, copy_data_dir, restore, restore_tool
-from agent.world.etcd_survey import survey
-from agent.world.scratch_etcd import scratch_etcd
+from agent.model.known import UnknownReason
+from agent.model.members import DataInspection
 from tests.contracts.etcd_cluster import running
 from tests.contracts.etcd_files import a_tool_that, put
 from tests.etcd_versions import EtcdVersion
@@ -42,7 +42,7 @@ class Taken:
 
 @pytest.fixture(scope="module")
 def taken(version: EtcdVersion, tmp_path_factory: pytest.TempPathFactory) -> Taken:
-    folder, door = tmp_path_factory.mktemp("taken"), EtcdDoor()
+    folder, door = tmp_path_factory.mktemp("taken"), EtcdClient()
     with running(version.etcd, folder, 1) as cluster:
         endpoint = cluster.servers[0].client_url
         put(endpoint, [f"k{number}" for number in range(50)])
@@ -54,8 +54,8 @@ def taken(version: EtcdVersion, tmp_path_factory: pytest.TempPathFactory) -> Tak
 
 
 @pytest.fixture
-def door() -> Iterator[EtcdDoor]:
-    door = EtcdDoor()
+def door() -> Iterator[EtcdClient]:
+    door = EtcdClient()
     yield door
     door.close()
 
@@ -84,7 +84,7 @@ def test_a_snapshot_is_a_database_and_its_digest(taken: Taken) -> None:
 @pytest.mark.parametrize("with_trailer", [True, False])
 @pytest.mark.every_line
 def test_what_is_restored_is_what_was_taken_with_and_without_the_trailer(
-    version: EtcdVersion, taken: Taken, door: EtcdDoor, tmp_path: Path, with_trailer: bool
+    version: EtcdVersion, taken: Taken, door: EtcdClient, tmp_path: Path, with_trailer: bool
 ) -> None:
     snapshot = tmp_path / "snapshot.db"
     content = taken.path.read_bytes()
@@ -97,13 +97,13 @@ def test_what_is_restored_is_what_was_taken_with_and_without_the_trailer(
 
 
 def test_every_founder_has_the_same_data_and_knows_all_founders(
-    version: EtcdVersion, taken: Taken, door: EtcdDoor, tmp_path: Path
+    version: EtcdVersion, taken: Taken, door: EtcdClient, tmp_path: Path
 ) -> None:
     hashes, lists = set(), set()
     for name, _ in FOUNDERS:
         data = restored(version, taken.path, tmp_path / name, name, BUMP)
         found = survey(data)
-        assert isinstance(found, Survey)
+        assert isinstance(found, DataInspection)
         lists.add((found.cluster_id, found.members))
         with scratch_etcd(version.etcd, data, name, force_new_cluster=True) as endpoint:
             assert door.status(endpoint).revision == taken.revision + BUMP
@@ -118,7 +118,7 @@ def test_every_founder_has_the_same_data_and_knows_all_founders(
 
 @pytest.mark.every_line
 def test_after_a_bump_a_watcher_of_old_revisions_is_told_and_nobody_reads_them(
-    version: EtcdVersion, taken: Taken, door: EtcdDoor, tmp_path: Path
+    version: EtcdVersion, taken: Taken, door: EtcdClient, tmp_path: Path
 ) -> None:
     data = restored(version, taken.path, tmp_path / "data", bump=BUMP)
     with (
@@ -147,7 +147,7 @@ def test_a_file_that_is_no_snapshot_is_refused_with_the_tools_own_words(version:
         Refused, match=r"snapshot restore failed \(\d+\): .*(invalid database|corrupted|panic)"
     ) as raised:
         restored(version, tmp_path / "garbage.db", tmp_path / "data")
-    assert raised.value.unknown.why is Ignorance.FAILED
+    assert raised.value.unknown.why is UnknownReason.FAILED
     assert not (tmp_path / "data").exists()
 
 
@@ -197,5 +197,5 @@ def test_without_room_nothing_is_copied(tmp_path: Path) -> None:
         file.truncate(10 << 40)  # a hole of 10 TiB
     with pytest.raises(Refused, match=r"MB are free on .* takes \d+ MB") as raised:
         copy_data_dir(tmp_path / "data", tmp_path / "copy")
-    assert raised.value.unknown.why is Ignorance.OURS
+    assert raised.value.unknown.why is UnknownReason.OURS
     assert not (tmp_path / "copy").exists()

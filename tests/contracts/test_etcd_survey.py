@@ -18,17 +18,17 @@ from pathlib import Path
 import google_crc32c
 import pytest
 
+from agent.etcd.client import EtcdClient
+from agent.etcd.files import bolt, wal
+from agent.etcd.files.inspection import SegmentMemory, survey
+from agent.etcd.files.records import LENGTH_MASK, Segment
+from agent.etcd.files.rescue_copy import prepare
+from agent.etcd.library import etcdrpc, grpc
+from agent.etcd.protobuf_fields import as_varint, encoded, texts
+from agent.host.scratch_etcd import scratch_etcd
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import PeerUrl
-from agent.model.members import Damaged, LogEnd, LogPosition, Survey
-from agent.world import etcd_bolt, etcd_wal
-from agent.world.etcd import EtcdDoor
-from agent.world.etcd_library import etcdrpc, grpc
-from agent.world.etcd_records import LENGTH_MASK, Segment
-from agent.world.etcd_rescue_copy import prepare
-from agent.world.etcd_survey import SegmentMemory, survey
-from agent.world.protobuf_fields import as_varint, encoded, texts
-from agent.world.scratch_etcd import scratch_etcd
+from agent.model.members import Damaged, DataInspection, LogEnd, LogPosition
 from tests import etcd_versions
 from tests.contracts.etcd_cluster import Cluster, Server, running, wait_until
 from tests.contracts.etcd_files import (
@@ -51,15 +51,15 @@ pytestmark = pytest.mark.etcd
 
 
 @pytest.fixture
-def door() -> Iterator[EtcdDoor]:
-    door = EtcdDoor()
+def door() -> Iterator[EtcdClient]:
+    door = EtcdClient()
     yield door
     door.close()
 
 
-def surveyed(data: Path) -> Survey:
+def surveyed(data: Path) -> DataInspection:
     found = survey(data)
-    assert isinstance(found, Survey), found
+    assert isinstance(found, DataInspection), found
     return found
 
 
@@ -74,7 +74,7 @@ def damage(data: Path) -> str:
 
 @pytest.mark.every_line
 def test_the_files_say_what_the_members_say_through_every_change_of_membership(
-    version: EtcdVersion, tmp_path: Path, door: EtcdDoor
+    version: EtcdVersion, tmp_path: Path, door: EtcdClient
 ) -> None:
     with running(version.etcd, tmp_path, 3) as cluster:
         first, *others = cluster.servers
@@ -98,7 +98,7 @@ def test_the_files_say_what_the_members_say_through_every_change_of_membership(
             agrees(door, server)
 
 
-def make_refused_changes(door: EtcdDoor, server: Server) -> None:
+def make_refused_changes(door: EtcdClient, server: Server) -> None:
     """A second learner, and a voter with an address that is taken: etcd judges them once they are in its log."""
     before = door.status(server.client_url).committed_index
     with pytest.raises(Refused, match="too many learner members"):
@@ -110,7 +110,7 @@ def make_refused_changes(door: EtcdDoor, server: Server) -> None:
     assert door.status(server.client_url).committed_index >= before + 2
 
 
-def agrees(door: EtcdDoor, server: Server) -> None:
+def agrees(door: EtcdClient, server: Server) -> None:
     """The survey of a running member, once what it applied has come to its disk, is what it says of itself."""
 
     def same() -> bool:
@@ -128,7 +128,7 @@ def agrees(door: EtcdDoor, server: Server) -> None:
 
 
 def test_members_that_are_killed_at_any_moment_under_load_are_found_as_raft_finds_them(
-    version: EtcdVersion, tmp_path: Path, door: EtcdDoor
+    version: EtcdVersion, tmp_path: Path, door: EtcdClient
 ) -> None:
     with running(version.etcd, tmp_path, 3) as cluster:
         with under_load([each.client_url for each in cluster.servers]):
@@ -140,7 +140,7 @@ def test_members_that_are_killed_at_any_moment_under_load_are_found_as_raft_find
 
 
 def is_what_raft_finds(version: EtcdVersion, data: Path) -> None:
-    found, log = surveyed(data), etcd_wal.read(data)
+    found, log = surveyed(data), wal.read(data)
     copy = copied(data, data.with_name(f"{data.name}.copy"))
     raft = boot(version.etcd, copy).raft
     shutil.rmtree(copy)
@@ -160,7 +160,7 @@ def test_a_running_member_under_load_is_never_taken_for_damaged_and_only_goes_fo
             stop = time.monotonic() + 1.5
             while time.monotonic() < stop or before.last_index <= 20:
                 found = survey(server.data, keep)
-                assert isinstance(found, Survey)
+                assert isinstance(found, DataInspection)
                 assert found.position.last_index >= before.last_index
                 assert found.position.committed_index >= before.committed_index
                 before = found.position
@@ -185,7 +185,7 @@ def data(stopped: Path, tmp_path: Path) -> Path:
 
 
 def hurt_the_log(data: Path) -> None:
-    log = etcd_wal.read(data)
+    log = wal.read(data)
     flip(log.end.path, log.end.path.read_bytes().index(b"peerURLs"))  # in the data of a record that every log has
 
 
@@ -228,12 +228,12 @@ def test_damage_has_a_reason_and_etcd_refuses_to_start_on_it(
 def test_a_log_that_breaks_off_within_a_record_ends_before_it_for_us_and_for_etcd(
     version: EtcdVersion, data: Path
 ) -> None:
-    whole, log = surveyed(data), etcd_wal.read(data)
+    whole, log = surveyed(data), wal.read(data)
     with log.end.path.open("r+b") as file:  # 3000 bytes announced, 700 written
         file.seek(log.end.offset)
         file.write(struct.pack("<q", 3000) + b"\x08\x02\x10\x99\x01\x1a" + b"x" * 694)
     assert surveyed(data) == whole
-    assert etcd_wal.read(data).torn
+    assert wal.read(data).torn
     raft = boot(version.etcd, data).raft
     assert (raft["lastindex"], raft["commit"]) == (whole.position.last_index, whole.position.committed_index)
 
@@ -278,7 +278,7 @@ def test_garbage_anywhere_in_the_database_is_damage_or_no_matter_but_never_a_tra
         for _ in range(dice.randint(1, 60)):
             hurt[dice.randrange(min(len(hurt), 1 << 18))] = dice.randrange(256)
         database.write_bytes(hurt)
-        assert isinstance(survey(data), Survey | Damaged)
+        assert isinstance(survey(data), DataInspection | Damaged)
 
 
 # ---- logs of several segments ------------------------------------------------------------------------------------
@@ -303,7 +303,7 @@ def long_copy(long_log: Path, tmp_path: Path) -> Path:
 
 
 def test_the_log_counts_from_the_newest_snapshot_or_from_its_beginning(long_copy: Path) -> None:
-    whole, log = surveyed(long_copy), etcd_wal.read(long_copy)
+    whole, log = surveyed(long_copy), wal.read(long_copy)
     assert log.start.index > 100
     assert boot(etcd_versions.of_line("3.6").etcd, copied(long_copy, long_copy.with_name("c"))).raft == {
         "term": log.state.term,
@@ -314,7 +314,7 @@ def test_the_log_counts_from_the_newest_snapshot_or_from_its_beginning(long_copy
     }
     for path in sorted((long_copy / "member" / "snap").glob("*.snap"), reverse=True):
         path.unlink()
-        assert etcd_wal.read(long_copy).start.index < log.start.index
+        assert wal.read(long_copy).start.index < log.start.index
         found = surveyed(long_copy)
         assert found.position.ends[0] < whole.position.ends[0], "it begins earlier now"
         assert replace(found, position=replace(found.position, ends=whole.position.ends)) == whole
@@ -345,12 +345,12 @@ def test_a_missing_segment_and_a_garbled_old_one_are_damage(long_copy: Path, tmp
 
 
 def test_a_snapshot_that_is_garbled_is_passed_over_for_an_older_one(long_copy: Path) -> None:
-    log = etcd_wal.read(long_copy)
+    log = wal.read(long_copy)
     newest = max((long_copy / "member" / "snap").glob("*.snap"))
     content = newest.read_bytes()
     newest.unlink()
     newest.write_bytes(content[:100] + bytes([content[100] ^ 1]) + content[101:])
-    found = etcd_wal.read(long_copy)
+    found = wal.read(long_copy)
     assert 0 < found.start.index < log.start.index
     assert found.last_index == log.last_index
 
@@ -365,7 +365,7 @@ def test_a_snapshot_that_lists_the_members_in_an_unknown_way_tells_nothing_and_i
 
 
 def test_a_log_of_several_segments_is_whole_under_its_new_cluster_id(
-    long_copy: Path, tmp_path: Path, door: EtcdDoor
+    long_copy: Path, tmp_path: Path, door: EtcdClient
 ) -> None:
     whole, copy = surveyed(long_copy), copied(long_copy, tmp_path / "copy")
     prepare(copy, str(etcd_versions.newest()))
@@ -392,7 +392,7 @@ def test_sealed_segments_are_read_once(long_copy: Path) -> None:
 def sent_a_database(version: EtcdVersion, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The data of a learner that was sent a snapshot and then one more key; not to be touched."""
     folder = tmp_path_factory.mktemp("joiner")
-    with running(version.etcd, folder, 1, ETCD_SNAPSHOT_COUNT="20") as cluster, closing(EtcdDoor()) as door:
+    with running(version.etcd, folder, 1, ETCD_SNAPSHOT_COUNT="20") as cluster, closing(EtcdClient()) as door:
         return a_joiner(version, cluster, door).data
 
 
@@ -401,7 +401,7 @@ def test_a_joiner_that_was_sent_a_database_is_read_before_and_after_that_took_it
     version: EtcdVersion, sent_a_database: Path, tmp_path: Path
 ) -> None:
     data = copied(sent_a_database, tmp_path / "data")
-    whole, log = surveyed(data), etcd_wal.read(data)
+    whole, log = surveyed(data), wal.read(data)
     assert log.start.index > 20
     assert boot(version.etcd, copied(data, tmp_path / "copy")).raft["applied"] == log.start.index
     assert {each.is_learner for each in whole.members} == {True, False}
@@ -439,7 +439,7 @@ def test_a_joiner_without_snap_files_is_whole_from_3_7_on_and_damaged_before(
 
 
 def test_where_log_and_database_differ_both_lists_that_an_etcd_may_start_with_are_told(
-    tmp_path: Path, door: EtcdDoor
+    tmp_path: Path, door: EtcdClient
 ) -> None:
     """On data of 3.6, etcd 3.6 takes the voters from the log, and 3.7 from the database."""
     old, new = etcd_versions.of_line("3.6"), etcd_versions.of_line("3.7")
@@ -459,7 +459,7 @@ def test_where_log_and_database_differ_both_lists_that_an_etcd_may_start_with_ar
         assert door.status(endpoint).leads
 
 
-def a_joiner(version: EtcdVersion, cluster: Cluster, door: EtcdDoor) -> Server:
+def a_joiner(version: EtcdVersion, cluster: Cluster, door: EtcdClient) -> Server:
     server, joiner = cluster.servers[0], cluster.spare()
     put(server.client_url, [f"k{number}" for number in range(90)])
     restart_on(version, server, **cluster.environment)  # it forgets the entries before its last disk snapshot
@@ -473,7 +473,7 @@ def a_joiner(version: EtcdVersion, cluster: Cluster, door: EtcdDoor) -> Server:
 
 
 def test_the_database_alone_is_what_etcd_serves(stopped: Path) -> None:
-    contents = etcd_bolt.read(stopped / "member" / "snap" / "db")
+    contents = bolt.read(stopped / "member" / "snap" / "db")
     assert contents.revision == 301
     assert [each.name for each in contents.members] == ["m1"]
     assert contents.removed == frozenset()

@@ -7,15 +7,15 @@ from pathlib import Path
 
 import pytest
 
-from agent.config_cli import config_check
+from agent.cli.config import config_check
 from agent.doctor.examination import of_an_image
 from agent.doctor.finding import Level
+from agent.host.etcd_launch import EtcdSettings, ServerTls
+from agent.host.etcd_trial import try_flags
+from agent.host.start_failures import FlagTrials
 from agent.model.etcd_flags import Effect
 from agent.model.faults import Unavailable
-from agent.settings import Settings
-from agent.world.etcd_launch import EtcdSettings, ServerTls
-from agent.world.etcd_trial import try_flags
-from agent.world.obstacles import FlagTrials
+from agent.settings.schema import Settings
 from tests.contracts.tls_material import Authority
 from tests.etcd_versions import default, of_line
 from tests.settings.test_config_commands import arguments

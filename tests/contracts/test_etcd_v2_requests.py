@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from agent.etcd.files.damage import Damage
+from agent.etcd.files.v2_requests import v2_requests_to_replay
+from agent.host.scratch_etcd import scratch_etcd
 from agent.model.faults import Refused
-from agent.world.etcd_damage import Damage
-from agent.world.etcd_v2_requests import v2_requests_to_replay
-from agent.world.scratch_etcd import scratch_etcd
 from tests.contracts.etcd_cluster import running, wait_until
 from tests.contracts.etcd_files import await_cluster_version, copied, end, put, put_v2, restart_on
 from tests.etcd_versions import of_line

@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
+from agent.etcd.files.bolt import NOTHING
+from agent.etcd.files.inspection import _told
+from agent.etcd.files.records import Change, ChangeKind, HardState, Mark
+from agent.etcd.files.wal import End, Log, Membership
 from agent.model.faults import Unavailable
 from agent.model.ids import ClusterId, MemberId, PeerUrl
 from agent.model.members import MemberEntry
-from agent.world.etcd_bolt import NOTHING
-from agent.world.etcd_records import Change, ChangeKind, HardState, Mark
-from agent.world.etcd_survey import _told
-from agent.world.etcd_wal import End, Log, Membership
 
 A, B, C, D = map(MemberId, range(1, 5))
 

@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
+from agent.aws.errors import Asked, NotSupported
+from agent.aws.hazards import NOT_PERMITTED, look
+from agent.aws.session import Aws
 from agent.model.faults import Refused, Unavailable
 from agent.model.fleet import Group
 from agent.model.hazards import GroupSettings, Hazard, Range, Refresh, Seen, StatusCheck, found, unread
-from agent.model.known import Ignorance, Unknown
-from agent.world.aws import Aws
-from agent.world.aws_errors import Asked, NotSupported
-from agent.world.hazards import NOT_PERMITTED, look
+from agent.model.known import Unknown, UnknownReason
 
 Answers = Mapping[str, Mapping[str, Any] | Exception | Callable[[Mapping[str, Any]], Mapping[str, Any]]]
 
@@ -194,7 +194,7 @@ def test_whether_it_is_suppressed_may_not_be_told() -> None:
     denied = Refused("ec2:DescribeApplicationStatus on * was denied: add …")
     for error, said in (
         (denied, NOT_PERMITTED),
-        (Unavailable(Ignorance.TIMEOUT, "3 s"), Unknown(Ignorance.TIMEOUT, "3 s")),
+        (Unavailable(UnknownReason.TIMEOUT, "3 s"), Unknown(UnknownReason.TIMEOUT, "3 s")),
     ):
         assert seen(**answers, DescribeApplicationStatus=error).groups[0].checks == said
 
@@ -206,7 +206,7 @@ def test_what_the_role_does_not_allow_is_unknown_and_the_rest_is_read() -> None:
     assert read.groups[0].refreshes == ()
 
 
-@pytest.mark.parametrize("error", [NotSupported("501"), Refused("InvalidAction: not valid", Ignorance.OURS)])
+@pytest.mark.parametrize("error", [NotSupported("501"), Refused("InvalidAction: not valid", UnknownReason.OURS)])
 def test_a_region_without_the_feature_has_no_hazard_of_it(error: Refused) -> None:
     read = seen(DescribeApplicationStatusChecks=error, DescribeAccountSettings=error, DescribeInstanceRefreshes=error)
     assert unread(read) == {}

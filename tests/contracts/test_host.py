@@ -15,19 +15,20 @@ from typing import Any
 
 import pytest
 
+from agent.etcd.files import bolt
+from agent.etcd.files.damage import Damage
+from agent.etcd.files.data_directory import state_of
+from agent.host.client import EtcdBinary, InstanceHost
+from agent.host.disk import DataRoot
+from agent.host.etcd_launch import EtcdSettings
+from agent.interfaces import Host
 from agent.model.actions import Launch
 from agent.model.disk import BROKEN, Data, Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, Stage
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
-from agent.model.known import Ignorance
-from agent.world import durable, etcd_bolt
-from agent.world.clock import SystemClock
-from agent.world.disk import DataRoot
-from agent.world.doors import Host
-from agent.world.etcd_damage import Damage
-from agent.world.etcd_data import state_of
-from agent.world.etcd_launch import EtcdSettings
-from agent.world.host import EtcdBinary, InstanceHost
+from agent.model.known import UnknownReason
+from agent.system import durable
+from agent.system.clock import SystemClock
 from tests.contracts.dying import deaths
 from tests.contracts.etcd_cluster import wait_until
 from tests.etcd_versions import EtcdVersion
@@ -176,7 +177,7 @@ def test_an_identity_that_makes_no_sense_is_named_and_kept(host: Host, root: Pat
     (root / "identity.json").write_bytes(content)
     with pytest.raises(Unavailable, match=r"identity\.json") as raised:
         host.disk()
-    assert raised.value.unknown.why is Ignorance.MALFORMED
+    assert raised.value.unknown.why is UnknownReason.MALFORMED
     assert "\n" not in str(raised.value)
     assert (root / "identity.json").read_bytes() == content
 
@@ -186,8 +187,8 @@ def test_a_stamp_that_is_killed_at_any_step_leaves_the_old_or_the_new_and_never_
 ) -> None:
     body = """
 from pathlib import Path
-from agent.world.clock import SystemClock
-from agent.world.disk import DataRoot
+from agent.system.clock import SystemClock
+from agent.host.disk import DataRoot
 from tests.contracts.test_host import IDENTITY
 disk = DataRoot(Path(root), SystemClock(), "b1")
 GO:
@@ -231,8 +232,8 @@ def test_a_folder_that_is_not_ours_is_refused_with_a_hint(root: Path) -> None:
 import os
 from pathlib import Path
 from agent.model.faults import Refused
-from agent.world.clock import SystemClock
-from agent.world.disk import DataRoot
+from agent.system.clock import SystemClock
+from agent.host.disk import DataRoot
 from tests.contracts.test_host import IDENTITY
 os.setuid(65534)
 disk = DataRoot(Path(root), SystemClock(), "b1")
@@ -309,8 +310,8 @@ def test_a_quarantine_that_is_killed_at_any_step_loses_nothing_and_is_finished_b
     """What may never be found afterwards: data without an identity, or an identity that may start."""
     body = """
 from pathlib import Path
-from agent.world.clock import SystemClock
-from agent.world.disk import DataRoot
+from agent.system.clock import SystemClock
+from agent.host.disk import DataRoot
 disk = DataRoot(Path(root), SystemClock(), "b1")
 GO:
 disk.quarantine("fenced")
@@ -424,8 +425,8 @@ def test_a_nonce_never_leads_out_of_the_scratch_folder(host: Host, root: Path, n
 def test_a_change_of_place_that_is_killed_at_any_step_leaves_the_old_or_the_new(host: Host, root: Path) -> None:
     body = """
 from pathlib import Path
-from agent.world.clock import SystemClock
-from agent.world.disk import DataRoot
+from agent.system.clock import SystemClock
+from agent.host.disk import DataRoot
 disk = DataRoot(Path(root), SystemClock(), "b1")
 GO:
 disk.put_in_place("n1")
@@ -576,7 +577,7 @@ def test_a_database_that_lost_its_log_is_not_nothing(tmp_path: Path, version: Et
 
 def names_members(database: Path) -> bool:
     try:
-        return bool(etcd_bolt.read(database).members)
+        return bool(bolt.read(database).members)
     except (Damage, Unavailable, OSError):
         return False  # it has only just begun
 

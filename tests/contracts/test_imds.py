@@ -17,15 +17,15 @@ from typing import Any
 
 import pytest
 
+from agent.aws.imds import LINK_LOCAL, OVER_IPV6, Imds, endpoint_from
 from agent.model.addresses import wanted
 from agent.model.faults import Refused, Trouble, Unavailable
 from agent.model.ids import InstanceId, PeerUrl
-from agent.model.known import Ignorance
+from agent.model.known import UnknownReason
 from agent.model.location import Location
 from agent.model.observation import Me
 from agent.model.spot import SpotAction, SpotNotice
-from agent.world.imds import LINK_LOCAL, OVER_IPV6, Imds, endpoint_from
-from agent.world.routes import Routes
+from agent.system.routes import Routes
 from tests.contracts.aws_stand_in import DROP, HANG, Gateway, serving
 
 STATE = "/latest/meta-data/autoscaling/target-lifecycle-state"
@@ -193,7 +193,7 @@ def test_a_notice_that_makes_no_sense_is_unknown_and_not_none(imds: Stand, text:
     for read in (imds.door().spot_notice, imds.door().rebalance_recommended):
         with pytest.raises(Unavailable, match="IMDS's") as caught:
             read()
-        assert caught.value.unknown.why is Ignorance.MALFORMED
+        assert caught.value.unknown.why is UnknownReason.MALFORMED
 
 
 def test_one_token_serves_many_questions(imds: Stand) -> None:
@@ -227,19 +227,22 @@ def test_after_trouble_the_next_question_is_asked_afresh(imds: Stand) -> None:
     assert door.me().instance == "i-0a"
 
 
-WEATHER: dict[str, tuple[dict[str, Any], Ignorance]] = {
-    "500": ({"status": 500}, Ignorance.FAILED),
-    "503": ({"status": 503}, Ignorance.FAILED),
-    "429": ({"status": 429}, Ignorance.THROTTLED),
-    "a redirect": ({"status": 302}, Ignorance.FAILED),
-    "hang": ({"status": HANG}, Ignorance.TIMEOUT),
-    "drop": ({"status": DROP}, Ignorance.UNREACHABLE),
-    "not text": ({"status": 200, "body": b"\xff\xfe"}, Ignorance.MALFORMED),
-    "not JSON": ({"status": 200, "body": b"<html>"}, Ignorance.MALFORMED),
-    "no object": ({"status": 200, "body": b"[]"}, Ignorance.MALFORMED),
-    "nothing in it": ({"status": 200, "body": b"{}"}, Ignorance.MALFORMED),
-    "no address": ({"status": 200, "body": json.dumps({**IDENTITY, "privateIp": None}).encode()}, Ignorance.MALFORMED),
-    "404": ({"status": 404}, Ignorance.MALFORMED),
+WEATHER: dict[str, tuple[dict[str, Any], UnknownReason]] = {
+    "500": ({"status": 500}, UnknownReason.FAILED),
+    "503": ({"status": 503}, UnknownReason.FAILED),
+    "429": ({"status": 429}, UnknownReason.THROTTLED),
+    "a redirect": ({"status": 302}, UnknownReason.FAILED),
+    "hang": ({"status": HANG}, UnknownReason.TIMEOUT),
+    "drop": ({"status": DROP}, UnknownReason.UNREACHABLE),
+    "not text": ({"status": 200, "body": b"\xff\xfe"}, UnknownReason.MALFORMED),
+    "not JSON": ({"status": 200, "body": b"<html>"}, UnknownReason.MALFORMED),
+    "no object": ({"status": 200, "body": b"[]"}, UnknownReason.MALFORMED),
+    "nothing in it": ({"status": 200, "body": b"{}"}, UnknownReason.MALFORMED),
+    "no address": (
+        {"status": 200, "body": json.dumps({**IDENTITY, "privateIp": None}).encode()},
+        UnknownReason.MALFORMED,
+    ),
+    "404": ({"status": 404}, UnknownReason.MALFORMED),
 }
 
 
@@ -254,9 +257,14 @@ def test_bad_weather_is_unavailable_with_its_reason(imds: Stand, weather: str) -
 
 @pytest.mark.parametrize(
     ("status", "why"),
-    [(403, Ignorance.DENIED), (404, Ignorance.DENIED), (500, Ignorance.FAILED), (HANG, Ignorance.TIMEOUT)],
+    [
+        (403, UnknownReason.DENIED),
+        (404, UnknownReason.DENIED),
+        (500, UnknownReason.FAILED),
+        (HANG, UnknownReason.TIMEOUT),
+    ],
 )
-def test_no_token_is_unavailable(imds: Stand, status: int | str, why: Ignorance) -> None:
+def test_no_token_is_unavailable(imds: Stand, status: int | str, why: UnknownReason) -> None:
     imds.gateway.spoil("token", status)
     with pytest.raises(Unavailable) as raised:
         imds.door().me()
@@ -278,7 +286,7 @@ def test_what_is_denied_is_refused(imds: Stand) -> None:
 def test_nobody_listening_is_unreachable() -> None:
     with pytest.raises(Unavailable) as raised:
         Imds("http://127.0.0.1:9", timeout=timedelta(seconds=3)).me()
-    assert raised.value.unknown.why is Ignorance.UNREACHABLE
+    assert raised.value.unknown.why is UnknownReason.UNREACHABLE
 
 
 def test_every_request_is_counted(imds: Stand) -> None:

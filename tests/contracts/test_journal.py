@@ -14,7 +14,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.world.journal import Journal, field_name
+from agent.system.journal import Journal, field_name
 
 
 @pytest.fixture

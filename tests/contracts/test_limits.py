@@ -14,21 +14,21 @@ from pathlib import Path
 
 import pytest
 
+from agent.aws.imds import Imds
+from agent.daemon.status_client import ask_the_agent
+from agent.etcd.channels import TlsFiles
+from agent.etcd.files import records as etcd_records
+from agent.etcd.files.damage import Damage
+from agent.etcd.files.inspection import survey
+from agent.etcd.metrics import leader_seen
+from agent.etcd.protobuf_fields import as_varint, encoded
+from agent.host.disk import DataRoot
 from agent.model import limits
 from agent.model.faults import Unavailable
-from agent.model.known import Ignorance
-from agent.questions import ask_the_agent
-from agent.settings import Settings, SettingsError, example
+from agent.model.known import UnknownReason
+from agent.settings.schema import Settings, SettingsError, example
+from agent.system.clock import SystemClock
 from agent.telemetry.plain import plain
-from agent.world import etcd_records
-from agent.world.clock import SystemClock
-from agent.world.disk import DataRoot
-from agent.world.etcd_channels import TlsFiles
-from agent.world.etcd_damage import Damage
-from agent.world.etcd_metrics import leader_seen
-from agent.world.etcd_survey import survey
-from agent.world.imds import Imds
-from agent.world.protobuf_fields import as_varint, encoded
 
 OK = b"HTTP/1.0 200 OK\r\n"
 PATIENT = timedelta(seconds=60)
@@ -87,7 +87,7 @@ def test_an_answer_that_drips_for_ever_times_out() -> None:
 
     with answering(drops()) as address, pytest.raises(Unavailable) as raised:
         leader_seen(f"http://{address}", timedelta(seconds=0.2))
-    assert raised.value.unknown.why is Ignorance.TIMEOUT
+    assert raised.value.unknown.why is UnknownReason.TIMEOUT
 
 
 @pytest.mark.parametrize("body", [b"[" * 50_000, b"[]", b'"{}"'], ids=["deep", "list", "text"])

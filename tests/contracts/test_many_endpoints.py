@@ -12,11 +12,11 @@ from datetime import timedelta
 
 import pytest
 
+from agent.etcd.channels import BATCH
+from agent.etcd.client import BATCHES_WITHIN, Deadlines, EtcdClient
+from agent.etcd.library import grpc, wire
 from agent.model.cluster import MemberStatus
 from agent.model.ids import ClientUrl
-from agent.world.etcd import BATCHES_WITHIN, Deadlines, EtcdDoor
-from agent.world.etcd_channels import BATCH
-from agent.world.etcd_library import grpc, wire
 
 PATIENT = Deadlines(status=timedelta(seconds=30))
 
@@ -54,7 +54,7 @@ def ports(stack: ExitStack, count: int, *, accept: bool) -> list[ClientUrl]:
 
 
 def test_each_of_300_endpoints_is_asked(answering: list[ClientUrl]) -> None:
-    with ExitStack() as stack, closing(EtcdDoor(deadlines=PATIENT)) as door:
+    with ExitStack() as stack, closing(EtcdClient(deadlines=PATIENT)) as door:
         urls = [*answering[:20], *ports(stack, 260, accept=False), *answering[20:]]
         for _ in range(2):
             said = door.statuses(urls)
@@ -65,7 +65,7 @@ def test_each_of_300_endpoints_is_asked(answering: list[ClientUrl]) -> None:
 
 def test_looking_for_listeners_starts_no_thread() -> None:
     started = set[str]()
-    with ExitStack() as stack, closing(EtcdDoor(deadlines=PATIENT)) as door:
+    with ExitStack() as stack, closing(EtcdClient(deadlines=PATIENT)) as door:
         stack.callback(threading.setprofile, threading.getprofile())
         threading.setprofile(lambda *_: started.add(threading.current_thread().name))
         assert not door.listening(ports(stack, 300, accept=False))
@@ -74,7 +74,7 @@ def test_looking_for_listeners_starts_no_thread() -> None:
 
 def test_endpoints_that_hang_take_a_bounded_number_of_deadlines_and_count_as_listeners() -> None:
     asked: list[object] = []
-    door = EtcdDoor(deadlines=Deadlines(status=timedelta(seconds=0.1)), on_call=lambda *call: asked.append(call))
+    door = EtcdClient(deadlines=Deadlines(status=timedelta(seconds=0.1)), on_call=lambda *call: asked.append(call))
     with ExitStack() as stack, closing(door):
         urls = ports(stack, 10 * BATCH, accept=True)
         assert door.listening(urls) == set(urls)

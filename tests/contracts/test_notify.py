@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.world.notify import LONGEST_STATUS, Notifier
+from agent.system.notify import LONGEST_STATUS, Notifier
 
 
 @pytest.fixture

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from agent.model.disk import ObstacleKind
+from agent.host.start_failures import LEAST_FREE_BYTES, is_in_use, obstacle
+from agent.model.disk import StartFailureKind
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import PeerUrl
-from agent.model.known import Ignorance
-from agent.world.obstacles import LEAST_FREE_BYTES, is_in_use, obstacle
+from agent.model.known import UnknownReason
 
 HERE = "127.0.0.1"
 
@@ -51,7 +51,7 @@ def test_a_port_that_somebody_listens_on_is_named(tmp_path: Path) -> None:
     with listening() as port:
         found = obstacle(tmp_path, HERE, (port,), version)
         assert found is not None
-        assert found.kind is ObstacleKind.PORT
+        assert found.kind is StartFailureKind.PORT
         assert str(port) in found.why
     assert obstacle(tmp_path, HERE, (port,), version) is None
 
@@ -81,9 +81,9 @@ def raising(error: Exception) -> Callable[[], str]:
 def test_no_etcd_is_an_obstacle_and_one_that_does_not_answer_is_none(tmp_path: Path) -> None:
     found = obstacle(tmp_path, HERE, (), raising(Refused("there is no etcd")))
     assert found is not None
-    assert (found.kind, found.why) == (ObstacleKind.BINARY, "there is no etcd")
+    assert (found.kind, found.why) == (StartFailureKind.BINARY, "there is no etcd")
     with pytest.raises(Unavailable):
-        obstacle(tmp_path, HERE, (), raising(Unavailable(Ignorance.TIMEOUT, "it did not end in time")))
+        obstacle(tmp_path, HERE, (), raising(Unavailable(UnknownReason.TIMEOUT, "it did not end in time")))
 
 
 def test_a_folder_that_is_not_there_says_nothing(tmp_path: Path) -> None:
@@ -95,7 +95,7 @@ def test_a_disk_with_too_little_room_for_another_segment_is_full(tmp_path: Path)
     with mounted(tmp_path / "disk", f"size={LEAST_FREE_BYTES // 2}"):
         found = obstacle(tmp_path / "disk", HERE, (), version)
         assert found is not None
-        assert found.kind is ObstacleKind.FULL
+        assert found.kind is StartFailureKind.FULL
 
 
 def test_so_is_one_without_any(tmp_path: Path) -> None:
@@ -103,11 +103,11 @@ def test_so_is_one_without_any(tmp_path: Path) -> None:
         (tmp_path / "disk" / "all of it").write_bytes(bytes(4096))
         found = obstacle(tmp_path / "disk", HERE, (), version)
         assert found is not None
-        assert (found.kind, "full" in found.why) == (ObstacleKind.FULL, True)
+        assert (found.kind, "full" in found.why) == (StartFailureKind.FULL, True)
 
 
 def test_a_disk_that_is_read_only_fails(tmp_path: Path) -> None:
     with mounted(tmp_path / "disk", "ro"):
         found = obstacle(tmp_path / "disk", HERE, (), version)
         assert found is not None
-        assert (found.kind, "read-only" in found.why) == (ObstacleKind.DISK, True)
+        assert (found.kind, "read-only" in found.why) == (StartFailureKind.DISK, True)

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
+from agent.etcd.files import bolt
+from agent.etcd.files.v2_requests import v2_requests_to_replay
+from agent.host.scratch_etcd import scratch_etcd
 from agent.model.members import LogEnd
-from agent.model.snapshot import DrillResult, Origin
-from agent.world import etcd_bolt
-from agent.world.etcd_v2_requests import v2_requests_to_replay
-from agent.world.scratch_etcd import scratch_etcd
+from agent.model.snapshot import Origin, RestoreTestResult
 from tests.contracts.etcd_3_4.generate import DATA, FACTS, IN_SNAPSHOT, KEYS, SNAPSHOT
 from tests.contracts.etcd_cluster import running
 from tests.contracts.etcd_files import await_cluster_version, keys, put, put_v2, restart_on
@@ -53,7 +53,7 @@ def test_the_survey_of_3_4_is_what_3_4_reported(data_of_3_4: Path) -> None:
     assert {each.name: each.id for each in found.members if not each.is_learner} == OF_3_4["members"]
     assert found.position.end == LogEnd(raft["lastterm"], raft["lastindex"])
     assert (found.position.ends[0].index, found.position.committed_index) == (raft["applied"], raft["commit"])
-    assert etcd_bolt.read(data_of_3_4 / "member" / "snap" / "db").cluster_version == "3.4.0"
+    assert bolt.read(data_of_3_4 / "member" / "snap" / "db").cluster_version == "3.4.0"
 
 
 def test_3_5_rescues_every_acknowledged_write_of_3_4(data_of_3_4: Path, tmp_path: Path) -> None:
@@ -80,7 +80,10 @@ def test_the_next_line_rescues_a_voter_and_passes_the_restore_test_of_its_snapsh
         put(server.client_url, KEYS)
         desk = desk_at(tmp_path, of_line(newer), server.client_url)
         manifest = desk.errands.take(GENERATION, Origin.DEMAND, None, silently)
-    assert drilled(desk, manifest) == (DrillResult.PASSED, "revision, key count and HashKV are as the manifest says")
+    assert drilled(desk, manifest) == (
+        RestoreTestResult.PASSED,
+        "revision, key count and HashKV are as the manifest says",
+    )
     assert rescued_keys(of_line(newer), server.data, tmp_path) == KEYS
 
 

@@ -17,9 +17,9 @@ from typing import Any
 import pytest
 
 from agent.model.shared_settings import SharedSettings
+from agent.peers.other_agents import HttpAgents
+from agent.system.clock import SystemClock
 from agent.telemetry.describe import evidence
-from agent.world.clock import SystemClock
-from agent.world.other_agents import HttpAgents
 from tests.contracts.tls_material import Authority
 from tests.decide.examples import SILENT, A, B, a_healthy_three, instance
 

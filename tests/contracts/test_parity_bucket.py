@@ -13,18 +13,18 @@ from typing import Protocol
 
 import pytest
 
+from agent.aws.session import Aws
+from agent.bucket.client import S3Bucket
+from agent.interfaces import Bucket
 from agent.model.archived import Archived
 from agent.model.faults import Refused, Unavailable
 from agent.model.generation import Claim
 from agent.model.hold import Hold, released
 from agent.model.ids import ClusterId, Nonce
-from agent.model.known import Ignorance
+from agent.model.known import UnknownReason
 from agent.model.location import Location
 from agent.model.observation import BucketSound
-from agent.model.snapshot import DrillRecord, DrillResult
-from agent.world.aws import Aws
-from agent.world.bucket import S3Bucket
-from agent.world.doors import Bucket
+from agent.model.snapshot import RestoreTestRecord, RestoreTestResult
 from tests.contracts.aws_stand_in import REAL, REGION, Gateway, moto_behind_a_gateway, s3_error
 from tests.contracts.test_bucket import (
     CLAIM,
@@ -131,7 +131,7 @@ class Simulated:
         self._sim.promises = AnythingGoes(self._sim)
         one, other = (agent for _, agent in sorted(self._sim.agents.items()))
         self._faults = one.faults
-        self.door, self.another = one.world.bucket, other.world.bucket
+        self.door, self.another = one.clients.bucket, other.clients.bucket
 
     def place(self, key: str, text: str) -> None:
         self._sim.objects[key] = (text, self._sim.now)
@@ -399,7 +399,7 @@ def test_what_makes_no_sense_is_not_nothing(ground: Ground, misread: str) -> Non
     ground.place(key, text)
     with pytest.raises(Unavailable) as caught:
         read(ground.door)
-    assert caught.value.unknown.why is Ignorance.MALFORMED
+    assert caught.value.unknown.why is UnknownReason.MALFORMED
 
 
 def test_what_nobody_of_ours_writes_is_nothing(ground: Ground) -> None:
@@ -457,7 +457,7 @@ def test_an_archived_snapshot_is_listed_as_such_and_cannot_be_read(ground: Groun
     assert found.archived == tuple(Archived(REAL, f"etcd/{CLUSTER}/{key}", "GLACIER") for key in keys)
     with pytest.raises(Refused) as refused:
         ground.door.manifest(NAME)
-    assert refused.value.unknown.why is Ignorance.OURS
+    assert refused.value.unknown.why is UnknownReason.OURS
 
 
 def test_a_bad_snapshot_is_marked_again_and_again(ground: Ground) -> None:
@@ -479,7 +479,7 @@ def test_what_expires_goes_and_takes_nothing_else_with_it(ground: Ground) -> Non
 
 
 def test_the_last_drill_is_told_with_its_age(ground: Ground) -> None:
-    passed = DrillRecord(NAME, A, DrillResult.PASSED, "revision 812, 5 keys", 1.5)
+    passed = RestoreTestRecord(NAME, A, RestoreTestResult.PASSED, "revision 812, 5 keys", 1.5)
     ground.place(passed.key, passed.to_json())
     found = ground.door.last_drill()
     assert found is not None

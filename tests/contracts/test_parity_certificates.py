@@ -13,12 +13,12 @@ from typing import Protocol
 import pytest
 from cryptography.hazmat.primitives import serialization
 
+from agent.interfaces import Certificates
 from agent.model.certificates import SOMEBODY_ELSE, Authorities
 from agent.model.faults import Refused
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown
-from agent.world.doors import Certificates
-from agent.world.signing import subject_of
+from agent.tls.signing import subject_of
 from tests.contracts import test_authorities as parameters
 from tests.contracts.simulated import a_world_of
 from tests.contracts.test_certificates import BOTH, FIRST, SECOND, Made, flight, saying
@@ -61,8 +61,8 @@ class Simulated:
     def __init__(self) -> None:
         self._sim = a_world_of(2, certified=True)
         mine, _ = self._sim.agents.values()
-        assert mine.world.certificates is not None
-        self.door: Certificates = mine.world.certificates
+        assert mine.clients.certificates is not None
+        self.door: Certificates = mine.clients.certificates
         self._refuse = mine.faults.refuse
 
     @contextmanager

@@ -12,12 +12,12 @@ from typing import Protocol
 
 import pytest
 
+from agent.interfaces import Cloud
 from agent.model.faults import Refused, Unavailable
 from agent.model.fleet import Described, Instance, InstanceState, Transition
 from agent.model.ids import InstanceId
-from agent.model.known import Ignorance
+from agent.model.known import UnknownReason
 from agent.model.unlisted import NoListing, Unlisted
-from agent.world.doors import Cloud
 from tests.contracts import test_cloud as moto
 from tests.contracts.aws_stand_in import Gateway, ec2_error
 from tests.contracts.simulated import a_world_of
@@ -409,24 +409,24 @@ def test_a_listing_without_the_asker_is_no_answer(ground: Ground) -> None:
     me, _ = ground.fleet_of(2)
     door = ground.door(me)
     ground.leave_out(me)
-    assert ignorance(door) is Ignorance.MALFORMED
+    assert ignorance(door) is UnknownReason.MALFORMED
 
 
 def test_nonsense_is_no_empty_fleet(ground: Ground) -> None:
     me, _ = ground.fleet_of(2)
     door = ground.door(me)
     ground.talk_nonsense()
-    assert ignorance(door) is Ignorance.MALFORMED
+    assert ignorance(door) is UnknownReason.MALFORMED
 
 
 def test_an_outage_is_no_empty_fleet(ground: Ground) -> None:
     me, _ = ground.fleet_of(2)
     door = ground.door(me)
     ground.go_down()
-    assert ignorance(door) in {Ignorance.FAILED, Ignorance.TIMEOUT}
+    assert ignorance(door) in {UnknownReason.FAILED, UnknownReason.TIMEOUT}
 
 
-def ignorance(door: Cloud) -> Ignorance:
+def ignorance(door: Cloud) -> UnknownReason:
     with pytest.raises(Unavailable) as caught:
         door.fleet(frozenset({STRANGER}), True)
     return caught.value.unknown.why

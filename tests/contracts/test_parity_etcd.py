@@ -15,15 +15,15 @@ from typing import Protocol
 
 import pytest
 
+from agent.etcd.client import Deadlines, EtcdClient
+from agent.interfaces import Etcd
 from agent.model.actions import Launch
 from agent.model.cluster import Alarm, AlarmKind, Membership, MemberStatus
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, InstanceId, MemberId, PeerUrl
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 from agent.model.members import MemberEntry
 from agent.model.versions import number_of
-from agent.world.doors import Etcd
-from agent.world.etcd import Deadlines, EtcdDoor
 from tests import etcd_versions
 from tests.contracts.etcd_cluster import Cluster, Server, raise_alarm, running, wait_until
 from tests.contracts.simulated import a_world_of, pass_time, until
@@ -89,7 +89,7 @@ class Ground(Protocol):
 
 class Real:
     def __init__(self, cluster: Cluster) -> None:
-        self._doors = EtcdDoor(deadlines=DEADLINES), EtcdDoor(deadlines=IMPATIENT)
+        self._doors = EtcdClient(deadlines=DEADLINES), EtcdClient(deadlines=IMPATIENT)
         self.door: Etcd = self._doors[0]
         self.impatient: Etcd = self._doors[1]
         self._cluster = cluster
@@ -155,7 +155,7 @@ class Simulated:
         self._sim = a_world_of(size + 1, etcd=etcd)
         everybody = [self._place(name) for name in self._sim.live()]
         *members, onlooker = everybody
-        self.door: Etcd = self._sim.agents[onlooker.name].world.etcd
+        self.door: Etcd = self._sim.agents[onlooker.name].clients.etcd
         self.impatient = self.door
         self.places: list[Place] = list(members)
         self._record = self._sim.proclaim({each.name: each.peer_url for each in members})
@@ -201,7 +201,9 @@ class Simulated:
         self._sim.raise_alarm(alarm)
 
     def has_leader(self, place: Place) -> bool:
-        return self._sim.agents[self._machine(place).id].world.etcd.has_leader(f"http://{self._machine(place).ip}:2381")
+        return self._sim.agents[self._machine(place).id].clients.etcd.has_leader(
+            f"http://{self._machine(place).ip}:2381"
+        )
 
     def until(self, holds: Callable[[], bool], complaint: str) -> None:
         until(self._sim, A_MOMENT, holds, complaint)
@@ -268,7 +270,7 @@ def unanswered(attempt: Callable[[], object]) -> None:
     """It may happen yet, when the others come back."""
     with pytest.raises(Unavailable) as caught:
         attempt()
-    assert caught.value.unknown.why in {Ignorance.TIMEOUT, Ignorance.FAILED, Ignorance.UNREACHABLE}
+    assert caught.value.unknown.why in {UnknownReason.TIMEOUT, UnknownReason.FAILED, UnknownReason.UNREACHABLE}
 
 
 def add(ground: Ground, asked: Place, url: PeerUrl) -> MemberId:
@@ -384,7 +386,7 @@ def is_gone(ground: Ground, place: Place) -> bool:
     try:
         ground.door.status(place.client_url)
     except Unavailable as silent:
-        return silent.unknown.why is Ignorance.UNREACHABLE
+        return silent.unknown.why is UnknownReason.UNREACHABLE
     return False
 
 
@@ -472,7 +474,7 @@ def test_all_are_asked_at_once_and_one_that_stands_still_or_is_dead_is_no_answer
     three.freeze(still)
     said = three.door.statuses(everybody)
     assert set(said) == set(everybody)
-    assert why_silent(said[still.client_url]) is Ignorance.TIMEOUT
+    assert why_silent(said[still.client_url]) is UnknownReason.TIMEOUT
     assert three.door.listening(everybody) == set(everybody), "whoever stands still runs"
     for place in (leader, dead):
         answer = said[place.client_url]
@@ -484,14 +486,14 @@ def test_all_are_asked_at_once_and_one_that_stands_still_or_is_dead_is_no_answer
     three.kill(dead)
     said = three.door.statuses(everybody)
     assert [isinstance(said[each.client_url], MemberStatus) for each in (leader, still)] == [True, True]
-    assert why_silent(said[dead.client_url]) is Ignorance.UNREACHABLE
+    assert why_silent(said[dead.client_url]) is UnknownReason.UNREACHABLE
     assert three.door.listening(everybody) == {leader.client_url, still.client_url}
     assert three.door.listening([]) == set()
     unanswered(lambda: three.impatient.move_leader(leader.client_url, lost))
     restored(three, dead)
 
 
-def why_silent(answer: MemberStatus | Unknown) -> Ignorance:
+def why_silent(answer: MemberStatus | Unknown) -> UnknownReason:
     assert isinstance(answer, Unknown)
     return answer.why
 
@@ -501,7 +503,7 @@ def test_a_leader_that_stands_still_is_replaced_and_follows_when_it_goes_on(thre
     was = member_at(three, old)
     three.freeze(old)
     three.until(lambda: all(follows_another(three, each, was) for each in others), "nobody else leads")
-    assert why_silent(three.door.statuses([old.client_url])[old.client_url]) is Ignorance.TIMEOUT
+    assert why_silent(three.door.statuses([old.client_url])[old.client_url]) is UnknownReason.TIMEOUT
     assert len(listed(three, others[0]).voters) == 3
     three.thaw(old)
     three.until(lambda: answers(three, old) and follows_another(three, old, was), "it believes that it leads")

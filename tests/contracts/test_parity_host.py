@@ -16,21 +16,21 @@ from typing import Protocol
 
 import pytest
 
+from agent.etcd.client import EtcdClient
+from agent.host.client import InstanceHost
+from agent.host.disk import DataRoot
+from agent.host.etcd_launch import EtcdSettings
+from agent.host.etcd_restore import restore, restore_tool
+from agent.host.supervisor_process import ProcessSupervisor
+from agent.interfaces import Etcd, Host
 from agent.model.actions import Launch
 from agent.model.disk import BROKEN, Data, Disk, EtcdRunning, EtcdStopped, Identity, Stage
 from agent.model.faults import Refused, Unavailable
-from agent.model.generation import Seed
+from agent.model.generation import SourceSnapshot
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
-from agent.model.members import Damaged, Survey
-from agent.model.work import RestoreSeed
-from agent.world.clock import SystemClock
-from agent.world.disk import DataRoot
-from agent.world.doors import Etcd, Host
-from agent.world.etcd import EtcdDoor
-from agent.world.etcd_launch import EtcdSettings
-from agent.world.etcd_restore import restore, restore_tool
-from agent.world.host import InstanceHost
-from agent.world.supervisor_process import ProcessSupervisor
+from agent.model.members import Damaged, DataInspection
+from agent.model.work import RestoreSource
+from agent.system.clock import SystemClock
 from tests import etcd_versions
 from tests.contracts.etcd_cluster import Cluster, running, wait_until
 from tests.contracts.simulated import a_world_of, pass_time, until
@@ -87,7 +87,7 @@ class Real:
         self.door: Host = InstanceHost(
             self._disk, supervisor, self._binary, EtcdSettings(self._disk.data, place.address)
         )
-        self.etcd: Etcd = EtcdDoor()
+        self.etcd: Etcd = EtcdClient()
 
     def kill_etcd(self) -> None:
         process = self.door.process()
@@ -121,8 +121,8 @@ class Simulated:
         self.peer_url, self.client_url = PeerUrl(f"http://{mine.ip}:2380"), ClientUrl(f"http://{mine.ip}:2379")
         self.neighbour = (neighbour.id, PeerUrl(f"http://{neighbour.ip}:2380"))
         self.neighbours_client_url = ClientUrl(f"http://{neighbour.ip}:2379")
-        self.door: Host = self._sim.agents[ME].world.host
-        self.etcd: Etcd = self._sim.agents[ME].world.etcd
+        self.door: Host = self._sim.agents[ME].clients.host
+        self.etcd: Etcd = self._sim.agents[ME].clients.etcd
         self._sim.raft.idle = True
         record = self._sim.proclaim(dict([self.neighbour]))
         neighbour.prepared = True
@@ -139,8 +139,8 @@ class Simulated:
         (data,) = (each for each in self._machine.quarantine if each is not None)
         assert data.applied is not None
         self._sim.contents["ab"], self._sim.alarmed["ab"] = data.applied, frozenset()
-        seed = Seed("", data.applied.revision, "ab", "operator")
-        task = RestoreSeed(seed, nonce, ME, self.peer_url, "restored", ((ME, self.peer_url),))
+        seed = SourceSnapshot("", data.applied.revision, "ab", "operator")
+        task = RestoreSource(seed, nonce, ME, self.peer_url, "restored", ((ME, self.peer_url),))
         self._machine.restored[nonce] = task
 
     def kept(self) -> int:
@@ -173,7 +173,7 @@ def identity(ground: Ground, **other: object) -> Identity:
     return replace(made, **other)  # type: ignore[arg-type]
 
 
-def found_alone(ground: Ground, token: str = "first") -> Survey:
+def found_alone(ground: Ground, token: str = "first") -> DataInspection:
     """A cluster of this one member: prepared, started, and serving."""
     ground.door.stamp(identity(ground), prepare=True)
     start(ground, "new", token)
@@ -193,9 +193,9 @@ def serves(ground: Ground) -> bool:
         return False
 
 
-def surveyed(ground: Ground) -> Survey:
+def surveyed(ground: Ground) -> DataInspection:
     found = ground.door.survey()
-    assert isinstance(found, Survey), found
+    assert isinstance(found, DataInspection), found
     return found
 
 

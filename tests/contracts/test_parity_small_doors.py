@@ -10,13 +10,13 @@ from typing import Protocol
 
 import pytest
 
+from agent.aws.route53 import Route53
+from agent.aws.session import Aws
+from agent.interfaces import Dns, Metadata, TargetGroups
 from agent.model.dns import DnsNames
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import InstanceId
 from agent.model.spot import SpotAction, SpotNotice
-from agent.world.aws import Aws
-from agent.world.doors import Dns, Metadata, TargetGroups
-from agent.world.route53 import Route53
 from tests.contracts import test_elbv2 as elb
 from tests.contracts import test_imds as metadata
 from tests.contracts.aws_stand_in import REGION, Gateway, client
@@ -63,9 +63,9 @@ class Simulated:
         self.arns = ("arn:second", "arn:first")
         (self._agent,) = a_world_of(1, target_groups=self.arns).agents.values()
         self.me = self._agent.name
-        assert self._agent.world.dns is not None
-        assert self._agent.world.targets is not None
-        self.dns, self.targets = self._agent.world.dns, self._agent.world.targets
+        assert self._agent.clients.dns is not None
+        assert self._agent.clients.targets is not None
+        self.dns, self.targets = self._agent.clients.dns, self._agent.clients.targets
 
     def deny(self) -> None:
         self._agent.faults.refuse |= {"route53", "elbv2"}
@@ -158,7 +158,7 @@ class SimulatedInstance:
     def __init__(self) -> None:
         self._sim = a_world_of(1)
         (self._agent,) = self._sim.agents.values()
-        self.door: Metadata = self._agent.world.metadata
+        self.door: Metadata = self._agent.clients.metadata
 
     def is_told_to_end(self) -> None:
         self._sim.let_go(self._agent.name)

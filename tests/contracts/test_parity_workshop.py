@@ -15,15 +15,15 @@ from typing import Protocol
 
 import pytest
 
+from agent.interfaces import Bucket, TaskRunner
 from agent.model.disk import Data
 from agent.model.faults import Refused
-from agent.model.generation import Seed
+from agent.model.generation import SourceSnapshot
 from agent.model.ids import GenerationNumber
 from agent.model.snapshot import Manifest, Origin, Rescued
-from agent.model.work import Ended, FetchSeed, Idle, RescueLog, RestoreSeed, TakeSnapshot, Task
-from agent.world.clock import SystemClock
-from agent.world.doors import Bucket, Workshop
-from agent.world.workshop import ThreadWorkshop
+from agent.model.work import Ended, FetchSource, Idle, RescueLog, RestoreSource, TakeSnapshot, Task
+from agent.system.clock import SystemClock
+from agent.tasks.runner import ThreadTaskRunner
 from tests.contracts import test_parity_host as host
 from tests.contracts.aws_stand_in import REAL, Gateway, client
 from tests.contracts.errand_desk import Desk, Where
@@ -38,7 +38,7 @@ clusters = (f"parity-{number}" for number in itertools.count(1))
 
 
 class Ground(host.Ground, Protocol):
-    workshop: Workshop
+    task_runner: TaskRunner
     bucket: Bucket
 
     def lose(self, manifest: Manifest) -> None:
@@ -51,7 +51,7 @@ class Real(host.Real):
         super().__init__(cluster, root)
         self._desk = Desk(Where(root, next(clusters), cluster.binary, self.client_url, ME))
         self.bucket: Bucket = self._desk.bucket
-        self.workshop: Workshop = ThreadWorkshop(self._desk.errands.run, SystemClock())
+        self.task_runner: TaskRunner = ThreadTaskRunner(self._desk.errands.run, SystemClock())
 
     def lose(self, manifest: Manifest) -> None:
         s3 = client("s3")
@@ -61,8 +61,8 @@ class Real(host.Real):
 class Simulated(host.Simulated):
     def __init__(self) -> None:
         super().__init__()
-        self.bucket: Bucket = self._sim.agents[ME].world.bucket
-        self.workshop: Workshop = self._sim.agents[ME].world.workshop
+        self.bucket: Bucket = self._sim.agents[ME].clients.bucket
+        self.task_runner: TaskRunner = self._sim.agents[ME].clients.task_runner
 
     def lose(self, manifest: Manifest) -> None:
         del self._sim.objects[manifest.name.data_key]
@@ -81,9 +81,9 @@ def ground(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Ground]:
 
 
 def outcome(ground: Ground, task: Task) -> Ended:
-    ground.workshop.begin(task)
-    ground.until(lambda: isinstance(ground.workshop.state(), Ended), f"{task} does not end")
-    ended = ground.workshop.state()
+    ground.task_runner.begin(task)
+    ground.until(lambda: isinstance(ground.task_runner.state(), Ended), f"{task} does not end")
+    ended = ground.task_runner.state()
     assert isinstance(ended, Ended)
     assert ended.task == task
     return ended
@@ -107,22 +107,22 @@ def rescue(ground: Ground) -> RescueLog:
     return RescueLog(GENERATION, Rescued(ME, survey.member_id, survey.position))
 
 
-def restoring(ground: Ground, manifest: Manifest) -> RestoreSeed:
-    seed = Seed(manifest.name.manifest_key, manifest.name.revision, manifest.sha256, "survivor")
-    return RestoreSeed(seed, NONCE, ME, ground.peer_url, "second", ((ME, ground.peer_url),))
+def restoring(ground: Ground, manifest: Manifest) -> RestoreSource:
+    seed = SourceSnapshot(manifest.name.manifest_key, manifest.name.revision, manifest.sha256, "survivor")
+    return RestoreSource(seed, NONCE, ME, ground.peer_url, "second", ((ME, ground.peer_url),))
 
 
 def test_a_snapshot_is_taken_of_an_etcd_that_runs(ground: Ground) -> None:
-    assert ground.workshop.state() == Idle()
+    assert ground.task_runner.state() == Idle()
     member, task = found_alone(ground), TakeSnapshot(GENERATION)
-    ground.workshop.begin(task)
+    ground.task_runner.begin(task)
     with pytest.raises(Refused):
-        ground.workshop.begin(task)
-    ground.until(lambda: isinstance(ground.workshop.state(), Ended), "it is never taken")
+        ground.task_runner.begin(task)
+    ground.until(lambda: isinstance(ground.task_runner.state(), Ended), "it is never taken")
     (listed,) = ground.bucket.snapshots()
     manifest = ground.bucket.manifest(listed.name)
     assert manifest is not None
-    assert manifest == getattr(ground.workshop.state(), "manifest", None)
+    assert manifest == getattr(ground.task_runner.state(), "manifest", None)
     assert listed.usable
     assert (manifest.cluster_id, manifest.member_id) == (member.cluster_id, member.member_id)
     assert (manifest.name.generation, manifest.origin, manifest.rescued) == (GENERATION, Origin.SCHEDULE, None)
@@ -142,7 +142,7 @@ def test_a_log_is_rescued_where_it_lies_and_goes_on_as_another_cluster(ground: G
     assert surveyed(ground) == before
     assert not_running(ground)
 
-    assert made(ground, FetchSeed(manifest)) == manifest
+    assert made(ground, FetchSource(manifest)) == manifest
     assert ground.door.disk().seeds == {manifest.sha256}
     assert outcome(ground, restoring(ground, manifest)).trouble is None
     assert ground.door.disk().restored == {NONCE}
@@ -173,8 +173,8 @@ def test_damaged_data_is_never_rescued_and_stays_as_it_is(ground: Ground) -> Non
 def test_a_seed_that_is_gone_or_another_is_refused_for_good(ground: Ground) -> None:
     found_alone(ground)
     manifest = made(ground, TakeSnapshot(GENERATION))
-    fails(ground, FetchSeed(replace(manifest, sha256="ab" * 32)), final=True)
+    fails(ground, FetchSource(replace(manifest, sha256="ab" * 32)), final=True)
     ground.lose(manifest)
-    fails(ground, FetchSeed(manifest), final=True)
+    fails(ground, FetchSource(manifest), final=True)
     assert ground.door.disk().seeds == frozenset()
     assert ground.door.disk().restored == frozenset()

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from agent.world.proxies import imds_without_proxy
+from agent.aws.proxies import imds_without_proxy
 
 ASK = "import sys, botocore.utils as u; print(*(h for h in sys.argv[1:] if not u.get_environ_proxies(f'http://{h}/')))"
 

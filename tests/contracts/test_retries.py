@@ -7,13 +7,13 @@ from datetime import timedelta
 
 import pytest
 
+from agent.aws.ec2_instances import Instances
+from agent.aws.objects import Objects
+from agent.aws.retries import ATTEMPTS, BUDGET, RETRY_WITHIN, Retries
+from agent.aws.session import Aws
+from agent.bucket.snapshot_store import SnapshotStore
 from agent.model.faults import Refused, Unavailable
-from agent.model.known import Ignorance
-from agent.world.aws import Aws
-from agent.world.ec2_instances import Instances
-from agent.world.objects import Objects
-from agent.world.retries import ATTEMPTS, BUDGET, RETRY_WITHIN, Retries
-from agent.world.snapshot_store import SnapshotStore
+from agent.model.known import UnknownReason
 from tests.contracts.aws_stand_in import DROP, REAL, REGION, Gateway, ec2_error, s3_error
 from tests.contracts.test_snapshot_store import BIG, uploaded
 
@@ -68,7 +68,7 @@ def test_each_request_of_a_snapshot_outlasts_more_errors_than_botocore_would(
     assert not any(each.times for each in gateway.faults)
 
 
-def attempts(policy: Retries, why: Ignorance = Ignorance.THROTTLED) -> int:
+def attempts(policy: Retries, why: UnknownReason = UnknownReason.THROTTLED) -> int:
     """Of one call that always fails."""
     made = []
 
@@ -89,7 +89,7 @@ def test_pauses_grow_and_end_within_the_time_limit() -> None:
 
 
 def test_a_timeout_is_not_retried() -> None:
-    assert attempts(retries([]), Ignorance.TIMEOUT) == 1
+    assert attempts(retries([]), UnknownReason.TIMEOUT) == 1
 
 
 def test_an_outage_uses_up_the_budget_and_an_answer_refills_it() -> None:

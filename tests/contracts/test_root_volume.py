@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.world.root_volume import is_on_root_volume
+from agent.system.root_volume import is_on_root_volume
 
 DATA = Path("/var/lib/etcd")
 

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
+from agent.aws.route53 import Route53
+from agent.aws.session import Aws
+from agent.interfaces import Dns
 from agent.model.dns import DnsNames, RecordSet, RecordType
 from agent.model.faults import Refused, Unavailable
-from agent.world.aws import Aws
-from agent.world.doors import Dns
-from agent.world.route53 import Route53
 from tests.contracts.aws_stand_in import REGION, Gateway, client, moto_behind_a_gateway
 
 NAMES = DnsNames("etcd.example.internal.", timedelta(seconds=30))

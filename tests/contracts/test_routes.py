@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from agent.aws.session import Aws
 from agent.model.addresses import Family
-from agent.world.aws import Aws
-from agent.world.routes import Routes, for_botocore, listening_at, routes
+from agent.system.routes import Routes, for_botocore, listening_at, routes
 
 HEADER = "Iface\tDestination\tGateway\tFlags\tRefCnt\tUse\tMetric\tMask\tMTU\tWindow\tIRTT\n"
 IPV4_DEFAULT = "eth0\t00000000\t0101000A\t0003\t0\t0\t0\t00000000\t0\t0\t0\n"

@@ -15,18 +15,19 @@ from pathlib import Path
 
 import pytest
 
+from agent.etcd.client import EtcdClient
+from agent.etcd.files import bolt
+from agent.etcd.files import wal as etcd_wal
+from agent.etcd.files.inspection import SegmentMemory, read_files, survey
+from agent.etcd.files.records import ENTRY, ChangeKind
+from agent.etcd.files.rescue_copy import _append, mark_committed, prepare
+from agent.etcd.library import etcdrpc
+from agent.etcd.protobuf_fields import as_varint, encoded
+from agent.host.etcd_restore import copy_data_dir, restore, restore_tool
+from agent.host.scratch_etcd import scratch_etcd
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, PeerUrl
-from agent.model.members import Survey
-from agent.world import etcd_bolt, etcd_wal
-from agent.world.etcd import EtcdDoor
-from agent.world.etcd_library import etcdrpc
-from agent.world.etcd_records import ENTRY, ChangeKind
-from agent.world.etcd_rescue_copy import _append, mark_committed, prepare
-from agent.world.etcd_restore import copy_data_dir, restore, restore_tool
-from agent.world.etcd_survey import SegmentMemory, read_files, survey
-from agent.world.protobuf_fields import as_varint, encoded
-from agent.world.scratch_etcd import scratch_etcd
+from agent.model.members import DataInspection
 from tests import etcd_versions
 from tests.contracts.etcd_cluster import Cluster, Server, running, wait_until
 from tests.contracts.etcd_files import a_tool_that, await_cluster_version, boot, client_of, copied, end, flip, keys, put
@@ -38,8 +39,8 @@ ROOT = Path(__file__).resolve().parents[2]
 
 
 @pytest.fixture
-def door() -> Iterator[EtcdDoor]:
-    door = EtcdDoor()
+def door() -> Iterator[EtcdClient]:
+    door = EtcdClient()
     yield door
     door.close()
 
@@ -120,13 +121,13 @@ def one_that_knows_less_than_it_has(version: EtcdVersion, folder: Path) -> tuple
         behind.freeze()
         acknowledged = killed_at_the_last_acknowledgement(leader, survivor, [f"k{number:02d}" for number in range(40)])
     found = survey(survivor.data)
-    assert isinstance(found, Survey)
+    assert isinstance(found, DataInspection)
     assert found.position.last_index > found.position.committed_index
     return survivor.data, acknowledged
 
 
 def by_leadership(cluster: Cluster) -> list[Server]:
-    with closing(EtcdDoor()) as door:
+    with closing(EtcdClient()) as door:
         return sorted(cluster.servers, key=lambda each: not door.status(each.client_url).leads)
 
 
@@ -170,7 +171,7 @@ def test_marking_takes_a_torn_record_away(version: EtcdVersion, stopped: Path, t
 
 
 def test_a_members_own_removal_is_not_declared_committed(
-    version: EtcdVersion, stopped: Path, tmp_path: Path, door: EtcdDoor
+    version: EtcdVersion, stopped: Path, tmp_path: Path, door: EtcdClient
 ) -> None:
     """It would stop itself, and serve nothing at all."""
     copy = copied(stopped, tmp_path / "copy")
@@ -180,7 +181,7 @@ def test_a_members_own_removal_is_not_declared_committed(
     later = an_entry(log.last_index + 2, log.last_term + 1, b"")
     _append(etcd_wal.read(copy).end, ENTRY, later)
     found = survey(copy)
-    assert isinstance(found, Survey)
+    assert isinstance(found, DataInspection)
     assert (found.position.last_term, found.position.last_index) == (log.last_term, log.last_index)
     assert etcd_wal.read(copy).last_term == log.last_term + 1
     assert marked_log(copy).state.commit == log.last_index
@@ -191,7 +192,7 @@ def test_a_members_own_removal_is_not_declared_committed(
 @pytest.mark.parametrize("snapshot_count", ["100000", "10"], ids=["by its log", "by a snapshot"])
 @pytest.mark.every_line
 def test_a_learners_log_is_served_whole_too(
-    version: EtcdVersion, tmp_path: Path, door: EtcdDoor, snapshot_count: str
+    version: EtcdVersion, tmp_path: Path, door: EtcdClient, snapshot_count: str
 ) -> None:
     """Nobody else is left, and it has no vote: etcd alone ends, because it removes all voters there are."""
     with running(version.etcd, tmp_path, 1, ETCD_SNAPSHOT_COUNT=snapshot_count) as cluster:
@@ -220,7 +221,7 @@ def test_a_learners_log_is_served_whole_too(
 
 
 def has_all(spare: Server, server: Server) -> bool:
-    door = EtcdDoor()
+    door = EtcdClient()
     try:
         return door.status(spare.client_url).revision == door.status(server.client_url).revision
     except Unavailable:
@@ -242,17 +243,17 @@ def test_changes_of_the_membership_count_once_they_are_committed_and_are_pending
 ) -> None:
     copy = copied(newest, tmp_path / "copy")
     log, whole = etcd_wal.read(copy), survey(copy)
-    assert isinstance(whole, Survey)
+    assert isinstance(whole, DataInspection)
     other = next(each for each in whole.members if each.id != log.member_id)
     removal = encoded(7, ChangeKind.REMOVE, other.id)
     _append(log.end, ENTRY, an_entry(log.last_index + 1, log.last_term, removal, kind=1))
     proposed = survey(copy)
-    assert isinstance(proposed, Survey)
+    assert isinstance(proposed, DataInspection)
     assert proposed.members == whole.members
     assert proposed.restart_members == ()
     marked_log(copy)
     committed = survey(copy)
-    assert isinstance(committed, Survey)
+    assert isinstance(committed, DataInspection)
     assert other not in committed.members
     assert len(committed.members) == 2
 
@@ -275,7 +276,7 @@ def test_an_entry_replaces_what_came_after_its_index_and_a_gap_is_damage(newest:
 
 
 def test_with_authentication_on_it_serves_and_its_files_are_the_snapshot(
-    version: EtcdVersion, tmp_path: Path, door: EtcdDoor
+    version: EtcdVersion, tmp_path: Path, door: EtcdClient
 ) -> None:
     """Nobody on loopback is its root user, so that it gives nothing to us; it has replayed its log all the same."""
     with running(version.etcd, tmp_path, 1) as cluster:
@@ -291,12 +292,12 @@ def test_with_authentication_on_it_serves_and_its_files_are_the_snapshot(
         pytest.raises(Unavailable, match="user name is empty"),
     ):
         next(door.snapshot(endpoint))
-    snapshot.write_bytes(b"".join(etcd_bolt.as_snapshot(copy / "member" / "snap" / "db")))
+    snapshot.write_bytes(b"".join(bolt.as_snapshot(copy / "member" / "snap" / "db")))
     tool, url = restore_tool(version.etcd), PeerUrl("http://127.0.0.1:9")
     restore(tool, snapshot, tmp_path / "data", name="x", peer_url=url, token="t", initial_cluster=(("x", url),))
     (copied_, restored_) = survey(copy), survey(tmp_path / "data")
-    assert isinstance(copied_, Survey)
-    assert isinstance(restored_, Survey)
+    assert isinstance(copied_, DataInspection)
+    assert isinstance(restored_, DataInspection)
     assert copied_.revision == restored_.revision == 2
     with scratch_etcd(version.etcd, tmp_path / "data", "x", force_new_cluster=False):
         pass
@@ -312,7 +313,7 @@ def turn_plain_auth_on(etcdctl: Path, endpoint: ClientUrl) -> None:
 
 
 def test_it_serves_alone_knows_nothing_of_us_and_is_gone_afterwards(
-    version: EtcdVersion, stopped: Path, tmp_path: Path, door: EtcdDoor
+    version: EtcdVersion, stopped: Path, tmp_path: Path, door: EtcdClient
 ) -> None:
     copy = copied(stopped, tmp_path / "copy")
     with pytest.MonkeyPatch.context() as patch:
@@ -327,7 +328,7 @@ def test_it_serves_alone_knows_nothing_of_us_and_is_gone_afterwards(
             assert endpoint.startswith("http://127.0.0.1:")
     assert processes_of(copy) == []
     found = survey(copy)
-    assert isinstance(found, Survey)
+    assert isinstance(found, DataInspection)
     assert [each.name for each in found.members] != []
     assert len(found.members) == 1
 
@@ -411,7 +412,7 @@ def test_without_a_binary_it_is_refused(tmp_path: Path) -> None:
 AGENT = """
 import sys, time
 from pathlib import Path
-from agent.world.scratch_etcd import scratch_etcd
+from agent.host.scratch_etcd import scratch_etcd
 with scratch_etcd(sys.argv[1], Path(sys.argv[2]), "x", force_new_cluster=True):
     print("up", flush=True)
     time.sleep(60)

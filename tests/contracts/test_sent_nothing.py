@@ -10,14 +10,14 @@ from pathlib import Path
 
 import pytest
 
+from agent.etcd.client import EtcdClient
+from agent.etcd.files.inspection import survey
+from agent.etcd.metrics import leader_seen
+from agent.host.etcd_restore import restore, restore_tool
 from agent.model.faults import Refused
-from agent.model.members import Survey
+from agent.model.members import DataInspection
 from agent.model.snapshot import Rescued
 from agent.model.work import RescueLog
-from agent.world.etcd import EtcdDoor
-from agent.world.etcd_metrics import leader_seen
-from agent.world.etcd_restore import restore, restore_tool
-from agent.world.etcd_survey import survey
 from tests.contracts.errand_desk import ME
 from tests.contracts.etcd_cluster import Server, running, wait_until
 from tests.contracts.etcd_files import end, put
@@ -50,7 +50,7 @@ def joiner(version: EtcdVersion, tmp_path: Path) -> Iterator[Server]:
         deaf.write_text(f'#!/bin/sh\nexec {version.etcd} "$@" --listen-peer-urls=http://{newcomer.address}:2399\n')
         deaf.chmod(0o755)
         newcomer.binary = deaf
-        door = EtcdDoor()
+        door = EtcdClient()
         add_when_settled(door, leader.client_url, newcomer.peer_url)
         door.close()
         newcomer.start([leader, newcomer], "existing")
@@ -63,7 +63,7 @@ def joiner(version: EtcdVersion, tmp_path: Path) -> Iterator[Server]:
 
 
 def test_it_names_its_last_leader_for_ever(joiner: Server) -> None:
-    """So nobody may ask it (`agent.observe`), and the simulation's says so, too."""
+    """So nobody may ask it (`agent.loop.observe`), and the simulation's says so, too."""
     time.sleep(5)  # five times what an election takes
     assert leader_seen(f"http://{joiner.address}:2381", timedelta(seconds=2))
 
@@ -75,7 +75,7 @@ def test_nothing_is_rescued_from_it(joiner: Server, version: EtcdVersion, tmp_pa
     desk = desk_at(tmp_path / "desk", version)
     shutil.copytree(joiner.folder / joiner.name, desk.root.data)  # as after a reboot, or once it was stopped
     found = survey(desk.root.data)
-    assert isinstance(found, Survey)
+    assert isinstance(found, DataInspection)
     assert found.position.last_index == 0
     with pytest.raises(Refused, match="never sent any data"):
         desk.errands.run(RescueLog(GENERATION, Rescued(ME, found.member_id, found.position)), silently)

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from botocore.loaders import Loader
 
-from agent.world.aws import API_VERSIONS, DESCRIPTIONS, DIAGNOSTICS, METHODS, Aws
+from agent.aws.session import API_VERSIONS, DESCRIPTIONS, DIAGNOSTICS, METHODS, Aws
 from tests.contracts.aws_stand_in import REGION, use_endpoint
 
 Description = Mapping[str, Any]

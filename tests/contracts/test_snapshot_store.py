@@ -24,14 +24,14 @@ import pytest
 import zstandard
 from boto3.s3.transfer import TransferConfig
 
+from agent.aws.errors import AlreadyThere
+from agent.aws.session import Aws
+from agent.bucket.snapshot_store import SnapshotStore, Transfers
+from agent.bucket.snapshot_stream import PartSums, TrailedDigest, Uploaded
 from agent.model.faults import Refused, Trouble, Unavailable
 from agent.model.ids import GenerationNumber, InstanceId
-from agent.model.known import Ignorance
+from agent.model.known import UnknownReason
 from agent.model.snapshot import Manifest, Origin, SnapshotName
-from agent.world.aws import Aws
-from agent.world.aws_errors import AlreadyThere
-from agent.world.snapshot_store import SnapshotStore, Transfers
-from agent.world.snapshot_stream import PartSums, TrailedDigest, Uploaded
 from tests.bench import sink
 from tests.contracts.aws_stand_in import CUT, DROP, HANG, REAL, REGION, SLOW, Gateway, client, s3_error
 
@@ -238,7 +238,7 @@ def test_a_digest_that_is_not_that_of_the_bytes_is_refused(store: SnapshotStore,
 def test_what_the_source_raises_is_raised(store: SnapshotStore, cluster: str, database: bytes) -> None:
     def stream() -> Iterator[bytes]:
         yield database
-        raise Unavailable(Ignorance.TIMEOUT, "etcd said no more")
+        raise Unavailable(UnknownReason.TIMEOUT, "etcd said no more")
 
     with pytest.raises(Unavailable, match="etcd said no more"):
         store.upload(NAME, stream())
@@ -285,9 +285,9 @@ def test_a_part_is_sent_again(
     assert unfinished(cluster) == []
 
 
-STORMS: dict[str, tuple[dict[str, Any], Ignorance]] = {
-    "503": ({"status": 503, "body": s3_error("SlowDown")}, Ignorance.THROTTLED),
-    "cut": ({"status": CUT}, Ignorance.UNREACHABLE),
+STORMS: dict[str, tuple[dict[str, Any], UnknownReason]] = {
+    "503": ({"status": 503, "body": s3_error("SlowDown")}, UnknownReason.THROTTLED),
+    "cut": ({"status": CUT}, UnknownReason.UNREACHABLE),
 }
 
 
@@ -308,7 +308,7 @@ def test_silence_is_a_timeout(store: SnapshotStore, cluster: str, gateway: Gatew
     gateway.spoil(UP, HANG, times=20)
     with pytest.raises(Unavailable) as raised:
         store.upload(NAME, pieces(trailed(SMALL)))
-    assert raised.value.unknown.why is Ignorance.TIMEOUT
+    assert raised.value.unknown.why is UnknownReason.TIMEOUT
 
 
 LOST: dict[str, dict[str, Any]] = {
@@ -552,12 +552,12 @@ def test_a_range_is_asked_for_again(
     assert (tmp_path / "seed.db").read_bytes() == trailed(BIG)
 
 
-WAYS_DOWN: dict[str, tuple[dict[str, Any], Ignorance]] = {
-    "503": ({"status": 503, "body": s3_error("SlowDown")}, Ignorance.THROTTLED),
-    "cut": ({"status": CUT, "after": True}, Ignorance.UNREACHABLE),
-    "drop": ({"status": DROP}, Ignorance.UNREACHABLE),
-    "nonsense": ({"status": 404, "body": b"<html>404</html>"}, Ignorance.MALFORMED),
-    "expired": ({"status": 400, "body": s3_error("ExpiredToken")}, Ignorance.OURS),
+WAYS_DOWN: dict[str, tuple[dict[str, Any], UnknownReason]] = {
+    "503": ({"status": 503, "body": s3_error("SlowDown")}, UnknownReason.THROTTLED),
+    "cut": ({"status": CUT, "after": True}, UnknownReason.UNREACHABLE),
+    "drop": ({"status": DROP}, UnknownReason.UNREACHABLE),
+    "nonsense": ({"status": 404, "body": b"<html>404</html>"}, UnknownReason.MALFORMED),
+    "expired": ({"status": 400, "body": s3_error("ExpiredToken")}, UnknownReason.OURS),
 }
 
 
@@ -739,8 +739,8 @@ from datetime import UTC, datetime
 from hashlib import sha256
 from agent.model.ids import GenerationNumber
 from agent.model.snapshot import SnapshotName
-from agent.world.aws import Aws
-from agent.world.snapshot_store import SnapshotStore
+from agent.aws.session import Aws
+from agent.bucket.snapshot_store import SnapshotStore
 
 def stream():
     digest = sha256()

@@ -18,12 +18,12 @@ from pathlib import Path
 
 import pytest
 
+from agent.host.supervisor_process import ProcessSupervisor
+from agent.host.supervisor_systemd import SystemdSupervisor, environment_file
 from agent.model.disk import EtcdRunning, EtcdStopped
 from agent.model.faults import Refused, Unavailable
-from agent.model.known import Ignorance
-from agent.world.clock import SystemClock
-from agent.world.supervisor_process import ProcessSupervisor
-from agent.world.supervisor_systemd import SystemdSupervisor, environment_file
+from agent.model.known import UnknownReason
+from agent.system.clock import SystemClock
 from tests.contracts.dying import deaths
 from tests.contracts.etcd_cluster import PATIENCE_S
 
@@ -397,7 +397,7 @@ def test_an_answer_that_makes_no_sense_is_unknown(systemctl: Systemctl, text: st
     (systemctl.folder / "state").write_text(text)
     with pytest.raises(Unavailable) as raised:
         systemctl.door().state()
-    assert raised.value.unknown.why is Ignorance.MALFORMED
+    assert raised.value.unknown.why is UnknownReason.MALFORMED
 
 
 def test_a_start_writes_the_environment_first_and_waits_for_a_process(systemctl: Systemctl) -> None:
@@ -467,11 +467,11 @@ def test_systemctls_errors_are_told_apart(systemctl: Systemctl, words: str, kind
 
 
 def test_a_systemctl_that_does_not_answer_is_unknown(systemctl: Systemctl, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("agent.world.supervisor_systemd.CALL_TIMEOUT", timedelta(seconds=0.3))
+    monkeypatch.setattr("agent.host.supervisor_systemd.CALL_TIMEOUT", timedelta(seconds=0.3))
     (systemctl.folder / "slow-show").touch()
     with pytest.raises(Unavailable) as raised:
         systemctl.door().state()
-    assert raised.value.unknown.why is Ignorance.TIMEOUT
+    assert raised.value.unknown.why is UnknownReason.TIMEOUT
 
 
 def test_without_systemd_it_is_refused(tmp_path: Path) -> None:

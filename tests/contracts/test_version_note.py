@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.world import version_note
+from agent.host import version_note
 
 
 def test_it_is_written_only_when_the_version_changes(tmp_path: Path) -> None:

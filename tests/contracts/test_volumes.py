@@ -11,12 +11,12 @@ from typing import Any
 
 import pytest
 
+from agent.aws.session import Aws
+from agent.aws.volumes import BOOTS, Attached, attached
 from agent.model.faults import Refused, Trouble, Unavailable
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.observation import Me
 from agent.model.volumes import why_not_new
-from agent.world.aws import Aws
-from agent.world.volumes import BOOTS, Attached, attached
 from packer.image import data_volume
 from tests.contracts.aws_stand_in import REGION, Gateway, client, ec2_error
 

@@ -10,26 +10,26 @@ import pytest
 
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber
-from agent.model.known import Ignorance
+from agent.model.known import UnknownReason
 from agent.model.snapshot import SnapshotName
-from agent.model.work import Drill, Ended, Idle, TakeSnapshot, Task, Working
-from agent.world.clock import SystemClock
-from agent.world.workshop import Errand, ThreadWorkshop
+from agent.model.work import Ended, Idle, RestoreTest, TakeSnapshot, Task, Working
+from agent.system.clock import SystemClock
+from agent.tasks.runner import Errand, ThreadTaskRunner
 from tests.contracts.etcd_cluster import wait_until
 
 TASK = TakeSnapshot(GenerationNumber(1))
-DRILL = Drill(SnapshotName(GenerationNumber(1), 7, SystemClock().now().replace(microsecond=0)))
+DRILL = RestoreTest(SnapshotName(GenerationNumber(1), 7, SystemClock().now().replace(microsecond=0)))
 
 
-def ended(workshop: ThreadWorkshop) -> Ended:
-    wait_until(lambda: isinstance(workshop.state(), Ended), 10, "the task did not end")
-    state = workshop.state()
+def ended(task_runner: ThreadTaskRunner) -> Ended:
+    wait_until(lambda: isinstance(task_runner.state(), Ended), 10, "the task did not end")
+    state = task_runner.state()
     assert isinstance(state, Ended)
     return state
 
 
-def workshop(errand: Errand) -> ThreadWorkshop:
-    return ThreadWorkshop(errand, SystemClock())
+def task_runner(errand: Errand) -> ThreadTaskRunner:
+    return ThreadTaskRunner(errand, SystemClock())
 
 
 def test_a_task_is_known_while_it_runs_and_no_other_begins_meanwhile() -> None:
@@ -39,7 +39,7 @@ def test_a_task_is_known_while_it_runs_and_no_other_begins_meanwhile() -> None:
         on_bytes(4096)
         assert go_on.wait(10)
 
-    shop = workshop(errand)
+    shop = task_runner(errand)
     assert shop.state() == Idle()
     shop.begin(TASK)
     wait_until(lambda: getattr(shop.state(), "bytes_done", 0) == 4096, 10, "it did not tell how far it is")
@@ -55,18 +55,18 @@ def test_a_task_is_known_while_it_runs_and_no_other_begins_meanwhile() -> None:
 @pytest.mark.parametrize(
     ("error", "why", "final"),
     [
-        (Unavailable(Ignorance.TIMEOUT, "slow"), Ignorance.TIMEOUT, False),
-        (Refused("its digest differs", Ignorance.MALFORMED), Ignorance.MALFORMED, True),
-        (Refused("the disk is full", Ignorance.OURS), Ignorance.OURS, False),
-        (ZeroDivisionError("a bug"), Ignorance.MALFORMED, False),
+        (Unavailable(UnknownReason.TIMEOUT, "slow"), UnknownReason.TIMEOUT, False),
+        (Refused("its digest differs", UnknownReason.MALFORMED), UnknownReason.MALFORMED, True),
+        (Refused("the disk is full", UnknownReason.OURS), UnknownReason.OURS, False),
+        (ZeroDivisionError("a bug"), UnknownReason.MALFORMED, False),
     ],
     ids=["may pass", "is final", "is our own fault", "is a bug"],
 )
-def test_whatever_ends_a_task_is_told_and_the_next_can_begin(error: Exception, why: Ignorance, final: bool) -> None:
+def test_whatever_ends_a_task_is_told_and_the_next_can_begin(error: Exception, why: UnknownReason, final: bool) -> None:
     def errand(_: Task, __: object) -> None:
         raise error
 
-    shop = workshop(errand)
+    shop = task_runner(errand)
     shop.begin(TASK)
     state = ended(shop)
     assert state.trouble is not None
@@ -80,12 +80,12 @@ def test_a_drill_is_in_nobodys_way_and_goes_on_beside_whatever_begins() -> None:
     drilled, go_on = list[Task](), threading.Event()
 
     def errand(task: Task, on_bytes: Callable[[int], None]) -> None:
-        if isinstance(task, Drill):
+        if isinstance(task, RestoreTest):
             drilled.append(task)
             assert go_on.wait(10)
             on_bytes(4096)
 
-    shop = workshop(errand)
+    shop = task_runner(errand)
     shop.begin(DRILL)
     with pytest.raises(Refused, match="Drill is under way"):
         shop.begin(DRILL)
@@ -107,13 +107,13 @@ def test_a_drill_that_failed_beside_another_task_is_told_of_before_the_next() ->
     drilled, fail, go_on = list[Task](), threading.Event(), threading.Event()
 
     def errand(task: Task, _: object) -> None:
-        if isinstance(task, Drill):
+        if isinstance(task, RestoreTest):
             drilled.append(task)
             assert fail.wait(10)
-            raise Unavailable(Ignorance.TIMEOUT, "etcd did not serve")
+            raise Unavailable(UnknownReason.TIMEOUT, "etcd did not serve")
         assert go_on.wait(10)
 
-    shop = workshop(errand)
+    shop = task_runner(errand)
     shop.begin(DRILL)
     shop.begin(TASK)
     fail.set()
@@ -131,10 +131,10 @@ def test_a_drill_is_in_no_hurry_and_neither_is_what_it_starts() -> None:
     def errand(task: Task, _: object) -> None:
         seen[type(task)] = os.getpriority(os.PRIO_PROCESS, threading.get_native_id())
 
-    shop = workshop(errand)
+    shop = task_runner(errand)
     before = os.getpriority(os.PRIO_PROCESS, 0)
     for task in (DRILL, TASK):
         shop.begin(task)
         ended(shop)
         wait_until(lambda task=task: type(task) in seen, 10, "it did not run")  # type: ignore[misc]
-    assert seen == {Drill: 19, TakeSnapshot: before}
+    assert seen == {RestoreTest: 19, TakeSnapshot: before}

@@ -10,8 +10,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from agent.decide import decide, object_to
-from agent.decide.objections import veto
+from agent.decide import decide
 from agent.model.actions import Action, Decision
 from agent.model.cluster import Answers, Member, Membership, MemberStatus
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Identity, Stage
@@ -23,20 +22,21 @@ from agent.model.generation import (
     Formed,
     GenerationRecord,
     Holding,
+    InitialSlot,
+    LeaderView,
     Report,
-    Seat,
-    Seed,
-    Sight,
+    SourceSnapshot,
 )
 from agent.model.ids import ClientUrl, ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
-from agent.model.known import NOT_ASKED, Ignorance, Unknown
-from agent.model.members import Damaged, LogPosition, MemberEntry, Survey
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.model.members import Damaged, DataInspection, LogPosition, MemberEntry
 from agent.model.memory import Memory, Progress
 from agent.model.observation import BucketSound, Me, Observation
 from agent.model.policy import Policy
 from agent.model.snapshot import Listed, Manifest, Origin, Rescued, SnapshotName
 from agent.model.spot import SpotAction, SpotNotice
-from agent.model.work import Ended, FetchSeed
+from agent.model.work import Ended, FetchSource
+from agent.safety.checks import failed_checks, rejected
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
 A, B, C, D, E = (InstanceId(f"i-{letter}") for letter in "abcde")
@@ -45,9 +45,9 @@ MEMBERS = {A: MemberId(0xA), B: MemberId(0xB), C: MemberId(0xC), D: MemberId(0xD
 CLUSTER = ClusterId(0xC1)
 OTHER_CLUSTER = ClusterId(0xC2)
 NONCE, OLD_NONCE = Nonce("n" * 32), Nonce("o" * 32)
-TIMEOUT = Unknown(Ignorance.TIMEOUT, "no answer")
-THROTTLED = Unknown(Ignorance.THROTTLED, "slow down")
-SILENT = Unknown(Ignorance.UNREACHABLE, "did not answer Status")
+TIMEOUT = Unknown(UnknownReason.TIMEOUT, "no answer")
+THROTTLED = Unknown(UnknownReason.THROTTLED, "slow down")
+SILENT = Unknown(UnknownReason.UNREACHABLE, "did not answer Status")
 LONG_AGO = NOW - timedelta(hours=3)
 A_MINUTE_AGO = NOW - timedelta(minutes=1)
 EVERY_MINUTE = tuple(NOW - timedelta(minutes=ago) for ago in range(5, -1, -1))
@@ -80,14 +80,14 @@ class Example:
 
     def objections_to(self, action: Action) -> tuple[str, ...]:
         """To this action, whatever the rules ask for."""
-        return object_to(Decision(action, "because"), self.o, self.memory)
+        return failed_checks(Decision(action, "because"), self.o, self.memory)
 
     @property
     def carried_out(self) -> Decision:
         """What is done: the decision, or the wait that a veto makes of it."""
         decided = self.decided
-        objections = object_to(decided, self.o, self.memory)
-        return veto(decided, objections) if objections else decided
+        objections = failed_checks(decided, self.o, self.memory)
+        return rejected(decided, objections) if objections else decided
 
     @property
     def action(self) -> Action:
@@ -193,7 +193,7 @@ def filed(
     name: InstanceId, data: str = "none", age_seconds: float = 1.0, generation: GenerationNumber | None = None
 ) -> FiledReport:
     """Where there is no record: before the first generation, or after it was lost."""
-    report = Report(name, peer(name), "boot-1", Holding(data), generation, sight=Sight.UNTOLD)
+    report = Report(name, peer(name), "boot-1", Holding(data), generation, sight=LeaderView.UNTOLD)
     return FiledReport(replace(report, tls_mode="off", client_port=2379), age_seconds)
 
 
@@ -272,8 +272,8 @@ def rescue_of(report: Report) -> Manifest:
     )
 
 
-def seed(of: Manifest, source: str = "snapshot", bump: int = 1_000_000_000) -> Seed:
-    return Seed(of.name.manifest_key, of.name.revision, of.sha256, source, bump)
+def seed(of: Manifest, source: str = "snapshot", bump: int = 1_000_000_000) -> SourceSnapshot:
+    return SourceSnapshot(of.name.manifest_key, of.name.revision, of.sha256, source, bump)
 
 
 def claim(name: InstanceId, nonce: Nonce = OLD_NONCE) -> Claim:
@@ -361,7 +361,7 @@ def a_stopped_member(name: InstanceId = B) -> Example:
 
 def a_broken_member(name: InstanceId = B, lives: int = 2, damaged: bool = True) -> Example:
     """Its etcd has ended so many times soon after its start, one second ago; nothing else keeps it from running."""
-    found = Survey(CLUSTER, MEMBERS[name], tuple(map(entry, (A, B, C))), POSITION, 900)
+    found = DataInspection(CLUSTER, MEMBERS[name], tuple(map(entry, (A, B, C))), POSITION, 900)
     return (
         a_stopped_member(name)
         .seeing(
@@ -489,7 +489,7 @@ def seen_by_a_survivor(example: Example, report: Report) -> Example:
         disk=Disk(identity(report.instance), Data.PRESENT),
         process=EtcdRunning(42, (peer(report.instance),)),
         local=status(report.instance, leader=None),
-        survey=Survey(CLUSTER, MEMBERS[report.instance], report.members, position, 900),
+        survey=DataInspection(CLUSTER, MEMBERS[report.instance], report.members, position, 900),
         own_list=report.members,
         claim=NOT_ASKED,
     )
@@ -541,15 +541,17 @@ def with_nobody_left(seen_by: InstanceId = D) -> Example:
 
 def with_a_bad_snapshot(seen_by: InstanceId = D) -> Example:
     """What there was to restore from has been fetched, and is not what its manifest says."""
-    differs = Unknown(Ignorance.MALFORMED, "its digest differs")
-    return with_nobody_left(seen_by).seeing(work=Ended(FetchSeed(manifest()), LONG_AGO, LONG_AGO, differs, final=True))
+    differs = Unknown(UnknownReason.MALFORMED, "its digest differs")
+    return with_nobody_left(seen_by).seeing(
+        work=Ended(FetchSource(manifest()), LONG_AGO, LONG_AGO, differs, final=True)
+    )
 
 
 def never_formed(seen_by: InstanceId = A) -> Example:
     """A founder that has claimed its start and lost its disk, as the two others have with their instances."""
     ended = InstanceState.TERMINATED
     listed = fleet(instance(A), instance(B, ended), instance(C, ended))
-    spent = nothing(A, seat=Seat.SPENT)
+    spent = nothing(A, seat=InitialSlot.SPENT)
     return (
         a_lost_three(D)
         .seeing(
@@ -587,7 +589,7 @@ def a_founder_that_restores(name: InstanceId = D) -> Example:
             formed=None,
             claim=claim(name),
             disk=Disk(identity(name, Stage.STARTING, generation=2), Data.EMPTY),
-            reports=fresh(*(nothing(each, seat=Seat.OPEN) for each in (A, D, E))),
+            reports=fresh(*(nothing(each, seat=InitialSlot.OPEN) for each in (A, D, E))),
             fleet=NOT_ASKED,
         )
         .remembering(head=head, formed=None, no_quorum_since=NOW, leaderless_since=NOW)

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from agent.decide.agentless import noted_in, with_agentless_groups
-from agent.decide.assembling import record_of
-from agent.decide.loss import NotProven, judge_loss
+from agent.decide.forming.first_generation import record_of
+from agent.decide.recovery.loss import NotProven, judge_loss
 from agent.model.actions import Blocker, CreateGeneration, Wait
 from agent.model.fleet import Fleet, Group, InstanceState
 from agent.model.generation import Cause

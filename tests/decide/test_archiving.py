@@ -8,16 +8,17 @@ from typing import Any
 
 import pytest
 
-from agent.decide import Ask, archiving, worth_asking
-from agent.decide.by_hand import Draft, FromSnapshot, FromSurvivor, Source, draft
-from agent.decide.case import Case
-from agent.model.actions import BeginTask, Blocker, CallHuman, Reason, Rest, Wait
+from agent.decide import Reads, facts_to_read
+from agent.decide.recovery import archiving
+from agent.decide.recovery.manual import FromSnapshot, FromSurvivor, RecoveryPlan, Source, draft
+from agent.decide.recovery.report import RecoveryReport
+from agent.model.actions import AlertOperator, BeginTask, Blocker, NoAction, Reason, Wait
 from agent.model.archived import Archived
 from agent.model.disk import Data, Disk
 from agent.model.ids import GenerationNumber
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 from agent.model.snapshot import Listed
-from agent.model.work import Drill, Ended, FetchSeed, TakeSnapshot, Working
+from agent.model.work import Ended, FetchSource, RestoreTest, TakeSnapshot, Working
 from tests.decide.examples import (
     LONG_AGO,
     NOW,
@@ -39,7 +40,7 @@ from tests.decide.examples import (
 from tests.decide.test_case import case_of
 
 NEWEST, OLDER = snapshot_name(), snapshot_name(700, minutes_ago=64)
-REFUSED = Unknown(Ignorance.OURS, "s3:GetObject on s3://acme/x.json: InvalidObjectState")
+REFUSED = Unknown(UnknownReason.OURS, "s3:GetObject on s3://acme/x.json: InvalidObjectState")
 
 
 def archived(*suffixes: str, restoring: bool = False, tier: str = "GLACIER") -> Listed:
@@ -60,7 +61,7 @@ def lost(newest: Listed, **seen: Any) -> Example:
 def test_the_operator_is_told_which_command_restores_it_and_no_older_one_is_taken() -> None:
     example = lost(archived(".db.zst"))
     action = example.action
-    assert isinstance(action, CallHuman)
+    assert isinstance(action, AlertOperator)
     assert action.reason is Reason.ARCHIVED_SNAPSHOT
     assert f"aws s3api restore-object --bucket acme --key etcd/prod/{NEWEST}.db.zst " in action.hint
     assert "GLACIER" in example.decided.because
@@ -69,7 +70,7 @@ def test_the_operator_is_told_which_command_restores_it_and_no_older_one_is_take
 
 def test_both_objects_are_named_where_the_manifest_was_moved_too() -> None:
     action = lost(archived(".db.zst", ".json"), manifest=REFUSED).action
-    assert isinstance(action, CallHuman)
+    assert isinstance(action, AlertOperator)
     assert f"{NEWEST}.db.zst" in action.hint
     assert f"{NEWEST}.json" in action.hint
 
@@ -81,7 +82,7 @@ def test_while_s3_restores_it_the_agent_waits() -> None:
 
 
 def test_once_it_is_restored_it_is_fetched() -> None:
-    assert lost(a_snapshot()).action == BeginTask(FetchSeed(manifest()))
+    assert lost(a_snapshot()).action == BeginTask(FetchSource(manifest()))
 
 
 def test_a_restored_copy_that_expired_after_the_download_stops_nothing() -> None:
@@ -91,14 +92,14 @@ def test_a_restored_copy_that_expired_after_the_download_stops_nothing() -> None
 
 
 def test_a_download_that_is_under_way_goes_on() -> None:
-    working = Working(FetchSeed(manifest()), NOW, 5_000_000)
+    working = Working(FetchSource(manifest()), NOW, 5_000_000)
     assert "fetching" in lost(archived(".db.zst"), work=working).decided.because
 
 
 def test_a_refused_read_marks_nothing_as_bad() -> None:
     """`final` is false for it: S3 says nothing about what the object holds."""
-    failed = Ended(FetchSeed(manifest()), LONG_AGO, LONG_AGO, REFUSED)
-    assert isinstance(lost(archived(".db.zst"), work=failed).action, CallHuman)
+    failed = Ended(FetchSource(manifest()), LONG_AGO, LONG_AGO, REFUSED)
+    assert isinstance(lost(archived(".db.zst"), work=failed).action, AlertOperator)
 
 
 def test_a_manifest_that_cannot_be_read_for_another_reason_is_looked_for_again() -> None:
@@ -110,7 +111,7 @@ def test_a_survivor_needs_no_archived_data_but_the_manifest_to_compare_with() ->
     listed = (archived(".db.zst"),)
     assert a_lost_three(A).seeing(snapshots=listed).action == a_lost_three(A).action
     unread = a_lost_three(A).seeing(snapshots=(archived(".json"),), manifest=REFUSED)
-    assert isinstance(unread.action, CallHuman)
+    assert isinstance(unread.action, AlertOperator)
 
 
 # ---- an initial member that comes late -------------------------------------------------------------------------------
@@ -122,20 +123,20 @@ def late(newest: Listed, **seen: Any) -> Example:
 
 
 def test_an_initial_member_names_the_command_for_a_seed_that_was_archived_again() -> None:
-    assert late(a_snapshot()).action == BeginTask(FetchSeed(manifest()))
+    assert late(a_snapshot()).action == BeginTask(FetchSource(manifest()))
     for example in (late(archived(".db.zst")), late(archived(".db.zst", ".json"), manifest=REFUSED)):
-        assert isinstance(example.action, CallHuman)
+        assert isinstance(example.action, AlertOperator)
         assert example.action.reason is Reason.ARCHIVED_SNAPSHOT
         assert f"{NEWEST}.db.zst" in example.action.hint
     assert late(archived(".db.zst", restoring=True)).action == Wait(Blocker.RESTORE)
-    under_way = late(archived(".db.zst"), work=Working(FetchSeed(manifest()), NOW, 5_000_000))
+    under_way = late(archived(".db.zst"), work=Working(FetchSource(manifest()), NOW, 5_000_000))
     assert "5 MB so far" in under_way.decided.because
 
 
 def test_it_lists_the_snapshots_now_and_then_until_it_has_restored_one() -> None:
     def asks(example: Example, seconds: float) -> bool:
         memory = replace(example.memory, asked_at={"snapshots": NOW - timedelta(seconds=seconds)})
-        return Ask.SNAPSHOTS in worth_asking(example.o, memory, example.policy)
+        return Reads.SNAPSHOTS in facts_to_read(example.o, memory, example.policy)
 
     restores, serves = late(a_snapshot()), a_founder_with_its_claim()
     patience = restores.policy.patient_interval.total_seconds()
@@ -157,7 +158,7 @@ def serving(newest: Listed) -> Example:
 
 def test_an_archived_snapshot_is_followed_by_a_new_one_although_nothing_was_written() -> None:
     name = snapshot_name(minutes_ago=60)
-    assert serving(a_snapshot(name)).action == BeginTask(Drill(name))
+    assert serving(a_snapshot(name)).action == BeginTask(RestoreTest(name))
     frozen = a_snapshot(name, archived=archived(".db.zst").archived)
     action = serving(frozen).action
     assert isinstance(action, BeginTask)
@@ -167,7 +168,7 @@ def test_an_archived_snapshot_is_followed_by_a_new_one_although_nothing_was_writ
 @pytest.mark.parametrize("moved", [False, True])
 def test_no_drill_of_what_cannot_be_read(moved: bool) -> None:
     newest = archived(".db.zst") if moved else a_snapshot()
-    assert serving(newest).action == (Rest() if moved else BeginTask(Drill(NEWEST)))
+    assert serving(newest).action == (NoAction() if moved else BeginTask(RestoreTest(NEWEST)))
 
 
 # ---- an operator's word ---------------------------------------------------------------------------------------------
@@ -188,9 +189,9 @@ def test_the_newest_that_can_be_read_is_of_the_generations_own_past() -> None:
     assert found.name == OLDER
 
 
-def drafted(case: Case, source: Source = FromSurvivor()) -> str:  # noqa: B008 - a frozen value without fields
+def drafted(case: RecoveryReport, source: Source = FromSurvivor()) -> str:  # noqa: B008 - a frozen value without fields
     found = draft(case, source, (), tool_bumps=True)
-    assert isinstance(found, Draft)
+    assert isinstance(found, RecoveryPlan)
     return "\n".join(found.consequences)
 
 

@@ -7,8 +7,8 @@ from datetime import timedelta
 
 import pytest
 
-from agent.loop import pace
-from agent.model.actions import Blocker, CallHuman, CreateGeneration, FileReport, Outcome, Reason, Result, Wait
+from agent.loop.rounds import pace
+from agent.model.actions import AlertOperator, Blocker, CreateGeneration, FileReport, Outcome, Reason, Result, Wait
 from agent.model.disk import Data, Disk
 from agent.model.fleet import InstanceState
 from agent.model.generation import FIRST
@@ -139,14 +139,14 @@ def test_two_founders_at_one_address_are_a_mistake_to_wait_out() -> None:
 def test_snapshots_without_a_generation_are_a_contradiction() -> None:
     """An emptied generations/ beside backups: a new cluster would hide the old data."""
     example = before_the_first_generation(A).seeing(snapshots=(a_snapshot(),))
-    assert isinstance(example.action, CallHuman)
+    assert isinstance(example.action, AlertOperator)
 
 
 @pytest.mark.parametrize("age", [1, 100_000])
 def test_data_on_any_live_disk_is_a_contradiction_however_old_its_report(age: float) -> None:
     reports = (filed(A), filed(B), filed(C, data="intact", age_seconds=age))
     example = before_the_first_generation(A).seeing(reports=reports)
-    assert isinstance(example.action, CallHuman)
+    assert isinstance(example.action, AlertOperator)
     assert C in example.carried_out.because
 
 
@@ -158,7 +158,7 @@ def test_data_that_died_with_its_instance_holds_nobody_up() -> None:
 
 def test_data_on_an_instance_that_a_partial_listing_left_out_still_counts() -> None:
     reports = (filed(A), filed(B), filed(C), filed(D, data="intact"))
-    assert isinstance(before_the_first_generation(A).seeing(reports=reports).action, CallHuman)
+    assert isinstance(before_the_first_generation(A).seeing(reports=reports).action, AlertOperator)
 
 
 class TestAnEtcdThatRunsInTheFleet:
@@ -168,13 +168,13 @@ class TestAnEtcdThatRunsInTheFleet:
         example = before_the_first_generation(A).seeing(listening=frozenset({D}))
         example = example.remembering(heard_elsewhere={D: NOW})
         action = example.action
-        assert isinstance(action, CallHuman)
+        assert isinstance(action, AlertOperator)
         assert action.reason is Reason.CLUSTER_ELSEWHERE
         assert D in example.carried_out.because
 
     def test_may_be_slow_for_a_moment(self) -> None:
         silent = before_the_first_generation(A)
-        assert isinstance(silent.remembering(heard_elsewhere={D: NOW - timedelta(minutes=1)}).action, CallHuman)
+        assert isinstance(silent.remembering(heard_elsewhere={D: NOW - timedelta(minutes=1)}).action, AlertOperator)
         assert founders_of(silent.remembering(heard_elsewhere={D: GRACE_OVER})) == [A, B, C]
 
 
@@ -221,7 +221,7 @@ class TestReports:
         assert (action.report.data, action.report.generation) == ("intact", 1)
         reported = example.seeing(reports=(filed(A, data="intact", generation=FIRST), filed(B), filed(C)))
         assert reported.rule == "bucket-behind-disk"
-        assert isinstance(reported.action, CallHuman)
+        assert isinstance(reported.action, AlertOperator)
 
     def test_unsigned_data_is_reported_too(self) -> None:
         example = before_the_first_generation(A).seeing(disk=Disk(None, Data.PRESENT))

@@ -7,12 +7,13 @@ from typing import Any
 
 import pytest
 
-from agent.decide.by_hand import (
-    Draft,
+from agent.decide.recovery.loss import Lost
+from agent.decide.recovery.manual import (
     FromNothing,
     FromSnapshot,
     FromSurvivor,
     FromUrl,
+    RecoveryPlan,
     Refusal,
     Source,
     bump_for,
@@ -20,8 +21,7 @@ from agent.decide.by_hand import (
     next_number,
     what_agents_do,
 )
-from agent.decide.case import Case
-from agent.decide.loss import Lost
+from agent.decide.recovery.report import RecoveryReport
 from agent.model.actions import FileReport
 from agent.model.disk import Data, Disk
 from agent.model.fleet import InstanceState
@@ -65,19 +65,21 @@ LATEST = FromSnapshot(manifest())
 BUMP = Policy(cluster="prod").bump_revision
 
 
-def drafted(case: Case, source: Source = LATEST, *exclude: InstanceId, bumps: bool | None = True) -> Draft:
+def drafted(
+    case: RecoveryReport, source: Source = LATEST, *exclude: InstanceId, bumps: bool | None = True
+) -> RecoveryPlan:
     found = draft(case, source, tuple(map(excluded, exclude)), bumps)
-    assert isinstance(found, Draft), found
+    assert isinstance(found, RecoveryPlan), found
     return found
 
 
-def refused(case: Case, source: Source = LATEST, *exclude: InstanceId) -> str:
+def refused(case: RecoveryReport, source: Source = LATEST, *exclude: InstanceId) -> str:
     found = draft(case, source, tuple(map(excluded, exclude)), None)
     assert isinstance(found, Refusal), found
     return found.why
 
 
-def said(found: Draft) -> str:
+def said(found: RecoveryPlan) -> str:
     return "\n".join((*found.consequences, *found.warnings))
 
 
@@ -312,7 +314,7 @@ def another(generation: int, **changes: Any) -> FromSnapshot:
     return FromSnapshot(manifest(snapshot_name(700, generation=generation)), **changes)
 
 
-def holding_snapshots(case: Case, *more: FromSnapshot) -> Case:
+def holding_snapshots(case: RecoveryReport, *more: FromSnapshot) -> RecoveryReport:
     return replace(case, listed=(*case.listed, *(a_snapshot(each.manifest.name) for each in more)))
 
 
@@ -349,7 +351,7 @@ def test_a_report_of_who_has_gone_counts_for_nothing() -> None:
 def test_an_exclusion_is_signed() -> None:
     word = Exclusion(B, "ticket 4711", "alice", NOW, POSITION.end)
     found = draft(two_of_three_unknown(), FromSurvivor(), (word,), None)
-    assert isinstance(found, Draft)
+    assert isinstance(found, RecoveryPlan)
     assert found.exclusions == (word,)
 
 

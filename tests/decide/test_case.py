@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from agent.decide.case import Case, Life, life_of, silent, unheard
-from agent.decide.loss import Lost, NotProven
+from agent.decide.recovery.loss import Lost, NotProven
+from agent.decide.recovery.report import Life, RecoveryReport, life_of, silent, unheard
 from agent.model.fleet import Fleet, InstanceState
-from agent.model.generation import Exclusion, Report, Sight
+from agent.model.generation import Exclusion, LeaderView, Report
 from agent.model.ids import InstanceId
 from agent.model.location import Location
 from agent.model.memory import Memory
@@ -44,15 +44,15 @@ from tests.decide.examples import (
 STOPPED, TERMINATED = InstanceState.STOPPED, InstanceState.TERMINATED
 
 
-def case_of(example: Example, **changes: Any) -> Case:
-    """What `agent.inquiry` would find of this example."""
+def case_of(example: Example, **changes: Any) -> RecoveryReport:
+    """What `agent.cli.read_recovery_report` would find of this example."""
     o = example.o
     assert isinstance(o.fleet, Fleet)
     assert isinstance(o.reports, tuple)
     assert isinstance(o.snapshots, tuple)
     assert isinstance(o.exclusions, tuple)
     head = example.memory.head
-    found = Case(
+    found = RecoveryReport(
         o=replace(o, head=head),
         memory=Memory(head=head, formed=example.memory.formed),
         policy=Policy(cluster="prod"),
@@ -66,13 +66,13 @@ def case_of(example: Example, **changes: Any) -> Case:
     return replace(found, **changes)
 
 
-def seeing(*reports: Report, within: Fleet | None = None, age_seconds: float = 1.0, **changes: Any) -> Case:
+def seeing(*reports: Report, within: Fleet | None = None, age_seconds: float = 1.0, **changes: Any) -> RecoveryReport:
     """A three of which these report; everything the proof reads is the same."""
     example = a_lost_three(A).seeing(reports=fresh(*reports, age_seconds=age_seconds))
     return case_of(example if within is None else example.seeing(fleet=within), **changes)
 
 
-def two_of_three_unknown() -> Case:
+def two_of_three_unknown() -> RecoveryReport:
     """A reports; B is running and says nothing; C is stopped."""
     return seeing(holding(A, B, C), within=fleet(instance(A), instance(B), instance(C, STOPPED)))
 
@@ -97,7 +97,7 @@ def test_a_quorum_that_answers_lives() -> None:
 
 
 def test_whoever_sees_a_leader_is_believed() -> None:
-    by_report = seeing(nothing(D, sight=Sight.LEADER))
+    by_report = seeing(nothing(D, sight=LeaderView.LEADER))
     by_status = case_of(a_lost_three(A), answers={B: status(B)})
     for case, name in ((by_report, D), (by_status, B)):
         assert life_of(case) == (Life.SERVES, f"a leader is seen by {name}")

@@ -9,19 +9,19 @@ from typing import Any
 
 import pytest
 
-from agent.decide import Ask, worth_asking
-from agent.decide.certifying import WHOLE_FOR
+from agent.decide import Reads, facts_to_read
+from agent.decide.upkeep.certificates import WHOLE_FOR
 from agent.model.actions import (
     Action,
+    AlertOperator,
     Blocker,
-    CallHuman,
     CreateAuthority,
     Decision,
     IssueCertificates,
+    NoAction,
     Outcome,
     Reason,
     ReloadEtcd,
-    Rest,
     Result,
     StartEtcd,
     Wait,
@@ -30,9 +30,9 @@ from agent.model.certificates import TRY_AGAIN, Authorities, Issued
 from agent.model.disk import Data, Disk, Stage
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory, remember, remember_result
-from agent.model.work import Drill, Working
+from agent.model.work import RestoreTest, Working
 from tests.decide.examples import (
     IPS,
     LONG_AGO,
@@ -87,13 +87,13 @@ def trusts(**numbers: int | tuple[int, ...]) -> dict[Any, frozenset[int]]:
 
 
 def test_fresh_certificates_of_the_right_authority_are_left_alone() -> None:
-    assert certified(a_healthy_three()).action == Rest()
+    assert certified(a_healthy_three()).action == NoAction()
 
 
 def test_without_the_mode_nothing_of_it_is_done() -> None:
     example = a_healthy_three().seeing(issued=None, authorities=NEW)
-    assert example.action == Rest()
-    assert not {Ask.AUTHORITIES, Ask.TRUSTING} & worth_asking(*example.values)
+    assert example.action == NoAction()
+    assert not {Reads.AUTHORITIES, Reads.TRUSTING} & facts_to_read(*example.values)
 
 
 @pytest.mark.parametrize(
@@ -119,23 +119,23 @@ def test_names_that_the_settings_have_since_are_carried_at_once(carried: tuple[s
     named = certified(a_healthy_three(), issued=replace(issued(A), names=carried))
     named = replace(named, policy=replace(named.policy, certificate_names=wanted))
     assert named.action == IssueCertificates(OLD)
-    lately = named.remembering(asked_at={Ask.AUTHORITIES: NOW - timedelta(seconds=20)})
-    assert Ask.AUTHORITIES in worth_asking(*lately.values), "one that failed is tried again"
-    assert named.seeing(issued=replace(issued(A, NEW), names=carried)).action == Rest(), "not by a late answer"
+    lately = named.remembering(asked_at={Reads.AUTHORITIES: NOW - timedelta(seconds=20)})
+    assert Reads.AUTHORITIES in facts_to_read(*lately.values), "one that failed is tried again"
+    assert named.seeing(issued=replace(issued(A, NEW), names=carried)).action == NoAction(), "not by a late answer"
     done = named.seeing(issued=replace(issued(A), names=wanted))
-    assert done.action == Rest()
+    assert done.action == NoAction()
 
 
 def test_an_answer_of_before_the_last_step_is_late_and_not_followed() -> None:
     issuing = Authorities((1, 2), 2)
     for late, held in ((BOTH, issuing), (issuing, NEW), (OLD, NEW)):
-        assert certified(a_healthy_three(), issued=issued(A, held), authorities=late).action == Rest()
+        assert certified(a_healthy_three(), issued=issued(A, held), authorities=late).action == NoAction()
     worn = issued(A, NEW, age=5 * DAY, left=DAY)
     assert certified(a_healthy_three(), issued=worn, authorities=NEW).action == IssueCertificates(NEW)
 
 
 def test_renewal_begins_with_a_third_of_its_life_left() -> None:
-    assert certified(a_healthy_three(), issued=issued(A, age=4 * DAY, left=2.1 * DAY)).action == Rest()
+    assert certified(a_healthy_three(), issued=issued(A, age=4 * DAY, left=2.1 * DAY)).action == NoAction()
 
 
 @pytest.mark.parametrize("ignorance", [{"authorities": THROTTLED}, {"issued": TIMEOUT}])
@@ -148,7 +148,7 @@ def test_ignorance_issues_nothing_and_creates_nothing(ignorance: dict[str, Any])
 
 def test_an_issue_that_failed_is_not_tried_again_at_once_and_the_rest_goes_on() -> None:
     worn = certified(a_healthy_three(), issued=issued(A, age=5 * DAY, left=DAY))
-    assert worn.remembering(issuing_failed_at=NOW).action == Rest()
+    assert worn.remembering(issuing_failed_at=NOW).action == NoAction()
     assert worn.remembering(issuing_failed_at=NOW - TRY_AGAIN).action == IssueCertificates(OLD)
     none = certified(a_newcomer(), issued=None).remembering(issuing_failed_at=NOW)
     assert none.action == Wait(Blocker.CERTIFICATES)
@@ -183,24 +183,24 @@ def test_the_second_look_at_an_authority() -> None:
 @pytest.mark.parametrize("changes", [{"head": THROTTLED}, {"head": TIMEOUT}])
 def test_where_it_cannot_be_told_none_is_made(changes: dict[str, Any]) -> None:
     first = certified(before_the_first_generation(), issued=None, authorities=None, **changes)
-    assert not isinstance(first.decided.action, CreateAuthority | CallHuman)
+    assert not isinstance(first.decided.action, CreateAuthority | AlertOperator)
 
 
 def test_a_founded_cluster_without_an_authority_calls_a_human_once_it_matters() -> None:
-    assert isinstance(certified(a_newcomer(), issued=None, authorities=None).action, CallHuman)
-    assert certified(a_healthy_three(), authorities=None).action == Rest()
+    assert isinstance(certified(a_newcomer(), issued=None, authorities=None).action, AlertOperator)
+    assert certified(a_healthy_three(), authorities=None).action == NoAction()
     nearly = issued(A, age=6.5 * DAY, left=0.5 * DAY)
-    assert isinstance(certified(a_healthy_three(), authorities=None, issued=nearly).action, CallHuman)
+    assert isinstance(certified(a_healthy_three(), authorities=None, issued=nearly).action, AlertOperator)
 
 
 @pytest.mark.parametrize("name", [A, B])
 def test_the_call_goes_on_once_they_have_ended(name: InstanceId) -> None:
     """Our own etcd refuses us then: we know no quorum, and no rule behind `wait-for-quorum` has a word."""
-    refused = Unknown(Ignorance.OURS, "CERTIFICATE_VERIFY_FAILED: certificate has expired")
+    refused = Unknown(UnknownReason.OURS, "CERTIFICATE_VERIFY_FAILED: certificate has expired")
     over = issued(name, age=7 * DAY, left=-timedelta(hours=2))
     blind = certified(a_healthy_three(name), authorities=None, issued=over, local=refused, membership=refused)
     action = blind.remembering(no_quorum_since=LONG_AGO, unsettled_since=LONG_AGO).action
-    assert isinstance(action, CallHuman)
+    assert isinstance(action, AlertOperator)
     assert action.reason is Reason.NO_AUTHORITY
 
 
@@ -212,7 +212,7 @@ def test_that_keeps_nobody_from_what_certificates_still_allow() -> None:
 
 def test_data_without_a_record_is_no_first_start() -> None:
     odd = certified(a_stopped_member(), issued=None, authorities=None, head=None)
-    assert isinstance(odd.action, CallHuman)
+    assert isinstance(odd.action, AlertOperator)
 
 
 # ---- starting
@@ -270,7 +270,7 @@ def test_followers_reload_in_the_order_of_their_ids_and_the_leader_last() -> Non
         {"authorities": NEW},
         {"issued": None},
         {"lifecycle_target": "Terminated"},
-        {"work": Working(Drill(snapshot_name()), NOW)},
+        {"work": Working(RestoreTest(snapshot_name()), NOW)},
     ],
 )
 def test_nobody_reloads_where_somebody_is_away_or_anything_is_unknown(changes: dict[str, Any]) -> None:
@@ -328,20 +328,20 @@ def test_the_second_look_at_a_reload(changes: dict[str, Any]) -> None:
 # ---- what is asked, and remembered
 
 
-def asks(example: Example) -> set[Ask]:
-    return {Ask.AUTHORITIES, Ask.TRUSTING} & worth_asking(*example.values)
+def asks(example: Example) -> set[Reads]:
+    return {Reads.AUTHORITIES, Reads.TRUSTING} & facts_to_read(*example.values)
 
 
 def test_whom_to_trust_is_asked_seldom_while_all_is_well_and_often_while_it_is_not() -> None:
     example = certified(a_healthy_three(), authorities=THROTTLED)
-    assert asks(example) == {Ask.AUTHORITIES, Ask.TRUSTING}
-    lately = example.remembering(asked_at=dict.fromkeys(Ask, NOW - timedelta(seconds=20)))
+    assert asks(example) == {Reads.AUTHORITIES, Reads.TRUSTING}
+    lately = example.remembering(asked_at=dict.fromkeys(Reads, NOW - timedelta(seconds=20)))
     assert asks(lately) == set()
-    assert asks(lately.seeing(issued=None)) == {Ask.AUTHORITIES}
-    assert asks(lately.seeing(issued=issued(A, age=5 * DAY, left=DAY))) == {Ask.AUTHORITIES}
-    assert asks(lately.seeing(me=replace(example.o.me, private_ip=IPS[D]))) == {Ask.AUTHORITIES}
-    assert asks(lately.remembering(must_reload=True)) == {Ask.AUTHORITIES, Ask.TRUSTING}
-    assert asks(lately.seeing(local=SILENT).remembering(must_reload=True)) == {Ask.AUTHORITIES}
+    assert asks(lately.seeing(issued=None)) == {Reads.AUTHORITIES}
+    assert asks(lately.seeing(issued=issued(A, age=5 * DAY, left=DAY))) == {Reads.AUTHORITIES}
+    assert asks(lately.seeing(me=replace(example.o.me, private_ip=IPS[D]))) == {Reads.AUTHORITIES}
+    assert asks(lately.remembering(must_reload=True)) == {Reads.AUTHORITIES, Reads.TRUSTING}
+    assert asks(lately.seeing(local=SILENT).remembering(must_reload=True)) == {Reads.AUTHORITIES}
 
 
 def test_what_our_etcd_trusts_is_remembered_and_the_wait_begins_anew() -> None:

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from agent.decide.initial_members import left_out
+from agent.decide.forming.initial_members import left_out
 from agent.model.actions import (
+    AlertOperator,
     Blocker,
-    CallHuman,
     CompleteHook,
     CreateGeneration,
     FileReport,
@@ -19,7 +19,7 @@ from agent.model.actions import (
     Reason,
     Wait,
 )
-from agent.model.disk import Obstacle, ObstacleKind
+from agent.model.disk import StartFailure, StartFailureKind
 from agent.model.fleet import Transition
 from agent.model.generation import Report
 from agent.model.ids import InstanceId
@@ -53,7 +53,7 @@ from tests.decide.examples import (
 PLAIN = SharedSettings(("off",), 2379, "prod")
 FILES: dict[str, Any] = {"client_scheme": "https"}
 CA: dict[str, Any] = {**FILES, "issues_certificates": True}
-REFUSED = Obstacle(ObstacleKind.FLAGS, "etcd refuses log-level")
+REFUSED = StartFailure(StartFailureKind.FLAGS, "etcd refuses log-level")
 
 
 def having(example: Example, **policy: Any) -> Example:
@@ -67,7 +67,7 @@ def cut_off(example: Example, *serving: SharedSettings) -> Example:
 
 def reason(example: Example) -> Reason | None:
     action = example.action
-    return action.reason if isinstance(action, CallHuman) else None
+    return action.reason if isinstance(action, AlertOperator) else None
 
 
 class TestANewInstance:
@@ -125,7 +125,7 @@ class TestANewInstance:
         [
             {"issued": None, "authorities": None},
             {"etcd_version": "3.5.1"},
-            *({"obstacle": Obstacle(each, "")} for each in ObstacleKind),
+            *({"obstacle": StartFailure(each, "")} for each in StartFailureKind),
         ],
     )
     def test_reports_that_it_cannot_start(self, seen: dict[str, Any]) -> None:

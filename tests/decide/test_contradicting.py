@@ -6,12 +6,12 @@ from dataclasses import replace
 
 import pytest
 
-from agent.model.actions import CallHuman, FileReport, Rest
+from agent.model.actions import AlertOperator, FileReport, NoAction
 from agent.model.cluster import Answers
 from agent.model.disk import Data, Disk
 from agent.model.generation import FIRST
 from agent.model.ids import ClusterId
-from agent.model.known import NOT_ASKED, Ignorance, Unknown
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import remember
 from agent.model.observation import BucketUnsound
 from tests.decide.examples import (
@@ -36,11 +36,11 @@ from tests.decide.examples import (
     status,
 )
 
-GARBLED = Unknown(Ignorance.MALFORMED, "generations/000001.json: field 'token'")
+GARBLED = Unknown(UnknownReason.MALFORMED, "generations/000001.json: field 'token'")
 
 
 def calls_a_human(example: Example, rule: str) -> None:
-    assert isinstance(example.action, CallHuman), example.carried_out
+    assert isinstance(example.action, AlertOperator), example.carried_out
     assert example.rule == rule
     assert example.action.hint
     assert example.carried_out.because
@@ -83,7 +83,7 @@ def test_a_bucket_with_an_older_head_than_the_disk_is_the_wrong_bucket() -> None
 
 
 def test_an_unreadable_bucket_is_behind_nothing() -> None:
-    assert a_healthy_three().seeing(head=TIMEOUT).action == Rest()
+    assert a_healthy_three().seeing(head=TIMEOUT).action == NoAction()
 
 
 @pytest.mark.parametrize("signed", [CLUSTER, OTHER_CLUSTER])
@@ -96,7 +96,7 @@ def test_our_etcd_of_another_lineage_than_the_one_that_formed(signed: ClusterId)
 def test_a_generation_that_nobody_saw_formed_has_no_cluster_id_to_differ_from() -> None:
     strange = replace(status(A), cluster_id=OTHER_CLUSTER)
     example = a_healthy_three().seeing(local=strange, formed=NOT_ASKED, head=NOT_ASKED)
-    assert example.remembering(formed=None).action == Rest()
+    assert example.remembering(formed=None).action == NoAction()
 
 
 def test_what_formed_in_another_generation_is_not_compared() -> None:
@@ -131,7 +131,7 @@ def test_whom_the_alarm_accuses_is_named_as_people_know_it(member: str, accused:
 
 
 def test_another_alarm_is_not_corruption() -> None:
-    assert a_healthy_three().seeing(local=replace(status(A), errors=("alarm:NOSPACE",))).action == Rest()
+    assert a_healthy_three().seeing(local=replace(status(A), errors=("alarm:NOSPACE",))).action == NoAction()
 
 
 @pytest.mark.parametrize("version", ["3.5.0", "3.5.1", "3.5.2"])
@@ -140,7 +140,7 @@ def test_a_version_that_loses_writes_is_refused(version: str) -> None:
 
 
 def test_an_unknown_version_is_not_a_bad_one() -> None:
-    assert a_healthy_three().seeing(etcd_version=TIMEOUT).action == Rest()
+    assert a_healthy_three().seeing(etcd_version=TIMEOUT).action == NoAction()
 
 
 def test_a_report_is_the_one_effect_that_comes_before_the_call() -> None:
@@ -150,7 +150,7 @@ def test_a_report_is_the_one_effect_that_comes_before_the_call() -> None:
 
 def test_the_alert_for_a_garbled_record_stays_on_until_the_record_is_read_again() -> None:
     example, rules = a_healthy_three(), []
-    for head in (Unknown(Ignorance.MALFORMED, "nonsense"), NOT_ASKED, example.o.head, NOT_ASKED):
+    for head in (Unknown(UnknownReason.MALFORMED, "nonsense"), NOT_ASKED, example.o.head, NOT_ASKED):
         example = example.seeing(head=head)
         example = replace(example, memory=remember(example.memory, example.o, example.policy))
         rules.append(example.rule)

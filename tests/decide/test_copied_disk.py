@@ -6,9 +6,10 @@ from dataclasses import replace
 
 import pytest
 
+from agent.host import identity_file
 from agent.model.actions import (
+    AlertOperator,
     Blocker,
-    CallHuman,
     Reason,
     StampIdentity,
     UpdatePeerUrl,
@@ -16,7 +17,6 @@ from agent.model.actions import (
 )
 from agent.model.disk import Data, Disk, Stage
 from agent.model.fleet import InstanceState
-from agent.world import identity_file
 from tests.decide.examples import (
     EVERY_MINUTE,
     LONG_AGO,
@@ -64,7 +64,7 @@ def test_a_copy_of_a_member_that_answers_is_fenced_whatever_ec2_says() -> None:
 @pytest.mark.parametrize("state", [InstanceState.RUNNING, InstanceState.STOPPED])
 def test_while_the_original_can_come_back_the_data_is_neither_started_nor_fenced(state: InstanceState) -> None:
     clone = with_a_silent_original(state)
-    assert isinstance(clone.action, CallHuman)
+    assert isinstance(clone.action, AlertOperator)
     assert clone.action.reason is Reason.COPIED_DISK
     for action in (MOVE, a_stopped_member(B).action, StampIdentity(identity(B, Stage.FENCED))):
         assert clone.objections_to(action)
@@ -118,7 +118,7 @@ def test_unreadable_reports_may_hide_a_second_copy() -> None:
 def test_the_member_may_have_moved_to_a_third_instance_since_the_copy() -> None:
     moved = membership(voter(A), replace(voter(E), id=MEMBERS[B]), voter(C))
     listed = fleet(*OTHERS, instance(B, InstanceState.TERMINATED), instance(E))
-    assert isinstance(with_a_silent_original().seeing(membership=moved, fleet=listed).action, CallHuman)
+    assert isinstance(with_a_silent_original().seeing(membership=moved, fleet=listed).action, AlertOperator)
 
 
 def test_an_original_that_ran_beside_this_disk_may_have_written_on_before_it_ended() -> None:
@@ -126,19 +126,19 @@ def test_an_original_that_ran_beside_this_disk_may_have_written_on_before_it_end
     assert first.action == StampIdentity(SUSPECTED)
     stored = identity_file.from_json(identity_file.to_json(SUSPECTED))
     later = with_a_silent_original(InstanceState.TERMINATED).seeing(disk=Disk(stored, Data.PRESENT))
-    assert isinstance(later.action, CallHuman)
+    assert isinstance(later.action, AlertOperator)
     assert later.objections_to(MOVE)
 
 
 def test_of_two_copies_neither_starts() -> None:
     listed = fleet(*OTHERS, instance(B, InstanceState.TERMINATED), instance(E))
     twin = fresh(holding(E, member_id=MEMBERS[B]))
-    assert isinstance(with_a_silent_original().seeing(fleet=listed, reports=twin).action, CallHuman)
+    assert isinstance(with_a_silent_original().seeing(fleet=listed, reports=twin).action, AlertOperator)
 
 
 def test_an_old_report_of_an_empty_disk_says_nothing() -> None:
     clone = with_a_silent_original().seeing(reports=fresh(nothing(B), age_seconds=600))
-    assert isinstance(clone.action, CallHuman)
+    assert isinstance(clone.action, AlertOperator)
     assert clone.objections_to(MOVE)
 
 

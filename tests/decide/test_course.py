@@ -6,10 +6,10 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide.course import as_its_group_says, end_is_outdated, must_ask_its_group
+from agent.decide.lifecycle.state import as_its_group_says, end_is_outdated, must_ask_its_group
 from agent.model.actions import Blocker, CompleteHook, Wait
 from agent.model.fleet import Described, Transition
-from agent.model.known import NOT_ASKED, Ignorance, Unknown
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import remember
 from agent.model.unlisted import Unlisted
 from tests.decide.examples import LONG_AGO, NOW, TIMEOUT, A, B, C, Example, a_healthy_three, a_newcomer, fleet, instance
@@ -106,11 +106,11 @@ def test_an_older_listing_says_nothing_against_imds() -> None:
 
 def test_while_a_zone_is_impaired_the_groups_word_on_this_instance_counts() -> None:
     """EC2 lists nobody then, and Auto Scaling still tells the states of those that it describes by ID."""
-    seen = Unlisted(Ignorance.FAILED, "", Described((instance(B, lifecycle="InService"),), ()))
+    seen = Unlisted(UnknownReason.FAILED, "", Described((instance(B, lifecycle="InService"),), ()))
     told = a_healthy_three(B).seeing(lifecycle_target="Terminated", fleet=seen)
     assert isinstance(meant(told), Unknown)
     assert isinstance(meant(told.remembering(fleet=None)), Unknown)
-    others = Unlisted(Ignorance.FAILED, "", Described((instance(A),), ()))
+    others = Unlisted(UnknownReason.FAILED, "", Described((instance(A),), ()))
     assert meant(told.seeing(fleet=others)) == "Terminated", "nothing is known of this one"
     later = told.seeing(fleet=NOT_ASKED).remembering(leaving_since=NOW, fleet_read_at=LONG_AGO, described_at=NOW)
     assert isinstance(meant(later.remembering(described=seen.described)), Unknown)
@@ -119,7 +119,7 @@ def test_while_a_zone_is_impaired_the_groups_word_on_this_instance_counts() -> N
 
 def test_a_member_in_the_impaired_zone_completes_its_launching_hook_if_its_tags_were_read_before() -> None:
     told = Described((instance(A), instance(C)), (), undescribed=((B, "Pending:Wait"),))
-    arrives = a_healthy_three(B).seeing(fleet=Unlisted(Ignorance.FAILED, "", told))
+    arrives = a_healthy_three(B).seeing(fleet=Unlisted(UnknownReason.FAILED, "", told))
     arrives = arrives.remembering(described=told, described_at=NOW, heartbeat_at=NOW)
     assert arrives.action == CompleteHook(Transition.LAUNCHING)
     assert arrives.remembering(fleet=None).action == Wait(Blocker.HOLD)

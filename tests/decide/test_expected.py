@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from agent.decide.large_fleet import SKIPPED
-from agent.decide.loss import Lost, NotProven, judge_loss
+from agent.decide.recovery.loss import Lost, NotProven, judge_loss
 from agent.model.actions import Blocker, CreateGeneration, FileReport, StopEtcd, Wait
 from agent.model.expected import Sighting, Standing
 from agent.model.fleet import Fleet, Group, Instance, InstanceState

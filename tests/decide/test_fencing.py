@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agent.model.actions import Decision, Outcome, Quarantine, RemoveMember, Rest, Result, StampIdentity, StopEtcd
+from agent.model.actions import Decision, NoAction, Outcome, Quarantine, RemoveMember, Result, StampIdentity, StopEtcd
 from agent.model.disk import Data, Disk, Stage
 from agent.model.fleet import Group
 from agent.model.known import NOT_ASKED
@@ -68,7 +68,7 @@ def test_then_its_data_is_moved_aside() -> None:
 @pytest.mark.parametrize("unread", [TIMEOUT, THROTTLED, NOT_ASKED])
 def test_an_unreadable_bucket_fences_nobody(unread: Any) -> None:
     """A running etcd serves on, whatever is remembered."""
-    assert superseded(running=True).seeing(head=unread).action == Rest()
+    assert superseded(running=True).seeing(head=unread).action == NoAction()
 
 
 def test_a_member_that_was_removed_while_away_is_fenced() -> None:
@@ -124,9 +124,9 @@ def a_removed_member_that_runs(since: float) -> Example:
 def test_a_running_member_is_left_to_etcd_to_end() -> None:
     """etcd ends by itself when it was removed; a leader needs a moment to tell the others."""
     just_removed = a_removed_member_that_runs(29)
-    assert just_removed.action == Rest()
+    assert just_removed.action == NoAction()
     assert just_removed.objections_to(StampIdentity(replace(identity(B), stage=Stage.FENCED)))
-    assert just_removed.remembering(members_since=None).action == Rest()
+    assert just_removed.remembering(members_since=None).action == NoAction()
 
 
 def test_one_that_nobody_can_tell_of_its_removal_is_fenced() -> None:
@@ -138,7 +138,7 @@ def test_one_that_nobody_can_tell_of_its_removal_is_fenced() -> None:
 
 def test_who_follows_a_leader_is_not_fenced_on_a_list() -> None:
     follows = a_removed_member_that_runs(30).seeing(local=status(B))
-    assert follows.action == Rest()
+    assert follows.action == NoAction()
     assert follows.objections_to(StampIdentity(replace(identity(B), stage=Stage.FENCED)))
 
 

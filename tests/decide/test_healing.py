@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
-from agent.decide.attention import ails
-from agent.decide.healing import ASK_AGAIN, HEALED_LATELY, LOOP
-from agent.decide.leaving import COMPLETE_EVERY
+from agent.decide.lifecycle.terminating import COMPLETE_EVERY
+from agent.decide.membership.healing import ASK_AGAIN, HEALED_LATELY, LOOP
+from agent.decide.polling import ails
 from agent.model.actions import (
+    AlertOperator,
     AskToBeReplaced,
     Blocker,
-    CallHuman,
     CompleteHook,
     Quarantine,
     RemoveMember,
@@ -22,7 +22,7 @@ from agent.model.actions import (
     Wait,
 )
 from agent.model.cluster import Answers
-from agent.model.disk import BROKEN, Data, Disk, EtcdRunning, EtcdStopped, Obstacle, ObstacleKind, Stage
+from agent.model.disk import BROKEN, Data, Disk, EtcdRunning, EtcdStopped, Stage, StartFailure, StartFailureKind
 from agent.model.fleet import Transition
 from agent.model.known import Unknown
 from agent.model.spot import SpotAction, SpotNotice
@@ -51,7 +51,7 @@ from tests.decide.examples import (
 )
 
 REMOVE_B = RemoveMember(MEMBERS[B])
-FAILS = Obstacle(ObstacleKind.DISK, "the filesystem is read-only")
+FAILS = StartFailure(StartFailureKind.DISK, "the filesystem is read-only")
 
 
 def lately(example: Example, minutes_ago: float = 59) -> Example:
@@ -89,8 +89,10 @@ class TestHealing:
             assert doubt.objections_to(REMOVE_B)
 
     def test_refused_flags_say_nothing_against_the_data(self) -> None:
-        example = a_broken_member(lives=LOOP, damaged=False).seeing(obstacle=Obstacle(ObstacleKind.FLAGS, "10MB"))
-        assert isinstance(example.action, CallHuman)
+        example = a_broken_member(lives=LOOP, damaged=False).seeing(
+            obstacle=StartFailure(StartFailureKind.FLAGS, "10MB")
+        )
+        assert isinstance(example.action, AlertOperator)
         assert example.decided.because == "10MB"
 
     def test_then_it_is_fenced_set_aside_by_its_name_and_joins_anew(self) -> None:
@@ -135,13 +137,13 @@ class TestHealing:
     def test_data_that_never_told_whose_it_is_is_a_humans(self) -> None:
         unnamed = Disk(replace(identity(B, Stage.STARTING), member_id=None, cluster_id=None), Data.PRESENT)
         called = a_broken_member().seeing(disk=unnamed)
-        assert isinstance(called.action, CallHuman)
+        assert isinstance(called.action, AlertOperator)
         assert "identity.json" in called.action.hint
         assert "checksum" in called.carried_out.because
-        assert not isinstance(a_broken_member(lives=1).seeing(disk=unnamed).action, CallHuman)
+        assert not isinstance(a_broken_member(lives=1).seeing(disk=unnamed).action, AlertOperator)
         due = called.remembering(etcd_ended_at=LONG_AGO)
-        assert not isinstance(due.action, CallHuman), "it is started again all the same"
-        assert not isinstance(called.seeing(membership=TIMEOUT).action, CallHuman), "what is here may be needed"
+        assert not isinstance(due.action, AlertOperator), "it is started again all the same"
+        assert not isinstance(called.seeing(membership=TIMEOUT).action, AlertOperator), "what is here may be needed"
 
     def test_with_five_the_quorum_of_the_others_is_three(self) -> None:
         five = membership(*map(voter, (A, B, C, D)), replace(voter(D), id=MEMBERS[C] + 9))  # type: ignore[arg-type]
@@ -170,13 +172,13 @@ class TestHealing:
 class TestOnceAnHour:
     def test_a_second_member_that_does_not_live_here_calls_a_human(self) -> None:
         example = lately(a_broken_member())
-        assert isinstance(example.action, CallHuman)
+        assert isinstance(example.action, AlertOperator)
         assert "last hour" in example.carried_out.because
         later = lately(a_broken_member(), minutes_ago=HEALED_LATELY / timedelta(minutes=1) + 1)
         assert later.action == REMOVE_B
 
     def test_a_clock_that_was_set_back_does_not_matter_for_long(self) -> None:
-        assert isinstance(lately(a_broken_member(), minutes_ago=-59).action, CallHuman)
+        assert isinstance(lately(a_broken_member(), minutes_ago=-59).action, AlertOperator)
         assert lately(a_broken_member(), minutes_ago=-61).action == REMOVE_B
 
     def test_etcd_is_still_started_when_it_is_due(self) -> None:
@@ -187,19 +189,19 @@ class TestOnceAnHour:
 class TestReplacement:
     def test_only_where_the_operator_wants_it(self) -> None:
         example = lately(a_broken_member())
-        assert isinstance(example.action, CallHuman)
+        assert isinstance(example.action, AlertOperator)
         assert replaceable(example).action == AskToBeReplaced()
 
     def test_a_disk_that_fails_is_no_place_for_another_member(self) -> None:
         example = a_broken_member().seeing(obstacle=FAILS)
-        assert isinstance(example.action, CallHuman)
+        assert isinstance(example.action, AlertOperator)
         assert replaceable(example).action == AskToBeReplaced()
         assert replaceable(example).remembering(etcd_short_lives=0, etcd_refused=True).action == AskToBeReplaced()
 
     def test_it_is_asked_for_again_after_a_while(self) -> None:
         example = replaceable(a_broken_member().seeing(obstacle=FAILS))
         asked = example.remembering(replacement_asked_at=NOW - ASK_AGAIN + timedelta(seconds=1))
-        assert isinstance(asked.action, CallHuman), "meanwhile it is told what the matter is"
+        assert isinstance(asked.action, AlertOperator), "meanwhile it is told what the matter is"
         assert example.remembering(replacement_asked_at=NOW - ASK_AGAIN).action == AskToBeReplaced()
 
     @pytest.mark.parametrize("change", [{"membership": TIMEOUT}, {"answers": answers(A, silent=(B, C))}])
@@ -217,16 +219,16 @@ class TestReplacement:
 
 
 class TestWhatAnyEtcdWouldMeet:
-    @pytest.mark.parametrize("kind", ObstacleKind)
-    def test_it_is_named_to_a_human(self, kind: ObstacleKind) -> None:
-        example = a_broken_member(lives=LOOP).seeing(obstacle=Obstacle(kind, "what was found"))
-        assert isinstance(example.action, CallHuman)
+    @pytest.mark.parametrize("kind", StartFailureKind)
+    def test_it_is_named_to_a_human(self, kind: StartFailureKind) -> None:
+        example = a_broken_member(lives=LOOP).seeing(obstacle=StartFailure(kind, "what was found"))
+        assert isinstance(example.action, AlertOperator)
         assert "what was found" in example.carried_out.because
 
     def test_so_is_an_etcd_that_is_older_than_the_others(self) -> None:
         newer = Answers({MEMBERS[each]: replace(status(each), version="3.6.1") for each in (A, C)})
         example = a_broken_member(lives=LOOP, damaged=False).seeing(answers=newer)
-        assert isinstance(example.action, CallHuman)
+        assert isinstance(example.action, AlertOperator)
         assert "3.6.1" in example.carried_out.because
         assert example.seeing(etcd_version="3.6.0").action == REMOVE_B
         assert example.seeing(etcd_version=TIMEOUT).action == REMOVE_B
@@ -241,7 +243,7 @@ class TestWhatAnyEtcdWouldMeet:
         assert example.remembering(etcd_ended_at=LONG_AGO).rule == "restart-in-place"
 
     def test_one_life_is_too_few_to_say(self) -> None:
-        full = Obstacle(ObstacleKind.FULL, "the disk is full")
+        full = StartFailure(StartFailureKind.FULL, "the disk is full")
         assert a_broken_member(lives=1).seeing(obstacle=full).remembering(etcd_ended_at=NOW).rule == "back-off"
 
 

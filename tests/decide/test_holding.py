@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from agent.decide import Ask, worth_asking
-from agent.loop import pace
+from agent.decide import Reads, facts_to_read
+from agent.loop.rounds import pace
 from agent.model.actions import (
     AddLearner,
     BeginTask,
@@ -21,12 +21,12 @@ from agent.model.actions import (
     HeartbeatHook,
     MarkBad,
     MoveLeader,
+    NoAction,
     Outcome,
     PromoteMember,
     PutInPlace,
     Quarantine,
     RemoveMember,
-    Rest,
     Result,
     StampIdentity,
     StartEtcd,
@@ -42,7 +42,7 @@ from agent.model.hold import Hold
 from agent.model.ids import MemberId
 from agent.model.known import NOT_ASKED
 from agent.model.snapshot import Rescued
-from agent.model.work import Drill, RescueLog, TakeSnapshot
+from agent.model.work import RescueLog, RestoreTest, TakeSnapshot
 from tests.decide import examples as told
 from tests.decide.examples import MEMBERS, NOW, TIMEOUT, A, B, C, D, Example
 
@@ -134,7 +134,7 @@ def test_snapshots_go_on_although_something_is_held_back() -> None:
     assert isinstance(dead.action, RemoveMember)
     due = held(dead).seeing(snapshots=(told.a_snapshot(age_seconds=3600.0),)).remembering(behind_since=told.LONG_AGO)
     assert due.action == BeginTask(TakeSnapshot(told.record(A).generation))
-    assert due.objections_to(BeginTask(Drill(told.snapshot_name()))) == ()
+    assert due.objections_to(BeginTask(RestoreTest(told.snapshot_name()))) == ()
 
 
 def test_a_rescue_is_no_such_snapshot() -> None:
@@ -145,7 +145,7 @@ def test_a_rescue_is_no_such_snapshot() -> None:
 
 
 def test_a_healthy_cluster_rests_although_it_is_held() -> None:
-    assert held(told.a_healthy_three()).action == Rest()
+    assert held(told.a_healthy_three()).action == NoAction()
 
 
 @pytest.mark.parametrize(
@@ -185,7 +185,7 @@ class TestALaunchThatIsHeldUp:
 
     def test_not_once_it_is_completed(self) -> None:
         done = held(let_in()).remembering(heartbeat_at=None, completed={Transition.LAUNCHING: NOW})
-        assert done.action == Rest()
+        assert done.action == NoAction()
 
 
 class TestATag:
@@ -243,7 +243,7 @@ def test_a_round_that_is_held_back_is_followed_by_another_in_a_while() -> None:
 def test_how_often_it_is_read_where_nothing_is_to_be_done(hold: Any, seconds: int, asked: bool) -> None:
     example = told.a_healthy_three()
     memory = replace(example.memory, hold=hold, asked_at={"hold": NOW - timedelta(seconds=seconds)})
-    assert (Ask.HOLD in worth_asking(example.o, memory, example.policy)) is asked
+    assert (Reads.HOLD in facts_to_read(example.o, memory, example.policy)) is asked
 
 
 def test_a_start_without_data_is_a_founders_or_a_joiners() -> None:

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.model.actions import AddLearner, Blocker, CallHuman, RemoveMember, StampIdentity, StartEtcd, Wait
+from agent.model.actions import AddLearner, AlertOperator, Blocker, RemoveMember, StampIdentity, StartEtcd, Wait
 from agent.model.disk import Data, Disk, EtcdRunning, Stage
 from agent.model.fleet import InstanceState
 from agent.model.known import NOT_ASKED
@@ -167,7 +167,7 @@ class TestWaiting:
 
     def test_a_strange_cluster_at_our_members_addresses_is_a_humans_business(self) -> None:
         members = replace(membership(voter(A), voter(B)), cluster_id=OTHER_CLUSTER)
-        assert isinstance(about_to_join().seeing(membership=members).action, CallHuman)
+        assert isinstance(about_to_join().seeing(membership=members).action, AlertOperator)
 
     def test_an_etcd_that_runs_is_no_newcomer(self) -> None:
         example = with_an_entry().seeing(process=EtcdRunning(1), local=status(D), head=NOT_ASKED)

@@ -7,8 +7,8 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide.draining import SHORT
-from agent.decide.leaving import (
+from agent.decide.lifecycle.draining import SHORT
+from agent.decide.lifecycle.terminating import (
     A_LOOK,
     COMPLETE_EVERY,
     CONFIRMATION,
@@ -25,10 +25,10 @@ from agent.model.actions import (
     CompleteHook,
     HeartbeatHook,
     MoveLeader,
+    NoAction,
     PromoteMember,
     Quarantine,
     RemoveMember,
-    Rest,
     StampIdentity,
     StartEtcd,
     StopEtcd,
@@ -39,12 +39,12 @@ from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
 from agent.model.fleet import Described, Group, InstanceState, Transition
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId
-from agent.model.known import NOT_ASKED, Ignorance, Unknown
-from agent.model.members import Survey
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.model.members import DataInspection
 from agent.model.snapshot import Origin, Rescued
 from agent.model.spot import NOTICE, SpotAction
 from agent.model.unlisted import Unlisted
-from agent.model.work import Drill, Ended, Idle, RescueLog, TakeSnapshot, Working
+from agent.model.work import Ended, Idle, RescueLog, RestoreTest, TakeSnapshot, Working
 from tests.decide.examples import (
     A_MINUTE_AGO,
     CLUSTER,
@@ -112,7 +112,7 @@ class TestAVoter:
         assert leaving(B).action == RemoveMember(MEMBERS[B])
 
     def test_nobody_leaves_who_was_not_told_so_in_this_very_round(self) -> None:
-        assert leaving(B).seeing(lifecycle_target="InService").action == Rest()
+        assert leaving(B).seeing(lifecycle_target="InService").action == NoAction()
         unheard = leaving(B).seeing(lifecycle_target=TIMEOUT)
         assert unheard.action == Wait(Blocker.IGNORANCE), "it was told so before"
         assert unheard.objections_to(RemoveMember(MEMBERS[B]))
@@ -198,7 +198,7 @@ class TestSeveralAtOnce:
 
     def test_nor_does_a_second_go_with_it_while_a_zone_is_impaired(self) -> None:
         """EC2 lists nobody then, and describes both by ID."""
-        seen = Unlisted(Ignorance.FAILED, "", Described(self.both_go.instances, self.both_go.groups))
+        seen = Unlisted(UnknownReason.FAILED, "", Described(self.both_go.instances, self.both_go.groups))
         assert leaving(C).seeing(fleet=seen).action == Wait(Blocker.LEAVING)
         assert leaving(B).seeing(fleet=seen).action == RemoveMember(MEMBERS[B])
         leads = leaving(A).seeing(fleet=seen)
@@ -273,7 +273,7 @@ class TestALearner:
         here = [instance(A), instance(C), instance(D)]
         stays = fleet(*here, instance(B))
         goes = fleet(*here, instance(B, lifecycle="Terminating:Wait"))
-        assert spare.seeing(fleet=stays).action == Rest()
+        assert spare.seeing(fleet=stays).action == NoAction()
         assert spare.seeing(fleet=goes).action == PromoteMember(MEMBERS[D])
 
 
@@ -313,7 +313,7 @@ class TestTheOnlyVoter:
         assert example.action == Wait(Blocker.VETO)
 
 
-SURVEY = Survey(CLUSTER, MEMBERS[A], (entry(A),), POSITION, 900)
+SURVEY = DataInspection(CLUSTER, MEMBERS[A], (entry(A),), POSITION, 900)
 MADE = manifest(rescued=Rescued(A, MEMBERS[A], POSITION))
 FENCE = StampIdentity(identity(A, Stage.FENCED), ends=True)
 TASK = RescueLog(identity(A).generation, Rescued(A, MEMBERS[A], POSITION))
@@ -337,11 +337,11 @@ class TestTheLastLog:
 
     def test_but_not_for_a_drill(self) -> None:
         """EC2 leaves no time for that."""
-        drilling = Working(Drill(snapshot_name()), NOW)
+        drilling = Working(RestoreTest(snapshot_name()), NOW)
         assert stopped_for_good().seeing(work=drilling).action == BeginTask(TASK)
 
     def test_and_tried_again(self) -> None:
-        failed = Ended(TASK, A_MINUTE_AGO, NOW, Unknown(Ignorance.TIMEOUT, "S3 did not answer"))
+        failed = Ended(TASK, A_MINUTE_AGO, NOW, Unknown(UnknownReason.TIMEOUT, "S3 did not answer"))
         waits = stopped_for_good().seeing(work=failed).remembering(failures=1)
         assert waits.action == Wait(Blocker.RESCUE)
         assert "S3 did not answer" in waits.decided.because
@@ -489,7 +489,7 @@ class TestArriving:
 
     def test_once(self) -> None:
         let_in = self.waiting(a_healthy_three(seen_by=B)).remembering(completed={Transition.LAUNCHING: NOW})
-        assert let_in.action == Rest()
+        assert let_in.action == NoAction()
 
     def test_again_where_it_waits_still(self) -> None:
         """Who was let into a warm pool is to be let into service, too."""
@@ -527,8 +527,8 @@ class TestArriving:
         assert isinstance(saved.seeing(disk=Disk(FENCE.identity, Data.PRESENT)).action, Quarantine)
 
     def test_who_waits_for_nothing_is_left_alone(self) -> None:
-        assert self.waiting(a_healthy_three(seen_by=B), "InService").action == Rest()
-        assert a_healthy_three(seen_by=B).remembering(fleet=fleet(instance(A))).action == Rest()
+        assert self.waiting(a_healthy_three(seen_by=B), "InService").action == NoAction()
+        assert a_healthy_three(seen_by=B).remembering(fleet=fleet(instance(A))).action == NoAction()
 
     def test_a_learner_is_let_in_as_the_voter_that_it_is_to_be(self) -> None:
         """A refresh that terminates first would end the next voter before this one votes."""
@@ -677,7 +677,7 @@ class TestASpotNotice:
         assert unheard.objections_to(RemoveMember(MEMBERS[B]))
 
     def test_taken_back_it_is_none(self) -> None:
-        assert interrupted(B).seeing(spot=None).action == Rest()
+        assert interrupted(B).seeing(spot=None).action == NoAction()
 
     def test_the_quorum_of_the_others_is_never_given_up(self) -> None:
         for left in (120, 5, 0.5, -5):
@@ -752,7 +752,7 @@ class TestStoppedByEc2:
     @pytest.mark.parametrize("action", [SpotAction.STOP, SpotAction.HIBERNATE])
     def test_it_stays_a_member_and_only_does_not_lead(self, action: SpotAction) -> None:
         example = taken(a_healthy_three(seen_by=B), action=action).seeing(answers=answers(A, B, C))
-        assert example.action == Rest()
+        assert example.action == NoAction()
         assert example.objections_to(RemoveMember(MEMBERS[B]))
         leads = taken(a_healthy_three(), action=action).seeing(answers=answers(A, B, C))
         assert leads.action == MoveLeader(MEMBERS[B])
@@ -760,12 +760,12 @@ class TestStoppedByEc2:
     def test_the_lead_is_given_away_once(self) -> None:
         """Of two that are stopped together each would give it back to the other."""
         leads = taken(a_healthy_three(), action=SpotAction.STOP).seeing(answers=answers(A, B, C))
-        assert leads.remembering(handed_over_at=NOW - NOTICE + SECOND).action == Rest()
+        assert leads.remembering(handed_over_at=NOW - NOTICE + SECOND).action == NoAction()
         assert leads.remembering(handed_over_at=NOW - NOTICE).action == MoveLeader(MEMBERS[B])
 
     def test_where_nobody_else_can_lead_it_leads(self) -> None:
         alone = taken(a_healthy_three(), action=SpotAction.STOP)
-        assert alone.seeing(membership=membership(voter(A)), answers=answers(A)).action == Rest()
+        assert alone.seeing(membership=membership(voter(A)), answers=answers(A)).action == NoAction()
 
     def test_a_rebalance_recommendation_changes_nothing(self) -> None:
-        assert a_healthy_three().seeing(rebalance=NOW).action == Rest()
+        assert a_healthy_three().seeing(rebalance=NOW).action == NoAction()

@@ -6,18 +6,18 @@ from dataclasses import replace
 
 import pytest
 
-from agent.decide.loss import Lost, judge_loss
+from agent.decide.recovery.loss import Lost, judge_loss
 from agent.model.actions import (
-    CallHuman,
+    AlertOperator,
     FileReport,
+    NoAction,
     Outcome,
-    Rest,
     Result,
     StopEtcd,
     WriteLocation,
 )
 from agent.model.generation import FIRST, FOREIGN, GenerationRecord, Report
-from agent.model.known import NOT_ASKED, Ignorance, Unknown
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.location import Location
 from agent.model.memory import remember, remember_result
 from tests.decide.examples import (
@@ -89,7 +89,7 @@ def test_the_copy_reports_and_then_names_both_locations(example: Example) -> Non
     assert isinstance(copy.action, FileReport)
     assert (copy.action.generation, copy.action.report.location) == (FOREIGN, HERE)
     for then in (copy.remembering(reported_at=NOW), copy.remembering(report_failed=True)):
-        assert isinstance(then.action, CallHuman)
+        assert isinstance(then.action, AlertOperator)
         assert f"belongs to {THERE}, and this instance runs in {HERE}" in then.decided.because
 
 
@@ -110,7 +110,7 @@ def test_a_cluster_that_an_operator_moved_elsewhere_is_fenced() -> None:
 
 def test_only_a_serving_member_adds_a_missing_location() -> None:
     assert here(a_healthy_three()).action == WriteLocation(FIRST, HERE)
-    assert here(a_healthy_three()).seeing(location=TIMEOUT).action == Rest()
+    assert here(a_healthy_three()).seeing(location=TIMEOUT).action == NoAction()
     assert not isinstance(here(a_newcomer()).action, WriteLocation)
 
 
@@ -127,7 +127,7 @@ def test_the_location_is_stored_and_read_back() -> None:
 
 
 def test_an_invalid_location_raises_an_alert() -> None:
-    example = here(a_healthy_three()).seeing(location=Unknown(Ignorance.MALFORMED, "location.json"))
+    example = here(a_healthy_three()).seeing(location=Unknown(UnknownReason.MALFORMED, "location.json"))
     assert replace(example, memory=remember(example.memory, example.o, example.policy)).rule == "still-garbled"
 
 

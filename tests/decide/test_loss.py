@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-from agent.decide.loss import Lost, NotProven, judge_loss
+from agent.decide.recovery.loss import Lost, NotProven, judge_loss
 from agent.model.fleet import Fleet, Group, InstanceState
-from agent.model.generation import Exclusion, GenerationRecord, Holding, Report, Seat, Sight
+from agent.model.generation import Exclusion, GenerationRecord, Holding, InitialSlot, LeaderView, Report
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.known import NOT_ASKED
 from agent.model.members import LogPosition, MemberEntry
@@ -154,13 +154,13 @@ def test_an_unread_manifest_or_listing_is_none_of_the_proof() -> None:
 @pytest.mark.parametrize(
     ("sight", "why"),
     [
-        (Sight.LEADER, "sees a leader"),
-        (Sight.LEADERLESS, "less than the grace"),
-        (Sight.UNTOLD, "cannot tell"),
+        (LeaderView.LEADER, "sees a leader"),
+        (LeaderView.LEADERLESS, "less than the grace"),
+        (LeaderView.UNTOLD, "cannot tell"),
     ],
 )
 @pytest.mark.parametrize("who", [A, D])
-def test_one_that_sees_a_leader_or_cannot_tell_blocks(who: InstanceId, sight: Sight, why: str) -> None:
+def test_one_that_sees_a_leader_or_cannot_tell_blocks(who: InstanceId, sight: LeaderView, why: str) -> None:
     """UNTOLD: its certificate expired, so its etcd does not tell, and may well have a leader."""
     a, d = holding(A, B, C), nothing(D)
     example = reporting(*(replace(each, sight=sight) if each.instance == who else each for each in (a, d)), nothing(E))
@@ -323,10 +323,10 @@ class TestAccountedFor:
         assert set(blockers(example)) == {str(entry(B)), str(entry(C))}
 
     def test_a_founder_with_an_open_seat_is_what_may_bring_the_quorum_back(self) -> None:
-        c = nothing(C, seat=Seat.OPEN)
+        c = nothing(C, seat=InitialSlot.OPEN)
         example = with_c(InstanceState.RUNNING).seeing(reports=fresh(holding(A, B, C), c, nothing(D), nothing(E)))
         assert blockers(example) == {str(entry(C)): "has no data, and may still start as a founder"}
-        spent = fresh(holding(A, B, C), replace(c, seat=Seat.SPENT), nothing(D), nothing(E))
+        spent = fresh(holding(A, B, C), replace(c, seat=InitialSlot.SPENT), nothing(D), nothing(E))
         assert proven(example.seeing(reports=spent))
 
     def test_a_wiped_member_attests_that_its_data_is_gone(self) -> None:
@@ -549,7 +549,7 @@ class TestExcluded:
 
     def test_who_sees_a_leader_is_heard_all_the_same(self) -> None:
         running = with_c(InstanceState.RUNNING).o.fleet
-        both = fresh(holding(A, B, C), holding(C, A, B, sight=Sight.LEADER), nothing(D), nothing(E))
+        both = fresh(holding(A, B, C), holding(C, A, B, sight=LeaderView.LEADER), nothing(D), nothing(E))
         assert "sees a leader" in str(judged(self.but_for(C).seeing(fleet=running, reports=both)))
 
     def test_a_survivor_can_be_written_off_too(self) -> None:

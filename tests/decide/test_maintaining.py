@@ -8,16 +8,16 @@ from typing import Any
 
 import pytest
 
-from agent.decide import Ask, worth_asking
-from agent.decide.maintaining import is_safe_to_defragment
-from agent.loop import pace
-from agent.model.actions import BeginTask, Blocker, CallHuman, Compact, Disarm, Outcome, Rest, Result, Wait
+from agent.decide import Reads, facts_to_read
+from agent.decide.upkeep.maintenance import is_safe_to_defragment
+from agent.loop.rounds import pace
+from agent.model.actions import AlertOperator, BeginTask, Blocker, Compact, Disarm, NoAction, Outcome, Result, Wait
 from agent.model.cluster import Alarm, AlarmKind, Answers
 from agent.model.fleet import InstanceState
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.model.memory import Memory, remember, remember_result
-from agent.model.work import Defragment, Drill, Ended, Idle, Working
+from agent.model.work import Defragment, Ended, Idle, RestoreTest, Working
 from tests.decide import examples as told
 from tests.decide.examples import (
     LONG_AGO,
@@ -72,17 +72,17 @@ class TestDefragmenting:
         for name in (B, C, A):
             assert example.action == defragments(name)
             example = except_for(example, name, sized(name, 101, 100))
-        assert example.action == Rest()
+        assert example.action == NoAction()
 
     @pytest.mark.parametrize(("size", "used"), [(500, 300), (104, 1), (1, 0)])
     def test_what_is_small_or_mostly_in_use_is_left_as_it_is(self, size: int, used: int) -> None:
-        assert databases(size, used).action == Rest()
+        assert databases(size, used).action == NoAction()
         assert databases(105, 52).action == defragments(B)
 
     def test_it_can_be_turned_off(self) -> None:
         example = databases(500, 100)
         off = replace(example, policy=replace(example.policy, defragment=False))
-        assert off.action == Rest()
+        assert off.action == NoAction()
 
     @pytest.mark.parametrize("status", [SILENT, sized(C, 500, 100, leader=None), sized(C, 500, 100, applied_index=0)])
     def test_nobody_is_blocked_while_another_is_not_well(self, status: Any) -> None:
@@ -95,23 +95,23 @@ class TestDefragmenting:
 
     def test_not_while_an_alarm_is_raised(self) -> None:
         alarmed = except_for(databases(500, 100), C, sized(C, 500, 100, errors=("memberID:12 alarm:CORRUPT",)))
-        assert isinstance(alarmed.action, CallHuman)
+        assert isinstance(alarmed.action, AlertOperator)
         assert alarmed.objections_to(defragments(B)) != ()
 
     def test_not_by_an_etcd_that_may_be_corrupted_by_it(self) -> None:
-        assert except_for(databases(500, 100), C, sized(C, 500, 100, version="3.5.5")).action == Rest()
+        assert except_for(databases(500, 100), C, sized(C, 500, 100, version="3.5.5")).action == NoAction()
 
     @pytest.mark.parametrize("since", [None, NOW - timedelta(minutes=4)])
     def test_not_soon_after_a_change(self, since: Any) -> None:
-        assert databases(500, 100).remembering(serving_since=since).action == Rest()
-        assert databases(500, 100).remembering(members_since=since).action == Rest()
+        assert databases(500, 100).remembering(serving_since=since).action == NoAction()
+        assert databases(500, 100).remembering(members_since=since).action == NoAction()
 
     def test_not_beside_a_task_or_right_after_one_that_failed(self) -> None:
         example = databases(500, 100)
-        drill = Drill(told.snapshot_name())
+        drill = RestoreTest(told.snapshot_name())
         assert not isinstance(example.seeing(work=Working(drill, NOW)).action, BeginTask)
         failed = Ended(drill, NOW, NOW, TIMEOUT)
-        assert example.seeing(work=failed).action == Rest()
+        assert example.seeing(work=failed).action == NoAction()
 
     def test_not_while_somebody_comes_or_goes(self) -> None:
         example = databases(500, 100)
@@ -130,7 +130,7 @@ class TestDefragmenting:
         assert full.seeing(fleet=beyond).remembering(fleet=beyond).action == defragments(B)
 
     def test_only_by_the_leaders_agent(self) -> None:
-        assert databases(500, 100).seeing(local=told.status(A, leader=B)).action == Rest()
+        assert databases(500, 100).seeing(local=told.status(A, leader=B)).action == NoAction()
         assert not isinstance(databases(500, 100).seeing(membership=TIMEOUT).action, BeginTask)
 
     def test_one_that_is_fragmented_again_at_once_is_left_for_an_hour(self) -> None:
@@ -148,7 +148,7 @@ class TestDefragmenting:
         for name in (B, C, A):
             assert example.action == defragments(name)
             example = except_for(example, name, sized(name, 101, 100))
-        assert example.action == Rest()
+        assert example.action == NoAction()
         assert example.objections_to(defragments(D)) != ()
 
     def test_a_member_is_asked_where_it_answers(self) -> None:
@@ -182,7 +182,7 @@ def full(used: int = 100, size: int = 2100, nospace: bool = True, **changes: Any
 class TestAFullDatabase:
     def test_a_human_is_called_and_told_what_to_do(self) -> None:
         called = full(nospace=False)
-        assert isinstance(called.action, CallHuman)
+        assert isinstance(called.action, AlertOperator)
         assert "maintenance.nospace" in called.action.hint
         assert f"{B} " in called.carried_out.because
         assert "NOSPACE" in called.carried_out.because
@@ -227,14 +227,14 @@ class TestAFullDatabase:
 
     def test_what_stays_full_is_a_humans(self) -> None:
         done = dict.fromkeys(MEMBERS.values(), NOW)
-        assert isinstance(full(used=2050, compacted=800, defragmented=done).action, CallHuman)
+        assert isinstance(full(used=2050, compacted=800, defragmented=done).action, AlertOperator)
 
     def test_a_spare_that_stays_full_is_named_to_a_human(self) -> None:
         done = {MEMBERS[each]: NOW for each in (A, B, C)}
         roomy = full(size=101, compacted=800, defragmented=done)
         assert with_a_spare(roomy, 101, 100).action == Disarm(NOSPACE)
         stuffed = with_a_spare(roomy, 2100, 100)
-        assert isinstance(stuffed.action, CallHuman)
+        assert isinstance(stuffed.action, AlertOperator)
         assert "terminate" in stuffed.action.hint
         assert D in stuffed.carried_out.because
 
@@ -247,15 +247,15 @@ class TestAFullDatabase:
 
     @pytest.mark.parametrize("changes", [{"alarms": TIMEOUT}, {"alarms": ()}, {"membership": TIMEOUT}])
     def test_it_is_known_by_its_alarm(self, changes: Any) -> None:
-        assert not isinstance(full(nospace=False).seeing(**changes).action, CallHuman)
+        assert not isinstance(full(nospace=False).seeing(**changes).action, AlertOperator)
 
     @pytest.mark.parametrize("nospace", [True, False])
     def test_snapshots_are_listed_where_one_is_wanted(self, nospace: bool) -> None:
         example = full(nospace=nospace).remembering(snapshots_read_at=NOW)
         local = sized(A, 2100, 100, errors=("memberID:11 alarm:NOSPACE",))
         o, asked_at = replace(example.o, local=local), {"snapshots": NOW - timedelta(seconds=5)}
-        asked = worth_asking(o, replace(example.memory, asked_at=asked_at), example.policy)
-        assert (Ask.SNAPSHOTS in asked) is nospace
+        asked = facts_to_read(o, replace(example.memory, asked_at=asked_at), example.policy)
+        assert (Reads.SNAPSHOTS in asked) is nospace
 
 
 def test_idle_work_is_remembered_as_nothing() -> None:

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from agent.decide import Ask, worth_asking
-from agent.decide.naming import SILENT_FOR, TRY_AGAIN
-from agent.model.actions import Decision, Outcome, PublishRecords, Rest, Result
+from agent.decide import Reads, facts_to_read
+from agent.decide.clients.dns import SILENT_FOR, TRY_AGAIN
+from agent.model.actions import Decision, NoAction, Outcome, PublishRecords, Result
 from agent.model.cluster import Answers
 from agent.model.dns import DnsNames, RecordSet, RecordType, endpoint_of
 from agent.model.ids import ClientUrl, InstanceId
@@ -92,13 +92,13 @@ def test_the_leaders_agent_writes_what_is_not_there() -> None:
 
 
 def test_nobody_writes_what_is_there_or_what_was_not_read() -> None:
-    assert publishing(a_healthy_three(A), A, B, C).action == Rest()
-    assert publishing(a_healthy_three(A)).remembering(published=None).action == Rest()
-    assert a_healthy_three(A).action == Rest(), "nobody wants it"
+    assert publishing(a_healthy_three(A), A, B, C).action == NoAction()
+    assert publishing(a_healthy_three(A)).remembering(published=None).action == NoAction()
+    assert a_healthy_three(A).action == NoAction(), "nobody wants it"
 
 
 def test_nobody_else_writes() -> None:
-    assert publishing(a_healthy_three(B)).seeing(answers=answers(A, B, C)).action == Rest()
+    assert publishing(a_healthy_three(B)).seeing(answers=answers(A, B, C)).action == NoAction()
     assert not isinstance(publishing(a_learner()).decided.action, PublishRecords)
 
 
@@ -110,18 +110,18 @@ def following(name: InstanceId, seconds: int, *published: InstanceId) -> Example
 
 @pytest.mark.parametrize(("name", "seconds"), [(B, 20), (C, 30)])
 def test_followers_in_turn_add_their_own_address_and_drop_former_voters(name: InstanceId, seconds: int) -> None:
-    assert following(name, seconds - 1, A, D).action == Rest()
+    assert following(name, seconds - 1, A, D).action == NoAction()
     assert following(name, seconds, A, D).action == PublishRecords(records(A, name))
 
 
 def test_a_follower_does_not_undo_what_the_leaders_agent_decided() -> None:
-    assert following(B, 60, A, B).seeing(answers=answers(A, B, C)).action == Rest()
-    assert following(B, 60, A, B, C).seeing(answers=answers(A, B, silent=(C,))).action == Rest()
+    assert following(B, 60, A, B).seeing(answers=answers(A, B, C)).action == NoAction()
+    assert following(B, 60, A, B, C).seeing(answers=answers(A, B, silent=(C,))).action == NoAction()
     dropped = following(B, 60, A, C)
-    assert dropped.remembering(names_checked_at=NOW).action == Rest()
+    assert dropped.remembering(names_checked_at=NOW).action == NoAction()
     assert not isinstance(dropped.remembering(leaving_since=NOW).action, PublishRecords)
     longer = frozenset(replace(each, ttl_seconds=300) for each in known(A, B, C))
-    assert dropped.seeing(dns=longer).action == Rest()
+    assert dropped.seeing(dns=longer).action == NoAction()
 
 
 def test_another_time_to_live_is_another_record() -> None:
@@ -133,7 +133,7 @@ def test_another_time_to_live_is_another_record() -> None:
 def test_who_is_silent_goes_after_a_while() -> None:
     silent = publishing(a_healthy_three(A), A, B, C).seeing(answers=answers(A, B, silent=(C,)))
     lately = silent.remembering(silent_since={MEMBERS[C]: NOW - SILENT_FOR + timedelta(seconds=1)})
-    assert lately.action == Rest()
+    assert lately.action == NoAction()
     gone = silent.remembering(silent_since={MEMBERS[C]: NOW - SILENT_FOR})
     assert gone.action == PublishRecords(records(A, B))
 
@@ -141,7 +141,7 @@ def test_who_is_silent_goes_after_a_while() -> None:
 def test_who_is_silent_is_not_put_in_again() -> None:
     """By an agent that has just started, or has just come to stand beside the leader, and does not know since when."""
     silent = publishing(a_healthy_three(A), A, B).seeing(answers=answers(A, B, silent=(C,)))
-    assert silent.remembering(silent_since={MEMBERS[C]: NOW}).action == Rest()
+    assert silent.remembering(silent_since={MEMBERS[C]: NOW}).action == NoAction()
 
 
 def test_who_knows_no_leader_or_is_leaving_goes_at_once() -> None:
@@ -151,7 +151,7 @@ def test_who_knows_no_leader_or_is_leaving_goes_at_once() -> None:
     assert example.seeing(answers=leaderless).action == PublishRecords(records(A, B))
     leaving = fleet(instance(A), instance(B), instance(C, lifecycle="Terminating:Wait"))
     assert example.remembering(fleet=leaving).action == PublishRecords(records(A, B))
-    assert example.remembering(fleet=None).action == Rest()
+    assert example.remembering(fleet=None).action == NoAction()
 
 
 def test_a_learner_serves_nobody() -> None:
@@ -175,7 +175,7 @@ def at(url: str) -> Any:
 
 
 def test_without_an_address_that_can_be_published_nothing_is() -> None:
-    assert publishing(a_healthy_three(A), A).seeing(membership=at("http://etcd.internal:2379")).action == Rest()
+    assert publishing(a_healthy_three(A), A).seeing(membership=at("http://etcd.internal:2379")).action == NoAction()
 
 
 def test_ipv6_addresses_are_published_as_such_and_an_old_ipv4_record_is_left() -> None:
@@ -187,7 +187,7 @@ def test_ipv6_addresses_are_published_as_such_and_an_old_ipv4_record_is_left() -
         (f"ip-2001-0db8-0000-0000-0000-0000-0000-0001.{NAMES.name}", RecordType.AAAA, "2001:db8::1"),
     }
     old = {each for each in known(A) if each.type is RecordType.A}
-    assert example.remembering(published=frozenset(records | old)).action == Rest()
+    assert example.remembering(published=frozenset(records | old)).action == NoAction()
 
 
 def test_the_second_look() -> None:
@@ -204,7 +204,7 @@ class TestWhenItIsRead:
     @staticmethod
     def asks(example: Example, seconds_ago: float) -> bool:
         asked_at = {"dns": NOW - timedelta(seconds=seconds_ago)}
-        return Ask.DNS in worth_asking(example.o, replace(example.memory, asked_at=asked_at), example.policy)
+        return Reads.DNS in facts_to_read(example.o, replace(example.memory, asked_at=asked_at), example.policy)
 
     def test_seldom_once_it_is_known(self) -> None:
         example = publishing(a_healthy_three(A), A, B, C)
@@ -240,5 +240,5 @@ class TestWhenItIsRead:
             after = remember_result(memory, wrote, Result(outcome), NOW)
             assert (after.published, after.asked_at) == (None, {"fleet": NOW})
         refused = replace(example, memory=remember_result(memory, wrote, Result(Outcome.REFUSED), NOW))
-        assert refused.action == Rest()
+        assert refused.action == NoAction()
         assert isinstance(refused.remembering(publishing_refused_at=NOW - TRY_AGAIN).action, PublishRecords)

@@ -8,8 +8,6 @@ from typing import Any
 
 import pytest
 
-from agent.decide import object_to
-from agent.decide.objections import veto
 from agent.model.actions import (
     Action,
     AddLearner,
@@ -21,11 +19,11 @@ from agent.model.actions import (
     ExpireSnapshots,
     FileReport,
     Launch,
+    NoAction,
     PromoteMember,
     PutInPlace,
     Quarantine,
     RemoveMember,
-    Rest,
     StampIdentity,
     StartEtcd,
     StopEtcd,
@@ -36,13 +34,14 @@ from agent.model.actions import (
 from agent.model.cluster import Alarm, AlarmKind, Member
 from agent.model.disk import Data, Disk, EtcdRunning, Stage
 from agent.model.fleet import InstanceState
-from agent.model.generation import FIRST, Exclusion, Holding, Report, Seat, Sight
+from agent.model.generation import FIRST, Exclusion, Holding, InitialSlot, LeaderView, Report
 from agent.model.ids import InstanceId, MemberId
 from agent.model.known import NOT_ASKED
 from agent.model.members import MemberEntry
 from agent.model.observation import BucketUnsound
 from agent.model.snapshot import Manifest, Rescued
-from agent.model.work import Drill, Ended, FetchSeed, RescueLog, TakeSnapshot
+from agent.model.work import Ended, FetchSource, RescueLog, RestoreTest, TakeSnapshot
+from agent.safety.checks import failed_checks, rejected
 from tests.decide.examples import (
     A_MINUTE_AGO,
     EVERY_MINUTE,
@@ -101,13 +100,13 @@ ghost = MemberEntry(MEMBERS[C], "i-nobody", (peer(C),))
 
 
 def vetoed(action: Action, example: Example) -> bool:
-    return bool(object_to(Decision(action, "because", "rule"), example.o, example.memory))
+    return bool(failed_checks(Decision(action, "because", "rule"), example.o, example.memory))
 
 
 def test_a_veto_is_a_wait_that_names_rule_and_objection() -> None:
     example = a_healthy_three()
     decision = Decision(RemoveMember(MEMBERS[C]), "it looked odd", "remove-departed")
-    carried_out = veto(decision, object_to(decision, example.o, example.memory))
+    carried_out = rejected(decision, failed_checks(decision, example.o, example.memory))
     assert carried_out.action == Wait(Blocker.VETO)
     assert carried_out.rule == "remove-departed"
     assert "it looked odd" in carried_out.because
@@ -116,7 +115,7 @@ def test_a_veto_is_a_wait_that_names_rule_and_objection() -> None:
 
 def test_doing_nothing_meets_no_objection() -> None:
     report = FileReport(FIRST, Report(A, peer(A), "boot-1", Holding.NONE))
-    assert not any(vetoed(action, a_healthy_three()) for action in (Rest(), Wait(Blocker.SYNC), report))
+    assert not any(vetoed(action, a_healthy_three()) for action in (NoAction(), Wait(Blocker.SYNC), report))
 
 
 class TestRemoving:
@@ -444,12 +443,12 @@ class TestSucceeding:
         off = (Exclusion(A, "burned", "admin", NOW, POSITION.end),)
         assert not vetoed(self.create, self.ready.seeing(fleet=listed, exclusions=off))
 
-    @pytest.mark.parametrize("sight", [Sight.LEADER, Sight.LEADERLESS, Sight.UNTOLD])
-    def test_never_while_anybody_may_see_a_leader(self, sight: Sight) -> None:
+    @pytest.mark.parametrize("sight", [LeaderView.LEADER, LeaderView.LEADERLESS, LeaderView.UNTOLD])
+    def test_never_while_anybody_may_see_a_leader(self, sight: LeaderView) -> None:
         assert vetoed(self.create, self.ready.seeing(reports=fresh(nothing(D, sight=sight), nothing(E))))
 
     def test_never_while_a_founder_may_still_start(self) -> None:
-        assert vetoed(self.create, self.ready.seeing(reports=fresh(nothing(D, seat=Seat.OPEN), nothing(E))))
+        assert vetoed(self.create, self.ready.seeing(reports=fresh(nothing(D, seat=InitialSlot.OPEN), nothing(E))))
 
     def test_never_while_a_list_finds_a_majority(self) -> None:
         two = fresh(holding(D, A, E, trouble="x"), holding(E, A, D, trouble="x"))
@@ -566,7 +565,7 @@ class TestTasks:
         assert vetoed(rescue, a_stopped_member().seeing(process=TIMEOUT))
 
     def test_whatever_only_reads_meets_no_objection(self) -> None:
-        for task in (TakeSnapshot(FIRST), FetchSeed(manifest()), Drill(snapshot_name())):
+        for task in (TakeSnapshot(FIRST), FetchSource(manifest()), RestoreTest(snapshot_name())):
             assert not vetoed(BeginTask(task), a_healthy_three())
 
 

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from agent.decide import Ask, worth_asking
-from agent.decide.protecting import SILENT_FOR, TRY_AGAIN, protect_while_it_is_needed
+from agent.decide import Reads, facts_to_read
+from agent.decide.lifecycle.scale_in_protection import SILENT_FOR, TRY_AGAIN, protect_while_it_is_needed
 from agent.decide.situation import Situation
 from agent.decide.table import situate
-from agent.model.actions import Decision, Outcome, ProtectFromScaleIn, Rest, Result
+from agent.model.actions import Decision, NoAction, Outcome, ProtectFromScaleIn, Result
 from agent.model.cluster import Answers
 from agent.model.fleet import Fleet
 from agent.model.ids import InstanceId
@@ -57,20 +57,20 @@ def thin(seen_by: Any = B, desired: int = 3, silent_s: float = 60, **held: Any) 
 
 def test_where_one_more_loss_would_cost_the_quorum() -> None:
     assert thin(A).action == thin(B).action == PROTECT, "each for itself"
-    assert thin(held=True).action == Rest()
+    assert thin(held=True).action == NoAction()
 
 
 def test_where_all_is_well_nobody_is() -> None:
-    assert minding(a_healthy_three(B)).action == Rest()
+    assert minding(a_healthy_three(B)).action == NoAction()
     assert minding(a_healthy_three(B), held=True).action == RELEASE
 
 
 def test_only_where_it_is_wanted() -> None:
-    assert replace(thin(), policy=a_healthy_three().policy).action == Rest()
+    assert replace(thin(), policy=a_healthy_three().policy).action == NoAction()
 
 
 def test_an_answer_that_is_late_is_no_loss() -> None:
-    assert thin(silent_s=SILENT_FOR.total_seconds() - 1).action == Rest()
+    assert thin(silent_s=SILENT_FOR.total_seconds() - 1).action == NoAction()
     assert thin(silent_s=SILENT_FOR.total_seconds()).action == PROTECT
 
 
@@ -89,14 +89,14 @@ def test_what_the_operator_scales_in_is_let_go() -> None:
     for desired in (0, 1, 2):
         pair = fleet(instance(A), instance(B), desired=desired)
         whole = minding(a_healthy_three(B)).seeing(membership=two, answers=answers(A, B)).remembering(fleet=pair)
-        assert whole.action == Rest(), desired
+        assert whole.action == NoAction(), desired
 
 
 def test_with_five_one_may_be_silent() -> None:
     five = membership(*map(voter, (A, B, C, D, E)), via=B)
     listed = fleet(*map(instance, (A, B, C, D, E)), desired=5)
     example = thin().seeing(membership=five, answers=answers(A, B, D, E, silent=(C,))).remembering(fleet=listed)
-    assert example.action == Rest()
+    assert example.action == NoAction()
     silent = dict.fromkeys((MEMBERS[C], MEMBERS[D]), NOW - timedelta(minutes=1))
     both = example.seeing(answers=answers(A, B, E, silent=(C, D))).remembering(silent_since=silent)
     assert both.action == PROTECT
@@ -114,9 +114,9 @@ def test_what_cannot_be_told_changes_nothing(change: dict[str, Any]) -> None:
 
 
 def test_nor_does_what_is_not_known_of_this_instance() -> None:
-    assert thin(held=None).action == Rest()
-    assert thin().remembering(fleet=None).action == Rest()
-    assert thin().remembering(fleet=fleet(instance(A))).action == Rest()
+    assert thin(held=None).action == NoAction()
+    assert thin().remembering(fleet=None).action == NoAction()
+    assert thin().remembering(fleet=fleet(instance(A))).action == NoAction()
     arriving = fleet(instance(A), instance(B, lifecycle="Pending:Wait"), instance(C))
     assert not isinstance(thin().remembering(fleet=arriving).decided.action, ProtectFromScaleIn)
 
@@ -128,7 +128,7 @@ def test_it_keeps_nobody_from_leaving() -> None:
 
 def test_a_learner_and_a_stranger_are_nobodys_quorum() -> None:
     listed = fleet(instance(A), instance(B), instance(D), desired=2)
-    assert minding(a_learner()).seeing(fleet=listed).remembering(fleet=listed).action == Rest()
+    assert minding(a_learner()).seeing(fleet=listed).remembering(fleet=listed).action == NoAction()
     assert protect_while_it_is_needed(situation(thin().seeing(membership=membership(voter(A), voter(C))))) is None
     assert protect_while_it_is_needed(situation(minding(a_learner()).remembering(fleet=listed_with(D)))) is None
 
@@ -146,10 +146,10 @@ def situation(example: Example) -> Situation:
 def test_what_was_refused_is_tried_again_after_a_while() -> None:
     asked = Decision(PROTECT, "because")
     refused = remember_result(thin().memory, asked, Result(Outcome.REFUSED), NOW)
-    assert replace(thin(), memory=refused).action == Rest()
+    assert replace(thin(), memory=refused).action == NoAction()
     assert replace(thin(), memory=replace(refused, protection_tried_at=NOW - TRY_AGAIN)).action == PROTECT
     done = remember_result(thin().memory, asked, Result(Outcome.DONE), NOW)
-    assert replace(thin(), memory=done).action == Rest()
+    assert replace(thin(), memory=done).action == NoAction()
     assert done.protected
 
 
@@ -163,7 +163,7 @@ def test_how_many_are_wanted_is_looked_up_while_it_matters() -> None:
     def fleet_is_asked(example: Example) -> bool:
         before = NOW - timedelta(minutes=1)
         memory = replace(example.memory, asked_at={"fleet": before}, groups_read_at=before)
-        return Ask.FLEET in worth_asking(example.o, memory, example.policy)
+        return Reads.FLEET in facts_to_read(example.o, memory, example.policy)
 
     assert fleet_is_asked(thin())
     assert fleet_is_asked(minding(a_healthy_three(B), held=True))
@@ -179,9 +179,9 @@ def test_after_a_try_without_an_answer_the_group_is_asked_what_came_of_it() -> N
     whole = minding(a_healthy_three(B))
     later = replace(whole.o, now=NOW + timedelta(minutes=1))
     memory = replace(tried, asked_at={"fleet": NOW}, fleet_read_at=NOW, silent_since={})
-    assert Ask.FLEET in worth_asking(later, memory, whole.policy)
+    assert Reads.FLEET in facts_to_read(later, memory, whole.policy)
     read = replace(memory, fleet_read_at=NOW + timedelta(seconds=1))
-    assert Ask.FLEET not in worth_asking(later, read, whole.policy), "it said that nothing had come of it"
+    assert Reads.FLEET not in facts_to_read(later, read, whole.policy), "it said that nothing had come of it"
 
 
 def test_without_a_quorum_nothing_is_said() -> None:

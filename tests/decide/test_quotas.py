@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from agent.decide import Ask, worth_asking
-from agent.decide.attention import waiting_interval
+from agent.decide import Reads, facts_to_read
 from agent.decide.large_fleet import SKIPPED, least_fleet_interval, place_in_the_queue
+from agent.decide.polling import waiting_interval
 from agent.model.actions import FileReport
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
@@ -38,7 +38,7 @@ def pauses(*answers: object) -> list[int]:
     example, left, asked = a_newcomer().remembering(asked_at={}), list(answers), []
     for second in range(300):
         example = example.seeing(now=NOW + timedelta(seconds=second), fleet=NOT_ASKED).remembering(unsettled_since=None)
-        if left and Ask.FLEET in worth_asking(*example.values):
+        if left and Reads.FLEET in facts_to_read(*example.values):
             example = example.seeing(fleet=left.pop(0))
             asked.append(second)
         example = replace(example, memory=remember(example.memory, example.o, example.policy))
@@ -83,6 +83,6 @@ def test_far_back_an_agent_reports_and_does_little_else() -> None:
         assembling_since=NOW, asked_at={"fleet": NOW - timedelta(seconds=20)}
     )
     first, last = behind(founding, 0), behind(founding, 299)
-    assert worth_asking(*first.values) - worth_asking(*last.values) == {Ask.FLEET, Ask.LISTENING}
+    assert facts_to_read(*first.values) - facts_to_read(*last.values) == {Reads.FLEET, Reads.LISTENING}
     assert waiting_interval(*last.values) == last.policy.patient_interval
     assert isinstance(last.seeing(reports=SKIPPED).action, FileReport)

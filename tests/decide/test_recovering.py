@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from agent.decide.recovering import STAY_DOWN, lacks_only_a_listing
+from agent.decide.recovery.recovering import STAY_DOWN, lacks_only_a_listing
 from agent.model.actions import (
+    AlertOperator,
     BeginTask,
     Blocker,
-    CallHuman,
     CompleteHook,
     CreateGeneration,
     MarkBad,
@@ -24,14 +24,14 @@ from agent.model.actions import (
 )
 from agent.model.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.fleet import InstanceState, Transition
-from agent.model.generation import Exclusion, GenerationRecord, Holding, Seat
+from agent.model.generation import Exclusion, GenerationRecord, Holding, InitialSlot
 from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber, InstanceId
-from agent.model.known import NOT_ASKED, Ignorance, Unknown
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.members import LogEnd, LogPosition
 from agent.model.observation import BucketUnsound
 from agent.model.snapshot import Origin, Rescued, SnapshotName
-from agent.model.work import Drill, Ended, FetchSeed, RescueLog, TakeSnapshot, Task, Working
+from agent.model.work import Ended, FetchSource, RescueLog, RestoreTest, TakeSnapshot, Task, Working
 from tests.decide.examples import (
     A_MINUTE_AGO,
     LONG_AGO,
@@ -79,8 +79,8 @@ from tests.decide.examples import (
 TAIL = LogPosition(last_term=7, last_index=1004, committed_index=1000)
 """Four entries that nobody here knows to be committed: a majority may have had them, and acknowledged them."""
 OF_A = Rescued(A, MEMBERS[A], POSITION)
-FULL_DISK = Unknown(Ignorance.FAILED, "no space left on device")
-CORRUPT = Unknown(Ignorance.MALFORMED, "its digest differs")
+FULL_DISK = Unknown(UnknownReason.FAILED, "no space left on device")
+CORRUPT = Unknown(UnknownReason.MALFORMED, "its digest differs")
 
 
 def ended(task: Task, trouble: Unknown | None = None, *, seconds_ago: float = 60, **more: Any) -> Ended:
@@ -127,11 +127,11 @@ class TestTheSurvivor:
     def test_one_that_does_not_know_us_any_more_is_stopped_too(self) -> None:
         """With a password, and a token that died after the quorum: nobody gives another."""
         task = TakeSnapshot(GenerationNumber(1), Origin.RESCUE, OF_A)
-        stranger = Unknown(Ignorance.STRANGER, "Authenticate: request timed out")
+        stranger = Unknown(UnknownReason.STRANGER, "Authenticate: request timed out")
         assert a_lost_three(A).seeing(work=ended(task, stranger)).action == StopEtcd("rescue")
-        expired = Unknown(Ignorance.OURS, "S3 says ExpiredToken")
+        expired = Unknown(UnknownReason.OURS, "S3 says ExpiredToken")
         assert task_of(a_lost_three(A).seeing(work=ended(task, expired))) == task, "etcd knows us"
-        assert task_of(a_lost_three(A).seeing(work=ended(FetchSeed(manifest()), stranger))) == task
+        assert task_of(a_lost_three(A).seeing(work=ended(FetchSource(manifest()), stranger))) == task
 
     def test_a_learner_is_stopped_however_much_it_serves(self) -> None:
         """It refuses whoever runs it half of what a snapshot needs, and names its last leader for ever."""
@@ -159,12 +159,12 @@ class TestTheSurvivor:
         assert pooled.action == Wait(Blocker.LEAVING)
         silent = pooled.seeing(lifecycle_target=TIMEOUT)
         assert silent.remembering(pooled=True).action == Wait(Blocker.LEAVING)
-        assert isinstance(task_of(silent), FetchSeed)
+        assert isinstance(task_of(silent), FetchSource)
 
     def test_a_drill_is_not_waited_for(self) -> None:
-        drilling = Working(Drill(snapshot_name()), NOW)
+        drilling = Working(RestoreTest(snapshot_name()), NOW)
         assert isinstance(task_of(with_a_tail(running=False).seeing(work=drilling)), RescueLog)
-        assert isinstance(task_of(with_nobody_left().seeing(work=drilling)), FetchSeed)
+        assert isinstance(task_of(with_nobody_left().seeing(work=drilling)), FetchSource)
 
     def test_a_stream_under_way_is_waited_for(self) -> None:
         example = a_lost_three(A).seeing(work=Working(TakeSnapshot(GenerationNumber(1), Origin.RESCUE, OF_A), NOW))
@@ -203,7 +203,7 @@ class TestTheSurvivor:
         assert isinstance(task_of(example), TakeSnapshot)
 
     def test_a_fetch_of_before_is_no_rescue(self) -> None:
-        assert isinstance(task_of(a_lost_three(A).seeing(work=ended(FetchSeed(manifest())))), TakeSnapshot)
+        assert isinstance(task_of(a_lost_three(A).seeing(work=ended(FetchSource(manifest())))), TakeSnapshot)
 
 
 class TestWhoseLog:
@@ -244,12 +244,12 @@ class TestWhoseLog:
         assert decision.rule == "file-report"
         told = holding(A, B, C, trouble="etcd panics on it")
         heard = example.seeing(reports=fresh(told, nothing(D), nothing(E)))
-        assert task_of(heard) == FetchSeed(manifest()), "nobody else has any: the newest snapshot it is"
+        assert task_of(heard) == FetchSource(manifest()), "nobody else has any: the newest snapshot it is"
 
     def test_damaged_data_is_no_source(self) -> None:
         a = holding(A, data=Holding.DAMAGED, position=None, running=False, members=(), trouble="a checksum")
         example = a_lost_three(D).seeing(reports=fresh(a, nothing(D), nothing(E)))
-        assert task_of(example) == FetchSeed(manifest())
+        assert task_of(example) == FetchSource(manifest())
 
 
 class TestBehindASnapshot:
@@ -259,7 +259,7 @@ class TestBehindASnapshot:
 
     def test_the_snapshot_is_taken(self) -> None:
         for seen_by in (A, D):
-            assert task_of(a_lost_three(seen_by).seeing(manifest=self.newer)) == FetchSeed(self.newer)
+            assert task_of(a_lost_three(seen_by).seeing(manifest=self.newer)) == FetchSource(self.newer)
 
     def test_and_creates_the_next_generation_without_an_objection(self) -> None:
         here = a_lost_three(D).seeing(
@@ -273,7 +273,7 @@ class TestBehindASnapshot:
     def test_a_leader_without_followers_has_a_longer_log_and_none_of_what_they_wrote_without_it(self) -> None:
         """It ends in term 7 at 1000; the others went on in term 8, from somewhere before that."""
         later = replace(self.newer, raft_term=8, raft_index=950)
-        assert task_of(a_lost_three(A).seeing(manifest=later)) == FetchSeed(later)
+        assert task_of(a_lost_three(A).seeing(manifest=later)) == FetchSource(later)
         here = a_lost_three(D).seeing(manifest=later, disk=Disk(None, Data.ABSENT, seeds=frozenset({later.sha256})))
         assert next_of(here).seed == seed(later)
 
@@ -332,7 +332,7 @@ class TestAnEmptyLog:
         return example.seeing(reports=fresh(self.joiner, nothing(E))).remembering(head=head)
 
     def test_is_no_source(self) -> None:
-        assert task_of(self.example()) == FetchSeed(self.past)
+        assert task_of(self.example()) == FetchSource(self.past)
 
     def test_and_keeps_no_instance_where_nobody_stays(self) -> None:
         ended = (instance(each, InstanceState.TERMINATED) for each in (A, B, C, E))
@@ -366,39 +366,39 @@ def test_a_rescue_of_a_branch_that_never_counted_has_less_than_what_was_committe
 class TestTheNewestSnapshot:
     def test_everybody_fetches_it(self) -> None:
         for name in (D, E):
-            assert task_of(with_nobody_left(name)) == FetchSeed(manifest())
+            assert task_of(with_nobody_left(name)) == FetchSource(manifest())
 
     def test_while_it_is_fetched_the_round_tells_how_far(self) -> None:
-        example = with_nobody_left().seeing(work=Working(FetchSeed(manifest()), NOW, 5_000_000))
+        example = with_nobody_left().seeing(work=Working(FetchSource(manifest()), NOW, 5_000_000))
         assert waiting(example, Blocker.RESTORE, "5 MB")
 
     def test_who_has_it_first_writes_the_record(self) -> None:
         here = Disk(None, Data.ABSENT, seeds=frozenset({manifest().sha256}))
-        created = next_of(with_nobody_left().seeing(disk=here, work=ended(FetchSeed(manifest()))))
+        created = next_of(with_nobody_left().seeing(disk=here, work=ended(FetchSource(manifest()))))
         assert created.seed == seed(manifest())
         assert list(created.founders) == [D, E]
 
     def test_a_store_that_is_out_is_asked_again(self) -> None:
-        failed = ended(FetchSeed(manifest()), THROTTLED, seconds_ago=1)
+        failed = ended(FetchSource(manifest()), THROTTLED, seconds_ago=1)
         example = with_nobody_left().seeing(work=failed).remembering(failures=1)
         assert waiting(example, Blocker.RESTORE, "throttled")
-        assert task_of(example.seeing(work=replace(failed, at=NOW - timedelta(seconds=2)))) == FetchSeed(manifest())
+        assert task_of(example.seeing(work=replace(failed, at=NOW - timedelta(seconds=2)))) == FetchSource(manifest())
 
     def test_one_that_is_not_what_it_should_be_is_marked(self) -> None:
-        bad = ended(FetchSeed(manifest()), CORRUPT, final=True)
+        bad = ended(FetchSource(manifest()), CORRUPT, final=True)
         assert with_nobody_left().seeing(work=bad).action == MarkBad(snapshot_name(), "its digest differs")
 
     def test_and_the_next_best_is_taken(self) -> None:
         older = snapshot_name(700, minutes_ago=9)
         example = with_nobody_left().seeing(
-            work=ended(FetchSeed(manifest()), CORRUPT, final=True),
+            work=ended(FetchSource(manifest()), CORRUPT, final=True),
             snapshots=(a_snapshot(older), a_snapshot(bad=True)),
             manifest=manifest(older),
         )
-        assert task_of(example) == FetchSeed(manifest(older))
+        assert task_of(example) == FetchSource(manifest(older))
 
     def test_a_manifest_that_makes_no_sense_marks_it_too(self) -> None:
-        garbled = Unknown(Ignorance.MALFORMED, "field 'sha256'")
+        garbled = Unknown(UnknownReason.MALFORMED, "field 'sha256'")
         assert with_nobody_left().seeing(manifest=garbled).action == MarkBad(snapshot_name(), "field 'sha256'")
 
     @pytest.mark.parametrize(
@@ -423,20 +423,20 @@ class TestTheNewestSnapshot:
             snapshots=(a_snapshot(origin), a_snapshot(name), a_snapshot(own)),
             manifest=manifest(own),
         )
-        assert task_of(example.remembering(head=head)) == FetchSeed(manifest(own))
+        assert task_of(example.remembering(head=head)) == FetchSource(manifest(own))
         before_its_first = example.seeing(snapshots=(a_snapshot(origin), a_snapshot(name)), manifest=manifest(origin))
-        assert task_of(before_its_first.remembering(head=head)) == FetchSeed(manifest(origin))
+        assert task_of(before_its_first.remembering(head=head)) == FetchSource(manifest(origin))
 
     def test_one_of_a_newer_etcd_is_not_passed_over_for_an_older_one(self) -> None:
         """An older snapshot would give up what this one holds, and installing etcd is all that is wanted."""
         newer = replace(manifest(), etcd_version="3.6.4")
         older = a_snapshot(snapshot_name(700, minutes_ago=9))
         action = with_nobody_left().seeing(manifest=newer, snapshots=(older, a_snapshot())).action
-        assert isinstance(action, CallHuman)
+        assert isinstance(action, AlertOperator)
         assert "3.6.4" in action.hint
         said = fresh(*(nothing(each, etcd_version="3.6.0") for each in (D, E)))
         upgraded = with_nobody_left().seeing(manifest=newer, etcd_version="3.6.0", reports=said)
-        assert task_of(upgraded) == FetchSeed(newer)
+        assert task_of(upgraded) == FetchSource(newer)
 
     def test_while_etcds_version_is_unknown_nobody_can_tell(self) -> None:
         unknown = with_nobody_left().seeing(etcd_version=TIMEOUT).remembering(etcd_version="3.5.30")
@@ -446,11 +446,11 @@ class TestTheNewestSnapshot:
 class TestNothingToRestoreFrom:
     def test_a_generation_that_had_formed_calls_a_human(self) -> None:
         example = with_nobody_left().seeing(snapshots=(), manifest=NOT_ASKED)
-        assert isinstance(example.action, CallHuman)
+        assert isinstance(example.action, AlertOperator)
 
     def test_so_do_snapshots_that_are_all_bad(self) -> None:
         example = with_nobody_left().seeing(snapshots=(a_snapshot(bad=True),), manifest=NOT_ASKED)
-        assert isinstance(example.action, CallHuman)
+        assert isinstance(example.action, AlertOperator)
 
     def test_one_that_never_formed_and_of_which_nobody_has_data_begins_empty(self) -> None:
         created = next_of(never_formed())
@@ -464,16 +464,16 @@ class TestNothingToRestoreFrom:
             claim=NOT_ASKED,
             fleet=fleet(*(instance(each, InstanceState.TERMINATED) for each in (B, C)), instance(A), instance(D)),
         )
-        assert isinstance(seen_by_d.action, CallHuman)
+        assert isinstance(seen_by_d.action, AlertOperator)
 
     def test_one_that_was_restored_and_never_formed_is_restored_again(self) -> None:
         head = replace(record(A, generation=2), seed=seed(manifest()))
         example = with_nobody_left().seeing(head=head, formed=None).remembering(head=head, formed=None)
-        assert task_of(example) == FetchSeed(manifest())
+        assert task_of(example) == FetchSource(manifest())
 
     def test_a_snapshot_of_what_never_formed_on_paper_is_still_one(self) -> None:
         example = never_formed().seeing(snapshots=(a_snapshot(),), manifest=manifest())
-        assert task_of(example) == FetchSeed(manifest())
+        assert task_of(example) == FetchSource(manifest())
 
 
 # ---- the record
@@ -519,17 +519,17 @@ class TestTheRecord:
         assert set(next_of(untold).founders) == {D, E}
 
     def test_without_the_restore_tool_a_human_is_called(self) -> None:
-        missing = Unknown(Ignorance.OURS, "there is no etcdutl beside etcd")
-        assert isinstance(self.ready.seeing(can_bump_revisions=missing).action, CallHuman)
+        missing = Unknown(UnknownReason.OURS, "there is no etcdutl beside etcd")
+        assert isinstance(self.ready.seeing(can_bump_revisions=missing).action, AlertOperator)
         done = ended(TakeSnapshot(GenerationNumber(1), Origin.RESCUE, OF_A), manifest=rescue_of(holding(A, B, C)))
-        assert isinstance(a_lost_three(A).seeing(work=done, can_bump_revisions=missing).action, CallHuman)
+        assert isinstance(a_lost_three(A).seeing(work=done, can_bump_revisions=missing).action, AlertOperator)
 
     def test_a_tool_that_was_only_slow_is_asked_again(self) -> None:
         assert waiting(self.ready.seeing(can_bump_revisions=TIMEOUT), Blocker.IGNORANCE, "timeout")
 
     def test_a_bucket_that_is_not_proven_arbitrates_nothing(self) -> None:
         assert waiting(self.ready.seeing(bucket=TIMEOUT), Blocker.IGNORANCE, "preconditions")
-        assert isinstance(self.ready.seeing(bucket=BucketUnsound("ignores them", "use S3")).action, CallHuman)
+        assert isinstance(self.ready.seeing(bucket=BucketUnsound("ignores them", "use S3")).action, AlertOperator)
 
     def test_who_is_leaving_founds_nothing(self) -> None:
         leaving = fleet(
@@ -626,7 +626,7 @@ class TestTheOthersFollow:
         return a_lost_three(A).seeing(head=head, formed=None, **changes).remembering(head=head, formed=None)
 
     def test_its_disk_is_fenced_stopped_and_moved_aside(self) -> None:
-        told = fresh(nothing(A, seat=Seat.OPEN, member_id=None), nothing(D), nothing(E))
+        told = fresh(nothing(A, seat=InitialSlot.OPEN, member_id=None), nothing(D), nothing(E))
         assert isinstance(self.survivor(reports=told).action, StampIdentity)
         fenced = Disk(identity(A, Stage.FENCED), Data.PRESENT)
         assert self.survivor(reports=told, disk=fenced).action == StopEtcd("fenced")

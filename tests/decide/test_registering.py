@@ -8,16 +8,16 @@ from typing import Any
 
 import pytest
 
-from agent.decide import Ask, worth_asking
-from agent.decide.registering import TRY_AGAIN
+from agent.decide import Reads, facts_to_read
+from agent.decide.clients.target_groups import TRY_AGAIN
 from agent.model.actions import (
     Blocker,
     Decision,
     DeregisterTarget,
+    NoAction,
     Outcome,
     RegisterTarget,
     RemoveMember,
-    Rest,
     Result,
     Wait,
 )
@@ -97,7 +97,7 @@ class TestIn:
     def test_who_serves_goes_in(self) -> None:
         assert serving(group(A, C)).action == RegisterTarget(GROUP)
         assert serving(group()).action == RegisterTarget(GROUP), "the first one, too"
-        assert serving(group(A, B, C)).action == Rest()
+        assert serving(group(A, B, C)).action == NoAction()
 
     def test_one_group_after_another(self) -> None:
         assert serving(group(B), group(A, arn=SECOND)).action == RegisterTarget(SECOND)
@@ -209,7 +209,7 @@ class TestAgain:
         assert example.remembering(registering_tried_at={DeregisterTarget(GROUP): NOW - TRY_AGAIN}).action == (
             DeregisterTarget(GROUP)
         )
-        assert serving(group(A)).remembering(registering_tried_at={RegisterTarget(GROUP): NOW}).action == Rest()
+        assert serving(group(A)).remembering(registering_tried_at={RegisterTarget(GROUP): NOW}).action == NoAction()
 
     def test_another_group_and_the_other_direction_do_not_wait(self) -> None:
         tried = {RegisterTarget(GROUP): NOW}
@@ -254,7 +254,7 @@ class TestWhenItIsRead:
     @staticmethod
     def asks(example: Example, seconds_ago: float | None) -> bool:
         asked_at = {} if seconds_ago is None else {"targets": NOW - timedelta(seconds=seconds_ago)}
-        return Ask.TARGETS in worth_asking(example.o, replace(example.memory, asked_at=asked_at), example.policy)
+        return Reads.TARGETS in facts_to_read(example.o, replace(example.memory, asked_at=asked_at), example.policy)
 
     def test_seldom_by_each_voter_and_each_spare(self) -> None:
         waiting = homeless(minutes=5).remembering(membership=membership(voter(A), voter(B)))

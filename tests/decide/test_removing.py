@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from agent.decide.attention import Ask, worth_asking
-from agent.model.actions import Blocker, RemoveMember, Rest, Wait
+from agent.decide.polling import Reads, facts_to_read
+from agent.model.actions import Blocker, NoAction, RemoveMember, Wait
 from agent.model.fleet import GOING, LIVE, InstanceState
 from agent.model.memory import remember
 from agent.model.throttling import Backoff
@@ -49,29 +49,29 @@ def test_a_member_whose_instance_ended_is_removed(state: InstanceState) -> None:
 
 @pytest.mark.parametrize("state", sorted(LIVE))
 def test_a_member_whose_instance_can_come_back_stays(state: InstanceState) -> None:
-    assert with_member_down(a_healthy_three(), C, state).action == Rest()
+    assert with_member_down(a_healthy_three(), C, state).action == NoAction()
 
 
 @pytest.mark.parametrize("unknown", [THROTTLED, TIMEOUT])
 def test_a_throttled_listing_removes_nobody(unknown: Any) -> None:
-    assert with_member_down(a_healthy_three(), C).seeing(fleet=unknown).action == Rest()
+    assert with_member_down(a_healthy_three(), C).seeing(fleet=unknown).action == NoAction()
 
 
 def test_a_partial_listing_removes_nobody() -> None:
     listed = fleet(instance(A), instance(B))
-    assert with_member_down(a_healthy_three(), C).seeing(fleet=listed).action == Rest()
+    assert with_member_down(a_healthy_three(), C).seeing(fleet=listed).action == NoAction()
 
 
 def test_a_fleet_of_the_last_round_removes_nobody() -> None:
     """What is remembered may count whom to expect; it never removes."""
     listed = fleet(instance(A), instance(B), instance(C, InstanceState.TERMINATED))
     example = with_member_down(a_healthy_three(), C).seeing(fleet=TIMEOUT).remembering(fleet=listed)
-    assert example.action == Rest()
+    assert example.action == NoAction()
 
 
 def test_only_the_leaders_agent_removes() -> None:
     example = with_member_down(a_healthy_three(seen_by=B), C, InstanceState.TERMINATED)
-    assert example.action == Rest()
+    assert example.action == NoAction()
 
 
 def test_without_a_list_that_a_quorum_stood_behind_nobody_is_removed() -> None:
@@ -82,19 +82,19 @@ def test_without_a_list_that_a_quorum_stood_behind_nobody_is_removed() -> None:
 def test_the_dead_stay_while_too_few_of_the_others_answer() -> None:
     """After the quorum blip another tool would clean up here, and lose the cluster."""
     example = with_member_down(a_healthy_three(), C, InstanceState.TERMINATED)
-    assert example.seeing(answers=answers(A, silent=(B, C))).action == Rest()
+    assert example.seeing(answers=answers(A, silent=(B, C))).action == NoAction()
 
 
 def test_the_last_voter_is_never_removed() -> None:
     members = membership(voter(C))
     listed = fleet(instance(A), instance(C, InstanceState.TERMINATED))
     example = a_healthy_three().seeing(membership=members, fleet=listed, answers=answers(silent=(C,)))
-    assert example.action == Rest()
+    assert example.action == NoAction()
 
 
 def test_nobody_removes_itself() -> None:
     listed = fleet(instance(A, InstanceState.SHUTTING_DOWN), instance(B), instance(C))
-    assert a_healthy_three().seeing(fleet=listed).action == Rest()
+    assert a_healthy_three().seeing(fleet=listed).action == NoAction()
 
 
 def five_with_two_dead() -> Example:
@@ -124,21 +124,21 @@ class TestForgottenByEc2:
 
     def test_looks_of_before_do_not_count_where_this_one_says_nothing(self) -> None:
         listed = fleet(instance(A), instance(B))
-        assert with_a_forgotten_member().seeing(fleet=listed).action == Rest()
+        assert with_a_forgotten_member().seeing(fleet=listed).action == NoAction()
 
     def test_once_is_not_enough(self) -> None:
-        assert with_a_forgotten_member(minutes=4.9).action == Rest()
+        assert with_a_forgotten_member(minutes=4.9).action == NoAction()
 
     def test_a_member_younger_than_an_hour_may_not_be_known_yet(self) -> None:
         young = dict.fromkeys(MEMBERS.values(), NOW - timedelta(minutes=59))
-        assert with_a_forgotten_member().remembering(seen_since=young).action == Rest()
+        assert with_a_forgotten_member().remembering(seen_since=young).action == NoAction()
 
     def test_a_member_that_answers_is_not_gone(self) -> None:
-        assert with_a_forgotten_member().seeing(answers=answers(A, B, C)).action == Rest()
+        assert with_a_forgotten_member().seeing(answers=answers(A, B, C)).action == NoAction()
 
     def test_an_ec2_that_does_not_know_ourselves_speaks_of_another_account(self) -> None:
         listed = fleet(unheard_of=frozenset({A, B, C}))
-        assert with_a_forgotten_member().seeing(fleet=listed).action == Rest()
+        assert with_a_forgotten_member().seeing(fleet=listed).action == NoAction()
 
     def test_its_groups_word_is_enough(self) -> None:
         ended = fleet(instance(A), instance(B), ended_by_group=frozenset({C}))
@@ -147,7 +147,7 @@ class TestForgottenByEc2:
 
 def test_a_volume_that_moved_answers_under_the_name_of_an_instance_that_ended() -> None:
     listed = fleet(instance(A), instance(B), instance(C, InstanceState.TERMINATED), instance(D))
-    assert a_healthy_three().seeing(fleet=listed).action == Rest()
+    assert a_healthy_three().seeing(fleet=listed).action == NoAction()
 
 
 class TestStalledLearners:
@@ -155,32 +155,32 @@ class TestStalledLearners:
         assert with_a_stalled_learner(2.1).action == RemoveMember(MEMBERS[D])
 
     def test_before_that_it_has_time(self) -> None:
-        assert with_a_stalled_learner(1.9).action == Rest()
+        assert with_a_stalled_learner(1.9).action == NoAction()
 
     def test_a_large_database_gives_it_more(self) -> None:
         """10 GB at 10 MB/s: seventeen minutes on top."""
         big = replace(status(A), db_size_bytes=10_000_000_000)
-        assert with_a_stalled_learner(10).seeing(local=big).action == Rest()
+        assert with_a_stalled_learner(10).seeing(local=big).action == NoAction()
         assert with_a_stalled_learner(20).seeing(local=big).action == RemoveMember(MEMBERS[D])
 
     def test_a_learner_never_seen_before_has_all_its_time(self) -> None:
-        assert with_a_stalled_learner(10).remembering(learners={}).action == Rest()
+        assert with_a_stalled_learner(10).remembering(learners={}).action == NoAction()
 
     def test_only_the_leaders_agent_ends_its_time(self) -> None:
-        assert with_a_stalled_learner(10).seeing(local=status(A, leader=B)).action == Rest()
+        assert with_a_stalled_learner(10).seeing(local=status(A, leader=B)).action == NoAction()
 
     def test_a_silent_voter_has_no_such_time(self) -> None:
         example = with_member_down(a_healthy_three(), C).remembering(silent_since={MEMBERS[C]: LONG_AGO})
-        assert example.action == Rest()
+        assert example.action == NoAction()
 
     def test_an_unstarted_voter_of_somebody_else_is_left_alone(self) -> None:
         """Added by hand with etcdctl: we did not ask for it and cannot tell whose it is."""
         members = membership(*map(voter, (A, B, C)), replace(unstarted(D), is_learner=False))
-        assert a_healthy_three().seeing(membership=members).action == Rest()
+        assert a_healthy_three().seeing(membership=members).action == NoAction()
 
     def test_nor_has_a_learner_that_votes_by_now(self) -> None:
         example = with_a_stalled_learner(10).seeing(membership=membership(*map(voter, (A, B, C, D))))
-        assert example.action == Rest()
+        assert example.action == NoAction()
 
 
 @pytest.mark.parametrize(("gap_seconds", "removed"), [(60, True), (61, False)])
@@ -203,4 +203,4 @@ def test_a_backoff_is_overridden_while_an_answer_can_still_save_the_count(second
         asked_at={"fleet": throttled_at},
         backoffs={"fleet": Backoff(throttled_at, NOW + timedelta(seconds=25))},
     )
-    assert (Ask.FLEET in worth_asking(*example.values)) is asks
+    assert (Reads.FLEET in facts_to_read(*example.values)) is asks

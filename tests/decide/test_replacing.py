@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide.leaving import A_LOOK, COMPLETE_EVERY, HEARTBEAT_EVERY, REPLACEMENT_PATIENCE
+from agent.decide.lifecycle.terminating import A_LOOK, COMPLETE_EVERY, HEARTBEAT_EVERY, REPLACEMENT_PATIENCE
 from agent.model.actions import (
     BeginTask,
     Blocker,
@@ -26,7 +26,7 @@ from agent.model.fleet import Described, Transition
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
-from agent.model.members import Survey
+from agent.model.members import DataInspection
 from agent.model.memory import remember
 from agent.model.snapshot import Origin, Rescued
 from agent.model.work import RescueLog, TakeSnapshot
@@ -257,7 +257,7 @@ class TestWithItsDataOnTheRootVolume:
         assert alone.action == StopEtcd("leave")
         more = fleet(instance(A, lifecycle=WAITS), desired=3)
         assert alone.seeing(fleet=more).decided.action == WAIT
-        survey = Survey(CLUSTER, MEMBERS[A], (entry(A),), POSITION, 900)
+        survey = DataInspection(CLUSTER, MEMBERS[A], (entry(A),), POSITION, 900)
         stopped = alone.seeing(process=EtcdStopped(), local=TIMEOUT, membership=TIMEOUT, survey=survey)
         task = RescueLog(identity(A).generation, Rescued(A, MEMBERS[A], POSITION))
         assert stopped.decided.action == BeginTask(task)

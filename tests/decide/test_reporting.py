@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from agent.loop import pace
-from agent.model.actions import Blocker, CallHuman, Decision, FileReport, Outcome, Reason, Result, Wait
+from agent.loop.rounds import pace
+from agent.model.actions import AlertOperator, Blocker, Decision, FileReport, Outcome, Reason, Result, Wait
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
-from agent.model.generation import Holding, Report, Seat, Sight
+from agent.model.generation import Holding, InitialSlot, LeaderView, Report
 from agent.model.known import NOT_ASKED
-from agent.model.members import Damaged, LogPosition, Survey
+from agent.model.members import Damaged, DataInspection, LogPosition
 from tests.decide.examples import (
     A_MINUTE_AGO,
     CLUSTER,
@@ -44,7 +44,7 @@ from tests.decide.examples import (
 )
 
 LIST = tuple(entry(each) for each in (A, B, C))
-SURVEY = Survey(CLUSTER, MEMBERS[A], LIST, POSITION, 900)
+SURVEY = DataInspection(CLUSTER, MEMBERS[A], LIST, POSITION, 900)
 
 
 def unheard(seen_by: Any = A) -> Example:
@@ -86,7 +86,7 @@ class TestWhen:
         told = holding(A, B, C)
         assert unheard().seeing(reports=fresh(told, age_seconds=5)).rule == "file-report"
         assert unheard().seeing(reports=fresh(told, age_seconds=4.9)).rule != "file-report"
-        other = replace(told, sight=Sight.LEADERLESS)
+        other = replace(told, sight=LeaderView.LEADERLESS)
         assert unheard().seeing(reports=fresh(other)).rule == "file-report"
 
     def test_a_longer_log_alone_can_wait(self) -> None:
@@ -114,7 +114,7 @@ class TestWhen:
         for example, longest in ((a_lost_three(), 5), (a_healthy_three(), 60)):
             patient = replace(example.policy, patient_interval=timedelta(minutes=1), loop_interval=timedelta(minutes=1))
             waited = example.remembering(unsettled_since=NOW - timedelta(hours=3)).memory
-            for action in (Wait(Blocker.QUORUM), Wait(Blocker.HOLD), CallHuman("look", Reason.DISK_FULL)):
+            for action in (Wait(Blocker.QUORUM), Wait(Blocker.HOLD), AlertOperator("look", Reason.DISK_FULL)):
                 decision = Decision(action, "it is so", "rule")
                 pause = pace(decision, Result(Outcome.DONE), example.o, waited, patient)
                 assert pause == timedelta(seconds=longest)
@@ -226,20 +226,20 @@ class TestNoData:
 
 class TestTheSeat:
     @staticmethod
-    def seat(found: Any, disk: Disk, *founders: Any) -> Seat:
+    def seat(found: Any, disk: Disk, *founders: Any) -> InitialSlot:
         head = record(*(founders or (A, B, C)))
         example = stopped(head=head, disk=disk, claim=found).remembering(head=head)
         return report_of(example).seat
 
     def test_who_is_no_founder_has_none(self) -> None:
-        assert self.seat(NOT_ASKED, Disk(None, Data.ABSENT), B, C) is Seat.NONE
+        assert self.seat(NOT_ASKED, Disk(None, Data.ABSENT), B, C) is InitialSlot.NONE
 
     @pytest.mark.parametrize("found", [None, TIMEOUT, NOT_ASKED])
     def test_without_a_claim_that_was_read_it_is_open(self, found: Any) -> None:
-        assert self.seat(found, Disk(None, Data.ABSENT)) is Seat.OPEN
+        assert self.seat(found, Disk(None, Data.ABSENT)) is InitialSlot.OPEN
 
     def test_with_the_claim_of_this_very_disk_too(self) -> None:
-        assert self.seat(claim(A, OLD_NONCE), Disk(identity(A, Stage.STARTING), Data.EMPTY)) is Seat.OPEN
+        assert self.seat(claim(A, OLD_NONCE), Disk(identity(A, Stage.STARTING), Data.EMPTY)) is InitialSlot.OPEN
 
     @pytest.mark.parametrize(
         "disk",
@@ -252,31 +252,31 @@ class TestTheSeat:
         ids=["lost", "another life's", "emptied", "joins instead"],
     )
     def test_a_claim_that_this_disk_cannot_use_is_spent(self, disk: Disk) -> None:
-        assert self.seat(claim(A, OLD_NONCE), disk) is Seat.SPENT
+        assert self.seat(claim(A, OLD_NONCE), disk) is InitialSlot.SPENT
 
     def test_who_has_data_needs_none(self) -> None:
-        assert report_of(unheard()).seat is Seat.NONE
+        assert report_of(unheard()).seat is InitialSlot.NONE
 
 
 class TestSight:
     def test_without_a_leader_for_the_whole_grace(self) -> None:
         long = unheard().remembering(leaderless_since=NOW - timedelta(seconds=30))
-        assert report_of(long).sight is Sight.LONG_LEADERLESS
+        assert report_of(long).sight is LeaderView.LONG_LEADERLESS
 
     @pytest.mark.parametrize("since", [NOW - timedelta(seconds=29.9), None])
     def test_or_for_less(self, since: Any) -> None:
-        assert report_of(unheard().remembering(leaderless_since=since)).sight is Sight.LEADERLESS
+        assert report_of(unheard().remembering(leaderless_since=since)).sight is LeaderView.LEADERLESS
 
     def test_one_that_sees_a_leader_says_so(self) -> None:
-        assert report_of(unheard().seeing(leader_seen=True)).sight is Sight.LEADER
+        assert report_of(unheard().seeing(leader_seen=True)).sight is LeaderView.LEADER
 
     def test_a_certificate_that_expired_is_no_lost_leader(self) -> None:
-        assert report_of(unheard().seeing(local=TIMEOUT, leader_seen=TIMEOUT)).sight is Sight.UNTOLD
+        assert report_of(unheard().seeing(local=TIMEOUT, leader_seen=TIMEOUT)).sight is LeaderView.UNTOLD
 
     def test_an_etcd_that_is_only_starting_has_not_told_yet(self) -> None:
         """On an empty disk: it may be a joiner's, whose agent was killed; what it will hold nobody knows."""
         starting = unheard(D).seeing(process=EtcdRunning(1), disk=Disk(identity(D, Stage.JOINING), Data.EMPTY))
-        assert report_of(starting).sight is Sight.UNTOLD
+        assert report_of(starting).sight is LeaderView.UNTOLD
 
     def test_since_when_is_for_people(self) -> None:
         assert report_of(unheard()).leaderless_since == A_MINUTE_AGO

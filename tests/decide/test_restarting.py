@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from agent.loop import pace
+from agent.loop.rounds import pace
 from agent.model.actions import Blocker, Outcome, Result, StampIdentity, StartEtcd, UpdatePeerUrl, Wait
 from agent.model.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.ids import PeerUrl
-from agent.model.known import NOT_ASKED, Ignorance, Unknown
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import CRASHES
 from tests.decide.examples import (
     LONG_AGO,
@@ -66,7 +66,7 @@ def test_an_etcd_that_keeps_ending_is_no_more_compared() -> None:
     assert not action.launch.compare
 
 
-@pytest.mark.parametrize("unread", [TIMEOUT, THROTTLED, Unknown(Ignorance.DENIED, "s3")])
+@pytest.mark.parametrize("unread", [TIMEOUT, THROTTLED, Unknown(UnknownReason.DENIED, "s3")])
 def test_a_bucket_that_cannot_be_read_keeps_nobody_down(unread: Any) -> None:
     assert a_stopped_member(B).seeing(head=unread, formed=unread).rule == "restart-in-place"
 

@@ -7,10 +7,10 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide import Ask, worth_asking
-from agent.decide.by_hand import Draft, FromSnapshot, draft
-from agent.decide.loss import known_log_end, written_off
-from agent.decide.seeding import best_snapshot
+from agent.decide import Reads, facts_to_read
+from agent.decide.recovery.loss import known_log_end, written_off
+from agent.decide.recovery.manual import FromSnapshot, RecoveryPlan, draft
+from agent.decide.recovery.source import best_snapshot
 from agent.model.actions import BeginTask, CreateGeneration
 from agent.model.disk import Data, Disk
 from agent.model.generation import FIRST, FiledReport
@@ -61,7 +61,7 @@ def restoring() -> Example:
 def test_a_leader_behind_the_newest_snapshot_takes_one_at_once(ahead: Manifest) -> None:
     leader = with_the_newest(a_healthy_three(A), ahead)
     assert leader.action == TAKES
-    assert Ask.SNAPSHOTS in worth_asking(*leader.values)
+    assert Reads.SNAPSHOTS in facts_to_read(*leader.values)
     follower = with_the_newest(a_healthy_three(B), ahead)
     assert follower.remembering(serving_since=NOW).action != TAKES, "the leader's agent goes first"
     assert follower.remembering(failures=3).action != TAKES
@@ -97,7 +97,7 @@ def test_a_snapshot_stays_due_until_the_undone_ones_are_marked(
     assert (example.action == TAKES) is not marked
     assert (example.remembering(failures=3).action == TAKES) is (not marked and minutes_ago > 0)
     later = example.seeing(now=NOW + timedelta(seconds=15))
-    assert (Ask.SNAPSHOTS in worth_asking(*later.values)) is not marked
+    assert (Reads.SNAPSHOTS in facts_to_read(*later.values)) is not marked
 
 
 def test_only_a_higher_revision_of_the_same_generation_is_undone() -> None:
@@ -119,14 +119,14 @@ def test_revisions_are_raised_beyond_the_undone_ones() -> None:
     assert isinstance(example.action, CreateGeneration)
     assert example.action.record.seed is not None
     by_hand = draft(case_of(example, listed=example.o.snapshots), FromSnapshot(manifest()), (), tool_bumps=True)
-    assert isinstance(by_hand, Draft)
+    assert isinstance(by_hand, RecoveryPlan)
     assert example.action.record.seed.bump_revision == by_hand.bump_revision == 10**9 + 2000
 
 
 def test_an_operator_may_return_to_the_undone_state() -> None:
     source = FromSnapshot(manifest(UNDONE.name), marked_bad=True)
     found = draft(case_of(restoring(), listed=(UNDONE,)), source, (), tool_bumps=True)
-    assert isinstance(found, Draft)
+    assert isinstance(found, RecoveryPlan)
     assert "was undone" in found.warnings[-1]
 
 

@@ -11,14 +11,14 @@ from typing import Any
 
 import pytest
 
-from agent.decide.seeding import best_snapshot, best_survivor, manifest_wanted, seed_of
-from agent.decide.snapshotting import newest_of
-from agent.model.actions import BeginTask, Blocker, CallHuman, PutInPlace, StampIdentity, StartEtcd, Wait
+from agent.decide.recovery.source import best_snapshot, best_survivor, manifest_wanted, seed_of
+from agent.decide.upkeep.snapshots import newest_of
+from agent.model.actions import AlertOperator, BeginTask, Blocker, PutInPlace, StampIdentity, StartEtcd, Wait
 from agent.model.disk import Data, Disk, Stage
 from agent.model.generation import Holding
 from agent.model.ids import GenerationNumber
-from agent.model.known import NOT_ASKED, Ignorance, Unknown
-from agent.model.work import Ended, FetchSeed, RestoreSeed, Task, Working
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.model.work import Ended, FetchSource, RestoreSource, Task, Working
 from tests.decide.examples import (
     LONG_AGO,
     NONCE,
@@ -48,11 +48,11 @@ from tests.decide.examples import (
 
 DIGEST = manifest().sha256
 PREPARED = identity(D, Stage.STARTING, generation=2)
-RESTORE = RestoreSeed(
+RESTORE = RestoreSource(
     seed(manifest()), OLD_NONCE, D, peer(D), "prod-000002-abcd", tuple((n, peer(n)) for n in (A, D, E))
 )
 NEWER = snapshot_name(900, generation=2, minutes_ago=1)
-CORRUPT = Unknown(Ignorance.MALFORMED, "its digest differs")
+CORRUPT = Unknown(UnknownReason.MALFORMED, "its digest differs")
 
 
 def with_the_seed(**changes: Any) -> Example:
@@ -71,10 +71,10 @@ class TestStepByStep:
         assert a_founder_that_restores().seeing(claim=None).rule == "start-as-founder"
 
     def test_then_the_seed_is_fetched(self) -> None:
-        assert a_founder_that_restores().action == BeginTask(FetchSeed(manifest()))
+        assert a_founder_that_restores().action == BeginTask(FetchSource(manifest()))
 
     def test_then_it_is_restored_as_the_record_says(self) -> None:
-        assert with_the_seed(work=ended(FetchSeed(manifest()))).action == BeginTask(RESTORE)
+        assert with_the_seed(work=ended(FetchSource(manifest()))).action == BeginTask(RESTORE)
 
     def test_every_founder_restores_the_same_under_its_own_name(self) -> None:
         one, other = (
@@ -84,9 +84,10 @@ class TestStepByStep:
             for name in (D, E)
         )
         tasks = [each.action.task for each in (one, other) if isinstance(each.action, BeginTask)]
-        assert [each.name for each in tasks if isinstance(each, RestoreSeed)] == [D, E]
+        assert [each.name for each in tasks if isinstance(each, RestoreSource)] == [D, E]
         assert (
-            len({(each.seed, each.token, each.initial_cluster) for each in tasks if isinstance(each, RestoreSeed)}) == 1
+            len({(each.seed, each.token, each.initial_cluster) for each in tasks if isinstance(each, RestoreSource)})
+            == 1
         )
 
     def test_then_it_is_put_in_place(self) -> None:
@@ -114,27 +115,27 @@ class TestStepByStep:
 
 class TestTrouble:
     def test_while_it_works_it_tells_how_far(self) -> None:
-        fetching = a_founder_that_restores().seeing(work=Working(FetchSeed(manifest()), NOW, 7_000_000))
+        fetching = a_founder_that_restores().seeing(work=Working(FetchSource(manifest()), NOW, 7_000_000))
         assert fetching.action == Wait(Blocker.RESTORE)
         assert "7 MB" in fetching.carried_out.because
         assert with_the_seed(work=Working(RESTORE, NOW)).action == Wait(Blocker.RESTORE)
 
     def test_what_may_pass_is_tried_again(self) -> None:
-        for task, example in ((FetchSeed(manifest()), a_founder_that_restores()), (RESTORE, with_the_seed())):
+        for task, example in ((FetchSource(manifest()), a_founder_that_restores()), (RESTORE, with_the_seed())):
             failed = example.seeing(work=ended(task, THROTTLED, seconds_ago=1)).remembering(failures=1)
             assert failed.action == Wait(Blocker.RESTORE)
             assert "throttled" in failed.carried_out.because
             assert failed.seeing(work=ended(task, THROTTLED, seconds_ago=2)).action == BeginTask(task)
 
     def test_another_task_of_before_is_none_of_it(self) -> None:
-        other = ended(FetchSeed(manifest(snapshot_name(1))), CORRUPT, final=True)
-        assert a_founder_that_restores().seeing(work=other).action == BeginTask(FetchSeed(manifest()))
+        other = ended(FetchSource(manifest(snapshot_name(1))), CORRUPT, final=True)
+        assert a_founder_that_restores().seeing(work=other).action == BeginTask(FetchSource(manifest()))
         assert with_the_seed(work=replace(other, at=NOW)).remembering(failures=1).action == Wait(Blocker.RESTORE)
 
     @pytest.mark.parametrize(
         "example",
         [
-            a_founder_that_restores().seeing(work=ended(FetchSeed(manifest()), CORRUPT, final=True)),
+            a_founder_that_restores().seeing(work=ended(FetchSource(manifest()), CORRUPT, final=True)),
             a_founder_that_restores().seeing(manifest=manifest(sha256="f" * 64)),
             a_founder_that_restores().seeing(manifest=None),
             with_the_seed(work=ended(RESTORE, CORRUPT, final=True)),
@@ -152,7 +153,7 @@ class TestTrouble:
     )
     def test_what_will_not_pass_calls_a_human(self, example: Example) -> None:
         """Founders that restored differently would be members of one cluster with different data."""
-        assert isinstance(example.action, CallHuman)
+        assert isinstance(example.action, AlertOperator)
 
     def test_a_tool_that_cannot_bump_will_do_where_nobody_bumps(self) -> None:
         head = replace(the_next(), seed=seed(manifest(), bump=0))

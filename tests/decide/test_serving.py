@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide.serving import unready
+from agent.decide.clients.readiness import unready
 from tests.decide.examples import LONG_AGO, TIMEOUT, A, B, C, a_healthy_three, a_learner, membership, status, voter
 
 MEMBERS_OF_A = membership(voter(A), voter(B), voter(C))

@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 
 from agent.model.actions import (
+    AlertOperator,
     Blocker,
-    CallHuman,
     Disarm,
+    NoAction,
     PromoteMember,
-    Rest,
     StampIdentity,
     UpdatePeerUrl,
     Wait,
@@ -53,7 +53,7 @@ from tests.decide.examples import (
 
 def test_a_healthy_three_rests() -> None:
     for name in (A, B, C):
-        assert a_healthy_three(seen_by=name).action == Rest()
+        assert a_healthy_three(seen_by=name).action == NoAction()
 
 
 class TestStamping:
@@ -72,7 +72,7 @@ class TestStamping:
 
     def test_another_etcd_at_this_address_is_not_ours(self) -> None:
         example = self.first_answer(Stage.JOINING).seeing(local=status(B))
-        assert isinstance(example.action, CallHuman)
+        assert isinstance(example.action, AlertOperator)
 
     def test_an_etcd_that_does_not_answer_yet_is_waited_for(self) -> None:
         example = self.first_answer().seeing(local=TIMEOUT, membership=NOT_ASKED)
@@ -94,14 +94,14 @@ class TestForming:
         assert self.answered().seeing(membership=TIMEOUT).action == Wait(Blocker.QUORUM)
 
     def test_not_while_nobody_knows_whether_it_is_written(self) -> None:
-        assert self.answered().seeing(formed=THROTTLED).action == Rest()
+        assert self.answered().seeing(formed=THROTTLED).action == NoAction()
 
     def test_not_before_our_own_etcd_answered(self) -> None:
-        assert self.answered().seeing(local=TIMEOUT).action == Rest()
+        assert self.answered().seeing(local=TIMEOUT).action == NoAction()
 
     def test_not_for_a_list_of_another_cluster(self) -> None:
         strange = replace(membership(voter(A), voter(B), voter(C)), cluster_id=OTHER_CLUSTER)
-        assert self.answered().seeing(membership=strange).action == Rest()
+        assert self.answered().seeing(membership=strange).action == NoAction()
 
     def test_a_founders_volume_may_have_moved_to_an_instance_that_is_none(self) -> None:
         example = self.answered().seeing(head=record(B, C, D)).remembering(head=record(B, C, D))
@@ -112,10 +112,10 @@ class TestForming:
         assert isinstance(disk, Disk)
         assert disk.identity is not None
         unknowing = replace(disk, identity=replace(disk.identity, cluster_id=None))
-        assert self.answered().seeing(disk=unknowing).action == Rest()
+        assert self.answered().seeing(disk=unknowing).action == NoAction()
 
     def test_not_without_a_record(self) -> None:
-        assert self.answered().seeing(head=NOT_ASKED).remembering(head=None).action == Rest()
+        assert self.answered().seeing(head=NOT_ASKED).remembering(head=None).action == NoAction()
 
 
 class TestCorrectingTheAddress:
@@ -138,7 +138,7 @@ class TestCorrectingTheAddress:
     def test_a_new_port_counts_from_etcds_next_start(self) -> None:
         """Only the agent was restarted: nobody listens there yet."""
         before_its_start = self.moved(process=EtcdRunning(42, (peer(A),)))
-        assert before_its_start.action == Rest()
+        assert before_its_start.action == NoAction()
         assert "etcd is to be restarted" in before_its_start.decided.because
         assert before_its_start.objections_to(UpdatePeerUrl(MEMBERS[A], peer(D)))
 
@@ -148,14 +148,14 @@ class TestCorrectingTheAddress:
         assert told.action == UpdatePeerUrl(MEMBERS[A], peer(A))
 
     def test_not_where_nobody_can_tell_where_it_listens(self) -> None:
-        assert self.moved(process=EtcdRunning(42)).action == Rest()
+        assert self.moved(process=EtcdRunning(42)).action == NoAction()
 
     def test_not_for_a_learner(self) -> None:
         example = a_learner().seeing(me=replace(me(D), peer_url=peer(C)))
         assert example.rule == "promote-myself"
 
     def test_not_for_who_is_not_listed(self) -> None:
-        assert a_healthy_three().seeing(membership=membership(voter(B), voter(C))).action == Rest()
+        assert a_healthy_three().seeing(membership=membership(voter(B), voter(C))).action == NoAction()
 
 
 class TestPromoting:
@@ -165,12 +165,12 @@ class TestPromoting:
     def test_with_enough_voters_it_is_a_hot_spare(self) -> None:
         members = membership(voter(A), voter(B), voter(C), learner(D))
         example = a_learner().seeing(membership=members, fleet=fleet(*map(instance, (A, B, C, D)), desired=4))
-        assert example.action == Rest()
+        assert example.action == NoAction()
         assert "hot spare" in example.carried_out.because
 
     def test_a_voter_has_nothing_to_ask_for_however_many_are_wanted(self) -> None:
         example = a_healthy_three().seeing(fleet=fleet(*map(instance, (A, B, C)), desired=5))
-        assert example.action == Rest()
+        assert example.action == NoAction()
 
     def test_it_takes_over_when_a_voter_left(self) -> None:
         example = a_learner().seeing(fleet=fleet(*map(instance, (A, B, D)), desired=4))
@@ -190,22 +190,22 @@ class TestPromoting:
         wanted = a_learner().seeing(fleet=NOT_ASKED).remembering(fleet_read_at=read_at)
         assert wanted.action == Wait(Blocker.IGNORANCE)
         enough = wanted.seeing(membership=membership(voter(A), voter(B), voter(C), learner(D)))
-        assert enough.action == (Rest() if spare else Wait(Blocker.IGNORANCE))
+        assert enough.action == (NoAction() if spare else Wait(Blocker.IGNORANCE))
 
     def test_not_through_a_list_of_another_cluster(self) -> None:
         strange = replace(membership(voter(A), voter(B), learner(D)), cluster_id=OTHER_CLUSTER)
-        assert a_learner().seeing(membership=strange).action == Rest()
+        assert a_learner().seeing(membership=strange).action == NoAction()
 
     def test_not_without_a_quorum(self) -> None:
         assert a_learner().seeing(membership=TIMEOUT).action == Wait(Blocker.QUORUM)
 
     def test_an_identity_that_has_no_member_yet_has_nothing_to_promote(self) -> None:
-        assert a_learner().seeing(disk=Disk(identity(D, Stage.ADDING), Data.PRESENT)).action == Rest()
+        assert a_learner().seeing(disk=Disk(identity(D, Stage.ADDING), Data.PRESENT)).action == NoAction()
 
 
 def test_without_its_identity_a_running_etcd_is_watched_only() -> None:
     example = a_healthy_three().seeing(disk=Disk(None, Data.EMPTY))
-    assert example.action == Rest()
+    assert example.action == NoAction()
     assert example.seeing(membership=TIMEOUT).action == Wait(Blocker.QUORUM)
 
 
@@ -238,13 +238,13 @@ class TestInheritedAlarms:
     def test_one_at_a_time_and_never_a_members_own(self) -> None:
         own = Alarm(MEMBERS[B], AlarmKind.NOSPACE)
         assert self.with_alarms(own, self.ghost).action == Disarm(self.ghost)
-        assert isinstance(self.with_alarms(own).action, CallHuman)
-        assert self.with_alarms().action == Rest()
+        assert isinstance(self.with_alarms(own).action, AlertOperator)
+        assert self.with_alarms().action == NoAction()
 
     def test_corruption_is_a_humans_whoever_raised_it(self) -> None:
-        assert self.with_alarms(replace(self.ghost, kind=AlarmKind.CORRUPT)).action == Rest()
+        assert self.with_alarms(replace(self.ghost, kind=AlarmKind.CORRUPT)).action == NoAction()
 
     def test_nobody_else_does_and_nobody_without_a_list(self) -> None:
-        assert self.with_alarms(self.ghost, seen_by=B).action == Rest()
-        assert self.with_alarms().seeing(alarms=TIMEOUT).action == Rest()
+        assert self.with_alarms(self.ghost, seen_by=B).action == NoAction()
+        assert self.with_alarms().seeing(alarms=TIMEOUT).action == NoAction()
         assert self.with_alarms(self.ghost).seeing(membership=TIMEOUT).action == Wait(Blocker.QUORUM)

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from agent.decide.by_hand import Draft, Refusal
-from agent.decide.source_checks import Access, checked
+from agent.decide.recovery.manual import RecoveryPlan, Refusal
+from agent.decide.recovery.source_checks import Access, checked
 from agent.model.generation import FIRST
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 from agent.model.snapshot import Inspection
 
 QUOTA, KEY = 16 << 20, "arn:aws:kms:eu-west-1:123456789012:key/abc"
-LOST, LIVING = Draft(FIRST), Draft(FIRST, grave="a quorum answers")
+LOST, LIVING = RecoveryPlan(FIRST), RecoveryPlan(FIRST, grave="a quorum answers")
 
 
 @pytest.mark.parametrize(
@@ -20,7 +20,7 @@ LOST, LIVING = Draft(FIRST), Draft(FIRST, grave="a quorum answers")
         (Inspection(18 << 20), Access(), "18.0 MiB and the quota is 16.0 MiB", True),
         (Inspection(users=("root",)), Access(), "auth.password_file", True),
         (Inspection(users=tuple("abcd\x1bfg")), Access(logs_in=True), r"'\x1b' and 2 more", False),
-        (Inspection(users=Unknown(Ignorance.OURS, "no room")), Access(), "not inspected", False),
+        (Inspection(users=Unknown(UnknownReason.OURS, "no room")), Access(), "not inspected", False),
         (Inspection(kms_key=KEY), Access(), KEY, False),
     ],
 )
@@ -28,7 +28,7 @@ def test_it_warns_and_keeps_a_living_cluster_from_a_certain_failure(
     found: Inspection, access: Access, said: str, certain: bool
 ) -> None:
     warned = checked(LOST, found, QUOTA, access)
-    assert isinstance(warned, Draft)
+    assert isinstance(warned, RecoveryPlan)
     (warning,) = warned.warnings
     assert said in warning
     assert isinstance(checked(LIVING, found, QUOTA, access), Refusal) is certain

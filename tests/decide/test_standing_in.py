@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.decide.attention import Ask, worth_asking
+from agent.decide.polling import Reads, facts_to_read
 from agent.decide.standing_in import checks_the_others, show_trouble
 from agent.model.actions import (
+    NoAction,
     Outcome,
     PromoteMember,
     RemoveMember,
-    Rest,
     Result,
 )
 from agent.model.cluster import Answers
@@ -52,12 +52,12 @@ def silent_for(seconds: int) -> Example:
 
 
 def test_a_follower_gives_the_leaders_agent_twenty_seconds() -> None:
-    assert (silent_for(19).action, silent_for(20).action) == (Rest(), RemoveMember(MEMBERS[C]))
-    assert [Ask.FLEET in worth_asking(*silent_for(each).values) for each in (19, 20)] == [False, True]
+    assert (silent_for(19).action, silent_for(20).action) == (NoAction(), RemoveMember(MEMBERS[C]))
+    assert [Reads.FLEET in facts_to_read(*silent_for(each).values) for each in (19, 20)] == [False, True]
 
 
 def test_a_follower_that_cannot_read_the_hold_does_not_stand_in() -> None:
-    assert silent_for(20).seeing(hold=TIMEOUT).action == Rest()
+    assert silent_for(20).seeing(hold=TIMEOUT).action == NoAction()
 
 
 def test_a_follower_checks_the_others_every_fifteen_seconds_and_while_one_is_silent() -> None:
@@ -73,7 +73,7 @@ def test_a_follower_removes_a_silent_learner_that_never_started() -> None:
     stalled = with_a_stalled_learner().seeing(local=status(A, leader=B))
     stalled = stalled.remembering(silent_since={MEMBERS[D]: LONG_AGO})
     assert stalled.action == RemoveMember(MEMBERS[D])
-    assert stalled.seeing(membership=membership(voter(A), voter(B), voter(C), learner(D))).action == Rest()
+    assert stalled.seeing(membership=membership(voter(A), voter(B), voter(C), learner(D))).action == NoAction()
 
 
 def with_a_started_learner(minutes: float) -> Example:
@@ -85,9 +85,9 @@ def test_a_follower_removes_a_silent_learner_that_has_started_only_if_ec2_says_s
     silent = with_a_started_learner(3).seeing(answers=answers(A, B, C, silent=(D,)))
     stopped = silent.seeing(fleet=fleet(instance(A), replace(instance(D), state=InstanceState.STOPPED)))
     assert stopped.action == RemoveMember(MEMBERS[D])
-    assert stopped.seeing(hold=TIMEOUT).action == Rest()
-    assert silent.seeing(fleet=fleet(instance(A), instance(D))).action == Rest()
-    assert silent.seeing(fleet=TIMEOUT).action == Rest()
+    assert stopped.seeing(hold=TIMEOUT).action == NoAction()
+    assert silent.seeing(fleet=fleet(instance(A), instance(D))).action == NoAction()
+    assert silent.seeing(fleet=TIMEOUT).action == NoAction()
 
 
 def test_a_follower_watches_a_learner_that_answers_without_progress_and_removes_it() -> None:
@@ -110,12 +110,12 @@ def test_a_follower_watches_a_learner_that_answers_without_progress_and_removes_
 def test_the_leaders_agent_promotes_a_learner_that_is_left_waiting() -> None:
     waiting = a_healthy_three().seeing(membership=membership(voter(A), voter(B), learner(C)))
     assert waiting.action == PromoteMember(MEMBERS[C])
-    assert waiting.seeing(hold=TIMEOUT).action == Rest()
-    assert waiting.remembering(members_since=NOW).action == Rest()
-    assert waiting.seeing(answers=answers(A, B, silent=(C,))).action == Rest()
+    assert waiting.seeing(hold=TIMEOUT).action == NoAction()
+    assert waiting.remembering(members_since=NOW).action == NoAction()
+    assert waiting.seeing(answers=answers(A, B, silent=(C,))).action == NoAction()
     held = replace(instance(C), hold=Hold("a tag", "a test", NOW))
     for unfit in (held, instance(C, lifecycle="Terminating:Wait")):
-        assert waiting.seeing(fleet=fleet(instance(A), instance(B), unfit)).action == Rest()
+        assert waiting.seeing(fleet=fleet(instance(A), instance(B), unfit)).action == NoAction()
 
 
 def test_an_initial_member_without_a_name_is_found_by_its_address() -> None:

@@ -4,21 +4,21 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model.actions import BeginTask, CallHuman, Reason, Wait
+from agent.model.actions import AlertOperator, BeginTask, Reason, Wait
 from agent.model.disk import EtcdStopped
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 from agent.model.work import Ended
 from tests.decide.examples import LONG_AGO, NOW, Example, a_lost_three, with_nobody_left
 
 
-@pytest.mark.parametrize("why", [Ignorance.OURS, Ignorance.DENIED])
+@pytest.mark.parametrize("why", [UnknownReason.OURS, UnknownReason.DENIED])
 @pytest.mark.parametrize("example", [a_lost_three().seeing(process=EtcdStopped(0)), with_nobody_left()])
-def test_it_alerts_at_once(example: Example, why: Ignorance) -> None:
+def test_it_alerts_at_once(example: Example, why: UnknownReason) -> None:
     begin, trouble = example.action, Unknown(why, "the cause")
     assert isinstance(begin, BeginTask)
     failed = example.seeing(work=Ended(begin.task, NOW, NOW, trouble))
-    assert isinstance(failed.action, CallHuman)
+    assert isinstance(failed.action, AlertOperator)
     assert failed.action.reason is Reason.RECOVERY_STUCK
     assert failed.decided.because.endswith("the cause")
     assert example.seeing(work=Ended(begin.task, LONG_AGO, LONG_AGO, trouble)).action == begin
-    assert isinstance(example.seeing(work=Ended(begin.task, NOW, NOW, Unknown(Ignorance.TIMEOUT))).action, Wait)
+    assert isinstance(example.seeing(work=Ended(begin.task, NOW, NOW, Unknown(UnknownReason.TIMEOUT))).action, Wait)

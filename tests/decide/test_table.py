@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 
 from agent.decide import RULES
-from agent.decide.resting import rest
+from agent.decide.no_action import rest
 from agent.decide.table import situate
 from agent.model.actions import Blocker, Wait
 from tests.decide.examples import A, B, a_newcomer, membership, voter

@@ -7,8 +7,16 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide.promoting import voters_wanted
-from agent.model.actions import CallHuman, CompleteHook, CreateGeneration, PromoteMember, Reason, RemoveMember, Rest
+from agent.decide.membership.promoting import voters_wanted
+from agent.model.actions import (
+    AlertOperator,
+    CompleteHook,
+    CreateGeneration,
+    NoAction,
+    PromoteMember,
+    Reason,
+    RemoveMember,
+)
 from agent.model.cluster import Member
 from agent.model.fleet import Described, Fleet, Group, Transition
 from agent.model.ids import InstanceId, MemberId
@@ -45,7 +53,7 @@ def test_no_first_generation_is_written() -> None:
     created = example.action
     assert isinstance(created, CreateGeneration)
     refused = example.seeing(fleet=weighted(fleet(instance(A), instance(B), instance(C))))
-    assert isinstance(refused.action, CallHuman)
+    assert isinstance(refused.action, AlertOperator)
     assert refused.action.reason is Reason.UNCOUNTED_CAPACITY
     assert "group group: its desired capacity counts weights" in refused.decided.because
     assert "the number of instances wanted is known is not so" in refused.objections_to(created)
@@ -55,7 +63,7 @@ def test_no_first_generation_is_written() -> None:
 def test_a_lost_voter_is_replaced_and_none_is_added(voters: tuple[InstanceId, ...], promoted: bool) -> None:
     listed = weighted(fleet(*map(instance, (*voters, D))))
     example = a_learner().seeing(membership=membership(*map(voter, voters), learner(D)), fleet=listed)
-    assert example.action == (PromoteMember(MEMBERS[D]) if promoted else Rest())
+    assert example.action == (PromoteMember(MEMBERS[D]) if promoted else NoAction())
     assert promoted or "the number wanted is not known" in example.decided.because
 
 

@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from agent.decide.loss import NotProven, judge_loss
+from agent.decide.recovery.loss import NotProven, judge_loss
 from agent.model.actions import Blocker, CreateGeneration, PromoteMember, RemoveMember, Wait
 from agent.model.fleet import Described, Group, Instance, InstanceState
 from agent.model.hold import Hold
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory, remember
 from agent.model.unlisted import NoListing, Unlisted, described
 from tests.decide.examples import (
@@ -38,7 +38,7 @@ TERMINATED, SHUTTING_DOWN = InstanceState.TERMINATED, InstanceState.SHUTTING_DOW
 
 def unlisted(*instances: Instance, desired: int = 3) -> Unlisted:
     told = Described(tuple(sorted(instances, key=lambda each: each.id)), (Group("group", desired),))
-    return Unlisted(Ignorance.FAILED, "EC2 lists no instances", told)
+    return Unlisted(UnknownReason.FAILED, "EC2 lists no instances", told)
 
 
 def without_b(*told: Instance) -> Example:
@@ -47,12 +47,12 @@ def without_b(*told: Instance) -> Example:
 
 
 def test_it_is_unknown_to_everything_that_reads_a_fleet() -> None:
-    trouble = NoListing(Ignorance.FAILED, "out", Described((instance(A),), ()))
+    trouble = NoListing(UnknownReason.FAILED, "out", Described((instance(A),), ()))
     assert isinstance(trouble.unknown, Unknown)
     told = described(trouble.unknown)
     assert told is not None
     assert told.find(A) == instance(A)
-    assert described(Unknown(Ignorance.FAILED)) is None
+    assert described(Unknown(UnknownReason.FAILED)) is None
     assert described(fleet(instance(A))) == fleet(instance(A))
 
 
@@ -84,7 +84,7 @@ def test_a_learner_is_promoted() -> None:
         membership=membership(voter(A), voter(B), seen_by), fleet=unlisted(instance(A), instance(C))
     )
     assert example.action == PromoteMember(MEMBERS[C])
-    later = example.seeing(fleet=Unknown(Ignorance.NOT_ASKED))
+    later = example.seeing(fleet=Unknown(UnknownReason.NOT_ASKED))
     told = later.remembering(described=Described((instance(C),), (Group("group", 3),)), described_at=NOW)
     assert told.action == PromoteMember(MEMBERS[C])
 
@@ -127,7 +127,7 @@ def test_some_instances_never_become_a_fleet() -> None:
 def test_a_hold_by_a_tag_of_the_group_counts() -> None:
     held = Group("group", 3, Hold("a tag", "we move the volumes"))
     told = Described((instance(A), instance(B, TERMINATED)), (held,))
-    example = without_b().seeing(fleet=Unlisted(Ignorance.FAILED, "", told))
+    example = without_b().seeing(fleet=Unlisted(UnknownReason.FAILED, "", told))
     assert isinstance(example.action, Wait)
     new = example.remembering(fleet=None, described=told, described_at=NOW)
     assert new.action == Wait(Blocker.HOLD), "an agent that has just started has seen no whole listing"

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model.actions import AddLearner, Blocker, CallHuman, Reason, RemoveMember, StampIdentity, StartEtcd, Wait
-from agent.model.disk import Obstacle, ObstacleKind, Stage
-from agent.model.known import Ignorance, Unknown
+from agent.model.actions import AddLearner, AlertOperator, Blocker, Reason, RemoveMember, StampIdentity, StartEtcd, Wait
+from agent.model.disk import Stage, StartFailure, StartFailureKind
+from agent.model.known import Unknown, UnknownReason
 from tests.decide.examples import (
     NOW,
     TIMEOUT,
@@ -22,7 +22,7 @@ from tests.decide.examples import (
     with_nobody_left,
 )
 
-INVALID = Unknown(Ignorance.MALFORMED, "it is no JSON")
+INVALID = Unknown(UnknownReason.MALFORMED, "it is no JSON")
 
 
 def without_ec2(example: Example) -> Example:
@@ -60,11 +60,11 @@ def test_an_invalid_document_that_recovery_needs_raises_an_alert(lost: Example, 
     unfiled = lost.seeing(reports=()).remembering(report_failed=True)
     assert unfiled.seeing(**{document: TIMEOUT}).action == Wait(Blocker.QUORUM)
     alert = unfiled.seeing(**{document: INVALID}).action
-    assert isinstance(alert, CallHuman)
+    assert isinstance(alert, AlertOperator)
     assert alert.reason is Reason.GARBLED_RECORD
 
 
 def test_a_founder_whose_flags_turn_out_to_be_refused_gives_up_its_claim() -> None:
-    action = a_founder_with_its_claim().seeing(obstacle=Obstacle(ObstacleKind.FLAGS, "refused")).action
+    action = a_founder_with_its_claim().seeing(obstacle=StartFailure(StartFailureKind.FLAGS, "refused")).action
     assert isinstance(action, StampIdentity)
     assert action.identity.stage is Stage.ADDING

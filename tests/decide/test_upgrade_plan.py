@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide.upgrade_plan import Downgrade, Running, downgrade_stage, is_one_step_back, plan
+from agent.decide.upgrade.plan import Downgrade, Running, downgrade_stage, is_one_step_back, plan
 from tests.decide import examples as told
 from tests.decide.examples import TIMEOUT, A, B, C
 

@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from agent.decide import Ask, worth_asking
-from agent.decide.upgrading import changes_the_version, wants_a_snapshot_first
+from agent.decide import Reads, facts_to_read
+from agent.decide.upgrade.rules import changes_the_version, wants_a_snapshot_first
 from agent.model.actions import (
     AddLearner,
+    AlertOperator,
     Blocker,
-    CallHuman,
     EndDowngrade,
     Launch,
     Outcome,
@@ -64,13 +64,13 @@ class TestANewcomer:
 
     def test_it_is_checked_before_its_disk_is_prepared(self) -> None:
         example = newcomer(OLD, NEW, NEW).seeing(disk=told.a_newcomer().o.disk)
-        assert isinstance(example.action, CallHuman)
+        assert isinstance(example.action, AlertOperator)
         assert isinstance(example.seeing(etcd_version=NEW).action, StampIdentity)
 
     def test_an_older_one_joins_nothing(self) -> None:
         refused = newcomer(OLD, NEW, NEW)
         assert refused.rule == "check-version"
-        assert isinstance(refused.action, CallHuman)
+        assert isinstance(refused.action, AlertOperator)
         assert "install etcd 3.5" in refused.action.hint
         assert "cannot be downgraded" in refused.carried_out.because
         assert "not all members run a newer etcd is not so" in refused.objections_to(AddLearner(told.peer(D)))
@@ -95,12 +95,12 @@ class TestANewcomer:
 
     def test_no_minor_version_is_left_out(self) -> None:
         skips = newcomer(NEWER, OLD, OLD)
-        assert isinstance(skips.action, CallHuman)
+        assert isinstance(skips.action, AlertOperator)
         assert "install etcd 3.5 first" in skips.action.hint
-        assert isinstance(newcomer("4.0.0", NEW, NEW).action, CallHuman)
+        assert isinstance(newcomer("4.0.0", NEW, NEW).action, AlertOperator)
 
     def test_3_6_comes_after_a_3_5_that_keeps_promotions(self) -> None:
-        assert isinstance(newcomer(NEWER, NEW, "3.5.16").action, CallHuman)
+        assert isinstance(newcomer(NEWER, NEW, "3.5.16").action, AlertOperator)
         assert isinstance(newcomer(NEWER, NEW, NEW).action, AddLearner)
         assert isinstance(newcomer(NEXT, NEWER, NEWER).action, AddLearner)
         assert isinstance(newcomer(NEW, OLD, "3.5.16").action, AddLearner)
@@ -155,7 +155,7 @@ class TestARestart:
         for others in ((NEW, NEW), ()):
             refused = stopped(OLD, "3.5.0", *others)
             assert refused.rule == "check-upgrade"
-            assert isinstance(refused.action, CallHuman)
+            assert isinstance(refused.action, AlertOperator)
             assert "this data stays as it is" in refused.carried_out.because
 
     def test_the_objections_know_it_too(self) -> None:
@@ -182,7 +182,7 @@ class TestARestart:
     def test_where_no_quorum_answers_it_may_be_what_a_quorum_needs(self) -> None:
         lonely = stopped(NEW, "3.4.0").seeing(membership=TIMEOUT)
         assert isinstance(lonely.action, StartEtcd)
-        assert isinstance(lonely.seeing(etcd_version=NEWER).action, CallHuman)
+        assert isinstance(lonely.seeing(etcd_version=NEWER).action, AlertOperator)
 
     def test_a_cluster_of_one_is_upgraded_by_its_restart(self) -> None:
         alone = stopped(NEW, "3.4.0").seeing(membership=told.membership(told.voter(B), via=B), snapshots=())
@@ -215,7 +215,7 @@ def with_flags(example: Example, extra: dict[str, str]) -> Example:
 
 
 def alert(example: Example) -> Reason | None:
-    return example.action.reason if isinstance(example.action, CallHuman) else None
+    return example.action.reason if isinstance(example.action, AlertOperator) else None
 
 
 class TestPatchLevels:
@@ -337,7 +337,7 @@ class TestADowngrade:
         for version, listed in ((NEWER, True), (NEW, False)):
             known = {"snapshots": (FRESH,), "snapshots_read_at": told.NOW, "asked_at": {}}
             example = told.a_healthy_three().remembering(manifest=told.manifest(etcd_version=version), **known)
-            assert (Ask.SNAPSHOTS in worth_asking(example.o, example.memory, example.policy)) is listed
+            assert (Reads.SNAPSHOTS in facts_to_read(example.o, example.memory, example.policy)) is listed
 
     def test_a_failed_join_cancels_once_what_3_5_does_not_report(self) -> None:
         failed = told.with_an_entry().remembering(etcd_short_lives=1)

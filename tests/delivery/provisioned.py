@@ -51,7 +51,7 @@ source "null" "debian" {{
     return text.replace("build {\n", there + '\nbuild {\n  source "null.debian" {\n    name = "amd64"\n  }\n', 1)
 
 
-class Workshop:
+class TaskRunner:
     """Where it is made: `cache` has the bare tree, the package and Packer; `here` gets what is needed for a while."""
 
     def __init__(self, cache: Path, here: Path) -> None:
@@ -118,11 +118,11 @@ def main() -> None:
     here = cache.resolve() / "image.making"
     subprocess.run(["rm", "-rf", here, cache / "image"], check=True)
     here.mkdir()
-    workshop = Workshop(cache, here)
+    task_runner = TaskRunner(cache, here)
     for name, runs in (("machine", ("first", "second")), ("another", ("anew", "debian"))):
-        with booted(workshop.base(name), NAME) as machine:
+        with booted(task_runner.base(name), NAME) as machine:
             for run in runs:
-                workshop.build(machine, run)
+                task_runner.build(machine, run)
     (here / "machine").rename(cache / "image")
     subprocess.run(["rm", "-rf", here], check=True)
 

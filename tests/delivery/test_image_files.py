@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.settings import Settings
+from agent.settings.schema import Settings
 from packer.image import data_volume, manifest
 from packer.image.data_volume import EDGE, MIB, SAMPLE, STRIDE, GivenUp, NotBlank, Signature
 

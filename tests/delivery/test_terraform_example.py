@@ -105,7 +105,7 @@ def test_it_replaces_an_instance(applied: Terraform, lab: Lab) -> None:
 def test_the_role_has_exactly_the_policy_that_iam_policy_prints_on_an_instance(
     applied: Terraform, lab: Lab, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    from agent.cli import main
+    from agent.cli.main import main
 
     versions = lab.aws("ec2").describe_launch_template_versions(
         LaunchTemplateId=lab.aws("autoscaling").describe_auto_scaling_groups(AutoScalingGroupNames=[NAME])[

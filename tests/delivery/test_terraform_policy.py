@@ -8,10 +8,10 @@ import tomllib
 from pathlib import Path
 from typing import Any
 
-from agent.iam_cli import scope_of
-from agent.settings import Settings
-from agent.world.bucket_lifecycle import expiring_rule
-from agent.world.permissions import policy
+from agent.aws.bucket_lifecycle import expiring_rule
+from agent.aws.permissions import policy
+from agent.daemon.wiring import scope_of
+from agent.settings.schema import Settings
 from tests.render_policy import AUTHORITY, MODULE, TEMPLATE, rendered, rendered_for_an_authority
 
 GIVEN = {

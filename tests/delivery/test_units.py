@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.daemon import SLOWEST_ROUND_SECONDS, slowest_round
-from agent.settings import DECLARED, Settings
+from agent.daemon.run import SLOWEST_ROUND_SECONDS, slowest_round
+from agent.settings.schema import DECLARED, Settings
 
 UNITS = Path(__file__).parents[2] / "systemd"
 ETCD, AGENT = "etcd.service", "etcd-asg-agent.service"
@@ -60,7 +60,7 @@ def test_polkit_allows_that_user_that_unit_and_what_the_supervisor_asks_for() ->
     rules = (UNITS / "etcd-asg-agent.rules").read_text()
     assert f'subject.user == "{USER}"' in rules
     assert f'action.lookup("unit") == "{ETCD}"' in rules
-    asked = re.findall(r'self\._ask\("([a-z-]+)"', (UNITS.parent / "agent/world/supervisor_systemd.py").read_text())
+    asked = re.findall(r'self\._ask\("([a-z-]+)"', (UNITS.parent / "agent/host/supervisor_systemd.py").read_text())
     allowed = re.search(r"\[([^\]]+)\]\.indexOf", rules)
     assert allowed is not None
     assert set(json.loads(f"[{allowed[1]}]")) == set(asked) - {"show"}

@@ -10,6 +10,10 @@ from typing import Any
 
 import pytest
 
+from agent.aws.errors import AlreadyThere, Asked, NotFound, NotSupported
+from agent.aws.objects import Objects
+from agent.aws.permissions import NEEDS, Scope
+from agent.aws.session import Aws
 from agent.doctor.finding import Finding, Level
 from agent.doctor.judging import bucket, discovery, permissions
 from agent.doctor.judging.bucket import BucketSeen, Precondition
@@ -19,16 +23,12 @@ from agent.doctor.looking import aws as looking
 from agent.model.faults import Refused, Unavailable
 from agent.model.fleet import Fleet, Group, Instance, InstanceState
 from agent.model.ids import InstanceId, PeerUrl
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import Me
 from agent.model.unlisted import Unlisted
-from agent.world.aws import Aws
-from agent.world.aws_errors import AlreadyThere, Asked, NotFound, NotSupported
-from agent.world.objects import Objects
-from agent.world.permissions import NEEDS, Scope
 
-DENIED = Unknown(Ignorance.DENIED, "was denied: add …")
-THROTTLED = Unknown(Ignorance.THROTTLED, "slow down")
+DENIED = Unknown(UnknownReason.DENIED, "was denied: add …")
+THROTTLED = Unknown(UnknownReason.THROTTLED, "slow down")
 
 
 def bad(found: list[Finding]) -> dict[str, Level]:
@@ -61,8 +61,8 @@ SEEN = DiscoverySeen(
     peers={"i-00000002": Reached.LISTENS, "i-00000003": Reached.REFUSES},
 )
 
-UNLISTED = Unlisted(Ignorance.FAILED, "EC2 lists no instances, as while a zone is impaired")
-NO_ADDRESS = Unknown(Ignorance.OURS, "this instance has no private IPv6 address, and etcd is to use one")
+UNLISTED = Unlisted(UnknownReason.FAILED, "EC2 lists no instances, as while a zone is impaired")
+NO_ADDRESS = Unknown(UnknownReason.OURS, "this instance has no private IPv6 address, and etcd is to use one")
 
 
 def of(desired: int) -> DiscoverySeen:
@@ -80,7 +80,7 @@ def of(desired: int) -> DiscoverySeen:
             "imds-v2": Level.UNKNOWN, "metadata-tags": Level.UNKNOWN,
         }),
         (replace(SEEN, fleet=DENIED), {"discovery": Level.FAILURE}),
-        (replace(SEEN, fleet=Unknown(Ignorance.MALFORMED, "not in it")), {"discovery": Level.FAILURE}),
+        (replace(SEEN, fleet=Unknown(UnknownReason.MALFORMED, "not in it")), {"discovery": Level.FAILURE}),
         (replace(SEEN, fleet=THROTTLED), {"discovery": Level.UNKNOWN}),
         (replace(SEEN, fleet=UNLISTED), {"discovery": Level.UNKNOWN}),
         (replace(SEEN, fleet=replace(FLEET, instances=(instance(1, None),))), {"group": Level.WARNING}),
@@ -155,7 +155,10 @@ def to(storage_class: str) -> list[dict[str, object]]:
         (replace(BUCKET, precondition=Precondition.IGNORED), {"bucket-preconditions": Level.FAILURE}),
         (replace(BUCKET, precondition=Precondition.UNTRIED), {"bucket-preconditions": Level.UNKNOWN}),
         (replace(BUCKET, precondition=DENIED), {"bucket-preconditions": Level.UNKNOWN}),
-        (replace(BUCKET, precondition=Unknown(Ignorance.OURS, "there is no such bucket")), {"bucket": Level.FAILURE}),
+        (
+            replace(BUCKET, precondition=Unknown(UnknownReason.OURS, "there is no such bucket")),
+            {"bucket": Level.FAILURE},
+        ),
         (
             replace(BUCKET, lifecycle=[EXPIRING]),
             {"bucket-lifecycle": Level.FAILURE, "bucket-lifecycle-snapshots": Level.WARNING},
@@ -234,9 +237,9 @@ def as_aws(asked: Asked, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
         case "PutObject" | "AbortMultipartUpload":
             raise NotFound("404")
         case "CompleteLifecycleAction" | "RecordLifecycleActionHeartbeat" | "SetInstanceProtection":
-            raise Refused(f"{asked}: ValidationError No active Lifecycle Action found", Ignorance.OURS)
+            raise Refused(f"{asked}: ValidationError No active Lifecycle Action found", UnknownReason.OURS)
         case "DeregisterTargets":
-            raise Refused(f"{asked}: InvalidTarget", Ignorance.OURS)
+            raise Refused(f"{asked}: InvalidTarget", UnknownReason.OURS)
         case "GetObject":
             return {"Body": b"{}"}
         case "ListObjectsV2":
@@ -312,9 +315,9 @@ def test_a_denial_is_told_apart_from_trouble() -> None:
         raise Refused(f"{asked} was denied")
 
     def throttled(asked: Asked, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
-        raise Unavailable(Ignorance.THROTTLED, "slow down")
+        raise Unavailable(UnknownReason.THROTTLED, "slow down")
 
-    def why(outcome: Outcome | Unknown) -> Ignorance | None:
+    def why(outcome: Outcome | Unknown) -> UnknownReason | None:
         return outcome.why if isinstance(outcome, Unknown) else None
 
     by_denial, by_trouble = tried(Told(denied)), tried(Told(throttled))
@@ -327,8 +330,8 @@ def test_a_denial_is_told_apart_from_trouble() -> None:
         "ProtectVoters",
         "RegisterTargets",
     ):
-        assert why(by_denial[sid]) is Ignorance.DENIED, sid
-        assert why(by_trouble[sid]) is Ignorance.THROTTLED, sid
+        assert why(by_denial[sid]) is UnknownReason.DENIED, sid
+        assert why(by_trouble[sid]) is UnknownReason.THROTTLED, sid
 
 
 @pytest.mark.parametrize(("denied", "missing"), [("GetObject", "ReadObjects"), ("PutObject", "WriteOnce")])

@@ -13,7 +13,7 @@ from agent.doctor.judging.certificates import Pair, Shaken, judge, judge_passwor
 from agent.doctor.judging.installation import Account, Entry
 from agent.doctor.looking.certificates import pairs, shake
 from agent.model.faults import Refused
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 from tests.contracts.tls_material import Authority
 
 ADDRESS = "10.0.1.5"
@@ -100,7 +100,7 @@ def test_a_key_is_its_users_alone() -> None:
 
 
 def test_files_that_may_not_be_read_are_unknown_and_those_that_are_not_there_fail() -> None:
-    denied, absent = Unknown(Ignorance.DENIED, "may not"), Unknown(Ignorance.OURS, "no such file")
+    denied, absent = Unknown(UnknownReason.DENIED, "may not"), Unknown(UnknownReason.OURS, "no such file")
     assert levels(Pair("tls.cert", denied, denied), Pair("tls.peer_cert", absent, None)) == [
         Level.UNKNOWN,
         Level.FAILURE,
@@ -120,7 +120,7 @@ def test_a_password_is_the_agents_alone(mode: int, owner_id: int, level: Level) 
 def test_a_password_that_is_not_there_or_not_ours_to_see() -> None:
     path = Path("/etc/etcd/password")
     assert [each.level for each in judge_password(None, path, None)] == [Level.FAILURE]
-    denied = Unknown(Ignorance.DENIED, "may not")
+    denied = Unknown(UnknownReason.DENIED, "may not")
     assert [each.level for each in judge_password(denied, path, None)] == [Level.UNKNOWN]
 
 

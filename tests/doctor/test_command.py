@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli import main
+from agent.cli.main import main
 from agent.doctor.looking.installation import LIBRARIES
 
 ROOT = Path(__file__).parents[2]
@@ -54,7 +54,7 @@ def test_people_are_told_in_lines(tmp_path: Path, capsys: pytest.CaptureFixture[
 
 def test_libraries_that_cannot_be_imported_are_a_finding_and_no_traceback(tmp_path: Path) -> None:
     """As with a package for another Python: each of them is kept from being imported."""
-    blocked = f"import sys; sys.modules.update(dict.fromkeys({[*LIBRARIES]!r})); from agent.cli import main; "
+    blocked = f"import sys; sys.modules.update(dict.fromkeys({[*LIBRARIES]!r})); from agent.cli.main import main; "
     words = ["doctor", "--image", "--json", "--set", f"etcd.data_root={tmp_path}"]
     command = [sys.executable, "-c", f"{blocked} sys.exit(main({words!r}))"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=120)

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from agent.doctor.finding import document, exit_code, failure, lines, ok, unknown, warning
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 
 WELL = ok("clock", "0.1 s off")
-DOUBTFUL = unknown("disk", Unknown(Ignorance.DENIED, "not ours to write"), "it may be slow", "run it as etcd")
+DOUBTFUL = unknown("disk", Unknown(UnknownReason.DENIED, "not ours to write"), "it may be slow", "run it as etcd")
 WARNED = warning("tls", "expires in 3 days", "then nobody gets in", "renew it")
 FAILED = failure("etcd-version", "etcd 3.5.1", "it loses writes", "install 3.5.30")
 

@@ -9,11 +9,11 @@ import pytest
 from agent.doctor.finding import Level
 from agent.doctor.judging import hazards
 from agent.model.hazards import GroupSettings, Range, Seen
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 
 GROUP = GroupSettings("etcd", 3, deletion_protection="prevent-all-deletion")
-DENIED = Unknown(Ignorance.DENIED, 'was denied: add {"Sid":"SeeHazards"} to the instance role')
-THROTTLED = Unknown(Ignorance.THROTTLED, "slow down")
+DENIED = Unknown(UnknownReason.DENIED, 'was denied: add {"Sid":"SeeHazards"} to the instance role')
+THROTTLED = Unknown(UnknownReason.THROTTLED, "slow down")
 
 
 def judged(seen: Seen | Unknown) -> dict[str, Level]:

@@ -23,12 +23,12 @@ from agent.doctor.judging.installation import (
 from agent.doctor.judging.units import Unit, values
 from agent.doctor.looking import installation as looking
 from agent.doctor.looking.known import known
-from agent.model.known import Ignorance, Unknown
-from agent.settings import Problem
+from agent.model.known import Unknown, UnknownReason
+from agent.settings.schema import Problem
 
 SHIPPED = Path(__file__).parents[2] / "systemd"
 ROOT = Path("/var/lib/etcd")
-DENIED = Unknown(Ignorance.OURS, "may not be read")
+DENIED = Unknown(UnknownReason.OURS, "may not be read")
 
 
 def shipped(name: str, **changed: Any) -> Unit:
@@ -231,5 +231,5 @@ def test_ignorance_is_carried_with_its_reason() -> None:
 
     read: Callable[[], int] = denied
     assert known(read) == Unknown(
-        Ignorance.DENIED, "/etc/x: Permission denied: the agent may not: check the owner and mode of the folder"
+        UnknownReason.DENIED, "/etc/x: Permission denied: the agent may not: check the owner and mode of the folder"
     )

@@ -23,9 +23,9 @@ from agent.doctor.looking import disk as disks
 from agent.doctor.looking import ports as sockets
 from agent.model.disk import EtcdRunning, EtcdStopped
 from agent.model.faults import Refused
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 
-DENIED = Unknown(Ignorance.OURS, "may not be read")
+DENIED = Unknown(UnknownReason.OURS, "may not be read")
 GIB = 1 << 30
 
 
@@ -118,7 +118,7 @@ def test_a_slow_disk_is_not_kept_busy_for_long() -> None:
 
 
 def test_a_measurement_leaves_nothing_behind(tmp_path: Path) -> None:
-    from agent.world.clock import SystemClock
+    from agent.system.clock import SystemClock
 
     found = disks.syncs(tmp_path, SystemClock(), timedelta(milliseconds=50))
     assert 1 <= len(found.seconds) <= disks.MOST_APPENDS
@@ -158,7 +158,7 @@ RUNNING = PortsSeen(
     me="i-0a",
     etcd_files=65536,
 )
-IDLE = PortsSeen(PORTS, 9379, {}, EtcdStopped(), agent=Unknown(Ignorance.UNREACHABLE, "refused"), me="i-0a")
+IDLE = PortsSeen(PORTS, 9379, {}, EtcdStopped(), agent=Unknown(UnknownReason.UNREACHABLE, "refused"), me="i-0a")
 
 
 @pytest.mark.parametrize(

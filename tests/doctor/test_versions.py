@@ -9,7 +9,7 @@ import pytest
 from agent.doctor.finding import Finding, Level
 from agent.doctor.judging.versions import Installed, judge, judge_flags
 from agent.model.etcd_flags import Effect, FlagVerdict
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 
 GOOD = Installed("3.6.18", "/usr/local/bin/etcdutl", "3.6.18", bumps=True, wants_bump=True)
 
@@ -46,15 +46,15 @@ def test_what_a_version_does_wrong(version: str, level: Level, said: str) -> Non
 
 
 def test_no_etcd_fails_and_one_that_does_not_answer_is_unknown() -> None:
-    absent = replace(GOOD, etcd=Unknown(Ignorance.OURS, "there is no etcd"))
-    silent = replace(GOOD, etcd=Unknown(Ignorance.TIMEOUT, "it did not end in time"))
+    absent = replace(GOOD, etcd=Unknown(UnknownReason.OURS, "there is no etcd"))
+    silent = replace(GOOD, etcd=Unknown(UnknownReason.TIMEOUT, "it did not end in time"))
     assert found(absent, "etcd-version").level is Level.FAILURE
     assert found(silent, "etcd-version").level is Level.UNKNOWN
 
 
 def test_the_tool_that_restores() -> None:
-    no_tool = Unknown(Ignorance.OURS, "there is none")
-    silent = Unknown(Ignorance.TIMEOUT, "it did not end")
+    no_tool = Unknown(UnknownReason.OURS, "there is none")
+    silent = Unknown(UnknownReason.TIMEOUT, "it did not end")
     assert found(replace(GOOD, tool=no_tool), "restore-tool").level is Level.FAILURE
     assert found(replace(GOOD, tool_version=silent), "restore-tool").level is Level.UNKNOWN
     assert found(replace(GOOD, tool_version="3.4.23"), "restore-tool").level is Level.FAILURE
@@ -76,5 +76,5 @@ def test_a_refused_flag_fails_and_an_ignored_one_warns() -> None:
     findings = list(judge_flags("3.7.5", extra, verdicts))
     assert [each.level for each in findings] == [Level.FAILURE, Level.WARNING, Level.WARNING]
     assert "rename it to memory-mlock" in findings[1].fix
-    missing = Unknown(Ignorance.OURS, "there is no etcd")
+    missing = Unknown(UnknownReason.OURS, "there is no etcd")
     assert [each.level for each in judge_flags(missing, extra, missing)] == [Level.UNKNOWN]

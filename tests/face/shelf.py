@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from agent.bucket.snapshot_inspection import inspected
+from agent.bucket.snapshot_stream import Uploaded
+from agent.cli.progress import OnBytes
 from agent.model.faults import Trouble
 from agent.model.generation import Exclusion, FiledReport, Formed, GenerationRecord
 from agent.model.ids import GenerationNumber
-from agent.model.snapshot import DrillRecord, Inspection, Listed, Manifest, Origin, SnapshotName
-from agent.progress import OnBytes
-from agent.world.snapshot_inspection import inspected
-from agent.world.snapshot_stream import Uploaded
+from agent.model.snapshot import Inspection, Listed, Manifest, Origin, RestoreTestRecord, SnapshotName
 
 
 @dataclass
@@ -23,7 +23,7 @@ class Shelf:
     listed: tuple[Listed, ...] = ()
     manifests: dict[SnapshotName, Manifest | Trouble] = field(default_factory=dict)
     words: dict[SnapshotName, str] = field(default_factory=dict)
-    drill: DrillRecord | None = None
+    drill: RestoreTestRecord | None = None
     filed: tuple[FiledReport, ...] = ()
     off: tuple[Exclusion, ...] = ()
     wins: bool = True
@@ -71,7 +71,7 @@ class Shelf:
     def expire(self, names: Sequence[SnapshotName]) -> None:
         self.written.append(tuple(names))
 
-    def last_drill(self) -> DrillRecord | None:
+    def last_drill(self) -> RestoreTestRecord | None:
         return self.drill
 
 

@@ -14,7 +14,7 @@ import yaml  # type: ignore[import-untyped]
 from prometheus_client.parser import text_string_to_metric_families
 
 from agent.model.actions import Blocker, Reason
-from agent.model.known import Ignorance
+from agent.model.known import UnknownReason
 from agent.telemetry.metrics import Metrics
 from tests.render_runbook import PAGE, entries
 
@@ -32,7 +32,7 @@ every_rule = pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule["alert
 def exposed() -> dict[str, dict[str, set[str]]]:
     """Each sample's name, its labels and their values; of what has no series before its first event, one of each."""
     metrics = Metrics(version="0", rules=[], blockers=[each.value for each in Blocker])
-    for why in Ignorance:
+    for why in UnknownReason:
         metrics.unknown_read("s3", why.value)
         metrics.aws_call("s3", "GetObject", why.value, 0.1)
     found: dict[str, dict[str, set[str]]] = {}
@@ -74,7 +74,7 @@ def test_each_leads_to_an_entry_of_the_runbook(rule: dict[str, Any]) -> None:
 
 def anchors(template: str, expression: str) -> list[str]:
     """What Prometheus makes of it, for each value that its label may have."""
-    why = [each.value for each in Ignorance if each is not Ignorance.NOT_ASKED]
+    why = [each.value for each in UnknownReason if each is not UnknownReason.NOT_ASKED]
     reasons = [each.value for each in (Blocker if "blocked" in expression else Reason)]
     values = {"reason": reasons, "ignorance": why, "result": ["denied", "ours"]}
     labels = re.findall(LABEL, template)

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import pytest
 
-from agent.cli import main
+from agent.cli.main import main
 
 
 class Said(NamedTuple):
@@ -118,12 +118,12 @@ def test_help_is_there_for_every_command(typed: Typed) -> None:
 
 def test_an_agent_starts_without_what_only_others_need() -> None:
     """Each costs as much CPU as a tenth of its start, or more."""
-    needless = ("agent.lab", "agent.doctor", "agent.recover_cli", "cryptography", "grpc", "google.protobuf")
-    started = "import sys; from agent.cli import main; import agent.daemon; main(['run', '--help'])"
+    needless = ("agent.lab", "agent.doctor", "agent.cli.recover", "cryptography", "grpc", "google.protobuf")
+    started = "import sys; from agent.cli.main import main; import agent.daemon.run; main(['run', '--help'])"
     listed = f"import atexit, sys; atexit.register(lambda: print('loaded:', *sys.modules)); {started}"
     done = subprocess.run([sys.executable, "-c", listed], capture_output=True, text=True, check=True)
     loaded = done.stdout.partition("loaded: ")[2].split()
-    assert "agent.loop" in loaded
+    assert "agent.loop.rounds" in loaded
     assert [each for each in needless if each in loaded] == []
 
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from agent.cli import main
-from agent.settings import DECLARED, markdown_table
+from agent.cli.main import main
+from agent.settings.schema import DECLARED, markdown_table
 from agent.telemetry.metrics import Metrics
 from tests.sayings import FILLED_IN, what_blocks_a_recovery
 
@@ -20,7 +20,7 @@ PAGE = (Path(__file__).resolve().parents[2] / "docs" / "recovery.md").read_text(
 def test_the_settings_are_those_there_are() -> None:
     rows = [row for row in markdown_table().splitlines() if row.startswith("| `snapshots.")]
     assert rows
-    assert "\n".join(rows) in PAGE, "paste what agent.settings.markdown_table() says"
+    assert "\n".join(rows) in PAGE, "paste what agent.settings.schema.markdown_table() says"
     sections = {key.partition(".")[0] for key in DECLARED}
     named = [word for word in re.findall(r"`([a-z]+\.[a-z_]+)`", PAGE) if word.partition(".")[0] in sections]
     assert set(named) <= set(DECLARED)
@@ -71,5 +71,5 @@ def test_whoever_stands_in_the_way_of_a_recovery_has_a_line() -> None:
 )
 def test_what_the_page_quotes_is_said_by_the_code(phrase: str) -> None:
     assert phrase in PAGE
-    code = "".join(path.read_text(encoding="utf-8") for path in DECIDE.glob("*.py"))
+    code = "".join(path.read_text(encoding="utf-8") for path in DECIDE.rglob("*.py"))
     assert phrase in code

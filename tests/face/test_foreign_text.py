@@ -10,11 +10,11 @@ from contextlib import redirect_stderr, redirect_stdout
 
 import pytest
 
-from agent.cli import main
-from agent.progress import CLEAR, progress
+from agent.cli.main import main
+from agent.cli.progress import CLEAR, progress
+from agent.system.terminal import escaping
 from agent.telemetry.log import Text
 from agent.telemetry.status import Sources, StatusServer
-from agent.terminal import escaping
 
 ODD = "Grüße 日本\x1b[2J\r\x07\x9b\u202e\udc80"
 SHOWN = r"Grüße 日本\x1b[2J\r\x07\x9b\u202e\udc80"

@@ -7,9 +7,9 @@ from datetime import timedelta
 from types import SimpleNamespace
 from typing import Any
 
-from agent.decide.case import Life, life_of
-from agent.decide.loss import NotProven
-from agent.inquiry import inquire
+from agent.cli.read_recovery_report import inquire
+from agent.decide.recovery.loss import NotProven
+from agent.decide.recovery.report import Life, life_of
 from tests.decide.examples import IPS, NOW, A, B, C, a_healthy_three, fleet, instance, me, record
 
 

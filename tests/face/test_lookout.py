@@ -9,23 +9,23 @@ from datetime import timedelta
 
 import pytest
 
-from agent.lookout import EVERY, FIRST, Lookout, counted_apart
+from agent.cli.status import status_lines
+from agent.daemon.hazard_watch import EVERY, FIRST, HazardWatch, counted_apart
 from agent.model.faults import Refused
 from agent.model.fleet import Fleet, Group
 from agent.model.hazards import GroupSettings, Hazard, Range, Seen
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
-from agent.questions import status_lines
+from agent.system.clock import SystemClock
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.plain import plain
-from agent.telemetry.teller import Teller
-from agent.world.clock import SystemClock
+from agent.telemetry.reporter import Reporter
 from tests.telemetry.test_teller import HEALTHY, POLICY, round_of, value
 
 ETCD = Group("etcd", 3)
 WELL = Seen((GroupSettings("etcd", 3, deletion_protection="prevent-all-deletion"),))
 HARMFUL = Seen((GroupSettings("etcd", 3, policy=Range(0, 100), deletion_protection="prevent-all-deletion"),))
-DENIED = Unknown(Ignorance.DENIED, 'was denied: add {"Sid":"SeeHazards"}')
+DENIED = Unknown(UnknownReason.DENIED, 'was denied: add {"Sid":"SeeHazards"}')
 
 
 @dataclass
@@ -54,7 +54,7 @@ def looked(answers: list[Seen | Exception], groups: list[Collection[Group] | Non
         return answer
 
     rounds = iter(groups)
-    Lookout(lambda: next(rounds), look, told.append, clock).run(lambda: len(clock.pauses) > len(groups))
+    HazardWatch(lambda: next(rounds), look, told.append, clock).run(lambda: len(clock.pauses) > len(groups))
     return told, clock
 
 
@@ -68,7 +68,7 @@ def test_what_goes_wrong_is_unknown_and_ends_no_look(caplog: pytest.LogCaptureFi
     told, _ = looked([Refused("denied"), RuntimeError("odd"), WELL], [(ETCD,)] * 3)
     denied, odd, well = told
     assert isinstance(denied, Unknown)
-    assert denied.why is Ignorance.DENIED
+    assert denied.why is UnknownReason.DENIED
     assert isinstance(odd, Unknown)
     assert "odd" in odd.detail
     assert well == WELL
@@ -80,7 +80,7 @@ def test_an_exception_while_reporting_ends_no_look() -> None:
         raise KeyError
 
     clock = Paused()
-    Lookout(lambda: (ETCD,), lambda _: WELL, tell, clock).run(lambda: len(clock.pauses) > 2)
+    HazardWatch(lambda: (ETCD,), lambda _: WELL, tell, clock).run(lambda: len(clock.pauses) > 2)
     assert clock.pauses == [FIRST, EVERY, EVERY]
 
 
@@ -102,19 +102,19 @@ def metrics() -> Metrics:
 
 
 @pytest.fixture
-def teller(metrics: Metrics) -> Teller:
-    teller = Teller(POLICY, metrics)
+def teller(metrics: Metrics) -> Reporter:
+    teller = Reporter(POLICY, metrics)
     teller.tell(round_of(HEALTHY))
     return teller
 
 
-def shown(teller: Teller) -> list[str]:
+def shown(teller: Reporter) -> list[str]:
     status = plain(teller.status())
     assert isinstance(status, dict)
     return [line.strip() for line in status_lines(status)]
 
 
-def test_a_hazard_is_one_line_until_it_is_gone_and_back(teller: Teller, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_hazard_is_one_line_until_it_is_gone_and_back(teller: Reporter, caplog: pytest.LogCaptureFixture) -> None:
     for seen in (HARMFUL, HARMFUL, WELL, HARMFUL):
         teller.looked(seen)
     assert [each.message for each in caplog.records] == ["a setting in AWS endangers the quorum"] * 2
@@ -124,7 +124,7 @@ def test_a_hazard_is_one_line_until_it_is_gone_and_back(teller: Teller, caplog: 
 
 
 def test_what_could_not_be_looked_at_is_one_line_with_the_statement(
-    teller: Teller, caplog: pytest.LogCaptureFixture
+    teller: Reporter, caplog: pytest.LogCaptureFixture
 ) -> None:
     for seen in (replace(WELL, launches_first=DENIED), replace(WELL, launches_first=DENIED), DENIED):
         teller.looked(seen)
@@ -132,7 +132,7 @@ def test_what_could_not_be_looked_at_is_one_line_with_the_statement(
     assert all("SeeHazards" in each.__dict__["facts"]["detail"] for each in caplog.records)
 
 
-def test_status_shows_the_fact_the_consequence_and_the_command(teller: Teller) -> None:
+def test_status_shows_the_fact_the_consequence_and_the_command(teller: Reporter) -> None:
     assert not any("hazard" in line for line in shown(teller)), "nothing is said before the first look"
     teller.looked(replace(HARMFUL, launches_first=DENIED))
     lines = shown(teller)
@@ -146,7 +146,7 @@ def test_status_shows_the_fact_the_consequence_and_the_command(teller: Teller) -
     assert any(line.startswith(f"hazards unknown  settings: {DENIED.detail}") for line in shown(teller))
 
 
-def test_metrics_know_harmful_well_and_unknown(teller: Teller, metrics: Metrics) -> None:
+def test_metrics_know_harmful_well_and_unknown(teller: Reporter, metrics: Metrics) -> None:
     def hazard(which: Hazard) -> str:
         return str(value(metrics, "hazard", hazard=which.value))
 
@@ -159,8 +159,8 @@ def test_metrics_know_harmful_well_and_unknown(teller: Teller, metrics: Metrics)
     assert hazard(Hazard.MAINTENANCE_POLICY) == "nan"
 
 
-def test_the_groups_are_those_of_the_fleet_that_the_agent_read(teller: Teller) -> None:
-    assert Teller(POLICY, Metrics(version="0", rules=[], blockers=[])).groups() is None
+def test_the_groups_are_those_of_the_fleet_that_the_agent_read(teller: Reporter) -> None:
+    assert Reporter(POLICY, Metrics(version="0", rules=[], blockers=[])).groups() is None
     assert teller.groups() is None
     fleet = Fleet((), (Group("etcd-a", 1), Group("etcd-b", 2)))
     teller.tell(replace(round_of(HEALTHY), memory=Memory(fleet=fleet)))

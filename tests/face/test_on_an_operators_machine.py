@@ -20,14 +20,14 @@ from typing import Any
 import boto3
 import pytest
 
-from agent import cli
+from agent.cli import main as cli
+from agent.daemon.wiring import BucketSide, bucket_only
+from agent.etcd.client import EtcdClient
+from agent.host.scratch_etcd import scratch_etcd
 from agent.model.generation import GenerationRecord, Holding, Report
 from agent.model.ids import GenerationNumber, InstanceId, PeerUrl
 from agent.model.snapshot import Manifest, Origin, SnapshotName
-from agent.settings import Settings
-from agent.wiring import BucketSide, bucket_only
-from agent.world.etcd import EtcdDoor
-from agent.world.scratch_etcd import scratch_etcd
+from agent.settings.schema import Settings
 from tests import etcd_versions
 from tests.contracts.aws_stand_in import Gateway, moto_behind_a_gateway
 from tests.contracts.etcd_files import put
@@ -225,7 +225,7 @@ def test_a_profile_that_there_is_not_and_a_file_that_makes_no_sense_are_one_line
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 def test_a_user_without_a_name_has_a_number() -> None:
     """As in a container that runs under any UID: `hold on` ended in a traceback."""
-    script = "import os; os.setresuid(54321, 0, 0); from agent.whoami import whoami; print(whoami())"
+    script = "import os; os.setresuid(54321, 0, 0); from agent.cli.whoami import whoami; print(whoami())"
     done = subprocess.run(
         [sys.executable, "-c", script], env={}, capture_output=True, text=True, check=True, timeout=120
     )
@@ -250,7 +250,7 @@ def test_what_plain_etcd_saved_begins_a_generation(
     """A fresh bucket: what there was of records is gone, and somebody has a file."""
     folder = tmp_path / "etcd"
     folder.mkdir()
-    door = EtcdDoor()
+    door = EtcdClient()
     with scratch_etcd(etcd_versions.default().etcd, folder / "data", "old", force_new_cluster=False) as endpoint:
         put(endpoint, [f"key-{number}" for number in range(5)])
         revision = door.status(endpoint).revision

@@ -7,16 +7,17 @@ from datetime import timedelta
 
 import pytest
 
+from agent.cli.status import plan_lines, status_lines, with_since_when
+from agent.daemon.status_client import refuse_if_busy
 from agent.model.actions import Outcome, Result, Wait
 from agent.model.faults import Refused
 from agent.model.generation import Report
 from agent.model.hold import Hold
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
 from agent.model.round import Round
 from agent.model.snapshot import SnapshotName
-from agent.model.work import Drill, Ended, Working
-from agent.questions import plan_lines, refuse_if_busy, status_lines, with_since_when
+from agent.model.work import Ended, RestoreTest, Working
 from agent.telemetry import describe
 from agent.telemetry.recovery import judge
 from tests.decide.examples import (
@@ -125,7 +126,9 @@ def test_status_says_the_same_of_the_running_agent() -> None:
 
 def test_status_shows_the_hint_the_work_and_what_is_unknown() -> None:
     name: SnapshotName = snapshot_name()
-    example = a_healthy_three().seeing(work=Working(Drill(name), NOW, 5_000_000), fleet=a_lost_three().o.membership)
+    example = a_healthy_three().seeing(
+        work=Working(RestoreTest(name), NOW, 5_000_000), fleet=a_lost_three().o.membership
+    )
     status = describe.whole_round(seen(example), None)
     status["decision"]["details"] = {"hint": "look"}
     found = list(status_lines(status))
@@ -143,7 +146,7 @@ def test_status_before_the_first_round() -> None:
 
 
 def test_ended_work_is_told_with_its_outcome() -> None:
-    ended = Ended(Drill(snapshot_name()), NOW, NOW)
+    ended = Ended(RestoreTest(snapshot_name()), NOW, NOW)
     assert describe.work(ended)["outcome"] == "done"
     assert describe.work(ended)["task"] == "Drill"
 
@@ -162,5 +165,5 @@ def test_a_hold_is_shown_above_the_decision() -> None:
     told = describe.whole_round(held, None)
     assert "              HELD  by anna: we move the volumes" in list(status_lines(told))
     assert not any("HELD" in each for each in status_lines(describe.whole_round(seen(a_healthy_three()), None)))
-    unread = seen(a_healthy_three().remembering(hold=Unknown(Ignorance.TIMEOUT, "no answer")))
+    unread = seen(a_healthy_three().remembering(hold=Unknown(UnknownReason.TIMEOUT, "no answer")))
     assert describe.whole_round(unread, None)["hold"]["unknown"]["why"] == "timeout"

@@ -11,12 +11,12 @@ from pathlib import Path
 
 import pytest
 
-from agent import disk_watch
-from agent.cli import main
+from agent.cli.main import main
+from agent.daemon import disk_watch
+from agent.host.disk import DataRoot
 from agent.model.limits import ETCD_LOG
+from agent.system.clock import SystemClock
 from agent.telemetry.metrics import Metrics
-from agent.world.clock import SystemClock
-from agent.world.disk import DataRoot
 
 
 @pytest.fixture

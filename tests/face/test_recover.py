@@ -9,17 +9,17 @@ from typing import Any
 
 import pytest
 
-from agent import cli
-from agent.decide.case import Case
+from agent.cli import main as cli
+from agent.cli.recover import Order, Person, recover
+from agent.cli.snapshot import latest
+from agent.decide.recovery.report import RecoveryReport
 from agent.model.archived import Archived
 from agent.model.faults import Refused, Unavailable
 from agent.model.generation import Exclusion, GenerationRecord
 from agent.model.ids import InstanceId
-from agent.model.known import Ignorance
+from agent.model.known import UnknownReason
 from agent.model.observation import Me
 from agent.model.snapshot import ELSEWHERE, Inspection, Listed, Origin
-from agent.recover_cli import Order, Person, recover
-from agent.snapshot_cli import latest
 from tests.decide.examples import (
     POSITION,
     A,
@@ -51,13 +51,13 @@ ALIVE = case_of(a_lost_three(A).seeing(membership=membership(voter(A), voter(B),
 class Desk:
     """An operator with a bucket, a store, and looks at the world, one after another; the last one lasts."""
 
-    looks: list[Case]
+    looks: list[RecoveryReport]
     shelf: Shelf = field(default_factory=lambda: Shelf(manifests={NAME: manifest()}))
     store: Store = field(default_factory=Store)
     here: Me = field(default_factory=lambda: me(D))
     tool_bumps: bool = True
 
-    def inquire(self) -> Case:
+    def inquire(self) -> RecoveryReport:
         case = self.looks.pop(0) if len(self.looks) > 1 else self.looks[0]
         return replace(case, listed=(*case.listed, *(a_snapshot(each.name) for each in self.store.committed)))
 
@@ -266,7 +266,7 @@ def test_without_a_source_data_or_a_proof_a_source_must_be_named() -> None:
         Desk([seeing(head=None, listed=())]).recover()
 
 
-REFUSED: dict[str, tuple[Case, dict[str, Any], str]] = {
+REFUSED: dict[str, tuple[RecoveryReport, dict[str, Any], str]] = {
     "no snapshot": (case_of(with_nobody_left(), listed=()), {"source": "latest"}, "no sound snapshot"),
     "no name": (case_of(with_nobody_left()), {"source": "yesterday"}, "is no snapshot's name"),
     "not there": (case_of(with_nobody_left()), {"source": str(snapshot_name(1))}, "there is no snapshots/"),
@@ -283,7 +283,7 @@ REFUSED: dict[str, tuple[Case, dict[str, Any], str]] = {
 
 
 @pytest.mark.parametrize(("case", "order", "said"), REFUSED.values(), ids=REFUSED)
-def test_a_refusal_is_one_line_and_writes_nothing(case: Case, order: dict[str, Any], said: str) -> None:
+def test_a_refusal_is_one_line_and_writes_nothing(case: RecoveryReport, order: dict[str, Any], said: str) -> None:
     desk = Desk([case])
     with pytest.raises(Refused, match=said) as refused:
         desk.recover(CERTAIN, **order)
@@ -310,7 +310,7 @@ def test_yes_is_asked_for(words: str, code: int, capsys: pytest.CaptureFixture[s
 
 
 @pytest.mark.parametrize("case", [ALIVE, two_of_three_unknown()], ids=["alive", "nobody can tell"])
-def test_a_cluster_that_may_live_takes_more_than_yes(case: Case) -> None:
+def test_a_cluster_that_may_live_takes_more_than_yes(case: RecoveryReport) -> None:
     for person in (SURE, NOBODY, replace(NOBODY, replace_living=True)):
         desk = Desk([case])
         with pytest.raises(Refused, match="--replace-living-cluster"):
@@ -390,7 +390,7 @@ def test_revisions_are_raised_as_the_tool_can(here: Me, tool: bool, bump: int) -
 
 
 def test_a_seed_that_is_no_good_is_found_out_before_anything_is_written() -> None:
-    desk = Desk([case_of(with_nobody_left())], store=Store({NAME: Refused("it is torn", Ignorance.MALFORMED)}))
+    desk = Desk([case_of(with_nobody_left())], store=Store({NAME: Refused("it is torn", UnknownReason.MALFORMED)}))
     with pytest.raises(Refused, match="torn"):
         desk.recover(source="latest")
     assert desk.shelf.written == []
@@ -401,7 +401,7 @@ def test_a_seed_that_is_no_good_is_found_out_before_anything_is_written() -> Non
     [ALIVE, case_of(with_nobody_left(), head=the_next(manifest()))],
     ids=["it came back", "somebody else was faster"],
 )
-def test_what_changed_meanwhile_is_looked_at_again(later: Case) -> None:
+def test_what_changed_meanwhile_is_looked_at_again(later: RecoveryReport) -> None:
     desk = Desk([case_of(with_nobody_left()), later])
     with pytest.raises(Refused, match="things changed meanwhile"):
         desk.recover(source="latest")
@@ -488,7 +488,7 @@ def test_without_room_for_a_file_its_size_is_checked_after_the_import() -> None:
 
 
 def test_a_dry_run_says_that_s3_does_not_give_a_file_out() -> None:
-    desk = Desk([ALIVE], store=Store(no_room=Refused("S3 has archived it", Ignorance.OURS)))
+    desk = Desk([ALIVE], store=Store(no_room=Refused("S3 has archived it", UnknownReason.OURS)))
     with pytest.raises(Refused, match="archived"):
         desk.recover(source=URL, dry_run=True)
 

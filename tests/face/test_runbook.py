@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from agent.model.actions import Blocker, Reason
-from agent.model.known import Ignorance
+from agent.model.known import UnknownReason
 from tests import sayings
 from tests.render_runbook import PAGE, entries, rendered, said
 
@@ -46,8 +46,8 @@ def test_every_wait_has_an_entry(blocker: Blocker) -> None:
             assert part in entry, part
 
 
-@pytest.mark.parametrize("why", [each for each in Ignorance if each is not Ignorance.NOT_ASKED], ids=str)
-def test_every_kind_of_ignorance_has_an_entry(why: Ignorance) -> None:
+@pytest.mark.parametrize("why", [each for each in UnknownReason if each is not UnknownReason.NOT_ASKED], ids=str)
+def test_every_kind_of_ignorance_has_an_entry(why: UnknownReason) -> None:
     assert "**Do**" in ENTRIES[f"unknown-{why}"]
 
 
@@ -70,7 +70,7 @@ def test_no_entry_is_about_nothing() -> None:
     known = (
         {each.value for each in Reason}
         | {f"waiting-{each}" for each in Blocker}
-        | {f"unknown-{each}" for each in Ignorance}
+        | {f"unknown-{each}" for each in UnknownReason}
     )
     lower = {each for each in ENTRIES if each == each.lower()}
     assert lower <= known, lower - known

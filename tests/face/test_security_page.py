@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 
+from agent.aws.permissions import NEEDS
 from agent.model.actions import Reason
-from agent.settings import DECLARED
-from agent.world.permissions import NEEDS
+from agent.settings.schema import DECLARED
 from tests.pages import ROOT
 
 PAGE = (ROOT / "docs" / "security.md").read_text(encoding="utf-8")

@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
-from agent import cli
+from agent.cli import main as cli
+from agent.cli.snapshot import age, drill, latest, named, prune, show_list, take, verify
 from agent.model.archived import Archived
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber
-from agent.model.known import Ignorance
+from agent.model.known import UnknownReason
 from agent.model.policy import Policy
-from agent.model.snapshot import DrillRecord, DrillResult, Listed, Manifest, Origin, SnapshotName
-from agent.snapshot_cli import age, drill, latest, named, prune, show_list, take, verify
+from agent.model.snapshot import Listed, Manifest, Origin, RestoreTestRecord, RestoreTestResult, SnapshotName
 from tests.decide.examples import A, B, a_snapshot, manifest, record, snapshot_name, the_next
 from tests.face.shelf import Shelf, Store, Taker
 
@@ -64,7 +64,7 @@ def test_the_newest_of_a_future_etcd_is_named_with_its_version(capsys: pytest.Ca
     for installed in ("3.7.1", ""):
         assert show_list(future, installed, as_json=False) == 0
         assert "recovery would use this" in capsys.readouterr().out
-    garbled = shelf(manifests={NEW: Unavailable(Ignorance.MALFORMED, "no JSON")})
+    garbled = shelf(manifests={NEW: Unavailable(UnknownReason.MALFORMED, "no JSON")})
     assert show_list(garbled, "3.5.30", as_json=False) == 0
 
 
@@ -141,10 +141,10 @@ def test_ages(seconds: float, said: str) -> None:
 
 # ---- verify ---------------------------------------------------------------------------------------------------------
 
-MALFORMED = Refused("its sha256 is another", Ignorance.MALFORMED)
+MALFORMED = Refused("its sha256 is another", UnknownReason.MALFORMED)
 DENIED = Refused("denied")
-SILENT = Unavailable(Ignorance.TIMEOUT, "S3 does not answer")
-PAGE = Unavailable(Ignorance.MALFORMED, "the answer has no ETag: is this S3?")
+SILENT = Unavailable(UnknownReason.TIMEOUT, "S3 does not answer")
+PAGE = Unavailable(UnknownReason.MALFORMED, "the answer has no ETag: is this S3?")
 
 
 def test_a_sound_one(capsys: pytest.CaptureFixture[str]) -> None:
@@ -182,7 +182,7 @@ def test_what_could_not_be_read_is_not_bad(trouble: Any, capsys: pytest.CaptureF
 
 
 def test_a_manifest_that_makes_no_sense_is_bad(capsys: pytest.CaptureFixture[str]) -> None:
-    garbled: dict[SnapshotName, Any] = {NEW: Unavailable(Ignorance.MALFORMED, "no JSON")}
+    garbled: dict[SnapshotName, Any] = {NEW: Unavailable(UnknownReason.MALFORMED, "no JSON")}
     assert verify(shelf(manifests=garbled), Store(), "latest", mark=False, as_json=False) == 1
     assert capsys.readouterr().out == f"bad     {NEW}  no JSON\n"
 
@@ -250,7 +250,7 @@ def test_what_was_taken_is_printed(capsys: pytest.CaptureFixture[str]) -> None:
 
 @pytest.mark.parametrize(("result", "code"), [("passed", 0), ("failed", 1), ("skipped", 1)])
 def test_a_drill_says_what_came_of_it(result: str, code: int, capsys: pytest.CaptureFixture[str]) -> None:
-    taker, word = Taker(manifest(NEW)), DrillRecord(NEW, A, DrillResult(result), "compared", 2.5)
+    taker, word = Taker(manifest(NEW)), RestoreTestRecord(NEW, A, RestoreTestResult(result), "compared", 2.5)
     assert drill(shelf(drill=word), taker, "latest", A, as_json=False) == code
     assert taker.asked == [NEW]
     assert capsys.readouterr().out == f"{result}  {NEW}  in 2.5 s: compared\n"
@@ -258,8 +258,8 @@ def test_a_drill_says_what_came_of_it(result: str, code: int, capsys: pytest.Cap
     assert told(capsys)["result"] == result
 
 
-@pytest.mark.parametrize("found", [None, DrillRecord(NEW, B, DrillResult.PASSED, "another's", 1.0)])
-def test_a_drill_of_which_there_is_no_word(found: DrillRecord | None) -> None:
+@pytest.mark.parametrize("found", [None, RestoreTestRecord(NEW, B, RestoreTestResult.PASSED, "another's", 1.0)])
+def test_a_drill_of_which_there_is_no_word(found: RestoreTestRecord | None) -> None:
     with pytest.raises(Unavailable, match="not in the bucket"):
         drill(shelf(drill=found), Taker(manifest(NEW)), "latest", A, as_json=False)
 

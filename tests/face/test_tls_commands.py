@@ -8,16 +8,16 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli import main
-from agent.iam_cli import scope_of
+from agent.aws.permissions import policy
+from agent.cli.main import main
+from agent.cli.tls import Seen, Silent, first_unused, issue_client, next_step
+from agent.daemon.wiring import scope_of
 from agent.lab.iam import Request, allowed
 from agent.model.certificates import Authorities, Issued
 from agent.model.faults import Refused
-from agent.settings import Settings
-from agent.tls_cli import Seen, Silent, first_unused, issue_client, next_step
-from agent.world.authorities import Keys
-from agent.world.permissions import policy
-from agent.world.signing import new_authority
+from agent.settings.schema import Settings
+from agent.tls.authorities import Keys
+from agent.tls.signing import new_authority
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 DOCS = Path(__file__).parents[2] / "docs"

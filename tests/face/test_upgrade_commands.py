@@ -8,15 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli import main
-from agent.decide.upgrade_plan import Running
+from agent.cli.main import main
+from agent.cli.progress import OnBytes
+from agent.cli.upgrade import StepBack, show_plan
+from agent.decide.upgrade.plan import Running
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl
-from agent.model.known import Ignorance
+from agent.model.known import UnknownReason
 from agent.model.snapshot import Manifest
 from agent.model.versions import LINES, Minor, dotted
-from agent.progress import OnBytes
-from agent.upgrade_cli import StepBack, show_plan
 from tests import etcd_versions
 from tests.decide.test_upgrade_plan import V5, V6, V7, cluster
 
@@ -36,7 +36,7 @@ class Scripted:
 
     def look(self) -> Running:
         if (state := self.states.pop(0)) is None:
-            raise Unavailable(Ignorance.UNREACHABLE, "no quorum answers")
+            raise Unavailable(UnknownReason.UNREACHABLE, "no quorum answers")
         return state
 
     def enable_downgrade(self, endpoint: ClientUrl, to: Minor) -> None:
@@ -47,7 +47,7 @@ class Scripted:
 
     def verify(self, manifest: Manifest, on_bytes: OnBytes) -> None:
         if self.damaged:
-            raise Refused("the digest differs", Ignorance.MALFORMED)
+            raise Refused("the digest differs", UnknownReason.MALFORMED)
         self.calls.append(f"verify {manifest.etcd_version}")
 
     @property

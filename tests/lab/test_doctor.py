@@ -169,7 +169,15 @@ def options(lab: Lab) -> tuple[str, ...]:
 
 def printed(instance: Instance, options: Sequence[str]) -> list[dict[str, Any]]:
     """What `iam-policy` prints for them."""
-    command = [sys.executable, "-m", "agent.cli", "iam-policy", "--config", f"{instance.folder}/config.toml", *options]
+    command = [
+        sys.executable,
+        "-m",
+        "agent.cli",
+        "iam-policy",
+        "--config",
+        f"{instance.folder}/config.toml",
+        *options,
+    ]
     said = subprocess.run(command, env=environment(instance), cwd=ROOT, capture_output=True, check=True, timeout=60)
     statements: list[dict[str, Any]] = json.loads(said.stdout)["Statement"]
     return statements

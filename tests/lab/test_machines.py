@@ -49,7 +49,7 @@ def test_the_agent_gets_what_an_instance_has_and_nothing_else(machine: Instance)
 
 
 def test_the_settings_are_valid_and_its_own(machine: Instance) -> None:
-    from agent.settings import Settings
+    from agent.settings.schema import Settings
 
     raw = tomllib.loads((machine.folder / "config.toml").read_text())
     assert raw["http"]["listen"] == f"{machine.address}:9379"

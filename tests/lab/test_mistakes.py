@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from agent.decide.healing import LOOP
+from agent.decide.membership.healing import LOOP
 from agent.lab.client import Instance, Lab
 from agent.lab.ledger import Ledger
 from tests.etcd_versions import LINES, of_line

@@ -25,8 +25,8 @@ import pytest
 from agent.lab.client import Instance, Lab
 from agent.lab.foundation import OPERATOR
 from agent.lab.spec import LabSpec
-from agent.world.signing import issuer_of
-from agent.world.tls_handshake import shown_at
+from agent.tls.handshake import shown_at
+from agent.tls.signing import issuer_of
 from tests.etcd_versions import LINES, of_line
 from tests.lab.conftest import MakeLab
 from tests.lab.harness import metrics, ready, stays, wait_until

@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
+from agent.aws.permissions import IMAGE, NEEDS, Only
 from agent.lab.client import Lab
 from agent.lab.spec import ROLE
-from agent.world.permissions import IMAGE, NEEDS, Only
 from tests.lab.conftest import MakeLab
 from tests.lab.harness import Writer, stays, wait_until, wait_whole
 from tests.lab.losing import PACE, QUICK, keys, on_machine, wait_snapshot

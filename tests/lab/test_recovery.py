@@ -16,9 +16,9 @@ from typing import Any
 
 import pytest
 
+from agent.etcd.files import wal
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
-from agent.world import etcd_wal
 from tests import etcd_versions
 from tests.lab.evidence import etcd_pids, log_size
 from tests.lab.harness import member_list, statuses, wait_whole
@@ -201,7 +201,7 @@ def test_what_a_leader_appended_alone_does_not_beat_what_the_others_wrote_withou
     with under_load(fleet, [each.address for each in others], pause_s=0.1) as load:
         load.grows(3)
     newest = wait_snapshot(fleet, generation, after=len(manifests(fleet, generation)))
-    log = etcd_wal.read(old.disk / "data")
+    log = wal.read(old.disk / "data")
     reached = newest["raft_term"], newest["raft_index"]
     tell(f"the log ends at {(log.last_term, log.last_index)}, the snapshot at {reached}")
     assert log.last_index > newest["raft_index"], "about nothing"

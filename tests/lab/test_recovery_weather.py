@@ -17,12 +17,12 @@ from typing import Any
 
 import pytest
 
-from agent.decide.snapshotting import MOST_AT_ONCE
+from agent.decide.upkeep.snapshots import MOST_AT_ONCE
+from agent.host.scratch_etcd import scratch_etcd
 from agent.lab import members
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
 from agent.model.snapshot import BAD, Manifest, SnapshotName
-from agent.world.scratch_etcd import scratch_etcd
 from tests import etcd_versions
 from tests.lab.evidence import etcd_pids, log_size
 from tests.lab.founding import WAITING_FOR_US, start_all, wait_for_machines

@@ -11,7 +11,7 @@ import pytest
 
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
-from agent.world.root_volume import is_on_root_volume
+from agent.system.root_volume import is_on_root_volume
 from tests.lab.harness import Writer, is_whole, leader, wait_until, wait_whole
 from tests.lab.watching import CALM, deeds, kept, well_kept_lab
 

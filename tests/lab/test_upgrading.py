@@ -18,9 +18,9 @@ from pathlib import Path
 
 import pytest
 
+from agent.host import version_note
 from agent.lab import members
 from agent.lab.client import Instance, Lab
-from agent.world import version_note
 from tests.etcd_versions import LINES, of_line, pinned
 from tests.lab.conftest import MakeLab
 from tests.lab.harness import Writer, agent_status, leader, member_list, statuses, stays, wait_until, wait_whole

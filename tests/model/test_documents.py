@@ -18,10 +18,10 @@ from agent.model.generation import (
     Formed,
     GenerationRecord,
     Holding,
+    InitialSlot,
+    LeaderView,
     Report,
-    Seat,
-    Seed,
-    Sight,
+    SourceSnapshot,
 )
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.members import LogEnd, LogPosition, MemberEntry
@@ -39,14 +39,15 @@ RECORD = GenerationRecord(
     cause=Cause("first", {"desired_capacity": 3, "reported": ["i-a", "i-b"]}),
 )
 SEEDED = replace(
-    RECORD, seed=Seed("snapshots/000003/00000000000000000812-20260101T120000Z.json", 812, "ab" * 32, "survivor i-a")
+    RECORD,
+    seed=SourceSnapshot("snapshots/000003/00000000000000000812-20260101T120000Z.json", 812, "ab" * 32, "survivor i-a"),
 )
 FORMED = Formed(ClusterId(0xC1), {MemberId(0xB): B, MemberId(0xA): A})
 REPORT = Report(A, PeerUrl("https://10.0.1.5:2380"), "boot-1", Holding.INTACT, FIRST, ClusterId(0xC1), MemberId(0xA))
 FULL_REPORT = replace(
     REPORT,
-    sight=Sight.LEADER,
-    seat=Seat.SPENT,
+    sight=LeaderView.LEADER,
+    seat=InitialSlot.SPENT,
     leaderless_since=datetime(2026, 1, 1, 12, 30, 0, 123_456, tzinfo=UTC),
     running=True,
     position=LogPosition(7, 1004, 1000, pending_changes=True, ends=(LogEnd(5, 900), LogEnd(7, 1004))),

@@ -21,12 +21,12 @@ from agent.model.hazards import (
     unread,
     verdicts,
 )
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 
 MODULES = GroupSettings("etcd", 3, policy=Range(100, 110), deletion_protection="prevent-all-deletion")
 """As the Terraform module makes it."""
 LOOSE = replace(MODULES, holds_leavers=False)
-DENIED = Unknown(Ignorance.DENIED, "add SeeHazards")
+DENIED = Unknown(UnknownReason.DENIED, "add SeeHazards")
 LIVE = StatusCheck("asc-1", "http", 9379, "/livez", ("i-1", "i-2"))
 SUPPRESSION = "aws ec2 enable-application-status-check-suppression --instance-ids i-1 i-2"
 DISSOCIATION = (
@@ -175,7 +175,7 @@ def test_what_could_not_be_read_is_unknown_and_what_was_read_is_found_all_the_sa
 
 
 def test_a_reason_is_told_once_with_all_that_it_kept_from_being_read() -> None:
-    slow = Unknown(Ignorance.TIMEOUT, "3 s")
+    slow = Unknown(UnknownReason.TIMEOUT, "3 s")
     assert by_reason([("hooks", DENIED), ("refreshes", slow), ("checks", DENIED)]) == {
         DENIED: "hooks, checks",
         slow: "refreshes",

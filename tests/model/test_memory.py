@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from agent.model.actions import (
+    AlertOperator,
     AskToBeReplaced,
     BeginTask,
     Blocker,
-    CallHuman,
     CompleteHook,
     Decision,
     ExpireSnapshots,
@@ -20,20 +20,20 @@ from agent.model.actions import (
     HeartbeatHook,
     Launch,
     MoveLeader,
+    NoAction,
     Outcome,
     Quarantine,
     Reason,
-    Rest,
     Result,
     StartEtcd,
     StopEtcd,
     Wait,
 )
-from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Obstacle, ObstacleKind, Stage
+from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage, StartFailure, StartFailureKind
 from agent.model.fleet import InstanceState, Transition
 from agent.model.generation import FIRST, Holding, Report
 from agent.model.ids import InstanceId
-from agent.model.known import NOT_ASKED, Ignorance, Unknown
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.members import MemberEntry
 from agent.model.memory import (
     A_LOOK,
@@ -49,9 +49,9 @@ from agent.model.memory import (
 )
 from agent.model.observation import BucketSound
 from agent.model.policy import Policy
-from agent.model.snapshot import DrillRecord, DrillResult, Rescued
+from agent.model.snapshot import Rescued, RestoreTestRecord, RestoreTestResult
 from agent.model.spot import SpotAction, SpotNotice
-from agent.model.work import Drill, Ended, FetchSeed, RescueLog, TakeSnapshot, Task, Working
+from agent.model.work import Ended, FetchSource, RescueLog, RestoreTest, TakeSnapshot, Task, Working
 from tests.decide.examples import (
     A_MINUTE_AGO,
     LONG_AGO,
@@ -383,7 +383,7 @@ class TestAsking:
         asked = Memory(asked_at={"fleet": NOW, "bucket": NOW, "head": NOW, "others": NOW})
         assert forget_asking(asked).asked_at == {"fleet": NOW, "bucket": NOW}
 
-    @pytest.mark.parametrize("idle", [Rest(), Wait(Blocker.SYNC), CallHuman("look", Reason.DISK_FULL)])
+    @pytest.mark.parametrize("idle", [NoAction(), Wait(Blocker.SYNC), AlertOperator("look", Reason.DISK_FULL)])
     def test_after_none_nothing_is(self, idle: Any) -> None:
         asked = Memory(asked_at={"head": NOW})
         assert remember_result(asked, Decision(idle, "x"), Result(Outcome.DONE), NOW) == asked
@@ -528,56 +528,63 @@ class TestBehind:
 
 
 class TestTasks:
-    trouble = Unknown(Ignorance.FAILED, "etcd panics")
+    trouble = Unknown(UnknownReason.FAILED, "etcd panics")
     rescued = Rescued(A, MEMBERS[A], POSITION)
 
     def ended(self, task: Task, *, final: bool = True, at: datetime = NOW, trouble: Unknown | None = trouble) -> Ended:
         return Ended(task, LONG_AGO, at, trouble, final)
 
     def test_failures_in_a_row_are_counted_once_each(self) -> None:
-        work = self.ended(FetchSeed(manifest()), final=False)
+        work = self.ended(FetchSource(manifest()), final=False)
         once = after(a_healthy_three(), work=work)
         assert (once.failures, after(a_healthy_three(), once, work=work).failures) == (1, 1)
         again = after(a_healthy_three(), once, work=replace(work, at=LATER))
         assert again.failures == 2
-        assert after(a_healthy_three(), again, work=self.ended(FetchSeed(manifest()), trouble=None)).failures == 0
+        assert after(a_healthy_three(), again, work=self.ended(FetchSource(manifest()), trouble=None)).failures == 0
 
     @pytest.mark.parametrize("task", [RescueLog(FIRST, rescued), TakeSnapshot(FIRST, rescued=rescued)])
     def test_a_rescue_that_can_never_be_is_not_forgotten_when_the_next_task_begins(self, task: Task) -> None:
         """The survivor was the best one again, while it fetched the snapshot instead, and was rescued again."""
         told = after(a_lost_three(A), work=self.ended(task))
         assert told.rescue_trouble == "etcd panics"
-        assert after(a_lost_three(A), told, work=Working(FetchSeed(manifest()), NOW)).rescue_trouble == "etcd panics"
+        assert after(a_lost_three(A), told, work=Working(FetchSource(manifest()), NOW)).rescue_trouble == "etcd panics"
 
     def test_what_may_pass_or_is_none_of_it_is_no_trouble_of_the_rescue(self) -> None:
         for work in (
             self.ended(RescueLog(FIRST, self.rescued), final=False),
             self.ended(RescueLog(FIRST, self.rescued), trouble=None),
             self.ended(TakeSnapshot(FIRST)),
-            self.ended(FetchSeed(manifest())),
+            self.ended(FetchSource(manifest())),
         ):
             assert after(a_lost_three(A), work=work).rescue_trouble == ""
 
     def test_a_drill_that_can_never_be_filed_counts_as_one(self) -> None:
-        assert after(a_healthy_three(), work=self.ended(Drill(manifest().name))).last_drill_at == NOW
-        assert after(a_healthy_three(), work=self.ended(Drill(manifest().name), final=False)).last_drill_at == LONG_AGO
+        assert after(a_healthy_three(), work=self.ended(RestoreTest(manifest().name))).last_drill_at == NOW
+        assert (
+            after(a_healthy_three(), work=self.ended(RestoreTest(manifest().name), final=False)).last_drill_at
+            == LONG_AGO
+        )
 
     def test_the_last_drill_is_dated_by_its_age(self) -> None:
-        drilled = DrillRecord(manifest().name, A, DrillResult.PASSED, "", 3.0, age_seconds=60)
+        drilled = RestoreTestRecord(manifest().name, A, RestoreTestResult.PASSED, "", 3.0, age_seconds=60)
         assert after(a_healthy_three(), last_drill=drilled).last_drill_at == A_MINUTE_AGO
         assert after(a_healthy_three(), last_drill=None).last_drill_at == LONG_AGO
 
     def test_an_older_record_takes_back_no_later_try(self) -> None:
         tried = replace(a_healthy_three().memory, last_drill_at=NOW)
-        drilled = DrillRecord(manifest().name, A, DrillResult.PASSED, "", 3.0, age_seconds=60)
+        drilled = RestoreTestRecord(manifest().name, A, RestoreTestResult.PASSED, "", 3.0, age_seconds=60)
         assert after(a_healthy_three(), tried, last_drill=drilled).last_drill_at == NOW
         unheard = replace(tried, last_drill_at=None)
         assert after(a_healthy_three(), unheard, last_drill=drilled).last_drill_at == A_MINUTE_AGO
 
     def test_a_drill_is_in_doubt_until_one_passes(self) -> None:
         seen = a_healthy_three().memory
-        for result, doubt in ((DrillResult.FAILED, True), (DrillResult.SKIPPED, True), (DrillResult.PASSED, False)):
-            seen = after(a_healthy_three(), seen, last_drill=DrillRecord(manifest().name, A, result, "", 3.0))
+        for result, doubt in (
+            (RestoreTestResult.FAILED, True),
+            (RestoreTestResult.SKIPPED, True),
+            (RestoreTestResult.PASSED, False),
+        ):
+            seen = after(a_healthy_three(), seen, last_drill=RestoreTestRecord(manifest().name, A, result, "", 3.0))
             assert seen.drill_in_doubt is doubt
             assert after(a_healthy_three(), seen).drill_in_doubt is doubt, "unread is no better one"
 
@@ -610,7 +617,7 @@ class TestLivesThatNothingExplains:
         assert (self.after(ended).etcd_short_lives, self.after(ended).etcd_unexplained) == (4, 4)
 
     def test_what_is_found_beside_the_data_explains_them_all(self) -> None:
-        full = Obstacle(ObstacleKind.FULL, "the disk is full")
+        full = StartFailure(StartFailureKind.FULL, "the disk is full")
         memory = self.after(a_broken_member(lives=3), obstacle=full)
         assert (memory.etcd_short_lives, memory.etcd_unexplained) == (3, 0)
 

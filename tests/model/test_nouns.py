@@ -11,7 +11,7 @@ from agent.model.cluster import Answers, quorum_of, voter_target
 from agent.model.faults import Refused, Unavailable
 from agent.model.fleet import Fleet, Group, InstanceState, why_uncounted
 from agent.model.ids import InstanceId
-from agent.model.known import NOT_ASKED, Ignorance, Unknown
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.policy import Policy
 from tests.decide.examples import (
     MEMBERS,
@@ -111,7 +111,7 @@ class TestFleet:
 class TestIgnorance:
     def test_unknown_is_neither_true_nor_false(self) -> None:
         with pytest.raises(TypeError, match="isinstance"):
-            assert not Unknown(Ignorance.TIMEOUT)
+            assert not Unknown(UnknownReason.TIMEOUT)
 
     def test_it_says_why(self) -> None:
         assert str(THROTTLED) == "unknown (throttled: slow down)"
@@ -129,9 +129,9 @@ class TestIgnorance:
 
 class TestTrouble:
     def test_no_answer_and_a_definite_no_leave_different_unknowns(self) -> None:
-        assert Unavailable(Ignorance.TIMEOUT, "s3").unknown == Unknown(Ignorance.TIMEOUT, "s3")
-        assert Refused("403").unknown == Unknown(Ignorance.DENIED, "403")
-        assert Refused("403", Ignorance.OURS).unknown.why is Ignorance.OURS
+        assert Unavailable(UnknownReason.TIMEOUT, "s3").unknown == Unknown(UnknownReason.TIMEOUT, "s3")
+        assert Refused("403").unknown == Unknown(UnknownReason.DENIED, "403")
+        assert Refused("403", UnknownReason.OURS).unknown.why is UnknownReason.OURS
 
 
 def test_the_policy_knows_where_clients_go() -> None:

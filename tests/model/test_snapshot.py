@@ -12,7 +12,7 @@ import pytest
 from agent.model.cluster import is_newer_minor, minor_of
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.members import LogPosition
-from agent.model.snapshot import DrillRecord, DrillResult, Fingerprint, Listed, Manifest, SnapshotName
+from agent.model.snapshot import Fingerprint, Listed, Manifest, RestoreTestRecord, RestoreTestResult, SnapshotName
 from tests.decide.examples import A, holding, manifest, rescue_of
 
 NAME = SnapshotName(GenerationNumber(1), 123_456, datetime(2026, 11, 22, 7, tzinfo=UTC))
@@ -20,7 +20,7 @@ TEXT = "snapshots/000001/00000000000000123456-20261122T070000Z"
 MANIFEST = replace(manifest(NAME), fingerprint=Fingerprint(12, 0xFFFF_FFFF, 3))
 RESCUE = rescue_of(holding(A, position=LogPosition(7, 12, 10, pending_changes=True)))
 IMPORTED = replace(manifest(NAME), cluster_id=None, member_id=None, members=())
-DRILL = DrillRecord(NAME, A, DrillResult.FAILED, "revision 3 instead of 4", 1.5)
+DRILL = RestoreTestRecord(NAME, A, RestoreTestResult.FAILED, "revision 3 instead of 4", 1.5)
 
 
 class TestNames:
@@ -63,7 +63,7 @@ class TestDocuments:
     def test_what_is_written_can_be_read(self, document: Any) -> None:
         assert type(document).from_json(document.to_json()) == document
 
-    @pytest.mark.parametrize("kind", [Manifest, DrillRecord])
+    @pytest.mark.parametrize("kind", [Manifest, RestoreTestRecord])
     @pytest.mark.parametrize("name", ["elsewhere/backup", 5])
     def test_a_document_of_something_else_is_none(self, kind: Any, name: Any) -> None:
         text = (MANIFEST if kind is Manifest else DRILL).to_json()

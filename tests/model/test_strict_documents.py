@@ -18,12 +18,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from agent.host import identity_file
 from agent.model.documents import load
 from agent.model.generation import Cause, Claim, Exclusion, Formed, GenerationRecord, Report
 from agent.model.hold import Hold
 from agent.model.limits import DOCUMENT, FREE_TEXT, NESTING, OverLimit
-from agent.model.snapshot import DrillRecord, Manifest
-from agent.world import identity_file
+from agent.model.snapshot import Manifest, RestoreTestRecord
 
 Place = tuple[Any, ...]
 """A kind of document, then the keys and indices that lead to a field."""
@@ -46,7 +46,7 @@ READERS: dict[str, Callable[[str], Any]] = {
     "report": Report.from_json,
     "exclusion": Exclusion.from_json,
     "manifest": Manifest.from_json,
-    "drill": DrillRecord.from_json,
+    "drill": RestoreTestRecord.from_json,
     "hold": hold_from,
     "identity": identity_file.from_json,
 }

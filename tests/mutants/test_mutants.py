@@ -8,9 +8,10 @@ from types import ModuleType
 
 import pytest
 
-from agent.decide import objections, objections_to_succession
-from agent.decide.objections_to_succession import failing
 from agent.decide.table import RULES, Rule
+from agent.safety import checks as objections
+from agent.safety import generation_checks
+from agent.safety.generation_checks import failing
 from tests.mutants.catalogue import MUTANTS
 from tests.mutants.mutant import Change, MovedOn, Mutant
 from tests.mutants.trial import REPOSITORY, tried
@@ -46,7 +47,7 @@ def test_every_rule_is_made_wrong_by_a_mutant(rule: Rule) -> None:
     assert is_mutated(rule.judge)
 
 
-@pytest.mark.parametrize("module", [objections, objections_to_succession])
+@pytest.mark.parametrize("module", [objections, generation_checks])
 def test_so_is_every_objection(module: ModuleType) -> None:
     """Whatever returns the demands that are `failing`."""
     own = [each for _, each in inspect.getmembers(module, inspect.isfunction) if each.__module__ == module.__name__]
@@ -56,10 +57,10 @@ def test_so_is_every_objection(module: ModuleType) -> None:
 
 
 def test_code_that_moved_on_is_said_aloud() -> None:
-    with pytest.raises(MovedOn, match=r"agent/act\.py has 0 times"):
-        Change("act.py", "what was never there", "").made_in("what is there")
-    with pytest.raises(MovedOn, match=r"agent/act\.py has 2 times"):
-        Change("act.py", "here", "").made_in("here and there")
+    with pytest.raises(MovedOn, match=r"agent/loop/act\.py has 0 times"):
+        Change("loop/act.py", "what was never there", "").made_in("what is there")
+    with pytest.raises(MovedOn, match=r"agent/loop/act\.py has 2 times"):
+        Change("loop/act.py", "here", "").made_in("here and there")
 
 
 @pytest.mark.parametrize("name", QUICK)
@@ -72,14 +73,16 @@ def test_a_check_that_breaks_kills(name: str) -> None:
 
 
 def test_a_mutant_that_only_falls_over_is_not_killed() -> None:
-    wrong = Change("act.py", "    try:\n        return _effect(world, action, o)", "    try:\n        return effect()")
+    wrong = Change(
+        "loop/act.py", "    try:\n        return _effect(clients, action, o)", "    try:\n        return effect()"
+    )
     verdict = tried(Mutant("falls-over", "", "", ("tests/simulation/test_forming.py",), (wrong,)))
     assert not verdict.killed
     assert "NameError" in verdict.said
 
 
 def test_what_no_check_sees_survives() -> None:
-    same = Change("act.py", "DONE = Result(Outcome.DONE)\n", "DONE = Result(Outcome.DONE, '')\n")
+    same = Change("loop/act.py", "DONE = Result(Outcome.DONE)\n", "DONE = Result(Outcome.DONE, '')\n")
     verdict = tried(Mutant("the-same", "", "", ("tests/model/test_nouns.py",), (same,)))
     assert not verdict.killed
     assert not verdict.said

@@ -104,7 +104,7 @@ def _pytest(root: Path, tests: Sequence[str], times: int) -> subprocess.Complete
 
 def _agent_used_at(root: Path) -> Path:
     told = subprocess.run(
-        (sys.executable, "-c", "import agent.act; print(agent.act.__file__)"),
+        (sys.executable, "-c", "import agent.loop.act; print(agent.loop.act.__file__)"),
         cwd=root,
         env=os.environ | {"PYTHONPATH": str(root)},
         capture_output=True,

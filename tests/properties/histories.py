@@ -1,6 +1,6 @@
 """Random lives of a fleet: raft (raft.py) on instances that are partitioned, killed, stopped, wiped and terminated.
 
-A `World` is a seeded driver of the model and its cloud. At any moment `World.example()` is what an agent would
+A `Clients` is a seeded driver of the model and its cloud. At any moment `Clients.example()` is what an agent would
 observe if all agents are honest: each files what its own disk says, when it has no leader and reaches the bucket.
 Whatever an instance could not say is missing or old; what EC2 does not list yet is not in the fleet.
 
@@ -26,9 +26,9 @@ from agent.model.generation import (
     Formed,
     GenerationRecord,
     Holding,
+    InitialSlot,
+    LeaderView,
     Report,
-    Seat,
-    Sight,
 )
 from agent.model.ids import ClusterId, InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.members import LogEnd, LogPosition, MemberEntry
@@ -72,7 +72,7 @@ class Machine:
     process: bool = False
     serves: bool = False  # it has seen a leader since its start: only then it answers for itself
     damaged: bool = False  # so that not even its list can be told
-    seat: Seat = Seat.NONE
+    seat: InitialSlot = InitialSlot.NONE
     entry: int | None = None  # the learner's entry that it asked for and has not started as
     excluded: bool = False
     heard: float = 0.0  # when it last saw a leader
@@ -113,7 +113,7 @@ FAIR = Weather()
 
 
 @dataclass
-class World:
+class Clients:
     chance: random.Random
     weather: Weather = FAIR
     clock: float = 0.0
@@ -126,12 +126,12 @@ class World:
     story: list[str] = field(default_factory=list)
 
     @classmethod
-    def begin(cls, chance: random.Random, weather: Weather = FAIR) -> World:
+    def begin(cls, chance: random.Random, weather: Weather = FAIR) -> Clients:
         world = cls(chance, weather)
         count = chance.choice((1, 2, 3, 3, 3, 3, 4, 5))
         world.founders = tuple(world.launch() for _ in range(count))
         for number, machine in enumerate(world.founders, 1):
-            machine.seat = Seat.OPEN
+            machine.seat = InitialSlot.OPEN
             world.homes[number] = machine
         for machine in world.founders:
             if chance.random() < 0.9:
@@ -189,10 +189,10 @@ class World:
 
     def found(self, machine: Machine) -> None:
         """A founder starts, once."""
-        if machine.seat is Seat.OPEN and machine.up:
+        if machine.seat is InitialSlot.OPEN and machine.up:
             number = self.founders.index(machine) + 1
             machine.member = Member.founder(number, range(1, len(self.founders) + 1))
-            machine.seat, machine.process, machine.serves = Seat.SPENT, True, True
+            machine.seat, machine.process, machine.serves = InitialSlot.SPENT, True, True
             self.tell(f"{machine.name} starts as founder {number}")
 
     def beside(self, machine: Machine) -> list[Machine]:
@@ -266,7 +266,7 @@ class World:
         if not self.say(leader, Kind.ADD_LEARNER, number):
             return None
         self.homes[number] = spare
-        spare.entry, spare.seat = number, Seat.NONE if spare.seat is Seat.NONE else Seat.SPENT
+        spare.entry, spare.seat = number, InitialSlot.NONE if spare.seat is InitialSlot.NONE else InitialSlot.SPENT
         return spare
 
     def start_joined(self, leader: Machine, spare: Machine) -> None:
@@ -377,7 +377,7 @@ class World:
     def report(self, machine: Machine) -> Report:
         """What an honest agent files."""
         long = self.clock - machine.heard >= POLICY.leaderless_grace.total_seconds()
-        sight = Sight.LONG_LEADERLESS if long else Sight.LEADERLESS
+        sight = LeaderView.LONG_LEADERLESS if long else LeaderView.LEADERLESS
         member = machine.member
         if member is None:
             entry = None if machine.entry is None else MemberId(machine.entry)
@@ -529,7 +529,7 @@ class World:
             self.launch()
 
     def found_one(self) -> None:
-        machine = self.some(lambda each: each.seat is Seat.OPEN)
+        machine = self.some(lambda each: each.seat is InitialSlot.OPEN)
         if machine is not None:
             self.found(machine)
 
@@ -548,7 +548,7 @@ class World:
         for machine in self.machines:
             machine.asleep = False
 
-    def whole(self) -> World:
+    def whole(self) -> Clients:
         """A whole life: some of it with a member cut off while the others are replaced; a disaster; and quiet."""
         self.live(self.chance.randrange(2, 15))
         if self.chance.random() < 0.6:
@@ -631,7 +631,7 @@ class World:
     def holders(self) -> list[Member]:
         """All data that exists anywhere and etcd runs on, and what founders who may still start will have."""
         found = [each.member for each in self.machines if each.exists and each.member and not each.damaged]
-        unstarted = [each for each in self.founders if each.exists and each.seat is Seat.OPEN]
+        unstarted = [each for each in self.founders if each.exists and each.seat is InitialSlot.OPEN]
         numbers = range(1, len(self.founders) + 1)
         return found + [Member.founder(self.founders.index(each) + 1, numbers) for each in unstarted]
 
@@ -656,7 +656,7 @@ class World:
             each
             for each in self.machines
             if each.exists
-            and (each.member is not None or each.seat is Seat.OPEN)
+            and (each.member is not None or each.seat is InitialSlot.OPEN)
             and each.name not in named
             and not (each.report and each.report.member_id and self.clock - each.filed <= limit)
         ]
@@ -738,30 +738,30 @@ def voters_of(members: Sequence[MemberEntry]) -> set[MemberId]:
     return {each.id for each in members if not each.is_learner}
 
 
-LEADERS_DEEDS: Sequence[Callable[[World, Machine], object]] = (
-    World.send_some,
-    World.sync,
-    World.write,
-    World.add,
-    World.promote,
-    World.remove,
-    World.roll,
+LEADERS_DEEDS: Sequence[Callable[[Clients, Machine], object]] = (
+    Clients.send_some,
+    Clients.sync,
+    Clients.write,
+    Clients.add,
+    Clients.promote,
+    Clients.remove,
+    Clients.roll,
 )
 LEADERS_WEIGHTS = (3, 4, 3, 1, 2, 1, 5)
-MISFORTUNES: Sequence[Callable[[World], object]] = (
-    World.partition,
-    World.heal,
-    World.kill_one,
-    World.start_one,
-    World.stop_one,
-    World.unstop_one,
-    World.wipe_one,
-    World.damage_one,
-    World.shut_one_down,
-    World.end_one,
-    World.exclude_one,
-    World.exclude_a_ghost,
-    World.launch_one,
-    World.found_one,
+MISFORTUNES: Sequence[Callable[[Clients], object]] = (
+    Clients.partition,
+    Clients.heal,
+    Clients.kill_one,
+    Clients.start_one,
+    Clients.stop_one,
+    Clients.unstop_one,
+    Clients.wipe_one,
+    Clients.damage_one,
+    Clients.shut_one_down,
+    Clients.end_one,
+    Clients.exclude_one,
+    Clients.exclude_a_ghost,
+    Clients.launch_one,
+    Clients.found_one,
 )
 MISFORTUNE_WEIGHTS = (5, 3, 2, 4, 1, 2, 0.7, 0.3, 0.5, 1, 0.2, 0.3, 3, 2)

@@ -41,20 +41,29 @@ from agent.model.actions import (
 )
 from agent.model.certificates import Issued
 from agent.model.cluster import AlarmKind, Member, Membership, MemberStatus, voter_target
-from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Identity, Obstacle, ObstacleKind, Stage
+from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Identity, Stage, StartFailure, StartFailureKind
 from agent.model.dns import RecordType
 from agent.model.fleet import UP, Fleet, InstanceState, Transition
-from agent.model.generation import Claim, GenerationRecord, Holding, Report, Seat, Seed, Sight
+from agent.model.generation import Claim, GenerationRecord, Holding, InitialSlot, LeaderView, Report, SourceSnapshot
 from agent.model.ids import InstanceId, MemberId
-from agent.model.known import Ignorance, Unknown
-from agent.model.members import Damaged, Survey
+from agent.model.known import Unknown, UnknownReason
+from agent.model.members import Damaged, DataInspection
 from agent.model.memory import Memory
 from agent.model.observation import BucketSound, Observation
 from agent.model.policy import Policy
 from agent.model.snapshot import Manifest, Rescued
 from agent.model.spot import SpotAction, SpotNotice
 from agent.model.unlisted import Unlisted
-from agent.model.work import Defragment, Drill, Ended, FetchSeed, RescueLog, RestoreSeed, TakeSnapshot, Working
+from agent.model.work import (
+    Defragment,
+    Ended,
+    FetchSource,
+    RescueLog,
+    RestoreSource,
+    RestoreTest,
+    TakeSnapshot,
+    Working,
+)
 from tests.decide.examples import Example
 
 ENDED = (InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED)
@@ -141,7 +150,7 @@ def replacement_is_sound(example: Example) -> None:
     assert o.membership.cluster_id == identity.cluster_id
     (entry,) = [each for each in o.membership.members if each.id == identity.member_id]
     _others_have_a_quorum(entry, o.membership, o)
-    failing = isinstance(o.obstacle, Obstacle) and o.obstacle.kind is ObstacleKind.DISK
+    failing = isinstance(o.obstacle, StartFailure) and o.obstacle.kind is StartFailureKind.DISK
     assert isinstance(o.disk, Disk)
     again = example.memory.etcd_unexplained >= 2 and any(
         abs(o.now - at) < timedelta(hours=1) for at in o.disk.broken_at
@@ -327,16 +336,16 @@ def completion_is_sound(action: CompleteHook, example: Example) -> None:
         return
     assert is_pooled(o) is (action.transition is Transition.LAUNCHING)
     assert is_told_to_go(o)
-    if isinstance(o.obstacle, Obstacle) and isinstance(o.membership, Membership) and identity is not None:
+    if isinstance(o.obstacle, StartFailure) and isinstance(o.membership, Membership) and identity is not None:
         assert isinstance(o.process, EtcdStopped)
         gone = identity.member_id not in {each.id for each in o.membership.members}
-        if o.obstacle.kind is ObstacleKind.DISK and gone and identity.cluster_id == o.membership.cluster_id:
+        if o.obstacle.kind is StartFailureKind.DISK and gone and identity.cluster_id == o.membership.cluster_id:
             return  # removed by a quorum, on a disk that takes no fence
     if o.disk.data is not Data.PRESENT or (identity is not None and identity.stage is Stage.FENCED):
         assert isinstance(o.process, EtcdStopped)
         return
     assert isinstance(o.membership, Unknown), "a cluster that answers may still write"
-    assert isinstance(o.survey, Survey)
+    assert isinstance(o.survey, DataInspection)
     assert isinstance(o.manifest, Manifest)
     made_of = o.manifest.rescued
     assert made_of is not None
@@ -426,7 +435,9 @@ def _ends_in_the_bucket(o: Observation) -> bool:
         return False
     made = [o.manifest, o.work.manifest if isinstance(o.work, Ended) else None]
     logs = [each.rescued for each in made if isinstance(each, Manifest)]
-    ours = isinstance(o.survey, Survey) and Rescued(o.me.instance, o.survey.member_id, o.survey.position) in logs
+    ours = (
+        isinstance(o.survey, DataInspection) and Rescued(o.me.instance, o.survey.member_id, o.survey.position) in logs
+    )
     return ours and (o.lifecycle_target == "Terminated" or is_taken(o))
 
 
@@ -524,7 +535,7 @@ def is_lost(example: Example) -> dict[MemberId | None, Report]:
         warm = (instance.lifecycle or "").startswith("Warmed:") and not reused
         assert instance.id in heard or instance.id in over or warm, f"{instance.id} was not heard"
     for report in heard.values():
-        assert report.sight is Sight.LONG_LEADERLESS
+        assert report.sight is LeaderView.LONG_LEADERLESS
     held = {each.member_id: each for each in heard.values() if each.data is not Holding.NONE}
     for holder in held.values():
         for members in (holder.members, holder.restart_members):
@@ -532,7 +543,7 @@ def is_lost(example: Example) -> dict[MemberId | None, Report]:
             assert not voters or len([each for each in voters if each in held]) <= len(voters) // 2, "a majority"
             for entry in members:
                 gone = entry.name in over or (
-                    entry.name in heard and heard[InstanceId(entry.name)].seat is not Seat.OPEN
+                    entry.name in heard and heard[InstanceId(entry.name)].seat is not InitialSlot.OPEN
                 )
                 assert entry.id in held or gone or not entry.name or str(entry.id) in off, f"{entry} is nowhere"
     return held
@@ -572,7 +583,7 @@ def next_is_sound(record: GenerationRecord, example: Example) -> None:
         assert (rescued or reached) >= ours, "a survivor's log has more"
 
 
-def _rescue_is_sound(seed: Seed, sound: Sequence[Report], o: Observation) -> None:
+def _rescue_is_sound(seed: SourceSnapshot, sound: Sequence[Report], o: Observation) -> None:
     """The log that raft would call the most complete, and a snapshot made of that very log."""
     ends = [(each.position.last_term, each.position.last_index) for each in sound if each.position]
     made = [o.manifest, o.work.manifest if isinstance(o.work, Ended) else None]
@@ -639,7 +650,7 @@ def task_is_sound(action: BeginTask, example: Example) -> None:
     assert not isinstance(o.work, Working), "one at a time"
     match task:
         case RescueLog(rescued=rescued) if leaves_alone(example):
-            assert isinstance(o.survey, Survey)
+            assert isinstance(o.survey, DataInspection)
             assert (rescued.instance, rescued.member_id) == (o.me.instance, o.survey.member_id)
             assert isinstance(o.process, EtcdStopped)
         case RescueLog(rescued=rescued) | TakeSnapshot(rescued=Rescued() as rescued):
@@ -647,10 +658,10 @@ def task_is_sound(action: BeginTask, example: Example) -> None:
             assert rescued.instance == o.me.instance
             assert rescued.member_id in held
             assert isinstance(o.process, EtcdStopped if isinstance(task, RescueLog) else EtcdRunning)
-        case TakeSnapshot() | Drill():
+        case TakeSnapshot() | RestoreTest():
             assert isinstance(o.membership, Membership), "a healthy cluster's"
             assert isinstance(o.process, EtcdRunning | Unknown)
-        case RestoreSeed(nonce=nonce):
+        case RestoreSource(nonce=nonce):
             identity = identity_of(o)
             assert identity is not None
             assert nonce == identity.nonce
@@ -660,7 +671,7 @@ def task_is_sound(action: BeginTask, example: Example) -> None:
             assert task.seed == o.head.seed
             assert dict(task.initial_cluster) == dict(o.head.founders)
             assert task.token == o.head.token
-        case FetchSeed():
+        case FetchSource():
             assert task.manifest == o.manifest
         case Defragment(member=member, endpoint=endpoint):
             defragmenting_is_sound(member, endpoint, o)
@@ -696,16 +707,18 @@ def leaves_alone(example: Example) -> bool:
     o = example.o
     memory = example.memory
     told = loses_its_disk(o) or memory.leaving_since is not None or memory.spot is not None
-    voters = [each.id for each in o.survey.members if not each.is_learner] if isinstance(o.survey, Survey) else []
-    return told and isinstance(o.survey, Survey) and voters == [o.survey.member_id]
+    voters = (
+        [each.id for each in o.survey.members if not each.is_learner] if isinstance(o.survey, DataInspection) else []
+    )
+    return told and isinstance(o.survey, DataInspection) and voters == [o.survey.member_id]
 
 
 def bad_mark_is_sound(action: MarkBad, example: Example) -> None:
     """Only what was read and found wanting in this agent's own hands."""
     o = example.o
     is_lost(example)
-    fetched = isinstance(o.work, Ended) and o.work.final and isinstance(o.work.task, FetchSeed)
-    garbled = isinstance(o.manifest, Unknown) and o.manifest.why is Ignorance.MALFORMED
+    fetched = isinstance(o.work, Ended) and o.work.final and isinstance(o.work.task, FetchSource)
+    garbled = isinstance(o.manifest, Unknown) and o.manifest.why is UnknownReason.MALFORMED
     assert fetched or garbled
 
 
@@ -764,7 +777,7 @@ def is_forbidden_while_held(action: Action, disk: Disk | Unknown) -> bool:
             return prepare or identity.stage in (Stage.STARTING, Stage.ADDING, Stage.JOINING)
         case StopEtcd(why=why):
             return why in ("rescue", "leave")
-        case BeginTask(task=RescueLog() | FetchSeed() | RestoreSeed() | Defragment()):
+        case BeginTask(task=RescueLog() | FetchSource() | RestoreSource() | Defragment()):
             return True
         case BeginTask(task=TakeSnapshot(rescued=rescued)):
             return rescued is not None

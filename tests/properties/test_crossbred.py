@@ -30,14 +30,14 @@ from agent.model.actions import (
 from agent.model.cluster import Alarm, AlarmKind
 from agent.model.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.fleet import InstanceState
-from agent.model.generation import FIRST, Exclusion, Holding, Seat, Sight
+from agent.model.generation import FIRST, Exclusion, Holding, InitialSlot, LeaderView
 from agent.model.ids import MemberId, Nonce
-from agent.model.known import NOT_ASKED, Ignorance, Unknown
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.members import Damaged, LogEnd
 from agent.model.memory import Memory, remember
 from agent.model.observation import BucketUnsound, Observation
 from agent.model.snapshot import Rescued
-from agent.model.work import Ended, FetchSeed, Idle, RescueLog, TakeSnapshot, Working
+from agent.model.work import Ended, FetchSource, Idle, RescueLog, TakeSnapshot, Working
 from tests.decide import examples as told
 from tests.decide.examples import LONG_AGO, NONCE, NOW, SILENT, A, B, C, D, E, Example
 from tests.properties.oracle import is_sound
@@ -54,7 +54,7 @@ WITH_A_TAIL = told.seen_by_a_survivor(told.a_lost_three(), HOLDING_MORE).seeing(
 )
 OF_A = Rescued(A, told.MEMBERS[A], told.POSITION)
 MADE = told.rescue_of(told.holding(A, B, C))
-BROKEN = Unknown(Ignorance.MALFORMED, "its digest differs")
+BROKEN = Unknown(UnknownReason.MALFORMED, "its digest differs")
 
 PARENTS: tuple[Example, ...] = (
     *map(told.a_healthy_three, (A, B, C)),
@@ -123,8 +123,8 @@ MORE: dict[str, tuple[Any, ...]] = {
         (told.filed(A),),
         told.fresh(told.holding(A, B, C), told.holding(C, A, B), told.nothing(D), told.nothing(E)),
         told.fresh(told.holding(A, B, C, trouble="etcd panics"), told.nothing(D), told.nothing(E)),
-        told.fresh(told.holding(A, B, C), told.nothing(D, seat=Seat.OPEN), told.nothing(E)),
-        told.fresh(told.holding(A, B, C), told.nothing(D, sight=Sight.LEADER), told.nothing(E)),
+        told.fresh(told.holding(A, B, C), told.nothing(D, seat=InitialSlot.OPEN), told.nothing(E)),
+        told.fresh(told.holding(A, B, C), told.nothing(D, sight=LeaderView.LEADER), told.nothing(E)),
         told.fresh(told.nothing(D), told.nothing(E)),
         told.fresh(told.holding(A, data=Holding.DAMAGED, position=None, members=()), told.nothing(D), told.nothing(E)),
     ),
@@ -144,9 +144,9 @@ MORE: dict[str, tuple[Any, ...]] = {
         Working(RescueLog(FIRST, OF_A), NOW),
         Ended(TakeSnapshot(FIRST, rescued=OF_A), LONG_AGO, LONG_AGO, manifest=MADE),
         Ended(RescueLog(FIRST, OF_A), LONG_AGO, LONG_AGO, BROKEN, final=True),
-        Ended(FetchSeed(told.manifest()), LONG_AGO, LONG_AGO),
-        Ended(FetchSeed(told.manifest()), LONG_AGO, LONG_AGO, BROKEN, final=True),
-        Ended(FetchSeed(told.manifest()), LONG_AGO, NOW, SILENT),
+        Ended(FetchSource(told.manifest()), LONG_AGO, LONG_AGO),
+        Ended(FetchSource(told.manifest()), LONG_AGO, LONG_AGO, BROKEN, final=True),
+        Ended(FetchSource(told.manifest()), LONG_AGO, NOW, SILENT),
     ),
     "survey": (Damaged("a checksum differs"),),
     "alarms": (
@@ -243,8 +243,8 @@ def reports_of_a_loss() -> list[Any]:
     found: list[Any] = [SILENT, NOT_ASKED]
     a, b, d, e = told.holding(A, B, C), told.holding(B, A, C), told.nothing(D), told.nothing(E)
     others = [
-        *(replace(each, sight=sight) for each in (a, d) for sight in Sight),
-        *(replace(each, seat=Seat.OPEN) for each in (d, e)),
+        *(replace(each, sight=sight) for each in (a, d) for sight in LeaderView),
+        *(replace(each, seat=InitialSlot.OPEN) for each in (d, e)),
         replace(a, position=TAIL),
         replace(a, position=replace(told.POSITION, pending_changes=True)),
         replace(a, position=None),

@@ -9,22 +9,22 @@ from datetime import timedelta
 import pytest
 from hypothesis import HealthCheck, Phase, event, find, given, settings
 
-from agent.decide import RULES, worth_asking
+from agent.decide import RULES, facts_to_read
 from agent.decide.holding import HOLD
 from agent.decide.table import UNSEEN
-from agent.loop import pace
+from agent.loop.rounds import pace
 from agent.model.actions import (
     AddLearner,
+    AlertOperator,
     BeginTask,
-    CallHuman,
     CreateGeneration,
     FileReport,
+    NoAction,
     Outcome,
     PromoteMember,
     PutInPlace,
     Quarantine,
     RemoveMember,
-    Rest,
     Result,
     StampIdentity,
     StartEtcd,
@@ -81,7 +81,7 @@ def test_a_round_can_always_be_remembered_paced_and_followed_by_another(example:
     for outcome in Outcome:
         after = remember_result(memory, decision, Result(outcome), o.now)
         assert timedelta(0) <= pace(decision, Result(outcome), o, after, POLICY) <= timedelta(minutes=1)
-        worth_asking(replace(o, now=NOW + timedelta(seconds=7)), after, POLICY)
+        facts_to_read(replace(o, now=NOW + timedelta(seconds=7)), after, POLICY)
 
 
 @pytest.mark.filterwarnings("ignore:Generating overly large repr")  # of what was found, which nobody prints
@@ -90,14 +90,14 @@ def test_a_round_can_always_be_remembered_paced_and_followed_by_another(example:
     [
         AddLearner,
         BeginTask,
-        CallHuman,
+        AlertOperator,
         CreateGeneration,
         FileReport,
         PromoteMember,
         PutInPlace,
         Quarantine,
         RemoveMember,
-        Rest,
+        NoAction,
         StampIdentity,
         StartEtcd,
         StopEtcd,

@@ -18,16 +18,16 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from agent.decide import loss
-from agent.decide.loss import Lost, NotProven, judge_loss
-from agent.decide.seeding import best_survivor
+from agent.decide.recovery import loss
+from agent.decide.recovery.loss import Lost, NotProven, judge_loss
+from agent.decide.recovery.source import best_survivor
 from agent.model.fleet import InstanceState
-from agent.model.generation import Holding, Report, Seat
+from agent.model.generation import Holding, InitialSlot, Report
 from agent.model.ids import InstanceId, MemberId, PeerUrl
 from agent.model.known import Unknown
 from agent.model.members import LogPosition
 from tests.decide.examples import Example
-from tests.properties.histories import EPOCH, FAIR, Machine, Weather, World
+from tests.properties.histories import EPOCH, FAIR, Clients, Machine, Weather
 from tests.properties.raft import (
     Kind,
     Log,
@@ -49,15 +49,15 @@ BUDGET = 4000  # lives within which each mutation of the proof must be refuted
 pytestmark = pytest.mark.timeout(max(300, LIVES))  # chance takes its time on a busy machine
 
 
-def lived(seed: int, weather: Weather = FAIR) -> World:
-    return World.begin(random.Random(seed), weather).whole()
+def lived(seed: int, weather: Weather = FAIR) -> Clients:
+    return Clients.begin(random.Random(seed), weather).whole()
 
 
 def verdict(example: Example) -> Lost | NotProven:
     return judge_loss(*example.values)
 
 
-def told(seed: int, world: World, example: Example) -> str:
+def told(seed: int, world: Clients, example: Example) -> str:
     reports = () if isinstance(example.o.reports, Unknown) else example.o.reports
     filed = [f"{each.age_seconds:.0f} s old: {each.report}" for each in reports]
     return "\n".join([f"seed {seed}", *world.story, *filed, f"can come back: {world.can_come_back}"])
@@ -79,7 +79,7 @@ def test_what_is_lost_never_has_a_leader_again() -> None:
 
 def test_nor_in_the_middle_of_a_life() -> None:
     for seed in range(10_000, 10_000 + LIVES // 10):
-        world = World.begin(random.Random(seed))
+        world = Clients.begin(random.Random(seed))
         for _ in range(12):
             world.live(2)
             world.pass_time(world.chance.choice((5, 12, 31)))
@@ -95,7 +95,7 @@ def test_nor_in_the_middle_of_a_life() -> None:
 )
 @given(st.randoms(use_true_random=False))
 def test_nor_in_any_life_that_hypothesis_thinks_of(chance: random.Random) -> None:
-    world = World.begin(chance).whole()
+    world = Clients.begin(chance).whole()
     example = world.example()
     assert not (isinstance(verdict(example), Lost) and world.can_come_back), told(-1, world, example)
 
@@ -117,7 +117,7 @@ def test_what_was_lost_stays_lost_while_the_fleet_lives_on() -> None:
 
 def few(seed: int) -> Iterator[tuple[list[Member], list[Member]]]:
     """States of three members or fewer, from the middle of lives: those that run, and those that only vote."""
-    world = World.begin(random.Random(seed))
+    world = Clients.begin(random.Random(seed))
     for _ in range(6):
         world.live(3)
         if 1 <= len(world.holders) <= 3:
@@ -169,7 +169,7 @@ def test_the_model_waits_for_a_change_to_be_applied() -> None:
 # ---- b) liveness: it waits for nothing that will not come
 
 
-def when_everybody_reports(seed: int) -> World:
+def when_everybody_reports(seed: int) -> Clients:
     """Whoever was dying is dead, whoever was stopped or broken has come back, and all have said what they have."""
     world = lived(seed)
     for machine in [each for each in world.machines if each.exists]:
@@ -187,7 +187,7 @@ def when_everybody_reports(seed: int) -> World:
     return world
 
 
-def has_lost_its_quorum(report: Report, world: World) -> bool:
+def has_lost_its_quorum(report: Report, world: Clients) -> bool:
     voters = {each.id for each in report.members if not each.is_learner}
     there = {member.id for member in world.holders} & voters
     return 2 * len(there) <= len(voters)
@@ -211,7 +211,7 @@ def test_it_says_so_once_everybody_has_reported_and_no_list_has_a_quorum_left() 
     assert said["alive, by somebody's list"] > 100, said
 
 
-def is_plain(world: World) -> bool:
+def is_plain(world: Clients) -> bool:
     """Nothing of what the proof waits for although nothing will come of it; see the stories below."""
     told = [each.report for each in world.filed()]
     unnamed = any(not entry.name for report in told for entry in report.members)
@@ -367,7 +367,7 @@ MUTATIONS: dict[str, Judge] = {
     ),
     "whoever was removed counts for nothing": without_clauses(loss._attendance, loss._accounts, only_members_count),
     "an open seat is as good as a spent one": reports_with(
-        lambda each: replace(each, seat=Seat.SPENT if each.seat is Seat.OPEN else each.seat)
+        lambda each: replace(each, seat=InitialSlot.SPENT if each.seat is InitialSlot.OPEN else each.seat)
     ),
     "shutting down is as good as terminated": proves(the_dying_are_dead),
     "stopped is as good as terminated": proves(the_stopped_are_dead),
@@ -398,12 +398,12 @@ class Even(random.Random):
         return 0.5
 
 
-def fleet_of(count: int) -> tuple[World, list[Machine]]:
+def fleet_of(count: int) -> tuple[Clients, list[Machine]]:
     """So many founders, all started; the first leads."""
-    world = World(Even())
+    world = Clients(Even())
     world.founders = tuple(world.launch() for _ in range(count))
     for number, machine in enumerate(world.founders, 1):
-        world.homes[number], machine.seat = machine, Seat.OPEN
+        world.homes[number], machine.seat = machine, InitialSlot.OPEN
     for machine in world.founders:
         world.found(machine)
     world.elect(world.founders[0])
@@ -411,7 +411,7 @@ def fleet_of(count: int) -> tuple[World, list[Machine]]:
     return world, list(world.founders)
 
 
-def join(world: World, leader: Machine) -> Machine:
+def join(world: Clients, leader: Machine) -> Machine:
     """A newcomer, started as a learner, in sync, and known by name."""
     spare = world.launch()
     world.add(leader)
@@ -424,7 +424,7 @@ def join(world: World, leader: Machine) -> Machine:
     return spare
 
 
-def change(world: World, leader: Machine, kind: Kind, machine: Machine) -> None:
+def change(world: Clients, leader: Machine, kind: Kind, machine: Machine) -> None:
     assert machine.member is not None
     assert world.say(leader, kind, machine.member.id)
     world.sync(leader)
@@ -434,7 +434,7 @@ def cut_off(machine: Machine) -> None:
     machine.asleep, machine.side = True, 9
 
 
-def after_a_silence(world: World) -> World:
+def after_a_silence(world: Clients) -> Clients:
     world.pass_time(31)
     world.pass_time(1)
     return world
@@ -446,7 +446,7 @@ def unlisted(machine: Machine, example: Example) -> Example:
     return example.seeing(fleet=replace(example.o.fleet, instances=rest))
 
 
-def whom_nobody_names() -> tuple[World, Machine]:
+def whom_nobody_names() -> tuple[Clients, Machine]:
     """Of three, A is cut off while D replaces B and C, which are terminated, and leads alone in the end.
 
     A's list is long out of date, as A's own report shows; D's is not heard.
@@ -502,10 +502,10 @@ def test_the_limit_a_member_whom_nobody_names_and_nobody_lists_defeats_the_proof
 
 def test_a_founder_whose_data_is_unreadable_does_not_excuse_the_others() -> None:
     """Found when damage came to hide lists: two of three founders have not started, and may."""
-    world = World(Even())
+    world = Clients(Even())
     world.founders = tuple(world.launch() for _ in range(3))
     for number, machine in enumerate(world.founders, 1):
-        world.homes[number], machine.seat = machine, Seat.OPEN
+        world.homes[number], machine.seat = machine, InitialSlot.OPEN
     broken = world.founders[2]
     world.found(broken)
     world.kill(broken)
@@ -518,7 +518,7 @@ def test_a_founder_whose_data_is_unreadable_does_not_excuse_the_others() -> None
 
 
 def test_reports_from_before_a_change_of_leader_say_nothing_about_what_came_after() -> None:
-    """Found by `World.rush`. Every report is fresh, and was true when it was filed.
+    """Found by `Clients.rush`. Every report is fresh, and was true when it was filed.
 
     A partition of half a minute; all four say so. It heals; the spare D is promoted, B and C, which are being
     terminated, leave, and end. A and D serve on, and have no reason to report; E, which cannot reach them, judges.
@@ -567,7 +567,7 @@ def test_a_reporter_that_is_killed_after_its_report_may_go_back_to_its_old_list(
     assert reports_with(without_restarts)(example)
 
 
-def one_that_grew_to_two() -> tuple[World, Machine]:
+def one_that_grew_to_two() -> tuple[Clients, Machine]:
     world, (a,) = fleet_of(1)
     d = join(world, a)
     change(world, a, Kind.PROMOTE, d)

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from agent.model.actions import DeregisterTarget, RegisterTarget
 from agent.model.certificates import Authorities, Issued
 from agent.model.cluster import Alarm, AlarmKind, Answers, Member, Membership, MemberStatus
-from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Identity, Obstacle, ObstacleKind, Stage
+from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Identity, Stage, StartFailure, StartFailureKind
 from agent.model.dns import DnsNames, RecordSet
 from agent.model.fleet import Fleet, Group, Instance, InstanceState, Transition
 from agent.model.generation import (
@@ -26,22 +26,32 @@ from agent.model.generation import (
     Formed,
     GenerationRecord,
     Holding,
+    InitialSlot,
+    LeaderView,
     Report,
-    Seat,
-    Seed,
-    Sight,
+    SourceSnapshot,
 )
 from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber, InstanceId, MemberId, Nonce
-from agent.model.known import Ignorance, Unknown
-from agent.model.members import Damaged, LogEnd, LogPosition, MemberEntry, Survey
+from agent.model.known import Unknown, UnknownReason
+from agent.model.members import Damaged, DataInspection, LogEnd, LogPosition, MemberEntry
 from agent.model.memory import Memory, Progress, remember
 from agent.model.observation import BucketSound, BucketUnsound, Me, Observation
 from agent.model.policy import Policy
-from agent.model.snapshot import DrillRecord, DrillResult, Origin, Rescued
+from agent.model.snapshot import Origin, Rescued, RestoreTestRecord, RestoreTestResult
 from agent.model.spot import SpotAction, SpotNotice
 from agent.model.targets import TargetGroup
-from agent.model.work import Defragment, Drill, Ended, FetchSeed, Idle, RescueLog, RestoreSeed, TakeSnapshot, Working
+from agent.model.work import (
+    Defragment,
+    Ended,
+    FetchSource,
+    Idle,
+    RescueLog,
+    RestoreSource,
+    RestoreTest,
+    TakeSnapshot,
+    Working,
+)
 from tests.decide import examples as told
 from tests.decide.examples import IPS, LONG_AGO, MEMBERS, NONCE, NOW, OLD_NONCE, Example
 
@@ -69,7 +79,7 @@ times = st.builds(
     lambda seconds: NOW - timedelta(seconds=seconds), st.sampled_from([0, 1, 9, 11, 59, 121, 1000, 3599, 3601, 90_000])
 )
 generations = st.builds(GenerationNumber, st.sampled_from([1, 1, 1, 2, 3]))
-unknowns = st.builds(Unknown, st.sampled_from(Ignorance), st.just("no answer"))
+unknowns = st.builds(Unknown, st.sampled_from(UnknownReason), st.just("no answer"))
 
 
 def perhaps(strategy: st.SearchStrategy[Any]) -> st.SearchStrategy[Any]:
@@ -175,7 +185,7 @@ records = st.builds(
             None,
             None,
             None,
-            Seed("elsewhere/x.json", 1, "ff", "operator"),
+            SourceSnapshot("elsewhere/x.json", 1, "ff", "operator"),
             told.seed(told.manifest()),
             told.the_next().seed,
         ]
@@ -203,8 +213,8 @@ said = st.builds(
     generation=st.one_of(st.none(), generations),
     cluster_id=st.one_of(st.none(), clusters),
     member_id=st.one_of(st.none(), member_ids),
-    seat=st.sampled_from([Seat.NONE, Seat.NONE, Seat.NONE, *Seat]),
-    sight=st.sampled_from([Sight.LONG_LEADERLESS] * 6 + [*Sight]),
+    seat=st.sampled_from([InitialSlot.NONE, InitialSlot.NONE, InitialSlot.NONE, *InitialSlot]),
+    sight=st.sampled_from([LeaderView.LONG_LEADERLESS] * 6 + [*LeaderView]),
     running=st.booleans(),
     position=st.one_of(st.none(), positions, positions),
     members=lists,
@@ -249,7 +259,7 @@ manifests = st.builds(
     rescued=st.one_of(st.none(), st.none(), rescues),
 )
 surveys = st.one_of(
-    st.builds(Survey, clusters, member_ids, lists, positions, st.integers(0, 999), lists),
+    st.builds(DataInspection, clusters, member_ids, lists, positions, st.integers(0, 999), lists),
     st.just(Damaged("a checksum")),
 )
 published = st.sampled_from([frozenset[RecordSet](), NAMES.of(frozenset({(IPS[told.A], 2379)}))])
@@ -262,14 +272,14 @@ target_groups = st.builds(
 registrations = st.builds(
     lambda kind, arn: kind(arn), st.sampled_from([RegisterTarget, DeregisterTarget]), st.sampled_from(GROUPS)
 )
-obstacles = st.builds(Obstacle, st.sampled_from(ObstacleKind), st.just("it is"))
+obstacles = st.builds(StartFailure, st.sampled_from(StartFailureKind), st.just("it is"))
 seeds = st.builds(told.seed, manifests, st.sampled_from(["snapshot", "survivor i-a"]))
 tasks = st.one_of(
     st.builds(TakeSnapshot, generations, st.sampled_from(Origin), st.one_of(st.none(), rescues)),
     st.builds(RescueLog, generations, rescues),
-    st.builds(FetchSeed, manifests),
-    st.builds(RestoreSeed, seeds, nonces, instances, peers, st.just("token-1"), st.just(())),
-    st.builds(Drill, snapshot_names),
+    st.builds(FetchSource, manifests),
+    st.builds(RestoreSource, seeds, nonces, instances, peers, st.just("token-1"), st.just(())),
+    st.builds(RestoreTest, snapshot_names),
     st.builds(Defragment, member_ids, st.builds(told.client, instances)),
 )
 works = st.one_of(
@@ -281,10 +291,10 @@ works = st.one_of(
 )
 alarms = st.lists(st.builds(Alarm, member_ids, st.sampled_from(AlarmKind)), max_size=2).map(tuple)
 drills = st.builds(
-    DrillRecord,
+    RestoreTestRecord,
     snapshot_names,
     instances,
-    st.sampled_from(DrillResult),
+    st.sampled_from(RestoreTestResult),
     st.just(""),
     st.just(1.0),
     st.sampled_from([0.0, 90_000.0]),

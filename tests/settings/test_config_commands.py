@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.config_cli import add_settings_arguments, config_check, config_example, config_show, load_settings
+from agent.cli.config import add_settings_arguments, config_check, config_example, config_show, load_settings
 
 
 def arguments(*given: str, config: Path, as_json: bool = False) -> argparse.Namespace:

@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
-from agent.cli import main
-from agent.world.aws import BULK, METHODS
-from agent.world.aws_errors import Asked, trouble
-from agent.world.permissions import NEEDS, Scope, need_of, need_of_action, policy
+from agent.aws.errors import Asked, trouble
+from agent.aws.permissions import NEEDS, Scope, need_of, need_of_action, policy
+from agent.aws.session import BULK, METHODS
+from agent.cli.main import main
 
 SCOPE = Scope("acme", "etcd/prod/", tags=(("etcd-cluster", "prod"),))
 GIVEN = '[cluster]\nname = "prod"\n[storage]\nbucket = "acme"\nprefix = "etcd"\n'

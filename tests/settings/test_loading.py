@@ -11,8 +11,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.model.policy import Policy
-from agent.setting_kinds import Address, Span, span_text
-from agent.settings import DECLARED, ENVIRONMENT_PREFIX, SECTIONS, Settings, SettingsError, example, markdown_table
+from agent.settings.kinds import Address, Span, span_text
+from agent.settings.schema import (
+    DECLARED,
+    ENVIRONMENT_PREFIX,
+    SECTIONS,
+    Settings,
+    SettingsError,
+    example,
+    markdown_table,
+)
 
 MINIMUM = {"cluster.name": "prod", "storage.bucket": "acme-etcd"}
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.settings import ENVIRONMENT_PREFIX, Problem, Settings, SettingsError
+from agent.settings.schema import ENVIRONMENT_PREFIX, Problem, Settings, SettingsError
 
 GOOD = """
 [cluster]

@@ -8,12 +8,13 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
-from agent.loop import play
+from agent.interfaces import Clients
+from agent.loop.rounds import play
 from agent.model.ids import InstanceId
 from agent.model.memory import Memory
+from agent.model.names import external_name
 from agent.model.policy import Policy
 from agent.model.round import Round
-from agent.world.doors import World
 from tests.simulation.door_bucket import SimBucket
 from tests.simulation.door_certificates import SimCertificates
 from tests.simulation.door_etcd import SimEtcd
@@ -67,10 +68,12 @@ class Agent:
 
     def _open_doors(self) -> None:
         self.s3 = S3Requests(self)
-        self.workshop = SimWorkshop(self)
-        here = SimMetadata(self), self.cloud, SimBucket(self), SimEtcd(self), SimHost(self), self.workshop
+        self.task_runner = SimWorkshop(self)
+        here = SimMetadata(self), self.cloud, SimBucket(self), SimEtcd(self), SimHost(self), self.task_runner
         certificates = SimCertificates(self) if self.sim.certified else None
-        self.world = World(SimClock(self), *here, dns=SimDns(self), targets=SimTargets(self), certificates=certificates)
+        self.clients = Clients(
+            SimClock(self), *here, dns=SimDns(self), targets=SimTargets(self), certificates=certificates
+        )
 
     def keep(self, newest: int, hourly: int, daily: int) -> None:
         """How many snapshots."""
@@ -94,8 +97,8 @@ class Agent:
 
     def step(self) -> None:
         """One step of the task that is under way."""
-        self._unless_it_dies(self.workshop.step)
-        self.workshop.due += self.s3.take_pauses()
+        self._unless_it_dies(self.task_runner.step)
+        self.task_runner.due += self.s3.take_pauses()
 
     def _unless_it_dies(self, live: Callable[[], None]) -> None:
         self.sim.in_turn.append(self)
@@ -116,12 +119,12 @@ class Agent:
 
     def _round(self) -> None:
         self.effects, began = 0, self.sim.now
-        self.last = play(self.world, self.world.metadata.me(), self.memory, self.policy)
+        self.last = play(self.clients, self.clients.metadata.me(), self.memory, self.policy)
         self.memory = self.last.memory
         self.wakes_at = self.sim.now + self.last.pause * (1 + self.sim.random.random() / 4) + self.s3.take_pauses()
         decision, result = self.last.decision, self.last.result
         self.sim.tell(
-            f"{self.name} {decision.rule}: {type(decision.action).__name__}"
+            f"{self.name} {decision.rule}: {external_name(decision.action)}"
             f" ({decision.because}) -> {result.outcome} {result.detail}"
         )
         self.sim.promises.at_hold(self, self.last, began)

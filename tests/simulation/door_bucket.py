@@ -13,10 +13,10 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.generation import Claim, Exclusion, FiledReport, Formed, GenerationRecord, Report
 from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber, InstanceId
-from agent.model.known import Ignorance
+from agent.model.known import UnknownReason
 from agent.model.location import Location
 from agent.model.observation import BucketSound, BucketUnsound, BucketVerdict
-from agent.model.snapshot import BAD, DATA, MANIFEST, DrillRecord, Listed, Manifest, SnapshotName
+from agent.model.snapshot import BAD, DATA, MANIFEST, Listed, Manifest, RestoreTestRecord, SnapshotName
 from tests.simulation.doors import Door
 
 T = TypeVar("T")
@@ -69,13 +69,13 @@ class SimBucket(Door):
             return True
         found = self._read(key, parse)
         if found is None:
-            raise Unavailable(Ignorance.FAILED, f"{key} exists, and then it does not")
+            raise Unavailable(UnknownReason.FAILED, f"{key} exists, and then it does not")
         return is_ours(found)
 
     def _get(self, key: str) -> str | None:
         self.read()
         if key in self.sim.archived:
-            raise Refused(f"{key}: InvalidObjectState", Ignorance.OURS)
+            raise Refused(f"{key}: InvalidObjectState", UnknownReason.OURS)
         found = self.agent.objects.get(key)
         return None if found is None else found[0]
 
@@ -123,7 +123,7 @@ class SimBucket(Door):
     def _record(self, generation: GenerationNumber) -> GenerationRecord | None:
         record = self._read(key := f"generations/{generation:06d}.json", GenerationRecord.from_json)
         if record is not None and (record.generation, record.cluster) != (generation, CLUSTER):
-            raise Unavailable(Ignorance.MALFORMED, f"{key} says it is {record.generation} of {record.cluster}")
+            raise Unavailable(UnknownReason.MALFORMED, f"{key} says it is {record.generation} of {record.cluster}")
         return record
 
     def create_generation(self, record: GenerationRecord) -> bool:
@@ -199,7 +199,9 @@ class SimBucket(Door):
     def manifest(self, name: SnapshotName) -> Manifest | None:
         found = self._read(name.manifest_key, manifest_of)
         if found is not None and (found.name, found.cluster) != (name, CLUSTER):
-            raise Unavailable(Ignorance.MALFORMED, f"{name.manifest_key} says it is {found.name} of {found.cluster}")
+            raise Unavailable(
+                UnknownReason.MALFORMED, f"{name.manifest_key} says it is {found.name} of {found.cluster}"
+            )
         return found
 
     def mark_bad(self, name: SnapshotName, why: str) -> None:
@@ -221,13 +223,13 @@ class SimBucket(Door):
         self.agent.s3.call(3 * len(names) - 1)  # one request for each object
         self.write(effect)
 
-    def last_drill(self) -> DrillRecord | None:
+    def last_drill(self) -> RestoreTestRecord | None:
         self.read()
         keys = [key for key in sorted(self.agent.objects) if key.startswith("drills/")]
         if not keys:
             return None
         at, newest = max((self.agent.objects[key][1], key) for key in keys)
-        record = self._read(newest, DrillRecord.from_json)
+        record = self._read(newest, RestoreTestRecord.from_json)
         return None if record is None else replace(record, age_seconds=self._age(at))
 
 
@@ -235,10 +237,10 @@ def _parsed(key: str, text: str, parse: Callable[[str], T]) -> T:
     try:
         return parse(text)
     except ValueError as error:
-        raise Unavailable(Ignorance.MALFORMED, f"{key}: {error}") from error
+        raise Unavailable(UnknownReason.MALFORMED, f"{key}: {error}") from error
 
 
 def _signed(key: str, document: T, by: InstanceId) -> T:
     if not key.endswith(f"/{by}.json"):
-        raise Unavailable(Ignorance.MALFORMED, f"{key} is of {by}")
+        raise Unavailable(UnknownReason.MALFORMED, f"{key} is of {by}")
     return document

@@ -8,7 +8,7 @@ from datetime import timedelta
 from agent.model.certificates import SOMEBODY_ELSE, Authorities, Issued
 from agent.model.faults import Refused
 from agent.model.ids import ClientUrl
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 from tests.simulation.doors import Door
 
 LIFE = timedelta(minutes=16)
@@ -20,7 +20,7 @@ class SimCertificates(Door):
 
     def issued(self) -> Issued | None:
         if "certificates" in self.agent.faults.refuse:
-            raise Refused("reading about.json: the disk failed", Ignorance.OURS)
+            raise Refused("reading about.json: the disk failed", UnknownReason.OURS)
         return self.machine.issued
 
     def authorities(self) -> Authorities | None:
@@ -40,7 +40,7 @@ class SimCertificates(Door):
 
     def issue(self, authorities: Authorities) -> None:
         def effect() -> None:
-            now, machine = self.agent.world.clock.wall(), self.machine
+            now, machine = self.agent.clients.clock.wall(), self.machine
             until = now + AUTHORITY_LIFE
             machine.issued = Issued(
                 authorities, machine.id, machine.ip, now, now + LIFE, until, self.agent.policy.certificate_names
@@ -57,5 +57,5 @@ class SimCertificates(Door):
     def _trusted_at(self, url: ClientUrl, known: Collection[int]) -> frozenset[int] | Unknown:
         other = self.sim.at(url)
         if other is None or not other.speaks or not other.reaches(self.machine):
-            return Unknown(Ignorance.UNREACHABLE, "no answer")
+            return Unknown(UnknownReason.UNREACHABLE, "no answer")
         return frozenset(each if each in known else SOMEBODY_ELSE for each in other.trusts)

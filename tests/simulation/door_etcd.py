@@ -9,7 +9,7 @@ from datetime import timedelta
 from agent.model.cluster import Alarm, Member, Membership, MemberStatus, is_newer_minor, quorum_of
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, MemberId, PeerUrl
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 from agent.model.members import MemberEntry
 from agent.model.versions import dotted, number_of
 from tests.simulation.doors import Door
@@ -42,11 +42,11 @@ class SimEtcd(Door):
         """Whoever answers there, with its data and what it has applied of it."""
         machine = self.sim.at(endpoint)
         if machine is None or not machine.running or machine.data is None or not machine.reaches(self.machine):
-            raise Unavailable(Ignorance.UNREACHABLE, f"{endpoint} does not answer")
+            raise Unavailable(UnknownReason.UNREACHABLE, f"{endpoint} does not answer")
         if machine.frozen or machine.blocked or not machine.answers or machine.data.applied is None:
-            raise Unavailable(Ignorance.TIMEOUT, f"{endpoint} accepts, and answers nothing")
+            raise Unavailable(UnknownReason.TIMEOUT, f"{endpoint} accepts, and answers nothing")
         if machine.data.member in machine.data.lineage.gone:
-            raise Unavailable(Ignorance.UNREACHABLE, f"{endpoint} is on its way out")
+            raise Unavailable(UnknownReason.UNREACHABLE, f"{endpoint} is on its way out")
         return machine, machine.data, machine.data.applied
 
     def _voter(self, endpoint: ClientUrl) -> tuple[Machine, Entry]:
@@ -62,7 +62,7 @@ class SimEtcd(Door):
         machine, _ = self._voter(endpoint)
         leader = self.sim.raft.leader_of(machine)
         if leader is None or leader.data is None:
-            raise Unavailable(Ignorance.FAILED, "etcdserver: request timed out")
+            raise Unavailable(UnknownReason.FAILED, "etcdserver: request timed out")
         return leader, leader.data
 
     def status(self, endpoint: ClientUrl) -> MemberStatus:
@@ -125,9 +125,9 @@ class SimEtcd(Door):
         self.read()
         machine = self.sim.at(metrics_url)
         if machine is not self.machine or not machine.running:
-            raise Unavailable(Ignorance.UNREACHABLE, f"{metrics_url} does not answer")
+            raise Unavailable(UnknownReason.UNREACHABLE, f"{metrics_url} does not answer")
         if machine.frozen:
-            raise Unavailable(Ignorance.TIMEOUT, f"{metrics_url} accepts, and answers nothing")
+            raise Unavailable(UnknownReason.TIMEOUT, f"{metrics_url} accepts, and answers nothing")
         return self.sim.raft.is_witness(machine)
 
     def alarms(self, endpoint: ClientUrl) -> tuple[Alarm, ...]:

@@ -9,20 +9,21 @@ from typing import TYPE_CHECKING
 
 from agent.model import rollback, versions
 from agent.model.actions import Launch
-from agent.model.disk import BROKEN, Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, Obstacle
+from agent.model.disk import BROKEN, Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, StartFailure
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, MemberId, Nonce
-from agent.model.known import Ignorance
-from agent.model.members import Damaged, LogPosition, MemberEntry, Survey
-from agent.model.snapshot import DrillRecord, DrillResult, Manifest, Origin, Rescued, SnapshotName
+from agent.model.known import UnknownReason
+from agent.model.members import Damaged, DataInspection, LogPosition, MemberEntry
+from agent.model.names import external_name
+from agent.model.snapshot import Manifest, Origin, Rescued, RestoreTestRecord, RestoreTestResult, SnapshotName
 from agent.model.work import (
     Defragment,
-    Drill,
     Ended,
-    FetchSeed,
+    FetchSource,
     Idle,
     RescueLog,
-    RestoreSeed,
+    RestoreSource,
+    RestoreTest,
     TakeSnapshot,
     Task,
     Work,
@@ -83,25 +84,27 @@ class SimHost(Door):
             self.sim.promises.may_be_set_aside(self.machine, "moves away")
             self.machine.quarantine.append(self.machine.data)
             if why.endswith(BROKEN):
-                self.machine.broken_at.append(self.agent.world.clock.wall())
+                self.machine.broken_at.append(self.agent.clients.clock.wall())
             self.machine.identity, self.machine.data, self.machine.prepared = None, None, False
 
         self.write(effect)
 
-    def survey(self) -> Survey | Damaged:
+    def survey(self) -> DataInspection | Damaged:
         self.read()
         data = self.machine.data
         if data is None and not self.machine.prepared:
-            raise Unavailable(Ignorance.FAILED, "there is no data directory")
+            raise Unavailable(UnknownReason.FAILED, "there is no data directory")
         if data is None or data.damaged:
             return Damaged("log: there is none" if data is None else data.damaged)
         known, noted = data.known, data.earlier if self.machine.running else data.committed
         position = LogPosition(*data.position, 0 if known is None else known.index, ends=data.ends())
         revision = max((each.revision for each in (data.applied, data.stored) if each is not None), default=0)
         after_a_restart = () if voters_in(noted) == voters_in(known) else _entries(noted)
-        return Survey(data.lineage.cluster_id, data.member, _entries(known), position, revision, after_a_restart)
+        return DataInspection(
+            data.lineage.cluster_id, data.member, _entries(known), position, revision, after_a_restart
+        )
 
-    def obstacle(self) -> Obstacle | None:
+    def obstacle(self) -> StartFailure | None:
         self.read()
         return self.machine.obstacle
 
@@ -164,9 +167,9 @@ class SimWorkshop(Door):
 
     def begin(self, task: Task) -> None:
         def effect() -> None:
-            working = self.work if isinstance(task, Drill) else in_the_way(self.work)
+            working = self.work if isinstance(task, RestoreTest) else in_the_way(self.work)
             if isinstance(working, Working):
-                raise Refused(f"{type(working.task).__name__} is under way")
+                raise Refused(f"{external_name(working.task)} is under way")
             self.work, self.steps = Working(task, self._now()), self._steps(task)
             self.due = self.sim.now + timedelta(seconds=self._pause())
 
@@ -191,7 +194,7 @@ class SimWorkshop(Door):
     def _end(self, ended: Ended) -> None:
         self.work, self.steps = ended, None
         what = f"fails: {ended.trouble}" if ended.trouble is not None else "is done"
-        self.sim.tell(f"{self.agent.name}'s {type(ended.task).__name__} {what}")
+        self.sim.tell(f"{self.agent.name}'s {external_name(ended.task)} {what}")
 
     def _fate(self) -> None:
         faults = self.agent.faults
@@ -201,10 +204,10 @@ class SimWorkshop(Door):
                 faults.die_at_step = None
                 raise Crash
         if faults.tasks_fail and self.sim.random.random() < faults.tasks_fail:
-            raise Unavailable(Ignorance.TIMEOUT, "the task was interrupted")
+            raise Unavailable(UnknownReason.TIMEOUT, "the task was interrupted")
 
     def _now(self) -> datetime:
-        return self.agent.world.clock.now()
+        return self.agent.clients.clock.now()
 
     def _pause(self) -> float:
         return self.sim.random.uniform(0.1, self.sim.longest_step)
@@ -215,7 +218,7 @@ class SimWorkshop(Door):
         self.agent.s3.transfer(2)  # its size, then one range
         self._weather_at("s3")
         if key in self.sim.archived:
-            raise Unavailable(Ignorance.OURS, f"{key}: InvalidObjectState")
+            raise Unavailable(UnknownReason.OURS, f"{key}: InvalidObjectState")
         found = self.sim.objects.get(key)
         return None if found is None else found[0]
 
@@ -223,17 +226,17 @@ class SimWorkshop(Door):
         self.agent.s3.transfer(4)  # at most: begin, two parts, complete
         self._weather_at("s3")
         if key in self.sim.objects:
-            raise Unavailable(Ignorance.FAILED, f"{key} exists")
+            raise Unavailable(UnknownReason.FAILED, f"{key} exists")
         self.sim.objects[key] = (text, self.sim.now)
         if self.agent.faults.lost_replies and self.sim.random.random() < self.agent.faults.lost_replies:
-            raise Unavailable(Ignorance.TIMEOUT, f"{key}: no answer")
+            raise Unavailable(UnknownReason.TIMEOUT, f"{key}: no answer")
 
     def _weather_at(self, door: str) -> None:
         faults = self.agent.faults
         if door in faults.down | faults.refuse | faults.garbled:
-            raise Unavailable(Ignorance.TIMEOUT, f"{door} does not answer")
+            raise Unavailable(UnknownReason.TIMEOUT, f"{door} does not answer")
         if faults.flaky and self.sim.random.random() < faults.flaky:
-            raise Unavailable(Ignorance.FAILED, f"{door}: internal error")
+            raise Unavailable(UnknownReason.FAILED, f"{door}: internal error")
 
     # ---- what the tasks do
 
@@ -243,11 +246,11 @@ class SimWorkshop(Door):
                 return self._take(task)
             case RescueLog():
                 return self._rescue(task)
-            case FetchSeed(manifest=manifest):
+            case FetchSource(manifest=manifest):
                 return self._fetch(manifest)
-            case RestoreSeed():
+            case RestoreSource():
                 return self._restore(task)
-            case Drill(name=name):
+            case RestoreTest(name=name):
                 return self._drill(name)
             case Defragment(member=member, endpoint=endpoint):
                 return self._defragment(member, endpoint)
@@ -257,7 +260,7 @@ class SimWorkshop(Door):
         machine = self.machine
         data = machine.data
         if not machine.running or not machine.answers or data is None or data.applied is None:
-            raise Unavailable(Ignorance.TIMEOUT, "our etcd does not answer")
+            raise Unavailable(UnknownReason.TIMEOUT, "our etcd does not answer")
         if data.member not in voters_in(data.applied):
             raise Final("etcdserver: rpc not supported for learner")
         listed = SimBucket(self.agent).listing() if task.rescued is None else ()
@@ -292,7 +295,7 @@ class SimWorkshop(Door):
         return self.machine.data
 
     def _upload(self, data: DataDir, content: Entry, generation: int, origin: Origin, rescued: Rescued | None) -> Steps:
-        taken_at = self.agent.world.clock.wall().replace(microsecond=0)
+        taken_at = self.agent.clients.clock.wall().replace(microsecond=0)
         name = SnapshotName(generation, content.revision, taken_at)  # type: ignore[arg-type]
         sha256 = f"{number(name, self.agent.name, data.lineage.cluster_id, content.position):064x}"
         self.sim.contents[sha256] = content
@@ -318,7 +321,7 @@ class SimWorkshop(Door):
         self._put(name.data_key, sha256)
         yield self._pause()
         if self._get(name.data_key) != sha256:
-            raise Unavailable(Ignorance.FAILED, "what the bucket holds is not what was sent")
+            raise Unavailable(UnknownReason.FAILED, "what the bucket holds is not what was sent")
         yield self._pause()
         self._put(name.manifest_key, manifest.to_json())
         return manifest
@@ -333,10 +336,10 @@ class SimWorkshop(Door):
         self.machine.seeds.add(found)
         return manifest
 
-    def _restore(self, task: RestoreSeed) -> Steps:
+    def _restore(self, task: RestoreSource) -> Steps:
         yield self._pause()
         if task.seed.sha256 not in self.machine.seeds:
-            raise Unavailable(Ignorance.FAILED, "the seed is not here")
+            raise Unavailable(UnknownReason.FAILED, "the seed is not here")
         yield self._pause()
         self.machine.restored[task.nonce] = task
         return None
@@ -346,9 +349,9 @@ class SimWorkshop(Door):
         self._weather_at("etcd")
         machine = self.sim.at(endpoint)
         if machine is None or machine.data is None or machine.data.member != member or not machine.speaks:
-            raise Unavailable(Ignorance.UNREACHABLE, f"{endpoint} does not answer")
+            raise Unavailable(UnknownReason.UNREACHABLE, f"{endpoint} does not answer")
         if machine.data.lineage.members[member].is_learner:
-            raise Unavailable(Ignorance.DENIED, "etcdserver: rpc not supported for learner")
+            raise Unavailable(UnknownReason.DENIED, "etcdserver: rpc not supported for learner")
         seconds, machine.blocked = self._pause(), True
         self.sim.tell(f"{machine.id} is being defragmented")
         self.sim.after(seconds, machine.end_defragmenting)  # whether or not this task lives to see it
@@ -358,14 +361,14 @@ class SimWorkshop(Door):
     def _drill(self, name: SnapshotName) -> Steps:
         if self.machine.cannot_drill:
             yield self._pause()
-            raise Unavailable(Ignorance.OURS, "there is no etcdutl")
+            raise Unavailable(UnknownReason.OURS, "there is no etcdutl")
         text, data = self._get(name.manifest_key), self._get(name.data_key)
         if text is None:
-            raise Unavailable(Ignorance.FAILED, f"{name} has no manifest any more")
+            raise Unavailable(UnknownReason.FAILED, f"{name} has no manifest any more")
         yield self._pause()
         manifest = Manifest.from_json(text)
-        result = DrillResult.PASSED if data == manifest.sha256 else DrillResult.FAILED
-        record = DrillRecord(name, self.agent.name, result, "", 1.0)
+        result = RestoreTestResult.PASSED if data == manifest.sha256 else RestoreTestResult.FAILED
+        record = RestoreTestRecord(name, self.agent.name, result, "", 1.0)
         self.agent.s3.call()
         self._weather_at("s3")
         self.sim.objects[record.key] = (record.to_json(), self.sim.now)

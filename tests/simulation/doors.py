@@ -14,7 +14,7 @@ from agent.model.dns import RecordSet, RecordType
 from agent.model.faults import Refused, Unavailable
 from agent.model.fleet import Described, Fleet, Instance, InstanceState, Transition
 from agent.model.ids import InstanceId, Nonce, PeerUrl
-from agent.model.known import Ignorance
+from agent.model.known import UnknownReason
 from agent.model.observation import Me
 from agent.model.spot import SpotNotice
 from agent.model.targets import TargetGroup
@@ -115,25 +115,25 @@ class Door:
         self.weather()
         flaky = 0.0 if self.name == "host" else self.agent.faults.flaky
         if flaky and self.sim.random.random() < flaky:
-            raise Unavailable(Ignorance.FAILED, f"{self.name}: internal error")
+            raise Unavailable(UnknownReason.FAILED, f"{self.name}: internal error")
 
     def weather(self) -> None:
         faults = self.agent.faults
         if self.name in faults.down:
-            raise Unavailable(Ignorance.TIMEOUT, f"{self.name} does not answer")
+            raise Unavailable(UnknownReason.TIMEOUT, f"{self.name} does not answer")
         if self.name in faults.refuse:
             raise Refused(f"{self.name} denies access")
         if self.name in faults.garbled:
-            raise Unavailable(Ignorance.MALFORMED, f"{self.name} talks nonsense")
+            raise Unavailable(UnknownReason.MALFORMED, f"{self.name} talks nonsense")
         if self.name in faults.throttled and self.sim.random.random() < THROTTLED:
-            raise Unavailable(Ignorance.THROTTLED, f"{self.name}: slow down")
+            raise Unavailable(UnknownReason.THROTTLED, f"{self.name}: slow down")
 
     def write(self, effect: Callable[[], None]) -> None:
         """One effect, which may crash the agent before or after, be lost, or lose its answer."""
         waited = self.knock()
         self.weather()
         if self.name == "etcd" and waited > DEADLINE:
-            raise Unavailable(Ignorance.TIMEOUT, "etcd: deadline exceeded")
+            raise Unavailable(UnknownReason.TIMEOUT, "etcd: deadline exceeded")
         self.sim.promises.at_effect(self.agent)
         faults = self.agent.faults
         if faults.crash_before is not None:
@@ -142,10 +142,10 @@ class Door:
                 faults.crash_before = None
                 raise Crash
         if self.name not in ("host", "workshop") and faults.storms and self.sim.random.random() < faults.storms:
-            raise Unavailable(Ignorance.THROTTLED, f"{self.name}: slow down")
+            raise Unavailable(UnknownReason.THROTTLED, f"{self.name}: slow down")
         if self.name in ("s3", "etcd") and faults.late and self.sim.random.random() < faults.late:
             self.sim.after(self.sim.random.uniform(0.1, LATEST), lambda: self._land(effect))
-            raise Unavailable(Ignorance.TIMEOUT, f"{self.name}: no answer")
+            raise Unavailable(UnknownReason.TIMEOUT, f"{self.name}: no answer")
         effect()
         if faults.crash_after is not None:
             faults.crash_after -= 1
@@ -153,7 +153,7 @@ class Door:
                 faults.crash_after = None
                 raise Crash
         if self.name != "workshop" and faults.lost_replies and self.sim.random.random() < faults.lost_replies:
-            raise Unavailable(Ignorance.TIMEOUT, f"{self.name}: no answer")
+            raise Unavailable(UnknownReason.TIMEOUT, f"{self.name}: no answer")
 
     def _land(self, effect: Callable[[], None]) -> None:
         self.sim.tell(f"a write of {self.agent.name} to {self.name} lands late")
@@ -249,7 +249,9 @@ class SimCloud(Door):
         if self._last is None or (self.sim.now - self._read_at).total_seconds() >= self.lag:
             self._last, self._read_at = self._answer(also), self.sim.now
         if self.agent.name in self.hidden | self.unlisted:
-            raise Unavailable(Ignorance.MALFORMED, f"EC2's listing does not contain this instance ({self.agent.name})")
+            raise Unavailable(
+                UnknownReason.MALFORMED, f"EC2's listing does not contain this instance ({self.agent.name})"
+            )
         return self._last
 
     def complete_hook(self, transition: Transition) -> None:
@@ -301,7 +303,7 @@ class SimCloud(Door):
         there = [each for each in told.instances if each.zone in impaired and each.live]
         states = tuple((each.id, each.lifecycle) for each in there if each.lifecycle)
         described = Described(tuple(found), told.groups, undescribed=states)
-        return NoListing(Ignorance.FAILED, "EC2 lists no instances", described)
+        return NoListing(UnknownReason.FAILED, "EC2 lists no instances", described)
 
     def _is_missed(self, name: InstanceId) -> bool:
         if not self.partial or name == self.agent.name:

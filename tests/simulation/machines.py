@@ -8,12 +8,12 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 
 from agent.model.certificates import Issued
-from agent.model.disk import Identity, Obstacle
+from agent.model.disk import Identity, StartFailure
 from agent.model.fleet import GOING, InstanceState, Transition
 from agent.model.ids import InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.lifecycle import ON_THE_WAY_OUT, Course, course_of
 from agent.model.spot import SpotNotice
-from agent.model.work import RestoreSeed
+from agent.model.work import RestoreSource
 from tests.simulation.logs import DataDir
 
 START = datetime(2026, 1, 1, tzinfo=UTC)
@@ -59,10 +59,10 @@ class Machine:
     prepared: bool = False
     data: DataDir | None = None
     seeds: set[str] = field(default_factory=set)  # digests of snapshots that lie here
-    restored: dict[Nonce, RestoreSeed] = field(default_factory=dict)
+    restored: dict[Nonce, RestoreSource] = field(default_factory=dict)
     quarantine: list[DataDir | None] = field(default_factory=list)
     broken_at: list[datetime] = field(default_factory=list)  # when data was put aside that etcd kept ending on
-    obstacle: Obstacle | None = None  # no etcd runs here, whatever its data is
+    obstacle: StartFailure | None = None  # no etcd runs here, whatever its data is
     issued: Issued | None = None  # its certificates
     # ---- etcd
     peer_port: int = 2380  # by its agent's settings

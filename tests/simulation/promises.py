@@ -33,6 +33,7 @@ from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.lifecycle import Course, course_of
+from agent.model.names import external_name
 from agent.model.round import Round
 from agent.model.snapshot import MANIFEST, SnapshotName
 from tests.properties.oracle import is_forbidden_while_held
@@ -87,12 +88,12 @@ class Promises:
         if not is_forbidden_while_held(action, o.disk):
             return
         if isinstance(o.hold, Hold) or isinstance(played.memory.hold, Hold):
-            raise Broken(f"{agent.name} was told of the hold, and does {type(action).__name__}")
+            raise Broken(f"{agent.name} was told of the hold, and does {external_name(action)}")
         since = self.sim.held_since
         if since is not None and since < began and not isinstance(o.hold, Unknown):
-            raise Broken(f"{agent.name} does {type(action).__name__} while the cluster is held")
+            raise Broken(f"{agent.name} does {external_name(action)} while the cluster is held")
         if o.hold == NOT_ASKED:
-            raise Broken(f"{agent.name} does {type(action).__name__} without looking whether it may")
+            raise Broken(f"{agent.name} does {external_name(action)} without looking whether it may")
 
     # ---- (2) and (3): when a generation is written
 

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 from agent.model.cluster import Member, quorum_of
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, MemberId
-from agent.model.known import Ignorance
+from agent.model.known import UnknownReason
 from tests.simulation.logs import Entry, Lineage, Members, holds
 from tests.simulation.machines import Broken, Machine
 
@@ -209,7 +209,7 @@ class Raft:
         """What this member has applied once it has caught up with its leader."""
         leader = self.leader_of(machine)
         if leader is None or leader.data is None or leader.data.committed is None or not machine.speaks:
-            raise Unavailable(Ignorance.TIMEOUT, "etcdserver: request timed out")
+            raise Unavailable(UnknownReason.TIMEOUT, "etcdserver: request timed out")
         return leader.data.committed
 
     def propose(self, leader: Machine, members: Members) -> None:
@@ -229,7 +229,7 @@ class Raft:
         group = self.group_of(leader)
         other = next((each for each in group if _member(each) == to), None)
         if other is None:
-            raise Unavailable(Ignorance.FAILED, "etcdserver: request timed out, leader transfer took too long")
+            raise Unavailable(UnknownReason.FAILED, "etcdserver: request timed out, leader transfer took too long")
         self._replicate(leader, group)
         self._wins(other, group)
 

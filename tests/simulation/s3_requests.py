@@ -11,9 +11,9 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
+from agent.aws.retries import Retries
 from agent.model.faults import Unavailable
-from agent.model.known import Ignorance
-from agent.world.retries import Retries
+from agent.model.known import UnknownReason
 
 if TYPE_CHECKING:
     from tests.simulation.agents import Agent
@@ -52,7 +52,7 @@ class S3Requests:
     def _attempt(self) -> None:
         if self._sim.random.random() < self._agent.faults.s3_fails:
             self._agent.calls["s3-503"] += 1
-            raise Unavailable(Ignorance.THROTTLED, "s3: 503 SlowDown")
+            raise Unavailable(UnknownReason.THROTTLED, "s3: 503 SlowDown")
 
     def _pause(self, duration: timedelta) -> None:
         self._paused += duration

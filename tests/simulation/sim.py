@@ -30,7 +30,7 @@ from agent.model.location import Location
 from agent.model.members import LogEnd
 from agent.model.snapshot import BAD, DATA, MANIFEST, Manifest, SnapshotName
 from agent.model.spot import SpotAction, SpotNotice
-from agent.model.work import RestoreSeed, Working
+from agent.model.work import RestoreSource, Working
 from tests.simulation.agents import Agent
 from tests.simulation.doors import Faults
 from tests.simulation.logs import DataDir, Entry, Lineage, acknowledged
@@ -549,7 +549,7 @@ class Sim:
     def _found(self, launch: Launch) -> DataDir:
         return self._founder(launch.token, launch.initial_cluster, launch.peer_url, None, None)
 
-    def restored(self, task: RestoreSeed) -> DataDir:
+    def restored(self, task: RestoreSource) -> DataDir:
         """A founder's directory, made of the seed."""
         seed = task.seed
         how = f"{seed.sha256} bumped by {seed.bump_revision}"
@@ -701,8 +701,8 @@ class Sim:
             if agent in self.in_turn:
                 continue
             yield agent.wakes_at, agent.turn
-            if isinstance(agent.workshop.work, Working):
-                yield agent.workshop.due, agent.step
+            if isinstance(agent.task_runner.work, Working):
+                yield agent.task_runner.due, agent.step
         if self.agenda:
             yield self.agenda[0][0], self._next_of_the_agenda
 

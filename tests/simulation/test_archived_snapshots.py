@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model.actions import Blocker, CallHuman, Reason, Wait
+from agent.model.actions import AlertOperator, Blocker, Reason, Wait
 from tests.simulation.disasters import (
     RECOVERY,
     Begin,
@@ -29,7 +29,7 @@ def actions(sim: Sim) -> list[object]:
 
 
 def calls(sim: Sim) -> bool:
-    return any(isinstance(each, CallHuman) and each.reason is Reason.ARCHIVED_SNAPSHOT for each in actions(sim))
+    return any(isinstance(each, AlertOperator) and each.reason is Reason.ARCHIVED_SNAPSHOT for each in actions(sim))
 
 
 @pytest.mark.parametrize("with_its_manifest", [False, True])

@@ -8,7 +8,7 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide.attention import TRUST_EVERY
+from agent.decide.polling import TRUST_EVERY
 from agent.model.actions import Blocker, Wait
 from agent.model.certificates import Authorities
 from agent.model.ids import InstanceId

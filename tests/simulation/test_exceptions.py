@@ -14,15 +14,15 @@ from types import FrameType
 
 import pytest
 
-from agent.act import act
-from agent.decide import object_to
-from agent.decide.removing import remove_a_departed_member
-from agent.loop import MOST_FAILED_ROUNDS, GaveUp, play, run
+from agent.decide.membership.removing import remove_a_departed_member
+from agent.loop.act import act
+from agent.loop.observe import observe
+from agent.loop.rounds import MOST_FAILED_ROUNDS, GaveUp, play, run
 from agent.model.actions import Blocker, Outcome, RemoveMember, StartEtcd, Wait
 from agent.model.containment import Where
 from agent.model.memory import remember
 from agent.model.round import Round
-from agent.observe import observe
+from agent.safety.checks import failed_checks
 from tests.simulation.agents import Agent
 from tests.simulation.disasters import Begin, whole
 from tests.simulation.doors import SimClock, SimMetadata
@@ -33,7 +33,7 @@ PLACES: dict[Function, Where] = {
     observe: Where.ROUND,
     remember: Where.ROUND,
     remove_a_departed_member: Where.RULE,
-    object_to: Where.SAFETY_CHECK,
+    failed_checks: Where.SAFETY_CHECK,
     act: Where.ACTION,
 }
 
@@ -84,9 +84,17 @@ class Daemon:
             left.pop(0)
             arm(left[0] if left else None)
 
-        world, agent.effects = replace(agent.world, clock=SleepingClock(agent)), 0
+        clients, agent.effects = replace(agent.clients, clock=SleepingClock(agent)), 0
         with raising(left[0]):
-            run(world, agent.policy, world.metadata.me(), tell, lambda: not left, agent.memory, on_exception=self.catch)
+            run(
+                clients,
+                agent.policy,
+                clients.metadata.me(),
+                tell,
+                lambda: not left,
+                agent.memory,
+                on_exception=self.catch,
+            )
 
     def catch(self, where: Where, error: Exception) -> None:
         if not isinstance(error, Bug):
@@ -122,7 +130,7 @@ def test_timers_are_kept_and_healing_goes_on(sim: Sim, function: Function) -> No
 
 def test_one_in_a_safety_check_is_a_veto(sim: Sim) -> None:
     daemon = Daemon(sim.leader_agent())
-    daemon.run([object_to] * (MOST_FAILED_ROUNDS - 1))
+    daemon.run([failed_checks] * (MOST_FAILED_ROUNDS - 1))
     removals = [each for each in daemon.rounds if isinstance(each.decided.action, RemoveMember)]
     assert {each.decision.action for each in removals} == {Wait(Blocker.VETO)}
 
@@ -139,7 +147,7 @@ def test_starts_that_raise_are_not_crashes_of_etcd(begin: Begin) -> None:
     sim = whole(begin, 0)
     daemon = Daemon(sim.leader_agent())
     sim.kill_etcd(daemon.agent.name)
-    daemon.run([type(daemon.agent.world.host).start] * 9)
+    daemon.run([type(daemon.agent.clients.host).start] * 9)
     starts = [each for each in daemon.rounds if isinstance(each.decision.action, StartEtcd)]
     assert len(starts) > 2
     assert {(each.result.outcome, each.memory.etcd_short_lives) for each in starts} == {(Outcome.MAYBE, 1)}
@@ -147,10 +155,10 @@ def test_starts_that_raise_are_not_crashes_of_etcd(begin: Begin) -> None:
 
 def test_an_effect_that_landed_before_the_exception_is_not_repeated(sim: Sim) -> None:
     agent, outcomes = sim.leader_agent(), []
-    with raising(type(agent.world.etcd).remove, at="return"):
+    with raising(type(agent.clients.etcd).remove, at="return"):
         for _ in range(20):
             sim.now, agent.effects = sim.now + timedelta(seconds=3), 0
-            played = play(agent.world, agent.world.metadata.me(), agent.memory, agent.policy, Daemon(agent).catch)
+            played = play(agent.clients, agent.clients.metadata.me(), agent.memory, agent.policy, Daemon(agent).catch)
             agent.memory = played.memory
             outcomes += [played.result.outcome] if isinstance(played.decision.action, RemoveMember) else []
     assert (outcomes, len(sim.voters())) == ([Outcome.MAYBE], 2)

@@ -6,7 +6,7 @@ from copy import copy
 
 import pytest
 
-from agent.model.actions import CallHuman, Reason
+from agent.model.actions import AlertOperator, Reason
 from agent.model.ids import InstanceId
 from tests.simulation.agents import Agent
 from tests.simulation.disasters import AN_HOUR, Begin, backed_up, lose, recovers, replace_the_lost, source, whole
@@ -22,7 +22,7 @@ def a_follower(sim: Sim) -> InstanceId:
 
 def alert_of(agent: Agent) -> Reason | None:
     action = agent.last and agent.last.decision.action
-    return action.reason if isinstance(action, CallHuman) else None
+    return action.reason if isinstance(action, AlertOperator) else None
 
 
 def with_an_old_member_that_ec2_misses(begin: Begin) -> Sim:

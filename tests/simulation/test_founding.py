@@ -9,10 +9,10 @@ from functools import partial
 
 import pytest
 
-from agent.model.actions import CallHuman, Reason
+from agent.loop.observe import observe
+from agent.model.actions import AlertOperator, Reason
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import NOT_ASKED
-from agent.observe import observe
 from tests.simulation.agents import Agent
 from tests.simulation.disasters import seeds
 from tests.simulation.door_etcd import SimEtcd
@@ -178,7 +178,7 @@ def test_old_data_on_one_disk_keeps_the_others_from_founding(begin: Begin, seed:
 
 def calls_for(agent: Agent, reason: Reason) -> bool:
     action = None if agent.last is None else agent.last.decision.action
-    return isinstance(action, CallHuman) and action.reason is reason
+    return isinstance(action, AlertOperator) and action.reason is reason
 
 
 def newcomers(sim: Sim, desired: int) -> list[InstanceId]:
@@ -213,21 +213,21 @@ def waiting_for_the_others(begin: Begin) -> tuple[Sim, Agent]:
 def test_no_client_port_is_tried_once_there_is_a_record(begin: Begin) -> None:
     """An etcd that waits for its quorum accepts the connection and answers nothing: that costs the whole timeout."""
     sim, agent = waiting_for_the_others(begin)
-    record = sim.proclaim({agent.name: agent.world.metadata.me().peer_url})
-    o = observe(agent.world, agent.world.metadata.me(), agent.memory, agent.policy)
+    record = sim.proclaim({agent.name: agent.clients.metadata.me().peer_url})
+    o = observe(agent.clients, agent.clients.metadata.me(), agent.memory, agent.policy)
     assert (o.head, o.listening) == (record, NOT_ASKED)
 
 
 def test_an_etcd_that_starts_after_the_head_was_read_is_not_taken_for_another_cluster(begin: Begin) -> None:
     sim, agent = waiting_for_the_others(begin)
-    me = agent.world.metadata.me()
+    me = agent.clients.metadata.me()
 
     class StartsMeanwhile(SimEtcd):
         def listening(self, endpoints: Sequence[ClientUrl]) -> frozenset[ClientUrl]:
             sim.proclaim({agent.name: me.peer_url})
             return frozenset(endpoints)
 
-    o = observe(replace(agent.world, etcd=StartsMeanwhile(agent)), me, agent.memory, agent.policy)
+    o = observe(replace(agent.clients, etcd=StartsMeanwhile(agent)), me, agent.memory, agent.policy)
     assert (o.head, o.listening) == (sim.newest(), frozenset({agent.name}))
 
 

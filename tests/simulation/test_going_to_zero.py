@@ -88,7 +88,7 @@ def test_a_hold_in_the_middle_of_the_last_save_keeps_the_cluster(begin: Begin, s
     sim.run(40)
     name, sim.desired = sim.live()[0], 0
     sim.let_go(name)
-    sim.run_until(lambda: isinstance(sim.agents[name].workshop.work, Working), within=WITHIN)
+    sim.run_until(lambda: isinstance(sim.agents[name].task_runner.work, Working), within=WITHIN)
     sim.hold()
     sim.run(60)
     assert sim.machines[name].running

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model.actions import CallHuman
-from agent.model.disk import Obstacle, ObstacleKind
+from agent.model.actions import AlertOperator
+from agent.model.disk import StartFailure, StartFailureKind
 from tests.simulation.disasters import AN_HOUR, Begin, seeds, whole
 
 SEEDS = seeds(2)
@@ -51,18 +51,18 @@ def test_damaged_while_another_is_away_waits_for_it(begin: Begin, seed: int) -> 
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.parametrize("kind", [ObstacleKind.FULL, ObstacleKind.PORT, ObstacleKind.BINARY])
-def test_what_any_etcd_would_meet_there_changes_no_membership(begin: Begin, seed: int, kind: ObstacleKind) -> None:
+@pytest.mark.parametrize("kind", [StartFailureKind.FULL, StartFailureKind.PORT, StartFailureKind.BINARY])
+def test_what_any_etcd_would_meet_there_changes_no_membership(begin: Begin, seed: int, kind: StartFailureKind) -> None:
     sim = whole(begin, seed)
     (name,) = sim.random.sample(sim.live(), 1)
     before = dict(sim.current().members)
-    sim.machines[name].obstacle = Obstacle(kind, "it is")
+    sim.machines[name].obstacle = StartFailure(kind, "it is")
     sim.kill_etcd(name)
     called: list[bool] = []
     for _ in range(100):
         sim.run(5)
         last = sim.agents[name].last
-        called.append(last is not None and isinstance(last.decision.action, CallHuman))
+        called.append(last is not None and isinstance(last.decision.action, AlertOperator))
     assert any(called)
     assert set(sim.current().members) == set(before)
     sim.machines[name].obstacle = None
@@ -75,7 +75,7 @@ def test_a_disk_that_fails_is_replaced_where_that_is_wanted(begin: Begin, seed: 
     sim = whole(begin, seed, replace_unhealthy=True)
     (name,) = sim.random.sample(sim.live(), 1)
     written = sim.acknowledged()
-    sim.machines[name].obstacle = Obstacle(ObstacleKind.DISK, "the filesystem is read-only")
+    sim.machines[name].obstacle = StartFailure(StartFailureKind.DISK, "the filesystem is read-only")
     sim.kill_etcd(name)
     sim.run_until(lambda: not sim.machines[name].exists and sim.whole(), within=300)
     assert name not in sim.voters()

@@ -8,7 +8,7 @@ import pytest
 
 from agent.model.faults import Refused, Trouble, Unavailable
 from agent.model.fleet import Transition
-from agent.model.known import Ignorance
+from agent.model.known import UnknownReason
 from tests.simulation.disasters import Begin, lose, recovers, seeds, whole
 from tests.simulation.doors import SimCloud
 from tests.simulation.sim import Sim
@@ -18,7 +18,7 @@ SEEDS = seeds(2)
 
 
 NOT_ALLOWED = Refused("not authorized to perform: autoscaling:RecordLifecycleActionHeartbeat")
-NO_REPLY = Unavailable(Ignorance.TIMEOUT, "autoscaling does not answer")
+NO_REPLY = Unavailable(UnknownReason.TIMEOUT, "autoscaling does not answer")
 
 
 def fail_to_heartbeat(sim: Sim, fault: Trouble = NOT_ALLOWED) -> None:

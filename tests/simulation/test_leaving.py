@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from agent.model.disk import Obstacle, ObstacleKind
+from agent.model.disk import StartFailure, StartFailureKind
 from agent.model.faults import Refused
 from agent.model.fleet import InstanceState, Transition
 from agent.model.ids import InstanceId
@@ -278,7 +278,7 @@ def test_the_last_save_is_tried_again_while_there_is_time(begin: Begin, seed: in
     agent = sim.agents[name]
     sim.interrupt(name, 120)
     agent.faults.tasks_fail = 1.0
-    sim.run_until(lambda: isinstance(agent.workshop.work, Ended) and agent.workshop.work.trouble is not None, 90)
+    sim.run_until(lambda: isinstance(agent.task_runner.work, Ended) and agent.task_runner.work.trouble is not None, 90)
     agent.faults.tasks_fail = 0.0
     sim.run_until(lambda: is_gone(sim, name), within=60)
     before = sim.acknowledged()
@@ -389,7 +389,7 @@ def test_a_disk_that_fails_keeps_nobody_out_of_a_warm_pool(begin: Begin, seed: i
     """Its member was removed, and the disk takes no fence."""
     sim = whole(begin, seed)
     (name,) = sim.random.sample(sim.live(), 1)
-    sim.machines[name].obstacle = Obstacle(ObstacleKind.DISK, "the filesystem is read-only")
+    sim.machines[name].obstacle = StartFailure(StartFailureKind.DISK, "the filesystem is read-only")
     sim.kill_etcd(name)
     sim.run(20)
     sim.desired = 2
@@ -445,7 +445,7 @@ def test_the_only_voter_is_saved_where_no_spare_takes_its_vote(begin: Begin, see
         raise Refused("etcdserver: can only promote a learner member which is in sync with leader")
 
     for each in (name, newcomer):
-        sim.agents[each].world.etcd.promote = refuse  # type: ignore[assignment]
+        sim.agents[each].clients.etcd.promote = refuse  # type: ignore[assignment]
     sim.interrupt(name, 120)
     sim.run(121)
     assert any('"rescued": {' in text for key, (text, _) in sim.objects.items() if key.startswith("snapshots/"))

@@ -8,11 +8,11 @@ from collections.abc import Callable
 
 import pytest
 
-from agent.model.disk import Obstacle, ObstacleKind
+from agent.model.disk import StartFailure, StartFailureKind
 from agent.model.round import Round
 from agent.telemetry.log import JsonLines
 from agent.telemetry.metrics import Metrics
-from agent.telemetry.teller import Teller
+from agent.telemetry.reporter import Reporter
 from tests.chaos.bad_day.judge import MOST_LINES, counted
 from tests.simulation.disasters import Begin, backed_up
 from tests.simulation.sim import Sim
@@ -45,7 +45,7 @@ def no_quorum(sim: Sim) -> Callable[[], object]:
 
 def port_taken(sim: Sim) -> Callable[[], object]:
     machine = sim.leader_agent().machine
-    machine.obstacle = Obstacle(ObstacleKind.PORT, "2380")
+    machine.obstacle = StartFailure(StartFailureKind.PORT, "2380")
     sim.kill_etcd(machine.id)
     return lambda: setattr(machine, "obstacle", None)
 
@@ -71,7 +71,7 @@ TROUBLES: dict[str, Trouble] = {
 )
 def test_a_lasting_trouble(begin: Begin, caplog: pytest.LogCaptureFixture, trouble: str, minutes: int) -> None:
     sim = backed_up(begin, 0)
-    tellers = {name: Teller(a.policy, Metrics(version="0", rules=[], blockers=[])) for name, a in sim.agents.items()}
+    tellers = {name: Reporter(a.policy, Metrics(version="0", rules=[], blockers=[])) for name, a in sim.agents.items()}
     told: dict[str, Round] = {}
     lines: dict[str, list[str]] = defaultdict(list)
 

@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 
-from agent.model.actions import CallHuman
+from agent.model.actions import AlertOperator
 from agent.model.cluster import Alarm, AlarmKind
 from agent.model.ids import InstanceId
 from tests.simulation.disasters import Begin, backed_up, seeds
@@ -89,7 +89,7 @@ def test_a_full_database_calls_a_human_or_is_made_room_in(begin: Begin, seed: in
     sim.run(60)
     last = sim.leader_agent().last
     assert last is not None
-    assert isinstance(last.decision.action, CallHuman)
+    assert isinstance(last.decision.action, AlertOperator)
     assert alarm in sim.current().alarms
     for agent in sim.agents.values():
         agent.policy = replace(agent.policy, nospace=True)

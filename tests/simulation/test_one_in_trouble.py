@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from agent.model.disk import Obstacle, ObstacleKind
+from agent.model.disk import StartFailure, StartFailureKind
 from agent.model.ids import InstanceId
 from tests.simulation.disasters import Begin, backed_up, lose, recovers, replace_the_lost, seeds, whole
 from tests.simulation.machines import Machine
@@ -95,7 +95,7 @@ def test_founders_whose_flags_are_refused_too_late_make_way_for_the_other(begin:
     sim = about_to_restore(begin, seed)
     fit, *unfit = sorted(sim.newest().founders)
     for name in unfit:
-        sim.machines[name].obstacle = Obstacle(ObstacleKind.FLAGS, "the settings do not fit")
+        sim.machines[name].obstacle = StartFailure(StartFailureKind.FLAGS, "the settings do not fit")
     sim.run_until(lambda: sim.formed(3), within=120)
     assert sim.voters() == [fit]
     for name in unfit:

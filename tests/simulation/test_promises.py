@@ -9,7 +9,7 @@ import pytest
 
 from agent.model.actions import Launch
 from agent.model.dns import RecordSet, RecordType
-from agent.model.generation import Seed
+from agent.model.generation import SourceSnapshot
 from agent.model.ids import GenerationNumber, PeerUrl
 from tests.simulation.disasters import Begin, backed_up, snapshots, whole
 from tests.simulation.machines import Broken, Machine
@@ -18,8 +18,8 @@ from tests.simulation.sim import Sim
 RECORD = "generations/000001.json"
 
 
-def seed_of(manifest: str) -> Seed:
-    return Seed(manifest, 1, "a digest", "a snapshot", 0)
+def seed_of(manifest: str) -> SourceSnapshot:
+    return SourceSnapshot(manifest, 1, "a digest", "a snapshot", 0)
 
 
 def one_of(sim: Sim) -> Machine:

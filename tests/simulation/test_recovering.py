@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from agent.model.actions import CallHuman
+from agent.model.actions import AlertOperator
 from agent.model.cluster import Alarm, AlarmKind
 from agent.model.ids import InstanceId
 from tests.simulation.disasters import (
@@ -244,7 +244,7 @@ def test_formed_and_nothing_to_restore_from_calls_a_human_and_does_nothing_else(
     for agent in sim.agents.values():
         assert agent.last is not None
         assert agent.rule in ("recover", "file-report")
-    assert any(isinstance(agent.last.decision.action, CallHuman) for agent in sim.agents.values() if agent.last)
+    assert any(isinstance(agent.last.decision.action, AlertOperator) for agent in sim.agents.values() if agent.last)
     assert all(each.starts == 0 for each in sim.machines.values() if each.exists)
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from agent.model.faults import Unavailable
 from agent.model.ids import InstanceId, MemberId
-from agent.model.known import Ignorance
+from agent.model.known import UnknownReason
 from tests.simulation.disasters import Begin, every_seed, seeds, whole
 from tests.simulation.sim import Sim
 from tests.simulation.test_impaired_zone import impair
@@ -18,7 +18,7 @@ SEEDS = seeds(3)
 
 
 def silent() -> str | None:
-    raise Unavailable(Ignorance.TIMEOUT, "IMDS does not answer")
+    raise Unavailable(UnknownReason.TIMEOUT, "IMDS does not answer")
 
 
 ANSWERS: dict[str, Callable[[], str | None]] = {

@@ -7,12 +7,12 @@ from dataclasses import replace
 
 import pytest
 
-from agent.model.actions import CallHuman, Launch
+from agent.model.actions import AlertOperator, Launch
 from agent.model.cluster import Alarm, AlarmKind
-from agent.model.disk import Identity, Obstacle, ObstacleKind
+from agent.model.disk import Identity, StartFailure, StartFailureKind
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber, InstanceId
-from agent.model.known import Ignorance
+from agent.model.known import UnknownReason
 from agent.model.snapshot import Listed
 from tests.simulation.disasters import (
     RECOVERY,
@@ -38,14 +38,14 @@ class Unlisted(SimBucket):
     """S3 answers everything but the listing of snapshots."""
 
     def snapshots(self) -> tuple[Listed, ...]:
-        raise Unavailable(Ignorance.THROTTLED, "slow down")
+        raise Unavailable(UnknownReason.THROTTLED, "slow down")
 
 
 class Unstartable(SimHost):
     """etcd's binary is not where it should be."""
 
     def start(self, launch: Launch) -> None:
-        raise Refused("no such file or directory", Ignorance.OURS)
+        raise Refused("no such file or directory", UnknownReason.OURS)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -95,11 +95,11 @@ def test_a_listing_that_failed_is_not_an_empty_one(begin: Begin, seed: int) -> N
     sim.heal(away)
     replace_the_lost(sim, within=20)
     for agent in sim.agents.values():
-        agent.world = replace(agent.world, bucket=Unlisted(agent))
+        agent.clients = replace(agent.clients, bucket=Unlisted(agent))
     sim.run(240)
     assert max(sim.records) == 1
     for agent in sim.agents.values():
-        agent.world = replace(agent.world, bucket=SimBucket(agent))
+        agent.clients = replace(agent.clients, bucket=SimBucket(agent))
     recovers(sim)
     assert held <= sim.kept()
 
@@ -119,7 +119,7 @@ def test_snapshots_without_a_record_call_a_human(begin: Begin, seed: int) -> Non
     for name in new:
         last = sim.agents[name].last
         assert last is not None
-        assert isinstance(last.decision.action, CallHuman) or sim.agents[name].rule == "file-report"
+        assert isinstance(last.decision.action, AlertOperator) or sim.agents[name].rule == "file-report"
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -159,11 +159,11 @@ def test_founders_that_have_not_started_yet_are_waited_for(begin: Begin, seed: i
     sim = begin(seed, 3)
     late = [sim.agents[name] for name in sim.random.sample(sim.live(), 2)]
     for agent in late:
-        agent.world = replace(agent.world, host=Unstartable(agent))
+        agent.clients = replace(agent.clients, host=Unstartable(agent))
     sim.run(400)
     assert max(sim.records) == 1
     for agent in late:
-        agent.world = replace(agent.world, host=SimHost(agent))
+        agent.clients = replace(agent.clients, host=SimHost(agent))
     sim.run_until(sim.whole, within=60)
     assert len(sim.born) == 3
 
@@ -286,7 +286,7 @@ def test_a_disk_that_fails_is_kept_while_the_others_may_need_it(begin: Begin, se
     sim = whole(begin, seed, replace_unhealthy=True)
     failing, away = sim.random.sample(sim.live(), 2)
     sim.stop(away)
-    sim.machines[failing].obstacle = Obstacle(ObstacleKind.DISK, "the filesystem is read-only")
+    sim.machines[failing].obstacle = StartFailure(StartFailureKind.DISK, "the filesystem is read-only")
     sim.kill_etcd(failing)
     sim.run(300)
     assert not sim.machines[failing].leaving

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.model.ids import InstanceId, MemberId
-from agent.model.snapshot import DrillRecord, DrillResult
+from agent.model.snapshot import RestoreTestRecord, RestoreTestResult
 from tests.simulation.disasters import Begin, backed_up, lose, recovers, replace_the_lost, seeds, snapshots, whole
 from tests.simulation.door_bucket import manifest_of
 from tests.simulation.sim import Sim
@@ -127,13 +127,13 @@ def test_retention_lets_go_only_behind_newer_ones(begin: Begin, seed: int) -> No
 def test_a_drill_is_done_once_a_day_and_fails_aloud(begin: Begin, seed: int) -> None:
     sim = backed_up(begin, seed)
     sim.run(INTERVAL)
-    drills = [DrillRecord.from_json(text) for key, (text, _) in sim.objects.items() if key.startswith("drills/")]
-    assert [each.result for each in drills] == [DrillResult.PASSED]
+    drills = [RestoreTestRecord.from_json(text) for key, (text, _) in sim.objects.items() if key.startswith("drills/")]
+    assert [each.result for each in drills] == [RestoreTestResult.PASSED]
     sim.skip(90_000)
     for name in snapshots(sim):
         sim.objects[name.data_key] = ("rotten", sim.now)
     sim.raft.idle = True
     sim.run(2 * INTERVAL)
-    drills = [DrillRecord.from_json(text) for key, (text, _) in sim.objects.items() if key.startswith("drills/")]
+    drills = [RestoreTestRecord.from_json(text) for key, (text, _) in sim.objects.items() if key.startswith("drills/")]
     assert len(drills) <= 3
     assert all(each.running and each.stops == 0 for each in sim.machines.values())

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model.actions import Blocker, CallHuman, Wait
+from agent.model.actions import AlertOperator, Blocker, Wait
 from agent.model.ids import InstanceId
 from tests.simulation.disasters import Begin, recovers, seeds, snapshots
 from tests.simulation.sim import Sim
@@ -75,7 +75,7 @@ def test_an_older_image_joins_nothing_and_leaves_no_entry(begin: Begin, seed: in
     sim.run(180)
     last = sim.agents[name].last
     assert last is not None
-    assert isinstance(last.decision.action, CallHuman)
+    assert isinstance(last.decision.action, AlertOperator)
     assert "cannot be downgraded" in last.decision.because
     assert len(sim.current().members) == 2
     assert not too_old(sim)

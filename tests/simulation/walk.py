@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from agent.model.cluster import Alarm, AlarmKind
-from agent.model.disk import Obstacle, ObstacleKind
+from agent.model.disk import StartFailure, StartFailureKind
 from agent.model.fleet import InstanceState
 from agent.model.ids import InstanceId
 from agent.model.lifecycle import Course, course_of
@@ -293,8 +293,8 @@ class Walk:
 
     def obstruct(self) -> None:
         """No etcd runs there for a while: its disk is full, or somebody else has its port."""
-        machine, kind = self.anybody(), self.random.choice((ObstacleKind.FULL, ObstacleKind.PORT))
-        machine.obstacle = Obstacle(kind, "a test")
+        machine, kind = self.anybody(), self.random.choice((StartFailureKind.FULL, StartFailureKind.PORT))
+        machine.obstacle = StartFailure(kind, "a test")
         self.sim.tell(f"etcd cannot run on {machine.id}: {kind}")
         self.sim.kill_etcd(machine.id)
         self.for_a_while(lambda: setattr(machine, "obstacle", None))
@@ -543,7 +543,7 @@ class Walk:
             return
         machine.launched_at -= SETTLED
         for agent in agents:
-            older = {**agent.memory.seen_since, machine.data.member: agent.world.clock.now() - SETTLED}
+            older = {**agent.memory.seen_since, machine.data.member: agent.clients.clock.now() - SETTLED}
             agent.memory = dataclasses.replace(agent.memory, seen_since=older)
 
         def answer(*denied: InstanceId) -> None:

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from agent.model.actions import CallHuman
+from agent.model.actions import AlertOperator
 from agent.model.cluster import Alarm, AlarmKind
 from agent.model.fleet import Fleet, InstanceState
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
@@ -645,14 +645,14 @@ def snapshots_left(stage: Stage, count: int, generation: int) -> None:
 @HOLDS.means("the agents call a human because {quote}")
 def human(stage: Stage, quote: str) -> None:
     calls = [each.last.decision for each in stage.agents() if each.last is not None]
-    said = [each.because for each in calls if isinstance(each.action, CallHuman)]
+    said = [each.because for each in calls if isinstance(each.action, AlertOperator)]
     assert any(quote in each for each in said), said
 
 
 @HOLDS.means("nobody calls a human")
 def no_human(stage: Stage) -> None:
     said = [each.last.decision for each in stage.agents() if each.last is not None]
-    assert [each.because for each in said if isinstance(each.action, CallHuman)] == []
+    assert [each.because for each in said if isinstance(each.action, AlertOperator)] == []
 
 
 @HOLDS.means("{who} (waits|wait) because {quote}")

@@ -11,7 +11,7 @@ import pytest
 from agent.model.containment import Where, attempt
 from agent.telemetry.exceptions import AGAIN_AFTER_SECONDS, RepeatFilter, log_exception
 from agent.telemetry.metrics import Metrics
-from agent.telemetry.teller import Teller
+from agent.telemetry.reporter import Reporter
 from tests.decide import examples
 from tests.telemetry.test_teller import POLICY, round_of, value
 
@@ -54,12 +54,12 @@ def test_a_warning_that_comes_with_each_call_is_logged_once(metrics: Metrics, lo
 
 def test_one_in_a_metric_costs_that_metric(metrics: Metrics, caplog: pytest.LogCaptureFixture) -> None:
     played = round_of(replace(examples.a_healthy_three().o, spot=ODD, last_drill=None))
-    Teller(POLICY, metrics, log_exception).tell(played)
+    Reporter(POLICY, metrics, log_exception).tell(played)
     assert caplog.messages.count("unexpected exception") == 1
     assert value(metrics, "drill_last_timestamp_seconds") == 0
     assert value(metrics, "loop_seconds_count") == 1
     with pytest.raises(AttributeError):
-        Teller(POLICY, metrics).tell(played)
+        Reporter(POLICY, metrics).tell(played)
 
 
 def test_one_in_the_metric_of_a_request_does_not_reach_the_client(metrics: Metrics) -> None:
@@ -68,7 +68,7 @@ def test_one_in_the_metric_of_a_request_does_not_reach_the_client(metrics: Metri
 
 
 def test_a_round_without_an_observation_ends_readiness_and_a_failed_rule_does_not(metrics: Metrics) -> None:
-    teller, example = Teller(POLICY, metrics), examples.a_healthy_three(examples.B)
+    teller, example = Reporter(POLICY, metrics), examples.a_healthy_three(examples.B)
     for _ in range(2):
         teller.tell(replace(round_of(example.o), memory=example.memory, failed=True))
         assert teller.ready()[0]

@@ -11,30 +11,30 @@ import pytest
 
 from agent.model.actions import (
     Action,
+    AlertOperator,
     BeginTask,
     Blocker,
-    CallHuman,
     Decision,
     HeartbeatHook,
+    NoAction,
     Outcome,
     PromoteMember,
     Reason,
     RemoveMember,
-    Rest,
     Result,
     StopEtcd,
     Wait,
 )
 from agent.model.generation import FIRST
 from agent.model.ids import MemberId
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
 from agent.model.work import Ended, TakeSnapshot
 from agent.telemetry.metrics import Metrics
-from agent.telemetry.teller import Teller
+from agent.telemetry.reporter import Reporter
 from tests.telemetry.test_teller import HEALTHY, NOW, POLICY, THROTTLED, round_of
 
-REST, TIMEOUT, DENIED = Rest(), Unknown(Ignorance.TIMEOUT), Unknown(Ignorance.DENIED)
+REST, TIMEOUT, DENIED = NoAction(), Unknown(UnknownReason.TIMEOUT), Unknown(UnknownReason.DENIED)
 
 
 @dataclass
@@ -43,7 +43,7 @@ class Rounds:
 
     caplog: pytest.LogCaptureFixture
     now: datetime = NOW
-    teller: Teller = field(default_factory=lambda: Teller(POLICY, Metrics(version="0", rules=[], blockers=[])))
+    teller: Reporter = field(default_factory=lambda: Reporter(POLICY, Metrics(version="0", rules=[], blockers=[])))
 
     def __call__(
         self, action: Action = REST, outcome: Outcome = Outcome.DONE, times: int = 1, **seen: Any
@@ -93,7 +93,7 @@ def test_the_steps_of_a_start_are_logged_only_if_they_last(rounds: Rounds) -> No
     assert rounds() == ["all is well"]
 
 
-@pytest.mark.parametrize("action", [Wait(Blocker.QUORUM), CallHuman("look", Reason.GARBLED_RECORD)])
+@pytest.mark.parametrize("action", [Wait(Blocker.QUORUM), AlertOperator("look", Reason.GARBLED_RECORD)])
 def test_a_state_that_flaps_is_not_called_well_until_it_has_stopped(rounds: Rounds, action: Action) -> None:
     begins, well, again = (line for _ in range(20) for line in rounds(action) + rounds())
     assert (well, again) == ("all is well", begins)

@@ -9,41 +9,41 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from agent.model.actions import Blocker, CallHuman, Decision, FileReport, Outcome, Reason, Rest, Result, Wait
+from agent.model.actions import AlertOperator, Blocker, Decision, FileReport, NoAction, Outcome, Reason, Result, Wait
 from agent.model.generation import FIRST, Holding, Report
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId, Nonce, PeerUrl
-from agent.model.known import NOT_ASKED, Ignorance, Unknown
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import Memory
 from agent.model.observation import Me, Observation
 from agent.model.policy import Policy
 from agent.model.round import Round
-from agent.model.snapshot import DrillRecord, DrillResult
+from agent.model.snapshot import RestoreTestRecord, RestoreTestResult
 from agent.model.spot import SpotAction, SpotNotice
 from agent.model.work import Ended, TakeSnapshot, Working
 from agent.telemetry.metrics import Metrics
-from agent.telemetry.teller import Teller
+from agent.telemetry.reporter import Reporter
 from tests.decide import examples
 
 ME = Me(InstanceId("i-a"), "10.0.0.1", PeerUrl("http://10.0.0.1:2380"), "boot")
 POLICY = Policy(cluster="prod")
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
-THROTTLED = Unknown(Ignorance.THROTTLED, "slow down")
+THROTTLED = Unknown(UnknownReason.THROTTLED, "slow down")
 HEALTHY = Observation(NOW, Nonce("n"), ME, head=None)
 
 
 @pytest.fixture
-def teller() -> Teller:
-    return Teller(POLICY, Metrics(version="0", rules=["rest"], blockers=["quorum"]))
+def teller() -> Reporter:
+    return Reporter(POLICY, Metrics(version="0", rules=["rest"], blockers=["quorum"]))
 
 
 def round_of(o: Observation) -> Round:
-    decision = Decision(Rest(), "all is well", "rest")
+    decision = Decision(NoAction(), "all is well", "rest")
     return Round(o, decision, (), decision, Result(Outcome.DONE), Memory(), timedelta(0), timedelta(0))
 
 
 def test_a_report_that_is_kept_fresh_is_one_line_and_so_is_what_is_waited_for(
-    teller: Teller, caplog: pytest.LogCaptureFixture
+    teller: Reporter, caplog: pytest.LogCaptureFixture
 ) -> None:
     report = Report(ME.instance, ME.peer_url, ME.boot_id, Holding.NONE)
     file_it = Decision(FileReport(FIRST, report), "telling the others", "file-report")
@@ -57,12 +57,12 @@ def test_a_report_that_is_kept_fresh_is_one_line_and_so_is_what_is_waited_for(
 def test_a_report_that_is_kept_fresh_ends_no_alert() -> None:
     """A scrape between a report and the next round must not see a cluster that needs nobody."""
     metrics = Metrics(version="0", rules=["found", "file-report"], blockers=["assembly"])
-    teller = Teller(POLICY, metrics)
+    teller = Reporter(POLICY, metrics)
     file_it = Decision(
         FileReport(FIRST, Report(ME.instance, ME.peer_url, ME.boot_id, Holding.NONE)), "telling", "file-report"
     )
     for decision, needs_human in (
-        (Decision(CallHuman("look", Reason.DISK_FULL), "it makes no sense", "found"), 1),
+        (Decision(AlertOperator("look", Reason.DISK_FULL), "it makes no sense", "found"), 1),
         (file_it, 1),
         (Decision(Wait(Blocker.ASSEMBLY), "1 of 3", "found"), 0),
         (file_it, 0),
@@ -74,10 +74,10 @@ def test_a_report_that_is_kept_fresh_ends_no_alert() -> None:
 
 
 def test_another_call_for_a_human_is_another_line_though_the_same_rule_speaks(
-    teller: Teller, caplog: pytest.LogCaptureFixture
+    teller: Reporter, caplog: pytest.LogCaptureFixture
 ) -> None:
     """A disk that was full, and then a port that is taken: whoever mended the one is told of the other."""
-    calls = [CallHuman("look", reason) for reason in (Reason.DISK_FULL, Reason.DISK_FULL, Reason.PORT_TAKEN)]
+    calls = [AlertOperator("look", reason) for reason in (Reason.DISK_FULL, Reason.DISK_FULL, Reason.PORT_TAKEN)]
     with caplog.at_level(logging.INFO):
         for call in calls:
             teller.tell(replace(round_of(HEALTHY), decision=Decision(call, "it is so", "name-obstacle")))
@@ -91,7 +91,7 @@ def told(caplog: pytest.LogCaptureFixture) -> list[str]:
 
 
 def test_an_outage_is_a_line_at_its_beginning_and_one_at_its_end(
-    teller: Teller, caplog: pytest.LogCaptureFixture
+    teller: Reporter, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Most rounds ask for nothing behind AWS: they neither end the outage nor begin it anew."""
     with caplog.at_level(logging.INFO):
@@ -100,8 +100,8 @@ def test_an_outage_is_a_line_at_its_beginning_and_one_at_its_end(
     assert told(caplog) == ["cannot tell", "can tell again"]
 
 
-def test_another_reason_is_another_line(teller: Teller, caplog: pytest.LogCaptureFixture) -> None:
-    denied = Unknown(Ignorance.DENIED, "no")
+def test_another_reason_is_another_line(teller: Reporter, caplog: pytest.LogCaptureFixture) -> None:
+    denied = Unknown(UnknownReason.DENIED, "no")
     with caplog.at_level(logging.INFO):
         for head in (THROTTLED, replace(THROTTLED, detail="in other words"), NOT_ASKED, denied, denied):
             teller.tell(round_of(replace(HEALTHY, head=head)))
@@ -123,9 +123,9 @@ def value(metrics: Metrics, name: str, **labels: str) -> float | None:
 def test_a_task_is_shown_while_it_runs_and_told_of_once_when_it_ended(
     metrics: Metrics, caplog: pytest.LogCaptureFixture
 ) -> None:
-    teller = Teller(POLICY, metrics)
+    teller = Reporter(POLICY, metrics)
     task, late = TakeSnapshot(FIRST), NOW + timedelta(seconds=5)
-    failed = Ended(task, NOW, late, Unknown(Ignorance.THROTTLED, "slow down"))
+    failed = Ended(task, NOW, late, Unknown(UnknownReason.THROTTLED, "slow down"))
     done = replace(failed, at=late + timedelta(seconds=5), trouble=None, manifest=examples.manifest())
     with caplog.at_level(logging.INFO):
         teller.tell(round_of(replace(HEALTHY, work=Working(task, NOW, 7))))
@@ -142,7 +142,7 @@ def test_a_task_is_shown_while_it_runs_and_told_of_once_when_it_ended(
 
 
 def test_a_listing_stays_told_until_the_next(metrics: Metrics) -> None:
-    teller = Teller(POLICY, metrics)
+    teller = Reporter(POLICY, metrics)
     listed = (
         examples.a_snapshot(),
         examples.a_snapshot(examples.snapshot_name(900), bad=True),
@@ -163,7 +163,7 @@ def test_a_listing_stays_told_until_the_next(metrics: Metrics) -> None:
 
 def test_only_a_settled_voter_tells_whether_a_snapshot_holds_all(metrics: Metrics) -> None:
     """A member that is cut off hears of no writes, and a learner reads of no snapshot."""
-    teller, name = Teller(POLICY, metrics), "snapshot_behind_since_timestamp_seconds"
+    teller, name = Reporter(POLICY, metrics), "snapshot_behind_since_timestamp_seconds"
     voter, learner = examples.a_healthy_three(), examples.a_learner()
     cut_off = voter.seeing(local=examples.status(examples.B, leader=None))
     teller.tell(replace(round_of(voter.o), memory=replace(voter.memory, behind_since=None)))
@@ -177,7 +177,7 @@ def test_only_a_settled_voter_tells_whether_a_snapshot_holds_all(metrics: Metric
 
 def test_a_learner_is_no_witness_for_a_leader(metrics: Metrics) -> None:
     """It names its last one for as long as it runs: no alert for a lost quorum may hang on it."""
-    teller = Teller(POLICY, metrics)
+    teller = Reporter(POLICY, metrics)
     leaderless = examples.status(examples.B, leader=None)
     for example, seen in (
         (examples.a_healthy_three(examples.B), "1.0"),
@@ -189,7 +189,7 @@ def test_a_learner_is_no_witness_for_a_leader(metrics: Metrics) -> None:
 
 
 def test_what_ec2_announces_stays_told_until_it_is_asked_again(metrics: Metrics) -> None:
-    teller = Teller(POLICY, metrics)
+    teller = Reporter(POLICY, metrics)
     told = replace(HEALTHY, spot=SpotNotice(SpotAction.STOP, HEALTHY.now), rebalance=HEALTHY.now)
     for o in (told, HEALTHY):
         teller.tell(round_of(o))
@@ -201,8 +201,10 @@ def test_what_ec2_announces_stays_told_until_it_is_asked_again(metrics: Metrics)
 
 
 def test_a_drill_stays_told(metrics: Metrics) -> None:
-    teller = Teller(POLICY, metrics)
-    drill = DrillRecord(examples.snapshot_name(), ME.instance, DrillResult.FAILED, "differs", 2.5, age_seconds=60)
+    teller = Reporter(POLICY, metrics)
+    drill = RestoreTestRecord(
+        examples.snapshot_name(), ME.instance, RestoreTestResult.FAILED, "differs", 2.5, age_seconds=60
+    )
     for o in (replace(HEALTHY, last_drill=drill), HEALTHY):
         teller.tell(round_of(o))
     assert value(metrics, "drill_last_timestamp_seconds") == NOW.timestamp() - 60
@@ -211,7 +213,7 @@ def test_a_drill_stays_told(metrics: Metrics) -> None:
 
 def test_no_drill_ever_is_an_old_one(metrics: Metrics) -> None:
     """Or a cluster whose drills never came to their end would have no alert."""
-    teller = Teller(POLICY, metrics)
+    teller = Reporter(POLICY, metrics)
     teller.tell(round_of(HEALTHY))
     assert math.isnan(value(metrics, "drill_last_timestamp_seconds") or 0), "nobody has looked"
     teller.tell(round_of(replace(HEALTHY, last_drill=None)))
@@ -225,7 +227,7 @@ def lost(*reports: Report) -> Round:
 
 
 def test_what_recovery_waits_for_is_a_line_when_it_grows(metrics: Metrics, caplog: pytest.LogCaptureFixture) -> None:
-    teller = Teller(POLICY, metrics)
+    teller = Reporter(POLICY, metrics)
     d, e = examples.nothing(examples.D), examples.nothing(examples.E)
     a = examples.holding(examples.A, examples.B, examples.C)
     quorum = examples.a_healthy_three()
@@ -245,7 +247,7 @@ def test_what_recovery_waits_for_is_a_line_when_it_grows(metrics: Metrics, caplo
 def test_recovery_waits_is_logged_after_the_grace_and_once_for_each_instance_and_outage(
     metrics: Metrics, caplog: pytest.LogCaptureFixture
 ) -> None:
-    teller = Teller(POLICY, metrics)
+    teller = Reporter(POLICY, metrics)
     d, e = examples.nothing(examples.D), examples.nothing(examples.E)
     a = examples.holding(examples.A, examples.B, examples.C)
     early = replace(lost(a), memory=replace(lost(a).memory, no_quorum_since=lost(a).observation.now))
@@ -258,7 +260,7 @@ def test_recovery_waits_is_logged_after_the_grace_and_once_for_each_instance_and
 
 
 def test_the_status_names_what_recovery_waits_for(metrics: Metrics) -> None:
-    teller = Teller(POLICY, metrics)
+    teller = Reporter(POLICY, metrics)
     a = examples.holding(examples.A, examples.B, examples.C)
     teller.tell(lost(a))
     recovery = teller.status()["recovery"]
@@ -273,7 +275,7 @@ def test_the_status_names_what_recovery_waits_for(metrics: Metrics) -> None:
 
 
 def test_what_was_found_stays_told_through_rounds_that_do_not_ask(metrics: Metrics) -> None:
-    teller = Teller(POLICY, metrics)
+    teller = Reporter(POLICY, metrics)
     a = examples.holding(examples.A, examples.B, examples.C)
     teller.tell(lost(a))
     halfway = lost(a)
@@ -284,7 +286,7 @@ def test_what_was_found_stays_told_through_rounds_that_do_not_ask(metrics: Metri
 
 def test_a_hold_is_a_line_at_its_beginning_and_one_at_its_end(caplog: pytest.LogCaptureFixture) -> None:
     registered = Metrics(version="0", rules=["rest"], blockers=["hold"])
-    teller, gauge = Teller(POLICY, registered), "etcd_asg_agent_hold"
+    teller, gauge = Reporter(POLICY, registered), "etcd_asg_agent_hold"
     held = round_of(replace(HEALTHY, hold=Hold("anna", "we move the volumes", NOW)))
     seen = []
     with caplog.at_level(logging.INFO):
@@ -303,19 +305,19 @@ def test_a_hold_is_a_line_at_its_beginning_and_one_at_its_end(caplog: pytest.Log
 # ---- /readyz ---------------------------------------------------------------------------------------------------------
 
 
-def ready(teller: Teller, example: examples.Example) -> bool:
+def ready(teller: Reporter, example: examples.Example) -> bool:
     teller.tell(replace(round_of(example.o), memory=example.memory))
     return teller.ready()[0]
 
 
-def test_a_voter_through_which_a_quorum_answered_is_ready(teller: Teller) -> None:
+def test_a_voter_through_which_a_quorum_answered_is_ready(teller: Reporter) -> None:
     assert ready(teller, examples.a_healthy_three(examples.B))
     assert not ready(teller, examples.a_learner())
     assert not ready(teller, examples.a_healthy_three(examples.B).seeing(membership=examples.TIMEOUT))
     assert not ready(teller, examples.a_stopped_member())
 
 
-def test_a_quorum_that_answers_somebody_else_makes_nobody_ready(teller: Teller) -> None:
+def test_a_quorum_that_answers_somebody_else_makes_nobody_ready(teller: Reporter) -> None:
     """Its etcd is cut off from its peers, and its agent hears of the members through another one."""
     through_a = examples.a_healthy_three(examples.A).o.membership
     cut_off = examples.a_healthy_three(examples.B).seeing(
@@ -324,7 +326,7 @@ def test_a_quorum_that_answers_somebody_else_makes_nobody_ready(teller: Teller) 
     assert not ready(teller, cut_off)
 
 
-def test_who_leaves_is_not_ready_from_the_first_round(teller: Teller) -> None:
+def test_who_leaves_is_not_ready_from_the_first_round(teller: Reporter) -> None:
     leaving = examples.a_healthy_three(examples.B).seeing(lifecycle_target="Terminated")
     assert not ready(teller, leaving.remembering(leaving_since=NOW))
 
@@ -332,7 +334,7 @@ def test_who_leaves_is_not_ready_from_the_first_round(teller: Teller) -> None:
 def test_an_etcd_that_should_not_run_is_a_line_once_for_each_version(
     metrics: Metrics, caplog: pytest.LogCaptureFixture
 ) -> None:
-    teller = Teller(POLICY, metrics)
+    teller = Reporter(POLICY, metrics)
     with caplog.at_level(logging.INFO):
         for version in ("3.5.16", THROTTLED, "3.5.16", "3.4.23", "3.5.37"):
             teller.tell(round_of(replace(HEALTHY, etcd_version=version)))
@@ -344,7 +346,7 @@ def test_an_etcd_that_should_not_run_is_a_line_once_for_each_version(
     assert value(metrics, "etcd_version_advice", why="end-of-life") == 0
 
 
-def test_before_the_first_round_the_status_says_what_it_waits_for(teller: Teller) -> None:
+def test_before_the_first_round_the_status_says_what_it_waits_for(teller: Reporter) -> None:
     assert teller.status()["waiting"] == "for the first round to end"
     teller.waits("for a private address: this instance has none")
     assert teller.status()["waiting"] == "for a private address: this instance has none"

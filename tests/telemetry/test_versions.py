@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+from agent.cli.status import status_lines
 from agent.model.memory import Memory
-from agent.questions import status_lines
 from agent.telemetry.versions import version_notes
 from tests.decide import examples as told
 from tests.telemetry.test_teller import HEALTHY, POLICY, round_of

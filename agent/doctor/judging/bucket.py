@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
 
+from agent.aws.bucket_lifecycle import Harm, expiring_rule, rule_for_snapshots
 from agent.doctor.finding import Finding, failure, ok, unknown, warning
-from agent.model.known import Ignorance, Unknown
-from agent.world.bucket_lifecycle import Harm, expiring_rule, rule_for_snapshots
+from agent.model.known import Unknown, UnknownReason
 
 ASK_AN_ADMINISTRATOR = "run the doctor with an administrator's credentials: the agent's role need not allow this"
 BLOCKS = ("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets")
@@ -40,7 +40,7 @@ class BucketSeen:
 
 def judge(seen: BucketSeen) -> Iterator[Finding]:
     """Where it cannot be asked at all, and that is no weather, the rest is not worth saying."""
-    if isinstance(seen.precondition, Unknown) and seen.precondition.why is Ignorance.OURS:
+    if isinstance(seen.precondition, Unknown) and seen.precondition.why is UnknownReason.OURS:
         said = "the agent can neither found nor join, and saves nothing"
         fix = "check storage.bucket, AWS_REGION and the role of this instance (its instance profile)"
         yield failure("bucket", f"{seen.bucket} cannot be used: {seen.precondition.detail}", said, fix)
@@ -132,6 +132,6 @@ def _public_access(seen: BucketSeen) -> Iterator[Finding]:
 
 
 def _not_told(check: str, action: str, why: Unknown, consequence: str) -> Finding:
-    if why.why is Ignorance.DENIED:
+    if why.why is UnknownReason.DENIED:
         return unknown(check, f"these credentials do not allow s3:{action}", consequence, ASK_AN_ADMINISTRATOR)
     return unknown(check, why, consequence, "mend that, and run the doctor again")

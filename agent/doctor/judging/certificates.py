@@ -13,7 +13,7 @@ from pathlib import Path
 
 from agent.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.doctor.judging.installation import Account, Entry
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 
 SOON = timedelta(days=14)
 SHARE_LEFT = 5
@@ -56,7 +56,7 @@ def judge(mode: str, pairs: Sequence[Pair], account: Account | None, now: dateti
 
 def _pair(pair: Pair, now: datetime) -> Iterator[Finding]:
     check, shaken = "tls", pair.shaken
-    if isinstance(shaken, Unknown) and shaken.why is Ignorance.DENIED:
+    if isinstance(shaken, Unknown) and shaken.why is UnknownReason.DENIED:
         said = "they may have ended, or be another instance's"
         yield unknown(check, f"{pair.settings}: {shaken.detail}", said, "run the doctor as root")
     elif isinstance(shaken, Unknown):
@@ -97,7 +97,7 @@ def _key(pair: Pair, account: Account | None) -> Iterator[Finding]:
 
 
 def judge_password(file: Entry | Unknown | None, path: Path, account: Account | None) -> Iterator[Finding]:
-    """auth.password_file. The agent takes none that others may read (`agent.world.etcd_auth`)."""
+    """auth.password_file. The agent takes none that others may read (`agent.etcd.auth`)."""
     check, said = "auth-password", "where etcd's authentication is on, the agent may ask it nothing"
     fix = f"put the password into {path}: chmod 0600, and owned by the agent's user"
     if isinstance(file, Unknown):

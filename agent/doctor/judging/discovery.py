@@ -11,7 +11,7 @@ from agent.doctor.judging.permissions import remedy_for
 from agent.model.cluster import voter_target
 from agent.model.faults import ROLE_CANNOT_HELP
 from agent.model.fleet import Fleet, Group
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import Me
 from agent.model.unlisted import Unlisted
 
@@ -63,7 +63,7 @@ def _imds(seen: DiscoverySeen) -> Iterator[Finding]:
     if isinstance(me, Unknown):
         said = "the agent does not know who it is, and waits"
         fix = f"enable it on this instance: {OPTIONS}; http_endpoint=enabled"
-        if me.why is Ignorance.OURS:  # it may well answer
+        if me.why is UnknownReason.OURS:  # it may well answer
             fix = "correct the agent's settings or its environment (docs/network.md)"
         yield failure(check, me.detail, said, fix)
         return
@@ -93,13 +93,13 @@ def _fleet(seen: DiscoverySeen) -> Iterator[Finding]:
     if isinstance(seen.fleet, Unknown):
         why = seen.fleet
         said = "the agent sees no fleet: it founds nothing, joins nothing and removes nobody"
-        if why.why in (Ignorance.MALFORMED, Ignorance.OURS, Ignorance.DENIED):
+        if why.why in (UnknownReason.MALFORMED, UnknownReason.OURS, UnknownReason.DENIED):
             fix = (
                 "give this instance the tags of discovery.tags through its group (PropagateAtLaunch), or set them right"
             )
             denied = "allow the statements SeeInstances and SeeGroups of `iam-policy`"
             denied = remedy_for(why) if ROLE_CANNOT_HELP in why.detail else denied
-            yield failure(check, f"by {by}: {why.detail}", said, denied if why.why is Ignorance.DENIED else fix)
+            yield failure(check, f"by {by}: {why.detail}", said, denied if why.why is UnknownReason.DENIED else fix)
         else:
             yield unknown(check, why, said, "mend that, and run the doctor again")
         return

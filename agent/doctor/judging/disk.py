@@ -15,8 +15,8 @@ from pathlib import Path
 
 from agent.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.doctor.judging.installation import Account, Entry
+from agent.host.start_failures import LEAST_FREE_BYTES
 from agent.model.known import Unknown
-from agent.world.obstacles import LEAST_FREE_BYTES
 
 ADVISED_P99 = timedelta(milliseconds=10)
 FEW_WRITES = 100

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from agent.doctor.finding import Finding, Level, ok, unknown
 from agent.doctor.judging.permissions import remedy_for
 from agent.model.hazards import Seen, by_reason, found, unread
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 
 OVERLOOKED = "a setting that endangers the quorum may be there all the same"
 
@@ -29,5 +29,5 @@ def judge(seen: Seen | Unknown) -> Iterator[Finding]:
 
 
 def _unread(what: str, why: Unknown) -> Finding:
-    fix = remedy_for(why) if why.why is Ignorance.DENIED else "mend that, and run the doctor again"
+    fix = remedy_for(why) if why.why is UnknownReason.DENIED else "mend that, and run the doctor again"
     return unknown("hazards-unknown", f"could not look at {what}: {why.detail or why.why}", OVERLOOKED, fix)

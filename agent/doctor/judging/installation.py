@@ -9,7 +9,7 @@ from pathlib import Path
 from agent.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.doctor.judging.units import Unit, values
 from agent.model.known import Unknown
-from agent.settings import Problem
+from agent.settings.schema import Problem
 
 AGENT, ETCD = "etcd-asg-agent.service", "etcd.service"
 REINSTALL = "install the package again (docs/install.md)"

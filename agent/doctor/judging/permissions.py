@@ -8,7 +8,7 @@ from enum import StrEnum
 
 from agent.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.model.faults import ROLE_CANNOT_HELP
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 
 
 class Outcome(StrEnum):
@@ -18,7 +18,7 @@ class Outcome(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Trial:
-    """One statement of the table (`agent.world.permissions.NEEDS`), by its name, and what became of a harmless call."""
+    """One statement of the table (`agent.aws.permissions.NEEDS`), by its name, and what became of a harmless call."""
 
     sid: str
     what_for: str
@@ -40,7 +40,7 @@ def judge(trials: Sequence[Trial]) -> Iterator[Finding]:
         yield ok("permissions", f"allowed: {', '.join(allowed)}")
     unknowns = [(each, each.outcome) for each in trials if isinstance(each.outcome, Unknown)]
     for trial, why in unknowns:
-        if why.why is Ignorance.DENIED:
+        if why.why is UnknownReason.DENIED:
             fix = remedy_for(why)
             if trial.by_the_image:
                 said = f"instances of an image that needs it do not start etcd: {trial.what_for}"
@@ -48,7 +48,7 @@ def judge(trials: Sequence[Trial]) -> Iterator[Finding]:
             else:
                 said = f"the agent cannot see or do: {trial.what_for}"
                 yield failure(f"permission-{trial.sid}", why.detail, said, fix)
-    silent = [(trial, why) for trial, why in unknowns if why.why is not Ignorance.DENIED]
+    silent = [(trial, why) for trial, why in unknowns if why.why is not UnknownReason.DENIED]
     if silent:
         found = f"no answer about {', '.join(trial.sid for trial, _ in silent)}: {silent[0][1].detail}"
         said = "what is missing is told in the agent's log when it is needed"

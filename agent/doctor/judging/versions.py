@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from agent.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.model.cluster import minor_of
 from agent.model.etcd_flags import Effect, FlagVerdict, fix_for
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 from agent.model.versions import LINES, Number, advice_on, never_use, number_of, what_to_install
 
 
@@ -78,7 +78,7 @@ def _etcd(version: str | Unknown) -> Iterator[Finding]:
     check = "etcd-version"
     fix = f"{what_to_install(str(version))}: `packer/install-etcd --version X.Y.Z --sha256 SUM` verifies it"
     if isinstance(version, Unknown):
-        judged = failure if version.why is Ignorance.OURS else unknown  # ours: there is none, or it cannot be run
+        judged = failure if version.why is UnknownReason.OURS else unknown  # ours: there is none, or it cannot be run
         yield judged(check, version.detail, "no member can run on this machine", fix)
         return
     number = number_of(version)

@@ -18,20 +18,20 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any
 
+from agent.aws.ec2 import Ec2Cloud
+from agent.aws.errors import AlreadyThere, Asked, NotFound, NotSupported
+from agent.aws.imds import Imds
+from agent.aws.objects import Objects
+from agent.aws.permissions import IMAGE, NEEDS, Need, Scope
+from agent.aws.session import Aws
 from agent.doctor.judging.bucket import BucketSeen, Precondition
 from agent.doctor.judging.discovery import DiscoverySeen, Reached
 from agent.doctor.judging.permissions import Outcome, Trial
 from agent.doctor.looking.known import known
 from agent.model.faults import Refused, Trouble
 from agent.model.fleet import Fleet
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import Me
-from agent.world.aws import Aws
-from agent.world.aws_errors import AlreadyThere, Asked, NotFound, NotSupported
-from agent.world.ec2 import Ec2Cloud
-from agent.world.imds import Imds
-from agent.world.objects import Objects
-from agent.world.permissions import IMAGE, NEEDS, Need, Scope
 
 NO_ETAG = '"00000000000000000000000000000000"'
 NOBODY = "doctor-cannot-land"
@@ -120,7 +120,7 @@ def _tried(need: Need, patient: Patient) -> Outcome | Unknown:
         return Outcome.ALLOWED if nothing_there else refused.unknown
     except Trouble as trouble:
         found = getattr(trouble, "unknown", None)
-        return found if isinstance(found, Unknown) else Unknown(Ignorance.FAILED, str(trouble))
+        return found if isinstance(found, Unknown) else Unknown(UnknownReason.FAILED, str(trouble))
 
 
 def _instances(patient: Patient) -> Outcome:

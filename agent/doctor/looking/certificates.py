@@ -13,13 +13,13 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from agent import bounded
 from agent.doctor.judging.certificates import Pair, Shaken
 from agent.doctor.looking.installation import entry
 from agent.doctor.looking.known import known
 from agent.model.faults import Refused
-from agent.model.known import Ignorance
+from agent.model.known import UnknownReason
 from agent.model.limits import PEM_FILE
+from agent.system import bounded
 
 STEPS = 20
 """More than a handshake ever takes."""
@@ -72,7 +72,7 @@ def _load(context: ssl.SSLContext, cert: Path, key: Path, authority: Path) -> No
         context.load_verify_locations(authority)
     except ssl.SSLError as error:
         said = error.reason or str(error)
-        raise Refused(f"{cert}, {key} and {authority} cannot be loaded together: {said}", Ignorance.OURS) from error
+        raise Refused(f"{cert}, {key} and {authority} cannot be loaded together: {said}", UnknownReason.OURS) from error
 
 
 def _shake_hands(dials: ssl.SSLObject, listens: ssl.SSLObject) -> None:

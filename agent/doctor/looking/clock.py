@@ -15,10 +15,10 @@ from botocore import UNSIGNED
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
+from agent.aws.errors import Asked, trouble
 from agent.doctor.judging.clock import Compared, Kept
 from agent.model.faults import Refused, Unavailable
-from agent.model.known import Ignorance
-from agent.world.aws_errors import Asked, trouble
+from agent.model.known import UnknownReason
 
 SECONDS = 5
 LEAP = {"Normal", "Insert second", "Delete second"}
@@ -49,7 +49,7 @@ def _date(answer: Mapping[str, Any], asked: Asked) -> datetime:
     try:
         return parsedate_to_datetime(answer["ResponseMetadata"]["HTTPHeaders"]["date"])
     except (KeyError, TypeError, ValueError) as error:
-        raise Unavailable(Ignorance.MALFORMED, f"{asked} was answered without a Date: is this S3?") from error
+        raise Unavailable(UnknownReason.MALFORMED, f"{asked} was answered without a Date: is this S3?") from error
 
 
 def kept() -> Kept:
@@ -59,9 +59,9 @@ def kept() -> Kept:
     if shutil.which("timedatectl"):
         said = _said(["timedatectl", "show", "--property=NTPSynchronized", "--value"]).strip()
         if said not in ("yes", "no"):
-            raise Refused(f"timedatectl says {said!r}", Ignorance.MALFORMED)
+            raise Refused(f"timedatectl says {said!r}", UnknownReason.MALFORMED)
         return Kept("systemd (timedatectl)", said == "yes")
-    raise Refused("there is neither chronyc nor timedatectl here", Ignorance.OURS)
+    raise Refused("there is neither chronyc nor timedatectl here", UnknownReason.OURS)
 
 
 def chrony(said: str) -> Kept:
@@ -72,7 +72,7 @@ def chrony(said: str) -> Kept:
     try:
         offset, delay, dispersion, leap = float(fields[4]), float(fields[10]), float(fields[11]), fields[13]
     except (IndexError, ValueError) as error:
-        raise Refused(f"chronyc says {said.strip()[:80]!r}", Ignorance.MALFORMED) from error
+        raise Refused(f"chronyc says {said.strip()[:80]!r}", UnknownReason.MALFORMED) from error
     return Kept("chronyd", leap in LEAP, timedelta(seconds=abs(offset) + dispersion + delay / 2))
 
 
@@ -82,8 +82,8 @@ def _said(command: list[str]) -> str:
             command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=SECONDS, check=False
         )
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise Refused(f"{command[0]} did not answer: {error}", Ignorance.TIMEOUT) from error
+        raise Refused(f"{command[0]} did not answer: {error}", UnknownReason.TIMEOUT) from error
     if done.returncode != 0:
         said = (done.stderr or done.stdout).strip().splitlines() or ["no word"]
-        raise Refused(f"{command[0]}: {said[0]}", Ignorance.FAILED)
+        raise Refused(f"{command[0]}: {said[0]}", UnknownReason.FAILED)
     return done.stdout

@@ -19,10 +19,10 @@ from agent.doctor.judging.disk import DiskSeen, EtcdsOwn, Filesystem, Syncs
 from agent.doctor.judging.installation import Entry
 from agent.doctor.looking.installation import entry
 from agent.doctor.looking.known import known
+from agent.etcd.metrics import sync_histogram
 from agent.model.faults import Refused
-from agent.model.known import Ignorance
-from agent.world.clock import SystemClock
-from agent.world.etcd_metrics import sync_histogram
+from agent.model.known import UnknownReason
+from agent.system.clock import SystemClock
 
 APPEND_BYTES = 2300
 """As etcd's appends were once measured: IBM, "Using Fio to Tell Whether Your Storage is Fast Enough for Etcd"."""
@@ -68,7 +68,7 @@ def filesystem(path: Path, mounts: str) -> Filesystem:
 def syncs(root: Path, clock: SystemClock, within: timedelta = MOST_TIME) -> Syncs:
     """Appends to a file without a name, below the scratch folder where there is one already."""
     if not root.is_dir():
-        raise Refused(f"{root} is not there", Ignorance.OURS)
+        raise Refused(f"{root} is not there", UnknownReason.OURS)
     scratch = root / "scratch"
     with tempfile.TemporaryFile(dir=scratch if scratch.is_dir() else root, buffering=0) as file:
         work = partial(_append, file.fileno())

@@ -22,10 +22,10 @@ from agent.doctor.judging.installation import AGENT, ETCD, Account, Entry, Insta
 from agent.doctor.judging.units import Unit, values
 from agent.doctor.looking.known import known
 from agent.model.faults import Refused
-from agent.model.known import Ignorance, Unknown
+from agent.model.known import Unknown, UnknownReason
 
 LIBRARIES = {
-    "etcd3": "agent.world.etcd_library",  # which has it, and gRPC, imported as the agent wants them
+    "etcd3": "agent.etcd.library",  # which has it, and gRPC, imported as the agent wants them
     **{
         each: each
         for each in ("boto3", "google_crc32c", "grpc", "prometheus_client", "tenacity", "urllib3", "zstandard")
@@ -166,7 +166,7 @@ def _complaints(name: str, path: Path) -> tuple[str, ...]:
     """What `systemd-analyze verify` says about this unit and its drop-ins; what it says of others is none of ours."""
     analyze = shutil.which("systemd-analyze")
     if analyze is None:
-        raise Refused("there is no systemd-analyze here", Ignorance.OURS)
+        raise Refused("there is no systemd-analyze here", UnknownReason.OURS)
     try:
         done = subprocess.run(
             [analyze, "verify", "--man=no", str(path)],
@@ -178,5 +178,5 @@ def _complaints(name: str, path: Path) -> tuple[str, ...]:
             check=False,
         )
     except subprocess.TimeoutExpired as error:
-        raise Refused("systemd-analyze verify did not end in time", Ignorance.TIMEOUT) from error
+        raise Refused("systemd-analyze verify did not end in time", UnknownReason.TIMEOUT) from error
     return tuple(line.strip() for line in done.stderr.splitlines() if f"/{name}" in line or line.startswith(f"{name}:"))

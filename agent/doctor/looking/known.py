@@ -6,8 +6,8 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from agent.model.faults import Refused, Unavailable
-from agent.model.known import Ignorance, Unknown
-from agent.world import durable
+from agent.model.known import Unknown, UnknownReason
+from agent.system import durable
 
 T = TypeVar("T")
 
@@ -20,5 +20,5 @@ def known(read: Callable[[], T]) -> T | Unknown:
         return trouble.unknown
     except OSError as error:
         where = f"{error.filename}: " if error.filename else ""
-        why = Ignorance.DENIED if isinstance(error, PermissionError) else Ignorance.OURS
+        why = UnknownReason.DENIED if isinstance(error, PermissionError) else UnknownReason.OURS
         return Unknown(why, f"{where}{durable.explained(error)}")

@@ -13,8 +13,8 @@ from pathlib import Path
 
 from agent.doctor.judging.ports import Holder
 from agent.model.faults import Refused
-from agent.model.known import Ignorance
-from agent.world import durable
+from agent.model.known import UnknownReason
+from agent.system import durable
 
 PROC = Path("/proc")
 LISTEN = "0A"
@@ -93,5 +93,5 @@ def files_of(pid: int) -> int:
     with durable.refusing(f"reading the limits of process {pid}"):
         match = FILES.search((PROC / str(pid) / "limits").read_text())
     if match is None:
-        raise Refused(f"process {pid} says nothing of its open files", Ignorance.MALFORMED)
+        raise Refused(f"process {pid} says nothing of its open files", UnknownReason.MALFORMED)
     return 1 << 30 if match[1] == "unlimited" else int(match[1])

@@ -10,13 +10,13 @@ from pathlib import Path
 
 from agent.doctor.judging.versions import Installed
 from agent.doctor.looking.known import known
+from agent.host.client import EtcdBinary
+from agent.host.etcd_restore import can_bump_revisions, restore_tool
+from agent.host.etcd_trial import try_flags
 from agent.model.etcd_flags import FlagVerdict
 from agent.model.faults import Refused
-from agent.model.known import Ignorance, Unknown
-from agent.world import durable
-from agent.world.etcd_restore import can_bump_revisions, restore_tool
-from agent.world.etcd_trial import try_flags
-from agent.world.host import EtcdBinary
+from agent.model.known import Unknown, UnknownReason
+from agent.system import durable
 
 TOOL_VERSION = re.compile(r"^(?:etcdutl|etcdctl) version: (\S+)", re.MULTILINE)
 TOOL_TIMEOUT_SECONDS = 10
@@ -51,8 +51,8 @@ def _tool_version(tool: Path) -> str:
                 check=False,
             )
         except subprocess.TimeoutExpired as error:
-            raise Refused(f"{tool} version did not end in time", Ignorance.TIMEOUT) from error
+            raise Refused(f"{tool} version did not end in time", UnknownReason.TIMEOUT) from error
     match = TOOL_VERSION.search(done.stdout)
     if match is None:
-        raise Refused(f"{tool} version did not say a version", Ignorance.MALFORMED)
+        raise Refused(f"{tool} version did not say a version", UnknownReason.MALFORMED)
     return match[1]

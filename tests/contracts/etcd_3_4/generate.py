@@ -18,7 +18,7 @@ import tempfile
 from contextlib import closing
 from pathlib import Path
 
-from agent.world.etcd import EtcdDoor
+from agent.etcd.client import EtcdClient
 from tests.contracts.etcd_cluster import running
 from tests.contracts.etcd_files import await_cluster_version, boot, put
 from tests.contracts.test_errands import hash_by_etcdctl
@@ -32,7 +32,7 @@ IN_SNAPSHOT = 30
 
 
 def generate(version: EtcdVersion, folder: Path) -> None:
-    with running(version.etcd, folder, 3, ETCD_SNAPSHOT_COUNT="20") as cluster, closing(EtcdDoor()) as client:
+    with running(version.etcd, folder, 3, ETCD_SNAPSHOT_COUNT="20") as cluster, closing(EtcdClient()) as client:
         leader, survivor, behind = by_leadership(cluster)
         await_cluster_version(survivor, version)
         status = client.status(survivor.client_url)

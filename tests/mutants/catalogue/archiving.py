@@ -14,7 +14,7 @@ ARCHIVING = (
         BY_VALUES,
         (
             Change(
-                "decide/seeding.py",
+                "decide/recovery/source.py",
                 "usable = (each for each in standing(listed) if is_of_its_past(each.name, record))",
                 "usable = (e for e in listed if e.usable and not e.archived and is_of_its_past(e.name, record))",
             ),
@@ -25,14 +25,20 @@ ARCHIVING = (
         "nobody is told why recovery does not go on",
         "both_objects_are_named",
         BY_VALUES,
-        (Change("decide/recovering.py", "archived is not None and archived.manifest_archived", "archived is None"),),
+        (
+            Change(
+                "decide/recovery/recovering.py",
+                "archived is not None and archived.manifest_archived",
+                "archived is None",
+            ),
+        ),
     ),
     Mutant(
         "an-archived-snapshot-is-as-good-as-a-new-one",
         "a quiet cluster that loses its disks waits hours for S3",
         "followed_by_a_new_one",
         BY_VALUES,
-        (Change("decide/snapshotting.py", "    if newest.archived:\n        return False\n", ""),),
+        (Change("decide/upkeep/snapshots.py", "    if newest.archived:\n        return False\n", ""),),
     ),
     Mutant(
         "only-archived-snapshots-are-kept",

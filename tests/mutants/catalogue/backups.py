@@ -10,7 +10,7 @@ BACKUPS = (
         "a disaster in the next minutes restores the undone state",
         "takes_one_at_once",
         ("tests/decide/test_rollback.py",),
-        (Change("decide/snapshotting.py", "(lacks_revisions or is_ahead(manifest, o.local))", "False"),),
+        (Change("decide/upkeep/snapshots.py", "(lacks_revisions or is_ahead(manifest, o.local))", "False"),),
     ),
     Mutant(
         "one-clock-undoes-a-snapshot",
@@ -24,20 +24,20 @@ BACKUPS = (
         "a member that serves again counts as written off",
         "earlier_exclusion",
         ("tests/decide/test_rollback.py",),
-        (Change("decide/loss.py", "total_seconds() <= put_back", "total_seconds() <= inf"),),
+        (Change("decide/recovery/loss.py", "total_seconds() <= put_back", "total_seconds() <= inf"),),
     ),
     Mutant(
         "the-safety-check-takes-a-revived-exclusion",
         "only the rule knows that a rollback ends an exclusion",
         "earlier_exclusion",
         ("tests/decide/test_rollback.py",),
-        (Change("decide/objections_to_succession.py", "if mark.undone and ", "if False and "),),
+        (Change("safety/generation_checks.py", "if mark.undone and ", "if False and "),),
     ),
     Mutant(
         "a-full-disk-is-waited-for",
         "recovery stands still without an alert",
         "alerts_at_once",
         ("tests/decide/test_stuck_tasks.py",),
-        (Change("decide/stuck_tasks.py", "(Ignorance.OURS, Ignorance.DENIED)", "()"),),
+        (Change("decide/recovery/stuck_tasks.py", "(UnknownReason.OURS, UnknownReason.DENIED)", "()"),),
     ),
 )

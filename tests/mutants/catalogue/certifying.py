@@ -15,7 +15,7 @@ CERTIFYING = (
         ),
         (
             Change(
-                "decide/certifying.py",
+                "decide/upkeep/certificates.py",
                 "    ours = (own == leader, own)\n",
                 "    ours = (False, min(own, *(each.id for each in membership.members)))\n",
             ),
@@ -28,22 +28,22 @@ CERTIFYING = (
         story("certifying", "nobody_restarts_while_a_member_is_away_or_the_cluster_is_held"),
         (
             Change(
-                "decide/certifying.py",
+                "decide/upkeep/certificates.py",
                 "    return not all(_is_well(s.o.answers.of.get(each.id)) for each in membership.members)\n",
                 "    return False\n",
             ),
             Change(
-                "decide/certifying.py",
+                "decide/upkeep/certificates.py",
                 "    if since is None or s.o.now - since < WHOLE_FOR or s.leaving",
                 "    if s.leaving",
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "            isinstance(each, MemberStatus) and each.leader is not None for each in spoken\n",
                 "            True for each in spoken\n",
             ),
             Change(
-                "decide/certifying.py",
+                "decide/upkeep/certificates.py",
                 "wanted for each in _before_us(s, membership))",
                 "wanted for each in _before_us(s, membership)[:0])",
             ),
@@ -54,7 +54,7 @@ CERTIFYING = (
         "nobody is told that certificates end and no others can be issued",
         "assert False",
         ("tests/decide/test_certifying.py",),
-        (Change("decide/certifying.py", "    if not issued.is_nearly_over(s.o.wall):\n", "    if True:\n"),),
+        (Change("decide/upkeep/certificates.py", "    if not issued.is_nearly_over(s.o.wall):\n", "    if True:\n"),),
     ),
     Mutant(
         "a-lost-authority-is-forgotten",
@@ -63,7 +63,7 @@ CERTIFYING = (
         ("tests/decide/test_certifying.py",),
         (
             Change(
-                "decide/certifying.py",
+                "decide/upkeep/certificates.py",
                 "if s.running and isinstance(s.o.membership, Unknown) else None",
                 "if False else None",
             ),
@@ -76,13 +76,11 @@ CERTIFYING = (
         story("certifying", "a_lost_authority_is_not_made_anew_by_agents"),
         (
             Change(
-                "decide/certifying.py",
+                "decide/upkeep/certificates.py",
                 "    if s.o.head is None and issued is None and not s.holds_data:\n",
                 "    if issued is None and not s.holds_data:\n",
             ),
-            Change(
-                "decide/objections.py", "nothing_was_ever_founded=o.head is None\n", "nothing_was_ever_founded=True\n"
-            ),
+            Change("safety/checks.py", "nothing_was_ever_founded=o.head is None\n", "nothing_was_ever_founded=True\n"),
         ),
     ),
     Mutant(
@@ -95,7 +93,7 @@ CERTIFYING = (
         ),
         (
             Change(
-                "decide/certifying.py",
+                "decide/upkeep/certificates.py",
                 "    if issued.is_worn(s.o.wall):\n",
                 "    if issued.is_worn(s.o.wall) and False:\n",
             ),
@@ -106,7 +104,7 @@ CERTIFYING = (
         "the load balancer gets another name, and for days every client that uses it refuses the members' certificates",
         "names_that_the_settings_have_since",
         ("tests/decide/test_certifying.py",),
-        (Change("decide/certifying.py", "issued.names != s.policy.certificate_names and not late", "False"),),
+        (Change("decide/upkeep/certificates.py", "issued.names != s.policy.certificate_names and not late", "False"),),
     ),
     Mutant(
         "etcd-starts-without-certificates",
@@ -115,7 +113,7 @@ CERTIFYING = (
         story("certifying", "without_parameter_store_a_restart_goes_well_and_a_newcomer_waits"),
         (
             Change(
-                "decide/certifying.py",
+                "decide/upkeep/certificates.py",
                 "    if not s.policy.issues_certificates or s.running or isinstance(s.o.issued, Issued):\n",
                 "    if s.policy.issues_certificates:\n",
             ),
@@ -126,6 +124,6 @@ CERTIFYING = (
         "Parameter Store denies access, and the agent does nothing else any more",
         "certifying",
         ("tests/decide/test_certifying.py",),
-        (Change("decide/certifying.py", "if why is None or _tried_lately(s, issued):", "if why is None:"),),
+        (Change("decide/upkeep/certificates.py", "if why is None or _tried_lately(s, issued):", "if why is None:"),),
     ),
 )

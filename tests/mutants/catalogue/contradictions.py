@@ -12,7 +12,7 @@ CONTRADICTIONS = (
         "a founder never starts, because its claim cannot be read, and nobody is told",
         "a_garbled_record",
         BY_VALUES,
-        (Change("decide/contradicting.py", "s.o.head, s.o.formed, s.o.claim", "s.o.head"),),
+        (Change("decide/alerts/contradictions.py", "s.o.head, s.o.formed, s.o.claim", "s.o.head"),),
     ),
     Mutant(
         "nobody-is-told-of-a-lost-identity",
@@ -21,7 +21,7 @@ CONTRADICTIONS = (
         story("seldom_met", "data_that_may_be_somebody_elses_is_neither_started_nor_moved"),
         (
             Change(
-                "decide/contradicting.py",
+                "decide/alerts/contradictions.py",
                 "if s.holds_data and s.identity is None:",
                 "if s.running and s.identity is None:",
             ),
@@ -34,7 +34,7 @@ CONTRADICTIONS = (
         story("seldom_met", "data_that_may_be_somebody_elses_is_neither_started_nor_moved"),
         (
             Change(
-                "decide/contradicting.py",
+                "decide/alerts/contradictions.py",
                 "if s.identity is not None and s.identity.cluster != s.policy.cluster:",
                 "if s.running and s.identity is not None and s.identity.cluster != s.policy.cluster:",
             ),
@@ -47,7 +47,7 @@ CONTRADICTIONS = (
         story("neighbours_fail", "a_deleted_marker_stops_nobody"),
         (
             Change(
-                "decide/contradicting.py",
+                "decide/alerts/contradictions.py",
                 "    if s.identity is None or isinstance(s.o.head, Unknown):\n",
                 "    if s.identity is None or not isinstance(s.o.head, GenerationRecord):\n",
             ),
@@ -60,7 +60,7 @@ CONTRADICTIONS = (
         BY_VALUES,
         (
             Change(
-                "decide/contradicting.py",
+                "decide/alerts/contradictions.py",
                 "    if local.cluster_id == formed.cluster_id:\n",
                 "    if local.cluster_id == identity.cluster_id:\n",
             ),
@@ -73,7 +73,7 @@ CONTRADICTIONS = (
         story("seldom_met", "while_the_members_data_differ_nobody_is_removed"),
         (
             Change(
-                "decide/contradicting.py",
+                "decide/alerts/contradictions.py",
                 'if "CORRUPT" in error]',
                 'if error == "etcdserver: corrupt cluster"]',
             ),
@@ -86,7 +86,7 @@ CONTRADICTIONS = (
         BY_VALUES,
         (
             Change(
-                "decide/contradicting.py",
+                "decide/alerts/contradictions.py",
                 "if isinstance(s.o.etcd_version, str) and s.o.etcd_version in",
                 "if s.running and s.o.etcd_version in",
             ),

@@ -12,7 +12,7 @@ FALSE_DEATHS = (
         story("false_deaths", "time_without_an_answer_from_ec2_does_not_count"),
         (
             Change("model/memory.py", "if unbroken or name not in missing", "if name"),
-            Change("decide/objections_to_succession.py", "names if answered else ()", "names"),
+            Change("safety/generation_checks.py", "names if answered else ()", "names"),
         ),
     ),
     Mutant(
@@ -22,7 +22,7 @@ FALSE_DEATHS = (
         story("false_deaths", "a_recovery_waits_for_an_instance_that_drops_out_of_the_listing"),
         (
             Change("model/expected.py", "return set(expected) - _of(expected, Standing.RULED_OUT)", "return set()"),
-            Change("decide/objections_to_succession.py", "(earlier | grouped) -", "grouped -"),
+            Change("safety/generation_checks.py", "(earlier | grouped) -", "grouped -"),
         ),
     ),
     Mutant(
@@ -30,14 +30,14 @@ FALSE_DEATHS = (
         "an agent that starts later restores an older snapshot",
         "still holds are not in",
         story("false_deaths", "an_agent_that_never_saw_that_instance_learns_of_it_from_reports"),
-        (Change("decide/reporting.py", "awaited=_awaited(s),", "awaited=(),"),),
+        (Change("decide/recovery/reporting.py", "awaited=_awaited(s),", "awaited=(),"),),
     ),
     Mutant(
         "durations-by-the-wall-clock",
         "a clock that is set forward removes a stopped voter",
         "whose data can come back",
         story("false_deaths", "a_step_of_the_clock_does_not_count"),
-        (Change("observe.py", "now, nonce = world.clock.now()", "now, nonce = world.clock.wall()"),),
+        (Change("loop/observe.py", "now, nonce = clients.clock.now()", "now, nonce = clients.clock.wall()"),),
     ),
     Mutant(
         "every-location-is-ours",
@@ -45,8 +45,8 @@ FALSE_DEATHS = (
         "another region writes generation",
         story("false_deaths", "a_copy_in_another_region_leaves_an_idle_cluster_alone_and_both_alert"),
         (
-            Change("decide/assembling.py", "location=o.me.location", "location=None"),
-            Change("decide/locating.py", "if s.o.location is not None or", "if s.running or"),
+            Change("decide/forming/first_generation.py", "location=o.me.location", "location=None"),
+            Change("decide/alerts/location.py", "if s.o.location is not None or", "if s.running or"),
         ),
     ),
     Mutant(
@@ -54,7 +54,7 @@ FALSE_DEATHS = (
         "copied disks run a second cluster in another region",
         "names_both_locations",
         ("tests/decide/test_locating.py",),
-        (Change("decide/locating.py", "(s.leaving and not s.holds_data)", "s.leaving or s.holds_data"),),
+        (Change("decide/alerts/location.py", "(s.leaving and not s.holds_data)", "s.leaving or s.holds_data"),),
     ),
     Mutant(
         "a-shared-bucket-alerts-for-ever",
@@ -63,7 +63,9 @@ FALSE_DEATHS = (
         ("tests/decide/test_locating.py",),
         (
             Change(
-                "decide/locating.py", "foreign_agents(s.memory)", "[each.report for each in s.memory.foreign_reports]"
+                "decide/alerts/location.py",
+                "foreign_agents(s.memory)",
+                "[each.report for each in s.memory.foreign_reports]",
             ),
         ),
     ),
@@ -72,7 +74,7 @@ FALSE_DEATHS = (
         "a copy of the settings fences a cluster of older agents",
         "another region writes generation",
         story("false_deaths", "without_a_location_new_snapshots_show_that_the_cluster_lives"),
-        (Change("decide/loss.py", "return None if self.doubt else ", "return "),),
+        (Change("decide/recovery/loss.py", "return None if self.doubt else ", "return "),),
     ),
     Mutant(
         "a-copy-is-a-moved-volume",
@@ -80,9 +82,9 @@ FALSE_DEATHS = (
         "a_clone_joins",
         story("false_deaths", "a_clone_joins_as_a_new_member_and_the_original_stays"),
         (
-            Change("decide/copied_disk.py", "identity.instance == s.me.instance", "identity.instance"),
+            Change("decide/alerts/copied_disk.py", "identity.instance == s.me.instance", "identity.instance"),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "return identity.member_id in answering or identity.instance in able",
                 "return False",
             ),
@@ -93,14 +95,14 @@ FALSE_DEATHS = (
         "a dead member stays while that agent is in trouble",
         "it took longer",
         story("one_in_trouble", "a_terminated_voter_is_replaced_within_two_minutes"),
-        (Change("decide/removing.py", " or _stands_in(s, member, membership)", ""),),
+        (Change("decide/membership/removing.py", " or _stands_in(s, member, membership)", ""),),
     ),
     Mutant(
         "only-its-own-agent-promotes",
         "a spare whose agent is in trouble blocks every replacement",
         "it took longer",
         story("one_in_trouble", "a_terminated_voter_is_replaced_within_two_minutes"),
-        (Change("decide/promoting.py", "if learner.name in fit and", "if not fit and"),),
+        (Change("decide/membership/promoting.py", "if learner.name in fit and", "if not fit and"),),
     ),
     Mutant(
         "a-founder-needs-a-name",
@@ -114,14 +116,14 @@ FALSE_DEATHS = (
         "its nameless entry stays, and etcd refuses every join",
         "it took longer",
         story("one_in_trouble", "a_founder_that_changes_before_its_first_start_gets_a_member"),
-        (Change("decide/joining.py", "instance_of(entry, s.record, s.memory.formed)", "entry.name"),),
+        (Change("decide/membership/joining.py", "instance_of(entry, s.record, s.memory.formed)", "entry.name"),),
     ),
     Mutant(
         "an-unfit-founder-keeps-its-place",
         "the other initial members wait for it for ever",
         "it took longer",
         story("one_in_trouble", "founders_whose_flags_are_refused_too_late_make_way_for_the_other"),
-        (Change("decide/recovering.py", "if refuses_its_flags(s) else", "if s.running else"),),
+        (Change("decide/recovery/recovering.py", "if refuses_its_flags(s) else", "if s.running else"),),
     ),
     Mutant(
         "any-listing-confirms-an-end",
@@ -135,6 +137,6 @@ FALSE_DEATHS = (
         "the alert lasts one round in a hundred, and never fires",
         "record",
         ("tests/decide/test_contradicting.py",),
-        (Change("decide/resting.py", "(s.memory.head_unread)", "()"),),
+        (Change("decide/no_action.py", "(s.memory.head_unread)", "()"),),
     ),
 )

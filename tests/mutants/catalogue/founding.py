@@ -12,7 +12,7 @@ FOUNDING = (
         WALKS,
         (
             Change(
-                "decide/founding.py",
+                "decide/forming/first_start.py",
                 "    if s.o.claim is None:\n        return _claim_the_start(s, record)\n"
                 "    if not _may_start(s, record, s.o.claim):\n",
                 "    if s.identity is None or not _prepared(s, s.identity, record):\n"
@@ -20,25 +20,25 @@ FOUNDING = (
                 "    if s.o.claim is not None and not _may_start(s, record, s.o.claim):\n",
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 'and no data."""\n'
                 "    if not isinstance(o.disk, Disk) or not isinstance(o.head, GenerationRecord) or o.claim is None:",
                 'and no data."""\n    if not isinstance(o.disk, Disk) or not isinstance(o.head, GenerationRecord):',
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "the_claim_is_of_this_disk=identity is not None and identity.nonce == claimed,",
                 "the_claim_is_of_this_disk=True,",
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 'for a start as `new`."""\n'
                 "    if not isinstance(o.disk, Disk) or not isinstance(o.head, GenerationRecord) or o.claim is None:",
                 'for a start as `new`."""\n'
                 "    if not isinstance(o.disk, Disk) or not isinstance(o.head, GenerationRecord):",
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 'the_claim_is_of_this_disk=nonce == getattr(o.claim, "nonce", None),',
                 "the_claim_is_of_this_disk=True,",
             ),
@@ -52,20 +52,22 @@ FOUNDING = (
         WALKS,
         (
             Change(
-                "decide/founding.py", "    if s.o.claim is None:\n", "    if s.o.claim is None or s.identity is None:\n"
+                "decide/forming/first_start.py",
+                "    if s.o.claim is None:\n",
+                "    if s.o.claim is None or s.identity is None:\n",
             ),
             Change(
-                "decide/founding.py",
+                "decide/forming/first_start.py",
                 "and _prepared(s, identity, record) and claim.nonce == identity.nonce",
                 "and _prepared(s, identity, record)",
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "the_claim_is_of_this_disk=identity is not None and identity.nonce == claimed,",
                 "the_claim_is_of_this_disk=True,",
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 'the_claim_is_of_this_disk=nonce == getattr(o.claim, "nonce", None),',
                 "the_claim_is_of_this_disk=True,",
             ),
@@ -79,7 +81,7 @@ FOUNDING = (
         WALKS,
         (
             Change(
-                "decide/founding.py",
+                "decide/forming/first_start.py",
                 "    if s.o.claim is None:\n        return _claim_the_start(s, record)\n"
                 "    if not _may_start(s, record, s.o.claim):\n        return None\n",
                 "    if s.o.claim is None:\n"
@@ -91,7 +93,7 @@ FOUNDING = (
                 "        )\n"
                 '        return do(StampIdentity(fresh, prepare=True), "then the identity")\n',
             ),
-            Change("decide/objections.py", "            return _to_claiming(claim, o)\n", "            return ()\n"),
+            Change("safety/checks.py", "            return _to_claiming(claim, o)\n", "            return ()\n"),
         ),
         MANY,
     ),
@@ -102,18 +104,20 @@ FOUNDING = (
         story("agents_die", "a_joiner_that_dies_at_any_step_becomes_a_voter_all_the_same"),
         (
             Change(
-                "decide/joining.py",
+                "decide/membership/joining.py",
                 "return _reap_own(s, membership) or _prepare(s, record)",
                 "return _prepare(s, record)",
             ),
-            Change("decide/joining.py", "if not entry.started and entry.is_learner:", "if entry.is_learner:"),
             Change(
-                "decide/joining.py",
+                "decide/membership/joining.py", "if not entry.started and entry.is_learner:", "if entry.is_learner:"
+            ),
+            Change(
+                "decide/membership/joining.py",
                 '    if entry.started:\n        return _remove_own(s, entry, membership, "it has',
                 '    if not entry:\n        return _remove_own(s, entry, membership, "it has',
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 'or (identity.stage is Stage.JOINING and entry is not None and entry.name == ""),',
                 "or (identity.stage is Stage.JOINING and entry is not None),",
             ),
@@ -126,11 +130,11 @@ FOUNDING = (
         story("founding", "a_late_founder_with_another_address_joins_and_never_uses_its_seat_again"),
         (
             Change(
-                "decide/joining.py",
+                "decide/membership/joining.py",
                 "return _give_up_the_seat(s, identity, record) or _add(s, identity, membership)",
                 "return _add(s, identity, membership)",
             ),
-            Change("decide/recovering.py", "if s.me.instance not in record.founders:", "if record.founders:"),
+            Change("decide/recovery/recovering.py", "if s.me.instance not in record.founders:", "if record.founders:"),
         ),
     ),
     Mutant(
@@ -140,7 +144,7 @@ FOUNDING = (
         story("forming", "one_of_three_never_founds_alone"),
         (
             Change(
-                "decide/assembling.py",
+                "decide/forming/first_generation.py",
                 "        return quorum_of(fleet.desired_capacity)\n    return fleet.desired_capacity\n",
                 "        return 1\n    return 1\n",
             ),
@@ -153,7 +157,7 @@ FOUNDING = (
         story("forming"),
         (
             Change(
-                "decide/assembling.py",
+                "decide/forming/first_generation.py",
                 "    return fleet.desired_capacity\n\n\ndef _who_is_missing",
                 "    return quorum_of(fleet.desired_capacity)\n\n\ndef _who_is_missing",
             ),
@@ -164,14 +168,26 @@ FOUNDING = (
         "the record names fewer founders than voters are wanted",
         "form_one_cluster",
         story("forming", "three_agents_started_in_any_order_form_one_cluster"),
-        (Change("decide/assembling.py", "_spread(list(urls))[:seats]}", "_spread(list(urls))[: max(1, seats - 1)]}"),),
+        (
+            Change(
+                "decide/forming/first_generation.py",
+                "_spread(list(urls))[:seats]}",
+                "_spread(list(urls))[: max(1, seats - 1)]}",
+            ),
+        ),
     ),
     Mutant(
         "everybody-founds",
         "a fourth founder makes four voters, which survive no more than three do",
         "have_three_founders",
         story("forming", "four_instances_have_three_founders_and_a_spare_that_takes_over"),
-        (Change("decide/assembling.py", "_spread(list(urls))[:seats]}", "_spread(list(urls))[: seats + 1]}"),),
+        (
+            Change(
+                "decide/forming/first_generation.py",
+                "_spread(list(urls))[:seats]}",
+                "_spread(list(urls))[: seats + 1]}",
+            ),
+        ),
     ),
     Mutant(
         "the-leaving-found",
@@ -180,7 +196,7 @@ FOUNDING = (
         story("forming", "an_instance_that_is_being_terminated_founds_nothing"),
         (
             Change(
-                "decide/assembling.py",
+                "decide/forming/first_generation.py",
                 "for instance in fleet.up if instance.id in fresh and not instance.leaving}",
                 "for instance in fleet.up if instance.id in fresh}",
             ),
@@ -192,9 +208,9 @@ FOUNDING = (
         "written a second time",
         story("founding", "old_data_on_one_disk_keeps_the_others_from_founding"),
         (
-            Change("decide/assembling.py", "    if holders:\n", "    if not fleet:\n"),
+            Change("decide/forming/first_generation.py", "    if holders:\n", "    if not fleet:\n"),
             Change(
-                "decide/objections_to_succession.py",
+                "safety/generation_checks.py",
                 "no_report_tells_of_data=not any(_holds_data(each, fleet) for each in o.reports),",
                 "no_report_tells_of_data=True,",
             ),
@@ -206,9 +222,9 @@ FOUNDING = (
         "snapshots_without_a_record",
         story("seldom_met", "snapshots_without_a_record_call_a_human"),
         (
-            Change("decide/assembling.py", "    if s.o.snapshots:\n", "    if s.o.snapshots is None:\n"),
+            Change("decide/forming/first_generation.py", "    if s.o.snapshots:\n", "    if s.o.snapshots is None:\n"),
             Change(
-                "decide/objections_to_succession.py",
+                "safety/generation_checks.py",
                 "there_are_no_snapshots=o.snapshots == (),",
                 "there_are_no_snapshots=True,",
             ),
@@ -220,9 +236,9 @@ FOUNDING = (
         "written a second time",
         story("founding", "newcomers_with_another_prefix_found_nothing_beside_a_living_cluster"),
         (
-            Change("decide/assembling.py", "    if served:\n", "    if not fleet:\n"),
+            Change("decide/forming/first_generation.py", "    if served:\n", "    if not fleet:\n"),
             Change(
-                "decide/objections_to_succession.py",
+                "safety/generation_checks.py",
                 "no_etcd_runs_in_the_fleet=o.listening == frozenset(),",
                 "no_etcd_runs_in_the_fleet=True,",
             ),
@@ -234,14 +250,16 @@ FOUNDING = (
         "ignores_preconditions",
         story("forming", "a_bucket_that_ignores_preconditions_founds_nothing"),
         (
-            Change("decide/contradicting.py", "if isinstance(s.o.bucket, BucketUnsound):", "if s.o.bucket is None:"),
             Change(
-                "decide/assembling.py",
+                "decide/alerts/contradictions.py", "if isinstance(s.o.bucket, BucketUnsound):", "if s.o.bucket is None:"
+            ),
+            Change(
+                "decide/forming/first_generation.py",
                 "    if not isinstance(s.o.bucket, BucketSound):\n",
                 "    if s.o.bucket is None:\n",
             ),
             Change(
-                "decide/objections_to_succession.py",
+                "safety/generation_checks.py",
                 "the_bucket_honours_preconditions=isinstance(o.bucket, BucketSound),",
                 "the_bucket_honours_preconditions=True,",
             ),
@@ -254,7 +272,9 @@ FOUNDING = (
         story("forming", "groups_that_are_not_listed_are_no_desired_capacity"),
         (
             Change(
-                "decide/assembling.py", "    if fleet.desired_capacity < 1:\n", "    if fleet.desired_capacity < 0:\n"
+                "decide/forming/first_generation.py",
+                "    if fleet.desired_capacity < 1:\n",
+                "    if fleet.desired_capacity < 0:\n",
             ),
         ),
     ),
@@ -265,12 +285,12 @@ FOUNDING = (
         story("forming", "three_agents_started_in_any_order_form_one_cluster"),
         (
             Change(
-                "decide/founding.py",
+                "decide/forming/first_start.py",
                 "        claim = Claim(s.me.instance, identity.nonce)\n",
                 "        claim = Claim(s.me.instance, s.o.nonce)\n",
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "identity is not None and claim == Claim(o.me.instance, identity.nonce),",
                 "identity is not None and claim.instance == o.me.instance,",
             ),
@@ -281,10 +301,6 @@ FOUNDING = (
         "a rule takes data without an identity for an empty disk, and the second look lets it pass",
         "changes_hands",
         ("tests/decide/test_objections.py",),
-        (
-            Change(
-                "decide/objections.py", "same_life or o.disk.data is not Data.PRESENT", "same_life or before is None"
-            ),
-        ),
+        (Change("safety/checks.py", "same_life or o.disk.data is not Data.PRESENT", "same_life or before is None"),),
     ),
 )

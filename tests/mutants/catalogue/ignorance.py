@@ -12,9 +12,9 @@ IGNORANCE = (
         story("living", "all_rebooted_while_a_neighbour_is_down_start_in_place"),
         (
             Change(
-                "observe.py",
-                "    return ask(lambda: world.bucket.head(None if afresh else memory.head))\n",
-                "    head = ask(lambda: world.bucket.head(None if afresh else memory.head))\n"
+                "loop/observe.py",
+                "    return ask(lambda: clients.bucket.head(None if afresh else memory.head))\n",
+                "    head = ask(lambda: clients.bucket.head(None if afresh else memory.head))\n"
                 "    return None if isinstance(head, Unknown) else head\n",
             ),
         ),
@@ -26,7 +26,7 @@ IGNORANCE = (
         WALKS,
         (
             Change(
-                "decide/fencing.py",
+                "decide/membership/fencing.py",
                 "if identity is None or identity.stage is Stage.FENCED or not isinstance(head, GenerationRecord):\n"
                 "        return None\n"
                 "    if identity.generation >= head.generation:\n"
@@ -39,7 +39,7 @@ IGNORANCE = (
                 '    why = f"another generation exists, and',
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "newer = isinstance(o.head, GenerationRecord) and o.head.generation > before.generation",
                 "newer = not isinstance(o.head, GenerationRecord) or o.head.generation > before.generation",
             ),
@@ -53,8 +53,8 @@ IGNORANCE = (
         WALKS,
         (
             Change(
-                "observe.py",
-                '    last = Unknown(Ignorance.FAILED, "the members that answer know no leader")\n',
+                "loop/observe.py",
+                '    last = Unknown(UnknownReason.FAILED, "the members that answer know no leader")\n',
                 "    last = Membership(ours, (), related[0])\n",
             ),
         ),
@@ -67,9 +67,9 @@ IGNORANCE = (
         story("seldom_met", "a_listing_that_failed_is_not_an_empty_one"),
         (
             Change(
-                "observe.py",
-                "        o = replace(o, snapshots=ask(world.bucket.snapshots))\n",
-                "        listed = ask(world.bucket.snapshots)\n"
+                "loop/observe.py",
+                "        o = replace(o, snapshots=ask(clients.bucket.snapshots))\n",
+                "        listed = ask(clients.bucket.snapshots)\n"
                 "        o = replace(o, snapshots=() if isinstance(listed, Unknown) else listed)\n",
             ),
         ),
@@ -81,9 +81,9 @@ IGNORANCE = (
         WALKS,
         (
             Change(
-                "observe.py",
-                "    return ask(lambda: world.cloud.fleet(names, groups_too))\n",
-                "    fleet = ask(lambda: world.cloud.fleet(names, groups_too))\n"
+                "loop/observe.py",
+                "    return ask(lambda: clients.cloud.fleet(names, groups_too))\n",
+                "    fleet = ask(lambda: clients.cloud.fleet(names, groups_too))\n"
                 "    return Fleet((), ()) if isinstance(fleet, Unknown) else fleet\n",
             ),
             Change(
@@ -92,7 +92,7 @@ IGNORANCE = (
                 "if not fleet.instances:\n            return f'EC2 does not know {member.name}'\n",
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "return False  # it lives, or EC2 speaks of some other account than ours",
                 "return not states and not o.answers.answered(entry.id)",
             ),
@@ -106,10 +106,10 @@ IGNORANCE = (
         story("founding", "when_every_reply_is_lost_the_bucket_says_who_won"),
         (
             Change(
-                "loop.py",
-                "    result = act(world, decision.action, o)\n",
-                "    result = act(world, decision.action, o)\n"
-                "    if result.outcome is Outcome.MAYBE:\n        result = act(world, decision.action, o)\n",
+                "loop/rounds.py",
+                "    result = act(clients, decision.action, o)\n",
+                "    result = act(clients, decision.action, o)\n"
+                "    if result.outcome is Outcome.MAYBE:\n        result = act(clients, decision.action, o)\n",
             ),
         ),
     ),
@@ -118,6 +118,10 @@ IGNORANCE = (
         "a store that answers no write is asked again at once, and again, by every agent at the same time",
         "is_not_hammered",
         story("seldom_met", "a_store_that_answers_no_write_is_not_hammered"),
-        (Change("act.py", "return Result(Outcome.MAYBE, str(trouble))", "return Result(Outcome.DONE, str(trouble))"),),
+        (
+            Change(
+                "loop/act.py", "return Result(Outcome.MAYBE, str(trouble))", "return Result(Outcome.DONE, str(trouble))"
+            ),
+        ),
     ),
 )

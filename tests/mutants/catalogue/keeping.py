@@ -21,7 +21,7 @@ KEEPING = (
             ),
             Change("model/retention.py", "    if seed is not None:\n", "    if seed is not None and head is None:\n"),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "the_head_does_not_start_from_it=all(name.manifest_key != seed for name in names),",
                 "the_head_does_not_start_from_it=True,",
             ),
@@ -34,7 +34,7 @@ KEEPING = (
         story("snapshots", "one_member_takes_them_and_never_the_leader"),
         (
             Change(
-                "decide/snapshotting.py",
+                "decide/upkeep/snapshots.py",
                 "return order.index(local.member_id) if local.member_id in order else None",
                 "return 0 if local.member_id in order else None",
             ),
@@ -47,7 +47,7 @@ KEEPING = (
         story("snapshots", "a_write_after_a_long_rest_is_the_first_ones_alone_to_snapshot"),
         (
             Change(
-                "decide/snapshotting.py",
+                "decide/upkeep/snapshots.py",
                 "return age >= policy.snapshot_interval + patience and waited >= patience",
                 "return age >= policy.snapshot_interval + patience",
             ),
@@ -60,7 +60,7 @@ KEEPING = (
         story("snapshots", "an_idle_cluster_writes_none"),
         (
             Change(
-                "decide/snapshotting.py",
+                "decide/upkeep/snapshots.py",
                 "return is_current(manifest, local)",
                 "return manifest.raft_index < 0",
             ),
@@ -73,7 +73,7 @@ KEEPING = (
         BY_VALUES,
         (
             Change(
-                "decide/snapshotting.py",
+                "decide/upkeep/snapshots.py",
                 "[each for each in standing(listed) if each.name.generation == record.generation]",
                 "[each for each in listed if each.name.generation == record.generation]",
             ),
@@ -86,7 +86,7 @@ KEEPING = (
         ("tests/contracts/test_snapshot_store.py::test_a_manifest_without_its_data_is_refused",),
         (
             Change(
-                "world/snapshot_store.py",
+                "bucket/snapshot_store.py",
                 "        stored, _ = self._source(name.data_key).whole()\n",
                 "        stored = manifest.stored_bytes\n",
             ),
@@ -99,7 +99,7 @@ KEEPING = (
         (f"{HOST}::test_data_and_identity_move_together",),
         (
             Change(
-                "world/disk.py",
+                "host/disk.py",
                 "        source.rename(target)\n    except",
                 "        shutil.rmtree(source) if source.is_dir() else source.unlink()\n    except",
             ),
@@ -114,7 +114,7 @@ KEEPING = (
         ),
         (
             Change(
-                "world/disk.py",
+                "host/disk.py",
                 "        if prepare:\n            self._prepare()\n"
                 "        durable.write(self._identity, identity_file.to_json(identity))\n",
                 "        durable.write(self._identity, identity_file.to_json(identity))\n"
@@ -129,7 +129,7 @@ KEEPING = (
         ("tests/contracts/test_parity_bucket.py::test_the_words_of_the_winner_stay",),
         (
             Change(
-                "world/bucket.py",
+                "bucket/client.py",
                 "return found is None or found == claim\n",
                 "return True\n",
             ),
@@ -140,14 +140,14 @@ KEEPING = (
         "a newcomer with an empty log counts for the quorum before it holds anything (needs a real etcd)",
         "learner",
         ("tests/contracts/test_etcd.py::test_the_life_of_a_learner",),
-        (Change("world/etcd.py", "peerURLs=[peer_url], isLearner=True", "peerURLs=[peer_url], isLearner=False"),),
+        (Change("etcd/client.py", "peerURLs=[peer_url], isLearner=True", "peerURLs=[peer_url], isLearner=False"),),
     ),
     Mutant(
         "no-objections",
         "the second look is off: a mistake in a rule is carried out",
         "veto",
         ("tests/decide/test_objections.py",),
-        (Change("decide/objections.py", "    match decision.action:\n", "    match None:\n"),),
+        (Change("safety/checks.py", "    match decision.action:\n", "    match None:\n"),),
     ),
     Mutant(
         "a-failed-snapshot-is-tried-again-at-once",
@@ -156,7 +156,7 @@ KEEPING = (
         BY_VALUES,
         (
             Change(
-                "decide/snapshotting.py",
+                "decide/upkeep/snapshots.py",
                 "not s.task_is_due:\n        return None\n    turn",
                 "False:\n        return None\n    turn",
             ),
@@ -169,7 +169,7 @@ KEEPING = (
         BY_VALUES,
         (
             Change(
-                "decide/snapshotting.py",
+                "decide/upkeep/snapshots.py",
                 "    if _is_due(s, record, listed, turn=0):\n        return None\n",
                 "",
             ),
@@ -182,7 +182,7 @@ KEEPING = (
         BY_VALUES,
         (
             Change(
-                "decide/snapshotting.py",
+                "decide/upkeep/snapshots.py",
                 "s.o.now - last < every:",
                 "s.o.now - last < s.policy.snapshot_interval:",
             ),

@@ -14,12 +14,12 @@ LEAVING = (
         RULES,
         (
             Change(
-                "decide/leaving.py",
+                "decide/lifecycle/terminating.py",
                 "    if not quorum_survives_without(entry, membership, s.o.answers):\n",
                 "    if not quorum_survives_without(entry, membership, s.o.answers) and not s.leaving:\n",
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "a_quorum_of_what_remains_answers=entry.is_learner or _remains(entry, o.membership, o),",
                 "a_quorum_of_what_remains_answers=True,",
             ),
@@ -32,12 +32,12 @@ LEAVING = (
         RULES,
         (
             Change(
-                "decide/leaving.py",
+                "decide/lifecycle/terminating.py",
                 "    if not others:\n        return _alone(s, membership)\n",
                 '    if not others:\n        return do(RemoveMember(entry.id), "we leave")\n',
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "a_quorum_of_what_remains_answers=entry.is_learner or _remains(entry, o.membership, o),",
                 "a_quorum_of_what_remains_answers=True,",
             ),
@@ -48,14 +48,26 @@ LEAVING = (
         "what takes longer than the hook's timeout is cut off in the middle",
         "HeartbeatHook",
         RULES,
-        (Change("decide/leaving.py", "    if s.o.now < due or _was", "    if s.o.now < due or s.leaving or _was"),),
+        (
+            Change(
+                "decide/lifecycle/terminating.py",
+                "    if s.o.now < due or _was",
+                "    if s.o.now < due or s.leaving or _was",
+            ),
+        ),
     ),
     Mutant(
         "a-new-agent-takes-its-time-with-the-hook",
         "an agent that is restarted just before a heartbeat lets a short hook run out",
         "has_heard_of_it",
         RULES,
-        (Change("decide/leaving.py", "due = since + FIRST_HEARTBEAT if", "due = since + HEARTBEAT_EVERY if"),),
+        (
+            Change(
+                "decide/lifecycle/terminating.py",
+                "due = since + FIRST_HEARTBEAT if",
+                "due = since + HEARTBEAT_EVERY if",
+            ),
+        ),
     ),
     Mutant(
         "let-go-before-it-is-out",
@@ -64,12 +76,12 @@ LEAVING = (
         story("leaving", "a_survivor_is_kept_until_what_it_holds_is_in_the_bucket"),
         (
             Change(
-                "decide/leaving.py",
+                "decide/lifecycle/terminating.py",
                 "    if not s.running and not s.holds_data:\n        return _give",
                 "    if s.leaving:\n        return _give",
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "nothing_here_is_needed=no_data or fenced or removed or _is_saved(o),",
                 "nothing_here_is_needed=True,",
             ),
@@ -81,10 +93,8 @@ LEAVING = (
         "of a lineage that lives",
         story("going_to_zero"),
         (
-            Change("decide/leaving.py", " or not _is_made(s):\n", ":\n"),
-            Change(
-                "decide/objections.py", "all_that_it_holds_is_saved=_is_saved(o)", "all_that_it_holds_is_saved=True"
-            ),
+            Change("decide/lifecycle/terminating.py", " or not _is_made(s):\n", ":\n"),
+            Change("safety/checks.py", "all_that_it_holds_is_saved=_is_saved(o)", "all_that_it_holds_is_saved=True"),
         ),
     ),
     Mutant(
@@ -94,7 +104,7 @@ LEAVING = (
         ("tests/decide/test_attention.py",),
         (
             Change(
-                "decide/attention.py",
+                "decide/polling.py",
                 "    return stopped and memory.going_since is not None and",
                 "    return stopped and memory.no_quorum_since is None and",
             ),
@@ -107,7 +117,7 @@ LEAVING = (
         story("going_to_zero", "who_is_let_go_and_lives_on_never_serves_again"),
         (
             Change(
-                "decide/leaving.py",
+                "decide/lifecycle/terminating.py",
                 "    return do(StampIdentity(replace(s.identity, stage=Stage.FENCED), ends=True), because)\n",
                 "    return _complete(s, because)\n",
             ),
@@ -133,7 +143,7 @@ LEAVING = (
         story("leaving", "a_hook_that_begins_to_wait_late_is_completed_all_the_same"),
         (
             Change(
-                "decide/leaving.py",
+                "decide/lifecycle/terminating.py",
                 "    return at is not None and s.o.now - at < COMPLETE_EVERY\n",
                 "    return at is not None\n",
             ),
@@ -144,14 +154,26 @@ LEAVING = (
         "a voter goes before the spare has its vote: for a while two serve, and none may fail",
         "a_spare_gets_the_vote",
         story("leaving", "a_spare_gets_the_vote_of_one_that_only_ec2_takes"),
-        (Change("decide/leaving.py", "< SPARE_PATIENCE and not _in_a_hurry(s)", "< SPARE_PATIENCE and not s.leaving"),),
+        (
+            Change(
+                "decide/lifecycle/terminating.py",
+                "< SPARE_PATIENCE and not _in_a_hurry(s)",
+                "< SPARE_PATIENCE and not s.leaving",
+            ),
+        ),
     ),
     Mutant(
         "the-lead-goes-to-one-that-leaves",
         "a rotation of all hands the lead round and round",
         "not_handed_to_one_that_leaves",
         story("leaving", "the_lead_is_not_handed_to_one_that_leaves"),
-        (Change("decide/leaving.py", "if hurried or fleet is None or", "if hurried or fleet is not None or"),),
+        (
+            Change(
+                "decide/lifecycle/terminating.py",
+                "if hurried or fleet is None or",
+                "if hurried or fleet is not None or",
+            ),
+        ),
     ),
     Mutant(
         "nobody-looks-who-else-leaves",
@@ -160,7 +182,7 @@ LEAVING = (
         ("tests/decide/test_leaving.py",),
         (
             Change(
-                "decide/leaving.py",
+                "decide/lifecycle/terminating.py",
                 "    if _has_just_heard(s) and not _in_a_hurry(s):\n",
                 "    if _has_just_heard(s) and not s.leaving:\n",
             ),
@@ -174,7 +196,7 @@ LEAVING = (
         story("leaving", "whoever_ec2_takes_is_out_in_time"),
         (
             Change(
-                "decide/leaving.py",
+                "decide/lifecycle/terminating.py",
                 "    if s.o.beside_the_leader:\n        return _hand_over(s, others)\n",
                 "    if s.o.beside_the_leader and not s.leaving:\n        return _hand_over(s, others)\n",
             ),
@@ -187,7 +209,7 @@ LEAVING = (
         story("leaving", "of_a_fleet_that_is_taken_at_once_nothing_is_lost"),
         (
             Change(
-                "decide/leaving.py",
+                "decide/lifecycle/terminating.py",
                 "s.time_left is not None and s.time_left <= LAST_SAVE",
                 "s.time_left is not None and not s.leaving",
             ),
@@ -205,7 +227,7 @@ LEAVING = (
                 "return self.let_go or self.spot is not None",
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "return isinstance(o.spot, SpotNotice) and o.spot.action == SpotAction.TERMINATE",
                 "return isinstance(o.spot, SpotNotice)",
             ),
@@ -218,7 +240,7 @@ LEAVING = (
         RULES,
         (
             Change(
-                "decide/leaving.py",
+                "decide/lifecycle/terminating.py",
                 "    if lately is not None and s.o.now - lately < NOTICE:\n",
                 "    if lately is not None and s.leaving:\n",
             ),
@@ -231,7 +253,7 @@ LEAVING = (
         RULES,
         (
             Change(
-                "decide/leaving.py",
+                "decide/lifecycle/terminating.py",
                 "if entry.is_learner and not (_is_in_sync(s.o.local) and ",
                 "if entry.is_learner and not (",
             ),
@@ -244,7 +266,9 @@ LEAVING = (
         RULES,
         (
             Change(
-                "decide/leaving.py", "(_is_in_sync(s.o.local) and _is_a_spare(s, membership))", "_is_in_sync(s.o.local)"
+                "decide/lifecycle/terminating.py",
+                "(_is_in_sync(s.o.local) and _is_a_spare(s, membership))",
+                "_is_in_sync(s.o.local)",
             ),
         ),
     ),
@@ -253,35 +277,41 @@ LEAVING = (
         "a refresh that launches first never ends where an even number is wanted: each newcomer is abandoned",
         "took longer",
         story("leaving", "a_refresh_that_launches_first_gets_past_a_spare"),
-        (Change("decide/leaving.py", "return before[0] if first else None", "return None"),),
+        (Change("decide/lifecycle/terminating.py", "return before[0] if first else None", "return None"),),
     ),
     Mutant(
         "several-are-let-in-past-a-spare",
         "several groups let a newcomer in at once, and each ends a voter in exchange",
         "several_at_once",
         RULES,
-        (Change("decide/leaving.py", "first = waiting[:1] == [s.me.instance] and", "first = bool(waiting) or"),),
+        (
+            Change(
+                "decide/lifecycle/terminating.py",
+                "first = waiting[:1] == [s.me.instance] and",
+                "first = bool(waiting) or",
+            ),
+        ),
     ),
     Mutant(
         "a-slow-join-times-out",
         "a large database takes longer than the launching hook: every newcomer is terminated before it has it",
         "catches_up",
         RULES,
-        (Change("decide/leaving.py", "if s.running and not hangs and arrive(s) is None", "if hangs"),),
+        (Change("decide/lifecycle/terminating.py", "if s.running and not hangs and arrive(s) is None", "if hangs"),),
     ),
     Mutant(
         "all-go-at-once",
         "two of three are told to go: what is acknowledged while the next two boot is on one disk",
         "== 2",
         story("leaving", "of_several_told_at_once_the_next_waits_for_another_voter"),
-        (Change("decide/leaving.py", "< wanted - 1 and has_time", "< 0 and has_time"),),
+        (Change("decide/lifecycle/terminating.py", "< wanted - 1 and has_time", "< 0 and has_time"),),
     ),
     Mutant(
         "who-is-not-kept-waits",
         "two of three are terminated without a hook: the second waits as a voter, and takes the quorum along",
         "the third serves",
         story("leaving", "two_of_three_that_nothing_keeps_leave_a_quorum"),
-        (Change("decide/leaving.py", "s.time_left is not None or _is_kept(s, since)", "True"),),
+        (Change("decide/lifecycle/terminating.py", "s.time_left is not None or _is_kept(s, since)", "True"),),
     ),
     Mutant(
         "a-lost-heartbeat-comes-first",
@@ -290,7 +320,7 @@ LEAVING = (
         story("heartbeats", "whose_heartbeats_fail_still_leaves_once_it_can"),
         (
             Change(
-                "loop.py",
+                "loop/rounds.py",
                 "if isinstance(decision.action, HeartbeatHook) and result.outcome is not Outcome.DONE:",
                 "if False:",
             ),
@@ -301,7 +331,11 @@ LEAVING = (
         "EC2 takes the only voter while etcd refuses its spare the vote: nothing is saved",
         "rescued",
         story("leaving", "the_only_voter_is_saved_where_no_spare_takes_its_vote"),
-        (Change("decide/leaving.py", "_goes_to_zero(s) or _was_refused_for_long(s)", "_goes_to_zero(s)"),),
+        (
+            Change(
+                "decide/lifecycle/terminating.py", "_goes_to_zero(s) or _was_refused_for_long(s)", "_goes_to_zero(s)"
+            ),
+        ),
     ),
     Mutant(
         "the-only-voter-keeps-its-vote",
@@ -310,7 +344,7 @@ LEAVING = (
         story("leaving", "the_only_voter_gives_its_vote_to_a_spare"),
         (
             Change(
-                "decide/leaving.py",
+                "decide/lifecycle/terminating.py",
                 "None if _goes_to_zero(s) or _was_refused_for_long(s) else _spare_in_sync(s, membership)",
                 "None",
             ),
@@ -321,7 +355,13 @@ LEAVING = (
         "both read a list of three, and each leaves two behind",
         "only_one_of_them_is_the_first",
         RULES,
-        (Change("decide/leaving.py", "len(others) - _count_going_first(s, entry, others) <", "len(others) <"),),
+        (
+            Change(
+                "decide/lifecycle/terminating.py",
+                "len(others) - _count_going_first(s, entry, others) <",
+                "len(others) <",
+            ),
+        ),
     ),
     Mutant(
         "a-lost-heartbeat-counts",
@@ -341,14 +381,18 @@ LEAVING = (
         "told to go before its etcd ever started: nobody joins for two minutes",
         "is_given_back_first",
         ("tests/decide/test_leaving.py",),
-        (Change("decide/leaving.py", "return _give_back_an_entry(s) or _complete(", "return _complete("),),
+        (
+            Change(
+                "decide/lifecycle/terminating.py", "return _give_back_an_entry(s) or _complete(", "return _complete("
+            ),
+        ),
     ),
     Mutant(
         "a-warm-pool-joins",
         "what waits in a warm pool is stopped as a member, and counts against the quorum",
         "warm_pool",
         story("leaving", "what_waits_in_a_warm_pool_is_no_member_until_it_is_wanted"),
-        (Change("decide/joining.py", "    if s.pooled:\n", "    if s.leaving:\n"),),
+        (Change("decide/membership/joining.py", "    if s.pooled:\n", "    if s.leaving:\n"),),
     ),
     Mutant(
         "a-warm-pool-takes-voters",
@@ -364,7 +408,7 @@ LEAVING = (
         story("leaving", "what_waits_in_a_warm_pool_is_no_member_until_it_is_wanted"),
         (
             Change(
-                "decide/leaving.py",
+                "decide/lifecycle/terminating.py",
                 "if course_of(state) in IN_THE_POOL and awaits_a_hook(state) and not s.holds_data:",
                 "if course_of(state) in IN_THE_POOL and awaits_a_hook(state) and s.holds_data:",
             ),
@@ -377,11 +421,11 @@ LEAVING = (
         story("leaving", "whoever_ec2_stops_hands_over_the_lead_and_stays_a_member"),
         (
             Change(
-                "decide/leaving.py",
+                "decide/lifecycle/terminating.py",
                 "others = [each for each in s.o.membership.voters if each != s.own_entry(s.o.membership)]",
                 "others = [*s.o.membership.voters]",
             ),
-            Change("decide/objections.py", "        and entry.name != o.me.instance\n        and", "        and"),
+            Change("safety/checks.py", "        and entry.name != o.me.instance\n        and", "        and"),
         ),
     ),
     Mutant(
@@ -390,9 +434,13 @@ LEAVING = (
         "StopEtcd",
         ("tests/decide/test_leaving.py",),
         (
-            Change("decide/leaving.py", "    if not s.let_go or not _goes_to_zero(s):\n", "    if not s.let_go:\n"),
             Change(
-                "decide/objections.py",
+                "decide/lifecycle/terminating.py",
+                "    if not s.let_go or not _goes_to_zero(s):\n",
+                "    if not s.let_go:\n",
+            ),
+            Change(
+                "safety/checks.py",
                 "isinstance(o.fleet, Fleet) and {each.desired_capacity for each in o.fleet.own_groups} == {0}",
                 "True",
             ),
@@ -403,13 +451,17 @@ LEAVING = (
         "a fleet is scaled to zero, and what was written since the last snapshot is never saved: nobody is let go",
         "everybody_is_let_go",
         story("going_to_zero", "everybody_is_let_go_and_nothing_is_lost"),
-        (Change("decide/leaving.py", "last = _goes_to_zero(s) or _ends_soon(s)", "last = _ends_soon(s)"),),
+        (
+            Change(
+                "decide/lifecycle/terminating.py", "last = _goes_to_zero(s) or _ends_soon(s)", "last = _ends_soon(s)"
+            ),
+        ),
     ),
     Mutant(
         "a-removal-is-forgotten",
         "the last voter stops before a removed member has ended, and that one keeps its hook for hours",
         "removed_itself",
         story("going_to_zero", "who_has_removed_itself_needs_no_quorum_to_say_so_again"),
-        (Change("decide/leaving.py", "identity.member_id not in s.memory.removed", "True"),),
+        (Change("decide/lifecycle/terminating.py", "identity.member_id not in s.memory.removed", "True"),),
     ),
 )

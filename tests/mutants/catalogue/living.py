@@ -14,12 +14,12 @@ LIVING = (
         WALKS,
         (
             Change(
-                "decide/fencing.py",
+                "decide/membership/fencing.py",
                 "    if identity.generation >= head.generation:\n",
                 "    if identity.generation >= 1:\n",
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "and not (isinstance(head, GenerationRecord) and head.generation != identity.generation),",
                 "and True,",
             ),
@@ -33,11 +33,11 @@ LIVING = (
         story("living", "fencing_survives_the_death_of_the_agent_at_any_step"),
         (
             Change(
-                "decide/fencing.py",
+                "decide/membership/fencing.py",
                 "s.identity.stage is not Stage.FENCED or not s.running:",
                 "s.identity.stage is not Stage.FENCED or s.running:",
             ),
-            Change("decide/objections.py", "        etcd_has_stopped=still,\n", "        etcd_has_stopped=True,\n"),
+            Change("safety/checks.py", "        etcd_has_stopped=still,\n", "        etcd_has_stopped=True,\n"),
         ),
     ),
     Mutant(
@@ -47,7 +47,7 @@ LIVING = (
         ("tests/decide/test_fencing.py",),
         (
             Change(
-                "decide/fencing.py",
+                "decide/membership/fencing.py",
                 "if s.own_entry(membership) is not None or _keeps_a_seat(identity, membership):",
                 "if s.own_entry(membership) is not None:",
             ),
@@ -58,7 +58,11 @@ LIVING = (
         "it was away while every peer that it knows was replaced: its etcd never hears that it was removed",
         "took longer",
         story("seldom_met", "a_member_that_nobody_can_tell_of_its_removal"),
-        (Change("decide/fencing.py", "    if s.running and not _is_never_told(s):\n", "    if s.running:\n"),),
+        (
+            Change(
+                "decide/membership/fencing.py", "    if s.running and not _is_never_told(s):\n", "    if s.running:\n"
+            ),
+        ),
     ),
     Mutant(
         "a-removed-leader-is-stopped-at-once",
@@ -66,9 +70,9 @@ LIVING = (
         "is_left_to_etcd_to_end",
         ("tests/decide/test_fencing.py",),
         (
-            Change("decide/fencing.py", "s.o.now - since >= UNTOLD", "s.o.now >= since"),
+            Change("decide/membership/fencing.py", "s.o.now - since >= UNTOLD", "s.o.now >= since"),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "o.now - (memory.members_since or o.now) >= timedelta(seconds=30)",
                 "o.now >= (memory.members_since or o.now)",
             ),
@@ -81,7 +85,7 @@ LIVING = (
         story("living", "a_member_that_moved_keeps_its_id_and_is_told_of_before_it_starts"),
         (
             Change(
-                "decide/restarting.py",
+                "decide/membership/restarting.py",
                 "s.running or identity.peer_url == s.me.peer_url:\n        return None\n    moved",
                 "s.running or identity.peer_url:\n        return None\n    moved",
             ),
@@ -94,7 +98,7 @@ LIVING = (
         story("living", "when_all_but_one_moved_at_once_they_start_and_correct_the_list"),
         (
             Change(
-                "decide/restarting.py",
+                "decide/membership/restarting.py",
                 "    if since is not None and s.o.now - since >= s.policy.address_grace:\n",
                 "    if since is None:\n",
             ),
@@ -105,7 +109,13 @@ LIVING = (
         "all instances but one moved at once: the list is never put right, and nobody can join",
         "correct_the_list",
         story("living", "when_all_but_one_moved_at_once_they_start_and_correct_the_list"),
-        (Change("decide/settling.py", "    if there not in entry.peer_urls:\n", "    if not entry.peer_urls:\n"),),
+        (
+            Change(
+                "decide/membership/settling.py",
+                "    if there not in entry.peer_urls:\n",
+                "    if not entry.peer_urls:\n",
+            ),
+        ),
     ),
     Mutant(
         "a-new-port-is-told-of-too-early",
@@ -115,11 +125,11 @@ LIVING = (
         story("living", "a_new_port_is_told_of_when_etcd_restarts_and_not_when_its_agent_does"),
         (
             Change(
-                "decide/settling.py",
+                "decide/membership/settling.py",
                 "    there = s.me.peer_url if s.me.peer_url in listens_at else listens_at[0]\n",
                 "    there = s.me.peer_url\n",
             ),
-            Change("decide/objections.py", "listens_elsewhere=not elsewhere,", "listens_elsewhere=True,"),
+            Change("safety/checks.py", "listens_elsewhere=not elsewhere,", "listens_elsewhere=True,"),
         ),
     ),
     Mutant(
@@ -127,14 +137,14 @@ LIVING = (
         "a fleet reboots with another etcd.peer_port, and everybody looks for the others where they were",
         "it took longer than",
         story("living", "all_rebooted_with_a_new_port_find_each_other_at_the_old_one"),
-        (Change("decide/restarting.py", "compare=compare, known_at=known_at)", "compare=compare)"),),
+        (Change("decide/membership/restarting.py", "compare=compare, known_at=known_at)", "compare=compare)"),),
     ),
     Mutant(
         "spares-vote",
         "four voters, then six: each write waits for more disks, and no more failures are survived",
         "have_three_founders",
         story("forming", "four_instances_have_three_founders_and_a_spare_that_takes_over"),
-        (Change("decide/promoting.py", ">= voters_wanted(membership, fleet)", "> 7"),),
+        (Change("decide/membership/promoting.py", ">= voters_wanted(membership, fleet)", "> 7"),),
     ),
     Mutant(
         "a-full-database-stays-full",
@@ -143,7 +153,7 @@ LIVING = (
         story("recovering", "a_full_database_that_was_restored_accepts_writes_again"),
         (
             Change(
-                "decide/settling.py",
+                "decide/membership/settling.py",
                 "if alarm.kind is AlarmKind.NOSPACE and membership.find(alarm.member) is None:",
                 "if alarm.kind is None:",
             ),
@@ -156,7 +166,7 @@ LIVING = (
         RESTARTING,
         (
             Change(
-                "decide/restarting.py",
+                "decide/membership/restarting.py",
                 "    if s.running or s.o.head != NOT_ASKED:\n",
                 "    if s.running or s.identity is not None or s.o.head != NOT_ASKED:\n",
             ),
@@ -169,7 +179,7 @@ LIVING = (
         RESTARTING,
         (
             Change(
-                "decide/restarting.py",
+                "decide/membership/restarting.py",
                 "    if s.running or due is None or due <= timedelta(0):\n",
                 "    if s.running or due is None or due <= s.policy.restart_backoff_max / 2:\n",
             ),
@@ -182,7 +192,7 @@ LIVING = (
         story("living", "all_instances_rebooted_are_the_same_cluster_again"),
         (
             Change(
-                "decide/restarting.py",
+                "decide/membership/restarting.py",
                 "    if identity is None or not s.holds_data or s.running:\n        return None\n    alone",
                 "    if identity is None or not s.holds_data or s.running or isinstance(s.o.membership, Unknown):\n"
                 "        return None\n    alone",
@@ -196,7 +206,7 @@ LIVING = (
         story("healing", "damaged_data_is_replaced_by_a_new_member_and_nothing_is_lost"),
         (
             Change(
-                "decide/settling.py",
+                "decide/membership/settling.py",
                 "identity.stage not in (Stage.STARTING, Stage.JOINING)",
                 "identity.stage is not Stage.JOINING",
             ),
@@ -209,7 +219,7 @@ LIVING = (
         ("tests/decide/test_settling.py",),
         (
             Change(
-                "decide/settling.py",
+                "decide/membership/settling.py",
                 "if s.o.formed is not None or record is None or",
                 "if s.o.formed is not None or record is None or s.me.instance not in record.founders or",
             ),
@@ -222,7 +232,7 @@ LIVING = (
         story("odd_survivors", "a_list_that_is_long_out_of_date_is_waited_for_until_an_operator_speaks"),
         (
             Change(
-                "decide/recovering.py",
+                "decide/recovery/recovering.py",
                 "but no quorum answers: {s.o.membership}{what_blocks(s)}",
                 "but no quorum answers",
             ),
@@ -235,10 +245,12 @@ LIVING = (
         story("protecting"),
         (
             Change(
-                "decide/promoting.py", "if entry is None or not entry.is_learner:", "if entry is None or s.leaving:"
+                "decide/membership/promoting.py",
+                "if entry is None or not entry.is_learner:",
+                "if entry is None or s.leaving:",
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "it_is_a_learner_of_a_list_with_a_quorum=entry is not None and entry.is_learner",
                 "it_is_in_a_list_with_a_quorum=entry is not None",
             ),
@@ -250,9 +262,9 @@ LIVING = (
         "gets_no_vote_by_it",
         story("seldom_met", "a_spare_that_moves_gets_no_vote_by_it"),
         (
-            Change("decide/restarting.py", "    if entry.is_learner:\n", "    if not entry.started:\n"),
+            Change("decide/membership/restarting.py", "    if entry.is_learner:\n", "    if not entry.started:\n"),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "it_is_a_voter_of_a_list_with_a_quorum=entry is not None and not entry.is_learner",
                 "it_is_in_a_list_with_a_quorum=entry is not None",
             ),
@@ -265,12 +277,12 @@ LIVING = (
         ("tests/decide/test_settling.py",),
         (
             Change(
-                "decide/settling.py",
+                "decide/membership/settling.py",
                 "if alarm.kind is AlarmKind.NOSPACE and membership.find(alarm.member) is None:",
                 "if alarm.kind is AlarmKind.NOSPACE:",
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "whoever_raised_it_is_no_member_or_room_was_made=gone or memory.compacted is not None,",
                 "whoever_raised_it_is_no_member_or_room_was_made=True,",
             ),
@@ -281,6 +293,6 @@ LIVING = (
         "all is well, and every agent says that something keeps it: nobody looks when something does",
         "healthy_three_rests",
         ("tests/decide/test_settling.py",),
-        (Change("decide/resting.py", "return do(Rest(), f", "return do(Wait(Blocker.IGNORANCE), f"),),
+        (Change("decide/no_action.py", "return do(NoAction(), f", "return do(Wait(Blocker.IGNORANCE), f"),),
     ),
 )

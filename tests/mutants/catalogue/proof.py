@@ -17,7 +17,7 @@ PROOF = (
         HARM,
         (
             Change(
-                "decide/recovering.py",
+                "decide/recovery/recovering.py",
                 "    if isinstance(verdict, NotProven):\n        return None\n    newest",
                 "    if isinstance(verdict, NotProven):\n"
                 "        if isinstance(s.o.reports, Unknown):\n            return None\n"
@@ -25,7 +25,7 @@ PROOF = (
                 "        verdict = Lost(tuple(each for each in here if each.position), {})\n    newest",
             ),
             Change(
-                "decide/objections_to_succession.py",
+                "safety/generation_checks.py",
                 "    if not isinstance(o.fleet, Fleet) or isinstance(o.reports, Unknown)"
                 " or isinstance(o.exclusions, Unknown):\n"
                 '        return ("who is here',
@@ -39,9 +39,9 @@ PROOF = (
         "no new generation",
         story("lost_for_a_while", "who_was_written_off_and_came_back_counts_again"),
         (
-            Change("decide/loss.py", "each in exclusions if each.known_to >= known)", "each in exclusions)"),
+            Change("decide/recovery/loss.py", "each in exclusions if each.known_to >= known)", "each in exclusions)"),
             Change(
-                "decide/objections_to_succession.py",
+                "safety/generation_checks.py",
                 "each in exclusions if (each.known_to.term, each.known_to.index) >= longest}",
                 "each in exclusions}",
             ),
@@ -54,22 +54,22 @@ PROOF = (
         HARM,
         (
             Change(
-                "decide/loss.py",
+                "decide/recovery/loss.py",
                 "        if instance.id not in facts.fresh and instance.id not in facts.written_off:\n",
                 '        if instance.id == "":\n',
             ),
             Change(
-                "decide/loss.py",
+                "decide/recovery/loss.py",
                 "    if report is None:\n        instance =",
                 "    if report is None:\n        return None\n        instance =",
             ),
             Change(
-                "decide/objections_to_succession.py",
+                "safety/generation_checks.py",
                 "everybody_alive_was_heard=all(each in speaking or each in off for each in alive),",
                 "everybody_alive_was_heard=True,",
             ),
             Change(
-                "decide/objections_to_succession.py",
+                "safety/generation_checks.py",
                 "every_member_is_accounted_for=all(name in gone or name in speaking for name in named),",
                 "every_member_is_accounted_for=True,",
             ),
@@ -87,14 +87,14 @@ PROOF = (
                 "return instance.state is InstanceState.RUNNING and not instance.warmed",
             ),
             Change(
-                "decide/loss.py",
+                "decide/recovery/loss.py",
                 "        instance = facts.fleet.find(name)\n",
                 "        instance = facts.fleet.find(name)\n"
                 "        if instance is not None and instance.state is InstanceState.STOPPED:\n"
                 "            return None\n",
             ),
             Change(
-                "decide/objections_to_succession.py",
+                "safety/generation_checks.py",
                 "    gone = {each.id for each in o.fleet.instances if each.state is InstanceState.TERMINATED}\n",
                 "    gone = {each.id for each in o.fleet.instances if each.state is not InstanceState.RUNNING}\n",
             ),
@@ -107,13 +107,13 @@ PROOF = (
         HARM,
         (
             Change(
-                "decide/loss.py",
+                "decide/recovery/loss.py",
                 '        if name in self.fleet.ended_by_group:\n            return "its Auto',
                 '        return "no listing shows it"\n'
                 '        if name in self.fleet.ended_by_group:\n            return "its Auto',
             ),
             Change(
-                "decide/objections_to_succession.py",
+                "safety/generation_checks.py",
                 "all(name in gone or name in speaking for name in named)",
                 "all(name in gone or name in speaking or name not in alive for name in named)",
             ),
@@ -126,7 +126,7 @@ PROOF = (
         story("lost_for_a_while", "who_is_shutting_down_may_still_serve"),
         (
             Change(
-                "decide/loss.py",
+                "decide/recovery/loss.py",
                 'return "EC2 says terminated" if instance.state is InstanceState.TERMINATED else None',
                 'return "EC2 says terminated" if not instance.live else None',
             ),
@@ -136,12 +136,12 @@ PROOF = (
                 "return instance.live and not instance.warmed",
             ),
             Change(
-                "decide/objections_to_succession.py",
+                "safety/generation_checks.py",
                 "    ended = {each.id for each in o.fleet.instances if each.state is InstanceState.TERMINATED}\n",
                 "    ended = {each.id for each in o.fleet.instances if not each.live}\n",
             ),
             Change(
-                "decide/objections_to_succession.py",
+                "safety/generation_checks.py",
                 "    gone = {each.id for each in o.fleet.instances if each.state is InstanceState.TERMINATED}\n",
                 "    gone = {each.id for each in o.fleet.instances if not each.live}\n",
             ),
@@ -154,11 +154,11 @@ PROOF = (
         story("lost_for_a_while", "what_an_instance_reported_before_it_had_data_says_nothing_of_the_data_that_it_has"),
         (
             Change(
-                "decide/loss.py",
+                "decide/recovery/loss.py",
                 "lately = fresh_reports(self.filed, self.policy.report_max_age)",
                 "lately = fresh_reports(self.filed, self.policy.report_max_age * 10**6)",
             ),
-            Change("decide/objections_to_succession.py", "RECENT_SECONDS = 60.0", "RECENT_SECONDS = 1e9"),
+            Change("safety/generation_checks.py", "RECENT_SECONDS = 60.0", "RECENT_SECONDS = 1e9"),
         ),
     ),
     Mutant(
@@ -168,12 +168,12 @@ PROOF = (
         HARM,
         (
             Change(
-                "decide/loss.py",
+                "decide/recovery/loss.py",
                 "blockers = (*_attendance(facts), *_accounts(facts), *_quorums(facts))",
                 "blockers = (*_attendance(facts), *_accounts(facts))",
             ),
             Change(
-                "decide/objections_to_succession.py",
+                "safety/generation_checks.py",
                 "no_list_finds_a_majority=all(2 * len(held.intersection(each)) <= len(each) for each in voters),",
                 "no_list_finds_a_majority=True,",
             ),
@@ -186,12 +186,12 @@ PROOF = (
         story("seldom_met", "founders_that_have_not_started_yet_are_waited_for"),
         (
             Change(
-                "decide/loss.py",
-                'return "has no data, and may still start as a founder" if report.seat is Seat.OPEN else None',
+                "decide/recovery/loss.py",
+                'return "has no data, and may still start as a founder" if report.seat is InitialSlot.OPEN else None',
                 'return "has no data, and may still start as a founder" if report.seat is None else None',
             ),
             Change(
-                "decide/objections_to_succession.py",
+                "safety/generation_checks.py",
                 "no_founder_may_still_start=not open_seats,",
                 "no_founder_may_still_start=True,",
             ),
@@ -204,9 +204,9 @@ PROOF = (
         story("seldom_met", "founders_that_have_not_started_yet_are_waited_for"),
         (
             Change(
-                "decide/reporting.py",
-                "return Seat.OPEN if usable and s.disk.data is Data.EMPTY else Seat.SPENT",
-                "return Seat.OPEN if usable and s.disk.data is None else Seat.SPENT",
+                "decide/recovery/reporting.py",
+                "return InitialSlot.OPEN if usable and s.disk.data is Data.EMPTY else InitialSlot.SPENT",
+                "return InitialSlot.OPEN if usable and s.disk.data is None else InitialSlot.SPENT",
             ),
         ),
     ),
@@ -217,12 +217,12 @@ PROOF = (
         story("odd_survivors", "damaged_data_of_a_quorum_may_be_repaired_and_is_waited_for"),
         (
             Change(
-                "decide/loss.py",
+                "decide/recovery/loss.py",
                 "tuple(each for each in self.fresh.values() if each.data is not Holding.NONE)",
                 "tuple(each for each in self.fresh.values() if each.data is Holding.INTACT)",
             ),
             Change(
-                "decide/objections_to_succession.py",
+                "safety/generation_checks.py",
                 "return [each for each in _speaking(o) if each.data is not Holding.NONE]",
                 "return [each for each in _speaking(o) if each.data is Holding.INTACT]",
             ),
@@ -233,21 +233,27 @@ PROOF = (
         "who ended just now had led the others, and changed their lists after they reported",
         "nothing_about_what_came_after",
         (f"{PROPERTIES}::test_reports_from_before_a_change_of_leader_say_nothing_about_what_came_after",),
-        (Change("decide/loss.py", "    yield from _overtaken(facts)\n", ""),),
+        (Change("decide/recovery/loss.py", "    yield from _overtaken(facts)\n", ""),),
     ),
     Mutant(
         "the-list-after-a-restart-is-forgotten",
         "an etcd that is killed after its report goes back to an older list, in which it has a quorum",
         "go_back_to_its_old_list",
         (f"{PROPERTIES}::test_a_reporter_that_is_killed_after_its_report_may_go_back_to_its_old_list",),
-        (Change("decide/loss.py", "    if report.restart_members:\n", "    if not report.members:\n"),),
+        (Change("decide/recovery/loss.py", "    if report.restart_members:\n", "    if not report.members:\n"),),
     ),
     Mutant(
         "changes-that-are-not-applied-yet-are-overlooked",
         "the list that was told is not the last word of the one that told it",
         "waited_for",
         (f"{PROPERTIES}::test_a_change_that_is_committed_and_not_applied_yet_is_waited_for",),
-        (Change("decide/loss.py", "    if holder.position.pending_changes:\n", "    if holder.position is None:\n"),),
+        (
+            Change(
+                "decide/recovery/loss.py",
+                "    if holder.position.pending_changes:\n",
+                "    if holder.position is None:\n",
+            ),
+        ),
     ),
     Mutant(
         "no-warm-pool-holds-data",
@@ -259,27 +265,27 @@ PROOF = (
     Mutant(
         "what-cannot-be-told-is-leaderless",
         "a certificate of ours has expired, so our etcd tells nothing: that is reported as a leader lost",
-        "Sight",
+        "LeaderView",
         ("tests/decide/test_reporting.py",),
         (
             Change(
-                "decide/reporting.py",
+                "decide/recovery/reporting.py",
                 "    if isinstance(s.o.leader_seen, Unknown) or (s.running and not s.holds_data):\n"
-                "        return Sight.UNTOLD\n",
-                "    if isinstance(s.o.leader_seen, Unknown):\n        return Sight.LONG_LEADERLESS\n",
+                "        return LeaderView.UNTOLD\n",
+                "    if isinstance(s.o.leader_seen, Unknown):\n        return LeaderView.LONG_LEADERLESS\n",
             ),
         ),
     ),
     Mutant(
         "the-grace-is-over-at-once",
         "an election of two seconds is reported as a quorum lost",
-        "Sight",
+        "LeaderView",
         ("tests/decide/test_reporting.py",),
         (
             Change(
-                "decide/reporting.py",
-                "    long = since is not None and s.o.now - since >= s.policy.leaderless_grace\n    return Sight",
-                "    long = since is not None\n    return Sight",
+                "decide/recovery/reporting.py",
+                "    long = since is not None and s.o.now - since >= s.policy.leaderless_grace\n    return LeaderView",
+                "    long = since is not None\n    return LeaderView",
             ),
         ),
     ),
@@ -303,7 +309,7 @@ PROOF = (
         ("tests/contracts/test_etcd_wal.py",),
         (
             Change(
-                "world/etcd_wal.py", "            if _is_valid(change, now, taken_in):\n", "            if taken_in:\n"
+                "etcd/files/wal.py", "            if _is_valid(change, now, taken_in):\n", "            if taken_in:\n"
             ),
         ),
     ),
@@ -312,7 +318,7 @@ PROOF = (
         "nobody can tell afterwards why the old cluster was given up",
         "without evidence",
         story("seldom_met", "the_record_of_a_recovery_tells_what_its_proof_used"),
-        (Change("decide/recovering.py", 'Cause("quorum-lost", lost.evidence)', 'Cause("quorum-lost", {})'),),
+        (Change("decide/recovery/recovering.py", 'Cause("quorum-lost", lost.evidence)', 'Cause("quorum-lost", {})'),),
     ),
     Mutant(
         "a-lost-answer-is-a-lost-quorum",
@@ -321,7 +327,7 @@ PROOF = (
         ("tests/decide/test_reporting.py",),
         (
             Change(
-                "decide/reporting.py",
+                "decide/recovery/reporting.py",
                 "if record is None or not s.without_a_cluster:",
                 "if record is None or not isinstance(s.o.membership, Unknown):",
             ),

@@ -13,12 +13,12 @@ REMOVING = (
         ("tests/decide/test_removing.py",),
         (
             Change(
-                "decide/removing.py",
+                "decide/membership/removing.py",
                 "if proof is not None and quorum_survives_without(member, membership, s.o.answers):",
                 "if proof is not None:",
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "a_quorum_of_what_remains_answers=entry.is_learner or _remains(entry, o.membership, o),",
                 "a_quorum_of_what_remains_answers=True,",
             ),
@@ -36,7 +36,7 @@ REMOVING = (
                 '        return f"no listing shows {member.name}"\n'
                 '        if name in fleet.ended_by_group:\n            return f"its Auto',
             ),
-            Change("decide/objections.py", "return name in o.fleet.ended_by_group or forgotten", "return True"),
+            Change("safety/checks.py", "return name in o.fleet.ended_by_group or forgotten", "return True"),
         ),
     ),
     Mutant(
@@ -51,7 +51,7 @@ REMOVING = (
                 'is {instance.state}" if instance.state is not InstanceState.RUNNING else None',
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "return states[name] in (InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED)",
                 "return states[name] is not InstanceState.RUNNING",
             ),
@@ -70,7 +70,7 @@ REMOVING = (
                 "if told is None:",
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "if isinstance(o.answers.of.get(entry.id), MemberStatus) or o.me.instance not in states:",
                 "if o.me.instance not in states:",
             ),
@@ -88,7 +88,7 @@ REMOVING = (
                 "if told is None:",
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "if isinstance(o.answers.of.get(entry.id), MemberStatus) or o.me.instance not in states:",
                 "if isinstance(o.answers.of.get(entry.id), MemberStatus):",
             ),
@@ -106,7 +106,7 @@ REMOVING = (
                 "if name in fleet.unheard_of:",
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "forgotten = name in long_unknown(o, memory) and aged",
                 "forgotten = name in o.fleet.unheard_of",
             ),
@@ -124,8 +124,8 @@ REMOVING = (
                 'is {instance.state}" if instance.state is not InstanceState.RUNNING else None',
             ),
             Change(
-                "loop.py",
-                "decision = veto(decided, objections) if objections else decided",
+                "loop/rounds.py",
+                "decision = rejected(decided, objections) if objections else decided",
                 "decision = decided",
             ),
         ),
@@ -138,7 +138,7 @@ REMOVING = (
         WALKS,
         (
             Change(
-                "act.py",
+                "loop/act.py",
                 "    return _done(lambda: etcd.remove(endpoint, member))\n",
                 "    for each in o.membership.members:\n"
                 "        if each.id == member or not o.answers.answered(each.id):\n"
@@ -155,7 +155,7 @@ REMOVING = (
         story("seldom_met", "a_joiner_that_is_slow_to_start_keeps_its_entry"),
         (
             Change(
-                "decide/removing.py",
+                "decide/membership/removing.py",
                 "return s.policy.join_timeout + timedelta(seconds=size / SLOWEST_TRANSFER_BYTES_PER_SECOND)",
                 "return timedelta(seconds=size / SLOWEST_TRANSFER_BYTES_PER_SECOND)",
             ),
@@ -186,7 +186,7 @@ REMOVING = (
         "an agent whose clock is put right by an hour asks EC2 nothing for that hour, and the dead stay members",
         "set_back",
         story("living", "the_dead_are_removed_while_a_clock_is_set_back_an_hour"),
-        (Change("observe.py", "now, nonce = world.clock.now()", "now, nonce = world.clock.wall()"),),
+        (Change("loop/observe.py", "now, nonce = clients.clock.now()", "now, nonce = clients.clock.wall()"),),
     ),
     Mutant(
         "stalled-learners-stay",
@@ -195,7 +195,7 @@ REMOVING = (
         story("living", "a_learner_that_never_starts_blocks_no_longer_than_its_time"),
         (
             Change(
-                "decide/removing.py",
+                "decide/membership/removing.py",
                 "if judges and progress is not None and s.o.now - progress.since >= patience_with_learners(s):",
                 "if progress is None:",
             ),

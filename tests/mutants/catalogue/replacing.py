@@ -20,7 +20,13 @@ REPLACING = (
         "writes wait for an election each time that the leader's root volume is replaced",
         "hands_its_lead_over",
         RULES,
-        (Change("decide/replacing.py", "beside_the_leader and others:", "beside_the_leader and not others:"),),
+        (
+            Change(
+                "decide/lifecycle/root_replacement.py",
+                "beside_the_leader and others:",
+                "beside_the_leader and not others:",
+            ),
+        ),
     ),
     Mutant(
         "two-voters-reboot-at-once",
@@ -28,8 +34,12 @@ REPLACING = (
         "never_two_are_away",
         RULES,
         (
-            Change("decide/replacing.py", "    if away is not None:\n", "    if away is None and not others:\n"),
-            Change("decide/objections.py", "every_other_voter_answers=all(", "every_other_voter_answers=True or all("),
+            Change(
+                "decide/lifecycle/root_replacement.py",
+                "    if away is not None:\n",
+                "    if away is None and not others:\n",
+            ),
+            Change("safety/checks.py", "every_other_voter_answers=all(", "every_other_voter_answers=True or all("),
         ),
     ),
     Mutant(
@@ -37,41 +47,47 @@ REPLACING = (
         "two root volumes are to be replaced in the same second, and both members answer until they reboot",
         "in_the_order_of_their_ids",
         RULES,
-        (Change("decide/replacing.py", "    if first is not None:\n", "    if first is not None and not others:\n"),),
+        (
+            Change(
+                "decide/lifecycle/root_replacement.py",
+                "    if first is not None:\n",
+                "    if first is not None and not others:\n",
+            ),
+        ),
     ),
     Mutant(
         "no-snapshots-while-a-root-volume-waits",
         "the wait lasts for hours, and the newest snapshot is as old",
         "while_it_waits",
         RULES,
-        (Change("decide/replacing.py", "else backed_up_meanwhile(s, decision)", "else decision"),),
+        (Change("decide/lifecycle/root_replacement.py", "else backed_up_meanwhile(s, decision)", "else decision"),),
     ),
     Mutant(
         "data-on-the-root-volume-is-taken-to-stay",
         "the volume goes with the only copy of what a member holds, and its ID comes back with an empty log",
         "leaves_first",
         RULES,
-        (Change("decide/course.py", "and disk.on_root is not True", "and disk is not None"),),
+        (Change("decide/lifecycle/state.py", "and disk.on_root is not True", "and disk is not None"),),
     ),
     Mutant(
         "imds-alone-removes-a-member",
         "AWS is silent, IMDS says `Terminated` of a root volume, and a member that stays is removed",
         "before_the_group_was_read",
         ("tests/decide/test_leaving.py",),
-        (Change("decide/leaving.py", "< CONFIRMATION and _is_kept", "< NOTICE * 0 and _is_kept"),),
+        (Change("decide/lifecycle/terminating.py", "< CONFIRMATION and _is_kept", "< NOTICE * 0 and _is_kept"),),
     ),
     Mutant(
         "an-old-answer-of-imds-ends-what-arrives",
         "a member is back with a new root volume, IMDS still says `Terminated`, and it is removed",
         "by_an_old_answer",
         COURSE,
-        (Change("decide/course.py", "    if course is Course.ARRIVING:\n", "    if course is None:\n"),),
+        (Change("decide/lifecycle/state.py", "    if course is Course.ARRIVING:\n", "    if course is None:\n"),),
     ),
     Mutant(
         "a-follower-never-looks-at-its-group",
         "IMDS says `InService` of a root volume that is to be replaced, and the hook runs into its timeout",
         "whatever_imds_says",
         COURSE,
-        (Change("decide/course.py", "if not is_settled(o) or read_at", "if is_settled(o) or read_at"),),
+        (Change("decide/lifecycle/state.py", "if not is_settled(o) or read_at", "if is_settled(o) or read_at"),),
     ),
 )

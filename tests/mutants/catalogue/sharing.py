@@ -27,7 +27,7 @@ SHARING = (
         "agents keep asking an EC2 that tells them to slow down",
         "doubles_the_pause",
         QUOTAS,
-        (Change("decide/attention.py", "backoff is not None and near.now < backoff.until", "False"),),
+        (Change("decide/polling.py", "backoff is not None and near.now < backoff.until", "False"),),
     ),
     Mutant(
         "a-large-fleet-asks-like-a-small-one",

@@ -11,9 +11,9 @@ SUCCESSION = (
         "TestAnEmptyLog",
         ("tests/decide/test_recovering.py",),
         (
-            Change("decide/seeding.py", "if each.position and each.position.last_index}", "if each.position}"),
+            Change("decide/recovery/source.py", "if each.position and each.position.last_index}", "if each.position}"),
             Change(
-                "decide/objections_to_succession.py",
+                "safety/generation_checks.py",
                 "if each.position and each.position.last_index]",
                 "if each.position]",
             ),
@@ -26,7 +26,7 @@ SUCCESSION = (
         ("tests/decide/test_recovering.py",),
         (
             Change(
-                "decide/seeding.py",
+                "decide/recovery/source.py",
                 "committed = manifest.rescued is None or manifest.rescued.position.covers(survivor.position)",
                 "committed = True",
             ),
@@ -39,12 +39,12 @@ SUCCESSION = (
         story("recovering", "three_of_five_lost_and_the_more_complete_survivor_is_the_source"),
         (
             Change(
-                "decide/seeding.py",
+                "decide/recovery/source.py",
                 "each.instance in logs and all(map(logs[each.instance].covers, logs.values()))]",
                 "each.instance in logs]",
             ),
             Change(
-                "decide/seeding.py",
+                "decide/recovery/source.py",
                 "return max(reaching, key=_completeness,",
                 "return min(reaching, key=_completeness,",
             ),
@@ -57,7 +57,7 @@ SUCCESSION = (
         story("seldom_met", "of_two_that_know_the_same_commits_the_longer_log_is_the_source"),
         (
             Change(
-                "decide/seeding.py",
+                "decide/recovery/source.py",
                 "return report.position.end, report.instance",
                 "return (0, report.position.committed_index), report.instance",
             ),
@@ -70,7 +70,7 @@ SUCCESSION = (
         story("recovering", "a_tail_that_the_survivor_does_not_know_to_be_committed_is_kept"),
         (
             Change(
-                "decide/recovering.py",
+                "decide/recovery/recovering.py",
                 "local.applied_index >= position.last_index",
                 "local.applied_index >= position.committed_index",
             ),
@@ -83,7 +83,7 @@ SUCCESSION = (
         story("seldom_met", "of_two_that_know_the_same_commits_the_longer_log_is_the_source"),
         (
             Change(
-                "decide/reporting.py",
+                "decide/recovery/reporting.py",
                 "replace(read.position, committed_index=committed,",
                 "replace(read.position, last_index=committed, committed_index=committed,",
             ),
@@ -96,12 +96,12 @@ SUCCESSION = (
         WALKS,
         (
             Change(
-                "decide/recovering.py",
+                "decide/recovery/recovering.py",
                 "    if newest is None or not holds_all_of(newest, survivor):\n        return False\n",
                 "    if newest is not None:\n        return True\n    if newest is None:\n        return False\n",
             ),
             Change(
-                "decide/objections_to_succession.py",
+                "safety/generation_checks.py",
                 "no_survivor_has_more_than_its_source=source in sources or enough,",
                 "no_survivor_has_more_than_its_source=True,",
             ),
@@ -115,7 +115,7 @@ SUCCESSION = (
         story("recovering", "a_snapshot_that_has_more_than_the_survivors_log"),
         (
             Change(
-                "decide/recovering.py",
+                "decide/recovery/recovering.py",
                 "    if newest is None or not holds_all_of(newest, survivor):\n        return False\n",
                 "    return False\n",
             ),
@@ -128,7 +128,7 @@ SUCCESSION = (
         story("recovering", "a_long_tail_that_nobody_else_ever_had_does_not_beat_what_the_others_wrote_without_it"),
         (
             Change(
-                "decide/seeding.py",
+                "decide/recovery/source.py",
                 "manifest.end >= survivor.position.end",
                 "manifest.raft_index >= survivor.position.last_index",
             ),
@@ -154,7 +154,7 @@ SUCCESSION = (
         WALKS,
         (
             Change(
-                "decide/seeding.py",
+                "decide/recovery/source.py",
                 "newest = max(usable, key=in_history, default=None)",
                 "newest = min(usable, key=in_history, default=None)",
             ),
@@ -166,7 +166,13 @@ SUCCESSION = (
         "the last voter's snapshot is passed over for an older one of the same revision, and what only it has is lost",
         "clocks_were_ahead",
         story("going_to_zero", "an_idle_fleet_whose_clocks_were_ahead_goes_to_zero_as_soon"),
-        (Change("decide/seeding.py", "listed.name.revision, -listed.age_seconds, ", "listed.name.revision, 0.0, "),),
+        (
+            Change(
+                "decide/recovery/source.py",
+                "listed.name.revision, -listed.age_seconds, ",
+                "listed.name.revision, 0.0, ",
+            ),
+        ),
     ),
     Mutant(
         "revisions-of-two-generations-are-compared",
@@ -175,7 +181,7 @@ SUCCESSION = (
         ("tests/decide/test_seeding.py",),
         (
             Change(
-                "decide/seeding.py",
+                "decide/recovery/source.py",
                 "newest = max(usable, key=in_history, default=None)",
                 "newest = max(usable, key=lambda each: each.name.revision, default=None)",
             ),
@@ -186,7 +192,7 @@ SUCCESSION = (
         "an operator took a foreign file in and thought better of it; it comes back when every snapshot is gone",
         "restored_by_nobody",
         ("tests/face/test_recover.py",),
-        (Change("decide/seeding.py", " and name.generation != ELSEWHERE", ""),),
+        (Change("decide/recovery/source.py", " and name.generation != ELSEWHERE", ""),),
     ),
     Mutant(
         "what-the-fenced-wrote-on-is-our-past",
@@ -195,7 +201,7 @@ SUCCESSION = (
         ("tests/decide/test_recovering.py", "tests/decide/test_seeding.py"),
         (
             Change(
-                "decide/seeding.py",
+                "decide/recovery/source.py",
                 "seed is not None and name <= seed and",
                 "seed is not None and name.generation <= seed.generation and",
             ),
@@ -208,7 +214,7 @@ SUCCESSION = (
         story("seldom_met", "an_etcd_that_was_stopped_for_its_rescue_stays_down"),
         (
             Change(
-                "decide/recovering.py",
+                "decide/recovery/recovering.py",
                 "    if at is None or s.o.now - at > STAY_DOWN:\n",
                 "    if at is None or s.o.now >= at:\n",
             ),
@@ -221,7 +227,7 @@ SUCCESSION = (
         ("tests/decide/test_recovering.py",),
         (
             Change(
-                "decide/recovering.py",
+                "decide/recovery/recovering.py",
                 "    if not isinstance(s.o.work, Working) or not isinstance(s.o.work.task, RescueLog):\n",
                 "    if not isinstance(s.o.work, Working) or s.holds_data:\n",
             ),
@@ -234,12 +240,12 @@ SUCCESSION = (
         story("recovering", "a_bad_newest_snapshot_is_marked_and_the_next_best_is_restored"),
         (
             Change(
-                "decide/recovering.py",
+                "decide/recovery/recovering.py",
                 "    if manifest.sha256 not in s.disk.seeds:\n        return _fetch(s, manifest)\n",
                 "    if manifest is None:\n        return _fetch(s, manifest)\n",
             ),
             Change(
-                "decide/objections_to_succession.py",
+                "safety/generation_checks.py",
                 "the_seed_was_verified=record.seed is None or record.seed.sha256 in _verified(o),",
                 "the_seed_was_verified=True,",
             ),
@@ -252,12 +258,12 @@ SUCCESSION = (
         story("recovering", "formed_and_nothing_to_restore_from_calls_a_human_and_does_nothing_else"),
         (
             Change(
-                "decide/recovering.py",
+                "decide/recovery/recovering.py",
                 "    if s.o.formed is None and record.seed is None and not verdict.holders:\n",
                 "    if not verdict.holders:\n",
             ),
             Change(
-                "decide/objections_to_succession.py",
+                "safety/generation_checks.py",
                 "what_had_formed_is_not_begun_anew_empty=record.seed is not None",
                 "what_had_formed_is_not_begun_anew_empty=True",
             ),
@@ -270,7 +276,7 @@ SUCCESSION = (
         story("rescuers_die", "founders_that_moved_right_after_their_claim_let_go_of_it"),
         (
             Change(
-                "decide/recovering.py",
+                "decide/recovery/recovering.py",
                 "        return _let_go_of(s.o.claim, s, because)\n",
                 "        return None\n",
             ),
@@ -283,7 +289,7 @@ SUCCESSION = (
         ("tests/decide/test_objections.py",),
         (
             Change(
-                "decide/objections_to_succession.py",
+                "safety/generation_checks.py",
                 "no_quorum_answered=isinstance(o.membership, Unknown), ",
                 "",
             ),
@@ -296,12 +302,12 @@ SUCCESSION = (
         story("recovering", "a_tail_that_the_survivor_does_not_know_to_be_committed_is_kept"),
         (
             Change(
-                "decide/recovering.py",
+                "decide/recovery/recovering.py",
                 '    if s.running:\n        return do(StopEtcd("rescue"), ',
                 '    if s.running and s.leaving:\n        return do(StopEtcd("rescue"), ',
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "            return failing(etcd_has_stopped=isinstance(o.process, EtcdStopped))\n",
                 "            return ()\n",
             ),

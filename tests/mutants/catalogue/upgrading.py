@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.mutants.mutant import Change, Mutant, story
 
 OLDER_IS_LET_PASS = Change(
-    "decide/upgrading.py",
+    "decide/upgrade/rules.py",
     "    problem = next(problems, None)\n",
     "    problem = next((each for each in problems if each.kind is not Reason.DOWNGRADE), None)\n",
 )
@@ -21,7 +21,7 @@ UPGRADING = (
         (
             OLDER_IS_LET_PASS,
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "its_data_is_of_no_newer_version=not _is_too_old(o),",
                 "its_data_is_of_no_newer_version=True,",
             ),
@@ -35,7 +35,7 @@ UPGRADING = (
         (
             OLDER_IS_LET_PASS,
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "not_all_members_run_a_newer_etcd=not _is_outrun(o),",
                 "not_all_members_run_a_newer_etcd=True,",
             ),
@@ -46,7 +46,7 @@ UPGRADING = (
         "the first member of a newer version comes, and no snapshot of the older one is there",
         "waits_for_a_fresh_snapshot",
         story("upgrading", "the_first_of_the_newer_waits_for_a_fresh_snapshot"),
-        (Change("decide/upgrading.py", "if checks.lines_of(others) == {cluster}:", "if False:"),),
+        (Change("decide/upgrade/rules.py", "if checks.lines_of(others) == {cluster}:", "if False:"),),
     ),
     Mutant(
         "two-that-are-upgraded-wait-for-each-other",
@@ -55,7 +55,7 @@ UPGRADING = (
         story("upgrading", "two_of_five_that_are_upgraded_together_do_not_wait_for_each_other"),
         (
             Change(
-                "decide/upgrading.py",
+                "decide/upgrade/rules.py",
                 "    others = _others(s, learners_too=True)\n",
                 "    others = _others(s, learners_too=True)\n    yield from checks.unwell_members(others)\n",
             ),
@@ -66,7 +66,7 @@ UPGRADING = (
         "etcd 3.7 is started on data of 3.5, which nobody has tried",
         "skips a minor version",
         story("upgrading", "a_member_is_upgraded_in_place_and_one_that_skips_a_version_is_not_started"),
-        (Change("decide/upgrading.py", "if line > next_minor(cluster):", "if False:"),),
+        (Change("decide/upgrade/rules.py", "if line > next_minor(cluster):", "if False:"),),
     ),
     Mutant(
         "whoever-is-here-founds",
@@ -75,12 +75,12 @@ UPGRADING = (
         story("upgrading", "a_fleet_that_is_half_upgraded_recovers_with_whoever_can_read_the_snapshot"),
         (
             Change(
-                "decide/recovering.py",
+                "decide/recovery/recovering.py",
                 "for each, said in reported.items() if not is_newer_minor(of_etcd, said.etcd_version)}",
                 "for each, said in reported.items()}",
             ),
             Change(
-                "decide/objections_to_succession.py",
+                "safety/generation_checks.py",
                 "every_founder_can_read_its_source=all(_reads(o.manifest, each, record) for each in _speaking(o)),",
                 "every_founder_can_read_its_source=True,",
             ),
@@ -93,7 +93,7 @@ UPGRADING = (
         BY_VALUES,
         (
             Change(
-                "decide/upgrading.py",
+                "decide/upgrade/rules.py",
                 "if s.running or not s.holds_data or s.leaving else",
                 "if s.running or not s.holds_data else",
             ),
@@ -106,7 +106,7 @@ UPGRADING = (
         BY_VALUES,
         (
             Change(
-                "decide/upgrading.py",
+                "decide/upgrade/rules.py",
                 "if s.running or s.holds_data or isinstance(s.o.membership, Unknown) else",
                 "if s.running or s.identity is None or isinstance(s.o.membership, Unknown) else",
             ),
@@ -117,7 +117,7 @@ UPGRADING = (
         "a cluster of etcd 3.6.2 is formed, and can never replace a member",
         "forms_no_first_cluster",
         BY_VALUES,
-        (Change("decide/upgrading.py", "if s.o.head is None else None", "if False else None"),),
+        (Change("decide/upgrade/rules.py", "if s.o.head is None else None", "if False else None"),),
     ),
     Mutant(
         "a-downgrade-stops-healing",
@@ -125,8 +125,8 @@ UPGRADING = (
         "took longer",
         story("upgrading", "a_lost_member_is_replaced_during_a_downgrade"),
         (
-            Change("decide/joining.py", "if _is_downgrading(s):", "if False:"),
-            Change("decide/joining.py", "and not s.memory.downgrade_cancelled:", "and False:"),
+            Change("decide/membership/joining.py", "if _is_downgrading(s):", "if False:"),
+            Change("decide/membership/joining.py", "and not s.memory.downgrade_cancelled:", "and False:"),
         ),
     ),
     Mutant(
@@ -134,13 +134,13 @@ UPGRADING = (
         "the safety check lets a downgrade end before the new entry holds the cluster's version down",
         "between_the_new_entry_and_its_start",
         BY_VALUES,
-        (Change("decide/objections.py", "our_entry_is_unstarted=any(", "our_entry_is_unstarted=True or any("),),
+        (Change("safety/checks.py", "our_entry_is_unstarted=any(", "our_entry_is_unstarted=True or any("),),
     ),
     Mutant(
         "a-reboot-skips-the-version-check",
         "a rebooted agent does not look for the quorum, and so starts any etcd",
         "no_initial_member_is_left",
         story("upgrading", "a_reboot_into_a_bad_version_is_checked_where_no_initial_member_is_left"),
-        (Change("decide/attention.py", " and not changes_the_version(near)", ""),),
+        (Change("decide/polling.py", " and not changes_the_version(near)", ""),),
     ),
 )

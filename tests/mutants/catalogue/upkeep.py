@@ -14,7 +14,7 @@ UPKEEP = (
         story("holding", "nothing_is_done_while_held_and_all_of_it_when_released"),
         (
             Change(
-                "loop.py",
+                "loop/rounds.py",
                 "    if o.hold == NOT_ASKED and isinstance(o.disk, Disk) and is_held_back(decided.action, o.disk):\n",
                 "    if o.hold != NOT_ASKED and isinstance(o.disk, Disk) and is_held_back(decided.action, o.disk):\n",
             ),
@@ -32,7 +32,7 @@ UPKEEP = (
                 "    if first.rule:\n        return first\n",
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "nobody_holds_the_cluster=isinstance(said, Unknown) or said is None,",
                 "nobody_holds_the_cluster=True,",
             ),
@@ -66,7 +66,7 @@ UPKEEP = (
         DECIDE_HOLDING,
         (
             Change(
-                "decide/leaving.py",
+                "decide/lifecycle/terminating.py",
                 "    if hold is not None:\n        return f",
                 "    if hold is None:\n        return f",
             ),
@@ -78,14 +78,14 @@ UPKEEP = (
         "nobody_is_blocked_while_one_is_away",
         story("maintaining", "nobody_is_blocked_while_one_is_away_or_the_cluster_is_held"),
         (
-            Change("decide/maintaining.py", "    if away:\n", "    if len(away) > 1:\n"),
+            Change("decide/upkeep/maintenance.py", "    if away:\n", "    if len(away) > 1:\n"),
             Change(
-                "decide/maintaining.py",
+                "decide/upkeep/maintenance.py",
                 "return sorted(membership.voters, key=",
                 "return sorted((each for each in membership.voters if each.id in statuses), key=",
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "every_member_answers_and_knows_a_leader=len(said) == len(members) and",
                 "every_member_answers_and_knows_a_leader=",
             ),
@@ -98,11 +98,11 @@ UPKEEP = (
         story("maintaining", "a_spare_is_left_as_it_is"),
         (
             Change(
-                "decide/maintaining.py",
+                "decide/upkeep/maintenance.py",
                 "return sorted(membership.voters, key=",
                 "return sorted(membership.members, key=",
             ),
-            Change("decide/objections.py", "        it_is_a_voter=entry is not None and not entry.is_learner,\n", ""),
+            Change("safety/checks.py", "        it_is_a_voter=entry is not None and not entry.is_learner,\n", ""),
         ),
     ),
     Mutant(
@@ -112,7 +112,9 @@ UPKEEP = (
         story("maintaining", "one_member_at_a_time_and_the_leader_last"),
         (
             Change(
-                "decide/maintaining.py", "(statuses[each.id].leads, each.id)", "(not statuses[each.id].leads, each.id)"
+                "decide/upkeep/maintenance.py",
+                "(statuses[each.id].leads, each.id)",
+                "(not statuses[each.id].leads, each.id)",
             ),
         ),
     ),
@@ -123,12 +125,12 @@ UPKEEP = (
         DECIDE_MAINTAINING,
         (
             Change(
-                "decide/maintaining.py",
+                "decide/upkeep/maintenance.py",
                 "safe = min(newest.name.revision, *(each.revision for each in statuses.values()))",
                 "safe = min(each.revision for each in statuses.values())",
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "a_sound_snapshot_has_it=any(each >= revision for each in sound),",
                 "a_sound_snapshot_has_it=True,",
             ),
@@ -139,7 +141,7 @@ UPKEEP = (
         "the alarm is taken back and raised again for ever, and nobody is called",
         "what_stays_full",
         DECIDE_MAINTAINING,
-        (Change("decide/maintaining.py", ">= ROOM * s.policy.quota_bytes", ">= 9 * s.policy.quota_bytes"),),
+        (Change("decide/upkeep/maintenance.py", ">= ROOM * s.policy.quota_bytes", ">= 9 * s.policy.quota_bytes"),),
     ),
     Mutant(
         "defragmented-all-day",
@@ -148,7 +150,7 @@ UPKEEP = (
         DECIDE_MAINTAINING,
         (
             Change(
-                "decide/maintaining.py",
+                "decide/upkeep/maintenance.py",
                 "lately = last is not None and s.o.now - last < DEFRAGMENTED_LATELY",
                 "lately = last is not None and s.o.now < last",
             ),
@@ -159,6 +161,6 @@ UPKEEP = (
         "history that an operator wanted to keep is compacted away",
         "a_full_database_calls_a_human",
         story("maintaining", "a_full_database_calls_a_human_or_is_made_room_in"),
-        (Change("decide/maintaining.py", "    if not s.policy.nospace:\n", "    if len(full) > 1:\n"),),
+        (Change("decide/upkeep/maintenance.py", "    if not s.policy.nospace:\n", "    if len(full) > 1:\n"),),
     ),
 )

@@ -12,17 +12,19 @@ WAYS = (
         story("healing", "what_any_etcd_would_meet_there_changes_no_membership"),
         (
             Change(
-                "decide/healing.py",
+                "decide/membership/healing.py",
                 "if not s.hears_of_its_end and (healed_lately(s) or what_keeps_etcd_down(s) is not None):",
                 "if not s.hears_of_its_end and healed_lately(s):",
             ),
-            Change("decide/healing.py", "lives < CRASHES or isinstance(s.o.obstacle, Unknown)", "lives < 0"),
-            Change("decide/healing.py", "lives = _down(s), s.memory.etcd_unexplained", "lives = _down(s), 99"),
+            Change("decide/membership/healing.py", "lives < CRASHES or isinstance(s.o.obstacle, Unknown)", "lives < 0"),
             Change(
-                "decide/objections.py", "return mine and silent and isinstance(o.process", "return isinstance(o.process"
+                "decide/membership/healing.py", "lives = _down(s), s.memory.etcd_unexplained", "lives = _down(s), 99"
             ),
-            Change("decide/objections.py", "lives >= 2 and (leaves or for_its_data)", "lives >= 2"),
-            Change("decide/objections.py", "else memory.etcd_unexplained", "else memory.etcd_short_lives"),
+            Change(
+                "safety/checks.py", "return mine and silent and isinstance(o.process", "return isinstance(o.process"
+            ),
+            Change("safety/checks.py", "lives >= 2 and (leaves or for_its_data)", "lives >= 2"),
+            Change("safety/checks.py", "else memory.etcd_unexplained", "else memory.etcd_short_lives"),
         ),
     ),
     Mutant(
@@ -33,7 +35,7 @@ WAYS = (
         (
             Change(
                 "model/memory.py",
-                "    if isinstance(o.obstacle, Obstacle) or version != before.etcd_version:\n",
+                "    if isinstance(o.obstacle, StartFailure) or version != before.etcd_version:\n",
                 "    if version != before.etcd_version:\n",
             ),
         ),
@@ -45,7 +47,7 @@ WAYS = (
         story("healing", "a_second_broken_member_within_the_hour_is_a_humans"),
         (
             Change(
-                "decide/healing.py",
+                "decide/membership/healing.py",
                 "    return any(abs(s.o.wall - at) < HEALED_LATELY for at in s.disk.broken_at)\n",
                 "    return False\n",
             ),
@@ -58,11 +60,11 @@ WAYS = (
         ("tests/decide/test_healing.py",),
         (
             Change(
-                "decide/healing.py",
+                "decide/membership/healing.py",
                 "return entry if quorum_survives_without(entry, membership, s.o.answers) else None",
                 "return entry",
             ),
-            Change("decide/objections.py", "    return 2 * len(speaking) > len(rest)\n", "    return True\n"),
+            Change("safety/checks.py", "    return 2 * len(speaking) > len(rest)\n", "    return True\n"),
         ),
     ),
     Mutant(
@@ -72,7 +74,7 @@ WAYS = (
         story("protecting"),
         (
             Change(
-                "decide/protecting.py",
+                "decide/lifecycle/scale_in_protection.py",
                 "if wanted is None or wanted == held or",
                 "if wanted is None or held or wanted == held or",
             ),
@@ -85,7 +87,7 @@ WAYS = (
         story("naming", "who_is_stopped_is_a_member_and_not_named"),
         (
             Change(
-                "decide/naming.py",
+                "decide/clients/dns.py",
                 "return is_named and silent_since is not None and s.o.now - silent_since < SILENT_FOR",
                 "return silent_since is not None",
             ),
@@ -96,7 +98,7 @@ WAYS = (
         "a voter that died is in DNS again for ten seconds whenever the lead changes or an agent restarts",
         "not_named_again",
         story("naming", "who_was_taken_out_is_not_named_again_by_an_agent_that_has_just_started"),
-        (Change("decide/naming.py", "return is_named and silent_since", "return silent_since"),),
+        (Change("decide/clients/dns.py", "return is_named and silent_since", "return silent_since"),),
     ),
     Mutant(
         "a-target-for-ever",
@@ -105,7 +107,7 @@ WAYS = (
         story("registering", "who_is_told_to_leave_is_no_target_before_its_member_is_gone"),
         (
             Change(
-                "decide/registering.py",
+                "decide/clients/target_groups.py",
                 '    return "this instance is leaving: clients go elsewhere before its member does"\n',
                 "    return None\n",
             ),
@@ -116,7 +118,7 @@ WAYS = (
         "a balancer that asks the port alone sends clients to a learner, which serves no reads",
         "a_spare_is_no_target",
         story("registering", "a_spare_is_no_target_until_it_takes_a_vote"),
-        (Change("decide/registering.py", "    if is_spare(s.o, s.memory):\n", "    if False:\n"),),
+        (Change("decide/clients/target_groups.py", "    if is_spare(s.o, s.memory):\n", "    if False:\n"),),
     ),
     Mutant(
         "the-last-target-goes",
@@ -125,11 +127,11 @@ WAYS = (
         story("registering", "all_that_leave_at_once_stay_targets_until_others_serve"),
         (
             Change(
-                "decide/registering.py",
+                "decide/clients/target_groups.py",
                 "for each in groups if _is_one_of_several(s, each))",
                 "for each in groups if s.me.instance in each.registered)",
             ),
-            Change("decide/objections.py", "        another_target_is_healthy=bool(others),\n", ""),
+            Change("safety/checks.py", "        another_target_is_healthy=bool(others),\n", ""),
         ),
     ),
     Mutant(
@@ -137,7 +139,7 @@ WAYS = (
         "EC2 takes back all instances at once, and clients find nobody while the last voter still serves",
         "notices_for_all_at_once",
         story("registering", "spot_notices_for_all_at_once_leave_a_target_that_serves"),
-        (Change("decide/registering.py", "    if s.time_left is not None:\n", "    if False:\n"),),
+        (Change("decide/clients/target_groups.py", "    if s.time_left is not None:\n", "    if False:\n"),),
         MANY,
     ),
     Mutant(
@@ -147,7 +149,7 @@ WAYS = (
         ("tests/decide/test_registering.py",),
         (
             Change(
-                "decide/registering.py",
+                "decide/clients/target_groups.py",
                 "    return tried_at is None or s.o.now - tried_at >= TRY_AGAIN\n",
                 "    return True\n",
             ),
@@ -160,7 +162,9 @@ WAYS = (
         ("tests/decide/test_draining.py",),
         (
             Change(
-                "decide/draining.py", "if told_for and told_for >= s.policy.drain:", "if told_for >= s.policy.drain:"
+                "decide/lifecycle/draining.py",
+                "if told_for and told_for >= s.policy.drain:",
+                "if told_for >= s.policy.drain:",
             ),
         ),
     ),
@@ -169,7 +173,7 @@ WAYS = (
         "what keeps breaking is never recognized: an instance on which no member lives joins again and again",
         "within_the_hour_is_a_humans",
         story("healing", "a_second_broken_member_within_the_hour_is_a_humans"),
-        (Change("decide/fencing.py", "{BROKEN if ailing else 'fenced'}", "fenced"),),
+        (Change("decide/membership/fencing.py", "{BROKEN if ailing else 'fenced'}", "fenced"),),
     ),
     Mutant(
         "let-go-by-a-strangers-list",
@@ -178,12 +182,12 @@ WAYS = (
         ("tests/decide/test_healing.py",),
         (
             Change(
-                "decide/healing.py",
+                "decide/membership/healing.py",
                 "not _is_ours(s, membership) or s.own_entry(membership) is not None:",
                 "s.own_entry(membership) is not None:",
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "known = identity.member_id is not None and identity.cluster_id == o.membership.cluster_id",
                 "known = identity.member_id is not None",
             ),
@@ -196,12 +200,12 @@ WAYS = (
         story("seldom_met", "a_disk_that_fails_is_kept_while_the_others_may_need_it"),
         (
             Change(
-                "decide/healing.py",
+                "decide/membership/healing.py",
                 "if why is None or s.leaving or _superfluous_entry(s) is None:",
                 "if why is None or s.leaving:",
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 "a_quorum_of_the_others_answers=entry is not None\n"
                 "        and isinstance(o.membership, Membership)\n"
                 "        and identity is not None\n"
@@ -218,12 +222,12 @@ WAYS = (
         ("tests/decide/test_naming.py::test_a_learner_serves_nobody",),
         (
             Change(
-                "decide/naming.py",
+                "decide/clients/dns.py",
                 "voters = membership.voters if fleet is None else staying(membership, fleet)",
                 "voters = membership.voters if fleet is None else membership.members",
             ),
             Change(
-                "decide/objections.py",
+                "safety/checks.py",
                 'every_address_is_a_voters=all(f"//{in_url(each)}:" in urls for each in addresses),',
                 "every_address_is_a_voters=True,",
             ),
@@ -236,9 +240,9 @@ WAYS = (
         story("healing", "what_any_etcd_would_meet_there_changes_no_membership"),
         (
             Change(
-                "decide/healing.py",
+                "decide/membership/healing.py",
                 "    if obstacle is None or _down(s) is None:\n",
-                "    if obstacle is None or obstacle.kind is ObstacleKind.FULL or _down(s) is None:\n",
+                "    if obstacle is None or obstacle.kind is StartFailureKind.FULL or _down(s) is None:\n",
             ),
         ),
     ),
@@ -249,7 +253,7 @@ WAYS = (
         ("tests/decide/test_registering.py",),
         (
             Change(
-                "decide/registering.py",
+                "decide/clients/target_groups.py",
                 "if groups is None or unready(s.o, s.memory, s.policy) is not None:",
                 "if groups is None or isinstance(s.o.membership, Unknown):",
             ),
@@ -260,6 +264,6 @@ WAYS = (
         "three agents write the same records, each by what it has seen itself, and clients find now these, now those",
         "nobody_else_writes",
         ("tests/decide/test_naming.py",),
-        (Change("decide/naming.py", " if s.o.beside_the_leader else _stand_in(s)", ""),),
+        (Change("decide/clients/dns.py", " if s.o.beside_the_leader else _stand_in(s)", ""),),
     ),
 )

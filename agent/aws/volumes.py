@@ -1,0 +1,98 @@
+"""Reads from EC2, IMDS and the root disk what `agent.model.volumes` judges a data volume by.
+
+A fact that is missing from an answer is `Unavailable`: EC2 may list a volume a moment after the kernel does.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+from agent.aws.errors import Asked
+from agent.aws.imds import Imds, endpoint_from
+from agent.aws.proxies import imds_without_proxy
+from agent.aws.session import Aws
+from agent.model.addresses import family_of
+from agent.model.faults import Refused, Unavailable
+from agent.model.ids import InstanceId
+from agent.model.known import UnknownReason
+from agent.model.observation import Me
+from agent.model.volumes import Launch, Volume
+from agent.system.routes import for_botocore, routes
+
+BOOTS = Path("/var/lib/etcd-data-volume/boots")
+"""One file a boot, named by its boot ID: written by systemd-tmpfiles (packer/image/root/etc/tmpfiles.d)."""
+
+
+@dataclass(frozen=True, slots=True)
+class Attached:
+    """The volume that was asked for, the instance's other ones, and the launch that they are held against."""
+
+    volume: Volume
+    others: tuple[Volume, ...]
+    launch: Launch
+
+
+def attached_here(volume_id: str, boots: Path) -> Attached:
+    """`attached` to the instance that this process runs on."""
+    imds = Imds(endpoint_from(os.environ))
+    me = imds.me()
+    os.environ.update(for_botocore(os.environ, routes(), family_of(me.private_ip)) | imds_without_proxy(os.environ))
+    return attached(Aws(os.environ.get("AWS_REGION") or imds.region()), me, volume_id, boots)
+
+
+def attached(aws: Aws, me: Me, volume_id: str, boots: Path) -> Attached:
+    """Raises `Trouble` where anything cannot be read."""
+    volumes = {each.id: each for each in _volumes(aws, me.instance)}
+    volume = volumes.pop(volume_id, None)
+    if volume is None:
+        raise Unavailable(UnknownReason.MALFORMED, f"EC2 does not list {volume_id} as attached to {me.instance}")
+    launch = Launch(me.instance, _launched_at(aws, me.instance), tuple(_other_boots(boots, me.boot_id)))
+    return Attached(volume, tuple(volumes.values()), launch)
+
+
+def _launched_at(aws: Aws, instance: InstanceId) -> datetime:
+    asked = Asked("ec2", "DescribeInstances")
+    answer = aws.call(asked, InstanceIds=[instance])
+    found = [each for reservation in answer.get("Reservations", ()) for each in reservation.get("Instances", ())]
+    return _time(asked, found[0] if found else {}, "LaunchTime")
+
+
+def _volumes(aws: Aws, instance: InstanceId) -> Iterator[Volume]:
+    """All that are attached to this instance: their number is limited to far less than a page."""
+    asked = Asked("ec2", "DescribeVolumes")
+    answer = aws.call(asked, Filters=[{"Name": "attachment.instance-id", "Values": [instance]}])
+    if answer.get("NextToken"):
+        raise Unavailable(UnknownReason.MALFORMED, f"the answer to {asked} has more than one page")
+    for raw in answer.get("Volumes", ()):
+        attachments = {each.get("InstanceId"): each for each in raw.get("Attachments", ())}
+        mine = attachments.pop(instance, {})
+        yield Volume(
+            id=str(raw.get("VolumeId")),
+            created_at=_time(asked, raw, "CreateTime"),
+            attached_at=_time(asked, mine, "AttachTime"),
+            copy_of=raw.get("SnapshotId") or raw.get("SourceVolumeId") or "",
+            shared_with=tuple(InstanceId(str(each)) for each in attachments),
+        )
+
+
+def _time(asked: Asked, raw: Mapping[str, Any], name: str) -> datetime:
+    moment = raw.get(name)
+    if not isinstance(moment, datetime):
+        raise Unavailable(UnknownReason.MALFORMED, f"the answer to {asked} has no {name}")
+    return moment.astimezone(UTC)
+
+
+def _other_boots(folder: Path, boot_id: str) -> Iterator[datetime]:
+    """The present boot must be among them: otherwise nothing was recorded, and a first boot is not proven."""
+    try:
+        boots = {each.name: datetime.fromtimestamp(each.stat().st_mtime, UTC) for each in folder.iterdir()}
+    except OSError as error:
+        raise Refused(f"the record of this instance's boots cannot be read: {error}", UnknownReason.OURS) from error
+    if boots.pop(boot_id.replace("-", ""), None) is None:
+        raise Refused(f"{folder} has no record of this boot", UnknownReason.OURS)
+    yield from boots.values()

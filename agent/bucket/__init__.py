@@ -1,0 +1,1 @@
+"""The cluster's objects in S3: generation records, reports and snapshots."""

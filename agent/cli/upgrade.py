@@ -1,0 +1,250 @@
+"""`etcd-asg-agent upgrade plan | back`: the steps to another etcd version, and etcd's own downgrade.
+
+Neither command installs etcd or replaces an instance: the image and the instance refresh stay with the operator.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import re
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TYPE_CHECKING, Protocol
+
+from agent.cli.config import add_settings_arguments, load_settings
+from agent.cli.read_recovery_report import Post, inquire
+from agent.cli.snapshot import Reader, age
+from agent.decide.upgrade.plan import (
+    Downgrade,
+    Running,
+    Step,
+    against_the_target,
+    downgrade_stage,
+    is_one_step_back,
+    plan,
+)
+from agent.decide.upkeep.snapshots import newest_of
+from agent.loop.observe import ask
+from agent.model.cluster import Membership, minor_of
+from agent.model.faults import Refused, Unavailable
+from agent.model.ids import ClientUrl
+from agent.model.known import Unknown, UnknownReason
+from agent.model.snapshot import Manifest
+from agent.model.versions import LINES, Minor, dotted, minimum_of, never_use, next_minor, panics_on_v2_requests
+from agent.telemetry.plain import plain
+
+if TYPE_CHECKING:
+    Commands = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - what add_subparsers returns
+
+EXIT_FAILED = 1
+
+_PLAN = """Shows the steps from the running etcd version to another one, what stands in the way, and what to do first.
+It changes nothing. Flags are checked in this command's settings: pass --config to check those of a new image.
+Exit code 1 if anything stands in the way of any step."""
+_BACK = """Downgrades the cluster by one minor version and keeps all data. It checks the cluster, enables etcd's
+downgrade, and waits while you roll out the older etcd, by an instance refresh or in place. It ends when it has verified
+a snapshot by the older version. You can interrupt it and run it again, on any instance."""
+
+
+def add_parser(commands: Commands) -> None:
+    """`upgrade` and its verbs."""
+    upgrade = commands.add_parser("upgrade", help="plan the way to another etcd version, or step back to the last one")
+    verbs = upgrade.add_subparsers(metavar="VERB", required=True)
+    ahead = verbs.add_parser("plan", help="show the steps and what stands in the way", description=_PLAN)
+    text = "a line such as 3.6, or a release such as 3.6.18 (default: %(default)s)"
+    ahead.add_argument("--to", type=_version, default=dotted(LINES[-1].minor), metavar="VERSION", help=text)
+    ahead.add_argument("--json", action="store_true", help="for scripts")
+    ahead.set_defaults(command=_plan)
+    back = verbs.add_parser("back", help="downgrade by one minor version", description=_BACK)
+    what = back.add_mutually_exclusive_group(required=True)
+    what.add_argument("--to", type=_version, metavar="VERSION", help="the older line, such as 3.6")
+    what.add_argument("--cancel", action="store_true", help="end a downgrade and stay on the newer version")
+    back.add_argument("--no-wait", action="store_true", help="return as soon as the older etcd may be rolled out")
+    back.set_defaults(command=_back)
+    for verb in (ahead, back):
+        add_settings_arguments(verb)
+
+
+def _version(text: str) -> str:
+    version = text.removeprefix("v")
+    line = minor_of(version) if re.fullmatch(r"3\.[1-9][0-9]?(\.(0|[1-9][0-9]{0,2}))?", version) else None
+    if line not in [each.minor for each in LINES]:
+        lines = ", ".join(dotted(each.minor) for each in LINES)
+        raise argparse.ArgumentTypeError(f"{text!r} is not a supported line of etcd ({lines}) or a release of one")
+    return version
+
+
+def _plan(args: argparse.Namespace) -> int:
+    from agent.daemon.wiring import command_post
+    from agent.host.client import v2_requests_in
+
+    settings = load_settings(args)
+    cluster = read_cluster(command_post(settings))
+    if panics_on_v2_requests(args.to):  # reading the raft log takes seconds for each segment
+        requests = ask(partial(v2_requests_in, settings.etcd.data_root / "data"))
+        cluster = replace(cluster, o=replace(cluster.o, v2_requests=requests))
+    return show_plan(cluster, args.to, as_json=args.json)
+
+
+def _back(args: argparse.Namespace) -> int:
+    from agent.daemon.wiring import command_post
+
+    post = command_post(load_settings(args))
+    pause = partial(post.clock.sleep, post.policy.patient_interval)
+    driver = StepBack(partial(read_cluster, post), post.etcd, post.store, pause)
+    return driver.cancel() if args.cancel else driver.run(args.to, wait=not args.no_wait)
+
+
+def read_cluster(post: Post) -> Running:
+    """The members of the newest generation with their statuses. Unavailable where no quorum of it answers."""
+    found = inquire(post)
+    membership, formed = found.o.membership, found.memory.formed
+    if found.head and formed and isinstance(membership, Membership) and membership.cluster_id == formed.cluster_id:
+        said = {each.member_id: each for each in found.answers.values() if each.cluster_id == formed.cluster_id}
+        members = {each.name or str(each): said.get(each.id) for each in membership.members}
+        cluster = Running(dict(sorted(members.items())), found.head, found.o, found.policy)
+        if cluster.lines:
+            return cluster
+    raise Unavailable(UnknownReason.UNREACHABLE, "no quorum answers, so the cluster's version is unknown: see `status`")
+
+
+def show_plan(cluster: Running, target: str, *, as_json: bool) -> int:
+    """Print the members, the newest snapshot and the steps."""
+    steps = plan(cluster, target)
+    ready = not any(step.problems for step in steps)
+    versions = {name: each.version if each else None for name, each in cluster.members.items()}
+    listed = cluster.o.snapshots
+    newest = None if isinstance(listed, Unknown) else newest_of(cluster.head, listed)
+    seconds = None if newest is None else newest.age_seconds
+    downgrade_to = cluster.downgrade_to and dotted(cluster.downgrade_to)
+    if as_json:
+        found = {"members": versions, "snapshot_age_seconds": seconds, "to": target, "steps": plain(steps)}
+        print(json.dumps({**found, "downgrade_to": downgrade_to, "ready": ready}, indent=2))
+    else:
+        for name, version in versions.items():
+            print(f"{name}  {_state_of(version)}")
+        if downgrade_to:
+            print(f"a downgrade to {downgrade_to} is enabled: `etcd-asg-agent upgrade back` follows or cancels it")
+        print(f"newest snapshot: {'none' if seconds is None else f'{age(seconds)} old'}\n")
+        print("\n".join(_plan_lines(cluster, target, steps)))
+    return 0 if ready else EXIT_FAILED
+
+
+def _state_of(version: str | None) -> str:
+    if version is None:
+        return "does not answer"
+    return f"etcd {version}" + (f", which must not be used: it {fault}" if (fault := never_use(version)) else "")
+
+
+def _plan_lines(cluster: Running, target: str, steps: Sequence[Step]) -> Iterator[str]:
+    if not steps:
+        yield f"Every member runs etcd {target}: no step is left."
+        return
+    running = " and ".join(map(dotted, sorted(cluster.lines)))
+    yield f"From etcd {running} to {target} in {len(steps)} step{'s' if len(steps) > 1 else ''}:"
+    for number, step in enumerate(steps, start=1):
+        first = f"run `etcd-asg-agent upgrade back --to {step.to.rpartition('.')[0]}`, then " if step.back else ""
+        yield f"{number}. {first}roll out etcd {step.to}{' or a later patch' if step.or_later else ''}"
+        yield from _problem_lines(step)
+    if steps[0].problems:
+        yield f"\nDo first: {steps[0].problems[0].fix}"
+    else:
+        yield "\nStep 1 can begin. Run this command again when it is done."
+
+
+def _problem_lines(step: Step) -> Iterator[str]:
+    for label, problems in (("in the way", step.problems), ("warning", step.warnings)):
+        for each in problems:
+            yield f"{label:>13}: {each.fact}\n{'fix':>13}: {each.fix}"
+
+
+class Downgrades(Protocol):
+    """etcd's Downgrade call."""
+
+    def enable_downgrade(self, endpoint: ClientUrl, to: Minor) -> None: ...
+
+    def cancel_downgrade(self, endpoint: ClientUrl) -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class StepBack:
+    """Drives one downgrade. It keeps no state: each look at the cluster says which stage it is in."""
+
+    look: Callable[[], Running]
+    etcd: Downgrades
+    store: Reader
+    pause: Callable[[], object]
+
+    def run(self, target: str, *, wait: bool) -> int:
+        """Begin the downgrade unless it has begun, and follow it."""
+        older, cluster = minor_of(target), self.look()
+        assert older is not None
+        if not is_one_step_back(cluster, older):
+            raise Refused(
+                f"etcd {target} is not one minor version back: see `etcd-asg-agent upgrade plan --to {target}`"
+            )
+        if downgrade_stage(cluster, older) is not Downgrade.NOT_BEGUN:
+            if problem := next(against_the_target(target, older, cluster.policy), None):
+                raise Refused(f"do not roll out this version: {problem.fact}; {problem.fix}")
+        else:
+            (step,) = plan(cluster, target)
+            for line in _problem_lines(step):
+                print(line)
+            if step.problems:
+                raise Refused("the downgrade was not begun, and nothing has changed")
+            self.etcd.enable_downgrade(_endpoint(cluster), older)
+        return self._follow(older, wait=wait)
+
+    def _follow(self, older: Minor, *, wait: bool) -> int:
+        last = ""
+        while True:
+            cluster = ask(self.look)
+            stage = None if isinstance(cluster, Unknown) else downgrade_stage(cluster, older)
+            if stage is Downgrade.NOT_BEGUN:
+                raise Refused("the downgrade has ended early: it was cancelled, or no member of the older etcd is left")
+            if isinstance(cluster, Running) and stage is Downgrade.DONE:
+                return self._verify(cluster)
+            if (progress := _progress(cluster, stage, older)) != last:
+                print(last := progress, flush=True)
+            if not wait and stage in (Downgrade.REPLACING, Downgrade.SNAPSHOT_DUE):
+                return 0
+            self.pause()
+
+    def _verify(self, cluster: Running) -> int:
+        manifest = cluster.o.manifest
+        assert isinstance(manifest, Manifest)
+        self.store.verify(manifest, lambda _: None)
+        print(f"Done: every member runs etcd {dotted(min(cluster.lines))}.")
+        print(f"Verified: {manifest.name}, by etcd {manifest.etcd_version}.")
+        return 0
+
+    def cancel(self) -> int:
+        """End etcd's downgrade. The request is always sent, because members of 3.5 do not report a downgrade."""
+        cluster = self.look()
+        self.etcd.cancel_downgrade(_endpoint(cluster))
+        self.pause()
+        if self.look().downgrade_to is not None:
+            raise Refused("a member still reports the downgrade: check `members`, and run this command again")
+        print("No downgrade is enabled now.")
+        print(f"The cluster's version is {dotted(max(cluster.lines))} once every member runs it.")
+        return 0
+
+
+def _endpoint(cluster: Running) -> ClientUrl:
+    assert isinstance(cluster.o.membership, Membership)
+    return cluster.o.membership.via
+
+
+def _progress(cluster: Running | Unknown, stage: Downgrade | None, older: Minor) -> str:
+    if isinstance(cluster, Unknown):
+        return f"Waiting: {cluster.detail}"
+    line, needs = dotted(older), f"Until this command is done, a lost quorum needs etcd {dotted(next_minor(older))}."
+    if stage is Downgrade.CONVERTING:
+        return f"Waiting until every member answers and has converted its data for etcd {line}."
+    if stage is Downgrade.SNAPSHOT_DUE:
+        return f"Waiting for a snapshot by etcd {line}. {needs}"
+    left = [name for name, each in cluster.members.items() if each is None or minor_of(each.version) != older]
+    patch = dotted(minimum_of(older))
+    return f"Roll out etcd {line} now ({patch} or later), one instance at a time. Left: {', '.join(left)}. {needs}"

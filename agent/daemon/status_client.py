@@ -1,0 +1,53 @@
+"""Reads `/status` of the agent that runs on this instance."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any
+
+import urllib3
+
+from agent.daemon.wiring import server_tls_of
+from agent.model.documents import Document, load
+from agent.model.faults import Refused, Unavailable
+from agent.model.known import UnknownReason
+from agent.model.limits import AGENT_STATUS, PEM_FILE
+from agent.settings.schema import Settings
+from agent.system import bounded
+from agent.system.http_request import fetch
+
+TIMEOUT_SECONDS = 5.0
+
+
+def ask_the_agent(settings: Settings) -> dict[str, Any]:
+    """What it last saw and decided. Unavailable where none answers as an agent does."""
+    listen = settings.http.listen
+    host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(listen.host, listen.host)
+    files = server_tls_of(settings) if settings.http.tls else None
+    url = f"{'http' if files is None else 'https'}://{f'[{host}]' if ':' in host else host}:{listen.port}/status"
+    # by its authority alone: a certificate of yours need not name loopback
+    trust: dict[str, Any] = {} if files is None else {"ca_certs": str(files.ca), "assert_hostname": False}
+    try:
+        if files is not None:
+            bounded.checked(files.ca, PEM_FILE)
+        with urllib3.PoolManager(**trust) as pool:
+            found = load(fetch(pool, url, AGENT_STATUS, TIMEOUT_SECONDS)[1], AGENT_STATUS)
+        return Document({"/status": found}).mapping("/status")
+    except (urllib3.exceptions.HTTPError, OSError, ValueError) as error:
+        hint = "is it running? `systemctl status etcd-asg-agent` and `journalctl -u etcd-asg-agent` tell"
+        raise Unavailable(UnknownReason.UNREACHABLE, f"the agent does not answer at {url} ({error}); {hint}") from error
+
+
+def refuse_beside_a_busy_agent(settings: Settings) -> None:
+    """The agent on this instance works in the same scratch folder: one task at a time. No agent, no trouble."""
+    with suppress(Unavailable):
+        refuse_if_busy(ask_the_agent(settings))
+
+
+def refuse_if_busy(seen: Mapping[str, Any]) -> None:
+    """Refused where this status says that a task is under way."""
+    work = (seen.get("observation") or {}).get("work") or {}
+    if work.get("state") == "working":
+        said = f"the agent on this instance is busy with {work.get('task')}: wait until `status` shows no work"
+        raise Refused(said, UnknownReason.FAILED)

@@ -1,0 +1,1 @@
+"""Rules that alert the operator and change nothing, because facts or settings contradict each other."""

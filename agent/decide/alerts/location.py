@@ -1,0 +1,60 @@
+"""Settings that were copied to another account or region name the same bucket, but not the same cluster.
+
+The EC2 of the copy has never known the cluster's instances, so it proves nothing about them. The copy's agents start
+nothing and alert the operator. They also leave a report, apart from the cluster's own, so that it alerts too.
+"""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+from agent.decide.situation import Situation, do
+from agent.model.actions import AlertOperator, Decision, FileReport, Reason, WriteLocation
+from agent.model.cluster import Membership
+from agent.model.fleet import Described
+from agent.model.generation import FOREIGN, Holding, Report
+from agent.model.memory import Memory, is_settled
+
+REPORT_EVERY = timedelta(minutes=1)
+STILL_THERE_SECONDS = 5 * REPORT_EVERY.total_seconds()
+
+
+def refuse_a_foreign_bucket(s: Situation) -> Decision | None:
+    """The newest generation belongs to another account or region: say so, here and in the bucket."""
+    if not s.o.is_foreign or (s.leaving and not s.holds_data):
+        return None
+    why = f"the cluster in this bucket belongs to {s.o.location}, and this instance runs in {s.me.location}"
+    last = s.memory.reported_at
+    if not s.memory.report_failed and (last is None or s.o.now - last >= REPORT_EVERY):
+        report = Report(s.me.instance, s.me.peer_url, s.me.boot_id, Holding.NONE, location=s.me.location)
+        return do(FileReport(FOREIGN, report), why)
+    hint = "give this group its own storage.prefix; if that cluster is gone, `recover --from MANIFEST` moves it here"
+    return do(AlertOperator(hint, Reason.FOREIGN_BUCKET), why)
+
+
+def ec2_knows_a_member(fleet: Described | None, membership: Membership) -> bool:
+    """Whether the cluster runs in this account and region, whatever the bucket says."""
+    return fleet is not None and any(fleet.tells_of(each.name) for each in membership.members)
+
+
+def write_location(s: Situation) -> Decision | None:
+    """This member serves a generation whose account and region the bucket does not name: record them."""
+    if s.o.location is not None or s.me.location is None or s.identity is None or not is_settled(s.o):
+        return None
+    return do(WriteLocation(s.identity.generation, s.me.location), f"this generation serves in {s.me.location}")
+
+
+def warn_of_a_shared_bucket(s: Situation) -> Decision | None:
+    """Agents of another account or region have reported lately. Every other rule comes first, so healing goes on."""
+    lately = foreign_agents(s.memory)
+    foreign = [f"{each.instance} ({each.location})" for each in lately if each.location != s.me.location]
+    if not foreign:
+        return None
+    hint = "give that group its own storage.prefix, and take this one out of its IAM policy"
+    why = f"instances of another account or region use this cluster's settings: {', '.join(foreign[:3])}"
+    return do(AlertOperator(hint, Reason.SHARED_BUCKET), why)
+
+
+def foreign_agents(memory: Memory) -> list[Report]:
+    """The reports from other locations that were recent when they were last read."""
+    return [each.report for each in memory.foreign_reports if each.age_seconds <= STILL_THERE_SECONDS]

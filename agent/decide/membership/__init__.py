@@ -1,0 +1,1 @@
+"""Rules that join, promote, restart, fence and remove members."""

@@ -1,0 +1,25 @@
+"""Nothing to do. Always speaks, so that every observation gets a decision with a reason."""
+
+from __future__ import annotations
+
+from agent.decide.alerts.contradictions import alert_if_garbled
+from agent.decide.situation import Situation, do
+from agent.model.actions import Blocker, Decision, NoAction, Wait
+from agent.model.cluster import quorum_of
+from agent.model.disk import EtcdRunning
+from agent.model.known import Unknown
+
+
+def recall_a_garbled_record(s: Situation) -> Decision | None:
+    """Keep the alert on between two reads of the record. Healing and snapshots come first."""
+    return alert_if_garbled(s.memory.head_unread)
+
+
+def rest(s: Situation) -> Decision:
+    """Nothing is to be done, or too little is known to do it."""
+    if not isinstance(s.process, EtcdRunning) or isinstance(s.o.membership, Unknown):
+        return Decision(Wait(Blocker.IGNORANCE), "nothing here is known well enough to act on")
+    voters = len(s.o.membership.voters)
+    listens_at = s.process.peer_urls or (s.me.peer_url,)
+    later = "" if s.me.peer_url in listens_at else f"; etcd is to be restarted: it listens at {listens_at[0]}"
+    return do(NoAction(), f"a quorum of {quorum_of(voters)} of {voters} voters answers{later}")

@@ -1,0 +1,1 @@
+"""Rules that prove a quorum lost for good, and restore the cluster as the next generation."""

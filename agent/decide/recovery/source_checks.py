@@ -1,0 +1,67 @@
+"""What would keep a cluster from working after `recover` has restored it from a backup. Pure.
+
+A certain failure is refused where the old cluster may live. Where that is lost, it is a warning: a cluster that needs
+a repair is better than none.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+
+from agent.decide.recovery.manual import RecoveryPlan, Refusal
+from agent.model.known import Unknown
+from agent.model.limits import MIB
+from agent.model.snapshot import Inspection
+
+NAMED_USERS = 5
+
+
+@dataclass(frozen=True, slots=True)
+class Access:
+    """What the settings give to the agents."""
+
+    logs_in: bool = False  # to etcd, by a password or a client certificate
+    kms_key_id: str = ""
+
+
+def checked(
+    drafted: RecoveryPlan, found: Inspection | None, quota_bytes: int, access: Access
+) -> RecoveryPlan | Refusal:
+    """The plan with the warnings about its source, or its refusal. `found` None: it restores no backup."""
+    if found is None:
+        return drafted
+    failures = tuple(_failures(found, quota_bytes, access))
+    if failures and drafted.grave:
+        return Refusal(f"the cluster is not replaced by one that cannot work: {'; '.join(failures)}")
+    return replace(drafted, warnings=(*failures, *_doubts(found, access), *drafted.warnings))
+
+
+def _failures(found: Inspection, quota_bytes: int, access: Access) -> Iterator[str]:
+    if found.size_bytes is not None and found.size_bytes >= quota_bytes:
+        yield (
+            f"the backup's database has {found.size_bytes / MIB:.1f} MiB and the quota is {quota_bytes / MIB:.1f} MiB, "
+            "so etcd would refuse every write: raise etcd.quota_backend_bytes on every instance first"
+        )
+    if isinstance(found.users, tuple) and not access.logs_in:
+        yield (
+            f"{_authentication(found.users)}, and the agents have neither a password nor a certificate: "
+            "set auth.user and auth.password_file on every instance first"
+        )
+
+
+def _doubts(found: Inspection, access: Access) -> Iterator[str]:
+    if isinstance(found.users, Unknown):
+        yield f"the backup was not inspected for users and roles in TMPDIR: {found.users.detail}"
+    elif found.users is not None and access.logs_in:
+        yield f"{_authentication(found.users)}: its passwords and roles apply, and the agents' user needs the role root"
+    if found.kms_key and access.kms_key_id not in (found.kms_key, found.kms_key.rpartition("/")[2]):
+        yield (
+            f"the backup is encrypted with {found.kms_key}, which storage.kms_key_id does not name by ID: no member "
+            "starts unless the instance role may use it. `snapshot verify` on an instance shows whether it may"
+        )
+
+
+def _authentication(users: tuple[str, ...]) -> str:
+    more = f" and {len(users) - NAMED_USERS} more" if len(users) > NAMED_USERS else ""
+    return f"the backup has authentication on (users {', '.join(map(ascii, users[:NAMED_USERS]))}{more})"

@@ -1,0 +1,1 @@
+"""Checks and plans for a change of etcd's version."""

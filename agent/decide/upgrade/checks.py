@@ -1,0 +1,153 @@
+"""What stands in the way of another etcd version. The agents' rules and `upgrade plan` both use these checks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from datetime import timedelta
+
+from agent.decide.upkeep.snapshots import newest_of
+from agent.model.actions import Blocker, Reason
+from agent.model.cluster import MemberStatus, minor_of
+from agent.model.etcd_flags import UnfitFlag, unfit_flags
+from agent.model.generation import GenerationRecord
+from agent.model.known import Unknown
+from agent.model.observation import Observation
+from agent.model.policy import Policy
+from agent.model.rollback import is_current
+from agent.model.snapshot import Manifest
+from agent.model.versions import (
+    Minor,
+    dotted,
+    is_below_minimum,
+    minimum_of,
+    never_use,
+    next_minor,
+    panics_on_v2_requests,
+    what_to_install,
+)
+
+Statuses = Mapping[str, MemberStatus | None]
+"""By member name. None: the member did not answer."""
+
+FRESH = 2
+"""Snapshot intervals. If the first member in turn takes no snapshot, the next one does within one and a half."""
+
+COMPACTED_AFTER = 200
+"""Applied entries. After 100, etcd 3.6 drops the start of its log from memory and sends a new member a snapshot."""
+
+
+@dataclass(frozen=True, slots=True)
+class Problem:
+    """One thing in the way. A `Reason` needs the operator; a `Blocker` may pass by itself."""
+
+    kind: Reason | Blocker
+    fact: str
+    fix: str
+
+
+def answering(members: Statuses) -> list[MemberStatus]:
+    return [each for each in members.values() if each is not None]
+
+
+def lines_of(members: Statuses) -> set[Minor]:
+    """The minor versions that the answering members run."""
+    return {line for each in answering(members) if (line := minor_of(each.version)) is not None}
+
+
+def bad_version(version: str) -> Iterator[Problem]:
+    if fault := never_use(version):
+        yield Problem(Reason.UNSAFE_VERSION, f"etcd {version} must not be used: it {fault}", what_to_install(version))
+
+
+def old_patch(version: str) -> Iterator[Problem]:
+    """A step in either direction goes to the minimum patch or a later one."""
+    if is_below_minimum(version) and not never_use(version):
+        yield Problem(
+            Reason.UPGRADE_PATH, f"etcd {version} is below its line's minimum patch", what_to_install(version)
+        )
+
+
+def old_members(version: str, old: Minor, members: Statuses) -> Iterator[Problem]:
+    """A step forward needs the minimum patch on every member."""
+    if behind := below_minimum(old, members):
+        fact = f"etcd {version} needs a newer patch on {', '.join(behind)}"
+        yield Problem(
+            Reason.UPGRADE_PATH, fact, f"first upgrade every member to etcd {dotted(minimum_of(old))} or later"
+        )
+
+
+def below_minimum(line: Minor, members: Statuses) -> list[str]:
+    """The members that run this line below its minimum patch."""
+    running = {name: each.version for name, each in members.items() if each is not None}
+    return [name for name, version in running.items() if minor_of(version) == line and is_below_minimum(version)]
+
+
+def refused_flags(line: Minor, policy: Policy) -> Iterator[Problem]:
+    return (_about(each) for each in unfit_flags(dict(policy.etcd_extra), line) if each.refused)
+
+
+def lost_flags(old: Minor, new: Minor, policy: Policy) -> Iterator[Problem]:
+    """Flags that have an effect on the old line and none on the new one."""
+    extra = dict(policy.etcd_extra)
+    without_effect = {each.flag for each in unfit_flags(extra, old)}
+    return (_about(each) for each in unfit_flags(extra, new) if not each.refused and each.flag not in without_effect)
+
+
+def _about(flag: UnfitFlag) -> Problem:
+    return Problem(Reason.UNFIT_FLAG, f"the settings do not fit: {flag}", f"in the settings, {flag.fix}")
+
+
+def v2_requests_in_the_log(version: str, count: int | Unknown) -> Iterator[Problem]:
+    """For a member that restarts on its data. `count`: the v2 requests after its last disk snapshot."""
+    if panics_on_v2_requests(version) and count != 0:
+        found = f"is unknown ({count.detail})" if isinstance(count, Unknown) else f"holds {count}"
+        fact = f"etcd {version} panics on requests of 3.5, and this instance's raft log {found}"
+        fix = 'use etcd 3.7.4 or later, or force a disk snapshot: restart 3.6 once with snapshot-count = "1"'
+        yield Problem(Reason.UPGRADE_PATH, fact, fix)
+
+
+def v2_requests_for_a_new_member(version: str, members: Statuses) -> Iterator[Problem]:
+    """A new member replays a short log from its first entry, and cannot read beforehand what that log holds."""
+    if panics_on_v2_requests(version) and any(each.applied_index < COMPACTED_AFTER for each in answering(members)):
+        fact = f"etcd {version} panics on requests of 3.5, and a new member would replay the whole raft log"
+        fix = f"use etcd 3.7.4 or later, or wait until the cluster has applied {COMPACTED_AFTER} writes"
+        yield Problem(Reason.UPGRADE_PATH, fact, fix)
+
+
+def unwell_members(members: Statuses) -> Iterator[Problem]:
+    for name, status in members.items():
+        if status is None or status.leader is None:
+            fact = f"{name} does not answer" if status is None else f"{name} sees no leader"
+            yield Problem(Blocker.UPGRADE, fact, "repair or replace that member before the version changes")
+
+
+def alarms(members: Statuses) -> Iterator[Problem]:
+    for alarm in sorted({error.strip() for each in answering(members) for error in each.errors if "alarm" in error}):
+        yield Problem(Blocker.UPGRADE, f"etcd reports {alarm}", "clear the alarm before the version changes")
+
+
+def missing_snapshot(
+    line: Minor, members: Statuses, record: GenerationRecord | None, o: Observation, policy: Policy
+) -> Iterator[Problem]:
+    """A step begins only with a fresh snapshot by the line that runs: recent, or with no write after it."""
+    fix = "the version changes only after a fresh snapshot: `etcd-asg-agent snapshot take` makes one"
+    listed, manifest = o.snapshots, o.manifest
+    newest = None if record is None or isinstance(listed, Unknown) else newest_of(record, listed)
+    if newest is None or not isinstance(manifest, Manifest) or manifest.name != newest.name:
+        yield Problem(Blocker.UPGRADE, "no snapshot of this generation can be read", fix)
+        return
+    age = timedelta(seconds=round(newest.age_seconds))
+    written_since = any(not is_current(manifest, each) for each in answering(members))
+    if age > FRESH * policy.snapshot_interval and written_since:
+        yield Problem(Blocker.UPGRADE, f"the newest snapshot is {age} old", fix)
+    elif minor_of(manifest.etcd_version) != line:
+        yield Problem(
+            Blocker.UPGRADE, f"the newest snapshot is by etcd {manifest.etcd_version}, not {dotted(line)}", fix
+        )
+
+
+def is_ready_for(older: Minor, status: MemberStatus) -> bool:
+    """Whether this member runs the older line, or runs the next one and keeps its data in the older line's format."""
+    line = minor_of(status.version)
+    return line == older or (line == next_minor(older) and minor_of(status.storage_version) == older)

@@ -1,0 +1,137 @@
+"""The steps from the running etcd version to another one, and how far a downgrade has come."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from enum import Enum, auto
+
+from agent.decide.upgrade import checks
+from agent.decide.upgrade.checks import Problem, Statuses
+from agent.model.actions import Blocker
+from agent.model.cluster import is_newer_minor, minor_of
+from agent.model.generation import GenerationRecord
+from agent.model.observation import Observation
+from agent.model.policy import Policy
+from agent.model.snapshot import Manifest
+from agent.model.versions import LINES, READS_V2_REQUESTS, Minor, dotted, minimum_of, next_minor, number_of
+
+
+@dataclass(frozen=True, slots=True)
+class Running:
+    """A cluster with a quorum, as a command found it. At least one member has told its version."""
+
+    members: Statuses
+    head: GenerationRecord
+    o: Observation  # the snapshots, the newest manifest, and this instance's `v2_requests`
+    policy: Policy
+
+    @property
+    def lines(self) -> set[Minor]:
+        return checks.lines_of(self.members)
+
+    @property
+    def downgrade_to(self) -> Minor | None:
+        """The target of the downgrade that is enabled in etcd, if one is."""
+        return next((minor_of(each.downgrade_to) for each in checks.answering(self.members) if each.downgrade_to), None)
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """One rolling replacement of all members."""
+
+    to: str
+    or_later: bool  # any later patch of that line will do
+    back: bool
+    problems: tuple[Problem, ...]
+    warnings: tuple[Problem, ...] = ()
+
+
+def plan(cluster: Running, target: str) -> tuple[Step, ...]:
+    """The steps to `target`, a line (`3.7`) or a release (`3.7.5`). Empty if every member runs it."""
+    steps: list[Step] = []
+    old = max(cluster.lines) if is_newer_minor(dotted(max(cluster.lines)), target) else min(cluster.lines)
+    for line in _route(cluster, target):
+        exact = number_of(target) is not None and minor_of(target) == line
+        version = target if exact else dotted(_advised_patch(line))
+        problems = (*_against(cluster, old, line, version), *(() if steps else _not_ready(cluster, old, line)))
+        lost = tuple(checks.lost_flags(old, line, cluster.policy)) if line < old else ()
+        steps.append(Step(version, or_later=not exact, back=line < old, problems=problems, warnings=lost))
+        old = line
+    return tuple(steps)
+
+
+def _route(cluster: Running, target: str) -> list[Minor]:
+    """The line of each step. The line that runs comes first where it needs another patch."""
+    goal, (major, lowest), highest = minor_of(target), min(cluster.lines), max(cluster.lines)
+    assert goal is not None
+    if goal < highest:
+        return [(major, minor) for minor in range(highest[1] - 1, goal[1] - 1, -1)]
+    if goal[1] == lowest and number_of(target) is not None:
+        patch = any(each is None or each.version != target for each in cluster.members.values())
+    else:
+        unsure = goal[1] == lowest and None in cluster.members.values()
+        patch = unsure or bool(checks.below_minimum((major, lowest), cluster.members))
+    return [(major, minor) for minor in range(lowest if patch else lowest + 1, goal[1] + 1)]
+
+
+def _advised_patch(line: Minor) -> tuple[int, int, int]:
+    return READS_V2_REQUESTS if line == READS_V2_REQUESTS[:2] else minimum_of(line)
+
+
+def against_the_target(version: str, line: Minor, policy: Policy) -> Iterator[Problem]:
+    """What speaks against this version, whatever the cluster runs."""
+    yield from checks.bad_version(version)
+    yield from checks.old_patch(version)
+    yield from checks.refused_flags(line, policy)
+
+
+def _against(cluster: Running, old: Minor, line: Minor, version: str) -> Iterator[Problem]:
+    yield from against_the_target(version, line, cluster.policy)
+    if line > old:
+        yield from checks.old_members(version, old, cluster.members)
+        yield from checks.lost_flags(old, line, cluster.policy)
+        yield from checks.v2_requests_in_the_log(version, cluster.o.v2_requests)
+        yield from checks.v2_requests_for_a_new_member(version, cluster.members)
+
+
+def _not_ready(cluster: Running, old: Minor, line: Minor) -> Iterator[Problem]:
+    """What the first step needs of the cluster as it is now."""
+    yield from checks.unwell_members(cluster.members)
+    yield from checks.alarms(cluster.members)
+    if len(cluster.lines) == 1:
+        yield from checks.missing_snapshot(old, cluster.members, cluster.head, cluster.o, cluster.policy)
+    if cluster.downgrade_to is not None and line != cluster.downgrade_to:
+        fact = f"a downgrade to {dotted(cluster.downgrade_to)} is under way"
+        yield Problem(Blocker.UPGRADE, fact, "finish it, or end it with `etcd-asg-agent upgrade back --cancel`")
+
+
+class Downgrade(Enum):
+    """The stages of a step back, in their order."""
+
+    NOT_BEGUN = auto()
+    CONVERTING = auto()  # enabled in etcd; some member's data still has the newer format
+    REPLACING = auto()  # the older etcd may start and join
+    SNAPSHOT_DUE = auto()  # every member runs it; etcd has yet to end the downgrade, or to give a snapshot
+    DONE = auto()
+
+
+def downgrade_stage(cluster: Running, older: Minor) -> Downgrade:
+    """Read from the cluster alone, so the command can be interrupted and run again anywhere."""
+    said = checks.answering(cluster.members)
+    all_answer = len(said) == len(cluster.members)
+    if all_answer and cluster.lines == {older}:
+        manifest = cluster.o.manifest
+        saved = isinstance(manifest, Manifest) and minor_of(manifest.etcd_version) == older
+        return Downgrade.DONE if saved and cluster.downgrade_to is None else Downgrade.SNAPSHOT_DUE
+    converted = all(checks.is_ready_for(older, each) for each in said)
+    if cluster.downgrade_to == older:
+        return Downgrade.REPLACING if converted and (all_answer or older in cluster.lines) else Downgrade.CONVERTING
+    # etcd's downgrade ends at the first join; from then on an older or a silent member keeps the version down
+    return Downgrade.REPLACING if older in cluster.lines or (converted and not all_answer) else Downgrade.NOT_BEGUN
+
+
+def is_one_step_back(cluster: Running, older: Minor) -> bool:
+    """Whether every answering member runs that line or the next one, and there is a next one."""
+    newer = next_minor(older)
+    return cluster.lines <= {older, newer} and (newer in cluster.lines or older < LINES[-1].minor)

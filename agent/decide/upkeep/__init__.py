@@ -1,0 +1,1 @@
+"""Rules for a healthy cluster: snapshots, compaction, defragmentation and certificates."""

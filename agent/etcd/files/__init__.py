@@ -1,0 +1,1 @@
+"""Reads etcd's database and write-ahead log without etcd."""

@@ -1,0 +1,69 @@
+"""Finds the endpoints that accept a TCP connection: many at once, without threads. Nothing is sent."""
+
+from __future__ import annotations
+
+import errno
+import selectors
+import socket
+from collections.abc import Sequence
+from contextlib import ExitStack
+from datetime import timedelta
+from time import perf_counter
+
+from agent.etcd.channels import host_and_port
+from agent.model.faults import Unavailable
+from agent.model.ids import ClientUrl
+from agent.model.known import UnknownReason
+
+SOCKETS = 256
+"""Open at once: a quarter of the 1,024 files that a service may have by default."""
+
+
+def accepting(endpoints: Sequence[ClientUrl], within: timedelta) -> list[ClientUrl]:
+    """Those that accept, in the order given; takes `within` for each `SOCKETS` of them at most.
+
+    Unavailable where this process cannot open a socket: that says nothing about an endpoint.
+    """
+    found = set[ClientUrl]()
+    try:
+        for start in range(0, len(endpoints), SOCKETS):
+            found |= _accepting(endpoints[start : start + SOCKETS], within)
+    except OSError as error:
+        raise Unavailable(UnknownReason.OURS, f"cannot open a socket: {error}") from error
+    return [each for each in endpoints if each in found]
+
+
+def _accepting(endpoints: Sequence[ClientUrl], within: timedelta) -> set[ClientUrl]:
+    found = set[ClientUrl]()
+    with ExitStack() as sockets, selectors.DefaultSelector() as pending:
+        for endpoint in endpoints:
+            for each in _connecting(endpoint, sockets):
+                pending.register(each, selectors.EVENT_WRITE, (endpoint, each))
+        end = perf_counter() + within.total_seconds()
+        while pending.get_map() and (ready := pending.select(end - perf_counter())):
+            for key, _ in ready:
+                endpoint, each = key.data
+                pending.unregister(each)
+                if each.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) == 0:
+                    found.add(endpoint)
+    return found
+
+
+def _connecting(endpoint: ClientUrl, sockets: ExitStack) -> list[socket.socket]:
+    """A connection under way to each address of the endpoint that can be reached from here."""
+    try:
+        addresses = socket.getaddrinfo(*host_and_port(endpoint), type=socket.SOCK_STREAM)
+    except (Unavailable, socket.gaierror, UnicodeError):
+        return []
+    begun = []
+    for family, kind, _, _, address in addresses:
+        try:
+            each = sockets.enter_context(socket.socket(family, kind))
+        except OSError as error:
+            if error.errno == errno.EAFNOSUPPORT:  # a kernel without IPv6
+                continue
+            raise
+        each.settimeout(0)
+        if each.connect_ex(address) in (0, errno.EINPROGRESS):
+            begun.append(each)
+    return begun

@@ -1,0 +1,1 @@
+"""This instance: its disk, its etcd binary and its etcd process."""

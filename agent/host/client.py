@@ -1,0 +1,214 @@
+"""The door to the instance itself: its disk, its etcd binary and its etcd process."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from datetime import timedelta
+from pathlib import Path
+
+from agent.etcd.files import bolt
+from agent.etcd.files.damage import Damage
+from agent.etcd.files.inspection import SegmentMemory, survey
+from agent.etcd.files.v2_requests import v2_requests_to_replay
+from agent.host import etcd_exit, version_note
+from agent.host.disk import DataRoot
+from agent.host.etcd_launch import EtcdSettings, etcd_environment
+from agent.host.etcd_restore import can_bump_revisions, restore_tool
+from agent.host.start_failures import FlagTrials, is_in_use, obstacle
+from agent.host.supervisor import Supervisor
+from agent.model.actions import Launch
+from agent.model.disk import Data, Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, StartFailure
+from agent.model.faults import Refused, Trouble, Unavailable
+from agent.model.ids import Nonce, PeerUrl
+from agent.model.known import UnknownReason
+from agent.model.members import Damaged, DataInspection
+from agent.system import durable
+
+VERSION = re.compile(r"^etcd Version: (\S+)", re.MULTILINE)
+VERSION_TIMEOUT = timedelta(seconds=10)
+
+
+class InstanceHost:
+    """`agent.interfaces.Host` on a real disk, with etcd under a supervisor."""
+
+    def __init__(
+        self,
+        disk: DataRoot,
+        supervisor: Supervisor,
+        binary: str,
+        settings: EtcdSettings,
+        stop_timeout: timedelta = timedelta(seconds=30),
+    ) -> None:
+        assert settings.data_dir == disk.data
+        self._disk = disk
+        self._supervisor = supervisor
+        self._settings = settings
+        self._stop_timeout = stop_timeout
+        self._binary = binary
+        self._segments = SegmentMemory()
+        self._flags = FlagTrials(binary, settings)
+        self._bumps: tuple[object, bool] | None = None
+        self.etcd_version: Callable[[], str] = EtcdBinary(binary).version
+
+    def disk(self) -> Disk:
+        return self._disk.read()
+
+    def stamp(self, identity: Identity, prepare: bool) -> None:
+        if prepare:
+            self._only_while_stopped("preparing the data directory")
+        self._disk.stamp(identity, prepare)
+
+    def quarantine(self, why: str) -> None:
+        self._only_while_stopped("moving data aside")
+        self._disk.quarantine(why)
+
+    def survey(self) -> DataInspection | Damaged:
+        return survey(self._disk.data, self._segments)
+
+    def data_version(self) -> str | None:
+        path = self._disk.data / "member" / "snap" / "db"
+        try:
+            with durable.refusing(f"reading {path}"):
+                return bolt.read(path).cluster_version if path.exists() else None
+        except Damage as damage:
+            raise Refused(f"{path}: {damage}", UnknownReason.MALFORMED) from damage
+
+    def last_run(self) -> str | None:
+        return version_note.read(self._disk.root)
+
+    def v2_requests(self) -> int:
+        return v2_requests_in(self._disk.data)
+
+    def obstacle(self) -> StartFailure | None:
+        etcd, state = self._settings, self._supervisor.state()
+        ports = (etcd.client_port, etcd.peer_port, etcd.metrics_port)
+        idle = isinstance(state, EtcdStopped) and self._disk.root.exists()  # the first identity creates it
+        found = obstacle(self._disk.root, etcd.private_ip, ports, self.etcd_version) if idle else None
+        return found or self._unfit_flags(has_failed=_has_failed(state))
+
+    def _unfit_flags(self, *, has_failed: bool) -> StartFailure | None:
+        """No trial where the data explains the failure: one that cannot run must not keep the member from healing."""
+        has_data = has_failed and self._disk.read().data is Data.PRESENT
+        if has_data and self._data_is_at_fault():
+            return None
+        return self._flags.obstacle(self.etcd_version(), has_failed=has_failed, has_data=has_data)
+
+    def _data_is_at_fault(self) -> bool:
+        state = self.process()
+        with suppress(Trouble):
+            return (isinstance(state, EtcdStopped) and state.lost_entries) or isinstance(self.survey(), Damaged)
+        return False
+
+    def can_bump_revisions(self) -> bool:
+        """Asked of the tool once, and again when another was installed."""
+        tool = restore_tool(self._binary)
+        with durable.refusing(f"looking at {tool}"):
+            mark = _mark_of(tool)
+        if self._bumps is None or self._bumps[0] != mark:
+            self._bumps = (mark, can_bump_revisions(tool))
+        return self._bumps[1]
+
+    def put_in_place(self, nonce: Nonce) -> None:
+        self._only_while_stopped("putting restored data in place")
+        self._disk.put_in_place(nonce)
+
+    def _only_while_stopped(self, doing: str) -> None:
+        """Rules and objections say so too; moving files under a running etcd is worth a third look."""
+        state = self._supervisor.state()
+        if isinstance(state, EtcdRunning):
+            raise Refused(f"{doing}: etcd runs (process {state.pid})", UnknownReason.FAILED)
+
+    def process(self) -> EtcdProcess:
+        state = self._supervisor.state()
+        if isinstance(state, EtcdRunning):
+            return replace(state, peer_urls=_told_to_listen_at(state.pid))
+        message = etcd_exit.fatal_message(self._disk.root / etcd_exit.COPY) if _has_failed(state) else ""
+        return replace(state, message=message)
+
+    def start(self, launch: Launch) -> None:
+        etcd = self._settings
+        own = (etcd.client_port, etcd.metrics_port)
+        if launch.known_at is not None and is_in_use(etcd.private_ip, launch.known_at, own):
+            launch = replace(launch, known_at=None)  # a member that nobody finds is better than one that cannot start
+        version, root = self.etcd_version(), self._disk.root
+        environment = etcd_environment(launch, etcd, version)
+        retries = _has_failed(self._supervisor.state())
+        etcd_exit.discard_the_copy(root)
+        self._flags.forget()
+        self._supervisor.start(etcd_exit.with_a_copy(environment, root, version) if retries else environment)
+
+    def stop(self) -> None:
+        self._supervisor.stop(self._stop_timeout)
+
+
+def _has_failed(state: EtcdProcess) -> bool:
+    """etcd exits 1 after a fatal message and 2 after a panic."""
+    return isinstance(state, EtcdStopped) and state.exit_code in (1, 2)
+
+
+def v2_requests_in(data: Path) -> int:
+    """Refused where this data directory has no raft log that can be read."""
+    try:
+        with durable.refusing(f"reading the raft log in {data}"):
+            return v2_requests_to_replay(data)
+    except Damage as damage:
+        raise Refused(f"{data}: {damage}", UnknownReason.MALFORMED) from damage
+
+
+class EtcdBinary:
+    """The installed etcd; asked for its version once, and again when another was installed."""
+
+    def __init__(self, binary: str) -> None:
+        self._binary = binary
+        self._known: tuple[object, str] | None = None
+
+    def version(self) -> str:
+        path = shutil.which(self._binary)
+        if path is None:
+            said = f"there is no etcd: {self._binary!r} is not on PATH or not executable; set etcd.binary"
+            raise Refused(said, UnknownReason.OURS)
+        with durable.refusing(f"running {path} --version"):
+            mark = _mark_of(Path(path))
+            if self._known is None or self._known[0] != mark:
+                self._known = (mark, _version_of(path))
+        return self._known[1]
+
+
+def _told_to_listen_at(pid: int) -> tuple[PeerUrl, ...]:
+    """By its environment: an agent with other settings may have started it. Nowhere: we may not see."""
+    with suppress(OSError):
+        for each in Path(f"/proc/{pid}/environ").read_bytes().split(b"\0"):
+            name, _, value = each.partition(b"=")
+            if name == b"ETCD_LISTEN_PEER_URLS":
+                return tuple(map(PeerUrl, value.decode(errors="replace").split(",")))
+    return ()
+
+
+def _mark_of(path: Path) -> object:
+    """Differs after another was installed in its place."""
+    found = path.stat()
+    return (path, found.st_ino, found.st_size, found.st_mtime_ns)
+
+
+def _version_of(path: str) -> str:
+    try:
+        done = subprocess.run(
+            [path, "--version"],
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            timeout=VERSION_TIMEOUT.total_seconds(),
+            check=False,
+        )
+    except subprocess.TimeoutExpired as error:
+        raise Unavailable(UnknownReason.TIMEOUT, f"{path} --version did not end in time") from error
+    match = VERSION.search(done.stdout)
+    if match is None:
+        raise Unavailable(UnknownReason.MALFORMED, f"{path} --version did not say a version: is it etcd?")
+    return match[1]

@@ -1,0 +1,150 @@
+"""Asks the installed etcd whether it takes the operator's flags, by starting it on an empty temporary directory.
+
+etcd checks some values (cipher suites, token options) only after it has opened its data, so the trial waits until it
+reports that it is ready. It listens on Unix sockets in that directory, exports no traces and writes no log elsewhere.
+A flag is blamed only if the same etcd starts without it.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import select
+import shutil
+import socket
+import subprocess
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from datetime import timedelta
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from agent.host.etcd_exit import fatal_message, message_of
+from agent.host.etcd_launch import EtcdSettings, ServerTls, etcd_environment, variable
+from agent.model.actions import Launch
+from agent.model.cluster import minor_of
+from agent.model.etcd_flags import Effect, FlagVerdict, is_for_another_line
+from agent.model.faults import Unavailable
+from agent.model.ids import InstanceId, PeerUrl
+from agent.model.known import UnknownReason
+from agent.system import durable
+from agent.system.attached import attached
+
+READY_WITHIN = timedelta(seconds=20)
+TLS_FILES = "the files of [tls]"
+UNRECOGNIZED = "unrecognized environment variable"
+NO_ACCESS = re.compile(r"open /\S+: (no such file|permission denied|read-only file system)")
+STREAMS = ("default", "stderr", "stdout", "systemd/journal")
+TRACING = ("enable-distributed-tracing", "experimental-enable-distributed-tracing")
+TRUE = ("1", "t", "T", "true", "TRUE", "True")
+"""Go's strconv.ParseBool."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Run:
+    failure: str | None  # etcd's message; None: it became ready
+    unrecognized: frozenset[str]  # names of variables
+
+
+def try_flags(
+    binary: str, version: str, extra: Mapping[str, str], tls: ServerTls | None = None
+) -> tuple[FlagVerdict, ...]:
+    """One verdict for each flag that etcd does not take. Unavailable or Refused if the trial itself fails."""
+    if not extra and tls is None:
+        return ()
+    run, line = _run(binary, version, extra, tls), minor_of(version)
+    unknown = [flag for flag, value in extra.items() if value and variable(flag) in run.unrecognized]
+    ignored = [flag for flag in unknown if line is None or not is_for_another_line(flag, extra, line)]
+    refused = () if run.failure is None else _refused(binary, version, extra, tls)
+    return (*refused, *(FlagVerdict(flag, Effect.IGNORED, UNRECOGNIZED) for flag in ignored))
+
+
+def _refused(binary: str, version: str, extra: Mapping[str, str], tls: ServerTls | None) -> Iterator[FlagVerdict]:
+    """etcd names one mistake at a time: add flag after flag. A refused one is retried: it may need a later one."""
+    if failure := _run(binary, version, {}, None).failure:
+        raise Unavailable(UnknownReason.FAILED, f"a trial of {binary} fails without [etcd] extra, too: {failure}")
+    if tls is not None and (failure := _run(binary, version, {}, tls).failure):
+        yield _verdict(TLS_FILES, failure)
+        return
+    taken: dict[str, str] = {}
+    failures: dict[str, str] = {}
+    while untried := [flag for flag in extra if flag not in taken and flag not in failures]:
+        more = taken | {untried[0]: extra[untried[0]]}
+        if failure := _run(binary, version, more, tls).failure:
+            failures[untried[0]] = failure
+        else:
+            taken, failures = more, {}
+    yield from (_verdict(flag, failure) for flag, failure in failures.items())
+
+
+def _verdict(flag: str, failure: str) -> FlagVerdict:
+    """etcd prefixes every late failure with "discovery failed", which would mislead."""
+    effect = Effect.NO_ACCESS if NO_ACCESS.search(failure) else Effect.REFUSED
+    return FlagVerdict(flag, effect, failure.removeprefix("discovery failed: "))
+
+
+def _run(binary: str, version: str, extra: Mapping[str, str], tls: ServerTls | None) -> _Run:
+    with durable.refusing(f"a trial of {binary}"), TemporaryDirectory(prefix="etcd-trial-") as name:
+        log = Path(name) / "output"
+        exit_code = _exit_code(binary, _environment(version, _contained(extra, log), tls, log.parent), log)
+        if exit_code is not None and exit_code < 0:
+            raise Unavailable(UnknownReason.FAILED, f"a trial of {binary} was ended by signal {-exit_code}")
+        output, last = log.read_text(errors="replace"), fatal_message(log) or f"exit code {exit_code}"
+    # the last message about a token's key file is only "invalid auth options"
+    failure = next((message_of(line) for line in output.splitlines() if NO_ACCESS.search(line)), last)
+    unrecognized = frozenset(re.findall(rf"{UNRECOGNIZED}.*?(ETCD_\w+)=", output))
+    return _Run(None if exit_code is None else failure, unrecognized)
+
+
+def _exit_code(binary: str, environment: Mapping[str, str], log: Path) -> int | None:
+    """None if etcd became ready. It says so by sd_notify, whatever its log level is."""
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notified, log.open("ab") as output:
+        notified.bind("")  # the kernel chooses an abstract name
+        process = subprocess.Popen(
+            attached([str(Path(shutil.which(binary) or binary).absolute())]),
+            env={**environment, "NOTIFY_SOCKET": f"@{notified.getsockname()[1:].decode()}"},
+            cwd=log.parent,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+        )
+        try:
+            pause = timedelta(milliseconds=20)
+            for _ in range(READY_WITHIN // pause):
+                if select.select([notified], [], [], pause.total_seconds())[0] or process.poll() is not None:
+                    return process.returncode
+        finally:
+            process.kill()
+            process.wait()
+    raise Unavailable(UnknownReason.TIMEOUT, f"a trial of {binary} was not ready within {READY_WITHIN.seconds} s")
+
+
+def _environment(version: str, extra: Mapping[str, str], tls: ServerTls | None, folder: Path) -> dict[str, str]:
+    """A member's own environment, so that conflicts with the agent's flags show, on other listeners."""
+    peer, client = (f"{'unix' if tls is None else 'unixs'}://127.0.0.1:{number}" for number in (1, 2))
+    launch = Launch(InstanceId("trial"), PeerUrl(peer), "new", "", (("trial", PeerUrl(peer)),))
+    settings = EtcdSettings(folder / "data", "", heartbeat_ms=10, election_ms=100, tls=tls, extra=(*extra.items(),))
+    return etcd_environment(launch, settings, version) | {
+        "PATH": os.environ.get("PATH", os.defpath),
+        "ETCD_LISTEN_CLIENT_URLS": client,
+        "ETCD_ADVERTISE_CLIENT_URLS": client,
+        "ETCD_LISTEN_METRICS_URLS": "unix://127.0.0.1:3",
+    }
+
+
+def _contained(extra: Mapping[str, str], log: Path) -> dict[str, str]:
+    """The flags without their effects outside of the trial."""
+    contained = {flag: "false" if flag in TRACING and value in TRUE else value for flag, value in extra.items()}
+    if outputs := extra.get("log-outputs"):
+        rotates = extra.get("enable-log-rotation") in TRUE
+        contained["log-outputs"] = ",".join(_output(each, log, rotates=rotates) for each in outputs.split(","))
+    return contained
+
+
+def _output(output: str, log: Path, *, rotates: bool) -> str:
+    """A file that cannot be opened is left for etcd to report. With rotation etcd would create its directory."""
+    if output in STREAMS:
+        return "stderr" if output == "systemd/journal" else output
+    path = Path(output)
+    writable = os.access(path if os.access(path, os.F_OK) else path.parent, os.W_OK)
+    return str(log) if rotates or writable or not path.is_absolute() else output

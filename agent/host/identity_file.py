@@ -1,0 +1,53 @@
+"""The format of identity.json, which says whose data lies beside it."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from agent.model.disk import Identity, Stage
+from agent.model.documents import Document, dump
+from agent.model.faults import Unavailable
+from agent.model.generation import FIRST
+from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce
+from agent.model.known import UnknownReason
+from agent.model.limits import DOCUMENT
+from agent.system import bounded
+
+
+def read(path: Path) -> Identity | None:
+    """The identity; None if there is no such file. Raises OSError, or Unavailable if the content is invalid."""
+    try:
+        return from_json(bounded.file(path, DOCUMENT).decode())
+    except FileNotFoundError:
+        return None
+    except ValueError as error:
+        raise Unavailable(UnknownReason.MALFORMED, f"{path} is not an identity ({error})") from error
+
+
+def to_json(identity: Identity) -> str:
+    return dump(
+        cluster=identity.cluster,
+        instance=identity.instance,
+        generation=identity.generation,
+        stage=identity.stage.value,
+        nonce=identity.nonce,
+        peer_url=identity.peer_url,
+        member_id=None if identity.member_id is None else str(identity.member_id),
+        cluster_id=None if identity.cluster_id is None else str(identity.cluster_id),
+        **({"maybe_copy_of": identity.maybe_copy_of} if identity.maybe_copy_of else {}),
+    )
+
+
+def from_json(text: str) -> Identity:
+    doc = Document(text)
+    return Identity(
+        cluster=doc.name("cluster"),
+        instance=InstanceId(doc.name("instance")),
+        generation=GenerationNumber(doc.integer("generation", FIRST)),
+        stage=doc.choice("stage", Stage),
+        nonce=Nonce(doc.name("nonce")),
+        peer_url=doc.peer_url("peer_url"),
+        member_id=None if doc.is_null("member_id") else MemberId(doc.hexadecimal("member_id")),
+        cluster_id=None if doc.is_null("cluster_id") else ClusterId(doc.hexadecimal("cluster_id")),
+        maybe_copy_of=None if doc.lacks("maybe_copy_of") else InstanceId(doc.name("maybe_copy_of")),
+    )

@@ -1,0 +1,33 @@
+"""The file beside etcd's data that names the version which last ran on it.
+
+etcd itself stores only the cluster's minor version. The note is taken from a running member's status and not at its
+start: it then also covers an etcd that an earlier agent started, and never names one that failed to start.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from pathlib import Path
+
+from agent.model.faults import Trouble
+from agent.model.limits import DOCUMENT, OverLimit
+from agent.model.versions import number_of
+from agent.system import bounded, durable
+
+NAME = "etcd-version"
+
+
+def read(root: Path) -> str | None:
+    """The noted version; None without a note that makes sense."""
+    path = root / NAME
+    noted = ""
+    with durable.refusing(f"reading {path}"), suppress(OverLimit):
+        noted = bounded.file(path, DOCUMENT).decode(errors="replace").strip() if path.is_file() else ""
+    return noted if number_of(noted) else None
+
+
+def keep(root: Path, version: str) -> None:
+    """Write the note if it differs. A failure is left to the next round."""
+    with suppress(Trouble):
+        if number_of(version) and read(root) != version:
+            durable.write(root / NAME, f"{version}\n")

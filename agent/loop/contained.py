@@ -1,0 +1,42 @@
+"""Turns an unexpected exception in a client into `Unavailable`: a bug in one read then costs only that fact."""
+
+from __future__ import annotations
+
+from dataclasses import fields, replace
+from typing import Any
+
+from agent.interfaces import Clients
+from agent.model.containment import OnException, Where, named, reraise
+from agent.model.faults import Trouble, Unavailable
+from agent.model.known import UnknownReason
+
+NEVER_UNKNOWN = ("clock", "task_runner")
+
+
+def for_reading(clients: Clients, on_exception: OnException) -> Clients:
+    """The same clients, raising nothing but `Trouble`."""
+    if on_exception is reraise:
+        return clients
+    readers = {each.name: getattr(clients, each.name) for each in fields(clients) if each.name not in NEVER_UNKNOWN}
+    wrapped: dict[str, Any] = {name: _Client(each, on_exception) for name, each in readers.items() if each is not None}
+    return replace(clients, **wrapped)
+
+
+class _Client:
+    def __init__(self, client: object, on_exception: OnException) -> None:
+        self._client, self._on_exception = client, on_exception
+
+    def __getattr__(self, name: str) -> Any:
+        method = getattr(self._client, name)
+
+        def call(*args: object, **keywords: object) -> object:
+            try:
+                return method(*args, **keywords)
+            except Trouble:
+                raise
+            except Exception as error:
+                self._on_exception(Where.READ, error)
+                # not MALFORMED, which rules take as evidence against a document or a snapshot
+                raise Unavailable(UnknownReason.FAILED, named(error)) from error
+
+        return call if callable(method) else method

@@ -1,0 +1,18 @@
+"""The names of actions and tasks in `/status`, the log and metric labels. Scripts and alerts rely on them."""
+
+from __future__ import annotations
+
+_RELEASED_AS = {
+    "AlertOperator": "CallHuman",
+    "NoAction": "Rest",
+    "FetchSource": "FetchSeed",
+    "RestoreSource": "RestoreSeed",
+    "RestoreTest": "Drill",
+}
+"""A class that is renamed gets a line here. `tests/telemetry/external_names.json` pins the result."""
+
+
+def external_name(of: object) -> str:
+    """Return the external name of an action or a task, or of its class."""
+    name = (of if isinstance(of, type) else type(of)).__name__
+    return _RELEASED_AS.get(name, name)

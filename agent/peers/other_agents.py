@@ -1,0 +1,103 @@
+"""Reads the settings of serving members from their agents' `/status`, for an instance that cannot reach their etcd.
+
+It uses only fields that released agents serve, too. The answer is not authenticated, because an instance with the wrong
+`tls.mode` has nothing to verify it by. Nothing secret is sent, and an answer can only cause an alert and a wait.
+"""
+
+from __future__ import annotations
+
+import http.client
+import socket
+import ssl
+import threading
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+from datetime import datetime, timedelta
+from urllib.parse import urlsplit
+
+from agent.etcd.listeners import accepting
+from agent.interfaces import Clock
+from agent.model.addresses import in_url
+from agent.model.documents import Document
+from agent.model.fleet import Instance
+from agent.model.ids import ClientUrl, InstanceId
+from agent.model.limits import DOCUMENT
+from agent.model.shared_settings import ServingMember, SharedSettings
+
+MOST_INSTANCES = 8
+DEADLINE = timedelta(seconds=1)
+
+
+class HttpAgents:
+    """`agent.interfaces.OtherAgents` at the port on which this agent listens itself. Asks once an `interval`."""
+
+    def __init__(self, port: int, clock: Clock, interval: timedelta, deadline: timedelta = DEADLINE) -> None:
+        self._deadline = deadline
+        self._port = port
+        self._clock = clock
+        self._interval = interval
+        self._last: tuple[datetime, tuple[ServingMember, ...]] | None = None
+
+    def listening(self, instances: Sequence[Instance]) -> frozenset[InstanceId]:
+        addresses = {each.private_ip: each.id for each in instances if each.private_ip}
+        urls = {ClientUrl(f"http://{in_url(ip)}:{self._port}"): name for ip, name in addresses.items()}
+        return frozenset(urls[each] for each in accepting(list(urls), self._deadline))
+
+    def serving(self, instances: Sequence[Instance]) -> tuple[ServingMember, ...]:
+        if self._last is None or self._clock.now() - self._last[0] >= self._interval:
+            oldest = sorted(instances, key=lambda each: each.launched_at)[:MOST_INSTANCES]
+            with ThreadPoolExecutor(MOST_INSTANCES) as pool:
+                found = tuple(filter(None, pool.map(self._ask, oldest)))
+            self._last = (self._clock.now(), found)
+        return self._last[1]
+
+    def _ask(self, instance: Instance) -> ServingMember | None:
+        """`http.tls` may differ with `tls.mode`, so both are tried."""
+        for tls in (False, True) if instance.private_ip else ():
+            try:
+                status = Document(_status(str(instance.private_ip), self._port, self._deadline, tls=tls))
+                return ServingMember(instance.id, _settings(status)) if status.text("instance") == instance.id else None
+            except (TimeoutError, ConnectionRefusedError, ValueError):
+                break
+            except (OSError, http.client.HTTPException):
+                continue
+        return None
+
+
+def _settings(status: Document) -> SharedSettings:
+    """ValueError unless the agent has a member and has read a quorum's member list in its last round."""
+    seen = status.within("observation")
+    url = urlsplit(seen.within("membership").text("via"))
+    identity = seen.within("disk").within("identity")
+    mode = "ca" if "issued" in seen.value else "files" if url.scheme == "https" else "off"
+    return SharedSettings((mode,), url.port, identity.text("cluster"))
+
+
+def _status(host: str, port: int, within: timedelta, *, tls: bool) -> str:
+    seconds = within.total_seconds()
+    with (
+        socket.create_connection((host, port), seconds) as raw,
+        closing(http.client.HTTPConnection(host, port)) as connection,
+    ):
+        deadline = threading.Timer(seconds, _cut, (raw,))  # a socket's timeout does not end an answer that drips in
+        deadline.start()
+        try:
+            connection.sock = _unverified().wrap_socket(raw.dup()) if tls else raw.dup()
+            connection.request("GET", "/status")
+            with connection.getresponse() as answer:
+                return answer.read(DOCUMENT.most).decode()
+        finally:
+            deadline.cancel()
+
+
+def _cut(connection: socket.socket) -> None:
+    with suppress(OSError):
+        connection.shutdown(socket.SHUT_RDWR)
+
+
+def _unverified() -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    return context

@@ -1,0 +1,30 @@
+"""Parses the TOML of settings within the limits of size, nesting and number of keys."""
+
+from __future__ import annotations
+
+import re
+import tomllib
+from pathlib import Path
+from typing import Any
+
+from agent.model.documents import shallow
+from agent.model.limits import NESTING, SETTINGS_FILE, SETTINGS_KEYS
+from agent.system import bounded
+
+KEY_PART = r"""[ \t]*+(?:[\w-]++|"(?:[^"\\\n]|\\.)*+"|'[^'\n]*+')[ \t]*+\."""
+DEEP_KEY = re.compile(rf"(?:^|[\[{{,])(?:{KEY_PART}){{{NESTING.most}}}", re.MULTILINE)
+"""Looked for before parsing: tomllib's time and memory grow with the square of a dotted key's parts."""
+
+
+def read(path: Path) -> dict[str, Any]:
+    """The tables of a file, which may begin with a byte order mark. Raises OSError or ValueError."""
+    tables = parse(bounded.file(path, SETTINGS_FILE).decode("utf-8-sig"))
+    SETTINGS_KEYS.check(len(tables) + sum(len(each) for each in tables.values() if isinstance(each, dict)))
+    return tables
+
+
+def parse(text: str) -> dict[str, Any]:
+    """Raises ValueError only."""
+    if DEEP_KEY.search(text):
+        raise NESTING.exceeded()
+    return shallow(lambda: tomllib.loads(text))

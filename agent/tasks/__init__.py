@@ -1,0 +1,1 @@
+"""Work that takes longer than a round and runs on a thread: snapshots, restores, restore tests."""

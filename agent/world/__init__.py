@@ -1,1 +1,0 @@
-"""The doors to everything outside: each translates foreign errors, and names a deadline on every call."""
