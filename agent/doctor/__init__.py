@@ -1,5 +1,5 @@
-"""`etcd-asg-agent doctor`: what would keep the agent from its work here, before it does.
+"""`etcd-asg-agent doctor`: finds problems that would keep the agent from working on this machine.
 
-`looking/` reads, and changes nothing; `judging/` makes findings of what was read, and reads nothing. Neither belongs to
-the agent's rounds: what the doctor finds steers nobody.
+`looking/` reads facts and changes nothing. `judging/` turns the facts into findings and does no I/O. The daemon uses
+neither, so a finding never influences a decision.
 """

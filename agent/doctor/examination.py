@@ -1,6 +1,6 @@
-"""What the doctor looks at, and in which order: an image, or a whole instance.
+"""Runs doctor's checks in order, for an image or for an instance.
 
-Nothing heavy is imported for an image: what is wrong with a library is a finding, not a traceback.
+Third-party libraries are imported late, so that a broken library in an image is a finding and not a traceback.
 """
 
 from __future__ import annotations
@@ -26,45 +26,45 @@ if TYPE_CHECKING:
     from agent.model.observation import Me
     from agent.system.clock import SystemClock
 
-BOOTED = Path("/run/systemd/system")
-"""There where systemd is PID 1: sd_booted(3)."""
+SYSTEMD_RUN_DIR = Path("/run/systemd/system")
+"""A directory that exists if systemd is PID 1: sd_booted(3)."""
 
 
 def of_an_image(settings: Settings, settings_file: Path, missing: Sequence[Problem]) -> Iterator[Finding]:
-    """Without AWS and IMDS, and while nothing runs."""
+    """Run the checks that need no AWS, IMDS or running service."""
     data_root = settings.etcd.data_root
-    yield from installation.settings_of_an_image(missing)
-    seen = looking.installation(settings_file, data_root)
-    yield from _versions(settings, seen)
-    yield from installation.judge(seen, data_root, by_systemd=settings.etcd.supervisor == "systemd")
-    yield from installation.empty_data_root(seen.data_root, data_root)
+    yield from installation.judge_image_settings(missing)
+    facts = looking.installation(settings_file, data_root)
+    yield from _versions(settings, facts)
+    yield from installation.judge(facts, data_root, by_systemd=settings.etcd.supervisor == "systemd")
+    yield from installation.judge_image_data_root(facts.data_root, data_root)
 
 
 def of_an_instance(settings: Settings, settings_file: Path) -> Iterator[Finding]:
-    """The whole of it, beside a running agent and etcd, too."""
+    """Run all checks of an instance. This is safe while the agent and etcd are running."""
     from agent.daemon.wiring import Silence, metadata, supervisor
     from agent.doctor.looking import disk
     from agent.system.clock import SystemClock
 
-    disk.be_a_guest()
+    disk.lower_priority()
     clock = SystemClock()
-    seen = looking.installation(settings_file, settings.etcd.data_root)
+    facts = looking.installation(settings_file, settings.etcd.data_root)
     imds = known(lambda: metadata(settings, Silence()))
     me = imds if isinstance(imds, Unknown) else known(imds.me)
     etcd = known(supervisor(settings, clock).state)
-    yield from _versions(settings, seen)
-    yield from _installed(settings, seen)
-    account = seen.account if settings.etcd.supervisor == "systemd" else None  # else: whoever started the agent
+    yield from _versions(settings, facts)
+    yield from _installed(settings, facts)
+    account = facts.account if settings.etcd.supervisor == "systemd" else None  # otherwise the user is unknown
     yield from _disk(settings, account, etcd, me, clock)
     yield from _ports(settings, etcd, me)
     yield from _tls(settings, account, me, clock)
     yield from _clock_and_aws(settings, imds, me, clock)
 
 
-def _versions(settings: Settings, seen: installation.Installation) -> Iterator[Finding]:
-    if seen.broken_imports:
-        why = "not asked: the agent's libraries cannot be imported"
-        yield unknown("etcd-version", why, "etcd may be missing, or one that loses data", "mend the libraries first")
+def _versions(settings: Settings, facts: installation.Installation) -> Iterator[Finding]:
+    if facts.broken_imports:
+        why = "not checked: the agent's libraries cannot be imported"
+        yield unknown("etcd-version", why, "etcd may be missing, or lose data", "fix the libraries first")
         return
     from agent.doctor.judging import versions
     from agent.doctor.looking import versions as looking_at_versions
@@ -77,12 +77,12 @@ def _versions(settings: Settings, seen: installation.Installation) -> Iterator[F
         yield from versions.judge_flags(installed.etcd, extra, verdicts)
 
 
-def _installed(settings: Settings, seen: installation.Installation) -> Iterator[Finding]:
+def _installed(settings: Settings, facts: installation.Installation) -> Iterator[Finding]:
     by_systemd = settings.etcd.supervisor == "systemd"
-    if by_systemd or BOOTED.exists():
-        yield from installation.judge(seen, settings.etcd.data_root, by_systemd=by_systemd)
+    if by_systemd or SYSTEMD_RUN_DIR.exists():
+        yield from installation.judge(facts, settings.etcd.data_root, by_systemd=by_systemd)
     else:
-        yield from installation.judge_without_systemd(seen)
+        yield from installation.judge_without_systemd(facts)
 
 
 # ---- this machine ---------------------------------------------------------------------------------------------------
@@ -99,48 +99,48 @@ def _disk(
     from agent.doctor.looking import disk
 
     metrics = f"http://{in_url(_address(me))}:{settings.etcd.metrics_port}" if isinstance(etcd, EtcdRunning) else None
-    seen = disk.disk(settings.etcd.data_root, clock, metrics)
+    facts = disk.disk(settings.etcd.data_root, clock, metrics)
     heartbeat = timedelta(milliseconds=settings.etcd.heartbeat_ms)
-    yield from judging.judge(seen, account, settings.etcd.quota_backend_bytes, heartbeat)
+    yield from judging.judge(facts, account, settings.etcd.quota_backend_bytes, heartbeat)
 
 
 def _ports(settings: Settings, etcd: EtcdProcess | Unknown, me: Me | Unknown) -> Iterator[Finding]:
     from agent.doctor.judging import ports as judging
     from agent.doctor.looking import ports
 
-    etcds = {
+    by_use = {
         "client": settings.etcd.client_port,
         "peer": settings.etcd.peer_port,
         "metrics": settings.etcd.metrics_port,
     }
     listen = settings.http.listen
     host = _address(me) if listen.host in ports.ANY else listen.host
-    holders = known(lambda: ports.holders(frozenset({_address(me), host}), frozenset({*etcds.values(), listen.port})))
+    found = known(lambda: ports.listeners(frozenset({_address(me), host}), frozenset({*by_use.values(), listen.port})))
     yield from judging.judge(
-        judging.PortsSeen(
-            ports=etcds,
+        judging.PortFacts(
+            ports=by_use,
             agent_port=listen.port,
-            holders=holders,
+            listeners=found,
             etcd=etcd,
-            agent=known(lambda: _instance_of_the_agent(settings)),
+            agent=known(lambda: _agent_instance(settings)),
             me=me if isinstance(me, Unknown) else me.instance,
-            etcd_files=known(lambda: ports.files_of(etcd.pid)) if isinstance(etcd, EtcdRunning) else None,
+            etcd_files=known(lambda: ports.open_files_limit(etcd.pid)) if isinstance(etcd, EtcdRunning) else None,
         )
     )
 
 
-def _instance_of_the_agent(settings: Settings) -> str:
-    """On which instance the agent behind its port says it is; empty where no round has ended yet."""
+def _agent_instance(settings: Settings) -> str:
+    """Return the instance ID that the running agent reports. It is empty until the first round has ended."""
     from agent.daemon.status_client import ask_the_agent
 
-    said = ask_the_agent(settings)
-    if "decision" not in said:
-        raise Refused("what answers there does not speak as an agent does", UnknownReason.MALFORMED)
-    return str(said.get("instance") or "")
+    status = ask_the_agent(settings)
+    if "decision" not in status:
+        raise Refused("the response is not an agent's status", UnknownReason.MALFORMED)
+    return str(status.get("instance") or "")
 
 
 def _address(me: Me | Unknown) -> str:
-    """Without IMDS nobody knows it. etcd listens on loopback for clients, and the agent on every address by default."""
+    """Return the private address, or loopback without IMDS. etcd's client port and the agent also listen there."""
     return "127.0.0.1" if isinstance(me, Unknown) else me.private_ip
 
 
@@ -184,11 +184,11 @@ def _clock_and_aws(settings: Settings, imds: Imds | Unknown, me: Me | Unknown, c
 
     region = known(lambda: _region(imds))
     if isinstance(region, Unknown):
-        yield from time.judge(region, known(looking_at_clocks.kept))
-        yield unknown("aws", region, "fleet, permissions and bucket were not looked at", "set AWS_REGION, or mend IMDS")
+        yield from time.judge(region, known(looking_at_clocks.time_service))
+        yield unknown("aws", region, "fleet, permissions and bucket were not checked", "set AWS_REGION, or fix IMDS")
         return
-    date = known(lambda: looking_at_clocks.compared(settings.storage.bucket, region, clock.wall))
-    yield from time.judge(date, known(looking_at_clocks.kept))
+    date = known(lambda: looking_at_clocks.compare_with_s3(settings.storage.bucket, region, clock.wall))
+    yield from time.judge(date, known(looking_at_clocks.time_service))
     yield from _aws(settings, region, imds, me)
 
 
@@ -211,12 +211,14 @@ def _aws(settings: Settings, region: str, imds: Imds | Unknown, me: Me | Unknown
     storage, tags = settings.storage, settings.discovery.tags
     aws = known(lambda: aws_of(settings, region, Silence()))
     if isinstance(aws, Unknown):
-        yield unknown("aws", aws, "fleet, permissions and bucket were not looked at", "mend the agent's environment")
+        yield unknown("aws", aws, "fleet, permissions and bucket were not checked", "fix the agent's environment")
         return
-    myself = None if isinstance(me, Unknown) else me.instance
+    instance_id = None if isinstance(me, Unknown) else me.instance
     here = OPERATOR if isinstance(me, Unknown) else me
     cloud = (
-        cloud_of(settings, aws, here) if myself or tags else Unknown(UnknownReason.OURS, "nothing says which instances")
+        cloud_of(settings, aws, here)
+        if instance_id or tags
+        else Unknown(UnknownReason.OURS, "no instance ID and no tags")
     )
     found = looking_at_aws.discovery(imds, me, tags, cloud, settings.etcd.peer_port)
     yield from discovery.judge(found)
@@ -229,7 +231,7 @@ def _aws(settings: Settings, region: str, imds: Imds | Unknown, me: Me | Unknown
     rules = looking_at_aws.bucket(objects)
     yield from bucket.judge(rules)
     scope = scope_of(settings)
-    patient = looking_at_aws.Patient(
-        aws, objects, found.own_group, myself or "", rules.precondition, scope.parameters, scope.target_groups
+    context = looking_at_aws.TrialContext(
+        aws, objects, found.own_group, instance_id or "", rules.precondition, scope.parameters, scope.target_groups
     )
-    yield from permissions.judge(looking_at_aws.trials(patient, scope))
+    yield from permissions.judge(looking_at_aws.trials(context, scope))

@@ -1,8 +1,8 @@
-"""One finding: what was found, what comes of it, what to do. Pure.
+"""Defines a finding (a fact, its consequence and its fix) and prints findings. Pure.
 
-House rules. Unknown is neither good nor bad: it says why nothing is known, and ends no build. A failure is what keeps
-the agent or etcd from doing what it is there for, now or in the next bad hour; everything else that one should change
-is a warning. Checks are named once and for all: scripts and runbooks go by the names.
+- A failure keeps the agent or etcd from working, now or in the next incident. Any other problem is a warning.
+- An unknown finding gives the reason why a check could not be made. It never fails the command.
+- Check names never change, because scripts and runbooks rely on them.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from agent.model.known import Unknown
 
 
 class Level(StrEnum):
-    """The worst first, as they are shown."""
+    """The severity of a finding, in display order: worst first."""
 
     FAILURE = "failure"
     WARNING = "warning"
@@ -26,7 +26,7 @@ class Level(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """`found` is a fact; `consequence` and `fix` are empty where all is well."""
+    """The result of one check. `consequence` and `fix` are empty if the level is OK."""
 
     check: str
     level: Level
@@ -35,13 +35,13 @@ class Finding:
     fix: str = ""
 
     def __post_init__(self) -> None:
-        assert self.check, "a finding belongs to a check"
-        assert self.found, "a finding says what was found"
+        assert self.check, "a finding needs a check name"
+        assert self.found, "a finding needs a fact"
         if self.level is Level.OK:
-            assert not self.consequence, "what has a consequence is not ok"
+            assert not self.consequence, "an ok finding has no consequence"
         else:
-            assert self.consequence, "what is not ok has a consequence"
-            assert self.fix, "what is not ok can be mended, or at least be learned"
+            assert self.consequence, "a finding that is not ok needs a consequence"
+            assert self.fix, "a finding that is not ok needs a fix"
 
 
 def ok(check: str, found: str) -> Finding:
@@ -57,29 +57,29 @@ def failure(check: str, found: str, consequence: str, fix: str) -> Finding:
 
 
 def unknown(check: str, why: Unknown | str, consequence: str, fix: str) -> Finding:
-    """`why` is why nothing is known, `consequence` what might be overlooked."""
+    """Return a finding for a check that could not be made. `consequence` is what may go unnoticed."""
     return Finding(
         check, Level.UNKNOWN, (why.detail or str(why.why)) if isinstance(why, Unknown) else why, consequence, fix
     )
 
 
 def exit_code(findings: Iterable[Finding]) -> int:
-    """1 where anything fails. Warnings and ignorance fail nothing."""
+    """Return 1 if any finding is a failure, else 0."""
     return int(any(each.level is Level.FAILURE for each in findings))
 
 
 def lines(findings: Iterable[Finding]) -> Iterator[str]:
-    """For people: the worst first, each with its consequence and its fix below it; then the sum."""
+    """Yield the text output: each finding with its consequence and fix, worst first, then a summary."""
     found = list(findings)
     width = max((len(each.check) for each in found), default=0)
     for level in Level:
         for each in found:
             if each.level is level:
-                yield from _told(each, width)
+                yield from _lines_of(each, width)
     yield summary(found)
 
 
-def _told(finding: Finding, width: int) -> Iterator[str]:
+def _lines_of(finding: Finding, width: int) -> Iterator[str]:
     label = finding.level.value if finding.level is Level.OK else finding.level.value.upper()
     yield f"{label:<7}  {finding.check:<{width}}  {finding.found}"
     indent = " " * (7 + 2 + width + 2)
@@ -90,13 +90,13 @@ def _told(finding: Finding, width: int) -> Iterator[str]:
 
 
 def summary(findings: Iterable[Finding]) -> str:
-    """Such as `1 failure, 2 unknown, 14 ok`."""
+    """Return the counts by level, such as `1 failure, 2 unknown, 14 ok`."""
     counted = Counter(each.level for each in findings)
-    return ", ".join(f"{counted[level]} {level}" for level in Level if counted[level]) or "nothing was looked at"
+    return ", ".join(f"{counted[level]} {level}" for level in Level if counted[level]) or "nothing was checked"
 
 
 def document(findings: Iterable[Finding]) -> dict[str, object]:
-    """For scripts."""
+    """Return the output of `--json`."""
     found = list(findings)
     return {
         "ok": exit_code(found) == 0,

@@ -1,1 +1,1 @@
-"""What the outside sees of the agent: logs, metrics, a status page. Reads everything, steers nothing."""
+"""The agent's logs, metrics and status pages. Telemetry only reads: it never influences a decision."""

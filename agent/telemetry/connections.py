@@ -1,8 +1,8 @@
-"""Serves one HTTP request on each connection, with two threads however many clients there are.
+"""Serves one HTTP request per connection, with two threads for any number of clients.
 
-One thread does all socket work, TLS handshakes included, and never waits for a client. The other renders the answers
-that take time, so that health checks do not queue behind them. When all places are taken, a new connection replaces the
-oldest one of the address that has the most.
+One thread does all socket work, including TLS handshakes, and never blocks on a client. The other renders slow
+responses, so that health checks do not queue behind them. At the connection limit, a new connection replaces the oldest
+one of the address that has the most.
 
 The standard library's servers do not fit: http.server needs a thread for each client, and asyncio a buffer of 256 KiB
 for each TLS connection.
@@ -32,7 +32,7 @@ log = logging.getLogger(__name__)
 T = TypeVar("T")
 Render = Callable[[], bytes]
 Steps = Generator[int | Render, bytes, T]
-"""Yields what it waits for: an event of its socket, or a rendering, whose result it is sent."""
+"""A generator that yields what it waits for: a socket event, or a Render whose result is sent back to it."""
 
 END_OF_HEADERS = re.compile(rb"\n\r?\n")
 TOO_LARGE = b"HTTP/1.0 431 Request Header Fields Too Large\r\nContent-Length: 0\r\n\r\n"
@@ -49,7 +49,7 @@ class _Client:
 
 
 class Connections:
-    """The clients of one listening socket. `respond` turns a request into its answer, or into what renders it."""
+    """The clients of one listening socket. `respond` turns a request into a response, or into a Render for it."""
 
     def __init__(
         self,
@@ -73,8 +73,8 @@ class Connections:
         """Run until `stop`."""
         while not self._stopped.is_set():
             try:
-                self._turn()
-            except Exception as error:  # noqa: BLE001 - no file descriptor, thread or memory: the port must come back
+                self._poll()
+            except Exception as error:  # noqa: BLE001 - out of descriptors, threads or memory: serving must resume
                 log.debug("status server paused", extra=facts(because=repr(error)))
                 self._stopped.wait(PAUSE_SECONDS)
 
@@ -95,7 +95,7 @@ class Connections:
         with suppress(OSError):  # closed already
             self._waker.send(b"!")
 
-    def _turn(self) -> None:
+    def _poll(self) -> None:
         while self._clients and self._clients[0].deadline <= self._elapsed():
             self._drop(self._clients[0])
         self._render_next()
@@ -110,7 +110,7 @@ class Connections:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # TLS writes several small records
             connection = self._secured(connection)
         except OSError as error:
-            _broke_off(address, error)
+            _log_aborted(address, error)
             connection.close()
             return
         if len(self._clients) >= HTTP_CONNECTIONS.most:
@@ -127,7 +127,7 @@ class Connections:
         except StopIteration:
             self._drop(client)
         except OSError as error:
-            _broke_off(client.address, error)
+            _log_aborted(client.address, error)
             self._drop(client)
         else:
             if isinstance(awaited, int):
@@ -136,7 +136,7 @@ class Connections:
                 client.awaits = awaited
 
     def _render_next(self) -> None:
-        """One at a time, so that no work is queued for clients that were dropped."""
+        """Render one response at a time, so that no work is queued for dropped clients."""
         if self._rendering is not None:
             client, future = self._rendering
             if not future.done():
@@ -162,12 +162,12 @@ class Connections:
         client.socket.close()
 
 
-def _broke_off(address: str, error: OSError) -> None:
+def _log_aborted(address: str, error: OSError) -> None:
     log.debug("status request broke off", extra=facts(client=address, because=str(error)))
 
 
 def _exchange(connection: socket.socket, respond: Callable[[bytes], bytes | Render]) -> Steps[None]:
-    """Read a request and write its answer. With TLS the first read does the handshake."""
+    """Read a request and write the response. With TLS, the first read performs the handshake."""
     request = b""
     while not END_OF_HEADERS.search(request) and (room := HTTP_REQUEST.most + 1 - len(request)):
         piece = yield from _when_ready(partial(connection.recv, room), selectors.EVENT_READ)

@@ -1,4 +1,4 @@
-"""Logs decisions and the ends of tasks. What repeats goes to level debug: a long trouble adds no lines."""
+"""Logs decisions and task results. Repetitions go to level debug, so a long incident adds no lines."""
 
 from __future__ import annotations
 
@@ -30,43 +30,43 @@ from agent.telemetry.outages import STARTUP, Outages, kind_of, log
 from agent.telemetry.repeats import Repeats
 
 SHORT_GAP = timedelta(minutes=1)
-"""Longer than the pause between two rounds, or two starts of an etcd that keeps ending."""
+"""Longer than the pause between two rounds, or between two starts of an etcd that keeps exiting."""
 LONG_GAP = timedelta(minutes=15)
-"""Longer than the pause between two reads of the bucket, or two tries of a failed task."""
+"""Longer than the pause between two reads of the bucket, or between two attempts at a failed task."""
 SAME_EFFECTS = 3
-"""How often the very same effect is logged while it is repeated."""
+"""How many times an identical action is logged while it repeats."""
 STEPS_OF_A_START = (Wait(Blocker.STARTUP), Wait(Blocker.SYNC), Wait(Blocker.BACKOFF))
-"""Every start has these, and a join has refusals by etcd: they are logged if they outlast STARTUP."""
+"""Waits that every start has. Like etcd's refusals during a join, they are logged only if they outlast STARTUP."""
 
 
 class Decisions:
-    """Each wait is logged once between two lines `all is well`. After a wait that flaps, that line is delayed."""
+    """The decision log. A wait is logged once until the next `all is well`. A flapping wait delays that line."""
 
     def __init__(self, outages: Outages) -> None:
         self._outages, self._repeats = outages, Repeats()
         self._waits: dict[tuple[str, str], bool] = {}  # logged since `all is well`, and whether each flaps
-        self._well = False  # the log's last word on the state
+        self._well = False  # whether `all is well` is the last state that was logged
         self._flaps_until: datetime | None = None
         self._failing_tasks: dict[type, Task] = {}
         self._last: tuple[str, object] | None = None
 
-    def tell(self, played: Round) -> None:
+    def log_round(self, round_: Round) -> None:
         """Log one round's decision."""
-        decision, result, now = played.decision, played.result, played.observation.now
+        decision, result, now = round_.decision, round_.result, round_.observation.now
         action, more = decision.action, {}
         match action:
             case NoAction():
-                level, message, news = logging.INFO, "all is well", self._is_well_again(now)
+                level, message, is_new = logging.INFO, "all is well", self._is_well_again(now)
             case Wait(blocker=blocker):
-                level, message, news = logging.INFO, "waiting", self._begins(decision, blocker, now, SHORT_GAP)
+                level, message, is_new = logging.INFO, "waiting", self._begins(decision, blocker, now, SHORT_GAP)
             case AlertOperator(reason=why):
-                level, message, news = logging.ERROR, "a human is needed", self._begins(decision, why, now, LONG_GAP)
+                level, message, is_new = logging.ERROR, "a human is needed", self._begins(decision, why, now, LONG_GAP)
             case _:
                 level = logging.INFO if result.outcome is Outcome.DONE else logging.WARNING
-                message, news = "acted", self._is_new_action(decision, result, now)
+                message, is_new = "acted", self._is_new_action(decision, result, now)
                 more = {"outcome": result.outcome, "detail": result.detail}
-        if news or more or self._last != (decision.rule, action):
-            log.log(level if news else logging.DEBUG, message, extra=_facts_of(decision, **more))
+        if is_new or more or self._last != (decision.rule, action):
+            log.log(level if is_new else logging.DEBUG, message, extra=_facts_of(decision, **more))
         self._last = (decision.rule, action)
 
     def task_ended(self, work: Ended) -> None:
@@ -76,11 +76,13 @@ class Decisions:
             self._failing_tasks.pop(task, None)
         else:
             self._failing_tasks[task] = work.task
-            news = self._repeats.is_news((task, outcome, kind_of(work.trouble.why)), work.at, LONG_GAP)
-            level = logging.WARNING if news else logging.DEBUG
+            is_new = self._repeats.is_news((task, outcome, kind_of(work.trouble.why)), work.at, LONG_GAP)
+            level = logging.WARNING if is_new else logging.DEBUG
         seconds = (work.at - work.since).total_seconds()
         log.log(
-            level, "task ended", extra=facts(task=external_name(task), outcome=outcome, seconds=seconds, **_made(work))
+            level,
+            "task ended",
+            extra=facts(task=external_name(task), outcome=outcome, seconds=seconds, **_result(work)),
         )
 
     def _is_well_again(self, now: datetime) -> bool:
@@ -90,14 +92,15 @@ class Decisions:
         return True
 
     def _begins(self, decision: Decision, what: str, now: datetime, gap: timedelta) -> bool:
+        """Record a wait or an operator alert, and return whether it needs a log line."""
         key = (decision.rule, Blocker.QUORUM if what is Blocker.STARTUP else what)  # these two alternate
         if decision.action in STEPS_OF_A_START and self._repeats.lasted(decision.action, now, STARTUP) < STARTUP:
             return False
-        news, returns = key not in self._waits, not self._repeats.is_news(key, now, gap)
-        if self._waits.setdefault(key, returns):
+        is_new, recurs = key not in self._waits, not self._repeats.is_news(key, now, gap)
+        if self._waits.setdefault(key, recurs):
             self._flaps_until = max(now + gap, self._flaps_until or now)
         self._well = False
-        return news
+        return is_new
 
     def _is_new_action(self, decision: Decision, result: Result, now: datetime) -> bool:
         action, outcome = decision.action, result.outcome
@@ -111,7 +114,7 @@ class Decisions:
         if isinstance(action, FileReport):
             return self._repeats.is_news((kind, action.generation, action.report.data), now, LONG_GAP)
         if isinstance(action, StampIdentity) and decision.rule == "join":
-            return False  # bookkeeping before and after AddLearner, which is logged
+            return False  # bookkeeping around AddLearner, which is logged itself
         if isinstance(action, BeginTask):
             return action.task not in self._failing_tasks.values()
         return self._repeats.is_news(repr(action), now, SHORT_GAP, times=SAME_EFFECTS)
@@ -125,8 +128,8 @@ def _facts_of(decision: Decision, **more: object) -> dict[str, Any]:
     return facts(rule=decision.rule, because=decision.because, **action, **more)
 
 
-def _made(ended: Ended) -> dict[str, object]:
-    """What a task made, or what kept it from that."""
+def _result(ended: Ended) -> dict[str, object]:
+    """Return the log fields for a task's result: its error, or the snapshot that it produced."""
     if ended.trouble is not None:
         return {"why": ended.trouble.why, "detail": ended.trouble.detail}
     return {} if ended.manifest is None else {"snapshot": str(ended.manifest.name)}

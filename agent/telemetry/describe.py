@@ -1,4 +1,4 @@
-"""A round as values for people and scripts: what `/status`, `plan --json` and the logs show of it."""
+"""Converts a round to the plain values that `/status`, `plan --json` and the log show."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from agent.telemetry.plain import plain, without_secrets
 from agent.telemetry.recovery import verdict
 
 TASK_OUTCOMES = ("done", "failed", "refused")
-"""`failed` may pass; `refused` will not."""
+"""A `failed` task may succeed when it is retried. A `refused` task will not."""
 
 
 def evidence(o: Observation) -> dict[str, Any]:
-    """The facts of an observation, without what nobody asked for in that round. An Unknown shows its why."""
+    """Return the facts that were read in this round. An Unknown appears with its reason."""
     found = {each.name: getattr(o, each.name) for each in fields(o) if each.name != "nonce"}
     asked = {
         name: value
@@ -34,7 +34,7 @@ def evidence(o: Observation) -> dict[str, Any]:
 
 
 def work(state: Work) -> dict[str, Any]:
-    """What outlasts the rounds: which task, how far it is, or what became of it."""
+    """Return the state of the task runner: idle, a running task with its progress, or an ended task with its result."""
     match state:
         case Working():
             return {"state": "working", "task": external_name(state.task), **_fields(state)}
@@ -45,7 +45,7 @@ def work(state: Work) -> dict[str, Any]:
 
 
 def outcome(ended: Ended) -> str:
-    """One of TASK_OUTCOMES."""
+    """Return one of TASK_OUTCOMES."""
     if ended.trouble is None:
         return "done"
     return "refused" if ended.final else "failed"
@@ -58,7 +58,7 @@ def _fields(state: Working | Ended) -> dict[str, Any]:
 
 
 def decision(decided: Decision) -> dict[str, Any]:
-    """A decision with the name of its action."""
+    """Return a decision with the external name of its action and its runbook entry."""
     return {
         "action": external_name(decided.action),
         "details": plain(decided.action),
@@ -69,7 +69,7 @@ def decision(decided: Decision) -> dict[str, Any]:
 
 
 def runbook(action: Action) -> str | None:
-    """Where the runbook says what it means, and what to do: of a wait, and of a call for a human."""
+    """Return the runbook entry of a wait or an operator alert, or None for other actions."""
     match action:
         case AlertOperator(reason=reason):
             return f"docs/operate.md#{reason}"
@@ -79,38 +79,38 @@ def runbook(action: Action) -> str | None:
             return None
 
 
-def in_a_line(played: Round) -> str:
-    """What the last round came to: systemd's status line."""
-    said = played.decision
-    return without_secrets(f"{external_name(said.action)}, by {said.rule}: {said.because}")
+def in_a_line(round_: Round) -> str:
+    """Return the round's decision as systemd's status line."""
+    decided = round_.decision
+    return without_secrets(f"{external_name(decided.action)}, by {decided.rule}: {decided.because}")
 
 
-def hold(played: Round) -> Any:
-    """The operator's pause, as this agent last knew of it; None: there is none."""
-    found = hold_on(played.observation, played.memory)
+def hold(round_: Round) -> Any:
+    """Return the last known hold, or None if there is none."""
+    found = hold_on(round_.observation, round_.memory)
     return {"unknown": plain(found)} if isinstance(found, Unknown) else plain(found)
 
 
 def hazards(seen: Seen | Unknown) -> dict[str, Any]:
-    """The harmful settings in AWS by the last look, and what it could not read."""
+    """Return the harmful AWS settings that the last check found, and the settings that it could not read."""
     if isinstance(seen, Unknown):
         return {"found": [], "unknown": {"settings": plain(seen)}}
     return {"found": plain(found(seen)), "unknown": plain(unread(seen))}
 
 
-def whole_round(played: Round, judged: Lost | NotProven | None) -> dict[str, Any]:
-    """Evidence, decision, objections and outcome of a round; and of a lost quorum, what its recovery waits for."""
-    since = played.observation.dated(played.memory.no_quorum_since)
-    recovery = {} if judged is None else {"recovery": {"since": plain(since), **verdict(judged)}}
+def whole_round(round_: Round, proof: Lost | NotProven | None) -> dict[str, Any]:
+    """Return a round's observation, decision, safety checks and outcome. Without a quorum, add the recovery state."""
+    since = round_.observation.dated(round_.memory.no_quorum_since)
+    recovery = {} if proof is None else {"recovery": {"since": plain(since), **verdict(proof)}}
     return {
-        "instance": played.observation.me.instance,
-        "at": plain(played.observation.wall),
-        "hold": hold(played),
-        "decision": decision(played.decision),
-        "decided": decision(played.decided),
-        "objections": list(played.objections),
-        "outcome": str(played.result.outcome),
-        "detail": played.result.detail,
+        "instance": round_.observation.me.instance,
+        "at": plain(round_.observation.wall),
+        "hold": hold(round_),
+        "decision": decision(round_.decision),
+        "decided": decision(round_.decided),
+        "objections": list(round_.objections),
+        "outcome": str(round_.result.outcome),
+        "detail": round_.result.detail,
         **recovery,
-        "observation": evidence(played.observation),
+        "observation": evidence(round_.observation),
     }

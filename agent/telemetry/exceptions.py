@@ -1,5 +1,4 @@
-"""Counts every unexpected exception of the process, and logs each distinct one, and each warning of a client or
-library, once an hour."""
+"""Counts unexpected exceptions. Logs each distinct exception, and each client or library warning, once an hour."""
 
 from __future__ import annotations
 
@@ -19,15 +18,15 @@ ENTRY = "docs/operate.md#etcdagentexceptions"
 
 
 def log_exception(where: Where, error: BaseException | None) -> None:
-    """The daemon's `OnException`."""
+    """Log an unexpected exception. This is the daemon's `OnException`."""
     log.error("unexpected exception", exc_info=error, extra=facts(where=where, runbook=ENTRY))
 
 
 class RepeatFilter(logging.Filter):
-    """Sees every record of the agent's that has a traceback, so `log.exception` is all that other code needs.
+    """A log filter that counts the agent's errors with a traceback, so other code only needs `log.exception`.
 
-    Two exceptions are the same if their type and their stack are: the text may differ each time. Warnings from
-    `agent.clients` and libraries come once for each failed call; two are the same if one line of code logged them.
+    Two exceptions are equal if their type and stack are equal, because the text may differ each time. Libraries and the
+    `agent.world.*` loggers warn once per failed call. Two such warnings are equal if the same line of code logged them.
     """
 
     def __init__(self, count: Callable[[Where], None], elapsed: Callable[[], float]) -> None:
@@ -37,17 +36,17 @@ class RepeatFilter(logging.Filter):
         self._lock = threading.Lock()
 
     def install(self) -> None:
-        """Filter the process's log, and send the exceptions that end a thread through it."""
+        """Attach the filter to all root handlers, and log uncaught exceptions of threads."""
         for handler in logging.getLogger().handlers:
             handler.addFilter(self)
         threading.excepthook = lambda ended: log_exception(Where.OTHER, ended.exc_value)
 
     def filter(self, record: logging.LogRecord) -> bool:
-        ours = super().filter(record)
-        if not ours or not record.exc_info or record.levelno < logging.ERROR:
-            of_a_call = record.levelno >= logging.WARNING and (not ours or record.name.startswith("agent.world."))
-            return not of_a_call or self._is_due((record.pathname, record.lineno))
-        with suppress(Exception):  # the metrics may be what is broken
+        from_agent = super().filter(record)
+        if not from_agent or not record.exc_info or record.levelno < logging.ERROR:
+            per_call = record.levelno >= logging.WARNING and (not from_agent or record.name.startswith("agent.world."))
+            return not per_call or self._is_due((record.pathname, record.lineno))
+        with suppress(Exception):  # the exception may have come from the metrics
             self._count(getattr(record, "facts", {}).get("where", Where.OTHER))
         kind, _, stack = record.exc_info
         return self._is_due((kind, *((frame.f_code.co_filename, line) for frame, line in traceback.walk_tb(stack))))

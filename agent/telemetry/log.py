@@ -1,10 +1,12 @@
-"""Logs: a constant message that can be counted, and its facts as fields.
+"""Formats log events as JSON, text or journald fields.
 
     log = logging.getLogger(__name__)
     log.info("member removed", extra=facts(member=member.id, because=decision.because))
 
-House rules: messages are constant, whatever varies is a fact; changes are logged, not states; secrets never, neither as
-facts nor inside errors' texts; one event is one line, except on a terminal, where a traceback may be read.
+- A message is constant, so that operators can count it. Everything that varies is a field.
+- Log changes, not states.
+- Secrets are never logged, in fields or inside error texts.
+- One event is one line. Only the text format spreads a traceback over several lines.
 """
 
 import json
@@ -19,11 +21,11 @@ from agent.system.journal import SOCKET, Journal, field_name
 from agent.telemetry.plain import plain, without_secrets
 
 _PRIORITIES = {logging.CRITICAL: 2, logging.ERROR: 3, logging.WARNING: 4, logging.INFO: 6, logging.DEBUG: 7}
-"""sd-daemon(3): what journald reads from `<N>` at the head of a line."""
+"""The priorities that journald reads from a `<N>` line prefix: sd-daemon(3)."""
 
 
 def facts(**fields: object) -> dict[str, Any]:
-    """The facts of one event, for a logging call's `extra`."""
+    """Return the fields of one event, as the `extra` of a logging call."""
     return {"facts": fields}
 
 
@@ -37,8 +39,8 @@ def set_up(
 ) -> None:
     """Send this process's logs to `stream`. `style` is auto, text or json.
 
-    Where the stream is journald's, auto hands it every event with its facts as fields, and beside them `always`, which
-    is read anew for each event; the other styles write lines with their priority.
+    If the stream is connected to journald, auto sends native journal events. They include the fields of `always`, which
+    is read again for each event. The other styles then prefix each line with its priority.
     """
     environment = os.environ if environment is None else environment
     is_journal = _is_journal(stream, environment)
@@ -52,13 +54,13 @@ def set_up(
     for old in root.handlers[:]:
         root.removeHandler(old)
     root.addHandler(handler)
-    root.setLevel(logging.WARNING)  # libraries: only when it matters
+    root.setLevel(logging.WARNING)  # for libraries
     logging.getLogger("agent").setLevel(level.upper())
     logging.captureWarnings(capture=True)
 
 
 def _is_journal(stream: TextIO, environment: Mapping[str, str]) -> bool:
-    """systemd names the device and inode of the stream that it connected (systemd.exec(5), JOURNAL_STREAM)."""
+    """Return whether the stream has the device and inode that systemd names in JOURNAL_STREAM (systemd.exec(5))."""
     try:
         found = os.fstat(stream.fileno())
     except (OSError, ValueError):
@@ -67,7 +69,7 @@ def _is_journal(stream: TextIO, environment: Mapping[str, str]) -> bool:
 
 
 class _Lines(logging.Formatter):
-    """What both formats share: the facts, and journald's priority in front of every line."""
+    """The base of both line formats: redacts secrets, and adds journald's priority prefix."""
 
     def __init__(self, *, journal: bool) -> None:
         super().__init__()
@@ -98,7 +100,7 @@ class _Lines(logging.Formatter):
 
 
 class JsonLines(_Lines):
-    """One JSON object a line: time, level, logger, message, then the facts."""
+    """One JSON object per line: time, level, logger, message, then the fields."""
 
     def event(self, record: logging.LogRecord) -> str:
         event: dict[str, object] = {
@@ -115,7 +117,7 @@ class JsonLines(_Lines):
 
 
 class Text(_Lines):
-    """For people: time, level, message, then the facts as name=value. Without the time where journald has its own."""
+    """Readable text: time, level, message, then the fields as name=value. Under journald the time is left out."""
 
     def event(self, record: logging.LogRecord) -> str:
         line = f"{self._when(record)}{record.levelname:<7} {self.sentence(record)}"
@@ -126,15 +128,15 @@ class Text(_Lines):
         return "" if self._journal else datetime.fromtimestamp(record.created, UTC).strftime("%H:%M:%S.%f")[:-3] + " "
 
     def sentence(self, record: logging.LogRecord) -> str:
-        """The message and its facts, in one line."""
-        said = " ".join(f"{_word(name)}={_word(value)}" for name, value in self.facts(record).items())
-        return f"{_one_line(self.message(record))}{'  ' if said else ''}{said}"
+        """Return the message and its fields as one line."""
+        pairs = " ".join(f"{_quoted(name)}={_quoted(value)}" for name, value in self.facts(record).items())
+        return f"{_one_line(self.message(record))}{'  ' if pairs else ''}{pairs}"
 
 
 class JournalFields(logging.Handler):
-    """One event of journald's for each of ours: MESSAGE for people, every fact as a field for `journalctl FIELD=value`.
+    """A handler that sends native journald events: a readable MESSAGE, and fields for `journalctl FIELD=value`.
 
-    Where journald does not take it, it goes to the stream as a line.
+    An event that journald does not accept is written to the stream as text.
     """
 
     def __init__(self, journal: Journal, stream: TextIO, always: Mapping[str, object]) -> None:
@@ -147,11 +149,11 @@ class JournalFields(logging.Handler):
         try:
             if not self._sink.send(self.fields(record)):
                 self._fallback.emit(record)
-        except Exception:  # noqa: BLE001 - as the standard library's handlers do: a line is not worth a round
+        except Exception:  # noqa: BLE001 - like the standard handlers: a logging error must not abort a round
             self.handleError(record)
 
     def fields(self, record: logging.LogRecord) -> dict[str, str]:
-        """journald's names (systemd.journal-fields(7)) first; a fact of the same name gets an underscore."""
+        """Return the journal fields (systemd.journal-fields(7)). A name that is already taken gets an underscore."""
         traceback = self._text.traceback(record)
         fields = {
             "MESSAGE": self._text.sentence(record) + (f"\n{traceback}" if traceback else ""),
@@ -166,8 +168,8 @@ class JournalFields(logging.Handler):
         return fields
 
 
-def _word(value: object) -> str:
-    """Itself where that is one printable word, else quoted, with everything odd escaped."""
+def _quoted(value: object) -> str:
+    """Return the value unchanged if it is one printable word, otherwise quoted and escaped."""
     text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
     if not text.isprintable():
         return json.dumps(text)

@@ -1,4 +1,4 @@
-"""Logs failed reads: one line when a service's outage begins and one when it ends, however many facts it hides."""
+"""Logs failed reads: one line when a service's outage begins and one when it ends, however many facts it affects."""
 
 from __future__ import annotations
 
@@ -42,29 +42,29 @@ SERVICES: Mapping[str, str] = {
 }
 
 PASSING = frozenset({UnknownReason.TIMEOUT, UnknownReason.UNREACHABLE, UnknownReason.THROTTLED, UnknownReason.FAILED})
-"""One outage shows as any of these in turn. Other reasons are about one permission or document."""
+"""Transient reasons, which alternate during one outage. Other reasons concern a single permission or document."""
 STEADY_READS = 15
-"""An outage that returns within so many good reads is flapping, and ends only after so many in a row."""
+"""An outage that returns within this many good reads is flapping. It then ends only after this many in a row."""
 FORGOTTEN_AFTER = timedelta(minutes=30)
-"""Without a failure. A fact that failed may never be read again, and its outage must not hide the next."""
+"""An outage expires this long after its last failure. Otherwise a fact that is never read again would keep it open."""
 STARTUP = timedelta(seconds=30)
 """An etcd that was started this recently is not expected to answer."""
 
 
 def service_of(fact: str) -> str:
-    """The service from which a field of the Observation is read."""
+    """Return the service that a field of the Observation is read from."""
     return SERVICES.get(fact, "s3")
 
 
 def kind_of(why: UnknownReason) -> UnknownReason | None:
-    """The reason, or None for all that pass by themselves."""
+    """Return the reason, or None for any transient reason."""
     return None if why in PASSING else why
 
 
 @dataclass
 class _Outage:
     failed_at: datetime
-    names: list[str] = field(default_factory=list)  # of the facts, in the order of their first failure
+    names: list[str] = field(default_factory=list)  # the affected facts, in the order of their first failure
     good_reads: int = 0
     ends_after: int = 1
 
@@ -80,11 +80,11 @@ class Outages:
         self._outages: dict[tuple[str, UnknownReason | None], _Outage] = {}
 
     def is_out(self, service: str) -> bool:
-        """Whether the log says that this service does not answer."""
+        """Return whether a logged transient outage of this service is still going on."""
         return (service, None) in self._outages and not self._outages[service, None].over
 
-    def tell(self, o: Observation, etcd_running_since: datetime | None) -> None:
-        """Log what this round's reads change."""
+    def log_changes(self, o: Observation, etcd_running_since: datetime | None) -> None:
+        """Log the outages that begin or end with this round's reads."""
         starting = etcd_running_since is not None and o.now - etcd_running_since < STARTUP
         failed: dict[tuple[str, UnknownReason | None], dict[str, Unknown]] = {}
         for name, unknown in o.ignorance().items():
@@ -111,11 +111,11 @@ class Outages:
         new = [name for name in unknowns if name not in outage.names]
         if new:
             first = unknowns[new[0]]
-            said = facts(**_what(new), why=first.why, detail=first.detail)
+            fields = facts(**_what(new), why=first.why, detail=first.detail)
             if outage.names and first.why in PASSING and service_of(new[0]) != "host":
-                log.debug("cannot tell", extra=said)
+                log.debug("cannot tell", extra=fields)
             else:
-                log.warning("cannot tell", extra=said)
+                log.warning("cannot tell", extra=fields)
         outage.names += new
         outage.failed_at, outage.good_reads = now, 0
 

@@ -1,6 +1,6 @@
-"""The status as one HTML page for people: whatever the status holds, as nested tables, with nothing from elsewhere.
+"""Renders the status as one HTML page of nested tables.
 
-House rule: every text goes through `escape`; no script, no image, no address of anybody else.
+Every text goes through `escape`. The page has no scripts, images or external links.
 """
 
 from html import escape
@@ -18,12 +18,12 @@ th { font-weight: 600; color: #555 }
 
 
 def page(alive: tuple[bool, str], ready: tuple[bool, str], status: object) -> str:
-    """The whole page; reloads itself every five seconds."""
+    """Return the HTML page, which reloads itself every five seconds."""
     return (
         '<!doctype html><html lang="en"><head><meta charset="utf-8"><meta http-equiv="refresh" content="5">'
         '<meta name="viewport" content="width=device-width">'
         f"<title>etcd-asg-agent</title><style>{_STYLE}</style></head><body><h1>etcd-asg-agent</h1>"
-        f"<p>{_verdict('alive', alive)}<br>{_verdict('ready', ready)}</p>{_shown(status)}"
+        f"<p>{_verdict('alive', alive)}<br>{_verdict('ready', ready)}</p>{_html(status)}"
         '<p><a href="/status">as JSON</a> · <a href="/metrics">metrics</a></p></body></html>\n'
     )
 
@@ -33,24 +33,24 @@ def _verdict(name: str, verdict: tuple[bool, str]) -> str:
     return f'<span class="{"yes" if yes else "no"}">{"" if yes else "not "}{name}</span>: {escape(why)}'
 
 
-def _shown(value: object) -> str:
+def _html(value: object) -> str:
     if isinstance(value, dict):
-        rows = "".join(f"<tr><th>{escape(str(key))}</th><td>{_shown(inner)}</td></tr>" for key, inner in value.items())
+        rows = "".join(f"<tr><th>{escape(str(key))}</th><td>{_html(inner)}</td></tr>" for key, inner in value.items())
         return f"<table>{rows}</table>" if rows else "–"
     if isinstance(value, list):
-        return _listed(value)
+        return _html_list(value)
     return "–" if value is None or value == "" else escape(str(value))
 
 
-def _listed(values: list[object]) -> str:
-    """Things of one shape as one table, anything else line by line."""
+def _html_list(values: list[object]) -> str:
+    """Render a list of dicts as one table, and any other list line by line."""
     if values and all(isinstance(value, dict) and value for value in values):
         columns = list(dict.fromkeys(key for value in values if isinstance(value, dict) for key in value))
         head = "".join(f"<th>{escape(str(column))}</th>" for column in columns)
         rows = "".join(
-            "<tr>" + "".join(f"<td>{_shown(value.get(column))}</td>" for column in columns) + "</tr>"
+            "<tr>" + "".join(f"<td>{_html(value.get(column))}</td>" for column in columns) + "</tr>"
             for value in values
             if isinstance(value, dict)
         )
         return f"<table><tr>{head}</tr>{rows}</table>"
-    return "<br>".join(map(_shown, values)) or "–"
+    return "<br>".join(map(_html, values)) or "–"

@@ -1,6 +1,6 @@
-"""Our values as JSON has them, for logs and the status page; and what must never leave the process.
+"""Converts values to JSON types for the log and the status pages, and hides secrets.
 
-House rule: nothing raises here. A log line about trouble must not be trouble itself.
+Nothing here raises: logging an error must not cause another.
 """
 
 import dataclasses
@@ -25,24 +25,24 @@ _SECRET_TEXTS = re.compile(
     r"|-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|$)",
     re.DOTALL,
 )
-_DEEPEST = 12
+_MAX_DEPTH = 12
 
 
 def without_secrets(text: str) -> str:
-    """The text with everything that looks like a credential hidden."""
+    """Return the text with everything that looks like a credential hidden."""
     return _SECRET_TEXTS.sub(HIDDEN, text)
 
 
 def plain(value: object, depth: int = 0) -> object:
-    """The value made of dict, list, str, int, float, bool and None alone. Durations become seconds, times ISO 8601.
+    """Convert a value to dict, list, str, int, float, bool and None. Durations become seconds, times ISO 8601.
 
-    Numbers with a print of their own (member IDs, in hex) become that print: JSON readers lose digits above 2**53.
+    Subclasses of numbers become strings (member IDs in hex), because JSON readers lose digits above 2**53.
     """
     if value is None or isinstance(value, bool):
         return value
     if isinstance(value, str):
         return _text(value)
-    if depth > _DEEPEST:
+    if depth > _MAX_DEPTH:
         return "…"
     if isinstance(value, int | float):
         return _number(value)
@@ -80,5 +80,5 @@ def _container(value: object, depth: int) -> object:
         return f"{len(value)} bytes"
     try:
         return _text(value)
-    except Exception:  # noqa: BLE001 - somebody's __str__; what it raises is not worth the agent's life
+    except Exception:  # noqa: BLE001 - a broken __str__ must not crash the agent
         return f"<{type(value).__name__}>"

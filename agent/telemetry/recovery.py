@@ -1,4 +1,4 @@
-"""The proof of loss in words and values: who reported what, and what keeps the proof from holding."""
+"""Describes the proof of loss: what each instance reported, and what blocks the proof."""
 
 from __future__ import annotations
 
@@ -12,34 +12,34 @@ from agent.model.round import Round
 
 SIGHTS = {
     LeaderView.LEADER: "SEES A LEADER",
-    LeaderView.LEADERLESS: "no leader for less than the grace",
+    LeaderView.LEADERLESS: "no leader, for less than the grace period",
     LeaderView.LONG_LEADERLESS: "no leader",
-    LeaderView.UNTOLD: "cannot tell whether there is a leader",
+    LeaderView.UNTOLD: "leader unknown",
 }
 
 
-def judge(played: Round, policy: Policy) -> Lost | NotProven | None:
-    """The proof as this round could see it; None while a quorum answers, or where not all of it was asked for."""
-    o = played.observation
+def judge(round_: Round, policy: Policy) -> Lost | NotProven | None:
+    """Evaluate the proof of loss. Return None if a quorum answers, no generation exists or a fact was not read."""
+    o = round_.observation
     if not isinstance(o.membership, Unknown) or o.head is None:
         return None
     if NOT_ASKED in (o.head, o.fleet, o.reports, o.exclusions, o.formed):
         return None
-    return judge_loss(o, played.memory, policy)
+    return judge_loss(o, round_.memory, policy)
 
 
-def verdict(judged: Lost | NotProven) -> dict[str, Any]:
-    """Whether the generation is lost, and if that is not proven, each blocker with its name."""
-    if isinstance(judged, Lost):
-        return {"proven_lost": True, "holders": [each.instance for each in judged.holders], "blockers": []}
-    blockers = [{"who": each.who, "why": each.why} for each in judged.blockers]
+def verdict(proof: Lost | NotProven) -> dict[str, Any]:
+    """Return whether the generation is proven lost, with its surviving members or the blockers of the proof."""
+    if isinstance(proof, Lost):
+        return {"proven_lost": True, "holders": [each.instance for each in proof.holders], "blockers": []}
+    blockers = [{"who": each.who, "why": each.why} for each in proof.blockers]
     return {"proven_lost": False, "holders": [], "blockers": blockers}
 
 
 def report_line(filed: FiledReport) -> str:
-    """One report in a line, with its age by the bucket's clock."""
+    """Return a report as one line, with its age by the bucket's clock."""
     report = filed.report
-    parts = [f"{report.instance}, {filed.age_seconds:.0f} s ago", _data(report), _sight(report)]
+    parts = [f"{report.instance}, {filed.age_seconds:.0f} s ago", _data(report), _leader_view(report)]
     if report.trouble:
         parts.append(report.trouble)
     return "; ".join(parts)
@@ -48,14 +48,14 @@ def report_line(filed: FiledReport) -> str:
 def _data(report: Report) -> str:
     if report.data is Holding.NONE:
         return "no data"
-    said = f"{report.data.value} data"
+    text = f"{report.data.value} data"
     if report.position is not None:
         at = report.position
-        said += f" to term {at.last_term}, index {at.last_index} (committed {at.committed_index})"
-    return said if report.revision is None else f"{said}, revision {report.revision}"
+        text += f" to term {at.last_term}, index {at.last_index} (committed {at.committed_index})"
+    return text if report.revision is None else f"{text}, revision {report.revision}"
 
 
-def _sight(report: Report) -> str:
+def _leader_view(report: Report) -> str:
     since = report.leaderless_since
     at = f" since {since:%FT%XZ}" if since is not None and report.sight is not LeaderView.LEADER else ""
     return f"{SIGHTS[report.sight]}{at}"

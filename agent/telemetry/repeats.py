@@ -1,4 +1,4 @@
-"""Tells a new event from the repetition of one that goes on."""
+"""Distinguishes a new event from a repetition of an ongoing one."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ class Repeats:
         self._series: dict[Hashable, _Series] = {}
 
     def is_news(self, event: Hashable, now: datetime, gap: timedelta, *, times: int = 1) -> bool:
-        """Note the event. True for the first `times` of its series; a `gap` without the event ends a series."""
+        """Record the event and return True for the first `times` of a series. A `gap` without it ends the series."""
         series = self._note(event, now, gap)
         series.count += 1
         return series.count <= times
 
     def lasted(self, event: Hashable, now: datetime, gap: timedelta) -> timedelta:
-        """Note the event without counting it, and return the age of its series."""
+        """Record the event without counting it, and return the age of its series."""
         return now - self._note(event, now, gap).began
 
     def _note(self, event: Hashable, now: datetime, gap: timedelta) -> _Series:

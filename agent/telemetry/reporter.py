@@ -1,4 +1,4 @@
-"""Tells of each round: a log line where something changed, the metrics, and the status page. Never steers."""
+"""Publishes each round to the log, the metrics and the status pages. Never influences a decision."""
 
 from __future__ import annotations
 
@@ -45,11 +45,11 @@ HAZARD_ENTRY = "docs/operate.md#etcdquorumendangered"
 
 
 class Reporter:
-    """Keeps the last round for the status page, and what was last said, so that only changes are logged."""
+    """The publisher of rounds. It keeps the last one for `/status`, and what it has logged, to log only changes."""
 
     def __init__(self, policy: Policy, metrics: Metrics, on_exception: OnException = reraise) -> None:
         self._on_exception = on_exception
-        self._lost_round = ""  # why the last round left no observation
+        self._round_error = ""  # why the last round left no observation
         self._policy, self._cluster, self._metrics = policy, policy.cluster, metrics
         self._last: Round | None = None
         self._waiting = "for the first round to end"
@@ -60,147 +60,147 @@ class Reporter:
         self._ended: Ended | None = None
         self._advice: Advice | None = None  # on the installed etcd's version
         self._hold: Hold | Unknown | None = NOT_ASKED
-        self._judged: Lost | NotProven | None = None  # lately; None: a quorum answers
-        self._head: GenerationRecord | None = None  # that this is about
-        self._hazards: Seen | Unknown = NOT_ASKED  # of AWS's settings, by the last look
+        self._proof: Lost | NotProven | None = None  # the last proof of loss; None while a quorum answers
+        self._head: GenerationRecord | None = None  # the generation that the proof is about
+        self._hazards: Seen | Unknown = NOT_ASKED  # the last check of the AWS settings
 
     def waits(self, what_for: str) -> None:
-        """What the first round waits for."""
+        """Set what `/status` shows as `waiting` until the first round has ended."""
         self._waiting = what_for
 
-    def tell(self, played: Round) -> None:
-        """Log, count and keep one round. An exception in one step costs only that step."""
-        self._last, self._lost_round = played, ""
-        o, memory = played.observation, played.memory
+    def tell(self, round_: Round) -> None:
+        """Log, count and store one round. An exception in one step does not skip the others."""
+        self._last, self._round_error = round_, ""
+        o, memory = round_.observation, round_.memory
         steps: tuple[Callable[[], None], ...] = (
-            lambda: self._outages.tell(o, memory.etcd_running_since),
-            lambda: self._tell_of_hold(hold_on(o, memory)),
-            lambda: self._tell_of_version(o.etcd_version),
-            lambda: self._decisions.tell(played),
-            lambda: self._tell_of_work(o.work),
-            lambda: self._tell_of_recovery(played),
+            lambda: self._outages.log_changes(o, memory.etcd_running_since),
+            lambda: self._report_hold(hold_on(o, memory)),
+            lambda: self._report_version(o.etcd_version),
+            lambda: self._decisions.log_round(round_),
+            lambda: self._report_task(o.work),
+            lambda: self._report_recovery(round_),
             lambda: self._count_unknown(o),
-            lambda: self._count_decision(played),
-            lambda: self._gauges(o),
+            lambda: self._count_decision(round_),
+            lambda: self._count_cluster(o),
             lambda: self._count_snapshots(o, memory),
             lambda: self._count_certificates(o, memory),
-            lambda: self._count_round(played),
+            lambda: self._count_round(round_),
         )
         for step in steps:
             attempt(Where.TELEMETRY, step, self._on_exception)
 
     def lost_a_round(self, error: Exception) -> None:
-        """A round left no observation, so the one before it no longer says whether etcd serves."""
-        self._lost_round = f"the last round ended with {named(error)}"
-        self._metrics.observed()
+        """Record a round that left no observation. The previous one is stale, so the member is no longer ready."""
+        self._round_error = f"the last round ended with {named(error)}"
+        self._metrics.set_cluster()
 
     def ready(self) -> tuple[bool, str]:
-        """Whether this member served a linearizable read in the last round: what a load balancer asks."""
-        if self._lost_round:
-            return False, self._lost_round
+        """Return whether this member served a linearizable read in the last round, for `/readyz`."""
+        if self._round_error:
+            return False, self._round_error
         if self._last is None:
             return False, "no round has ended yet"
         why_not = unready(self._last.observation, self._last.memory, self._policy)
-        return why_not is None, why_not or "our etcd serves linearizable reads"
+        return why_not is None, why_not or "the local etcd serves linearizable reads"
 
     def status(self) -> Mapping[str, Any]:
-        """The last round, for `/status`."""
+        """Return the last round, for `/status`."""
         if self._last is None:
             return {"cluster": self._cluster, "decision": None, "waiting": self._waiting}
         return {
             "cluster": self._cluster,
-            **describe.whole_round(self._last, self._judged),
+            **describe.whole_round(self._last, self._proof),
             "hazards": describe.hazards(self._hazards),
             "version_notes": version_notes(self._last, self._policy),
         }
 
     def groups(self) -> tuple[Group, ...] | None:
-        """The fleet's groups. None: this agent has not read its fleet yet."""
+        """Return the fleet's Auto Scaling groups, or None if the fleet has not been read yet."""
         fleet = None if self._last is None else self._last.memory.fleet
         return None if fleet is None else fleet.groups
 
     def looked(self, seen: Seen | Unknown) -> None:
-        """Log, count and keep what a look at AWS's settings found. Called on a thread of its own."""
+        """Log, count and store the result of a check of the AWS settings. Called from a separate thread."""
         before, self._hazards = self._hazards, seen
         known = _hazards(before)
         for each in _hazards(seen):
             if each not in known:
                 log.warning("a setting in AWS endangers the quorum", extra=_facts_of_hazard(each))
-        ignorance = by_reason(_unread(before).items())
+        unread_before = by_reason(_unread(before).items())
         for why, what in by_reason(_unread(seen).items()).items():
-            if ignorance.get(why) != what:
+            if unread_before.get(why) != what:
                 log.warning("cannot look at AWS's settings", extra=facts(what=what, why=why.why, detail=why.detail))
-        self._metrics.endangered({} if isinstance(seen, Unknown) else verdicts(seen))
+        self._metrics.set_hazards({} if isinstance(seen, Unknown) else verdicts(seen))
 
     # -- logs
 
-    def _tell_of_hold(self, hold: Hold | Unknown | None) -> None:
-        """A line where it begins, where it is another, and where it ends."""
+    def _report_hold(self, hold: Hold | Unknown | None) -> None:
+        """Log when a hold begins, changes or ends."""
         if isinstance(hold, Hold) and hold != self._hold:
             log.warning("held", extra=facts(who=hold.who, since=hold.since, why=hold.why))
         elif hold is None and isinstance(self._hold, Hold):
             log.info("the hold is off", extra=facts(was=str(self._hold)))
         self._hold = hold
-        self._metrics.held(None if isinstance(hold, Unknown) else hold is not None)
+        self._metrics.set_hold(None if isinstance(hold, Unknown) else hold is not None)
 
-    def _tell_of_version(self, installed: str | Unknown) -> None:
-        """A line where there is something against it, once for each version."""
+    def _report_version(self, installed: str | Unknown) -> None:
+        """Log the advice against the installed etcd version when it changes."""
         if isinstance(installed, Unknown):
             return
         advice = advice_on(installed)
         if advice is not None and advice != self._advice:
             log.warning("another etcd should run", extra=facts(version=installed, why=advice.kind, advice=advice.why))
         self._advice = advice
-        self._metrics.advised("" if advice is None else advice.kind)
+        self._metrics.set_version_advice("" if advice is None else advice.kind)
 
-    def _tell_of_work(self, work: Work) -> None:
-        """A task's begin is an action and logged as one; its end is a line, and counted, once."""
+    def _report_task(self, work: Work) -> None:
+        """Update the task gauges, and log and count a task's end once. Its start is logged as an action."""
         if isinstance(work, Working):
-            self._metrics.working(external_name(work.task), work.bytes_done)
+            self._metrics.set_task(external_name(work.task), work.bytes_done)
             return
-        self._metrics.working(None)
+        self._metrics.set_task(None)
         if not isinstance(work, Ended) or work == self._ended:
             return
         self._ended, task, outcome = work, external_name(work.task), describe.outcome(work)
         self._metrics.task_ended(task, outcome)
         self._decisions.task_ended(work)
 
-    def _tell_of_recovery(self, played: Round) -> None:
-        """Whether the generation is lost, and what blocks the proof.
+    def _report_recovery(self, round_: Round) -> None:
+        """Publish whether the generation is lost, and what blocks the proof.
 
-        EC2 is not asked in every round: what was found stays told until it is found anew, or a quorum answers.
+        EC2 is not read in every round, so the last result stands until there is a new one or a quorum answers.
         """
-        o, judged, before = played.observation, judge(played, self._policy), self._judged
+        o, proof, before = round_.observation, judge(round_, self._policy), self._proof
         answered = isinstance(o.membership, Membership)
-        if answered or judged is not None or self._head != played.memory.head:
-            self._judged, self._head = judged, played.memory.head
-        if judged is not None:
-            self._log_recovery(judged, before, played)
-        known = answered or self._judged is not None
-        self._metrics.recovering(
-            proven_lost=isinstance(self._judged, Lost) if known else None,
-            blockers=len(_blockers(self._judged)) if known else None,
+        if answered or proof is not None or self._head != round_.memory.head:
+            self._proof, self._head = proof, round_.memory.head
+        if proof is not None:
+            self._log_recovery(proof, before, round_)
+        known = answered or self._proof is not None
+        self._metrics.set_recovery(
+            proven_lost=isinstance(self._proof, Lost) if known else None,
+            blockers=len(_blockers(self._proof)) if known else None,
             reports=None
             if isinstance(o.reports, Unknown)
             else len(fresh_reports(o.reports, self._policy.report_max_age)),
         )
 
-    def _log_recovery(self, judged: Lost | NotProven, before: Lost | NotProven | None, played: Round) -> None:
-        """Log the blockers once no quorum has answered for the grace, and again only if a further instance blocks."""
-        generation, now = None if self._head is None else self._head.generation, played.observation.now
-        if isinstance(judged, Lost):
+    def _log_recovery(self, proof: Lost | NotProven, before: Lost | NotProven | None, round_: Round) -> None:
+        """Log a proven loss. Log blockers after `leaderless_grace`, and again only if a further instance blocks."""
+        generation, now = None if self._head is None else self._head.generation, round_.observation.now
+        if isinstance(proof, Lost):
             if not isinstance(before, Lost) and self._repeats.is_news((Lost, generation), now, LONG_GAP, times=2):
                 log.warning("the generation is proven lost", extra=facts(blockers=[]))
             return
-        since = played.memory.no_quorum_since or now
+        since = round_.memory.no_quorum_since or now
         if now - since < self._policy.leaderless_grace:
             return
         if self._repeats.is_news((NotProven, generation, since), now, LONG_GAP):
             self._blockers_logged = None
-        names = {each.who for each in judged.blockers if each.who.startswith("i-")}
+        names = {each.who for each in proof.blockers if each.who.startswith("i-")}
         if self._blockers_logged is None or not names <= self._blockers_logged:
             self._blockers_logged = names.union(self._blockers_logged or ())
-            log.warning("recovery waits", extra=facts(blockers=list(map(str, judged.blockers))))
+            log.warning("recovery waits", extra=facts(blockers=list(map(str, proof.blockers))))
 
     # -- metrics
 
@@ -208,43 +208,43 @@ class Reporter:
         for name, why in o.ignorance().items():
             self._metrics.unknown_read(service_of(name), why.why)
 
-    def _count_decision(self, played: Round) -> None:
-        action = played.decision.action
+    def _count_decision(self, round_: Round) -> None:
+        action = round_.decision.action
         blocked = action.blocker.value if isinstance(action, Wait) else None
-        self._metrics.decided(
-            played.decision.rule,
+        self._metrics.record_decision(
+            round_.decision.rule,
             blocked=blocked,
             needs_human=action.reason.value if isinstance(action, AlertOperator) else None,
-            interlude=isinstance(action, FileReport),
+            count_only=isinstance(action, FileReport),
         )
-        if played.objections:
-            self._metrics.vetoed()
+        if round_.objections:
+            self._metrics.count_rejection()
         if not isinstance(action, NoAction | Wait | AlertOperator):
-            self._metrics.acted(external_name(action), played.result.outcome.value)
+            self._metrics.count_action(external_name(action), round_.result.outcome.value)
 
-    def _count_round(self, played: Round) -> None:
-        if not played.failed:
-            ended_at = played.observation.wall + played.took
-            self._metrics.looped(max(0.0, played.took.total_seconds()), ended_at.timestamp())
+    def _count_round(self, round_: Round) -> None:
+        if not round_.failed:
+            ended_at = round_.observation.wall + round_.took
+            self._metrics.record_round(max(0.0, round_.took.total_seconds()), ended_at.timestamp())
 
-    def _gauges(self, o: Observation) -> None:
+    def _count_cluster(self, o: Observation) -> None:
         identity = o.disk.identity if isinstance(o.disk, Disk) else None
         local = o.local if isinstance(o.local, MemberStatus) else None
         membership = o.membership if isinstance(o.membership, Membership) else None
-        self._metrics.observed(
+        self._metrics.set_cluster(
             generation=None if isinstance(o.disk, Unknown) else identity.generation if identity else 0,
             member=None if local is None else True,
             learner=None if local is None else local.is_learner,
             leader=None if local is None else local.leads,
             has_leader=None if local is None or local.is_learner else local.leader is not None,
             quorum_margin=_margin(o),
-            members=None if membership is None else _states(o, membership),
+            members=None if membership is None else _member_states(o, membership),
         )
         if not isinstance(o.spot, Unknown):
-            self._metrics.noticed("" if o.spot is None else o.spot.action.value)
+            self._metrics.set_spot("" if o.spot is None else o.spot.action.value)
         if not isinstance(o.rebalance, Unknown):
-            self._metrics.rebalance(o.rebalance is not None)
-        self._metrics.identity(
+            self._metrics.set_rebalance(o.rebalance is not None)
+        self._metrics.set_identity(
             cluster=self._cluster,
             instance=o.me.instance,
             zone=o.me.zone,
@@ -253,28 +253,28 @@ class Reporter:
         )
 
     def _count_certificates(self, o: Observation, memory: Memory) -> None:
-        held = o.issued if isinstance(o.issued, Issued) else None
-        self._metrics.certified(
-            until=None if held is None else held.expires_at.timestamp(),
-            authority_until=None if held is None else held.authority_expires_at.timestamp(),
-            reload_due=None if held is None else memory.must_reload,
+        issued = o.issued if isinstance(o.issued, Issued) else None
+        self._metrics.set_certificates(
+            until=None if issued is None else issued.expires_at.timestamp(),
+            authority_until=None if issued is None else issued.authority_expires_at.timestamp(),
+            reload_due=None if issued is None else memory.must_reload,
         )
 
     def _count_snapshots(self, o: Observation, memory: Memory) -> None:
-        """By the last listing, which memory keeps; a drill's record stays told until the next is read."""
-        self._metrics.caused_by(None if memory.head is None else memory.head.cause.kind)
+        """Set the snapshot gauges from the remembered listing. Restore test gauges stand until the next read."""
+        self._metrics.set_cause(None if memory.head is None else memory.head.cause.kind)
         if memory.snapshots is not None and memory.snapshots_read_at is not None:
             newest = None if memory.head is None else newest_of(memory.head, memory.snapshots)
             read_at = memory.snapshots_read_at + o.clock_step
-            self._metrics.listed(newest=_newest(newest, read_at), states=_counted(memory.snapshots))
-        # A member that is cut off hears of no writes, and a learner's agent reads of no snapshots.
-        self._metrics.behind(_timestamp(o.dated(memory.behind_since)) if is_settled(o) else None)
+            self._metrics.set_snapshots(newest=_newest(newest, read_at), states=_snapshot_states(memory.snapshots))
+        # A member that is cut off sees no writes, and a learner's agent lists no snapshots.
+        self._metrics.set_behind_since(_timestamp(o.dated(memory.behind_since)) if is_settled(o) else None)
         if o.last_drill is None:
-            self._metrics.drilled(at=0, seconds=None, result=None)
+            self._metrics.set_restore_test(at=0, seconds=None, result=None)
         elif isinstance(o.last_drill, RestoreTestRecord):
             at = o.wall.timestamp() - o.last_drill.age_seconds
             result, took = o.last_drill.result.value, o.last_drill.duration_seconds
-            self._metrics.drilled(at=at, seconds=took, result=result)
+            self._metrics.set_restore_test(at=at, seconds=took, result=result)
 
 
 def _hazards(seen: Seen | Unknown) -> tuple[Found, ...]:
@@ -292,19 +292,19 @@ def _facts_of_hazard(each: Found) -> dict[str, Any]:
 
 
 def _timestamp(since: datetime | None) -> float:
-    """In Unix time; 0 where it is not so."""
+    """Return the Unix time, or 0 for None."""
     return 0.0 if since is None else since.timestamp()
 
 
 def _margin(o: Observation) -> int | None:
-    """How many more voters may fail; known only beside the leader, who asks them all."""
+    """Return how many more voters may fail. Only the leader's agent knows this, because it polls all voters."""
     if not o.answers.of or not isinstance(o.membership, Membership):
         return None
     voters = [voter.id for voter in o.membership.voters]
     return sum(o.answers.answered(voter) for voter in voters) - quorum_of(len(voters))
 
 
-def _states(o: Observation, membership: Membership) -> dict[str, int]:
+def _member_states(o: Observation, membership: Membership) -> dict[str, int]:
     counted = {"voter": 0, "learner": 0, "unstarted": 0, "unreachable": 0}
     for member in membership.members:
         silent = member.id in o.answers.of and not o.answers.answered(member.id)
@@ -313,8 +313,8 @@ def _states(o: Observation, membership: Membership) -> dict[str, int]:
     return counted
 
 
-def _blockers(judged: Lost | NotProven | None) -> tuple[Blocked, ...]:
-    return judged.blockers if isinstance(judged, NotProven) else ()
+def _blockers(proof: Lost | NotProven | None) -> tuple[Blocked, ...]:
+    return proof.blockers if isinstance(proof, NotProven) else ()
 
 
 def _newest(found: Listed | None, read_at: datetime) -> Newest:
@@ -323,5 +323,5 @@ def _newest(found: Listed | None, read_at: datetime) -> Newest:
     return Newest(read_at.timestamp() - found.age_seconds, found.name.revision, found.stored_bytes or 0)
 
 
-def _counted(listed: Sequence[Listed]) -> Mapping[str, int]:
+def _snapshot_states(listed: Sequence[Listed]) -> Mapping[str, int]:
     return Counter("bad" if each.bad else "sound" if each.usable else "unfinished" for each in listed)

@@ -1,7 +1,7 @@
-"""The agent's face over HTTP: /metrics, /livez, /readyz, /status, and / for people.
+"""The agent's HTTP server: /metrics, /livez, /readyz, /status, and an HTML page at /.
 
-Only GET, HEAD and OPTIONS are answered, and nothing here changes anything. Every answer is made from callables that
-were handed in; one that fails is a 500 on its own page. Sockets and threads are in `connections`.
+It answers only GET, HEAD and OPTIONS, and changes nothing. Responses come from the callables in `Sources`. If one
+raises, only that request gets a 500. Sockets and threads are in `connections`.
 """
 
 import errno
@@ -30,41 +30,41 @@ from agent.telemetry.plain import plain
 log = logging.getLogger(__name__)
 
 Verdict = tuple[bool, str]
-"""Yes or no, and why in a line."""
+"""The result of a health check, and its reason in one line."""
 
 _HEALTH_CHECKS = ("/livez", "/readyz")
 
 
 class CannotListen(Exception):
-    """The address cannot be had; `str()` is one line that says which and why."""
+    """The address cannot be bound. `str()` gives the address and the reason in one line."""
 
-    def __init__(self, said: str, *, in_use: bool = False) -> None:
-        """`in_use`: somebody else has it now. An agent before this one may, that the kernel could not end yet."""
-        super().__init__(said)
+    def __init__(self, message: str, *, in_use: bool = False) -> None:
+        """`in_use` means that another process has the port. It may be a previous agent that has not exited yet."""
+        super().__init__(message)
         self.in_use = in_use
 
 
 @dataclass(frozen=True, slots=True)
 class Sources:
-    """Where the answers come from. Called on the server's threads, so each must be quick and thread-safe."""
+    """The sources of the responses. The server's threads call them, so each must be fast and thread-safe."""
 
     metrics: Callable[[bool], tuple[bytes, str]]
-    """The exposition and its content type; told whether the loop makes progress."""
+    """The scrape body and its content type. The argument is whether the loop makes progress."""
     alive: Callable[[], Verdict]
-    """Does the loop make progress?"""
+    """Whether the loop makes progress."""
     ready: Callable[[], Verdict]
-    """Did this member serve linearizable reads in the last round?"""
+    """Whether this member served a linearizable read in the last round."""
     status: Callable[[], Mapping[str, object]]
-    """The last observation and decision; any of our values will do."""
+    """The last observation and decision, as any values that `plain` accepts."""
 
     def ready_now(self) -> Verdict:
-        """The last round's word, while it can be the last: who stands still does not hear of an etcd that ended."""
+        """Return the last round's readiness, or False if the loop is stuck: it would not notice that etcd exited."""
         alive = self.alive()
         return self.ready() if alive[0] else alive
 
 
 class ServerFiles:
-    """A certificate and its key in PEM, read anew when they change. Nobody is asked for a certificate."""
+    """A certificate and its key in PEM files, reloaded when they change. Clients need no certificate."""
 
     def __init__(self, cert: Path, key: Path) -> None:
         self._cert, self._key = cert, key
@@ -72,7 +72,7 @@ class ServerFiles:
         self._context: ssl.SSLContext | None = None
 
     def secured(self, connection: socket.socket) -> ssl.SSLSocket:
-        """The connection with TLS, before its handshake. Raises OSError if the files cannot be read or used."""
+        """Wrap the connection in TLS, without the handshake. Raise OSError if the files cannot be read or used."""
         files = [bounded.checked(path, PEM_FILE) for path in (self._cert, self._key)]
         stamp = [(seen.st_mtime_ns, seen.st_ino) for seen in files]
         if self._context is None or stamp != self._stamp:
@@ -83,7 +83,7 @@ class ServerFiles:
 
 
 class Pulse:
-    """Whether the loop still beats. `elapsed` is a clock that only goes forward, in seconds."""
+    """A liveness check for the loop. `elapsed` is a monotonic clock in seconds."""
 
     def __init__(self, elapsed: Callable[[], float], within_seconds: float) -> None:
         self._elapsed = elapsed
@@ -91,17 +91,17 @@ class Pulse:
         self._last = elapsed()
 
     def beat(self) -> None:
-        """The loop made progress."""
+        """Record that the loop made progress."""
         self._last = self._elapsed()
 
     def alive(self) -> Verdict:
-        """False once the last beat is older than `within_seconds`."""
+        """Return False once the last beat is older than `within_seconds`."""
         age = self._elapsed() - self._last
         return age <= self._within, f"the loop made progress {age:.1f} s ago (limit {self._within:g} s)"
 
 
 class StatusServer:
-    """Serves until `stop`. The socket is bound at once, so that a bad address is known at the start."""
+    """The HTTP server. The constructor binds the socket, so that a bad address fails at startup."""
 
     def __init__(
         self,
@@ -111,13 +111,13 @@ class StatusServer:
         tls: ServerFiles | None = None,
         elapsed: Callable[[], float] = perf_counter,
     ) -> None:
-        """Raises CannotListen. Port 0 takes a free one: see `port`."""
+        """Bind the socket or raise CannotListen. Port 0 picks a free port: see `port`."""
         try:
             listener = _listen(host, port)
         except OSError as error:
             reason = error.strerror or str(error)
-            said = f"cannot listen on {host} port {port} (http.listen): {reason}"
-            raise CannotListen(said, in_use=error.errno == errno.EADDRINUSE) from error
+            message = f"cannot listen on {host} port {port} (http.listen): {reason}"
+            raise CannotListen(message, in_use=error.errno == errno.EADDRINUSE) from error
         self.port: int = listener.getsockname()[1]
         secured = (lambda connection: connection) if tls is None else tls.secured
         self._connections = Connections(listener, partial(_respond, sources), secured, elapsed)
@@ -154,7 +154,7 @@ def _listen(host: str, port: int) -> socket.socket:
 
 
 def _respond(sources: Sources, request: bytes) -> bytes | Render:
-    """The answer to a health check at once; any other is rendered later."""
+    """Answer a health check immediately. Return a Render for any other request."""
     words = request.partition(b"\n")[0].decode("latin-1").split()
     render = _Handler(sources, request).render
     return render() if len(words) > 1 and _route(words[1]) in _HEALTH_CHECKS else render
@@ -182,11 +182,11 @@ class _Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         answer = _ANSWERS.get(_route(self.path))
         if answer is None:
-            self._send(HTTPStatus.NOT_FOUND, f"not found; there is {', '.join(_ANSWERS)}\n".encode(), _TEXT)
+            self._send(HTTPStatus.NOT_FOUND, f"not found; try {', '.join(_ANSWERS)}\n".encode(), _TEXT)
             return
         try:
             status, body, kind = answer(self._sources)
-        except Exception:  # a bug in what is shown must not take down what shows it
+        except Exception:  # a bug in one page must not stop the server
             log.exception("status page failed", extra=facts(path=_route(self.path)))
             status, body, kind = HTTPStatus.INTERNAL_SERVER_ERROR, b"this page failed: see the agent's log\n", _TEXT
         self._send(status, body, kind)
@@ -209,7 +209,7 @@ class _Handler(BaseHTTPRequestHandler):
             self.wfile.write(body)
 
     def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the base class's name
-        """Health checks come every few seconds: nobody wants to read about them."""
+        """Log nothing: health checks arrive every few seconds."""
 
 
 _TEXT = "text/plain; charset=utf-8"

@@ -16,8 +16,8 @@ from agent.aws.permissions import NEEDS, Scope
 from agent.aws.session import Aws
 from agent.doctor.finding import Finding, Level
 from agent.doctor.judging import bucket, discovery, permissions
-from agent.doctor.judging.bucket import BucketSeen, Precondition
-from agent.doctor.judging.discovery import DiscoverySeen, Reached
+from agent.doctor.judging.bucket import BucketFacts, Precondition
+from agent.doctor.judging.discovery import DiscoveryFacts, Reachability
 from agent.doctor.judging.permissions import Outcome, Trial
 from agent.doctor.looking import aws as looking
 from agent.model.faults import Refused, Unavailable
@@ -52,20 +52,20 @@ def instance(number: int, group: str | None = "etcd") -> Instance:
 
 ME = Me(InstanceId("i-00000001"), "10.0.1.1", PeerUrl("http://10.0.1.1:2380"), "boot", "eu-west-1a")
 FLEET = Fleet((instance(1), instance(2), instance(3)), (Group("etcd", 3),))
-SEEN = DiscoverySeen(
+SEEN = DiscoveryFacts(
     me=ME,
     metadata_tags=("etcd-cluster",),
     needs_token=True,
     tags=(("etcd-cluster", "prod"),),
     fleet=FLEET,
-    peers={"i-00000002": Reached.LISTENS, "i-00000003": Reached.REFUSES},
+    peers={"i-00000002": Reachability.LISTENS, "i-00000003": Reachability.REFUSES},
 )
 
 UNLISTED = Unlisted(UnknownReason.FAILED, "EC2 lists no instances, as while a zone is impaired")
 NO_ADDRESS = Unknown(UnknownReason.OURS, "this instance has no private IPv6 address, and etcd is to use one")
 
 
-def of(desired: int) -> DiscoverySeen:
+def of(desired: int) -> DiscoveryFacts:
     return replace(SEEN, fleet=replace(FLEET, groups=(Group("etcd", desired),)))
 
 
@@ -84,7 +84,7 @@ def of(desired: int) -> DiscoverySeen:
         (replace(SEEN, fleet=THROTTLED), {"discovery": Level.UNKNOWN}),
         (replace(SEEN, fleet=UNLISTED), {"discovery": Level.UNKNOWN}),
         (replace(SEEN, fleet=replace(FLEET, instances=(instance(1, None),))), {"group": Level.WARNING}),
-        (replace(SEEN, peers={"i-00000002": Reached.SILENT}), {"peers": Level.WARNING}),
+        (replace(SEEN, peers={"i-00000002": Reachability.SILENT}), {"peers": Level.WARNING}),
         (of(1), {"capacity": Level.WARNING}),
         (of(2), {"capacity": Level.WARNING}),
         (of(4), {}),
@@ -93,7 +93,7 @@ def of(desired: int) -> DiscoverySeen:
         (replace(SEEN, fleet=replace(FLEET, groups=(Group("etcd", 2, uncounted="it counts weights"),))), {}),
     ],
 )  # fmt: skip
-def test_what_the_agent_would_see(seen: DiscoverySeen, expected: dict[str, Level]) -> None:
+def test_what_the_agent_would_see(seen: DiscoveryFacts, expected: dict[str, Level]) -> None:
     assert bad(list(discovery.judge(seen))) == expected
 
 
@@ -103,7 +103,7 @@ def test_what_a_capacity_counts_and_what_a_partial_listing_allows_is_said() -> N
     assert "etcd (6 desired, not in instances)" in found["discovery"].found
     assert "capacity" not in found
     found = {each.check: each for each in discovery.judge(replace(SEEN, fleet=UNLISTED))}
-    assert "dead members that it describes are replaced" in found["discovery"].consequence
+    assert "dead members that EC2 describes are replaced" in found["discovery"].consequence
 
 
 def test_a_setting_that_no_address_fits_is_corrected_and_not_imds() -> None:
@@ -120,13 +120,13 @@ def test_ones_own_group_is_known_where_both_are() -> None:
 def test_a_peer_listens_refuses_or_is_silent() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
-        assert looking.reach("127.0.0.1", port) is Reached.LISTENS
-    assert looking.reach("127.0.0.1", port) is Reached.REFUSES
+        assert looking.reach("127.0.0.1", port) is Reachability.LISTENS
+    assert looking.reach("127.0.0.1", port) is Reachability.REFUSES
 
 
 # ---- the bucket -----------------------------------------------------------------------------------------------------
 
-BUCKET = BucketSeen(
+BUCKET = BucketFacts(
     bucket="acme",
     root="etcd/prod/",
     precondition=Precondition.HONOURED,
@@ -135,7 +135,7 @@ BUCKET = BucketSeen(
     ],
     versioning="Enabled",
     encryption=("aws:kms",),
-    blocks=dict.fromkeys(bucket.BLOCKS, True),
+    blocks=dict.fromkeys(bucket.PUBLIC_ACCESS_BLOCKS, True),
 )
 EXPIRING = {"ID": "all", "Status": "Enabled", "Expiration": {"Days": 30}}
 
@@ -184,7 +184,7 @@ def to(storage_class: str) -> list[dict[str, object]]:
         (replace(BUCKET, blocks=DENIED), {"bucket-public-access": Level.UNKNOWN}),
     ],
 )
-def test_a_buckets_rules(seen: BucketSeen, expected: dict[str, Level]) -> None:
+def test_a_buckets_rules(seen: BucketFacts, expected: dict[str, Level]) -> None:
     assert bad(list(bucket.judge(seen))) == expected
 
 
@@ -200,7 +200,7 @@ def test_a_denial_fails_and_what_was_not_tried_is_said() -> None:
                 Trial("ListObjects", "the head", THROTTLED),
                 Trial("WriteHold", "a hold", Outcome.UNTRIED),
                 Trial("UseKey", "encryption", Outcome.UNTRIED),
-                Trial("SeeVolumes", "a new volume", DENIED, by_the_image=True),
+                Trial("SeeVolumes", "a new volume", DENIED, image_only=True),
             ]
         )
     )
@@ -263,7 +263,7 @@ EVERYTHING = Scope(
 
 def tried(aws: Told, precondition: Precondition | Unknown = Precondition.HONOURED) -> dict[str, Outcome | Unknown]:
     objects = Objects(aws, "acme", "etcd", "prod")
-    patient = looking.Patient(
+    patient = looking.TrialContext(
         aws, objects, "etcd", "i-00000001", precondition, EVERYTHING.parameters, EVERYTHING.target_groups
     )
     return {each.sid: each.outcome for each in looking.trials(patient, EVERYTHING)}
@@ -289,11 +289,11 @@ def test_no_trial_can_land() -> None:
         match operation:
             case "PutObject":
                 assert parameters["IfMatch"] == looking.NO_ETAG
-                assert parameters["Key"].endswith(f"/{looking.NOBODY}")
+                assert parameters["Key"].endswith(f"/{looking.UNUSED_NAME}")
             case "AbortMultipartUpload":
-                assert parameters["UploadId"] == looking.NOBODY
+                assert parameters["UploadId"] == looking.UNUSED_NAME
             case "CompleteLifecycleAction" | "RecordLifecycleActionHeartbeat":
-                assert parameters["LifecycleHookName"] == looking.NOBODY
+                assert parameters["LifecycleHookName"] == looking.UNUSED_NAME
             case "SetInstanceProtection":
                 assert parameters["InstanceIds"] == [looking.NO_INSTANCE]
             case "DeregisterTargets":

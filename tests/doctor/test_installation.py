@@ -14,11 +14,11 @@ from agent.doctor.judging.installation import (
     AGENT,
     ETCD,
     Account,
-    Entry,
+    FileInfo,
     Installation,
-    empty_data_root,
     judge,
-    settings_of_an_image,
+    judge_image_data_root,
+    judge_image_settings,
 )
 from agent.doctor.judging.units import Unit, values
 from agent.doctor.looking import installation as looking
@@ -35,8 +35,8 @@ def shipped(name: str, **changed: Any) -> Unit:
     return replace(Unit(Path("/usr/lib/systemd/system") / name, (SHIPPED / name).read_text()), **changed)
 
 
-def entry(path: str, mode: int, **more: Any) -> Entry:
-    return Entry(Path(path), "root", 0, mode, **more)
+def entry(path: str, mode: int, **more: Any) -> FileInfo:
+    return FileInfo(Path(path), "root", 0, mode, **more)
 
 
 GOOD = Installation(
@@ -160,12 +160,12 @@ def test_without_systemd_nothing_is_asked_of_etcds_unit() -> None:
 
 def test_an_image_may_lack_what_user_data_sets() -> None:
     missing = Problem("storage.bucket", "required", "nothing", "a bucket's name")
-    told = [*settings_of_an_image((missing,)), *settings_of_an_image(())]
+    told = [*judge_image_settings((missing,)), *judge_image_settings(())]
     assert [each.level for each in told] == [Level.OK, Level.OK]
     assert "storage.bucket" in told[0].found
 
 
-def folder(*names: str) -> Entry:
+def folder(*names: str) -> FileInfo:
     return entry(str(ROOT), 0o700, is_folder=True, names=names)
 
 
@@ -182,8 +182,8 @@ def folder(*names: str) -> Entry:
         (replace(folder(), names=DENIED), Level.UNKNOWN),
     ],
 )
-def test_nothing_is_baked_into_an_images_data_root(root: Entry | Unknown | None, level: Level) -> None:
-    assert [each.level for each in empty_data_root(root, ROOT)] == [level]
+def test_nothing_is_baked_into_an_images_data_root(root: FileInfo | Unknown | None, level: Level) -> None:
+    assert [each.level for each in judge_image_data_root(root, ROOT)] == [level]
 
 
 # ---- reading --------------------------------------------------------------------------------------------------------
@@ -216,12 +216,12 @@ def test_units_are_read_as_systemd_reads_them(tmp_path: Path) -> None:
 
 def test_a_machine_without_any_of_it_is_read_too(tmp_path: Path) -> None:
     seen = looking.installation(
-        tmp_path / "none.toml", tmp_path, looking.Places((tmp_path / "u",), (tmp_path / "r",), (tmp_path / "p",))
+        tmp_path / "none.toml", tmp_path, looking.SearchPaths((tmp_path / "u",), (tmp_path / "r",), (tmp_path / "p",))
     )
     assert seen.units == {AGENT: None, ETCD: None}
     assert (seen.settings_file, seen.polkit_rules, seen.polkit_daemon) == (None, (), False)
     assert seen.broken_imports == {}, "what the agent imports is what the project depends on"
-    assert isinstance(seen.data_root, Entry)
+    assert isinstance(seen.data_root, FileInfo)
     assert seen.data_root.is_folder
 
 

@@ -14,10 +14,10 @@ import pytest
 
 from agent.doctor.finding import Finding, Level
 from agent.doctor.judging import clock, disk, ports
-from agent.doctor.judging.clock import Compared, Kept
-from agent.doctor.judging.disk import DiskSeen, EtcdsOwn, Filesystem, Syncs
-from agent.doctor.judging.installation import Account, Entry
-from agent.doctor.judging.ports import Holder, PortsSeen
+from agent.doctor.judging.clock import ClockComparison, TimeService
+from agent.doctor.judging.disk import DiskFacts, EtcdSyncs, Filesystem, Syncs
+from agent.doctor.judging.installation import Account, FileInfo
+from agent.doctor.judging.ports import Listener, PortFacts
 from agent.doctor.looking import clock as clocks
 from agent.doctor.looking import disk as disks
 from agent.doctor.looking import ports as sockets
@@ -43,25 +43,25 @@ ROOT = Path("/var/lib/etcd")
 ETCD = Account("etcd", 998)
 
 
-def part(name: str, owner_id: int = 998, mode: int = 0o700, device: int = 1) -> Entry:
-    return Entry(ROOT / name, str(owner_id), owner_id, mode, is_folder=True, device=device)
+def part(name: str, owner_id: int = 998, mode: int = 0o700, device: int = 1) -> FileInfo:
+    return FileInfo(ROOT / name, str(owner_id), owner_id, mode, is_folder=True, device=device)
 
 
-DISK = DiskSeen(
+DISK = DiskFacts(
     root=ROOT,
     entry=part("."),
-    members=(part("data"), part("identity.json", mode=0o644)),
+    parts=(part("data"), part("identity.json", mode=0o644)),
     filesystem=Filesystem("xfs", ROOT, read_only=False, free_bytes=20 * GIB, size_bytes=30 * GIB),
     syncs=Syncs([0.001] * 990 + [0.009] * 10, 2300),
-    etcds_own=EtcdsOwn(5000, 0.008),
+    etcd_syncs=EtcdSyncs(5000, 0.008),
 )
 
 
-def of_disk(seen: DiskSeen) -> list[Finding]:
+def of_disk(seen: DiskFacts) -> list[Finding]:
     return list(disk.judge(seen, ETCD, 2 * GIB, timedelta(milliseconds=100)))
 
 
-def on(**changed: Any) -> DiskSeen:
+def on(**changed: Any) -> DiskFacts:
     assert isinstance(DISK.filesystem, Filesystem)
     return replace(DISK, filesystem=replace(DISK.filesystem, **changed))
 
@@ -70,12 +70,12 @@ def on(**changed: Any) -> DiskSeen:
     ("seen", "expected"),
     [
         (DISK, {}),
-        (replace(DISK, entry=None, members=(), etcds_own=None), {}),
+        (replace(DISK, entry=None, parts=(), etcd_syncs=None), {}),
         (replace(DISK, entry=DENIED), {"data-root": Level.UNKNOWN}),
-        (replace(DISK, members=DENIED), {"data-root": Level.UNKNOWN}),
+        (replace(DISK, parts=DENIED), {"data-root": Level.UNKNOWN}),
         (replace(DISK, entry=replace(part("."), is_folder=False)), {"data-root": Level.FAILURE}),
-        (replace(DISK, members=(part("data", owner_id=0),)), {"data-root": Level.FAILURE}),
-        (replace(DISK, members=(part("data", device=2),)), {"data-root": Level.FAILURE}),
+        (replace(DISK, parts=(part("data", owner_id=0),)), {"data-root": Level.FAILURE}),
+        (replace(DISK, parts=(part("data", device=2),)), {"data-root": Level.FAILURE}),
         (replace(DISK, entry=part(".", mode=0o755)), {"data-root": Level.WARNING}),
         (on(free_bytes=GIB), {"filesystem": Level.WARNING}),
         (on(free_bytes=50 << 20), {"filesystem": Level.FAILURE}),
@@ -87,13 +87,13 @@ def on(**changed: Any) -> DiskSeen:
         (replace(DISK, syncs=Syncs([0.11] * 45, 2300)), {"disk-latency": Level.FAILURE}),
         (replace(DISK, syncs=Syncs([0.001] * 99, 2300)), {"disk-latency": Level.UNKNOWN}),
         (replace(DISK, syncs=DENIED), {"disk-latency": Level.UNKNOWN}),
-        (replace(DISK, etcds_own=EtcdsOwn(5000, 0.032)), {"etcd-fsync": Level.WARNING}),
-        (replace(DISK, etcds_own=EtcdsOwn(5000, float("inf"))), {"etcd-fsync": Level.WARNING}),
-        (replace(DISK, etcds_own=EtcdsOwn(7, 0.512)), {}),
-        (replace(DISK, etcds_own=DENIED), {"etcd-fsync": Level.UNKNOWN}),
+        (replace(DISK, etcd_syncs=EtcdSyncs(5000, 0.032)), {"etcd-fsync": Level.WARNING}),
+        (replace(DISK, etcd_syncs=EtcdSyncs(5000, float("inf"))), {"etcd-fsync": Level.WARNING}),
+        (replace(DISK, etcd_syncs=EtcdSyncs(7, 0.512)), {}),
+        (replace(DISK, etcd_syncs=DENIED), {"etcd-fsync": Level.UNKNOWN}),
     ],
 )
-def test_a_disk(seen: DiskSeen, expected: dict[str, Level]) -> None:
+def test_a_disk(seen: DiskFacts, expected: dict[str, Level]) -> None:
     assert bad(of_disk(seen)) == expected
 
 
@@ -112,18 +112,18 @@ def ticking(step: float) -> Callable[[], float]:
 
 def test_a_slow_disk_is_not_kept_busy_for_long() -> None:
     """With a second from one look at the clock to the next, and so a second for each append."""
-    assert disks.timed(lambda: None, disks.MOST_TIME, ticking(1.0), lambda: None) == [1.0, 1.0]
-    fast = disks.timed(lambda: None, disks.MOST_TIME, ticking(1e-6), lambda: None)
-    assert len(fast) == disks.MOST_APPENDS
+    assert disks.timed(lambda: None, disks.MAX_DURATION, ticking(1.0), lambda: None) == [1.0, 1.0]
+    fast = disks.timed(lambda: None, disks.MAX_DURATION, ticking(1e-6), lambda: None)
+    assert len(fast) == disks.MAX_APPENDS
 
 
 def test_a_measurement_leaves_nothing_behind(tmp_path: Path) -> None:
     from agent.system.clock import SystemClock
 
     found = disks.syncs(tmp_path, SystemClock(), timedelta(milliseconds=50))
-    assert 1 <= len(found.seconds) <= disks.MOST_APPENDS
+    assert 1 <= len(found.seconds) <= disks.MAX_APPENDS
     assert list(tmp_path.iterdir()) == []
-    with pytest.raises(Refused, match="is not there"):
+    with pytest.raises(Refused, match="does not exist"):
         disks.syncs(tmp_path / "none", SystemClock())
 
 
@@ -137,28 +137,28 @@ def test_the_filesystem_is_that_of_the_nearest_mount() -> None:
 
 
 def test_etcds_own_histogram() -> None:
-    assert disks.ninety_nine({0.001: 90, 0.002: 98, 0.004: 99, float("inf"): 100}) == EtcdsOwn(100, 0.004)
-    assert disks.ninety_nine({0.001: 0, float("inf"): 0}) == EtcdsOwn(0, 0.001)
-    assert disks.ninety_nine({0.001: 1, float("inf"): 2}).within_s == float("inf")
+    assert disks.p99_bucket({0.001: 90, 0.002: 98, 0.004: 99, float("inf"): 100}) == EtcdSyncs(100, 0.004)
+    assert disks.p99_bucket({0.001: 0, float("inf"): 0}) == EtcdSyncs(0, 0.001)
+    assert disks.p99_bucket({0.001: 1, float("inf"): 2}).within_s == float("inf")
 
 
 # ---- ports ----------------------------------------------------------------------------------------------------------
 
-MINE = Holder(77, "etcd", "etcd")
-AGENT = Holder(70, "etcd", "etcd-asg-agent")
-STRANGER = Holder(66, "root", "nginx")
-HIDDEN = Holder(None, "root")
+MINE = Listener(77, "etcd", "etcd")
+AGENT = Listener(70, "etcd", "etcd-asg-agent")
+STRANGER = Listener(66, "root", "nginx")
+HIDDEN = Listener(None, "root")
 PORTS = {"client": 2379, "peer": 2380, "metrics": 2381}
-RUNNING = PortsSeen(
+RUNNING = PortFacts(
     ports=PORTS,
     agent_port=9379,
-    holders={2379: (MINE,), 2380: (MINE,), 2381: (MINE,), 9379: (AGENT,)},
+    listeners={2379: (MINE,), 2380: (MINE,), 2381: (MINE,), 9379: (AGENT,)},
     etcd=EtcdRunning(77),
     agent="i-0a",
     me="i-0a",
     etcd_files=65536,
 )
-IDLE = PortsSeen(PORTS, 9379, {}, EtcdStopped(), agent=Unknown(UnknownReason.UNREACHABLE, "refused"), me="i-0a")
+IDLE = PortFacts(PORTS, 9379, {}, EtcdStopped(), agent=Unknown(UnknownReason.UNREACHABLE, "refused"), me="i-0a")
 
 
 @pytest.mark.parametrize(
@@ -166,31 +166,31 @@ IDLE = PortsSeen(PORTS, 9379, {}, EtcdStopped(), agent=Unknown(UnknownReason.UNR
     [
         (RUNNING, {}),
         (IDLE, {}),
-        (replace(IDLE, holders={2379: (STRANGER,)}), {"etcd-ports": Level.FAILURE}),
-        (replace(RUNNING, holders={**RUNNING.holders, 2381: (STRANGER,)}), {"etcd-ports": Level.FAILURE}),  # type: ignore[dict-item]
-        (replace(IDLE, holders={2380: (HIDDEN,)}), {"etcd-ports": Level.UNKNOWN}),
+        (replace(IDLE, listeners={2379: (STRANGER,)}), {"etcd-ports": Level.FAILURE}),
+        (replace(RUNNING, listeners={**RUNNING.listeners, 2381: (STRANGER,)}), {"etcd-ports": Level.FAILURE}),  # type: ignore[dict-item]
+        (replace(IDLE, listeners={2380: (HIDDEN,)}), {"etcd-ports": Level.UNKNOWN}),
         (replace(RUNNING, etcd=DENIED), {"etcd-ports": Level.UNKNOWN}),
-        (replace(RUNNING, holders={2381: (MINE,), 9379: (AGENT,)}), {"etcd-ports": Level.WARNING}),
-        (replace(IDLE, holders={9379: (STRANGER,)}), {"agent-port": Level.FAILURE}),
+        (replace(RUNNING, listeners={2381: (MINE,), 9379: (AGENT,)}), {"etcd-ports": Level.WARNING}),
+        (replace(IDLE, listeners={9379: (STRANGER,)}), {"agent-port": Level.FAILURE}),
         (replace(RUNNING, agent="i-0b"), {"agent-port": Level.FAILURE}),
         (replace(RUNNING, agent=""), {}),
-        (replace(RUNNING, holders=DENIED), {"ports": Level.UNKNOWN}),
+        (replace(RUNNING, listeners=DENIED), {"ports": Level.UNKNOWN}),
         (replace(RUNNING, etcd_files=1024), {"etcd-files": Level.WARNING}),
         (replace(RUNNING, etcd_files=DENIED), {"etcd-files": Level.UNKNOWN}),
     ],
 )
-def test_ports(seen: PortsSeen, expected: dict[str, Level]) -> None:
+def test_ports(seen: PortFacts, expected: dict[str, Level]) -> None:
     assert bad(list(ports.judge(seen))) == expected
 
 
 def test_who_listens_is_found_by_its_socket() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server, socket.create_server(("0.0.0.0", 0)) as everywhere:
         one, other = server.getsockname()[1], everywhere.getsockname()[1]
-        found = sockets.holders(frozenset({"127.0.0.1"}), frozenset({one, other}))
+        found = sockets.listeners(frozenset({"127.0.0.1"}), frozenset({one, other}))
         assert [each.pid for port in (one, other) for each in found[port]] == [os.getpid(), os.getpid()]
-        assert sockets.holders(frozenset({"127.0.0.9"}), frozenset({one}))[one] == (), "another address's"
-    assert sockets.holders(frozenset({"127.0.0.1"}), frozenset({one}))[one] == ()
-    assert sockets.files_of(os.getpid()) > 0
+        assert sockets.listeners(frozenset({"127.0.0.9"}), frozenset({one}))[one] == (), "another address's"
+    assert sockets.listeners(frozenset({"127.0.0.1"}), frozenset({one}))[one] == ()
+    assert sockets.open_files_limit(os.getpid()) > 0
 
 
 def test_the_kernels_table_is_read_in_both_families() -> None:
@@ -207,13 +207,13 @@ def test_the_kernels_table_is_read_in_both_families() -> None:
 # ---- clock ----------------------------------------------------------------------------------------------------------
 
 NOON = datetime(2026, 11, 25, 12, tzinfo=UTC)
-SYNCHRONISED = Kept("chronyd", synchronised=True, bound=timedelta(milliseconds=0.4))
+SYNCHRONISED = TimeService("chronyd", synchronised=True, bound=timedelta(milliseconds=0.4))
 
 
-def ahead(seconds: float) -> Compared:
+def ahead(seconds: float) -> ClockComparison:
     """A clock so far ahead, with an answer after a tenth of a second."""
     asked = NOON + timedelta(seconds=seconds)
-    return Compared("S3's Date header", asked, asked + timedelta(seconds=0.1), NOON)
+    return ClockComparison("S3's Date header", asked, asked + timedelta(seconds=0.1), NOON)
 
 
 @pytest.mark.parametrize(
@@ -246,9 +246,9 @@ def test_the_time_service() -> None:
 
 def test_chrony_is_believed_as_far_as_it_says() -> None:
     said = "A9FEA97B,169.254.169.123,4,1764072000.1,0.000012,-1e-5,2e-5,-3.1,0.0,0.01,0.000400,0.000100,16.2,Normal\n"
-    kept = clocks.chrony(said)
+    kept = clocks.parse_chrony(said)
     assert (kept.by, kept.synchronised) == ("chronyd", True)
     assert kept.bound == timedelta(seconds=0.000312)
-    assert not clocks.chrony(said.replace("Normal", "Not synchronised")).synchronised
+    assert not clocks.parse_chrony(said.replace("Normal", "Not synchronised")).synchronised
     with pytest.raises(Refused):
-        clocks.chrony("506 Cannot talk to daemon")
+        clocks.parse_chrony("506 Cannot talk to daemon")

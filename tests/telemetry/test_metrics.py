@@ -30,14 +30,14 @@ def value(metrics: Metrics, name: str, **labels: str) -> float | None:
 
 
 def everything_happens(metrics: Metrics) -> None:
-    metrics.identity(cluster="prod", instance="i-0a")
-    metrics.decided("rest")
-    metrics.vetoed()
-    metrics.acted("remove-member", "done")
+    metrics.set_identity(cluster="prod", instance="i-0a")
+    metrics.record_decision("rest")
+    metrics.count_rejection()
+    metrics.count_action("remove-member", "done")
     metrics.unknown_read("fleet", "throttled")
     metrics.aws_call("ec2", "DescribeInstances", "ok", 0.1)
     metrics.etcd_call("Status", "timeout", 2.0)
-    metrics.looped(0.2, 1_700_000_000.0)
+    metrics.record_round(0.2, 1_700_000_000.0)
 
 
 def test_names_and_helps_follow_prometheus(metrics: Metrics) -> None:
@@ -84,7 +84,7 @@ def test_series_are_there_before_anything_happens(metrics: Metrics) -> None:
 
 
 def test_unknown_is_not_zero(metrics: Metrics) -> None:
-    metrics.observed(generation=3, has_leader=True)
+    metrics.set_cluster(generation=3, has_leader=True)
     assert value(metrics, "generation") == 3
     assert value(metrics, "has_leader") == 1
     for name in ("member", "learner", "leader", "quorum_margin"):
@@ -93,16 +93,16 @@ def test_unknown_is_not_zero(metrics: Metrics) -> None:
 
 
 def test_members_by_state(metrics: Metrics) -> None:
-    metrics.observed(members={"voter": 3, "learner": 1})
+    metrics.set_cluster(members={"voter": 3, "learner": 1})
     assert [value(metrics, "members", state=state) for state in MEMBER_STATES] == [3, 1, 0, 0]
 
 
 def test_one_decision_and_one_blocker_at_a_time(metrics: Metrics) -> None:
-    metrics.decided("restart", blocked="quorum", needs_human="disk-full")
+    metrics.record_decision("restart", blocked="quorum", needs_human="disk-full")
     assert value(metrics, "blocked", reason="quorum") == 1
     assert value(metrics, "needs_human") == 1
     assert value(metrics, "needs_human_reason", reason="disk-full") == 1
-    metrics.decided("rest")
+    metrics.record_decision("rest")
     assert value(metrics, "decision", rule="restart") == 0
     assert value(metrics, "decision", rule="rest") == 1
     assert value(metrics, "blocked", reason="quorum") == 0
@@ -113,17 +113,17 @@ def test_one_decision_and_one_blocker_at_a_time(metrics: Metrics) -> None:
 
 def test_labels_stay_bounded(metrics: Metrics) -> None:
     for number in range(100):
-        metrics.decided(f"rule-{number}", blocked=f"reason-{number}")
+        metrics.record_decision(f"rule-{number}", blocked=f"reason-{number}")
     assert value(metrics, "decisions_total", rule="other") == 100
     assert value(metrics, "blocked", reason="other") == 1
-    metrics.decided("rest")
+    metrics.record_decision("rest")
     assert value(metrics, "decision", rule="other") == 0
     assert value(metrics, "blocked", reason="other") == 0
 
 
 def test_identity_has_one_series(metrics: Metrics) -> None:
-    metrics.identity(cluster="prod", instance="i-0a")
-    metrics.identity(cluster="prod", instance="i-0a", zone="eu-west-1a", member_id="8e9e05c52164694d")
+    metrics.set_identity(cluster="prod", instance="i-0a")
+    metrics.set_identity(cluster="prod", instance="i-0a", zone="eu-west-1a", member_id="8e9e05c52164694d")
     (family,) = (family for family in ours(metrics) if family.name.endswith("identity_info"))
     assert len(family.samples) == 1
 
@@ -139,14 +139,14 @@ def test_calls_are_counted_and_timed(metrics: Metrics) -> None:
 
 def test_two_agents_in_one_process_do_not_mix(metrics: Metrics) -> None:
     other = Metrics(version="1", rules=[], blockers=[])
-    metrics.vetoed()
+    metrics.count_rejection()
     assert value(other, "vetoes_total") == 0
 
 
 def test_the_rules_and_blockers_we_have_are_fit_to_be_labels() -> None:
     names = [rule.name for rule in RULES]
     real = Metrics(version="1", rules=names, blockers=[blocker.value for blocker in Blocker])
-    real.decided(names[0], blocked=Blocker.QUORUM)
+    real.record_decision(names[0], blocked=Blocker.QUORUM)
     assert value(real, "blocked", reason="quorum") == 1
 
 
@@ -169,24 +169,24 @@ def test_what_nobody_has_read_is_unknown_and_what_cannot_have_happened_is_zero(m
 
 
 def test_the_newest_snapshot_and_how_many_there_are(metrics: Metrics) -> None:
-    metrics.listed(newest=Newest(1_700_000_000.0, 812, 10_000), states={"sound": 3, "bad": 1})
+    metrics.set_snapshots(newest=Newest(1_700_000_000.0, 812, 10_000), states={"sound": 3, "bad": 1})
     assert value(metrics, "snapshot_newest_timestamp_seconds") == 1_700_000_000
     assert value(metrics, "snapshot_newest_revision") == 812
     assert [value(metrics, "snapshots", state=each) for each in SNAPSHOT_STATES] == [3, 1, 0]
-    metrics.listed(newest=Newest(), states={})
+    metrics.set_snapshots(newest=Newest(), states={})
     assert value(metrics, "snapshot_newest_timestamp_seconds") == 0, "known to be none: an alert on its age holds"
 
 
 def test_since_when_there_is_more_than_in_a_snapshot(metrics: Metrics) -> None:
     for since in (1_700_000_000.0, 0.0):
-        metrics.behind(since)
+        metrics.set_behind_since(since)
         assert value(metrics, "snapshot_behind_since_timestamp_seconds") == since
 
 
 def test_one_task_at_a_time_and_every_end_of_one(metrics: Metrics) -> None:
-    metrics.working("Drill", 5)
+    metrics.set_task("Drill", 5)
     assert (value(metrics, "task", task="Drill"), value(metrics, "task_done_bytes")) == (1, 5)
-    metrics.working(None)
+    metrics.set_task(None)
     assert (value(metrics, "task", task="Drill"), value(metrics, "task_done_bytes")) == (0, 0)
     metrics.task_ended("Drill", "refused")
     metrics.task_ended("Surprise", "maybe")
@@ -195,12 +195,12 @@ def test_one_task_at_a_time_and_every_end_of_one(metrics: Metrics) -> None:
 
 
 def test_recovery_drills_and_causes_have_bounded_labels(metrics: Metrics) -> None:
-    metrics.recovering(proven_lost=True, blockers=0, reports=2)
-    metrics.drilled(at=1.0, seconds=2.0, result="failed")
-    metrics.caused_by("quorum-lost")
+    metrics.set_recovery(proven_lost=True, blockers=0, reports=2)
+    metrics.set_restore_test(at=1.0, seconds=2.0, result="failed")
+    metrics.set_cause("quorum-lost")
     assert value(metrics, "recovery_proven_lost") == 1
     assert value(metrics, "reports_fresh") == 2
     assert [value(metrics, "drill_last_result", result=each) for each in ("passed", "failed")] == [0, 1]
     assert [value(metrics, "generation_cause", cause=each) for each in ("first", "quorum-lost")] == [0, 1]
-    metrics.caused_by("a cause of a later version")
+    metrics.set_cause("a cause of a later version")
     assert value(metrics, "generation_cause", cause="other") == 1

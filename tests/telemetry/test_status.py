@@ -64,7 +64,7 @@ def test_not_ready_says_why() -> None:
 def test_what_was_seen_before_the_loop_stood_still_says_nothing_of_now() -> None:
     """etcd may have ended since: clients go elsewhere, and no alert for a lost quorum hangs on it."""
     metrics, beats = Metrics(version="1", rules=["rest"], blockers=[]), [True]
-    metrics.observed(has_leader=True)
+    metrics.set_cluster(has_leader=True)
     stuck = replace(sources(), metrics=metrics.exposition, alive=lambda: (beats[0], "4 s ago"))
     with serving(stuck) as server:
         assert "\netcd_asg_agent_has_leader 1.0\n" in get(server, "/metrics")[1]

@@ -1,1 +1,1 @@
-"""What was read, judged: each check takes values and answers with findings. Pure."""
+"""Turns the facts that `looking` has read into findings. Pure."""

@@ -1,4 +1,4 @@
-"""The bucket's rules: what decides must stay, and stay readable. Pure."""
+"""Checks that the bucket keeps the cluster's records and snapshots, and keeps them private. Pure."""
 
 from __future__ import annotations
 
@@ -11,127 +11,127 @@ from agent.aws.bucket_lifecycle import Harm, expiring_rule, rule_for_snapshots
 from agent.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.model.known import Unknown, UnknownReason
 
-ASK_AN_ADMINISTRATOR = "run the doctor with an administrator's credentials: the agent's role need not allow this"
-BLOCKS = ("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets")
+ASK_AN_ADMINISTRATOR = "run doctor with an administrator's credentials: the agent's role does not need this permission"
+PUBLIC_ACCESS_BLOCKS = ("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets")
 
 
 class Precondition(StrEnum):
-    """What became of `If-None-Match: *` on an object that is there. Written would have been what is in it already."""
+    """How the store answered `If-None-Match: *` for an object that exists."""
 
     HONOURED = "honoured"
     IGNORED = "ignored"
-    UNTRIED = "untried"  # the probe is not there yet: the agent writes it when it first starts
+    UNTRIED = "untried"  # probe.json does not exist before the agent's first start
 
 
 @dataclass(frozen=True, slots=True)
-class BucketSeen:
-    """Each as S3 says it, read alone."""
+class BucketFacts:
+    """The bucket's settings as S3 reports them. Each read can fail independently."""
 
     bucket: str
     root: str
     precondition: Precondition | Unknown
     lifecycle: Sequence[Mapping[str, Any]] | Unknown
     versioning: str | Unknown
-    """`Enabled`, `Suspended`, or nothing where it never was."""
+    """`Enabled`, `Suspended`, or empty if versioning was never enabled."""
     encryption: Sequence[str] | Unknown
-    """The algorithms of its default encryption."""
+    """The algorithms of the bucket's default encryption."""
     blocks: Mapping[str, bool] | Unknown
 
 
-def judge(seen: BucketSeen) -> Iterator[Finding]:
-    """Where it cannot be asked at all, and that is no weather, the rest is not worth saying."""
-    if isinstance(seen.precondition, Unknown) and seen.precondition.why is UnknownReason.OURS:
-        said = "the agent can neither found nor join, and saves nothing"
+def judge(facts: BucketFacts) -> Iterator[Finding]:
+    """Check the bucket. If a configuration error makes it unusable, report only that."""
+    if isinstance(facts.precondition, Unknown) and facts.precondition.why is UnknownReason.OURS:
+        impact = "the agent cannot form or join a cluster, and saves no snapshots"
         fix = "check storage.bucket, AWS_REGION and the role of this instance (its instance profile)"
-        yield failure("bucket", f"{seen.bucket} cannot be used: {seen.precondition.detail}", said, fix)
+        yield failure("bucket", f"{facts.bucket} cannot be used: {facts.precondition.detail}", impact, fix)
         return
-    yield from _precondition(seen)
-    yield from _lifecycle(seen)
-    yield from _versioning(seen)
-    yield from _encryption(seen)
-    yield from _public_access(seen)
+    yield from _precondition(facts)
+    yield from _lifecycle(facts)
+    yield from _versioning(facts)
+    yield from _encryption(facts)
+    yield from _public_access(facts)
 
 
-def _precondition(seen: BucketSeen) -> Iterator[Finding]:
+def _precondition(facts: BucketFacts) -> Iterator[Finding]:
     check = "bucket-preconditions"
-    said = "two agents could each found a cluster: nothing arbitrates, and the agent refuses to run"
-    if isinstance(seen.precondition, Unknown):
-        yield unknown(check, seen.precondition, said, "mend that, and run the doctor again")
-    elif seen.precondition is Precondition.IGNORED:
-        found = f"{seen.bucket} ignores If-None-Match on PUT"
-        yield failure(check, found, said, "use a store that honours it; AWS S3 does")
-    elif seen.precondition is Precondition.UNTRIED:
-        found = f"there is no {seen.root}probe.json yet to try them with"
-        yield unknown(check, found, said, "start the agent once: it proves it, and ends with code 2 where it cannot")
+    impact = "without conditional writes two agents could each form a cluster, so the agent refuses to run"
+    if isinstance(facts.precondition, Unknown):
+        yield unknown(check, facts.precondition, impact, "fix the error and run doctor again")
+    elif facts.precondition is Precondition.IGNORED:
+        found = f"{facts.bucket} ignores If-None-Match on PUT"
+        yield failure(check, found, impact, "use a store that honours it; AWS S3 does")
+    elif facts.precondition is Precondition.UNTRIED:
+        found = f"{facts.root}probe.json does not exist yet, so conditional writes were not tested"
+        yield unknown(check, found, impact, "start the agent once: it tests them, and exits with code 2 if they fail")
     else:
-        yield ok(check, f"{seen.bucket} honours If-None-Match on PUT")
+        yield ok(check, f"{facts.bucket} honours If-None-Match on PUT")
 
 
-def _lifecycle(seen: BucketSeen) -> Iterator[Finding]:
-    check, generations = "bucket-lifecycle", f"{seen.root}generations/"
-    said = f"a record that expires looks like a cluster that never was: no rule may touch {generations}"
-    if isinstance(seen.lifecycle, Unknown):
-        yield unknown(check, seen.lifecycle, said, "allow the statement ReadLifecycleRules of `iam-policy`")
+def _lifecycle(facts: BucketFacts) -> Iterator[Finding]:
+    check, generations = "bucket-lifecycle", f"{facts.root}generations/"
+    impact = f"if a record expires, the cluster appears never to have existed: no rule may match {generations}"
+    if isinstance(facts.lifecycle, Unknown):
+        yield unknown(check, facts.lifecycle, impact, "allow the statement ReadLifecycleRules of `iam-policy`")
         return
-    rule = expiring_rule(seen.lifecycle, generations)
+    rule = expiring_rule(facts.lifecycle, generations)
     if rule is not None:
-        found = f"lifecycle rule {rule!r} of {seen.bucket} could take away {generations}"
-        yield failure(check, found, said, f"limit that rule to other prefixes, such as {seen.root}assembly/")
+        found = f"lifecycle rule {rule!r} of {facts.bucket} could remove {generations}"
+        yield failure(check, found, impact, f"limit that rule to other prefixes, such as {facts.root}assembly/")
     else:
-        yield ok(check, f"{len(seen.lifecycle)} rules, none of which touches {generations}")
-    snapshots = f"{seen.root}snapshots/"
-    harm = rule_for_snapshots(seen.lifecycle, snapshots)
+        yield ok(check, f"{len(facts.lifecycle)} rules, none of which matches {generations}")
+    snapshots = f"{facts.root}snapshots/"
+    harm = rule_for_snapshots(facts.lifecycle, snapshots)
     if harm is not None:
-        found = f"lifecycle rule {harm[0]!r} of {seen.bucket} {harm[1]} {snapshots}, the newest included"
-        waits = "a recovery from an archived snapshot waits until an operator restores it: minutes to hours"
-        gone = "the newest is the only backup where nothing is written, or the group is at zero"
+        found = f"lifecycle rule {harm[0]!r} of {facts.bucket} {harm[1]} {snapshots}, the newest included"
+        if_archived = "a recovery from an archived snapshot waits until an operator restores it: minutes to hours"
+        if_deleted = "the newest snapshot is the only backup of an idle cluster, or of a group that is scaled to zero"
         fix = "remove that action: the agents delete old snapshots (snapshots.keep_*); noncurrent versions may expire"
-        yield warning("bucket-lifecycle-snapshots", found, waits if harm[1] is Harm.ARCHIVES else gone, fix)
+        yield warning("bucket-lifecycle-snapshots", found, if_archived if harm[1] is Harm.ARCHIVES else if_deleted, fix)
 
 
-def _versioning(seen: BucketSeen) -> Iterator[Finding]:
+def _versioning(facts: BucketFacts) -> Iterator[Finding]:
     check = "bucket-versioning"
-    said = "a record or snapshot that somebody deletes or overwrites by hand is gone for good"
-    if isinstance(seen.versioning, Unknown):
-        yield _not_told(check, "GetBucketVersioning", seen.versioning, said)
-    elif seen.versioning != "Enabled":
-        found = f"versioning of {seen.bucket} is {seen.versioning.lower() or 'off'}"
-        yield warning(check, found, said, f"aws s3api put-bucket-versioning --bucket {seen.bucket} "
+    impact = "a record or snapshot that is deleted or overwritten by mistake cannot be recovered"
+    if isinstance(facts.versioning, Unknown):
+        yield _unreadable(check, "GetBucketVersioning", facts.versioning, impact)
+    elif facts.versioning != "Enabled":
+        found = f"versioning of {facts.bucket} is {facts.versioning.lower() or 'off'}"
+        yield warning(check, found, impact, f"aws s3api put-bucket-versioning --bucket {facts.bucket} "
                       "--versioning-configuration Status=Enabled")  # fmt: skip
     else:
-        yield ok(check, f"{seen.bucket} keeps versions")
+        yield ok(check, f"{facts.bucket} keeps versions")
 
 
-def _encryption(seen: BucketSeen) -> Iterator[Finding]:
+def _encryption(facts: BucketFacts) -> Iterator[Finding]:
     check = "bucket-encryption"
-    said = "snapshots hold everything that is in etcd, secrets too"
-    if isinstance(seen.encryption, Unknown):
-        yield _not_told(check, "GetEncryptionConfiguration", seen.encryption, said)
-    elif not seen.encryption:
-        fix = "give the bucket a default encryption (S3 of AWS always has one), or set storage.kms_key_id"
-        yield warning(check, f"{seen.bucket} has no default encryption", said, fix)
+    impact = "snapshots contain all of etcd's data, including secrets"
+    if isinstance(facts.encryption, Unknown):
+        yield _unreadable(check, "GetEncryptionConfiguration", facts.encryption, impact)
+    elif not facts.encryption:
+        fix = "enable default encryption on the bucket (AWS S3 always has it), or set storage.kms_key_id"
+        yield warning(check, f"{facts.bucket} has no default encryption", impact, fix)
     else:
-        yield ok(check, f"{seen.bucket} encrypts with {', '.join(seen.encryption)} by default")
+        yield ok(check, f"{facts.bucket} encrypts with {', '.join(facts.encryption)} by default")
 
 
-def _public_access(seen: BucketSeen) -> Iterator[Finding]:
+def _public_access(facts: BucketFacts) -> Iterator[Finding]:
     check = "bucket-public-access"
-    said = "one policy or ACL by mistake, and everything in etcd is readable to the world"
-    if isinstance(seen.blocks, Unknown):
-        yield _not_told(check, "GetBucketPublicAccessBlock", seen.blocks, said)
+    impact = "one wrong policy or ACL makes all of etcd's data public"
+    if isinstance(facts.blocks, Unknown):
+        yield _unreadable(check, "GetBucketPublicAccessBlock", facts.blocks, impact)
         return
-    open_ones = [each for each in BLOCKS if not seen.blocks.get(each)]
-    if open_ones:
-        found = f"{seen.bucket} does not block public access: {', '.join(open_ones)} off (the account's own may be on)"
-        wanted = ",".join(f"{each}=true" for each in BLOCKS)
-        where = f"--bucket {seen.bucket} --public-access-block-configuration {wanted}"
+    disabled = [each for each in PUBLIC_ACCESS_BLOCKS if not facts.blocks.get(each)]
+    if disabled:
+        found = f"{facts.bucket} does not block public access: {', '.join(disabled)} off (the account may block it)"
+        wanted = ",".join(f"{each}=true" for each in PUBLIC_ACCESS_BLOCKS)
+        where = f"--bucket {facts.bucket} --public-access-block-configuration {wanted}"
         fix = f"aws s3api put-public-access-block {where}"
-        yield warning(check, found, said, fix)
+        yield warning(check, found, impact, fix)
     else:
-        yield ok(check, f"{seen.bucket} blocks all public access")
+        yield ok(check, f"{facts.bucket} blocks all public access")
 
 
-def _not_told(check: str, action: str, why: Unknown, consequence: str) -> Finding:
+def _unreadable(check: str, action: str, why: Unknown, consequence: str) -> Finding:
     if why.why is UnknownReason.DENIED:
         return unknown(check, f"these credentials do not allow s3:{action}", consequence, ASK_AN_ADMINISTRATOR)
-    return unknown(check, why, consequence, "mend that, and run the doctor again")
+    return unknown(check, why, consequence, "fix the error and run doctor again")

@@ -1,7 +1,7 @@
-"""The TLS files: do they belong together, are they this instance's, for both sides of a connection, how long. Pure.
+"""Checks that the TLS files match each other and this instance, and do not expire soon. Pure.
 
-etcd uses each pair as a server's and as a client's: peers dial one another with what they listen with, and the agent
-dials etcd with the clients' pair. etcd is dialled by its address, so that the address has to be among the names.
+Each pair must work as a server and as a client certificate: peers connect with the pair that they listen with, and the
+agent connects to etcd with the client pair. Connections use IP addresses, so the certificate must name the address.
 """
 
 from __future__ import annotations
@@ -12,17 +12,17 @@ from datetime import datetime, timedelta
 from pathlib import Path
 
 from agent.doctor.finding import Finding, failure, ok, unknown, warning
-from agent.doctor.judging.installation import Account, Entry
+from agent.doctor.judging.installation import Account, FileInfo
 from agent.model.known import Unknown, UnknownReason
 
-SOON = timedelta(days=14)
-SHARE_LEFT = 5
-"""Short-lived ones are renewed before a fifth of their life is left."""
+EXPIRY_WARNING = timedelta(days=14)
+LIFETIME_DIVISOR = 5
+"""A short-lived certificate counts as expiring soon only in the last fifth of its lifetime."""
 
 
 @dataclass(frozen=True, slots=True)
-class Shaken:
-    """What a handshake with itself, at this address, showed of a pair. `refused`: why it did not come about."""
+class Handshake:
+    """The result of a pair's handshake with itself. `refused` is the error, or empty on success."""
 
     refused: str
     valid_from: datetime | None = None
@@ -32,81 +32,80 @@ class Shaken:
 
 @dataclass(frozen=True, slots=True)
 class Pair:
-    """One certificate with its key and authority: `settings` are the keys that name them."""
+    """A certificate with its key and certificate authority. `settings` names them in findings."""
 
     settings: str
-    shaken: Shaken | Unknown
-    key: Entry | Unknown | None
+    handshake: Handshake | Unknown
+    key: FileInfo | Unknown | None
 
 
 def judge(mode: str, pairs: Sequence[Pair], account: Account | None, now: datetime) -> Iterator[Finding]:
-    """`pairs` for clients and for peers, unless tls.mode is `off`."""
+    """Check the client and peer `pairs`. There are none if tls.mode is `off`."""
     if mode == "off":
-        told = "off: members and clients talk in the clear, and whoever reaches etcd's ports may read and write"
-        yield ok("tls", told)
+        summary = "off: traffic is unencrypted, and any client that reaches etcd's ports can read and write"
+        yield ok("tls", summary)
     elif not pairs:
-        said = "a certificate that ends takes this instance out of the cluster"
-        yield unknown("tls", f'tls.mode is "{mode}", and no files are named', said, "look at the agent's metrics")
+        impact = "an expired certificate cuts this instance off from the cluster"
+        yield unknown("tls", f'tls.mode is "{mode}", and no files are named', impact, "check the agent's metrics")
     if mode == "ca" and not pairs:
-        yield ok("tls", "ca: none were issued yet; the agent has them issued before it starts etcd")
+        yield ok("tls", "ca: no certificates yet; the agent issues them before it starts etcd")
     for each in pairs:
         yield from _pair(each, now)
         yield from _key(each, account)
 
 
 def _pair(pair: Pair, now: datetime) -> Iterator[Finding]:
-    check, shaken = "tls", pair.shaken
-    if isinstance(shaken, Unknown) and shaken.why is UnknownReason.DENIED:
-        said = "they may have ended, or be another instance's"
-        yield unknown(check, f"{pair.settings}: {shaken.detail}", said, "run the doctor as root")
-    elif isinstance(shaken, Unknown):
-        said = "etcd does not start without them"
-        yield failure(check, f"{pair.settings}: {shaken.detail}", said, "put PEM files there that etcd's user may read")
-    elif shaken.refused:
-        said = "members or clients refuse this instance"
+    check, handshake = "tls", pair.handshake
+    if isinstance(handshake, Unknown) and handshake.why is UnknownReason.DENIED:
+        impact = "the certificate may have expired, or belong to another instance"
+        yield unknown(check, f"{pair.settings}: {handshake.detail}", impact, "run doctor as root")
+    elif isinstance(handshake, Unknown):
+        impact = "etcd does not start without these files"
+        yield failure(check, f"{pair.settings}: {handshake.detail}", impact, "install PEM files that etcd can read")
+    elif handshake.refused:
+        impact = "members or clients refuse this instance"
         fix = (
-            "issue one by the authority named beside it, for server and client use (extendedKeyUsage), with this "
-            "instance's private address as a subjectAltName"
+            "issue a certificate from the configured authority, for server and client use (extendedKeyUsage), with "
+            "this instance's private address as a subjectAltName"
         )
-        yield failure(check, f"{pair.settings}: {shaken.refused}", said, fix)
-    elif shaken.valid_until is None or shaken.valid_from is None:
-        yield unknown(check, f"{pair.settings} do not say until when", "they may end soon", "openssl x509 -enddate")
+        yield failure(check, f"{pair.settings}: {handshake.refused}", impact, fix)
+    elif handshake.valid_until is None or handshake.valid_from is None:
+        yield unknown(check, f"{pair.settings}: no expiry date", "it may expire soon", "openssl x509 -enddate")
     else:
-        left, life = shaken.valid_until - now, shaken.valid_until - shaken.valid_from
-        told = f"{pair.settings}: for {', '.join(shaken.names)} until {shaken.valid_until:%Y-%m-%dT%H:%MZ}"
-        if left < min(SOON, life / SHARE_LEFT):
-            said = "from then on members and clients refuse this instance; with all at once the cluster is down"
-            yield warning(
-                check, told, said, "put renewed files in their place: etcd and the agent take them up by themselves"
-            )
+        left, life = handshake.valid_until - now, handshake.valid_until - handshake.valid_from
+        summary = f"{pair.settings}: for {', '.join(handshake.names)} until {handshake.valid_until:%Y-%m-%dT%H:%MZ}"
+        if left < min(EXPIRY_WARNING, life / LIFETIME_DIVISOR):
+            impact = "members and clients will refuse this instance; if all expire at once, the cluster is down"
+            yield warning(check, summary, impact, "install renewed files: etcd and the agent reload them automatically")
         else:
-            yield ok(check, told)
+            yield ok(check, summary)
 
 
 def _key(pair: Pair, account: Account | None) -> Iterator[Finding]:
     check, key = "tls-key", pair.key
     if key is None or isinstance(key, Unknown):
-        return  # said above
+        return  # the `tls` check reports it
     if key.mode & 0o007:
-        yield warning(check, f"{key} can be read by anybody", "whoever has it is this member", f"chmod o= {key.path}")
+        impact = "any local user can impersonate this member"
+        yield warning(check, f"{key} is world-readable", impact, f"chmod o= {key.path}")
     elif account is not None and key.owner_id != account.user_id and not key.mode & 0o070:
-        said = f"agent and etcd run as {account.name} and may not read it"
-        yield failure(check, str(key), said, f"chown {account.name} {key.path}")
+        impact = f"the agent and etcd run as {account.name} and cannot read it"
+        yield failure(check, str(key), impact, f"chown {account.name} {key.path}")
     else:
         yield ok(check, str(key))
 
 
-def judge_password(file: Entry | Unknown | None, path: Path, account: Account | None) -> Iterator[Finding]:
-    """auth.password_file. The agent takes none that others may read (`agent.etcd.auth`)."""
-    check, said = "auth-password", "where etcd's authentication is on, the agent may ask it nothing"
-    fix = f"put the password into {path}: chmod 0600, and owned by the agent's user"
+def judge_password(file: FileInfo | Unknown | None, path: Path, account: Account | None) -> Iterator[Finding]:
+    """Check auth.password_file. `agent.etcd.auth` refuses a file that other users can read."""
+    check, impact = "auth-password", "if etcd's authentication is enabled, etcd rejects the agent's requests"
+    fix = f"write the password to {path}, with mode 0600 and owned by the agent's user"
     if isinstance(file, Unknown):
-        yield unknown(check, file, said, "run the doctor as root")
+        yield unknown(check, file, impact, "run doctor as root")
     elif file is None:
-        yield failure(check, f"{path} is not there", said, fix)
+        yield failure(check, f"{path} does not exist", impact, fix)
     elif file.mode & 0o077:
-        yield failure(check, f"{file} can be read by others, so that the agent refuses it", said, fix)
+        yield failure(check, f"{file} is readable by other users, so the agent refuses it", impact, fix)
     elif account is not None and file.owner_id != account.user_id:
-        yield failure(check, f"{file} is not {account.name}'s", said, fix)
+        yield failure(check, f"{file} is not owned by {account.name}", impact, fix)
     else:
         yield ok(check, str(file))

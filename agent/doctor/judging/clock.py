@@ -1,7 +1,7 @@
-"""This machine's clock, against AWS's and by what keeps it. Pure.
+"""Checks the local clock against AWS's clock, and checks the time service. Pure.
 
-AWS refuses requests that are signed more than 5 minutes off (Signature Version 4; S3: 15). The agent itself takes ages
-from S3's clock and durations from one that only goes forward; certificates, logs and records go by the wall clock.
+AWS refuses requests that are signed more than 5 minutes off (Signature Version 4; 15 for S3). The agent takes ages from
+S3's clock and durations from a monotonic clock. Certificates, logs and records use the wall clock.
 """
 
 from __future__ import annotations
@@ -15,71 +15,71 @@ from agent.model.known import Unknown
 
 REFUSED_FROM = timedelta(minutes=5)
 TOLERABLE = timedelta(seconds=5)
-A_SECOND = timedelta(seconds=1)
-"""A Date header counts whole seconds, and leaves out the fraction."""
+DATE_RESOLUTION = timedelta(seconds=1)
+"""The resolution of a Date header, which drops the fraction of a second."""
 
-KEEP_IT = "enable chronyd with Amazon's time service: `server 169.254.169.123 prefer iburst` in chrony.conf"
+ENABLE_CHRONY = "enable chronyd with Amazon's time service: `server 169.254.169.123 prefer iburst` in chrony.conf"
 
 
 @dataclass(frozen=True, slots=True)
-class Compared:
-    """Asked at `asked_at` and answered by `heard_at`, both by this machine's clock; `date` is the answer's header."""
+class ClockComparison:
+    """A request to `source`: its start and end by the local clock, and the Date header of the response."""
 
     source: str
     asked_at: datetime
-    heard_at: datetime
+    answered_at: datetime
     date: datetime
 
     @property
     def bounds(self) -> tuple[timedelta, timedelta]:
-        """How far this clock is ahead of the source's: at least, and at most."""
-        return self.asked_at - self.date - A_SECOND, self.heard_at - self.date
+        """The least and the most that the local clock can be ahead of the source."""
+        return self.asked_at - self.date - DATE_RESOLUTION, self.answered_at - self.date
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
-    """What the machine's own time service says."""
+class TimeService:
+    """The state that the local time service reports."""
 
     by: str
     synchronised: bool
     bound: timedelta | None = None
-    """How far off it is at most, by its own reckoning."""
+    """The maximum error of the clock, as the service estimates it."""
 
 
-def judge(compared: Compared | Unknown, kept: Kept | Unknown) -> Iterator[Finding]:
-    yield from _against_aws(compared)
-    yield from _service(kept)
+def judge(comparison: ClockComparison | Unknown, service: TimeService | Unknown) -> Iterator[Finding]:
+    yield from _against_aws(comparison)
+    yield from _service(service)
 
 
-def _against_aws(found: Compared | Unknown) -> Iterator[Finding]:
+def _against_aws(found: ClockComparison | Unknown) -> Iterator[Finding]:
     check = "clock"
     if isinstance(found, Unknown):
-        said = "AWS refuses requests of a clock that is more than 5 minutes off"
-        yield unknown(check, found, said, "compare `date -u` with another machine's")
+        impact = "AWS refuses requests if the clock is more than 5 minutes off"
+        yield unknown(check, found, impact, "compare `date -u` with another machine's")
         return
     least, most = found.bounds
-    told = f"{_seconds(least)} to {_seconds(most)} ahead of {found.source} (whole seconds, and the way there and back)"
-    certain = max(least, -most, timedelta(0))
-    if certain >= REFUSED_FROM:
-        said = "AWS refuses this machine's requests, so the agent sees neither fleet nor bucket"
-        yield failure(check, told, said, KEEP_IT)
-    elif certain >= TOLERABLE:
-        said = "certificates, logs and the times in records are read wrongly, and it may get worse"
-        yield warning(check, told, said, KEEP_IT)
+    summary = f"{_seconds(least)} to {_seconds(most)} ahead of {found.source} (1 s resolution, plus the round trip)"
+    least_offset = max(least, -most, timedelta(0))
+    if least_offset >= REFUSED_FROM:
+        impact = "AWS refuses this machine's requests, so the agent cannot read the fleet or the bucket"
+        yield failure(check, summary, impact, ENABLE_CHRONY)
+    elif least_offset >= TOLERABLE:
+        impact = "certificate checks, logs and records use the wrong time, and the offset may grow"
+        yield warning(check, summary, impact, ENABLE_CHRONY)
     else:
-        yield ok(check, told)
+        yield ok(check, summary)
 
 
-def _service(kept: Kept | Unknown) -> Iterator[Finding]:
+def _service(service: TimeService | Unknown) -> Iterator[Finding]:
     check = "clock-service"
-    said = "nothing keeps the clock from drifting away"
-    if isinstance(kept, Unknown):
-        yield unknown(check, kept, "the clock may drift away unseen", KEEP_IT)
-    elif not kept.synchronised:
-        yield warning(check, f"{kept.by} says that the clock is not synchronised", said, KEEP_IT)
+    impact = "nothing corrects the clock's drift"
+    if isinstance(service, Unknown):
+        yield unknown(check, service, "the clock may drift unnoticed", ENABLE_CHRONY)
+    elif not service.synchronised:
+        yield warning(check, f"{service.by} reports that the clock is not synchronised", impact, ENABLE_CHRONY)
     else:
-        within = "" if kept.bound is None else f", off by {kept.bound.total_seconds() * 1000:.1f} ms at most"
-        yield ok(check, f"{kept.by}: synchronised{within}")
+        within = "" if service.bound is None else f", off by {service.bound.total_seconds() * 1000:.1f} ms at most"
+        yield ok(check, f"{service.by}: synchronised{within}")
 
 
 def _seconds(span: timedelta) -> str:

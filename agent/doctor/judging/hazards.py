@@ -1,4 +1,4 @@
-"""Settings in AWS that can end several members at once, by the table of `agent.model.hazards`. Pure."""
+"""Checks for the AWS settings of `agent.model.hazards`, which can terminate several members at once. Pure."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from agent.doctor.judging.permissions import remedy_for
 from agent.model.hazards import Seen, by_reason, found, unread
 from agent.model.known import Unknown, UnknownReason
 
-OVERLOOKED = "a setting that endangers the quorum may be there all the same"
+OVERLOOKED = "a setting that endangers the quorum may go unnoticed"
 
 
 def judge(seen: Seen | Unknown) -> Iterator[Finding]:
-    """One finding for each harmful setting, under the hazard's own name."""
+    """Yield one finding for each harmful setting, with the hazard's name as the check."""
     if isinstance(seen, Unknown):
         yield _unread("AWS's settings", seen)
         return
@@ -29,5 +29,5 @@ def judge(seen: Seen | Unknown) -> Iterator[Finding]:
 
 
 def _unread(what: str, why: Unknown) -> Finding:
-    fix = remedy_for(why) if why.why is UnknownReason.DENIED else "mend that, and run the doctor again"
-    return unknown("hazards-unknown", f"could not look at {what}: {why.detail or why.why}", OVERLOOKED, fix)
+    fix = remedy_for(why) if why.why is UnknownReason.DENIED else "fix the error and run doctor again"
+    return unknown("hazards-unknown", f"could not read {what}: {why.detail or why.why}", OVERLOOKED, fix)

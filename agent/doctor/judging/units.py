@@ -1,4 +1,4 @@
-"""A unit as systemd would load it: its file, then its drop-ins. Pure; as much of systemd.syntax(7) as is needed."""
+"""A systemd unit with its drop-ins. Parses only as much of systemd.syntax(7) as the checks need. Pure."""
 
 from __future__ import annotations
 
@@ -10,19 +10,19 @@ from agent.model.known import Unknown
 
 @dataclass(frozen=True, slots=True)
 class Unit:
-    """`text` is the file with its drop-ins behind it, in systemd's order."""
+    """A unit file. `text` includes its drop-ins, in systemd's order."""
 
     path: Path
     text: str
     wanted: bool = False
-    """Enabled: some target wants it."""
+    """Whether the unit is enabled, that is, a target wants it."""
     masked: bool = False
     complaints: tuple[str, ...] | Unknown = ()
-    """What `systemd-analyze verify` says of it."""
+    """The messages of `systemd-analyze verify` about this unit."""
 
 
 def values(unit: Unit, key: str) -> list[str]:
-    """Every value that is assigned to this key, in order; an empty assignment forgets those before it."""
+    """Return the values assigned to `key`, in order. An empty assignment resets the list."""
     found: list[str] = []
     for line in unit.text.replace("\\\n", " ").splitlines():
         name, equals, value = line.partition("=")

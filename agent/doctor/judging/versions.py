@@ -1,6 +1,6 @@
-"""The installed etcd and the tool beside it. Pure.
+"""Checks the versions of the installed etcd and of its restore tool. Pure.
 
-Source: etcd's changelogs. The agent itself acts only on `agent.model.versions`; the faults here are for the operator.
+`KNOWN_BUGS` comes from etcd's changelogs and only informs the operator. The agent acts only on `agent.model.versions`.
 """
 
 from __future__ import annotations
@@ -16,39 +16,39 @@ from agent.model.versions import LINES, Number, advice_on, never_use, number_of,
 
 
 @dataclass(frozen=True, slots=True)
-class Fault:
-    """What a version does wrong: in every line, before the release that fixed it there."""
+class KnownBug:
+    """A known bug of etcd, present in each listed release line until the release that fixes it."""
 
     fixed_in: tuple[Number, ...]
-    """One a line of releases; a line that is not named never had it."""
+    """One release for each affected line. Other lines never had the bug."""
     consequence: str
 
     def has(self, version: Number) -> bool:
         return any(version[:2] == fixed[:2] and version < fixed for fixed in self.fixed_in)
 
 
-FAULTS = (
-    Fault(((3, 5, 5), (3, 4, 21)), "a cluster of one may lose a write that it acknowledged"),
-    Fault(((3, 5, 6), (3, 4, 22)), "a crash while it defragments may leave members' data different"),
-    Fault(((3, 5, 23), (3, 4, 38), (3, 6, 5)), "a defragmentation while it catches up may corrupt its data"),
-    Fault(((3, 5, 28), (3, 6, 9)), "etcd's own authentication can be bypassed (CVE-2026-33413, CVE-2026-33343)"),
+KNOWN_BUGS = (
+    KnownBug(((3, 5, 5), (3, 4, 21)), "a cluster of one may lose a write that it acknowledged"),
+    KnownBug(((3, 5, 6), (3, 4, 22)), "a crash during a defragmentation may leave members with different data"),
+    KnownBug(((3, 5, 23), (3, 4, 38), (3, 6, 5)), "a defragmentation while a member catches up may corrupt its data"),
+    KnownBug(((3, 5, 28), (3, 6, 9)), "etcd's own authentication can be bypassed (CVE-2026-33413, CVE-2026-33343)"),
 )
-"""Those that cost data or a cluster, beside what `advice_on` says; what the agent works around is not here."""
+"""Bugs that endanger data or the cluster, except those that `advice_on` reports or the agent works around."""
 
 
 @dataclass(frozen=True, slots=True)
 class Installed:
-    """What stands beside one another on this machine."""
+    """The installed etcd and restore tool."""
 
     etcd: str | Unknown
-    """Its version."""
+    """etcd's version."""
     tool: str | Unknown
-    """The path of etcdutl or etcdctl: what restores."""
+    """The path of the restore tool: etcdutl or etcdctl."""
     tool_version: str | Unknown
     bumps: bool | Unknown
-    """Whether that tool can raise revisions."""
+    """Whether the tool can bump revisions."""
     wants_bump: bool
-    """snapshots.bump_revision is not 0."""
+    """Whether snapshots.bump_revision is above 0."""
 
 
 def judge(installed: Installed) -> Iterator[Finding]:
@@ -59,7 +59,7 @@ def judge(installed: Installed) -> Iterator[Finding]:
 def judge_flags(
     version: str | Unknown, extra: Mapping[str, str], verdicts: tuple[FlagVerdict, ...] | Unknown
 ) -> Iterator[Finding]:
-    """One finding for each flag of `[etcd] extra` that the installed etcd did not take in a trial."""
+    """Yield one finding for each flag of `[etcd] extra` that the installed etcd did not accept in a trial run."""
     check = "etcd-flags"
     if isinstance(verdicts, Unknown):
         yield unknown(check, verdicts, "[etcd] extra was not checked", "run `config check` where etcd can start")
@@ -78,44 +78,44 @@ def _etcd(version: str | Unknown) -> Iterator[Finding]:
     check = "etcd-version"
     fix = f"{what_to_install(str(version))}: `packer/install-etcd --version X.Y.Z --sha256 SUM` verifies it"
     if isinstance(version, Unknown):
-        judged = failure if version.why is UnknownReason.OURS else unknown  # ours: there is none, or it cannot be run
-        yield judged(check, version.detail, "no member can run on this machine", fix)
+        finding = failure if version.why is UnknownReason.OURS else unknown  # missing or not executable
+        yield finding(check, version.detail, "no member can run on this machine", fix)
         return
     number = number_of(version)
     if number is None:
-        yield unknown(check, f"etcd calls itself {version!r}", "nobody knows what it does wrong", fix)
+        yield unknown(check, f"etcd reports the version {version!r}", "it cannot be checked for known bugs", fix)
         return
     if fault := never_use(version):
         yield failure(check, f"etcd {version}", f"it {fault}; the agent adds no member with it", fix)
         return
     if number[:2] > LINES[-1].minor:
-        said = "this agent was never tried with its line of releases"
-        yield warning(check, f"etcd {version}", said, "upgrade the agent; docs/upgrade.md lists the supported lines")
+        impact = "this agent was never tested with that release line"
+        yield warning(check, f"etcd {version}", impact, "upgrade the agent; docs/upgrade.md lists the supported lines")
         return
     advice = advice_on(version)
-    faults = [*([advice.why] if advice else []), *(each.consequence for each in FAULTS if each.has(number))]
+    faults = [*([advice.why] if advice else []), *(each.consequence for each in KNOWN_BUGS if each.has(number))]
     yield warning(check, f"etcd {version}", "; ".join(faults), fix) if faults else ok(check, f"etcd {version}")
 
 
 def _tool(installed: Installed) -> Iterator[Finding]:
     check = "restore-tool"
     if isinstance(installed.tool, Unknown):
-        said = "no snapshot can be restored here, none can be tried out, and no lost cluster recovered"
-        yield failure(check, installed.tool.detail, said, "install etcdutl (etcdctl for etcd 3.4) beside etcd")
+        impact = "this instance cannot restore a snapshot, run a restore test or recover a lost cluster"
+        yield failure(check, installed.tool.detail, impact, "install etcdutl (etcdctl for etcd 3.4) beside etcd")
         return
     if isinstance(installed.tool_version, Unknown):
-        said = "a tool of another version may restore what this etcd cannot read"
-        yield unknown(check, installed.tool_version, said, f"run `{installed.tool} version` by hand")
+        impact = "a tool of another version may write data that this etcd cannot read"
+        yield unknown(check, installed.tool_version, impact, f"run `{installed.tool} version` manually")
         return
     found = f"{installed.tool} {installed.tool_version}"
     etcd = installed.etcd if isinstance(installed.etcd, str) else installed.tool_version
     if minor_of(installed.tool_version) != minor_of(etcd):
-        said = f"it writes data directories of another line of releases than etcd {etcd}'s"
-        yield failure(check, found, said, "install the tools of the same release as etcd, all into one folder")
+        impact = f"it writes data directories for a different release line than etcd {etcd}"
+        yield failure(check, found, impact, "install etcd and its tools from one release, into one directory")
     elif installed.wants_bump and isinstance(installed.bumps, Unknown):
-        yield unknown(check, installed.bumps, "clients that watch may miss writes after a restore", "ask it by hand")
+        yield unknown(check, installed.bumps, "watchers may miss writes after a restore", "check the tool's --help")
     elif installed.wants_bump and not installed.bumps:
-        said = "it cannot raise revisions: clients that watch through a restore miss writes and are not told"
-        yield warning(check, found, said, "install 3.5.10 or later, or set snapshots.bump_revision = 0 to accept it")
+        impact = "it cannot bump revisions: clients that watch across a restore miss writes without an error"
+        yield warning(check, found, impact, "install 3.5.10 or later, or set snapshots.bump_revision = 0 to accept it")
     else:
         yield ok(check, found)

@@ -1,1 +1,1 @@
-"""What there is to read: of this machine, of AWS, of the other instances. Each read may fail alone."""
+"""Reads facts about this machine, AWS and the other instances. Each read can fail independently."""

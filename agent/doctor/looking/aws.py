@@ -1,13 +1,12 @@
-"""Asks AWS: whom the agent would see, what its role may do, which rules the bucket has.
+"""Reads from AWS what the agent would discover, what its role allows, and how the bucket is configured.
 
-House rules. Nothing is changed. A read is called; a write is tried where the answer "allowed" comes without an effect:
- - S3 with `If-Match` and an ETag that no object has, under a key that nobody reads: 404 or 412, never written (AWS,
-   "Conditional writes"). Only after this store refused a write with `If-None-Match`: one that ignores conditions would
-   write.
- - `If-None-Match` on the probe, with the bytes that are in it.
- - a lifecycle action of a hook that does not exist, the protection of an instance that does not, the end of an upload
-   that does not. (EC2 has DryRun for such things; the agent writes nothing there.)
-Everything else is not tried, and said to be so.
+Nothing is changed. A write permission is tested only with a call that has no effect even if it is allowed:
+- A PUT to an unused key, with `If-Match` and an ETag that no object has. S3 answers 404 or 412 (AWS, "Conditional
+  writes"). It is sent only after the store has honoured `If-None-Match`: a store that ignores conditions would write.
+- A PUT of the probe's own bytes, with `If-None-Match`.
+- A call that names a lifecycle hook, an instance or an upload that does not exist.
+
+Other statements are reported as untried. EC2's DryRun is not needed, because the agent writes nothing to EC2.
 """
 
 from __future__ import annotations
@@ -24,8 +23,8 @@ from agent.aws.imds import Imds
 from agent.aws.objects import Objects
 from agent.aws.permissions import IMAGE, NEEDS, Need, Scope
 from agent.aws.session import Aws
-from agent.doctor.judging.bucket import BucketSeen, Precondition
-from agent.doctor.judging.discovery import DiscoverySeen, Reached
+from agent.doctor.judging.bucket import BucketFacts, Precondition
+from agent.doctor.judging.discovery import DiscoveryFacts, Reachability
 from agent.doctor.judging.permissions import Outcome, Trial
 from agent.doctor.looking.known import known
 from agent.model.faults import Refused, Trouble
@@ -34,22 +33,22 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import Me
 
 NO_ETAG = '"00000000000000000000000000000000"'
-NOBODY = "doctor-cannot-land"
-"""A key, a hook and an upload of this name are nobody's."""
+UNUSED_NAME = "doctor-cannot-land"
+"""The name of a key, a hook and an upload that do not exist."""
 NO_INSTANCE = "i-00000000000000000"
-PEER_SECONDS = 2.0
-AT_ONCE = 8
+PEER_TIMEOUT_SECONDS = 2.0
+PARALLEL_CONNECTS = 8
 PROBE = "probe.json"
 
 
-# ---- whom it sees ---------------------------------------------------------------------------------------------------
+# ---- discovery ------------------------------------------------------------------------------------------------------
 
 
 def discovery(
     imds: Imds | Unknown, me: Me | Unknown, tags: tuple[tuple[str, str], ...], cloud: Ec2Cloud | Unknown, peer_port: int
-) -> DiscoverySeen:
+) -> DiscoveryFacts:
     fleet = cloud if isinstance(cloud, Unknown) else known(lambda: cloud.fleet(frozenset(), desired_capacity_too=True))
-    return DiscoverySeen(
+    return DiscoveryFacts(
         me=me,
         metadata_tags=imds if isinstance(imds, Unknown) else known(imds.tags),
         needs_token=imds if isinstance(imds, Unknown) else known(imds.needs_token),
@@ -59,32 +58,32 @@ def discovery(
     )
 
 
-def _peers(fleet: Fleet, me: Me | Unknown, port: int) -> Mapping[str, Reached]:
-    mine = None if isinstance(me, Unknown) else me.instance
-    others = {each.id: each.private_ip for each in fleet.up if each.private_ip and each.id != mine}
+def _peers(fleet: Fleet, me: Me | Unknown, port: int) -> Mapping[str, Reachability]:
+    own_id = None if isinstance(me, Unknown) else me.instance
+    others = {each.id: each.private_ip for each in fleet.up if each.private_ip and each.id != own_id}
     if not others:
         return {}
-    with ThreadPoolExecutor(AT_ONCE, "peers") as pool:
+    with ThreadPoolExecutor(PARALLEL_CONNECTS, "peers") as pool:
         return dict(zip(others, pool.map(lambda address: reach(address, port), others.values()), strict=True))
 
 
-def reach(address: str, port: int) -> Reached:
-    """Connects and hangs up: nothing is said."""
+def reach(address: str, port: int) -> Reachability:
+    """Open a TCP connection and close it without sending anything."""
     try:
-        socket.create_connection((address, port), PEER_SECONDS).close()
+        socket.create_connection((address, port), PEER_TIMEOUT_SECONDS).close()
     except ConnectionRefusedError:
-        return Reached.REFUSES
+        return Reachability.REFUSES
     except OSError:
-        return Reached.SILENT
-    return Reached.LISTENS
+        return Reachability.SILENT
+    return Reachability.LISTENS
 
 
-# ---- what it may do -------------------------------------------------------------------------------------------------
+# ---- permissions ----------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
-class Patient:
-    """What the trials are made with. `group` and `instance` empty: not known."""
+class TrialContext:
+    """The clients and resources that the trials use. `group` and `instance` are empty if unknown."""
 
     aws: Aws
     objects: Objects
@@ -92,66 +91,65 @@ class Patient:
     instance: str
     precondition: Precondition | Unknown
     parameters: str = ""
-    """The path of the certificate authorities; empty: there are none."""
+    """The Parameter Store path of the certificate authorities, or empty if there is none."""
     target_groups: tuple[str, ...] = ()
 
 
-def trials(patient: Patient, scope: Scope) -> tuple[Trial, ...]:
-    """Every statement that this configuration needs, in the order of the table; what only shows hazards is told with
-    them."""
+def trials(context: TrialContext, scope: Scope) -> tuple[Trial, ...]:
+    """Try each statement that this configuration needs, except those that only the hazard checks use."""
     needs = [each for each in NEEDS if scope.has(each.only) and not each.shown_only]
     return tuple(
-        Trial(each.sid, each.what_for, _tried(each, patient), by_the_image={*each.calls} <= {*IMAGE}) for each in needs
+        Trial(each.sid, each.what_for, _try(each, context), image_only={*each.calls} <= {*IMAGE}) for each in needs
     )
 
 
-def _tried(need: Need, patient: Patient) -> Outcome | Unknown:
+def _try(need: Need, context: TrialContext) -> Outcome | Unknown:
     attempt = ATTEMPTS.get(need.sid)
     if attempt is None:
         return Outcome.UNTRIED
     try:
-        return attempt(patient)
+        return attempt(context)
     except (AlreadyThere, NotFound):
-        return Outcome.ALLOWED  # whoever is denied hears of nothing else
+        return Outcome.ALLOWED  # a denial would have come first
     except NotSupported:
         return Outcome.UNTRIED
     except Refused as refused:
-        nothing_there = "ValidationError" in str(refused)  # Auto Scaling's word for what does not exist
-        return Outcome.ALLOWED if nothing_there else refused.unknown
+        missing = "ValidationError" in str(refused)  # Auto Scaling's error for a missing resource
+        return Outcome.ALLOWED if missing else refused.unknown
     except Trouble as trouble:
         found = getattr(trouble, "unknown", None)
         return found if isinstance(found, Unknown) else Unknown(UnknownReason.FAILED, str(trouble))
 
 
-def _instances(patient: Patient) -> Outcome:
-    patient.aws.call(Asked("ec2", "DescribeInstances"), MaxResults=5)
+def _instances(context: TrialContext) -> Outcome:
+    context.aws.call(Asked("ec2", "DescribeInstances"), MaxResults=5)
     return Outcome.ALLOWED
 
 
-def _volumes(patient: Patient) -> Outcome:
-    patient.aws.call(Asked("ec2", "DescribeVolumes"), MaxResults=5)
+def _volumes(context: TrialContext) -> Outcome:
+    context.aws.call(Asked("ec2", "DescribeVolumes"), MaxResults=5)
     return Outcome.ALLOWED
 
 
-def _groups(patient: Patient) -> Outcome:
-    if not patient.group:
-        patient.aws.call(Asked("autoscaling", "DescribeAutoScalingGroups"), MaxRecords=1)
+def _groups(context: TrialContext) -> Outcome:
+    if not context.group:
+        context.aws.call(Asked("autoscaling", "DescribeAutoScalingGroups"), MaxRecords=1)
         return Outcome.ALLOWED
-    where, resource = {"AutoScalingGroupName": patient.group}, f"group {patient.group}"
-    patient.aws.call(Asked("autoscaling", "DescribeAutoScalingGroups"), AutoScalingGroupNames=[patient.group])
-    patient.aws.call(Asked("autoscaling", "DescribeLifecycleHooks", resource), **where)
-    patient.aws.call(Asked("autoscaling", "DescribeScalingActivities", resource), **where, MaxRecords=1)
-    patient.aws.call(Asked("autoscaling", "DescribeWarmPool", resource), **where, MaxRecords=1)
+    where, resource = {"AutoScalingGroupName": context.group}, f"group {context.group}"
+    context.aws.call(Asked("autoscaling", "DescribeAutoScalingGroups"), AutoScalingGroupNames=[context.group])
+    context.aws.call(Asked("autoscaling", "DescribeLifecycleHooks", resource), **where)
+    context.aws.call(Asked("autoscaling", "DescribeScalingActivities", resource), **where, MaxRecords=1)
+    context.aws.call(Asked("autoscaling", "DescribeWarmPool", resource), **where, MaxRecords=1)
     return Outcome.ALLOWED
 
 
-def _hooks(patient: Patient) -> Outcome:
-    if not patient.group or not patient.instance:
+def _hooks(context: TrialContext) -> Outcome:
+    if not context.group or not context.instance:
         return Outcome.UNTRIED
-    where = {"AutoScalingGroupName": patient.group, "InstanceId": patient.instance, "LifecycleHookName": NOBODY}
+    where = {"AutoScalingGroupName": context.group, "InstanceId": context.instance, "LifecycleHookName": UNUSED_NAME}
     for operation, more in (("RecordLifecycleActionHeartbeat", {}), ("CompleteLifecycleAction", CONTINUE)):
         try:
-            patient.aws.call(Asked("autoscaling", operation, f"group {patient.group}"), **where, **more)
+            context.aws.call(Asked("autoscaling", operation, f"group {context.group}"), **where, **more)
         except Refused as refused:
             if "ValidationError" not in str(refused):
                 raise
@@ -161,46 +159,46 @@ def _hooks(patient: Patient) -> Outcome:
 CONTINUE = {"LifecycleActionResult": "CONTINUE"}
 
 
-def _protection(patient: Patient) -> Outcome:
-    if not patient.group:
+def _protection(context: TrialContext) -> Outcome:
+    if not context.group:
         return Outcome.UNTRIED
-    asked = Asked("autoscaling", "SetInstanceProtection", f"group {patient.group}")
-    nobody = {"InstanceIds": [NO_INSTANCE], "ProtectedFromScaleIn": False}
-    patient.aws.call(asked, AutoScalingGroupName=patient.group, **nobody)
+    asked = Asked("autoscaling", "SetInstanceProtection", f"group {context.group}")
+    missing = {"InstanceIds": [NO_INSTANCE], "ProtectedFromScaleIn": False}
+    context.aws.call(asked, AutoScalingGroupName=context.group, **missing)
     return Outcome.ALLOWED
 
 
-def _lifecycle(patient: Patient) -> Outcome:
-    _rules(patient.objects)
+def _lifecycle(context: TrialContext) -> Outcome:
+    _rules(context.objects)
     return Outcome.ALLOWED
 
 
-def _listing(patient: Patient) -> Outcome:
-    next(patient.objects.keys("generations/"), None)
+def _list(context: TrialContext) -> Outcome:
+    next(context.objects.keys("generations/"), None)
     return Outcome.ALLOWED
 
 
-def _reading(patient: Patient) -> Outcome:
-    patient.objects.get(PROBE)
+def _read(context: TrialContext) -> Outcome:
+    context.objects.get(PROBE)
     return Outcome.ALLOWED
 
 
-def _once(patient: Patient) -> Outcome | Unknown:
-    """What the probe said: it is written under the same statement, once it has been read."""
-    if isinstance(patient.precondition, Unknown):
+def _write_once(context: TrialContext) -> Outcome | Unknown:
+    """Derive the outcome from the precondition test, which reads the probe and writes it under this statement."""
+    if isinstance(context.precondition, Unknown):
         try:
-            _reading(patient)
+            _read(context)
         except Refused:
             return Outcome.UNTRIED
-        return patient.precondition
-    return Outcome.UNTRIED if patient.precondition is Precondition.UNTRIED else Outcome.ALLOWED
+        return context.precondition
+    return Outcome.UNTRIED if context.precondition is Precondition.UNTRIED else Outcome.ALLOWED
 
 
-def _writing_below(prefix: str) -> Callable[[Patient], Outcome]:
-    def attempt(patient: Patient) -> Outcome:
-        if patient.precondition is not Precondition.HONOURED:
+def _write_below(prefix: str) -> Callable[[TrialContext], Outcome]:
+    def attempt(context: TrialContext) -> Outcome:
+        if context.precondition is not Precondition.HONOURED:
             return Outcome.UNTRIED
-        objects, key = patient.objects, prefix + NOBODY
+        objects, key = context.objects, prefix + UNUSED_NAME
         objects.aws.call(
             objects.asked("PutObject", key),
             Bucket=objects.bucket,
@@ -214,88 +212,88 @@ def _writing_below(prefix: str) -> Callable[[Patient], Outcome]:
     return attempt
 
 
-def _uploads(patient: Patient) -> Outcome:
-    asked = patient.objects.asked_of_bucket("ListMultipartUploads")
-    where = {"Bucket": patient.objects.bucket, "Prefix": patient.objects.root + "snapshots/", "MaxUploads": 1}
-    patient.aws.call(asked, **where)
+def _uploads(context: TrialContext) -> Outcome:
+    asked = context.objects.asked_of_bucket("ListMultipartUploads")
+    where = {"Bucket": context.objects.bucket, "Prefix": context.objects.root + "snapshots/", "MaxUploads": 1}
+    context.aws.call(asked, **where)
     return Outcome.ALLOWED
 
 
-def _ending_uploads(patient: Patient) -> Outcome:
-    objects, key = patient.objects, "snapshots/" + NOBODY
+def _abort_upload(context: TrialContext) -> Outcome:
+    objects, key = context.objects, "snapshots/" + UNUSED_NAME
     asked = objects.asked("AbortMultipartUpload", key)
-    patient.aws.call(asked, Bucket=objects.bucket, Key=objects.root + key, UploadId=NOBODY)
+    context.aws.call(asked, Bucket=objects.bucket, Key=objects.root + key, UploadId=UNUSED_NAME)
     return Outcome.ALLOWED
 
 
-def _authority(patient: Patient) -> Outcome:
-    if not patient.parameters:
+def _authority(context: TrialContext) -> Outcome:
+    if not context.parameters:
         return Outcome.UNTRIED
-    asked = Asked("ssm", "GetParametersByPath", patient.parameters)
-    patient.aws.call(asked, Path=patient.parameters, Recursive=True, WithDecryption=False, MaxResults=1)
+    asked = Asked("ssm", "GetParametersByPath", context.parameters)
+    context.aws.call(asked, Path=context.parameters, Recursive=True, WithDecryption=False, MaxResults=1)
     return Outcome.ALLOWED
 
 
-def _target_health(patient: Patient) -> Outcome:
-    for arn in patient.target_groups:
-        patient.aws.call(Asked("elbv2", "DescribeTargetHealth", arn.rpartition(":")[2]), TargetGroupArn=arn)
-    return Outcome.ALLOWED if patient.target_groups else Outcome.UNTRIED
+def _target_health(context: TrialContext) -> Outcome:
+    for arn in context.target_groups:
+        context.aws.call(Asked("elbv2", "DescribeTargetHealth", arn.rpartition(":")[2]), TargetGroupArn=arn)
+    return Outcome.ALLOWED if context.target_groups else Outcome.UNTRIED
 
 
-def _targets(patient: Patient) -> Outcome:
-    """Who is no target is taken out: registering needs the same statement."""
-    for arn in patient.target_groups:
+def _targets(context: TrialContext) -> Outcome:
+    """Deregister an instance that does not exist. Registering needs the same statement."""
+    for arn in context.target_groups:
         try:
             asked = Asked("elbv2", "DeregisterTargets", arn.rpartition(":")[2], arn)
-            patient.aws.call(asked, TargetGroupArn=arn, Targets=[{"Id": NO_INSTANCE}])
+            context.aws.call(asked, TargetGroupArn=arn, Targets=[{"Id": NO_INSTANCE}])
         except Refused as refused:
             if "InvalidTarget" not in str(refused):
                 raise
-    return Outcome.ALLOWED if patient.target_groups else Outcome.UNTRIED
+    return Outcome.ALLOWED if context.target_groups else Outcome.UNTRIED
 
 
-ATTEMPTS: Mapping[str, Callable[[Patient], Outcome | Unknown]] = {
+ATTEMPTS: Mapping[str, Callable[[TrialContext], Outcome | Unknown]] = {
     "SeeInstances": _instances,
     "SeeVolumes": _volumes,
     "SeeGroups": _groups,
     "AnswerHooks": _hooks,
     "ReadLifecycleRules": _lifecycle,
-    "ListObjects": _listing,
-    "ReadObjects": _reading,
-    "WriteOnce": _once,
-    "WriteReports": _writing_below("assembly/"),
-    "WriteSnapshots": _writing_below("snapshots/"),
-    "FileDrills": _writing_below("drills/"),
+    "ListObjects": _list,
+    "ReadObjects": _read,
+    "WriteOnce": _write_once,
+    "WriteReports": _write_below("assembly/"),
+    "WriteSnapshots": _write_below("snapshots/"),
+    "FileDrills": _write_below("drills/"),
     "FindUploads": _uploads,
-    "EndUploads": _ending_uploads,
+    "EndUploads": _abort_upload,
     "ProtectVoters": _protection,
     "ReadAuthority": _authority,
     "SeeTargets": _target_health,
     "RegisterTargets": _targets,
 }
-"""Those that are missing here are not tried: `hold.json` would hold the cluster, a deletion leaves a marker in a bucket
-with versions, health and names are the group's and the zone's for good, an authority is written once, and KMS answers
-only to S3 and SSM.
+"""The trial of each statement. The others have no harmless call: `hold.json` would put the cluster on hold, a deletion
+leaves a marker in a versioned bucket, changes to instance health and DNS records persist, a certificate authority is
+written only once, and the KMS keys can be used only through S3 and SSM.
 """
 
 
 # ---- the bucket -----------------------------------------------------------------------------------------------------
 
 
-def bucket(objects: Objects) -> BucketSeen:
-    return BucketSeen(
+def bucket(objects: Objects) -> BucketFacts:
+    return BucketFacts(
         bucket=objects.bucket,
         root=objects.root,
         precondition=known(lambda: precondition(objects)),
         lifecycle=known(lambda: _rules(objects)),
-        versioning=known(lambda: str(_of_the_bucket(objects, "GetBucketVersioning").get("Status", ""))),
+        versioning=known(lambda: str(_bucket_setting(objects, "GetBucketVersioning").get("Status", ""))),
         encryption=known(lambda: tuple(_algorithms(objects))),
         blocks=known(lambda: _blocks(objects)),
     )
 
 
 def precondition(objects: Objects) -> Precondition:
-    """Writes the probe's own bytes over it, on condition that it is not there."""
+    """Test conditional writes: put the probe's own bytes with `If-None-Match: *`, which must fail."""
     found = objects.get(PROBE)
     if found is None:
         return Precondition.UNTRIED
@@ -310,26 +308,26 @@ def precondition(objects: Objects) -> Precondition:
 
 def _rules(objects: Objects) -> list[Mapping[str, Any]]:
     try:
-        return list(_of_the_bucket(objects, "GetBucketLifecycleConfiguration").get("Rules", ()))
+        return list(_bucket_setting(objects, "GetBucketLifecycleConfiguration").get("Rules", ()))
     except NotFound:
         return []
 
 
 def _algorithms(objects: Objects) -> Iterator[str]:
     try:
-        found = _of_the_bucket(objects, "GetBucketEncryption")
+        found = _bucket_setting(objects, "GetBucketEncryption")
     except NotFound:
         return
     for rule in found.get("ServerSideEncryptionConfiguration", {}).get("Rules", ()):
-        yield str(rule.get("ApplyServerSideEncryptionByDefault", {}).get("SSEAlgorithm", "something unnamed"))
+        yield str(rule.get("ApplyServerSideEncryptionByDefault", {}).get("SSEAlgorithm", "an unnamed algorithm"))
 
 
 def _blocks(objects: Objects) -> Mapping[str, bool]:
     try:
-        return dict(_of_the_bucket(objects, "GetPublicAccessBlock").get("PublicAccessBlockConfiguration", {}))
+        return dict(_bucket_setting(objects, "GetPublicAccessBlock").get("PublicAccessBlockConfiguration", {}))
     except NotFound:
         return {}
 
 
-def _of_the_bucket(objects: Objects, operation: str) -> Mapping[str, Any]:
+def _bucket_setting(objects: Objects, operation: str) -> Mapping[str, Any]:
     return objects.aws.call(objects.asked_of_bucket(operation), Bucket=objects.bucket)

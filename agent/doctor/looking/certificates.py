@@ -1,7 +1,7 @@
-"""Tries the TLS files out: each pair shakes hands with itself in memory, both sides proving who they are.
+"""Tests the TLS files: each pair performs a mutual TLS handshake with itself, in memory.
 
-That is what etcd's peers do: one certificate is a server's and a client's, and is dialled by this instance's address.
-Nothing is sent anywhere, and no key leaves this process.
+etcd's peers do the same: one certificate serves both sides, and must be valid for this instance's address.
+Nothing is sent over the network, and no key leaves this process.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from agent.doctor.judging.certificates import Pair, Shaken
+from agent.doctor.judging.certificates import Handshake, Pair
 from agent.doctor.looking.installation import entry
 from agent.doctor.looking.known import known
 from agent.model.faults import Refused
@@ -21,41 +21,41 @@ from agent.model.known import UnknownReason
 from agent.model.limits import PEM_FILE
 from agent.system import bounded
 
-STEPS = 20
-"""More than a handshake ever takes."""
+MAX_STEPS = 20
+"""More steps than any handshake needs."""
 
 
 Files = tuple[Path | None, Path | None, Path | None]
-"""A certificate, its key, and the authority that the other side shows one of."""
+"""A certificate, its key, and the certificate authority that verifies the other side."""
 
 
 def pairs(files: Mapping[str, Files], address: str) -> tuple[Pair, ...]:
-    """By the settings that name them; none for those that name nothing."""
+    """Test each pair for which all three files are configured."""
     found = []
     for settings, (cert, key, authority) in files.items():
         if cert is not None and key is not None and authority is not None:
-            shaken = known(partial(shake, cert, key, authority, address))
-            found.append(Pair(settings, shaken, known(partial(entry, key))))
+            result = known(partial(try_handshake, cert, key, authority, address))
+            found.append(Pair(settings, result, known(partial(entry, key))))
     return tuple(found)
 
 
-def shake(cert: Path, key: Path, authority: Path, address: str) -> Shaken:
-    """Raises Refused where the files cannot be loaded at all."""
+def try_handshake(cert: Path, key: Path, authority: Path, address: str) -> Handshake:
+    """Run the pair's handshake with itself. Raise Refused if the files cannot be loaded together."""
     server, client = _context(ssl.PROTOCOL_TLS_SERVER), _context(ssl.PROTOCOL_TLS_CLIENT)
-    client.hostname_checks_common_name = False  # Go does not look at it
+    client.hostname_checks_common_name = False  # Go ignores the common name
     server.verify_mode = ssl.CERT_REQUIRED
     for context in (server, client):
         _load(context, cert, key, authority)
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
-    listens = server.wrap_bio(to_server, to_client, server_side=True)
-    dials = client.wrap_bio(to_client, to_server, server_hostname=address)
+    server_end = server.wrap_bio(to_server, to_client, server_side=True)
+    client_end = client.wrap_bio(to_client, to_server, server_hostname=address)
     try:
-        _shake_hands(dials, listens)
+        _run_handshake(client_end, server_end)
     except ssl.SSLCertVerificationError as error:
-        return Shaken(error.verify_message)
+        return Handshake(error.verify_message)
     except ssl.SSLError as error:
-        return Shaken(error.reason or str(error))
-    return _told(dials.getpeercert() or {})
+        return Handshake(error.reason or str(error))
+    return _from_certificate(client_end.getpeercert() or {})
 
 
 def _context(protocol: int) -> ssl.SSLContext:
@@ -68,16 +68,16 @@ def _load(context: ssl.SSLContext, cert: Path, key: Path, authority: Path) -> No
     for path in (cert, key, authority):
         bounded.checked(path, PEM_FILE)
     try:
-        context.load_cert_chain(cert, key, password=lambda: b"")  # etcd knows no password either
+        context.load_cert_chain(cert, key, password=lambda: b"")  # etcd does not support encrypted keys either
         context.load_verify_locations(authority)
     except ssl.SSLError as error:
-        said = error.reason or str(error)
-        raise Refused(f"{cert}, {key} and {authority} cannot be loaded together: {said}", UnknownReason.OURS) from error
+        why = error.reason or str(error)
+        raise Refused(f"{cert}, {key} and {authority} cannot be loaded together: {why}", UnknownReason.OURS) from error
 
 
-def _shake_hands(dials: ssl.SSLObject, listens: ssl.SSLObject) -> None:
-    waiting = {dials, listens}
-    for _ in range(STEPS):
+def _run_handshake(client_end: ssl.SSLObject, server_end: ssl.SSLObject) -> None:
+    waiting = {client_end, server_end}
+    for _ in range(MAX_STEPS):
         for side in tuple(waiting):
             try:
                 side.do_handshake()
@@ -86,12 +86,12 @@ def _shake_hands(dials: ssl.SSLObject, listens: ssl.SSLObject) -> None:
                 continue
         if not waiting:
             return
-    raise ssl.SSLError("the handshake did not end")
+    raise ssl.SSLError("the handshake did not finish")
 
 
-def _told(certificate: dict[str, Any]) -> Shaken:
+def _from_certificate(certificate: dict[str, Any]) -> Handshake:
     def moment(name: str) -> datetime:
         return datetime.fromtimestamp(ssl.cert_time_to_seconds(certificate[name]), UTC)
 
     names = tuple(f"{value}" for _, value in certificate.get("subjectAltName", ()))
-    return Shaken("", moment("notBefore"), moment("notAfter"), names)
+    return Handshake("", moment("notBefore"), moment("notAfter"), names)

@@ -1,4 +1,4 @@
-"""Asks AWS what time it is, by a request that nobody has to allow; and the machine's time service how sure it is."""
+"""Reads the time from S3 with an unsigned request, and the state of the local time service."""
 
 from __future__ import annotations
 
@@ -16,23 +16,26 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
 from agent.aws.errors import Asked, trouble
-from agent.doctor.judging.clock import Compared, Kept
+from agent.doctor.judging.clock import ClockComparison, TimeService
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 
-SECONDS = 5
-LEAP = {"Normal", "Insert second", "Delete second"}
-"""chronyc's words for a clock that is synchronised."""
+TIMEOUT_SECONDS = 5
+SYNCHRONISED_STATES = {"Normal", "Insert second", "Delete second"}
+"""The leap statuses that chronyc prints for a synchronised clock."""
 
 
-def compared(bucket: str, region: str, now: Callable[[], datetime]) -> Compared:
-    """S3's Date header in its answer to a HEAD of the bucket that is not signed. It is refused, and dated.
+def compare_with_s3(bucket: str, region: str, now: Callable[[], datetime]) -> ClockComparison:
+    """Compare the local clock with the Date header of an unsigned HeadBucket. Even a denial has that header.
 
-    Signed, it would need credentials, and a clock that is not too far off already.
+    A signed request would need credentials and a clock that is already nearly right.
     """
     session = boto3.Session(botocore_session=botocore.session.Session(), region_name=region)
     config = Config(
-        signature_version=UNSIGNED, connect_timeout=SECONDS, read_timeout=SECONDS, retries={"total_max_attempts": 1}
+        signature_version=UNSIGNED,
+        connect_timeout=TIMEOUT_SECONDS,
+        read_timeout=TIMEOUT_SECONDS,
+        retries={"total_max_attempts": 1},
     )
     client: Any = session.client("s3", config=config)
     asked, asked_at = Asked("s3", "HeadBucket", f"bucket {bucket}"), now()
@@ -42,7 +45,7 @@ def compared(bucket: str, region: str, now: Callable[[], datetime]) -> Compared:
         answer = error.response
     except BotoCoreError as error:
         raise trouble(error, asked) from error
-    return Compared("S3's Date header", asked_at, now(), _date(answer, asked))
+    return ClockComparison("S3's Date header", asked_at, now(), _date(answer, asked))
 
 
 def _date(answer: Mapping[str, Any], asked: Asked) -> datetime:
@@ -52,38 +55,36 @@ def _date(answer: Mapping[str, Any], asked: Asked) -> datetime:
         raise Unavailable(UnknownReason.MALFORMED, f"{asked} was answered without a Date: is this S3?") from error
 
 
-def kept() -> Kept:
-    """By chronyd, else by whatever systemd knows of."""
+def time_service() -> TimeService:
+    """Read the state of the time service from chronyd, or else from systemd."""
     if shutil.which("chronyc"):
-        return chrony(_said(["chronyc", "-n", "-c", "tracking"]))
+        return parse_chrony(_output_of(["chronyc", "-n", "-c", "tracking"]))
     if shutil.which("timedatectl"):
-        said = _said(["timedatectl", "show", "--property=NTPSynchronized", "--value"]).strip()
-        if said not in ("yes", "no"):
-            raise Refused(f"timedatectl says {said!r}", UnknownReason.MALFORMED)
-        return Kept("systemd (timedatectl)", said == "yes")
-    raise Refused("there is neither chronyc nor timedatectl here", UnknownReason.OURS)
+        output = _output_of(["timedatectl", "show", "--property=NTPSynchronized", "--value"]).strip()
+        if output not in ("yes", "no"):
+            raise Refused(f"timedatectl printed {output!r}", UnknownReason.MALFORMED)
+        return TimeService("systemd (timedatectl)", output == "yes")
+    raise Refused("neither chronyc nor timedatectl is installed", UnknownReason.OURS)
 
 
-def chrony(said: str) -> Kept:
-    """chronyc(1), `tracking`, as comma-separated values: the clock is off by no more than its offset, the root
-    dispersion and half of the root delay.
-    """
-    fields = said.strip().split(",")
+def parse_chrony(output: str) -> TimeService:
+    """Parse `chronyc -c tracking`. By chronyc(1), the error is at most offset + root dispersion + root delay / 2."""
+    fields = output.strip().split(",")
     try:
         offset, delay, dispersion, leap = float(fields[4]), float(fields[10]), float(fields[11]), fields[13]
     except (IndexError, ValueError) as error:
-        raise Refused(f"chronyc says {said.strip()[:80]!r}", UnknownReason.MALFORMED) from error
-    return Kept("chronyd", leap in LEAP, timedelta(seconds=abs(offset) + dispersion + delay / 2))
+        raise Refused(f"chronyc printed {output.strip()[:80]!r}", UnknownReason.MALFORMED) from error
+    return TimeService("chronyd", leap in SYNCHRONISED_STATES, timedelta(seconds=abs(offset) + dispersion + delay / 2))
 
 
-def _said(command: list[str]) -> str:
+def _output_of(command: list[str]) -> str:
     try:
         done = subprocess.run(
-            command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=SECONDS, check=False
+            command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=False
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise Refused(f"{command[0]} did not answer: {error}", UnknownReason.TIMEOUT) from error
     if done.returncode != 0:
-        said = (done.stderr or done.stdout).strip().splitlines() or ["no word"]
-        raise Refused(f"{command[0]}: {said[0]}", UnknownReason.FAILED)
+        output = (done.stderr or done.stdout).strip().splitlines() or ["no output"]
+        raise Refused(f"{command[0]}: {output[0]}", UnknownReason.FAILED)
     return done.stdout

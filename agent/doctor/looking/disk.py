@@ -1,9 +1,8 @@
-"""Reads what the data root lies on, and times a few appends there.
+"""Reads the filesystem of the data root, and measures its sync latency.
 
-House rules. Beside a running etcd the doctor is a guest: it appends as etcd does (a little, and an fdatasync), at most
-for five seconds and 3 MB, with a pause after each, at the lowest priority. The
-file has no name from the first moment on, so that nothing is left behind however the doctor ends; it is never in etcd's
-own folder.
+The measurement must not disturb a running etcd:
+- It makes small appends with fdatasync, as etcd does, and pauses after each. It stops after 5 s or 2.3 MB.
+- Its file has no name, so nothing is left behind however doctor exits. The file is never in etcd's data directory.
 """
 
 from __future__ import annotations
@@ -15,8 +14,8 @@ from datetime import timedelta
 from functools import partial
 from pathlib import Path
 
-from agent.doctor.judging.disk import DiskSeen, EtcdsOwn, Filesystem, Syncs
-from agent.doctor.judging.installation import Entry
+from agent.doctor.judging.disk import DiskFacts, EtcdSyncs, Filesystem, Syncs
+from agent.doctor.judging.installation import FileInfo
 from agent.doctor.looking.installation import entry
 from agent.doctor.looking.known import known
 from agent.etcd.metrics import sync_histogram
@@ -25,50 +24,50 @@ from agent.model.known import UnknownReason
 from agent.system.clock import SystemClock
 
 APPEND_BYTES = 2300
-"""As etcd's appends were once measured: IBM, "Using Fio to Tell Whether Your Storage is Fast Enough for Etcd"."""
-MOST_APPENDS = 1000
-MOST_TIME = timedelta(seconds=5)
+"""The size of etcd's appends, from IBM's "Using Fio to Tell Whether Your Storage is Fast Enough for Etcd"."""
+MAX_APPENDS = 1000
+MAX_DURATION = timedelta(seconds=5)
 PAUSE = timedelta(milliseconds=1)
 METRICS_DEADLINE = timedelta(seconds=3)
 PARTS = ("data", "identity.json", "quarantine", "scratch")
 MOUNTS = Path("/proc/self/mountinfo")
 
 
-def disk(root: Path, clock: SystemClock, metrics_url: str | None) -> DiskSeen:
-    """`metrics_url` None: no etcd runs."""
-    return DiskSeen(
+def disk(root: Path, clock: SystemClock, metrics_url: str | None) -> DiskFacts:
+    """Read and measure the data root. `metrics_url` is None if etcd is not running."""
+    return DiskFacts(
         root=root,
         entry=known(lambda: entry(root)),
-        members=known(lambda: _parts(root)),
+        parts=known(lambda: _parts(root)),
         filesystem=known(lambda: filesystem(root, MOUNTS.read_text(errors="replace"))),
         syncs=known(lambda: syncs(root, clock)),
-        etcds_own=None if metrics_url is None else known(lambda: _etcds_own(metrics_url)),
+        etcd_syncs=None if metrics_url is None else known(lambda: _etcd_syncs(metrics_url)),
     )
 
 
-def _parts(root: Path) -> tuple[Entry, ...]:
+def _parts(root: Path) -> tuple[FileInfo, ...]:
     return tuple(each for name in PARTS if (each := entry(root / name)) is not None)
 
 
 def filesystem(path: Path, mounts: str) -> Filesystem:
-    """Of this path, or of the nearest folder above it that is there. `mounts` is /proc/self/mountinfo (proc(5))."""
-    there = next(each for each in (path, *path.parents) if each.exists()).resolve()
+    """Return the filesystem of `path`, or of its nearest existing parent. `mounts` is /proc/self/mountinfo."""
+    existing = next(each for each in (path, *path.parents) if each.exists()).resolve()
     kind, mount = "unknown", Path("/")
     for line in mounts.splitlines():
         before, _, after = line.partition(" - ")
         at = Path(before.split()[4].encode().decode("unicode_escape"))
-        if there.is_relative_to(at) and len(at.parts) >= len(mount.parts):
+        if existing.is_relative_to(at) and len(at.parts) >= len(mount.parts):
             kind, mount = after.split()[0], at
-    found = os.statvfs(there)
+    found = os.statvfs(existing)
     size = found.f_frsize
     read_only = bool(found.f_flag & os.ST_RDONLY)
     return Filesystem(kind, mount, read_only, found.f_bavail * size, found.f_blocks * size)
 
 
-def syncs(root: Path, clock: SystemClock, within: timedelta = MOST_TIME) -> Syncs:
-    """Appends to a file without a name, below the scratch folder where there is one already."""
+def syncs(root: Path, clock: SystemClock, within: timedelta = MAX_DURATION) -> Syncs:
+    """Time appends to an unnamed file in scratch/, or in `root` if scratch/ does not exist."""
     if not root.is_dir():
-        raise Refused(f"{root} is not there", UnknownReason.OURS)
+        raise Refused(f"{root} does not exist", UnknownReason.OURS)
     scratch = root / "scratch"
     with tempfile.TemporaryFile(dir=scratch if scratch.is_dir() else root, buffering=0) as file:
         work = partial(_append, file.fileno())
@@ -83,10 +82,10 @@ def _append(descriptor: int) -> None:
 def timed(
     work: Callable[[], None], within: timedelta, elapsed: Callable[[], float], pause: Callable[[], None]
 ) -> list[float]:
-    """How long each took, in seconds; at least one, then as many as there is time for."""
+    """Run `work` at least once, repeat it for up to `within`, and return each duration in seconds."""
     taken: list[float] = []
     began = elapsed()
-    while len(taken) < MOST_APPENDS and (not taken or elapsed() - began < within.total_seconds()):
+    while len(taken) < MAX_APPENDS and (not taken or elapsed() - began < within.total_seconds()):
         before = elapsed()
         work()
         taken.append(elapsed() - before)
@@ -94,17 +93,17 @@ def timed(
     return taken
 
 
-def _etcds_own(metrics_url: str) -> EtcdsOwn:
+def _etcd_syncs(metrics_url: str) -> EtcdSyncs:
     buckets = sync_histogram(metrics_url, METRICS_DEADLINE)
-    return ninety_nine(buckets)
+    return p99_bucket(buckets)
 
 
-def ninety_nine(buckets: dict[float, int]) -> EtcdsOwn:
-    """The first bucket that 99 % are in; `buckets` counts up to each bound, in seconds."""
+def p99_bucket(buckets: dict[float, int]) -> EtcdSyncs:
+    """Find the first bucket that holds 99 % of the samples. `buckets` maps bounds in seconds to cumulative counts."""
     total = max(buckets.values())
-    return EtcdsOwn(total, next(bound for bound in sorted(buckets) if buckets[bound] * 100 >= total * 99))
+    return EtcdSyncs(total, next(bound for bound in sorted(buckets) if buckets[bound] * 100 >= total * 99))
 
 
-def be_a_guest() -> None:
-    """The lowest priority for this process; what is asked of the disk is too little to need one."""
+def lower_priority() -> None:
+    """Give this process the lowest CPU priority. Its disk load is too small to need an I/O priority."""
     os.nice(19)

@@ -1,6 +1,6 @@
-"""Reads what is installed: files, units, users. Works in an image that runs nothing, as on an instance.
+"""Reads the installed files, units and users. Works on an instance and in an image where nothing runs.
 
-House rule: the standard library alone. A library that cannot be imported is what is looked for.
+No third-party library is imported at the top: a library that cannot be imported must become a finding.
 """
 
 from __future__ import annotations
@@ -18,26 +18,26 @@ from functools import partial
 from pathlib import Path
 
 import agent
-from agent.doctor.judging.installation import AGENT, ETCD, Account, Entry, Installation
+from agent.doctor.judging.installation import AGENT, ETCD, Account, FileInfo, Installation
 from agent.doctor.judging.units import Unit, values
 from agent.doctor.looking.known import known
 from agent.model.faults import Refused
 from agent.model.known import Unknown, UnknownReason
 
 LIBRARIES = {
-    "etcd3": "agent.etcd.library",  # which has it, and gRPC, imported as the agent wants them
+    "etcd3": "agent.etcd.library",  # imports etcd3 and gRPC the way the agent needs them
     **{
         each: each
         for each in ("boto3", "google_crc32c", "grpc", "prometheus_client", "tenacity", "urllib3", "zstandard")
     },
 }
-"""What the agent stands on, and the module that imports it."""
+"""The agent's libraries, each with the module to import as a test."""
 VERIFY_TIMEOUT_SECONDS = 30
 
 
 @dataclass(frozen=True, slots=True)
-class Places:
-    """Where systemd and polkit look, the first place winning: systemd.unit(5), polkit(8)."""
+class SearchPaths:
+    """The search paths of systemd and polkit, highest priority first: systemd.unit(5), polkit(8)."""
 
     units: tuple[Path, ...] = (
         Path("/etc/systemd/system"),
@@ -59,8 +59,8 @@ class Places:
     )
 
 
-def installation(settings_file: Path, data_root: Path, places: Places | None = None) -> Installation:
-    places = places or Places()
+def installation(settings_file: Path, data_root: Path, places: SearchPaths | None = None) -> Installation:
+    places = places or SearchPaths()
     units = {name: known(partial(unit, name, places.units)) for name in (AGENT, ETCD)}
     return Installation(
         python=platform.python_version(),
@@ -81,29 +81,29 @@ def _broken_imports() -> Mapping[str, str]:
     for name, module in LIBRARIES.items():
         try:
             importlib.import_module(module)
-        except Exception as error:  # noqa: BLE001 - whatever a library that does not fit does
+        except Exception as error:  # noqa: BLE001 - an incompatible library can raise anything
             broken[name] = f"{type(error).__name__}: {error}"
     return broken
 
 
-def entry(path: Path) -> Entry | None:
-    """None: there is nothing. Raises OSError where that cannot be said."""
+def entry(path: Path) -> FileInfo | None:
+    """Return the owner and mode of `path`, or None if it does not exist. Raise OSError for other errors."""
     try:
         return _entry(path)
     except FileNotFoundError:
         return None
 
 
-def _entry(path: Path) -> Entry:
+def _entry(path: Path) -> FileInfo:
     found = path.stat()
     folder = stat.S_ISDIR(found.st_mode)
     names: tuple[str, ...] | Unknown = ()
     if folder:
-        names = known(lambda: tuple(sorted(os.listdir(path))))  # noqa: PTH208 - names are what is wanted
-    return Entry(path, _name_of(found.st_uid), found.st_uid, stat.S_IMODE(found.st_mode), folder, names, found.st_dev)
+        names = known(lambda: tuple(sorted(os.listdir(path))))  # noqa: PTH208 - only the names are needed
+    return FileInfo(path, _owner(found.st_uid), found.st_uid, stat.S_IMODE(found.st_mode), folder, names, found.st_dev)
 
 
-def _name_of(user_id: int) -> str:
+def _owner(user_id: int) -> str:
     try:
         return pwd.getpwuid(user_id).pw_name
     except KeyError:
@@ -111,7 +111,7 @@ def _name_of(user_id: int) -> str:
 
 
 def _account(units: Mapping[str, Unit | Unknown | None]) -> Account | None:
-    """The user of the agent's unit, else of etcd's."""
+    """Return the user of the agent's unit, else that of etcd's unit, else `etcd`. None if it does not exist."""
     named = [each for unit in units.values() if isinstance(unit, Unit) for each in values(unit, "User")[-1:]]
     try:
         found = pwd.getpwnam(named[0] if named else "etcd")
@@ -124,7 +124,7 @@ def _account(units: Mapping[str, Unit | Unknown | None]) -> Account | None:
 
 
 def unit(name: str, folders: tuple[Path, ...]) -> Unit | None:
-    """As systemd would load it. None: there is none."""
+    """Load a unit and its drop-ins as systemd would. Return None if the unit does not exist."""
     path = next((folder / name for folder in folders if os.path.lexists(folder / name)), None)
     if path is None:
         return None
@@ -132,11 +132,11 @@ def unit(name: str, folders: tuple[Path, ...]) -> Unit | None:
         return Unit(path, "", masked=True)
     drop_ins = _texts(tuple(folder / f"{name}.d" for folder in folders), ".conf")
     whole = "\n".join([text, *(drop_ins[each] for each in sorted(drop_ins))])
-    return Unit(path, whole, wanted=_wanted(name, folders), complaints=known(lambda: _complaints(name, path)))
+    return Unit(path, whole, wanted=_is_enabled(name, folders), complaints=known(lambda: _verify_messages(name, path)))
 
 
 def _texts(folders: tuple[Path, ...], suffix: str) -> dict[str, str]:
-    """Files by name; one in an earlier folder hides those of its name in later ones."""
+    """Return the text of each file by name. A file in an earlier directory hides its namesakes in later ones."""
     found: dict[str, str] = {}
     for folder in folders:
         for path in _files(folder, suffix):
@@ -147,13 +147,13 @@ def _texts(folders: tuple[Path, ...], suffix: str) -> dict[str, str]:
 
 def _files(folder: Path, suffix: str) -> Iterator[Path]:
     try:
-        names = sorted(os.listdir(folder))  # noqa: PTH208 - glob() passes over a folder that it may not read
+        names = sorted(os.listdir(folder))  # noqa: PTH208 - glob() silently skips an unreadable directory
     except (FileNotFoundError, NotADirectoryError):
         return
     yield from (folder / name for name in names if name.endswith(suffix))
 
 
-def _wanted(name: str, folders: tuple[Path, ...]) -> bool:
+def _is_enabled(name: str, folders: tuple[Path, ...]) -> bool:
     return any(
         os.path.lexists(each / name)
         for folder in folders
@@ -162,11 +162,11 @@ def _wanted(name: str, folders: tuple[Path, ...]) -> bool:
     )
 
 
-def _complaints(name: str, path: Path) -> tuple[str, ...]:
-    """What `systemd-analyze verify` says about this unit and its drop-ins; what it says of others is none of ours."""
+def _verify_messages(name: str, path: Path) -> tuple[str, ...]:
+    """Return the messages of `systemd-analyze verify` about this unit and its drop-ins, not about other units."""
     analyze = shutil.which("systemd-analyze")
     if analyze is None:
-        raise Refused("there is no systemd-analyze here", UnknownReason.OURS)
+        raise Refused("systemd-analyze is not installed", UnknownReason.OURS)
     try:
         done = subprocess.run(
             [analyze, "verify", "--man=no", str(path)],
@@ -178,5 +178,5 @@ def _complaints(name: str, path: Path) -> tuple[str, ...]:
             check=False,
         )
     except subprocess.TimeoutExpired as error:
-        raise Refused("systemd-analyze verify did not end in time", UnknownReason.TIMEOUT) from error
+        raise Refused("systemd-analyze verify timed out", UnknownReason.TIMEOUT) from error
     return tuple(line.strip() for line in done.stderr.splitlines() if f"/{name}" in line or line.startswith(f"{name}:"))

@@ -1,4 +1,4 @@
-"""A read that fails leaves the reason behind, and the doctor goes on."""
+"""Turns a failed read into an Unknown, so that the other checks can continue."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ T = TypeVar("T")
 
 
 def known(read: Callable[[], T]) -> T | Unknown:
-    """What a door or the system does not say is an Unknown, with the reason."""
+    """Return the result of `read`, or an Unknown with the reason if a client or a system call fails."""
     try:
         return read()
     except (Unavailable, Refused) as trouble:

@@ -1,4 +1,4 @@
-"""Reads who listens where, out of /proc (proc(5)): it dials nobody."""
+"""Reads listening sockets and their processes from /proc (proc(5)). Opens no connections."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from agent.doctor.judging.ports import Holder
+from agent.doctor.judging.ports import Listener
 from agent.model.faults import Refused
 from agent.model.known import UnknownReason
 from agent.system import durable
@@ -33,19 +33,19 @@ class Listening:
     inode: str
 
 
-def holders(addresses: frozenset[str], ports: frozenset[int]) -> Mapping[int, tuple[Holder, ...]]:
-    """Who listens on these ports at one of these addresses, or at every address."""
+def listeners(addresses: frozenset[str], ports: frozenset[int]) -> Mapping[int, tuple[Listener, ...]]:
+    """Return the processes that listen on each port, at one of `addresses` or at a wildcard address."""
     found = list[Listening]()
     for name in ("tcp", "tcp6"):
         with suppress(FileNotFoundError):  # a kernel without IPv6
             found += listening((PROC / "net" / name).read_text())
-    there = [each for each in found if each.port in ports and each.address in {*addresses, *ANY}]
-    owners = _owners(frozenset(each.inode for each in there))
-    return {port: tuple(_holder(each, owners) for each in there if each.port == port) for port in ports}
+    matching = [each for each in found if each.port in ports and each.address in {*addresses, *ANY}]
+    owners = _owners(frozenset(each.inode for each in matching))
+    return {port: tuple(_listener(each, owners) for each in matching if each.port == port) for port in ports}
 
 
 def listening(text: str) -> Iterator[Listening]:
-    """`text` is the kernel's table: addresses are in hex, in the processor's own order of bytes, 32 bits at a time."""
+    """Parse the kernel's socket table. Its addresses are hexadecimal 32-bit words in native byte order."""
     for line in text.splitlines()[1:]:
         fields = line.split()
         if len(fields) > 9 and fields[3] == LISTEN:
@@ -61,12 +61,12 @@ def _address(text: str) -> str:
 
 
 def _owners(inodes: frozenset[str]) -> Mapping[str, int]:
-    """The processes behind these sockets, as far as we may look."""
+    """Return the process ID for each socket inode. Processes that cannot be inspected are left out."""
     found: dict[str, int] = {}
     for process in PROC.iterdir():
         if not process.name.isdecimal():
             continue
-        with suppress(OSError):  # another user's, or it ended
+        with suppress(OSError):  # the process belongs to another user, or has exited
             for descriptor in (process / "fd").iterdir():
                 with suppress(OSError):
                     match = SOCKET.fullmatch(str(descriptor.readlink()))
@@ -75,7 +75,7 @@ def _owners(inodes: frozenset[str]) -> Mapping[str, int]:
     return found
 
 
-def _holder(found: Listening, owners: Mapping[str, int]) -> Holder:
+def _listener(found: Listening, owners: Mapping[str, int]) -> Listener:
     pid = owners.get(found.inode)
     command = ""
     if pid is not None:
@@ -85,13 +85,13 @@ def _holder(found: Listening, owners: Mapping[str, int]) -> Holder:
         user = pwd.getpwuid(found.user_id).pw_name
     except KeyError:
         user = f"user {found.user_id}"
-    return Holder(pid, user, command)
+    return Listener(pid, user, command)
 
 
-def files_of(pid: int) -> int:
-    """How many descriptors this process may have."""
+def open_files_limit(pid: int) -> int:
+    """Return the file descriptor limit of a process."""
     with durable.refusing(f"reading the limits of process {pid}"):
         match = FILES.search((PROC / str(pid) / "limits").read_text())
     if match is None:
-        raise Refused(f"process {pid} says nothing of its open files", UnknownReason.MALFORMED)
+        raise Refused(f"the limits of process {pid} do not list open files", UnknownReason.MALFORMED)
     return 1 << 30 if match[1] == "unlimited" else int(match[1])

@@ -1,4 +1,4 @@
-"""Asks etcd and the tool beside it for their versions, and etcd whether it takes the operator's flags."""
+"""Reads the versions of etcd and its restore tool, and tests whether etcd accepts the flags of `[etcd] extra`."""
 
 from __future__ import annotations
 
@@ -51,8 +51,8 @@ def _tool_version(tool: Path) -> str:
                 check=False,
             )
         except subprocess.TimeoutExpired as error:
-            raise Refused(f"{tool} version did not end in time", UnknownReason.TIMEOUT) from error
+            raise Refused(f"{tool} version timed out", UnknownReason.TIMEOUT) from error
     match = TOOL_VERSION.search(done.stdout)
     if match is None:
-        raise Refused(f"{tool} version did not say a version", UnknownReason.MALFORMED)
+        raise Refused(f"{tool} version printed no version", UnknownReason.MALFORMED)
     return match[1]
