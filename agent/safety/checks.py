@@ -1,7 +1,7 @@
-"""The independent second look: for each dangerous action, what must be true whatever rule asked for it.
+"""Safety checks: the conditions that each dangerous action must meet, whichever rule chose it.
 
-Written from the promises and not from the rules, and sharing no code with them: a mistake in a rule must not
-be repeated here. An objection can only veto; what is vetoed becomes a wait that names the objection.
+The checks follow from the guarantees in docs/design.md and share no code with the rules, so that a mistake in a rule is
+not repeated here. A check can only reject. A rejected decision becomes a wait that names the failed checks.
 """
 
 from __future__ import annotations
@@ -67,9 +67,9 @@ from agent.model.spot import SpotAction, SpotNotice
 from agent.model.unlisted import NOTHING, Unlisted, described
 from agent.model.versions import number_of
 from agent.model.work import Defragment, Ended, RescueLog, RestoreTest, TakeSnapshot
-from agent.safety.generation_checks import failing, long_unknown, to_creating, to_stopping_a_survivor
+from agent.safety.generation_checks import check_create_generation, check_stop_for_rescue, failing, long_unknown
 
-HARMLESS = (
+ALLOWED_ON_HOLD = (
     NoAction,
     Wait,
     AlertOperator,
@@ -85,118 +85,118 @@ HARMLESS = (
     RegisterTarget,
     DeregisterTarget,
 )
-"""What an operator's hold does not hold back."""
+"""The actions that are allowed during a hold."""
 
-OnTheCluster = MembershipChange | MoveLeader | Disarm | Compact | EndDowngrade
-OnThisInstance = StopEtcd | Quarantine | StampIdentity | StartEtcd | PutInPlace | BeginTask
+ClusterAction = MembershipChange | MoveLeader | Disarm | Compact | EndDowngrade
+LocalAction = StopEtcd | Quarantine | StampIdentity | StartEtcd | PutInPlace | BeginTask
 
 
 def failed_checks(decision: Decision, o: Observation, memory: Memory) -> tuple[str, ...]:
-    """Every reason why this decision must not be carried out; empty for almost all."""
-    return _to_acting_while_held(decision.action, o, memory) or _to_the_action(decision, o, memory)
+    """Return every reason why this decision must not be carried out. Almost always empty."""
+    return _check_hold(decision.action, o, memory) or _check_action(decision, o, memory)
 
 
-def _to_the_action(decision: Decision, o: Observation, memory: Memory) -> tuple[str, ...]:
+def _check_action(decision: Decision, o: Observation, memory: Memory) -> tuple[str, ...]:
     match decision.action:
-        case action if isinstance(action, OnTheCluster):
-            return _to_changing_the_cluster(action, o, memory)
+        case action if isinstance(action, ClusterAction):
+            return _check_cluster_action(action, o, memory)
         case CompleteHook() | LetRootBeReplaced():
-            return _to_answering(decision.action, o, memory)
+            return _check_hook(decision.action, o, memory)
         case PublishRecords(records=records):
-            return _to_publishing(records, o)
+            return _check_publish_records(records, o)
         case RegisterTarget() | DeregisterTarget():
-            return _to_registering(decision.action, o, memory)
+            return _check_target_change(decision.action, o, memory)
         case AskToBeReplaced():
-            return _to_being_replaced(o)
+            return _check_replacement(o)
         case ReloadEtcd():
-            return _to_reloading(o)
+            return _check_reload(o)
         case CreateAuthority():
             return failing(
-                there_is_none=o.authorities is None,
-                nothing_was_ever_founded=o.head is None
+                no_certificate_authority_exists=o.authorities is None,
+                no_cluster_was_ever_formed=o.head is None
                 and isinstance(o.disk, Disk)
                 and o.disk.data is not Data.PRESENT,
             )
         case StopEtcd() | Quarantine() | StampIdentity() | StartEtcd() | PutInPlace() | BeginTask():
-            return _to_changing_this_instance(decision.action, o, memory)
+            return _check_local_action(decision.action, o, memory)
         case CreateGeneration(record=record):
-            return to_creating(record, o, memory)
+            return check_create_generation(record, o, memory)
         case WriteClaim(claim=claim):
-            return _to_claiming(claim, o)
+            return _check_claim(claim, o)
         case ExpireSnapshots(names=names):
-            return _to_expiring(names, o)
+            return _check_expire_snapshots(names, o)
         case _:
             return ()
 
 
-def _to_changing_the_cluster(action: OnTheCluster, o: Observation, memory: Memory) -> tuple[str, ...]:
+def _check_cluster_action(action: ClusterAction, o: Observation, memory: Memory) -> tuple[str, ...]:
     match action:
         case RemoveMember(member=member):
-            return _to_removing(member, o, memory)
+            return _check_remove_member(member, o, memory)
         case AddLearner():
-            return _to_adding(o)
+            return _check_add_learner(o)
         case PromoteMember(member=member):
-            return _to_promoting(member, o)
+            return _check_promote(member, o)
         case UpdatePeerUrl():
-            return _to_updating(action, o, memory)
+            return _check_update_peer_url(action, o, memory)
         case MoveLeader(to=member):
-            return _to_moving_the_lead(member, o)
+            return _check_move_leader(member, o)
         case EndDowngrade():
-            return _to_ending_a_downgrade(o)
+            return _check_end_downgrade(o)
         case Disarm(alarm=alarm):
-            return _to_disarming(alarm, o, memory)
+            return _check_disarm(alarm, o, memory)
         case Compact(revision=revision):
-            return _to_compacting(revision, o, memory)
+            return _check_compact(revision, o, memory)
         case _:
             assert_never(action)
 
 
-def _to_changing_this_instance(action: OnThisInstance, o: Observation, memory: Memory) -> tuple[str, ...]:
+def _check_local_action(action: LocalAction, o: Observation, memory: Memory) -> tuple[str, ...]:
     match action:
         case StopEtcd(why="rescue"):
-            return to_stopping_a_survivor(o, memory)
+            return check_stop_for_rescue(o, memory)
         case StopEtcd(why="leave"):
-            return _to_stopping_the_last(o, memory)
+            return _check_stop_last_voter(o, memory)
         case StopEtcd() | Quarantine():
-            return _to_setting_aside(action, o)
+            return _check_stop_or_quarantine(action, o)
         case StampIdentity():
-            return _to_stamping(action, o, memory)
+            return _check_stamp_identity(action, o, memory)
         case StartEtcd(launch=launch):
-            return _to_starting_new(o) if launch.state == "new" else _to_starting_existing(o, memory)
+            return _check_start_new(o) if launch.state == "new" else _check_start_existing(o, memory)
         case PutInPlace(nonce=nonce):
-            return _to_putting_in_place(nonce, o)
+            return _check_put_in_place(nonce, o)
         case BeginTask(task=RescueLog()):
             return failing(etcd_has_stopped=isinstance(o.process, EtcdStopped))
         case BeginTask(task=Defragment() as task):
-            return _to_defragmenting(task, o)
+            return _check_defragment(task, o)
         case BeginTask():
             return ()
         case _:
             assert_never(action)
 
 
-def _to_acting_while_held(action: Action, o: Observation, memory: Memory) -> tuple[str, ...]:
-    """An operator's pause: but for what only looks, keeps or fences, nothing is to happen."""
-    if isinstance(action, HARMLESS) or _keeps_what_is(action, o):
+def _check_hold(action: Action, o: Observation, memory: Memory) -> tuple[str, ...]:
+    """During a hold, allow only actions that observe, preserve or fence."""
+    if isinstance(action, ALLOWED_ON_HOLD) or _preserves_state(action, o):
         return ()
-    said = memory.hold if isinstance(o.hold, Unknown) else o.hold
-    seen = memory.fleet if isinstance(o.fleet, Unknown) else o.fleet
+    hold = memory.hold if isinstance(o.hold, Unknown) else o.hold
+    listing = memory.fleet if isinstance(o.fleet, Unknown) else o.fleet
     by_id = o.fleet.described if isinstance(o.fleet, Unlisted) else memory.described
     tagged = any(
-        any(each.hold is not None for each in told.groups)
-        or any(each.hold is not None for each in told.instances if each.id == o.me.instance)
-        for told in (seen, by_id)
-        if told is not None
+        any(each.hold is not None for each in source.groups)
+        or any(each.hold is not None for each in source.instances if each.id == o.me.instance)
+        for source in (listing, by_id)
+        if source is not None
     )
     return failing(
-        whether_somebody_holds_the_cluster_is_known=not isinstance(said, Unknown),
-        nobody_holds_the_cluster=isinstance(said, Unknown) or said is None,
-        no_tag_holds_it=not tagged,
-        the_tags_were_read_or_this_instance_ends=any(each is not None for each in (seen, by_id, memory.going_since)),
+        the_hold_state_is_known=not isinstance(hold, Unknown),
+        the_cluster_is_not_on_hold=isinstance(hold, Unknown) or hold is None,
+        no_hold_tag_is_set=not tagged,
+        tags_were_read_unless_terminating=any(each is not None for each in (listing, by_id, memory.going_since)),
     )
 
 
-def _keeps_what_is(action: Action, o: Observation) -> bool:
+def _preserves_state(action: Action, o: Observation) -> bool:
     match action:
         case StartEtcd():
             return isinstance(o.disk, Disk) and o.disk.data is Data.PRESENT
@@ -210,9 +210,9 @@ def _keeps_what_is(action: Action, o: Observation) -> bool:
             return False
 
 
-def rejected(decision: Decision, objections: tuple[str, ...]) -> Decision:
-    """What is carried out instead of a decision that met objections."""
-    because = f"vetoed ({decision.rule}: {decision.because}): {'; '.join(objections)}"
+def rejected(decision: Decision, failures: tuple[str, ...]) -> Decision:
+    """Return the wait that replaces a decision with failed checks."""
+    because = f"rejected by a safety check ({decision.rule}: {decision.because}): {'; '.join(failures)}"
     return replace(decision, action=Wait(Blocker.VETO), because=because)
 
 
@@ -222,43 +222,46 @@ def _entry(member: MemberId, o: Observation) -> Member | None:
     return {each.id: each for each in o.membership.members}.get(member)
 
 
-def _to_removing(member: MemberId, o: Observation, memory: Memory) -> tuple[str, ...]:
+def _check_remove_member(member: MemberId, o: Observation, memory: Memory) -> tuple[str, ...]:
     entry = _entry(member, o)
     if entry is None or not isinstance(o.membership, Membership):
-        return ("the member is in no list that a quorum stood behind",)
-    ours = _instance_of(entry, memory) == o.me.instance or (entry.name == "" and o.me.peer_url in entry.peer_urls)
-    own = ours and isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
+        return ("the member is not in a member list from a quorum",)
+    is_local = _instance_of(entry, memory) == o.me.instance or (entry.name == "" and o.me.peer_url in entry.peer_urls)
+    lost_its_data = is_local and isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
     stopped = isinstance(o.process, EtcdStopped)
-    reboots = _is_replacing_its_root(o, memory) or (memory.own_lifecycle or "").startswith("ReplacingRootVolume")
+    reboots = _is_replacing_root(o, memory) or (memory.own_lifecycle or "").startswith("ReplacingRootVolume")
     stays = reboots and isinstance(o.disk, Disk) and not o.disk.on_root
-    leaves = entry.name == o.me.instance and ((_is_told_to_go(o) and not stays) or _is_taken(o))
+    terminating = entry.name == o.me.instance and ((_is_terminating(o) and not stays) or _is_reclaimed(o))
     dead = _is_dead(entry, o, memory) or _cannot_run(entry, o, memory)
     return failing(
-        the_removed_one_is_dead_or_was_ours=entry.is_learner or dead or (own and stopped) or leaves,
-        the_removed_one_is_not_this_running_member=entry.name != o.me.instance or stopped or leaves,
-        a_quorum_of_what_remains_answers=entry.is_learner or _remains(entry, o.membership, o),
+        the_member_is_a_learner_dead_or_terminating=entry.is_learner
+        or dead
+        or (lost_its_data and stopped)
+        or terminating,
+        the_member_is_not_the_running_local_etcd=entry.name != o.me.instance or stopped or terminating,
+        a_quorum_of_the_remaining_voters_answers=entry.is_learner or _has_quorum_without(entry, o.membership, o),
     )
 
 
 def _instance_of(entry: Member, memory: Memory) -> InstanceId:
-    """The entry's name; before its first start, the initial member that the record has at its peer URL."""
-    seats = {} if memory.head is None else memory.head.founders
-    return InstanceId(entry.name or next((each for each in seats if entry.peer_urls == (seats[each],)), ""))
+    """Return the member's name or, before its first start, the initial member that the record has at its peer URL."""
+    initial = {} if memory.head is None else memory.head.founders
+    return InstanceId(entry.name or next((each for each in initial if entry.peer_urls == (initial[each],)), ""))
 
 
 def _is_dead(entry: Member, o: Observation, memory: Memory) -> bool:
     name = _instance_of(entry, memory)
     if isinstance(o.fleet, Unlisted) and name:
-        said = [each.state for each in o.fleet.described.instances if each.id == name]
+        reported = [each.state for each in o.fleet.described.instances if each.id == name]
         silent = not isinstance(o.answers.of.get(entry.id), MemberStatus)
-        return said == [InstanceState.SHUTTING_DOWN] or (silent and said == [InstanceState.TERMINATED])
+        return reported == [InstanceState.SHUTTING_DOWN] or (silent and reported == [InstanceState.TERMINATED])
     if not isinstance(o.fleet, Fleet) or not name:
         return False
     states = {each.id: each.state for each in o.fleet.instances}
     if states.get(name) is InstanceState.SHUTTING_DOWN:
         return True
     if isinstance(o.answers.of.get(entry.id), MemberStatus) or o.me.instance not in states:
-        return False  # it lives, or EC2 speaks of some other account than ours
+        return False  # the member answers, or EC2 describes another account
     if name in states:
         return states[name] in (InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED)
     aged = o.now - memory.seen_since.get(entry.id, o.now) >= timedelta(hours=1)
@@ -267,216 +270,220 @@ def _is_dead(entry: Member, o: Observation, memory: Memory) -> bool:
 
 
 def _cannot_run(entry: Member, o: Observation, memory: Memory) -> bool:
-    """It is ours by the disk's word, and its etcd came up here again and again, and never stayed."""
+    """Return whether this is the local member, and its etcd keeps exiting soon after it starts."""
     if not isinstance(o.disk, Disk) or o.disk.identity is None or not isinstance(o.membership, Membership):
         return False
-    mine = (o.disk.identity.member_id, o.disk.identity.cluster_id) == (entry.id, o.membership.cluster_id)
+    is_local = (o.disk.identity.member_id, o.disk.identity.cluster_id) == (entry.id, o.membership.cluster_id)
     silent = not isinstance(o.answers.of.get(entry.id), MemberStatus)
-    lives = memory.etcd_short_lives if _is_told_to_go(o) else memory.etcd_unexplained
-    leaves = _is_told_to_go(o)
-    put_back = isinstance(o.process, EtcdStopped) and "is out of range [lastIndex(" in o.process.message
-    for_its_data = o.obstacle is None and (lives >= 8 or isinstance(o.survey, Damaged) or put_back)
-    return mine and silent and isinstance(o.process, EtcdStopped) and lives >= 2 and (leaves or for_its_data)
+    exits = memory.etcd_short_lives if _is_terminating(o) else memory.etcd_unexplained
+    terminating = _is_terminating(o)
+    rolled_back = isinstance(o.process, EtcdStopped) and "is out of range [lastIndex(" in o.process.message
+    bad_data = o.obstacle is None and (exits >= 8 or isinstance(o.survey, Damaged) or rolled_back)
+    return is_local and silent and isinstance(o.process, EtcdStopped) and exits >= 2 and (terminating or bad_data)
 
 
-def _to_being_replaced(o: Observation) -> tuple[str, ...]:
-    """Auto Scaling would end this instance with its disk: a quorum must stand that does not need it."""
+def _check_replacement(o: Observation) -> tuple[str, ...]:
+    """Require a quorum without this member, because Auto Scaling terminates the instance with its disk."""
     identity = o.disk.identity if isinstance(o.disk, Disk) else None
     entry = None if identity is None or identity.member_id is None else _entry(identity.member_id, o)
     return failing(
         etcd_has_stopped=isinstance(o.process, EtcdStopped),
-        a_quorum_of_the_others_answers=entry is not None
+        a_quorum_of_the_other_voters_answers=entry is not None
         and isinstance(o.membership, Membership)
         and identity is not None
         and identity.cluster_id == o.membership.cluster_id
-        and _remains(entry, o.membership, o),
+        and _has_quorum_without(entry, o.membership, o),
     )
 
 
-def _to_reloading(o: Observation) -> tuple[str, ...]:
-    """It is away for a moment: nobody else may be, and it must be able to come back by itself."""
+def _check_reload(o: Observation) -> tuple[str, ...]:
+    """Require that every member is up and that the local etcd can restart, because a reload stops it briefly."""
     members = o.membership.members if isinstance(o.membership, Membership) else ()
-    spoken = [o.answers.of.get(each.id) for each in members]
+    statuses = [o.answers.of.get(each.id) for each in members]
     identity = o.disk.identity if isinstance(o.disk, Disk) else None
     return failing(
-        a_quorum_stands_behind_the_list=bool(members),
+        a_quorum_returned_the_member_list=bool(members),
         every_member_answers_and_has_a_leader=all(
-            isinstance(each, MemberStatus) and each.leader is not None for each in spoken
+            isinstance(each, MemberStatus) and each.leader is not None for each in statuses
         ),
-        its_certificates_are_valid=isinstance(o.issued, Issued) and o.issued.expires_at > o.wall,
-        it_starts_again_on_its_own_data=identity is not None and identity.stage is not Stage.FENCED,
+        the_certificates_are_valid=isinstance(o.issued, Issued) and o.issued.expires_at > o.wall,
+        etcd_can_restart_on_its_own_data=identity is not None and identity.stage is not Stage.FENCED,
     )
 
 
-ADDRESSES = (RecordType.A, RecordType.AAAA)
+ADDRESS_RECORD_TYPES = (RecordType.A, RecordType.AAAA)
 
 
-def _to_publishing(records: frozenset[RecordSet], o: Observation) -> tuple[str, ...]:
-    """Clients are never sent nowhere, nor to an address that is no voter's of a list with a quorum."""
+def _check_publish_records(records: frozenset[RecordSet], o: Observation) -> tuple[str, ...]:
+    """Require that no DNS record is empty, and that every address belongs to a voter that a quorum lists."""
     voters = (
         [each for each in o.membership.members if not each.is_learner] if isinstance(o.membership, Membership) else []
     )
     urls = " ".join(url for each in voters for url in each.client_urls)
-    addresses = {value for each in records if each.type in ADDRESSES for value in each.values}
+    addresses = {value for each in records if each.type in ADDRESS_RECORD_TYPES for value in each.values}
     return failing(
         every_record_has_a_value=bool(records) and all(each.values for each in records),
-        every_address_is_a_voters=all(f"//{in_url(each)}:" in urls for each in addresses),
+        every_address_belongs_to_a_voter=all(f"//{in_url(each)}:" in urls for each in addresses),
     )
 
 
-def _to_registering(action: RegisterTarget | DeregisterTarget, o: Observation, memory: Memory) -> tuple[str, ...]:
-    """Clients are sent to voters that stay, and nobody goes whom no other target could stand for."""
+def _check_target_change(action: RegisterTarget | DeregisterTarget, o: Observation, memory: Memory) -> tuple[str, ...]:
+    """Register only a voter that is not terminating. Deregister only if another target is healthy."""
     if not isinstance(o.membership, Membership):
-        return ("a target comes and goes by a list with a quorum",)
-    here, mine = o.me.instance, o.local.member_id if isinstance(o.local, MemberStatus) else None
+        return ("changing a target group needs a member list from a quorum",)
+    me, local_id = o.me.instance, o.local.member_id if isinstance(o.local, MemberStatus) else None
     voters = [each for each in o.membership.members if not each.is_learner]
-    leaves = memory.going_since is not None
+    terminating = memory.going_since is not None
     if isinstance(action, RegisterTarget):
         votes = isinstance(o.local, MemberStatus) and not o.local.is_learner
-        return failing(it_votes=votes and mine in {each.id for each in voters}, it_stays=not leaves)
-    others = {target for each in memory.targets or () if each.arn == action.group for target in each.healthy} - {here}
+        return failing(
+            the_local_member_is_a_voter=votes and local_id in {each.id for each in voters},
+            this_instance_is_not_terminating=not terminating,
+        )
+    others = {target for each in memory.targets or () if each.arn == action.group for target in each.healthy} - {me}
     return failing(
-        it_leaves_or_has_no_vote=leaves or not any(each.name == here or each.id == mine for each in voters),
+        this_instance_is_terminating_or_not_a_voter=terminating
+        or not any(each.name == me or each.id == local_id for each in voters),
         another_target_is_healthy=bool(others),
     )
 
 
-def _remains(entry: Member, membership: Membership, o: Observation) -> bool:
-    rest = [each for each in membership.members if not each.is_learner and each is not entry]
-    speaking = [each for each in rest if isinstance(o.answers.of.get(each.id), MemberStatus)]
-    return 2 * len(speaking) > len(rest)
+def _has_quorum_without(entry: Member, membership: Membership, o: Observation) -> bool:
+    remaining = [each for each in membership.members if not each.is_learner and each is not entry]
+    answering = [each for each in remaining if isinstance(o.answers.of.get(each.id), MemberStatus)]
+    return 2 * len(answering) > len(remaining)
 
 
-def _to_adding(o: Observation) -> tuple[str, ...]:
+def _check_add_learner(o: Observation) -> tuple[str, ...]:
     if not isinstance(o.membership, Membership) or not isinstance(o.disk, Disk):
-        return ("no quorum stood behind a member list in this round",)
+        return ("no quorum returned a member list in this round, or the disk is unknown",)
     identity = o.disk.identity
     return failing(
-        our_address_is_free=all(o.me.peer_url not in each.peer_urls for each in o.membership.members),
-        the_identity_says_adding=identity is not None and identity.stage is Stage.ADDING,
+        the_peer_url_is_unused=all(o.me.peer_url not in each.peer_urls for each in o.membership.members),
+        the_identity_file_says_adding=identity is not None and identity.stage is Stage.ADDING,
         the_disk_has_no_data=o.disk.data is Data.EMPTY,
         no_other_learner_exists=not any(each.is_learner for each in o.membership.members),
-        not_all_members_run_a_newer_etcd=not _is_outrun(o),
+        not_all_voters_run_a_newer_etcd=not _all_voters_are_newer(o),
     )
 
 
-def _to_ending_a_downgrade(o: Observation) -> tuple[str, ...]:
-    """Without a member of unknown version in the list, etcd would raise the cluster's version again at once."""
+def _check_end_downgrade(o: Observation) -> tuple[str, ...]:
+    """Require an unstarted member. Without one of unknown version, etcd raises the cluster version again at once."""
     members = o.membership.members if isinstance(o.membership, Membership) else ()
-    return failing(our_entry_is_unstarted=any(o.me.peer_url in each.peer_urls and not each.name for each in members))
+    return failing(this_member_is_unstarted=any(o.me.peer_url in each.peer_urls and not each.name for each in members))
 
 
-def _is_outrun(o: Observation) -> bool:
-    """Every voter keeps its data in the format of a newer minor version than the installed one."""
-    ours = number_of(o.etcd_version) if isinstance(o.etcd_version, str) else None
+def _all_voters_are_newer(o: Observation) -> bool:
+    """Return whether every voter stores its data in the format of a newer minor version than the installed one."""
+    local = number_of(o.etcd_version) if isinstance(o.etcd_version, str) else None
     voters = (
         [each.id for each in o.membership.members if not each.is_learner]
         if isinstance(o.membership, Membership)
         else []
     )
-    said = [o.answers.of.get(each) for each in voters]
-    theirs = [
-        number_of(each.storage_version or each.version) if isinstance(each, MemberStatus) else None for each in said
+    statuses = [o.answers.of.get(each) for each in voters]
+    found = [
+        number_of(each.storage_version or each.version) if isinstance(each, MemberStatus) else None for each in statuses
     ]
-    return ours is not None and bool(theirs) and all(each is not None and each[:2] > ours[:2] for each in theirs)
+    return local is not None and bool(found) and all(each is not None and each[:2] > local[:2] for each in found)
 
 
-def _to_promoting(member: MemberId, o: Observation) -> tuple[str, ...]:
+def _check_promote(member: MemberId, o: Observation) -> tuple[str, ...]:
     entry = _entry(member, o)
-    return failing(it_is_a_learner_of_a_list_with_a_quorum=entry is not None and entry.is_learner)
+    return failing(a_quorum_lists_the_member_as_a_learner=entry is not None and entry.is_learner)
 
 
-def _to_updating(action: UpdatePeerUrl, o: Observation, memory: Memory) -> tuple[str, ...]:
+def _check_update_peer_url(action: UpdatePeerUrl, o: Observation, memory: Memory) -> tuple[str, ...]:
     entry = _entry(action.member, o)
     elsewhere = isinstance(o.process, EtcdRunning) and action.peer_url not in o.process.peer_urls
     return failing(
-        it_is_a_voter_of_a_list_with_a_quorum=entry is not None and not entry.is_learner,
-        no_etcd_of_ours_listens_elsewhere=not elsewhere,
-        this_disk_is_no_copy=not _may_be_a_copy(o, memory),
+        a_quorum_lists_the_member_as_a_voter=entry is not None and not entry.is_learner,
+        the_local_etcd_does_not_listen_elsewhere=not elsewhere,
+        this_disk_is_not_a_copy=not _may_be_a_copy(o, memory),
     )
 
 
 def _may_be_a_copy(o: Observation, memory: Memory) -> bool:
-    """Another instance wrote this data, and that member answers, or the instance is not known to be rid of it."""
+    """Return whether another instance wrote this data, and its member answers or that instance may still have it."""
     identity = o.disk.identity if isinstance(o.disk, Disk) else None
     if identity is None or identity.instance == o.me.instance or not isinstance(o.process, EtcdStopped):
         return False
     answering = [each.member_id for each in o.answers.of.values() if isinstance(each, MemberStatus)]
-    told = described(o.fleet) or memory.all_told or NOTHING
-    ended = {each.id for each in told.instances if each.state is InstanceState.TERMINATED} | long_unknown(o, memory)
-    ended |= told.ended_by_group if isinstance(told, Fleet) else set()
+    fleet = described(o.fleet) or memory.all_told or NOTHING
+    ended = {each.id for each in fleet.instances if each.state is InstanceState.TERMINATED} | long_unknown(o, memory)
+    ended |= fleet.ended_by_group if isinstance(fleet, Fleet) else set()
     filed = () if isinstance(o.reports, Unknown) else o.reports
-    able = ({identity.instance} - ended) | {identity.maybe_copy_of}
-    able -= {each.report.instance for each in filed if each.report.data is Holding.NONE and each.age_seconds <= 60}
-    return identity.member_id in answering or identity.instance in able
+    owners = ({identity.instance} - ended) | {identity.maybe_copy_of}
+    owners -= {each.report.instance for each in filed if each.report.data is Holding.NONE and each.age_seconds <= 60}
+    return identity.member_id in answering or identity.instance in owners
 
 
-def _to_moving_the_lead(member: MemberId, o: Observation) -> tuple[str, ...]:
+def _check_move_leader(member: MemberId, o: Observation) -> tuple[str, ...]:
     entry, status = _entry(member, o), o.answers.of.get(member)
     return failing(
-        this_instance_is_about_to_be_away=_is_told_to_go(o) or isinstance(o.spot, SpotNotice),
-        it_is_another_voter_that_answers=entry is not None
+        this_instance_is_about_to_stop=_is_terminating(o) or isinstance(o.spot, SpotNotice),
+        the_new_leader_is_another_voter_that_answers=entry is not None
         and not entry.is_learner
         and entry.name != o.me.instance
         and isinstance(status, MemberStatus),
     )
 
 
-def _to_answering(action: CompleteHook | LetRootBeReplaced, o: Observation, memory: Memory) -> tuple[str, ...]:
-    return _to_completing(action.transition, o) if isinstance(action, CompleteHook) else _to_rebooting(o, memory)
+def _check_hook(action: CompleteHook | LetRootBeReplaced, o: Observation, memory: Memory) -> tuple[str, ...]:
+    return _check_complete(action.transition, o) if isinstance(action, CompleteHook) else _check_reboot(o, memory)
 
 
-def _to_completing(transition: Transition, o: Observation) -> tuple[str, ...]:
-    """An instance is let go when nothing on its disk is needed, and let in when it serves."""
+def _check_complete(transition: Transition, o: Observation) -> tuple[str, ...]:
+    """Complete a terminating hook only if the disk is not needed, and a launching hook only once it has joined."""
     empty = isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
     identity = o.disk.identity if isinstance(o.disk, Disk) else None
     removed = identity is not None and _was_removed(identity, o)
-    if transition is Transition.LAUNCHING and _is_told_to_go(o):
-        return failing(no_data_goes_into_a_warm_pool_that_may_be_needed=empty or removed or _is_saved(o))
+    if transition is Transition.LAUNCHING and _is_terminating(o):
+        return failing(no_needed_data_goes_into_the_warm_pool=empty or removed or _is_saved(o))
     if transition is Transition.LAUNCHING:
         names = [each.name for each in o.membership.members] if isinstance(o.membership, Membership) else []
-        return failing(we_are_in_a_list_with_a_quorum_or_cannot_join=o.me.instance in names or _is_kept_out(o))
+        return failing(this_instance_is_a_member_or_cannot_join=o.me.instance in names or _is_learner_slot_taken(o))
     fenced = identity is not None and identity.stage is Stage.FENCED
     no_data = empty and isinstance(o.process, EtcdStopped)
     return failing(
-        this_instance_is_leaving=_is_told_to_go(o),
-        nothing_here_is_needed=no_data or fenced or removed or _is_saved(o),
+        auto_scaling_is_terminating_this_instance=_is_terminating(o),
+        no_data_on_this_disk_is_needed=no_data or fenced or removed or _is_saved(o),
     )
 
 
-def _to_rebooting(o: Observation, memory: Memory) -> tuple[str, ...]:
-    """Only the root volume goes: no data lies on it, and no other voter is away while the instance reboots."""
+def _check_reboot(o: Observation, memory: Memory) -> tuple[str, ...]:
+    """Require that the data is on another volume, and that all other voters are up for the reboot."""
     members = o.membership.members if isinstance(o.membership, Membership) else ()
     voters = {each.name: each.id for each in members if not each.is_learner}
     others = [each for name, each in voters.items() if name != o.me.instance] if o.me.instance in voters else []
     return failing(
-        a_quorum_stands_behind_the_list=bool(members),
-        only_the_root_volume_is_replaced=isinstance(o.fleet, Fleet) and _is_replacing_its_root(o, memory),
-        the_data_lies_elsewhere=isinstance(o.disk, Disk) and o.disk.on_root is False,
+        a_quorum_returned_the_member_list=bool(members),
+        only_the_root_volume_is_replaced=isinstance(o.fleet, Fleet) and _is_replacing_root(o, memory),
+        the_data_is_not_on_the_root_volume=isinstance(o.disk, Disk) and o.disk.on_root is False,
         every_other_voter_answers=all(isinstance(o.answers.of.get(each), MemberStatus) for each in others),
     )
 
 
-def _is_replacing_its_root(o: Observation, memory: Memory) -> bool:
+def _is_replacing_root(o: Observation, memory: Memory) -> bool:
     seen = o.fleet if isinstance(o.fleet, Fleet) else memory.fleet or memory.described
     return seen is not None and (seen.lifecycle_of(o.me.instance) or "").startswith("ReplacingRootVolume")
 
 
-def _is_wanted_alone(o: Observation, memory: Memory) -> bool:
-    """Its root volume is replaced, and no other instance is to take over meanwhile."""
-    return isinstance(o.fleet, Fleet) and o.fleet.desired_capacity == 1 and _is_replacing_its_root(o, memory)
+def _is_only_instance_replacing_root(o: Observation, memory: Memory) -> bool:
+    """Return whether the root volume is being replaced and the desired capacity is 1."""
+    return isinstance(o.fleet, Fleet) and o.fleet.desired_capacity == 1 and _is_replacing_root(o, memory)
 
 
-def _is_kept_out(o: Observation) -> bool:
-    """An empty disk beside a cluster that is whole, and has a learner: etcd would refuse another."""
+def _is_learner_slot_taken(o: Observation) -> bool:
+    """Return whether this empty instance cannot join a healthy cluster because etcd allows only one learner."""
     members = o.membership.members if isinstance(o.membership, Membership) else ()
-    whole = all(isinstance(o.answers.of.get(each.id), MemberStatus) for each in members)
+    all_answer = all(isinstance(o.answers.of.get(each.id), MemberStatus) for each in members)
     empty = isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT and isinstance(o.process, EtcdStopped)
-    return whole and empty and any(each.is_learner for each in members)
+    return all_answer and empty and any(each.is_learner for each in members)
 
 
 def _was_removed(identity: Identity, o: Observation) -> bool:
-    """A quorum's list has our member no more, and a disk that fails takes no fence."""
+    """Return whether a quorum no longer lists the local member, and the disk has failed, so it cannot be fenced."""
     if not isinstance(o.membership, Membership) or not isinstance(o.process, EtcdStopped):
         return False
     fails = isinstance(o.obstacle, StartFailure) and o.obstacle.kind is StartFailureKind.DISK
@@ -486,224 +493,226 @@ def _was_removed(identity: Identity, o: Observation) -> bool:
 
 
 def _is_saved(o: Observation) -> bool:
-    """No quorum answers that could still write, and a snapshot was made of this log, or holds all of it.
+    """Return whether no quorum answers, and a snapshot was made from the local raft log or has all of it.
 
-    The newest in the bucket, or the one that this agent has just put there.
+    The snapshot is the newest in the bucket, or the one that this agent has just uploaded.
     """
     if not isinstance(o.survey, DataInspection) or isinstance(o.membership, Membership):
         return False
     if not o.survey.position.last_index:
-        return True  # a learner that was sent nothing yet
-    mine, cluster = Rescued(o.me.instance, o.survey.member_id, o.survey.position), o.survey.cluster_id
+        return True  # a learner that has received nothing yet
+    local, cluster = Rescued(o.me.instance, o.survey.member_id, o.survey.position), o.survey.cluster_id
     made = [o.manifest, o.work.manifest if isinstance(o.work, Ended) and o.work.trouble is None else None]
     found = [each for each in made if isinstance(each, Manifest)]
-    if any(each.rescued == mine for each in found):
+    if any(each.rescued == local for each in found):
         return True
-    beyond = [each for each in found if each.cluster_id == cluster and each.end >= mine.position.end]
-    return any(each.rescued is None or each.rescued.position.covers(mine.position) for each in beyond)
+    beyond = [each for each in found if each.cluster_id == cluster and each.end >= local.position.end]
+    return any(each.rescued is None or each.rescued.position.covers(local.position) for each in beyond)
 
 
-def _to_stopping_the_last(o: Observation, memory: Memory) -> tuple[str, ...]:
+def _check_stop_last_voter(o: Observation, memory: Memory) -> tuple[str, ...]:
     members = o.membership.members if isinstance(o.membership, Membership) else ()
-    if _is_taken_soon(o, memory):
+    if _is_reclaimed_soon(o, memory):
         return failing(no_other_voter_exists=[e.name for e in members if not e.is_learner] == [o.me.instance])
     return failing(
-        this_instance_is_leaving=_is_told_to_go(o),
-        nobody_else_is_wanted=_is_wanted_alone(o, memory)
+        auto_scaling_is_terminating_this_instance=_is_terminating(o),
+        no_other_instance_is_wanted=_is_only_instance_replacing_root(o, memory)
         or (isinstance(o.fleet, Fleet) and {each.desired_capacity for each in o.fleet.own_groups} == {0}),
         no_other_member_exists=[each.name for each in members] == [o.me.instance],
     )
 
 
-def _is_told_to_go(o: Observation) -> bool:
-    """By Auto Scaling in this very round: to its end, or into a warm pool, where it is stopped with what it holds."""
+def _is_terminating(o: Observation) -> bool:
+    """Return whether Auto Scaling says in this round that it terminates this instance or moves it to a warm pool."""
     return isinstance(o.lifecycle_target, str) and o.lifecycle_target.split(":")[0] in ("Terminated", "Warmed")
 
 
-def _is_taken(o: Observation) -> bool:
-    """EC2 said in this very round that it terminates this spot instance."""
+def _is_reclaimed(o: Observation) -> bool:
+    """Return whether EC2 says in this round that it terminates this spot instance."""
     return isinstance(o.spot, SpotNotice) and o.spot.action == SpotAction.TERMINATE
 
 
-def _is_taken_soon(o: Observation, memory: Memory) -> bool:
-    """Within a minute, by its own word; or it has been saying so for one, and gives two at most."""
-    if not isinstance(o.spot, SpotNotice) or not _is_taken(o):
+def _is_reclaimed_soon(o: Observation, memory: Memory) -> bool:
+    """Return whether at most a minute is left: by the notice's time, or because the two-minute notice is 60 s old."""
+    if not isinstance(o.spot, SpotNotice) or not _is_reclaimed(o):
         return False
-    minute, heard = timedelta(minutes=1), memory.spot_since or o.now
-    return o.spot.at - o.wall <= minute or o.now - heard >= minute
+    minute, first_seen = timedelta(minutes=1), memory.spot_since or o.now
+    return o.spot.at - o.wall <= minute or o.now - first_seen >= minute
 
 
-def _to_setting_aside(action: Action, o: Observation) -> tuple[str, ...]:
-    """Only what is fenced is stopped or moved, and nothing is moved under a running etcd."""
+def _check_stop_or_quarantine(action: Action, o: Observation) -> tuple[str, ...]:
+    """Stop or quarantine only fenced data, and never move data while etcd runs."""
     identity = o.disk.identity if isinstance(o.disk, Disk) else None
-    still = isinstance(o.process, EtcdStopped) or isinstance(action, StopEtcd)
+    stopped = isinstance(o.process, EtcdStopped) or isinstance(action, StopEtcd)
     return failing(
-        the_identity_is_fenced=identity is not None and identity.stage is Stage.FENCED,
-        etcd_has_stopped=still,
+        the_identity_file_is_fenced=identity is not None and identity.stage is Stage.FENCED, etcd_has_stopped=stopped
     )
 
 
-def _to_stamping(action: StampIdentity, o: Observation, memory: Memory) -> tuple[str, ...]:
+def _check_stamp_identity(action: StampIdentity, o: Observation, memory: Memory) -> tuple[str, ...]:
     if not isinstance(o.disk, Disk):
         return ("the disk is unknown",)
     identity = action.identity
     if identity.stage is Stage.FENCED:
-        return _to_fencing_what_ends(o) if action.ends else _to_fencing(o.disk.identity, o, memory)
+        return _check_fence_before_termination(o) if action.ends else _check_fence(o.disk.identity, o, memory)
     before = o.disk.identity
-    same_life = before is not None and (identity.nonce, identity.generation) == (before.nonce, before.generation)
+    same_identity = before is not None and (identity.nonce, identity.generation) == (before.nonce, before.generation)
     return failing(
-        no_data_changes_hands=same_life or o.disk.data is not Data.PRESENT,
-        no_fenced_identity_comes_back=before is None or before.stage is not Stage.FENCED,
-        the_generation_is_the_newest_we_know=memory.head is None
+        existing_data_keeps_its_identity=same_identity or o.disk.data is not Data.PRESENT,
+        no_fenced_identity_is_reused=before is None or before.stage is not Stage.FENCED,
+        the_generation_is_the_newest_or_unchanged=memory.head is None
         or identity.generation == memory.head.generation
         or (before is not None and before.generation == identity.generation),
     )
 
 
-def _to_fencing(before: Identity | None, o: Observation, memory: Memory) -> tuple[str, ...]:
+def _check_fence(before: Identity | None, o: Observation, memory: Memory) -> tuple[str, ...]:
     if before is None:
-        return ("there is no identity to fence",)
+        return ("there is no identity file to fence",)
     newer = isinstance(o.head, GenerationRecord) and o.head.generation > before.generation
     absent = learner = copy = False
     stopped = isinstance(o.process, EtcdStopped)
-    if isinstance(o.membership, Membership) and (stopped or _waits_in_vain(o, memory)):
-        ours = [each for each in o.membership.members if before.member_id in (each.id, None)]
-        ours = [each for each in ours if before.member_id is not None or each.name == before.instance]
-        absent = not ours and before.cluster_id in (None, o.membership.cluster_id)
-        learner = stopped and bool(ours) and all(each.is_learner for each in ours)
-        answers = any(isinstance(o.answers.of.get(each.id), MemberStatus) for each in ours)
-        copy = stopped and (answers or _is_told_to_go(o) or _is_taken(o)) and before.instance != o.me.instance
-    left = stopped and before.member_id in memory.removed and (_is_told_to_go(o) or _is_taken(o))
-    return failing(a_newer_generation_or_a_quorum_has_replaced_us=newer or absent or learner or left or copy)
+    if isinstance(o.membership, Membership) and (stopped or _is_left_without_leader(o, memory)):
+        entries = [each for each in o.membership.members if before.member_id in (each.id, None)]
+        entries = [each for each in entries if before.member_id is not None or each.name == before.instance]
+        absent = not entries and before.cluster_id in (None, o.membership.cluster_id)
+        learner = stopped and bool(entries) and all(each.is_learner for each in entries)
+        answers = any(isinstance(o.answers.of.get(each.id), MemberStatus) for each in entries)
+        copy = stopped and (answers or _is_terminating(o) or _is_reclaimed(o)) and before.instance != o.me.instance
+    left = stopped and before.member_id in memory.removed and (_is_terminating(o) or _is_reclaimed(o))
+    return failing(a_newer_generation_or_a_quorum_has_replaced_this_member=newer or absent or learner or left or copy)
 
 
-def _to_fencing_what_ends(o: Observation) -> tuple[str, ...]:
-    """Nothing has replaced it: the instance ends, and the next generation begins with the snapshot."""
+def _check_fence_before_termination(o: Observation) -> tuple[str, ...]:
+    """Fence a member that was not replaced only if its instance is terminating and a snapshot has all its data."""
     return failing(
-        this_instance_ends=_is_told_to_go(o) or _is_taken(o),
+        this_instance_is_terminating=_is_terminating(o) or _is_reclaimed(o),
         etcd_has_stopped=isinstance(o.process, EtcdStopped),
-        all_that_it_holds_is_saved=_is_saved(o),
+        all_local_data_is_in_a_snapshot=_is_saved(o),
     )
 
 
-def _waits_in_vain(o: Observation, memory: Memory) -> bool:
-    """Our etcd has no leader as a voter, though the cluster has had the same members for half a minute."""
+def _is_left_without_leader(o: Observation, memory: Memory) -> bool:
+    """Return whether the local etcd is no voter with a leader, although the member list is unchanged for 30 s."""
     leader = o.local.leader if isinstance(o.local, MemberStatus) and not o.local.is_learner else None
     return leader is None and o.now - (memory.members_since or o.now) >= timedelta(seconds=30)
 
 
-def _to_starting_new(o: Observation) -> tuple[str, ...]:
-    """`new` begins a lineage: only with the claim in the bucket, its nonce on the disk, and no data."""
+def _check_start_new(o: Observation) -> tuple[str, ...]:
+    """Require the claim in the bucket, its nonce on the disk, and no data, because `new` starts a new history."""
     if not isinstance(o.disk, Disk) or not isinstance(o.head, GenerationRecord) or o.claim is None:
-        return ("record, claim and disk are not all known",)
+        return ("the record, the claim or the disk is unknown",)
     identity, claimed = o.disk.identity, getattr(o.claim, "nonce", None)
     return failing(
         etcd_has_stopped=isinstance(o.process, EtcdStopped),
         the_disk_has_no_data=o.disk.data is Data.EMPTY,
-        the_claim_is_of_this_disk=identity is not None and identity.nonce == claimed,
-        the_seat_was_not_given_up=identity is not None and identity.stage is Stage.STARTING,
-        the_identity_is_of_the_head=identity is not None and identity.generation == o.head.generation,
-        the_record_names_us_at_this_address=o.head.founders.get(o.me.instance) == o.me.peer_url,
-        nothing_is_to_be_restored_first=o.head.seed is None,
+        the_claim_belongs_to_this_disk=identity is not None and identity.nonce == claimed,
+        the_claim_is_not_spent=identity is not None and identity.stage is Stage.STARTING,
+        the_disk_belongs_to_the_newest_generation=identity is not None and identity.generation == o.head.generation,
+        the_record_names_this_instance_and_peer_url=o.head.founders.get(o.me.instance) == o.me.peer_url,
+        the_generation_has_no_source_snapshot=o.head.seed is None,
     )
 
 
-def _to_putting_in_place(nonce: Nonce, o: Observation) -> tuple[str, ...]:
-    """What was restored becomes a founder's data: the same demands as for a start as `new`."""
+def _check_put_in_place(nonce: Nonce, o: Observation) -> tuple[str, ...]:
+    """Require the same claim and empty disk as a start as `new`: the restored data becomes an initial member's."""
     if not isinstance(o.disk, Disk) or not isinstance(o.head, GenerationRecord) or o.claim is None:
-        return ("record, claim and disk are not all known",)
+        return ("the record, the claim or the disk is unknown",)
     identity = o.disk.identity
     return failing(
         etcd_has_stopped=isinstance(o.process, EtcdStopped),
         the_disk_has_no_data=o.disk.data is Data.EMPTY,
-        the_claim_is_of_this_disk=nonce == getattr(o.claim, "nonce", None),
-        it_was_restored_for_this_identity=identity is not None
+        the_claim_belongs_to_this_disk=nonce == getattr(o.claim, "nonce", None),
+        the_data_was_restored_for_this_identity=identity is not None
         and nonce in o.disk.restored
         and (identity.nonce, identity.stage) == (nonce, Stage.STARTING),
-        there_is_a_seed_to_restore=o.head.seed is not None,
-        the_identity_is_of_the_head=identity is not None and identity.generation == o.head.generation,
-        the_record_names_us_at_this_address=o.head.founders.get(o.me.instance) == o.me.peer_url,
+        the_generation_has_a_source_snapshot=o.head.seed is not None,
+        the_disk_belongs_to_the_newest_generation=identity is not None and identity.generation == o.head.generation,
+        the_record_names_this_instance_and_peer_url=o.head.founders.get(o.me.instance) == o.me.peer_url,
     )
 
 
-def _to_expiring(names: tuple[SnapshotName, ...], o: Observation) -> tuple[str, ...]:
+def _check_expire_snapshots(names: tuple[SnapshotName, ...], o: Observation) -> tuple[str, ...]:
     if isinstance(o.snapshots, Unknown) or not isinstance(o.head, GenerationRecord):
-        return ("which snapshots there are, and what the newest generation began with, is not known",)
+        return ("the snapshots or the newest generation are unknown",)
     sound = [each.name for each in o.snapshots if each.usable and each.name not in names]
-    seed = "" if o.head.seed is None else o.head.seed.manifest
+    source = "" if o.head.seed is None else o.head.seed.manifest
     return failing(
-        a_newer_sound_one_stays=bool(sound) and all(name < max(sound) for name in names),
-        the_head_does_not_start_from_it=all(name.manifest_key != seed for name in names),
+        a_newer_sound_snapshot_remains=bool(sound) and all(name < max(sound) for name in names),
+        the_current_source_snapshot_remains=all(name.manifest_key != source for name in names),
     )
 
 
-def _to_defragmenting(task: Defragment, o: Observation) -> tuple[str, ...]:
-    """Its member answers nobody meanwhile: the others must serve, and a leader must be the last that needs it."""
+def _check_defragment(task: Defragment, o: Observation) -> tuple[str, ...]:
+    """Require that every member is healthy and in sync, because this one serves nothing while it defragments."""
     entry = _entry(task.member, o)
     members = o.membership.members if isinstance(o.membership, Membership) else ()
-    said = [found for each in members if isinstance(found := o.answers.of.get(each.id), MemberStatus)]
+    statuses = [found for each in members if isinstance(found := o.answers.of.get(each.id), MemberStatus)]
     return failing(
-        it_is_a_voter=entry is not None and not entry.is_learner,
-        it_is_at_this_endpoint=entry is not None and task.endpoint in entry.client_urls,
-        every_member_answers_and_knows_a_leader=len(said) == len(members) and all(each.leader for each in said),
-        nobody_is_catching_up=all(each.committed_index - each.applied_index < 5000 for each in said),
-        nobody_has_to_compare_the_data=not any("CORRUPT" in error for each in said for error in each.errors),
+        the_member_is_a_voter=entry is not None and not entry.is_learner,
+        the_endpoint_belongs_to_the_member=entry is not None and task.endpoint in entry.client_urls,
+        every_member_answers_and_knows_a_leader=len(statuses) == len(members) and all(each.leader for each in statuses),
+        no_member_is_catching_up=all(each.committed_index - each.applied_index < 5000 for each in statuses),
+        no_corruption_alarm_is_involved=not any("CORRUPT" in error for each in statuses for error in each.errors),
     )
 
 
-def _to_compacting(revision: int, o: Observation, memory: Memory) -> tuple[str, ...]:
-    """History goes only where it is in the bucket, and on every member's disk is newer data."""
+def _check_compact(revision: int, o: Observation, memory: Memory) -> tuple[str, ...]:
+    """Compact only a full database, and only to a revision that a snapshot and every member have."""
     members = o.membership.members if isinstance(o.membership, Membership) else ()
-    said = [found for each in members if isinstance(found := o.answers.of.get(each.id), MemberStatus)]
+    statuses = [found for each in members if isinstance(found := o.answers.of.get(each.id), MemberStatus)]
     sound = [each.name.revision for each in memory.snapshots or () if each.usable]
     return failing(
-        every_member_has_this_revision=len(said) == len(members) > 0
-        and all(each.revision >= revision for each in said),
-        a_sound_snapshot_has_it=any(each >= revision for each in sound),
+        every_member_has_this_revision=len(statuses) == len(members) > 0
+        and all(each.revision >= revision for each in statuses),
+        a_sound_snapshot_has_this_revision=any(each >= revision for each in sound),
         a_database_is_full=not isinstance(o.alarms, Unknown)
         and any(each.kind is AlarmKind.NOSPACE and _entry(each.member, o) for each in o.alarms),
     )
 
 
-def _to_disarming(alarm: Alarm, o: Observation, memory: Memory) -> tuple[str, ...]:
+def _check_disarm(alarm: Alarm, o: Observation, memory: Memory) -> tuple[str, ...]:
     gone = isinstance(o.membership, Membership) and _entry(alarm.member, o) is None
     return failing(
-        whoever_raised_it_is_no_member_or_room_was_made=gone or memory.compacted is not None,
-        nobody_has_to_compare_the_data=alarm.kind is not AlarmKind.CORRUPT,
+        the_alarmed_member_is_gone_or_space_was_freed=gone or memory.compacted is not None,
+        no_corruption_alarm_is_involved=alarm.kind is not AlarmKind.CORRUPT,
     )
 
 
-def _to_starting_existing(o: Observation, memory: Memory) -> tuple[str, ...]:
+def _check_start_existing(o: Observation, memory: Memory) -> tuple[str, ...]:
     if not isinstance(o.disk, Disk) or o.disk.identity is None:
-        return ("there is no identity to start under",)
+        return ("there is no identity file to start with",)
     identity, head = o.disk.identity, o.head
     entry = None if identity.member_id is None else _entry(identity.member_id, o)
     return failing(
         etcd_has_stopped=isinstance(o.process, EtcdStopped),
-        its_data_is_of_no_newer_version=not _is_too_old(o),
-        this_disk_is_no_copy=not _may_be_a_copy(o, memory),
-        the_identity_may_start=identity.stage is not Stage.FENCED,
+        the_data_is_not_from_a_newer_etcd=not _is_etcd_too_old(o),
+        this_disk_is_not_a_copy=not _may_be_a_copy(o, memory),
+        the_identity_file_is_not_fenced=identity.stage is not Stage.FENCED,
         no_newer_generation_is_known=head is not None
         and not (isinstance(head, GenerationRecord) and head.generation != identity.generation),
-        there_is_data_or_an_unstarted_entry=o.disk.data is Data.PRESENT
+        there_is_data_or_an_unstarted_member=o.disk.data is Data.PRESENT
         or (identity.stage is Stage.JOINING and entry is not None and entry.name == ""),
     )
 
 
-def _is_too_old(o: Observation) -> bool:
-    """etcd ends at once then, and has written to the data by that time. Who leaves may try: it is given up with it."""
+def _is_etcd_too_old(o: Observation) -> bool:
+    """Return whether the data is from a newer minor version. etcd would write to it and then exit at once.
+
+    A terminating instance may try anyway, because its data is about to be lost.
+    """
     if not isinstance(o.etcd_version, str) or not isinstance(o.data_version, str):
         return False
-    ours, its = number_of(o.etcd_version), number_of(o.data_version)
-    goes = _is_told_to_go(o) or _is_taken(o)
-    return not goes and ours is not None and its is not None and its[:2] > ours[:2]
+    installed, on_disk = number_of(o.etcd_version), number_of(o.data_version)
+    terminating = _is_terminating(o) or _is_reclaimed(o)
+    return not terminating and installed is not None and on_disk is not None and on_disk[:2] > installed[:2]
 
 
-def _to_claiming(claim: Claim, o: Observation) -> tuple[str, ...]:
+def _check_claim(claim: Claim, o: Observation) -> tuple[str, ...]:
     head, identity = o.head, o.disk.identity if isinstance(o.disk, Disk) else None
     return failing(
-        no_claim_of_ours_exists=o.claim is None,
-        the_record_names_us=isinstance(head, GenerationRecord) and o.me.instance in head.founders,
+        this_instance_has_no_claim_yet=o.claim is None,
+        the_record_names_this_instance=isinstance(head, GenerationRecord) and o.me.instance in head.founders,
         the_disk_is_prepared=isinstance(o.disk, Disk) and o.disk.data is Data.EMPTY,
-        the_claim_is_of_this_disk=identity is not None and claim == Claim(o.me.instance, identity.nonce),
+        the_claim_belongs_to_this_disk=identity is not None and claim == Claim(o.me.instance, identity.nonce),
     )

@@ -1,6 +1,6 @@
-"""The second look at the gravest step: writing a generation's record, and stopping a survivor for its sake.
+"""Safety checks for the most dangerous steps: writing a generation record, and stopping a member to rescue its log.
 
-Like `objections`, of which it is a part: written from the promises, and sharing no code with the rules.
+Like those in `agent.safety.checks`, they follow from the guarantees and share no code with the rules.
 """
 
 from __future__ import annotations
@@ -24,130 +24,130 @@ from agent.model.work import Ended
 RECENT_SECONDS = 60.0
 
 
-def failing(**demands: bool) -> tuple[str, ...]:
-    """The demands that are not met, in words."""
-    return tuple(name.replace("_", " ") + " is not so" for name, holds in demands.items() if not holds)
+def failing(**conditions: bool) -> tuple[str, ...]:
+    """Return a message for each condition that is not met. The keyword's name is the text that the operator reads."""
+    return tuple("cannot confirm that " + name.replace("_", " ") for name, met in conditions.items() if not met)
 
 
 def long_unknown(o: Observation, memory: Memory) -> set[InstanceId]:
-    """The instances that EC2 has not known for five minutes, with an answer in each of these minutes."""
-    return _for_five_minutes(o.fleet.unheard_of, o, memory) if isinstance(o.fleet, Fleet) else set()
+    """Return the instances that EC2 has not known for five minutes, with an answer in each of those minutes."""
+    return _unknown_for_five_minutes(o.fleet.unheard_of, o, memory) if isinstance(o.fleet, Fleet) else set()
 
 
-def _for_five_minutes(names: Iterable[InstanceId], o: Observation, memory: Memory) -> set[InstanceId]:
+def _unknown_for_five_minutes(names: Iterable[InstanceId], o: Observation, memory: Memory) -> set[InstanceId]:
     ages = [(o.now - at) / timedelta(minutes=1) for at in memory.listed_at]
     answered = all(any(minute <= age <= minute + 1 for age in ages) for minute in range(5))
     unknown = names if answered else ()
     return {name for name in unknown if o.now - memory.ended_since.get(name, o.now) >= timedelta(minutes=5)}
 
 
-def _dropped_out(fleet: Fleet, o: Observation, memory: Memory) -> set[InstanceId]:
-    """The known instances that the listing lacks, until EC2 has denied them for five minutes."""
+def _missing_from_listing(fleet: Fleet, o: Observation, memory: Memory) -> set[InstanceId]:
+    """Return the expected instances that the listing lacks, until EC2 has not known them for five minutes."""
     earlier = {name for name, each in memory.expected.items() if each.standing is not Standing.RULED_OUT}
     grouped = {name for name, state in fleet.undescribed if not state.startswith("Warmed:")}
     lacking = (earlier | grouped) - {each.id for each in fleet.instances}
-    return lacking - _for_five_minutes(lacking, o, memory)
+    return lacking - _unknown_for_five_minutes(lacking, o, memory)
 
 
-def to_creating(record: GenerationRecord, o: Observation, memory: Memory) -> tuple[str, ...]:
+def check_create_generation(record: GenerationRecord, o: Observation, memory: Memory) -> tuple[str, ...]:
     if isinstance(o.reports, Unknown):
-        return ("the reports are not known",)
-    heard = {each.report.instance: each.report.peer_url for each in o.reports}
+        return ("the reports are unknown",)
+    reported = {each.report.instance: each.report.peer_url for each in o.reports}
     always = failing(
         the_bucket_honours_preconditions=isinstance(o.bucket, BucketSound),
-        there_is_a_founder=len(record.founders) > 0,
-        every_founder_was_heard=all(heard.get(name) == url for name, url in record.founders.items()),
+        there_is_an_initial_member=len(record.founders) > 0,
+        every_initial_member_has_reported=all(reported.get(name) == url for name, url in record.founders.items()),
     )
-    return always + (_to_beginning(record, o, memory) if o.head is None else _to_succeeding(record, o, memory))
+    return always + (_check_first(record, o, memory) if o.head is None else _check_successor(record, o, memory))
 
 
-def _to_beginning(record: GenerationRecord, o: Observation, memory: Memory) -> tuple[str, ...]:
+def _check_first(record: GenerationRecord, o: Observation, memory: Memory) -> tuple[str, ...]:
     fleet = memory.fleet if isinstance(o.fleet, Unknown) else o.fleet
     assert not isinstance(o.reports, Unknown)
     return failing(
         there_is_no_generation=record.generation == 1 and record.seed is None,
         there_are_no_snapshots=o.snapshots == (),
-        the_number_of_instances_wanted_is_known=fleet is None or not any(each.uncounted for each in fleet.own_groups),
+        the_desired_capacity_is_known=fleet is None or not any(each.uncounted for each in fleet.own_groups),
         ec2_lists_the_whole_fleet=not isinstance(o.fleet, Unlisted) and memory.described is None,
-        the_listing_is_complete=fleet is None or not _dropped_out(fleet, o, memory),
-        no_report_tells_of_data=not any(_holds_data(each, fleet) for each in o.reports),
+        the_listing_is_complete=fleet is None or not _missing_from_listing(fleet, o, memory),
+        no_instance_reports_data=not any(_holds_data(each, fleet) for each in o.reports),
         no_etcd_runs_in_the_fleet=o.listening == frozenset(),
         this_disk_has_no_data=isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT,
     )
 
 
-def _to_succeeding(record: GenerationRecord, o: Observation, memory: Memory) -> tuple[str, ...]:
-    """A generation that replaces another: only one that can never come back, and never from less than there is."""
+def _check_successor(record: GenerationRecord, o: Observation, memory: Memory) -> tuple[str, ...]:
+    """Replace only a generation that can never come back, and never from less data than has survived."""
     if not isinstance(o.head, GenerationRecord) or isinstance(o.reports, Unknown):
-        return ("the generation before is not known",)
-    intact = [each for each in _speaking(o) if each.data is Holding.INTACT and not each.trouble]
+        return ("the previous generation is unknown",)
+    intact = [each for each in _current_reports(o) if each.data is Holding.INTACT and not each.trouble]
     sound = [each for each in intact if each.position and each.position.last_index]
     sources = {f"survivor {each.instance}" for each in sound}
-    enough = all(_has_all_of(o.manifest, each, record) for each in _without_dead_branches(sound))
+    enough = all(_has_all_of(o.manifest, each, record) for each in _without_uncommitted_branches(sound))
     source = None if record.seed is None else record.seed.source
-    return _to_calling_it_lost(o, memory) + failing(
-        it_is_the_next_generation=record.generation == o.head.generation + 1,
-        no_survivor_has_more_than_its_source=source in sources or enough,
-        what_had_formed_is_not_begun_anew_empty=record.seed is not None
-        or (o.formed is None and o.head.seed is None and not _speaking_holders(o)),
-        every_founder_can_read_its_source=all(_reads(o.manifest, each, record) for each in _speaking(o)),
-        the_seed_was_verified=record.seed is None or record.seed.sha256 in _verified(o),
+    return _check_loss(o, memory) + failing(
+        the_record_is_for_the_next_generation=record.generation == o.head.generation + 1,
+        no_surviving_member_has_more_than_the_source=source in sources or enough,
+        no_data_is_replaced_by_an_empty_cluster=record.seed is not None
+        or (o.formed is None and o.head.seed is None and not _reports_with_data(o)),
+        initial_members_can_read_the_source=all(_can_read(o.manifest, each, record) for each in _current_reports(o)),
+        the_source_snapshot_was_verified=record.seed is None or record.seed.sha256 in _verified_digests(o),
     )
 
 
-def _without_dead_branches(survivors: list[Report]) -> list[Report]:
-    """A log that lacks what another member knows to be committed ends in what never was."""
+def _without_uncommitted_branches(survivors: list[Report]) -> list[Report]:
+    """Drop each log that lacks an entry that another member knows to be committed: its tail was never committed."""
     logs = [each.position for each in survivors if each.position is not None]
     return [each for each in survivors if each.position and all(map(each.position.covers, logs))] or survivors
 
 
 def _has_all_of(manifest: Manifest | Unknown | None, survivor: Report, record: GenerationRecord) -> bool:
-    """The snapshot that the record starts from reaches as far as this survivor's log, in one and the same cluster.
+    """Return whether the record's source snapshot is from the same cluster and reaches as far as this member's log.
 
-    Its term counts first: a longer log of an older term has a tail that nobody else ever had.
+    The term counts first: a longer log with an older term has a tail that was never committed.
     """
     if not isinstance(manifest, Manifest) or survivor.position is None or record.seed is None:
         return False
-    ours = record.seed.manifest == manifest.name.manifest_key and manifest.cluster_id == survivor.cluster_id
-    counted = manifest.rescued is None or manifest.rescued.position.covers(survivor.position)
-    return ours and counted and manifest.cluster_id is not None and manifest.end >= survivor.position.end
+    is_source = record.seed.manifest == manifest.name.manifest_key and manifest.cluster_id == survivor.cluster_id
+    committed = manifest.rescued is None or manifest.rescued.position.covers(survivor.position)
+    return is_source and committed and manifest.cluster_id is not None and manifest.end >= survivor.position.end
 
 
-def _reads(manifest: Manifest | Unknown | None, speaker: Report, record: GenerationRecord) -> bool:
-    """An etcd of an older minor version cannot be started on what a newer one has written."""
-    if speaker.instance not in record.founders or not isinstance(manifest, Manifest) or record.seed is None:
+def _can_read(manifest: Manifest | Unknown | None, report: Report, record: GenerationRecord) -> bool:
+    """Return False for an initial member whose etcd has an older minor version than the source snapshot."""
+    if report.instance not in record.founders or not isinstance(manifest, Manifest) or record.seed is None:
         return True
-    ours, theirs = number_of(speaker.etcd_version), number_of(manifest.etcd_version)
-    same = record.seed.manifest == manifest.name.manifest_key
-    return not same or ours is None or theirs is None or ours[:2] >= theirs[:2]
+    installed, needed = number_of(report.etcd_version), number_of(manifest.etcd_version)
+    is_source = record.seed.manifest == manifest.name.manifest_key
+    return not is_source or installed is None or needed is None or installed[:2] >= needed[:2]
 
 
-def _verified(o: Observation) -> set[str]:
-    """Digests that this agent has seen to be true: of what it rescued, and of what it fetched."""
+def _verified_digests(o: Observation) -> set[str]:
+    """Return the digests of the snapshots that were rescued, or that this agent has fetched and verified."""
     manifests = [o.manifest, o.work.manifest if isinstance(o.work, Ended) else None]
     made = {each.sha256 for each in manifests if isinstance(each, Manifest) and each.rescued is not None}
     return made | (set(o.disk.seeds) if isinstance(o.disk, Disk) else set())
 
 
-def to_stopping_a_survivor(o: Observation, memory: Memory) -> tuple[str, ...]:
-    heard = [each for each in _speaking_holders(o) if each.instance == o.me.instance]
-    return _to_calling_it_lost(o, memory) + failing(
-        no_quorum_answered=isinstance(o.membership, Unknown), our_own_report_was_heard=len(heard) == 1
+def check_stop_for_rescue(o: Observation, memory: Memory) -> tuple[str, ...]:
+    reported = [each for each in _reports_with_data(o) if each.instance == o.me.instance]
+    return _check_loss(o, memory) + failing(
+        no_quorum_answered=isinstance(o.membership, Unknown), this_instance_has_reported_its_data=len(reported) == 1
     )
 
 
-def _speaking(o: Observation) -> list[Report]:
-    """Who reported lately and has neither ended nor been written off."""
+def _current_reports(o: Observation) -> list[Report]:
+    """Return the recent reports of instances that are neither terminated nor excluded."""
     if not isinstance(o.fleet, Fleet) or isinstance(o.reports, Unknown) or isinstance(o.exclusions, Unknown):
         return []
     ended = {each.id for each in o.fleet.instances if each.state is InstanceState.TERMINATED}
-    ended |= o.fleet.ended_by_group | _written_off(o.exclusions, o.reports, o)
+    ended |= o.fleet.ended_by_group | _excluded(o.exclusions, o.reports, o)
     recent = [each.report for each in o.reports if each.age_seconds <= RECENT_SECONDS]
     return [each for each in recent if each.instance not in ended]
 
 
-def _written_off(exclusions: tuple[Exclusion, ...], filed: tuple[FiledReport, ...], o: Observation) -> set[InstanceId]:
-    """Not whom an operator gave up before the cluster came back: logs have gone on since, or were put back."""
+def _excluded(exclusions: tuple[Exclusion, ...], filed: tuple[FiledReport, ...], o: Observation) -> set[InstanceId]:
+    """Return the excluded instances. An exclusion ends if a raft log has grown since, or the disks were rolled back."""
     if isinstance(o.snapshots, Unknown):
         return set()
     for mark in o.snapshots:
@@ -159,40 +159,40 @@ def _written_off(exclusions: tuple[Exclusion, ...], filed: tuple[FiledReport, ..
     return {each.instance for each in exclusions if (each.known_to.term, each.known_to.index) >= longest}
 
 
-def _speaking_holders(o: Observation) -> list[Report]:
-    return [each for each in _speaking(o) if each.data is not Holding.NONE]
+def _reports_with_data(o: Observation) -> list[Report]:
+    return [each for each in _current_reports(o) if each.data is not Holding.NONE]
 
 
-def _to_calling_it_lost(o: Observation, memory: Memory) -> tuple[str, ...]:
-    """Everybody was heard, nobody sees a leader, and no list of anybody's finds a majority among those with data."""
+def _check_loss(o: Observation, memory: Memory) -> tuple[str, ...]:
+    """Require that every instance has reported, none sees a leader, and no member list has a quorum with data."""
     if not isinstance(o.fleet, Fleet) or isinstance(o.reports, Unknown) or isinstance(o.exclusions, Unknown):
-        return ("who is here, and who has ended, is not known",)
-    speaking = {each.instance: each for each in _speaking(o)}
-    off = _written_off(o.exclusions, o.reports, o)
+        return ("the fleet, the reports or the exclusions are unknown",)
+    reports = {each.instance: each for each in _current_reports(o)}
+    excluded = _excluded(o.exclusions, o.reports, o)
     gone = {each.id for each in o.fleet.instances if each.state is InstanceState.TERMINATED}
     pools = {each.name for each in o.fleet.groups if each.takes_back}
-    asleep = {each.id for each in o.fleet.instances if each.warmed and each.group not in pools}
-    alive = [each.id for each in o.fleet.instances if each.id not in gone | asleep]
-    gone |= o.fleet.ended_by_group | long_unknown(o, memory) | off
-    held = {each.member_id for each in _speaking_holders(o)}
-    lists = [members for each in _speaking_holders(o) for members in (each.members, each.restart_members)]
+    in_warm_pool = {each.id for each in o.fleet.instances if each.warmed and each.group not in pools}
+    alive = [each.id for each in o.fleet.instances if each.id not in gone | in_warm_pool]
+    gone |= o.fleet.ended_by_group | long_unknown(o, memory) | excluded
+    with_data = {each.member_id for each in _reports_with_data(o)}
+    lists = [members for each in _reports_with_data(o) for members in (each.members, each.restart_members)]
     voters = [[each.id for each in members if not each.is_learner] for members in lists if members]
-    named = {each.name for members in lists for each in members if each.id not in held and each.name}
-    open_seats = [each.instance for each in speaking.values() if each.seat is InitialSlot.OPEN]
+    named = {each.name for members in lists for each in members if each.id not in with_data and each.name}
+    may_start = [each.instance for each in reports.values() if each.seat is InitialSlot.OPEN]
     return failing(
-        the_cluster_is_of_this_location=isinstance(o.location, Unknown)
+        the_cluster_is_in_this_account_and_region=isinstance(o.location, Unknown)
         or len({o.location, o.me.location} - {None}) < 2,
-        everybody_alive_was_heard=all(each in speaking or each in off for each in alive),
-        nobody_sees_a_leader=all(each.sight is LeaderView.LONG_LEADERLESS for each in speaking.values()),
-        every_member_is_accounted_for=all(name in gone or name in speaking for name in named),
-        the_listing_is_complete=_dropped_out(o.fleet, o, memory) <= gone | set(speaking),
-        no_founder_may_still_start=not open_seats,
-        no_list_finds_a_majority=all(2 * len(held.intersection(each)) <= len(each) for each in voters),
+        every_live_instance_has_reported=all(each in reports or each in excluded for each in alive),
+        no_member_sees_a_leader=all(each.sight is LeaderView.LONG_LEADERLESS for each in reports.values()),
+        every_member_is_accounted_for=all(name in gone or name in reports for name in named),
+        the_listing_is_complete=_missing_from_listing(o.fleet, o, memory) <= gone | set(reports),
+        no_initial_member_may_still_start=not may_start,
+        no_member_list_still_has_a_quorum=all(2 * len(with_data.intersection(each)) <= len(each) for each in voters),
     )
 
 
 def _holds_data(filed: FiledReport, fleet: Fleet | None) -> bool:
-    """Data that can come back: not of an instance that ended, or that nobody lists and that fell silent."""
+    """Return whether the report has data that can come back. Terminated and silent unlisted instances have none."""
     if filed.report.data is Holding.NONE:
         return False
     states = {each.id: each.state for each in fleet.instances} if fleet is not None else {}

@@ -78,7 +78,7 @@ def test_both_objects_are_named_where_the_manifest_was_moved_too() -> None:
 def test_while_s3_restores_it_the_agent_waits() -> None:
     decided = lost(archived(".db.zst", restoring=True)).decided
     assert decided.action == Wait(Blocker.RESTORE)
-    assert "goes on by itself" in decided.because
+    assert "continues automatically" in decided.because
 
 
 def test_once_it_is_restored_it_is_fetched() -> None:
@@ -88,7 +88,7 @@ def test_once_it_is_restored_it_is_fetched() -> None:
 def test_a_restored_copy_that_expired_after_the_download_stops_nothing() -> None:
     here = Disk(None, Data.ABSENT, seeds=frozenset({manifest().sha256}))
     decided = lost(archived(".db.zst"), disk=here).decided
-    assert "is here and verified" in decided.because
+    assert "is fetched and verified" in decided.because
 
 
 def test_a_download_that_is_under_way_goes_on() -> None:

@@ -104,7 +104,7 @@ def test_what_was_said_before_the_first_generation_formed_proves_nothing_of_it()
 
 def test_a_cluster_that_answers_is_not_recovered() -> None:
     example = a_lost_three(A).seeing(membership=membership(voter(A), voter(B), voter(C)))
-    assert "generation 1 lives" in refused(case_of(example), FromSurvivor(), B)
+    assert "generation 1 is serving" in refused(case_of(example), FromSurvivor(), B)
 
 
 def test_without_an_exclusion_the_agents_go_on_waiting() -> None:
@@ -147,7 +147,7 @@ def test_writing_off_who_is_up_and_unheard_is_grave() -> None:
     found = drafted(two_of_three_unknown(), FromSurvivor(), B)
     assert [each.instance for each in found.exclusions] == [B]
     assert found.generation == 1
-    assert f"not heard, and possibly running: {B}" in found.grave
+    assert f"silent, and possibly running: {B}" in found.grave
     assert "still wait for" in said(found)
     assert C in said(found)
 
@@ -164,7 +164,7 @@ def test_a_holder_that_is_left_out_is_named() -> None:
     listed = fleet(instance(A), instance(B), instance(C, InstanceState.STOPPED))
     reports = (holding(A, B, C), holding(B, A, C, position=short))
     found = drafted(seeing(*reports, within=listed), FromSurvivor(), B)
-    assert f"{B} is here and reports intact data to index 990: it will be left out" in found.warnings
+    assert f"{B} is up and reports intact data to index 990: it will be left out" in found.warnings
     unread = (holding(A, B, C), holding(B, A, C, position=None))
     assert "reports intact data: it" in said(drafted(seeing(*unread, within=listed), FromSurvivor(), B))
 
@@ -177,7 +177,7 @@ def test_what_the_agents_do_next() -> None:
     assert f"from {snapshot_name()}, which has all that {A} has" in what_agents_do(returned)
     nobody = case_of(with_nobody_left())
     assert f"from {snapshot_name()}, 240 s old: what was written since is lost" in what_agents_do(nobody)
-    assert "call a human" in what_agents_do(replace(nobody, listed=()))
+    assert "alert the operator" in what_agents_do(replace(nobody, listed=()))
 
 
 # ---- replacing ------------------------------------------------------------------------------------------------------
@@ -191,8 +191,8 @@ def test_from_the_newest_snapshot() -> None:
     assert found.grave == ""
     assert f"generation 2 begins with {snapshot_name()}, taken 0:04:00 ago by {B}" in found.consequences
     assert "what was written after revision 800 is lost" in found.consequences
-    assert f"its founders are {D}, {E}; it serves once 2 of them have started" in found.consequences
-    assert "within 0:05:00 where they serve" in said(found)
+    assert f"its initial members are {D}, {E}; it serves once 2 of them have started" in found.consequences
+    assert "within 0:05:00 if serving" in said(found)
     assert "quarantine/" in said(found)
     assert found.warnings == ()
 
@@ -243,7 +243,7 @@ def test_those_who_spoke_come_first_where_they_are_enough() -> None:
     few = seeing(nothing(E), within=fleet(instance(A), instance(E)))
     found = drafted(few)
     assert set(found.founders) == {A, E}
-    assert f"not heard lately: {A}; do their agents run?" in found.warnings
+    assert f"no recent report from {A}: check that their agents are running" in found.warnings
 
 
 def test_two_at_one_address_found_nothing() -> None:
@@ -325,8 +325,8 @@ def test_a_snapshot_that_was_let_go_of_meanwhile_begins_nothing() -> None:
 
 def test_another_lineage_and_a_bad_mark_are_told() -> None:
     found = drafted(holding_snapshots(case_of(with_nobody_left()), another(9)), another(9, marked_bad=True))
-    assert any("another lineage" in each for each in found.warnings)
-    assert any("marked this snapshot as bad" in each for each in found.warnings)
+    assert any("not in the history" in each for each in found.warnings)
+    assert any("is marked as bad" in each for each in found.warnings)
 
 
 def test_the_past_of_a_restored_generation_is_its_own_lineage() -> None:
@@ -334,9 +334,9 @@ def test_the_past_of_a_restored_generation_is_its_own_lineage() -> None:
     assert head.seed == seed(manifest())
     later = FromSnapshot(manifest(snapshot_name(801)))
     case = holding_snapshots(seeing(nothing(D), nothing(E), head=head), another(2), later)
-    assert not any("lineage" in each for each in drafted(case, LATEST).warnings)
-    assert not any("lineage" in each for each in drafted(case, another(2)).warnings)
-    assert any("lineage" in each for each in drafted(case, later).warnings)
+    assert not any("history" in each for each in drafted(case, LATEST).warnings)
+    assert not any("history" in each for each in drafted(case, another(2)).warnings)
+    assert any("history" in each for each in drafted(case, later).warnings)
 
 
 def test_a_report_of_who_has_gone_counts_for_nothing() -> None:
@@ -360,4 +360,4 @@ def test_an_exclusion_of_before_somebody_told_more_is_refused() -> None:
     word = Exclusion(B, "ticket 4711", "alice", NOW, replace(POSITION.end, index=999))
     found = draft(two_of_three_unknown(), FromSurvivor(), (word,), None)
     assert isinstance(found, Refusal)
-    assert "longer log" in found.why
+    assert "longer raft log" in found.why

@@ -107,7 +107,7 @@ def test_somebody_up_who_was_not_heard_may_serve() -> None:
     case = two_of_three_unknown()
     life, why = life_of(case)
     assert life is Life.UNTOLD
-    assert why.startswith(f"not heard, and possibly running: {B};")
+    assert why.startswith(f"silent, and possibly running: {B};")
     assert silent(case) == {B}
     assert unheard(case) == (B, C)
     assert isinstance(case.verdict, NotProven)

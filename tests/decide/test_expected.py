@@ -40,7 +40,7 @@ from tests.decide.examples import (
 ENDED = InstanceState.TERMINATED
 REPORTS = (holding(A, B, C), nothing(D))
 ONLY_E = frozenset({E})
-INCOMPLETE = ("the listing is complete is not so",)
+INCOMPLETE = ("cannot confirm that the listing is complete",)
 
 
 def listing(*more: Instance, **facts: Any) -> Fleet:
@@ -136,7 +136,7 @@ def test_an_old_report_of_data_counts_while_the_group_lists_its_instance() -> No
         reports=complete.o.reports + fresh(holding(E), age_seconds=900),
     )
     assert example.decided.because.endswith(f"{E} holds data")
-    assert example.objections_to(complete.action) == ("no report tells of data is not so",)
+    assert example.objections_to(complete.action) == ("cannot confirm that no instance reports data",)
 
 
 # ---- what is remembered

@@ -122,7 +122,7 @@ def test_a_founder_that_spent_its_claim_and_lost_its_disk_starts_no_more() -> No
     ("field", "who"),
     [
         ("head", "the newest generation"),
-        ("fleet", "EC2's word on the fleet"),
+        ("fleet", "EC2's instance listing"),
         ("reports", "the reports"),
         ("exclusions", "the operator's exclusions"),
         ("formed", "formed.json"),
@@ -226,7 +226,7 @@ def test_a_holder_that_fell_silent_and_is_in_no_listing_can_come_back() -> None:
         reports=fresh(holding(A, B, C)) + silent,
     )
     found = blockers(example)
-    assert "has data, is not among the live, and last reported 300 s ago" in found[D]
+    assert "has data, is not listed as live, and last reported 300 s ago" in found[D]
     assert set(found) == {D, str(entry(D)), str(entry(E))}
 
 
@@ -246,7 +246,7 @@ def test_nobody_waits_for_a_warm_pool_that_never_had_data() -> None:
 
 def test_a_member_that_went_to_the_warm_pool_took_its_data_along() -> None:
     found = blockers(with_c(InstanceState.STOPPED, "Warmed:Stopped"))
-    assert found == {str(entry(C)): "is not here, and EC2 says stopped"}
+    assert found == {str(entry(C)): "has no fresh report, and EC2 says stopped"}
 
 
 def test_so_did_one_of_whom_only_its_own_old_report_tells() -> None:
@@ -267,7 +267,7 @@ def test_a_report_from_before_an_end_is_not_held_against_it() -> None:
     just_now = LOST.remembering(ended_since={B: NOW - timedelta(seconds=3), C: A_MINUTE_AGO})
     old = fresh(holding(A, B, C), nothing(E)) + fresh(nothing(D), age_seconds=5)
     assert blockers(just_now.seeing(reports=old)) == {
-        D: "last reported 5 s ago, before i-b was known to have ended",
+        D: "last reported 5 s ago, before i-b was known to be terminated",
     }
     assert proven(just_now.seeing(reports=fresh(holding(A, B, C), nothing(D), nothing(E), age_seconds=2)))
     assert proven(just_now.seeing(reports=old).remembering(ended_since={})), "nobody's end was looked up"
@@ -281,7 +281,7 @@ class TestAccountedFor:
         example = LOST.seeing(fleet=without_c(unheard_of=frozenset({C}))).remembering(
             ended_since={C: A_MINUTE_AGO}, named_since={C: LONG_AGO}
         )
-        assert blockers(example) == {str(entry(C)): "is not here, and EC2 does not prove that it ended"}
+        assert blockers(example) == {str(entry(C)): "has no fresh report, and EC2 does not prove termination"}
 
     def test_nor_is_it_for_longer_while_it_is_young(self) -> None:
         example = LOST.seeing(fleet=without_c(unheard_of=frozenset({C}))).remembering(
@@ -325,7 +325,7 @@ class TestAccountedFor:
     def test_a_founder_with_an_open_seat_is_what_may_bring_the_quorum_back(self) -> None:
         c = nothing(C, seat=InitialSlot.OPEN)
         example = with_c(InstanceState.RUNNING).seeing(reports=fresh(holding(A, B, C), c, nothing(D), nothing(E)))
-        assert blockers(example) == {str(entry(C)): "has no data, and may still start as a founder"}
+        assert blockers(example) == {str(entry(C)): "has no data, and may still start as an initial member"}
         spent = fresh(holding(A, B, C), replace(c, seat=InitialSlot.SPENT), nothing(D), nothing(E))
         assert proven(example.seeing(reports=spent))
 
@@ -340,7 +340,7 @@ class TestAccountedFor:
             reports=fresh(holding(A, B, C), again, nothing(D), nothing(E)),
         )
         assert str(entry(C)) not in blockers(example), "it is accounted for"
-        assert blockers(example) == {C: "may yet be elected: 2 of its 3 voters still have their data (i-a, i-c)"}
+        assert blockers(example) == {C: "may still be elected: 2 of its 3 voters still have their data (i-a, i-c)"}
 
     @pytest.mark.parametrize("is_learner", [False, True])
     def test_a_learner_that_nobody_can_account_for_may_have_been_promoted_since(self, is_learner: bool) -> None:
@@ -353,7 +353,7 @@ class TestAccountedFor:
         a = holding(A, members=(entry(A), entry(B), entry(C), nowhere))
         found = blockers(reporting(a, nothing(D), nothing(E)))
         assert list(found) == [f"{peer(B)} (d)"]
-        assert "was never started as far as is known here, and nobody says where it is" in found[f"{peer(B)} (d)"]
+        assert "is not known to have started, and its instance is unknown" in found[f"{peer(B)} (d)"]
 
     def test_unless_whoever_is_at_its_address_says_that_it_has_nothing(self) -> None:
         here = MemberEntry(MEMBERS[D], "", (peer(D),), is_learner=True)
@@ -408,7 +408,7 @@ class TestWithoutData:
         starting = never_formed().seeing(
             fleet=fleet(*(instance(name) for name in (A, B, C))), reports=fresh(*begun, age_seconds=1)
         )
-        why = "its log is empty yet: as a founder, it may only be starting"
+        why = "is an initial member with an empty raft log, so it may still be starting"
         assert blockers(starting) == dict.fromkeys((A, B, C), why)
 
     def test_a_manifest_of_an_older_generation_names_nobody_of_this_one(self) -> None:
@@ -434,7 +434,7 @@ class TestQuorums:
         """Somebody may yet repair it."""
         c = holding(C, A, B, data=Holding.DAMAGED, position=None, running=False, members=(), trouble="a checksum")
         example = with_c(InstanceState.RUNNING).seeing(reports=fresh(holding(A, B, C), c, nothing(D), nothing(E)))
-        assert blockers(example) == {A: "may yet be elected: 2 of its 3 voters still have their data (i-a, i-c)"}
+        assert blockers(example) == {A: "may still be elected: 2 of its 3 voters still have their data (i-a, i-c)"}
 
     def test_but_who_cannot_read_its_list_campaigns_under_none(self) -> None:
         damaged = holding(A, data=Holding.DAMAGED, position=None, running=False, members=())
@@ -443,7 +443,7 @@ class TestQuorums:
 
     def test_data_whose_reach_cannot_be_told_is_not_judged(self) -> None:
         for a in (holding(A, B, C, position=None), holding(A, members=())):
-            assert "cannot tell how far" in blockers(reporting(a, nothing(D), nothing(E)))[A]
+            assert "log end or members are unknown" in blockers(reporting(a, nothing(D), nothing(E)))[A]
         why = blockers(reporting(holding(A, B, C, position=None, trouble="unreadable"), nothing(D), nothing(E)))[A]
         assert why.endswith("(unreadable)")
 
@@ -457,7 +457,7 @@ class TestQuorums:
         """Raft's own note of what is committed reaches the disk late: both lists are judged, and both asked after."""
         older = (entry(A),)
         found = blockers(reporting(holding(A, B, C, restart_members=older), nothing(D), nothing(E)))
-        assert found == {A: "may yet be elected: 1 of its 1 voters still have their data (i-a)"}
+        assert found == {A: "may still be elected: 1 of its 1 voters still have their data (i-a)"}
         ghost = MemberEntry(MEMBERS[E], "i-nobody", (peer(E),))
         named = (entry(A), entry(B), ghost)
         assert set(blockers(reporting(holding(A, B, C, restart_members=named), nothing(D), nothing(E)))) == {str(ghost)}

@@ -514,7 +514,9 @@ class TestTheRecord:
         assert set(record.founders) == {D}
         both = replace(record, founders={each: peer(each) for each in (D, E)})
         assert mixed.objections_to(CreateGeneration(record)) == ()
-        assert mixed.objections_to(CreateGeneration(both)) == ("every founder can read its source is not so",)
+        assert mixed.objections_to(CreateGeneration(both)) == (
+            "cannot confirm that initial members can read the source",
+        )
         untold = self.ready.seeing(reports=fresh(nothing(D), nothing(E, etcd_version="")))
         assert set(next_of(untold).founders) == {D, E}
 
@@ -536,7 +538,7 @@ class TestTheRecord:
             *(instance(each, InstanceState.TERMINATED) for each in (A, B, C)),
             *(instance(each, lifecycle="Terminating:Wait") for each in (D, E)),
         )
-        assert waiting(self.ready.seeing(fleet=leaving), Blocker.ASSEMBLY, "leaving")
+        assert waiting(self.ready.seeing(fleet=leaving), Blocker.ASSEMBLY, "terminating")
 
     def test_two_founders_at_one_address_are_a_mistake_to_wait_out(self) -> None:
         twice = fresh(nothing(D), nothing(E, peer_url=peer(D)))
@@ -560,7 +562,7 @@ class TestNotYet:
 
     def test_a_survivor_that_is_not_proven_the_last_waits_and_names_whom_it_waits_for(self) -> None:
         example = a_lost_three(A).seeing(reports=fresh(holding(A, B, C), nothing(D)))
-        assert waiting(example, Blocker.QUORUM, "our etcd knows no leader", "i-e: EC2 says running")
+        assert waiting(example, Blocker.QUORUM, "the local etcd knows no leader", "i-e: EC2 says running")
 
     def test_so_does_one_without_data(self) -> None:
         example = a_lost_three(D).seeing(reports=fresh(holding(A, B, C), nothing(D)))
@@ -582,11 +584,11 @@ class TestNotYet:
         silent = early.seeing(local=TIMEOUT)
         assert silent.action == Wait(Blocker.STARTUP)
         led = early.seeing(local=status(A, leader=B))
-        assert waiting(led, Blocker.QUORUM, "our etcd sees leader b")
+        assert waiting(led, Blocker.QUORUM, "the local etcd sees leader b")
         late = a_lost_three(A).seeing(
             local=TIMEOUT, own_list=NOT_ASKED, fleet=THROTTLED, reports=fresh(holding(A, B, C, running=False))
         )
-        assert waiting(late, Blocker.QUORUM, "our etcd runs and answers nothing")
+        assert waiting(late, Blocker.QUORUM, "the local etcd runs but does not answer")
 
 
 class TestStayingDown:

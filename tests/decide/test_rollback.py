@@ -138,7 +138,7 @@ def test_an_earlier_exclusion_ends(minutes_ago: int, holds: bool) -> None:
     assert bool(example.objections_to(restoring().action)) is not holds
     blind = example.seeing(snapshots=TIMEOUT)
     assert not written_off(exclusions, blind.o)
-    assert any("everybody alive was heard" in each for each in blind.objections_to(restoring().action))
+    assert any("every live instance has reported" in each for each in blind.objections_to(restoring().action))
 
 
 def test_a_report_of_the_undone_history_does_not_prolong_an_exclusion() -> None:

@@ -148,7 +148,7 @@ class TestTrouble:
             "gone from the bucket",
             "cannot be restored",
             "cannot bump",
-            "of a newer etcd",
+            "from a newer etcd",
         ],
     )
     def test_what_will_not_pass_calls_a_human(self, example: Example) -> None:

@@ -56,7 +56,7 @@ def test_no_first_generation_is_written() -> None:
     assert isinstance(refused.action, AlertOperator)
     assert refused.action.reason is Reason.UNCOUNTED_CAPACITY
     assert "group group: its desired capacity counts weights" in refused.decided.because
-    assert "the number of instances wanted is known is not so" in refused.objections_to(created)
+    assert "cannot confirm that the desired capacity is known" in refused.objections_to(created)
 
 
 @pytest.mark.parametrize(("voters", "promoted"), [((A, B), True), ((A, B, C), False)])

@@ -93,7 +93,7 @@ def test_a_loss_is_not_proven() -> None:
     example = without_b(instance(A), instance(B, TERMINATED)).seeing(reports=(), exclusions=())
     verdict = judge_loss(*example.values)
     assert isinstance(verdict, NotProven)
-    assert "EC2's word on the fleet" in str(verdict)
+    assert "EC2's instance listing" in str(verdict)
 
 
 # ---- what is remembered
@@ -137,6 +137,6 @@ def test_no_first_generation_is_written() -> None:
     example = a_healthy_three().seeing(head=None, reports=(), snapshots=(), listening=frozenset())
     record = example.memory.head
     assert record is not None
-    why = "ec2 lists the whole fleet is not so"
+    why = "cannot confirm that ec2 lists the whole fleet"
     assert why not in example.objections_to(CreateGeneration(record))
     assert why in example.seeing(fleet=unlisted(instance(A))).objections_to(CreateGeneration(record))

@@ -1,17 +1,17 @@
-"""A founder's once-only start: identity with a nonce, claim with the same nonce, then etcd as `new`.
+"""An initial member's one-time start: an identity file with a nonce, a claim with that nonce, then etcd as `new`.
 
-    identity on disk       data     claim in the bucket   what happened            what follows
-    none, or of another    any      none                  nothing yet              stamp `starting`
+    identity file          data     claim in the bucket   what happened            next step
+    none, or another's     any      none                  nothing yet              stamp `starting`
     starting, nonce n      EMPTY    none                  stopped before claiming  claim with n
     starting, nonce n      EMPTY    n                     stopped before starting  start etcd as new
     starting, nonce n      PRESENT  n                     etcd ran                 restart in place
     anything else          -        any                   the disk was lost        join as a new member
 
-A generation with a seed goes the same way, but for the last step: instead of a start as `new`, the seed is fetched,
-verified and restored beside the data directory, put in its place, and started on. All founders restore the same
-bytes in the same way under the same fresh token, so nobody has to catch up from anybody.
+With a source snapshot only the last step differs. The agent fetches and verifies the snapshot, restores it next to the
+data directory, moves it into place and starts etcd on it. All initial members restore the same bytes in the same way
+under the same new token, so none has to catch up.
 
-Whoever holds the claim without the identity it was made with must never start: raft would meet a voter
+An instance that has a claim but not the matching identity file must never start as that member: raft would get a voter
 that has forgotten its vote and its log.
 """
 
@@ -41,16 +41,16 @@ from agent.model.known import Unknown
 from agent.model.snapshot import Manifest
 from agent.model.work import Ended, FetchSource, RestoreSource, Work, Working
 
-ANOTHER_SEED = "`recover --from MANIFEST` begins anew from another snapshot"
+OTHER_SNAPSHOT_HINT = "run `recover --from MANIFEST` to start again from another snapshot"
 
 
 def start_as_a_founder(s: Situation) -> Decision | None:
-    """The record names this instance and its disk is empty: identity, claim, start; each once."""
+    """Claim and start an initial member, once only, when the record names this instance and its disk is empty."""
     record = s.o.head
-    if not isinstance(record, GenerationRecord) or s.running or s.holds_data or not _named_here(s, record):
+    if not isinstance(record, GenerationRecord) or s.running or s.holds_data or not _is_initial_member(s, record):
         return None
     if isinstance(s.o.claim, Unknown):
-        return wait(Blocker.IGNORANCE, f"a founder that cannot tell whether it has started before: {s.o.claim}")
+        return wait(Blocker.IGNORANCE, f"this initial member may have started before: its claim is {s.o.claim}")
     if s.o.claim is None:
         return _claim_the_start(s, record)
     if not _may_start(s, record, s.o.claim):
@@ -58,103 +58,109 @@ def start_as_a_founder(s: Situation) -> Decision | None:
     if record.seed is not None:
         return _restore(s, record, record.seed)
     launch = Launch(s.me.instance, s.me.peer_url, "new", record.token, _initial_cluster(record))
-    return do(StartEtcd(launch), f"our claim to start generation {record.generation} is in the bucket")
+    return do(StartEtcd(launch), f"this instance's claim to start generation {record.generation} is in the bucket")
 
 
 def _initial_cluster(record: GenerationRecord) -> tuple[tuple[str, PeerUrl], ...]:
     return tuple((name, url) for name, url in sorted(record.founders.items()))
 
 
-def _restore(s: Situation, record: GenerationRecord, seed: SourceSnapshot) -> Decision:
-    """From the seed to a data directory: fetch, restore, put in place; each found again by looking at the disk."""
+def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> Decision:
+    """Fetch the source snapshot, restore it, and move it into place. The disk shows which step is next."""
     identity, work = s.identity, s.o.work
-    assert identity is not None, "whoever may start has an identity"
+    assert identity is not None, "an instance that may start has an identity file"
     if identity.nonce in s.disk.restored:
         return do(
-            PutInPlace(identity.nonce), f"the seed of generation {record.generation} is restored: put it in place"
+            PutInPlace(identity.nonce),
+            f"the source snapshot of generation {record.generation} is restored: put it in place",
         )
-    if seed.bump_revision and s.o.can_bump_revisions is False:
-        hint = "install the same etcd as on the other founders (3.5.10 or later)"
-        why = "the others restore with bumped revisions, which the restore tool here cannot do"
+    if source.bump_revision and s.o.can_bump_revisions is False:
+        hint = "install the same etcd as on the other initial members (3.5.10 or later)"
+        why = "the other initial members restore with bumped revisions, which the local restore tool cannot do"
         return do(AlertOperator(hint, Reason.RESTORE_TOOL), why)
-    if seed.sha256 not in s.disk.seeds:
-        return _fetch(s, record, seed)
-    task = RestoreSource(seed, identity.nonce, s.me.instance, s.me.peer_url, record.token, _initial_cluster(record))
+    if source.sha256 not in s.disk.seeds:
+        return _fetch(s, record, source)
+    task = RestoreSource(source, identity.nonce, s.me.instance, s.me.peer_url, record.token, _initial_cluster(record))
     refused = s.refused(task)
     if refused is not None:
-        hint = "look at the agent's log; `recover --from MANIFEST` begins anew from another snapshot"
-        why = f"the seed of generation {record.generation} cannot be restored: {refused}"
+        hint = "check the agent's log; run `recover --from MANIFEST` to start again from another snapshot"
+        why = f"the source snapshot of generation {record.generation} cannot be restored: {refused}"
         return do(AlertOperator(hint, Reason.BAD_SEED), why)
     if not s.task_is_due:
         return alert_if_stuck(s.o.work) or wait(
-            Blocker.RESTORE, f"restoring the seed of generation {record.generation}{_how_far(work)}"
+            Blocker.RESTORE, f"restoring the source snapshot of generation {record.generation}{_describe_task(work)}"
         )
-    return do(BeginTask(task), f"the seed of generation {record.generation} is here and verified: restore it")
+    return do(BeginTask(task), f"the source snapshot of generation {record.generation} is verified: restore it")
 
 
-def _fetch(s: Situation, record: GenerationRecord, seed: SourceSnapshot) -> Decision:
-    """Whoever comes late may find it in an archive again: a restored copy expires."""
+def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> Decision:
+    """Fetch the source snapshot. A late member may find it archived again, because a restored copy expires."""
     manifest, work = s.o.manifest, s.o.work
     if manifest is None:
         return do(
-            AlertOperator(ANOTHER_SEED, Reason.BAD_SEED), f"the seed {seed.manifest} is not in the bucket any more"
+            AlertOperator(OTHER_SNAPSHOT_HINT, Reason.BAD_SEED),
+            f"source snapshot {source.manifest} is not in the bucket any more",
         )
     archived = archiving.find(seed_of(record), s.memory.snapshots or ())
     if archived is not None and not isinstance(work, Working):
         return archiving.await_its_restore(archived)
-    if not isinstance(manifest, Manifest) or manifest.name.manifest_key != seed.manifest:
-        return wait(Blocker.IGNORANCE, f"the seed {seed.manifest} is to be restored, and its manifest is {manifest}")
+    if not isinstance(manifest, Manifest) or manifest.name.manifest_key != source.manifest:
+        return wait(Blocker.IGNORANCE, f"the manifest of source snapshot {source.manifest} is {manifest}")
     if isinstance(s.o.etcd_version, str) and is_newer_minor(manifest.etcd_version, s.o.etcd_version):
-        hint = f"install etcd {manifest.etcd_version} or later, as on the other founders"
-        why = f"the seed {seed.manifest} is of a newer etcd than {s.o.etcd_version}"
+        hint = f"install etcd {manifest.etcd_version} or later, as on the other initial members"
+        why = f"source snapshot {source.manifest} is from a newer etcd than {s.o.etcd_version}"
         return do(AlertOperator(hint, Reason.NEWER_SNAPSHOT), why)
-    refused = s.refused(FetchSource(manifest)) if manifest.sha256 == seed.sha256 else "its digest is another"
+    refused = s.refused(FetchSource(manifest)) if manifest.sha256 == source.sha256 else "its digest differs"
     if refused is not None:
-        why = f"the seed {seed.manifest} is not what the record says: {refused}"
-        return do(AlertOperator(ANOTHER_SEED, Reason.BAD_SEED), why)
+        why = f"source snapshot {source.manifest} does not match the record: {refused}"
+        return do(AlertOperator(OTHER_SNAPSHOT_HINT, Reason.BAD_SEED), why)
     if not s.task_is_due:
-        return alert_if_stuck(s.o.work) or wait(Blocker.RESTORE, f"fetching the seed {seed.manifest}{_how_far(work)}")
-    return do(BeginTask(FetchSource(manifest)), f"the seed {seed.manifest} is to be restored: fetch and verify it")
+        return alert_if_stuck(s.o.work) or wait(
+            Blocker.RESTORE, f"fetching source snapshot {source.manifest}{_describe_task(work)}"
+        )
+    return do(BeginTask(FetchSource(manifest)), f"fetch and verify source snapshot {source.manifest}")
 
 
-def _how_far(work: Work) -> str:
-    """Of a task that may not begin yet: one is under way, or the last one failed."""
+def _describe_task(work: Work) -> str:
+    """Return a message suffix on why the next task is not due: one is running, or the last one failed."""
     if isinstance(work, Working):
         return f": {work.bytes_done / 1e6:.0f} MB so far"
-    return f", which failed and is tried again: {work.trouble if isinstance(work, Ended) else 'unknown'}"
+    return f", which failed and will be retried: {work.trouble if isinstance(work, Ended) else 'unknown'}"
 
 
-def _named_here(s: Situation, record: GenerationRecord) -> bool:
-    """Founded under this address: the record's peer URLs are part of every founder's member ID."""
+def _is_initial_member(s: Situation, record: GenerationRecord) -> bool:
+    """Return whether the record names this instance at its current peer URL, which is part of its member ID."""
     return record.founders.get(s.me.instance) == s.me.peer_url
 
 
 def _claim_the_start(s: Situation, record: GenerationRecord) -> Decision | None:
     membership, identity = s.o.membership, s.identity
-    if not isinstance(membership, Unknown) and not _is_seated(s, membership):
-        return None  # the others formed and have removed us since: join as a new member
-    if identity is not None and _prepared(s, identity, record):
+    if not isinstance(membership, Unknown) and not _is_still_listed(s, membership):
+        return None  # the cluster formed and has since removed this member: join as a new one
+    if identity is not None and _is_disk_prepared(s, identity, record):
         claim = Claim(s.me.instance, identity.nonce)
-        return do(WriteClaim(record.generation, claim), f"founder of generation {record.generation}: claim the start")
+        return do(
+            WriteClaim(record.generation, claim), f"initial member of generation {record.generation}: claim the start"
+        )
     fresh = Identity(s.policy.cluster, s.me.instance, record.generation, Stage.STARTING, s.o.nonce, s.me.peer_url)
-    because = f"founder of generation {record.generation}: prepare the disk before claiming"
+    because = f"initial member of generation {record.generation}: prepare the disk before claiming"
     return do(StampIdentity(fresh, prepare=True), because)
 
 
-def _is_seated(s: Situation, membership: Membership) -> bool:
-    """The list still holds our founder's entry. After a restore the others do not know its name before it starts.
+def _is_still_listed(s: Situation, membership: Membership) -> bool:
+    """Return whether the member list still has this initial member. After a restore it has no name until it starts.
 
-    Nobody else can have it: who joins is added as a learner.
+    An unstarted voter at this peer URL can only be the initial member, because joining members are added as learners.
     """
     unstarted = (each for each in membership.at(s.me.peer_url) if not each.started and not each.is_learner)
     return bool(membership.named(s.me.instance)) or any(unstarted)
 
 
-def _prepared(s: Situation, identity: Identity, record: GenerationRecord) -> bool:
-    ours = identity.generation == record.generation and identity.instance == s.me.instance
-    return ours and identity.stage is Stage.STARTING and s.disk.data is Data.EMPTY
+def _is_disk_prepared(s: Situation, identity: Identity, record: GenerationRecord) -> bool:
+    matches = identity.generation == record.generation and identity.instance == s.me.instance
+    return matches and identity.stage is Stage.STARTING and s.disk.data is Data.EMPTY
 
 
 def _may_start(s: Situation, record: GenerationRecord, claim: Claim) -> bool:
     identity = s.identity
-    return identity is not None and _prepared(s, identity, record) and claim.nonce == identity.nonce
+    return identity is not None and _is_disk_prepared(s, identity, record) and claim.nonce == identity.nonce

@@ -1,1 +1,1 @@
-"""Rules that prove a quorum lost for good, and restore the cluster as the next generation."""
+"""Rules that prove that a quorum is permanently lost, and restore the cluster as the next generation."""

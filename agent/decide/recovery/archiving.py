@@ -1,8 +1,8 @@
-"""The newest snapshot was archived by S3: what recovery waits for, and what an older snapshot would lose.
+"""Recovery when S3 has archived the snapshot to restore.
 
-An archived snapshot is whole, and S3 gives it out after a restore that takes minutes to hours. So recovery waits for
-it and names the command. What was written since an older one is given up only on an operator's order
-(`recover --from MANIFEST`).
+An archived snapshot is intact, but is readable only after an S3 restore, which takes minutes to hours. Recovery waits
+for that restore and shows the command that starts it. Only an operator can choose an older snapshot instead and accept
+the lost writes (`recover --from MANIFEST`).
 """
 
 from __future__ import annotations
@@ -20,46 +20,46 @@ from agent.model.snapshot import Listed, SnapshotName
 
 
 def find(name: SnapshotName | None, listed: Iterable[Listed]) -> Listed | None:
-    """The snapshot of this name, if S3 has archived it and not restored it."""
+    """Return the snapshot with this name if S3 has archived it and not restored it yet."""
     return next((each for each in listed if each.name == name and each.archived), None)
 
 
 def await_its_restore(archived: Listed) -> Decision:
-    """Alert the operator until a restore of all its objects is ordered, then wait for S3."""
+    """Alert the operator until a restore is requested for all of the snapshot's objects, then wait for S3."""
     commands = restore_commands(archived.archived)
     if not commands:
-        said = f"{archived.name} is in an archive, and S3 is restoring it: recovery goes on by itself after that"
-        return wait(Blocker.RESTORE, said)
-    hint = f"order its restore, and recovery goes on by itself: {commands}"
+        why = f"{archived.name} is in an archive, and S3 is restoring it: recovery then continues automatically"
+        return wait(Blocker.RESTORE, why)
+    hint = f"order its restore, and recovery continues automatically: {commands}"
     return do(AlertOperator(hint, Reason.ARCHIVED_SNAPSHOT), because(archived))
 
 
 def because(archived: Listed) -> str:
-    """What happened, and what it means."""
+    """Explain that recovery needs this snapshot and cannot read it."""
     return f"{archived.name} is the snapshot to restore, and cannot be read: {state_of(archived)}"
 
 
 def state_of(listed: Listed) -> str:
-    """Where S3 keeps a snapshot that it does not give out; "" where it does."""
+    """Describe the snapshot's archive state, or return "" if it is readable."""
     tiers = ", ".join(sorted({each.tier for each in listed.archived}))
-    ordered = ", and is restoring it" if all(each.restoring for each in listed.archived) else ""
-    return f"S3 has archived it ({tiers}){ordered}" if tiers else ""
+    restoring = ", and is restoring it" if all(each.restoring for each in listed.archived) else ""
+    return f"S3 has archived it ({tiers}){restoring}" if tiers else ""
 
 
 def what_to_do(archived: Listed) -> str:
-    """For an operator's command: how its restore is ordered, or that it is."""
+    """Tell the operator how to request the restore, or that it is in progress."""
     commands = restore_commands(archived.archived)
     return f"order its restore: {commands}" if commands else "S3 is restoring it: wait"
 
 
 def newest_readable(record: GenerationRecord, listed: Iterable[Listed]) -> Listed | None:
-    """The newest snapshot that this generation can be restored from without waiting for S3."""
-    able = (each for each in standing(listed) if not each.archived and is_of_its_past(each.name, record))
-    return max(able, key=in_history, default=None)
+    """Return the newest snapshot that this generation can be restored from without waiting for S3."""
+    readable = (each for each in standing(listed) if not each.archived and is_of_its_past(each.name, record))
+    return max(readable, key=in_history, default=None)
 
 
 def lost_by(older: SnapshotName, newest: SnapshotName) -> str:
-    """What a recovery from the older snapshot gives up."""
+    """Describe the writes that a recovery from the older snapshot loses."""
     between = max(timedelta(0), newest.taken_at - older.taken_at)
     revisions = newest.revision - older.revision
     if newest.generation == older.generation and revisions == 0:

@@ -1,52 +1,49 @@
-"""Proof that a generation is lost: that no etcd will ever again elect a leader on what is left of it.
+"""Proof that a generation is lost: no etcd can ever again elect a leader from its remaining data.
 
-Recovery replaces a cluster, so "nobody answers" is not enough. All of these must hold, each from facts that were
-read in this very round:
+Recovery replaces a cluster, so a lack of answers is not enough. Four conditions must hold, on facts read in this round:
 
-1.  every reporter has seen no leader for the whole grace (what a learner sees is no sign: it never campaigns, and
-    names its last leader until it ends);
-2.  every live instance of the fleet has a fresh report, and none of them sees a leader. An instance that this listing
-    lacks counts, too, if its group or an earlier listing showed it (`agent.model.expected`);
-3.  every member that a reporter's data or the newest manifest knows of (and, where nobody's data tells, every founder
-    and every voter of `formed.json`) is accounted for: its data is in a reporter's hands, or its
-    instance attests that it has none and cannot start, or its instance is proven to have ended, or an operator
-    wrote it off;
-4.  for *each* holder of data: the voters of the list that *its own* data has applied, and whose data is still in
-    somebody's hands, are fewer than a quorum of that list.
+1.  Every reporting agent has seen no leader for all of `leaderless_grace`. A learner's view does not count: it never
+    campaigns, and it names its last leader for as long as it runs.
+2.  Every live instance has a fresh report, and none sees a leader. This includes an instance that is missing from this
+    listing if its group or an earlier listing showed it (`agent.model.expected`).
+3.  Every member named by a report or by the newest manifest is accounted for. If no data has a member list, so is every
+    initial member and every voter of `formed.json`. A member is accounted for if one of these is true:
+    - a reporting instance has its data;
+    - its instance reports that it has no data and cannot start;
+    - its instance is proven terminated;
+    - an operator has excluded it.
+4.  For *each* surviving member, the voters of *its own* applied member list that still have data are not a quorum.
 
-Why this is sound. A leader is elected by a candidate, under the configuration that this candidate has applied: in
-etcd's raft a membership change counts once it is applied, and nobody campaigns while it has a committed change
-unapplied (that is why a report with pending changes blocks). A vote is given by a process that runs on a member's
-data. So an election is won by some holder X, with the votes of a quorum of X's own list, each given by a holder of
-one of those members' data. By (2) and (3) every holder there is, or ever can be, was heard: whoever is not here has
-ended, or has nothing. By (4) none of them finds a quorum among the holders. Elections come before commits, so no
-list can change any more either: what is true now stays true.
+Why this is sound. A candidate is elected under the member list that it has applied: in etcd's raft a membership change
+counts once it is applied, and a member does not campaign while a committed change is unapplied. (So a report with
+pending changes blocks the proof.) Only a process that runs on a member's data can vote. To win, a surviving member
+therefore needs a quorum of its own list among the surviving members. By (2) and (3), every member that has data or
+could get any has reported. By (4), none of them reaches a quorum. No change is committed without a leader, so the
+member lists cannot change any more and the result is permanent.
 
-Reports are of different moments, so they must not be older than the ends that they are held against: a member that
-ended just now may have led the others, and changed their lists, after they had last reported. Whoever reported after
-all ends were known, and had seen no leader for the whole grace (which is longer than a report is fresh), tells of a
-state in which nothing has moved since the last leader ended.
+Details:
 
-A member goes by one of two lists: what it has applied, and, once it is restarted, what raft's own note of the commit
-index gives, which reaches the disk late. Both are reported where they differ, and (3) and (4) ask about both.
+- Reports must be newer than every known termination. A member that was just terminated may have led the others and
+  changed their lists after they last reported. The grace period is longer than a report stays fresh, so a later report
+  without a leader describes a state that has not changed since the last leader stopped.
+- A member can use two lists: the applied one and, after a restart, the one at raft's stored commit index, which reaches
+  the disk late. A report has both if they differ, and (3) and (4) check both.
+- Learners are accounted for too. One may have been promoted since, and its own list may be the one with a quorum.
+- An initial member that may still start, or has only just created its raft log, can restore the quorum. It blocks.
+- Damaged data counts as data, because an operator may repair it.
+- An instance in a warm pool cannot report. It blocks only if the pool reuses instances on scale-in, because then it may
+  have been a member.
 
-Learners are accounted for, too: a member that one list still calls a learner may have been promoted since, and its own
-list may be the one that has a quorum. A founder that has not started yet and still may, or whose etcd has
-only begun its log, is what could bring the quorum back, so it is waited for. Data that is damaged counts as data here:
-somebody may yet repair it.
+Limits:
 
-A warmed instance cannot report. It is not waited for, but where its warm pool takes instances back on scale-in: then it
-may have been a member.
+- A terminated instance is assumed to have lost its data. If its volume survives and is attached to another instance
+  after the proof, the next generation's record fences it and its data is not used.
+- The proof misses data on an instance that no listing (by tag or by group) has shown and that no member list names.
+  Such a member can vote and lead. This takes outdated or lost member lists: EC2 is asked for every instance they name.
+- The proof errs on the side of waiting: a long outdated list can block it needlessly. The blockers then name the
+  instance, and the operator can run `recover --exclude`.
 
-It is as good as what can be heard, and two things cannot. An instance that ended is taken for the end of its data: a
-volume that outlived it may be attached to another one after the proof, where it is fenced by the next generation's
-record, and counts for nothing any more. Data on an instance that no listing has shown, by tag or by group, and
-that no member list names: it may vote, and lead. (That takes member lists that are out of date or lost: every instance
-that they name is asked for.)
-
-The rule errs on the side of waiting: a list that is long out of date may ask for a quorum that really needs fewer.
-Then the blockers say which instance it is, and `recover --exclude` is the operator's way out.
-`tests/properties/test_proof_of_loss.py` tries the argument on random histories in a model of raft.
+`tests/properties/test_proof_of_loss.py` tests this argument on random histories in a model of raft.
 """
 
 from __future__ import annotations
@@ -83,14 +80,14 @@ from agent.model.policy import Policy
 from agent.model.snapshot import Manifest, Origin
 
 OLD_ENOUGH_BY_OTHER_CLOCKS = timedelta(hours=2)
-"""The same where the age is by a clock that is not ours, which may be an hour off."""
+"""`OLD_ENOUGH` for an age that depends on another machine's clock, which may be an hour off."""
 
-ELSEWHERE = "so the cluster may run in another account or region"
+MAY_RUN_ELSEWHERE = "so the cluster may run in another account or region"
 
 
 @dataclass(frozen=True, slots=True)
 class Blocked:
-    """What keeps the proof from holding: which instance or source of facts, and why."""
+    """One blocker of the proof: the instance, member or unread fact (`who`), and the reason."""
 
     who: str
     why: str
@@ -101,7 +98,7 @@ class Blocked:
 
 @dataclass(frozen=True, slots=True)
 class NotProven:
-    """The generation may come back, for all that is known: wait. Never empty."""
+    """The verdict that the generation may come back, with at least one blocker."""
 
     blockers: tuple[Blocked, ...]
 
@@ -111,16 +108,16 @@ class NotProven:
 
 @dataclass(frozen=True, slots=True)
 class Lost:
-    """It cannot come back. `holders` have its data; `evidence` is every fact that the proof used, for the record."""
+    """The verdict that the generation cannot come back, with the surviving members' reports and every fact used."""
 
     holders: tuple[Report, ...]
     evidence: Mapping[str, Any]
 
 
 def judge_loss(o: Observation, memory: Memory, policy: Policy) -> Lost | NotProven:
-    """Whether the head generation can never have a leader again, or everything that keeps us from knowing it."""
+    """Return the proof that the newest generation can never have a leader again, or everything that blocks it."""
     if o.is_foreign:
-        why = f"belongs to {o.location}, where nothing can be seen from here (`recover --from MANIFEST` replaces it)"
+        why = f"belongs to {o.location}, which cannot be observed from here (`recover --from MANIFEST` replaces it)"
         return NotProven((Blocked("the newest generation", why),))
     facts = _facts(o, memory, policy)
     if isinstance(facts, NotProven):
@@ -129,12 +126,12 @@ def judge_loss(o: Observation, memory: Memory, policy: Policy) -> Lost | NotProv
     return NotProven(blockers) if blockers else Lost(facts.holders, _evidence(facts))
 
 
-# ---- the facts ------------------------------------------------------------------------------------------------------
+# ---- facts -----------------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True)
 class _Facts:
-    """What was read in this round, all of it known."""
+    """The inputs of the proof, all read in this round and all known."""
 
     o: Observation
     memory: Memory
@@ -147,50 +144,54 @@ class _Facts:
 
     @cached_property
     def fresh(self) -> dict[InstanceId, Report]:
-        """Who speaks now: neither ended nor written off."""
-        lately = fresh_reports(self.filed, self.policy.report_max_age)
-        return {each.instance: each for each in lately if self.end_of(each.instance) is None and not self.off(each)}
+        """The fresh reports of instances that are neither terminated nor excluded."""
+        recent = fresh_reports(self.filed, self.policy.report_max_age)
+        return {
+            each.instance: each
+            for each in recent
+            if self.termination(each.instance) is None and not self.is_excluded(each)
+        }
 
     @cached_property
     def holders(self) -> tuple[Report, ...]:
         return tuple(each for each in self.fresh.values() if each.data is not Holding.NONE)
 
     @cached_property
-    def told_by_data(self) -> bool:
-        """Somebody's data says who the members are; where nobody's does, the founders may all be out there."""
+    def has_member_list(self) -> bool:
+        """Whether any surviving data has a member list. If none has, every initial member may still exist."""
         return any(each.members for each in self.holders)
 
     @property
     def manifest(self) -> Manifest | None:
         return _manifest_of(self.o, self.record.generation)
 
-    def off(self, report: Report) -> bool:
-        """Whoever sees a leader is heard, whatever was said of it."""
+    def is_excluded(self, report: Report) -> bool:
+        """Return whether an exclusion applies. A report that sees a leader counts in spite of one."""
         return report.instance in self.written_off and report.sight is not LeaderView.LEADER
 
-    def end_of(self, name: InstanceId) -> str | None:
-        """Why this instance can never come back, or None. Here `shutting-down` is not enough: it may serve yet."""
+    def termination(self, name: InstanceId) -> str | None:
+        """Return why the instance can never come back, or None. A `shutting-down` instance may still serve."""
         instance = self.fleet.find(name)
         if instance is not None:
             return "EC2 says terminated" if instance.state is InstanceState.TERMINATED else None
         if self.fleet.find(self.o.me.instance) is None:
-            return None  # an EC2 that does not know this very instance is asked in the wrong account or region
+            return None  # EC2 does not know this instance either: wrong account or region
         if name in self.fleet.ended_by_group:
             return "its Auto Scaling group terminated it"
         unknown_for = self.o.now - self.memory.ended_since.get(name, self.o.now)
-        if name in self.fleet.unheard_of and unknown_for >= UNKNOWN_FOR and self._known_for_long(name):
-            return None if self.doubt else "EC2 has not known it for minutes, and it is older than an hour"
+        if name in self.fleet.unheard_of and unknown_for >= UNKNOWN_FOR and self._is_old_enough(name):
+            return None if self.activity_elsewhere else "EC2 has not known it for minutes, and it is older than an hour"
         return None
 
     @cached_property
-    def doubt(self) -> str:
+    def activity_elsewhere(self) -> str:
         return sign_of_life(self.o, self.fleet, self.record.generation)
 
-    def _known_for_long(self, name: InstanceId) -> bool:
+    def _is_old_enough(self, name: InstanceId) -> bool:
         since = self.memory.named_since.get(name)
         if since is not None and self.o.now - since >= OLD_ENOUGH:
             return True
-        age = min(self.o.now, self.o.wall) - self.record.created_at  # a step of the clock makes nothing older
+        age = min(self.o.now, self.o.wall) - self.record.created_at  # a clock step must not add to the age
         return name in self.record.founders and age >= OLD_ENOUGH_BY_OTHER_CLOCKS
 
 
@@ -204,63 +205,63 @@ def _facts(o: Observation, memory: Memory, policy: Policy) -> _Facts | NotProven
         and not isinstance(formed, Unknown)
     ):
         return _Facts(o, memory, policy, head, formed, fleet, reports, written_off(exclusions, o))
-    asked: dict[str, object] = {"the newest generation": head, "EC2's word on the fleet": fleet, "the reports": reports}
+    asked: dict[str, object] = {"the newest generation": head, "EC2's instance listing": fleet, "the reports": reports}
     asked |= {"the operator's exclusions": exclusions, "formed.json": formed}
     unread = [Blocked(what, str(value)) for what, value in asked.items() if isinstance(value, Unknown)]
     return NotProven(tuple(unread) or (Blocked("the newest generation", "there is none"),))
 
 
 def sign_of_life(o: Observation, fleet: Fleet, generation: GenerationNumber) -> str:
-    """Why the instances that EC2 does not know may run all the same; "" if nothing suggests that.
+    """Return evidence that instances unknown to EC2 may still be running, or "" if there is none.
 
-    EC2 lists a terminated instance for about an hour. An unknown one that wrote to the bucket within that time
-    probably runs in another account or region. If the bucket names our own location, minutes are enough.
+    EC2 lists a terminated instance for about an hour. An unknown one that wrote to the bucket in that time probably
+    runs in another account or region. If the bucket names this account and region, the window is five minutes.
     """
     if isinstance(o.location, Unknown) or isinstance(o.snapshots, Unknown) or isinstance(o.reports, Unknown):
         return "the cluster's location or its snapshots could not be read"
     unknown = fleet.unheard_of - fleet.ended_by_group
-    lately = (UNKNOWN_FOR if o.location is not None else OLD_ENOUGH).total_seconds()
+    window = (UNKNOWN_FOR if o.location is not None else OLD_ENOUGH).total_seconds()
     for filed in (each for each in o.reports if each.report.data is not Holding.NONE):
-        if filed.report.instance in unknown and filed.age_seconds < lately:
-            return f"{filed.report.instance} reported {filed.age_seconds:.0f} s ago, {ELSEWHERE}"
+        if filed.report.instance in unknown and filed.age_seconds < window:
+            return f"{filed.report.instance} reported {filed.age_seconds:.0f} s ago, {MAY_RUN_ELSEWHERE}"
     ages = [each.age_seconds for each in o.snapshots if each.usable and each.name.generation == generation]
     manifest = _manifest_of(o, generation)
-    if min(ages, default=lately) < lately and (manifest is None or manifest.instance in unknown):
-        return f"a snapshot was stored {min(ages):.0f} s ago, {ELSEWHERE}"
+    if min(ages, default=window) < window and (manifest is None or manifest.instance in unknown):
+        return f"a snapshot was stored {min(ages):.0f} s ago, {MAY_RUN_ELSEWHERE}"
     return ""
 
 
 def _manifest_of(o: Observation, generation: GenerationNumber) -> Manifest | None:
-    """The newest manifest of this generation, if it was read."""
+    """Return the newest manifest of this generation, if it was read."""
     return o.manifest if isinstance(o.manifest, Manifest) and o.manifest.name.generation == generation else None
 
 
 def written_off(exclusions: tuple[Exclusion, ...], o: Observation) -> frozenset[InstanceId]:
-    """Of whom an operator's word still holds: nobody has heard of a longer log since.
+    """Return the instances whose exclusion is still in force: no raft log is known to have grown since.
 
-    Not of a later term only: where no quorum was lost at all, one and the same leader leads on. A rollback makes
-    logs shorter, so it ends every earlier exclusion. Only the snapshots tell of one: without them none is in force.
+    A higher index ends an exclusion even in the same term, because the leader stays if no quorum was lost. A rollback
+    shortens logs, so it ends every earlier exclusion. Only snapshots show a rollback: without them, none is in force.
     """
     if isinstance(o.snapshots, Unknown):
         return frozenset()
-    known, put_back = known_log_end(o), _seconds_since_a_rollback(o)
-    exclusions = tuple(each for each in exclusions if (o.wall - each.at).total_seconds() <= put_back)
+    known, max_age = known_log_end(o), _seconds_since_rollback(o)
+    exclusions = tuple(each for each in exclusions if (o.wall - each.at).total_seconds() <= max_age)
     return frozenset(each.instance for each in exclusions if each.known_to >= known)
 
 
-def _seconds_since_a_rollback(o: Observation) -> float:
+def _seconds_since_rollback(o: Observation) -> float:
     if isinstance(o.snapshots, Unknown) or not isinstance(o.head, GenerationRecord):
         return inf
     return rollback.seconds_since(o.snapshots, o.head.generation)
 
 
 def known_log_end(o: Observation) -> LogEnd:
-    """How far the head generation's log reaches, by whatever anybody told of it, since its last rollback.
+    """Return the furthest known end of the newest generation's raft log since its last rollback.
 
-    Of the manifests only one of a cluster that served tells: the term of a member that is alone may be any.
+    A manifest counts only for a scheduled snapshot, taken from a serving cluster: an isolated member can have any term.
     """
-    put_back = _seconds_since_a_rollback(o)
-    reports = [] if isinstance(o.reports, Unknown) else [each for each in o.reports if each.age_seconds <= put_back]
+    max_age = _seconds_since_rollback(o)
+    reports = [] if isinstance(o.reports, Unknown) else [each for each in o.reports if each.age_seconds <= max_age]
     ends = [each.report.position.end for each in reports if each.report.position is not None]
     if isinstance(o.manifest, Manifest) and isinstance(o.head, GenerationRecord):
         served = o.manifest.origin is Origin.SCHEDULE and o.manifest.name.generation == o.head.generation
@@ -268,37 +269,37 @@ def known_log_end(o: Observation) -> LogEnd:
     return max(ends, default=LogEnd(0, 0))
 
 
-# ---- (1) and (2): everybody is here, and nobody sees a leader -------------------------------------------------------
+# ---- (1) and (2): every instance has reported, and none sees a leader ------------------------------------------------
 
-SEEN = {
+BLOCKING_LEADER_VIEWS = {
     LeaderView.LEADER: "sees a leader",
     LeaderView.UNTOLD: "cannot tell whether its etcd sees a leader",
-    LeaderView.LEADERLESS: "has been without a leader for less than the grace",
+    LeaderView.LEADERLESS: "has been without a leader for less than the grace period",
 }
 
 
 def _attendance(facts: _Facts) -> Iterator[Blocked]:
-    """Whoever is shutting down may hold data that nobody here has heard of, and serve it until it has ended."""
+    """Yield the blockers of (1) and (2). An instance that is shutting down counts: it may still serve unknown data."""
     expected = [each for each in facts.fleet.instances if facts.fleet.may_hold_data(each)]
     for instance in expected:
         if instance.id not in facts.fresh and instance.id not in facts.written_off:
-            yield Blocked(instance.id, _absence(facts, instance))
+            yield Blocked(instance.id, _describe_missing_report(facts, instance))
     listed = {each.id for each in expected}
     for filed in facts.filed:
-        if filed.report.instance not in listed and _could_come_back(facts, filed.report):
-            said = f"has data, is not among the live, and last reported {filed.age_seconds:.0f} s ago"
+        if filed.report.instance not in listed and _may_return_with_data(facts, filed.report):
+            said = f"has data, is not listed as live, and last reported {filed.age_seconds:.0f} s ago"
             yield Blocked(filed.report.instance, said)
     for name in missing(facts.memory.expected, facts.fleet, facts.memory.ended_since, facts.o.now):
-        if name not in facts.fresh and name not in facts.written_off and facts.end_of(name) is None:
-            yield Blocked(name, "belonged to the fleet, has not reported, and EC2 does not say what became of it")
+        if name not in facts.fresh and name not in facts.written_off and facts.termination(name) is None:
+            yield Blocked(name, "belonged to the fleet, has not reported, and EC2 does not give its state")
     for name, report in facts.fresh.items():
-        if report.sight in SEEN:
-            yield Blocked(name, SEEN[report.sight])
-    yield from _overtaken(facts)
+        if report.sight in BLOCKING_LEADER_VIEWS:
+            yield Blocked(name, BLOCKING_LEADER_VIEWS[report.sight])
+    yield from _outdated_reports(facts)
 
 
-def _overtaken(facts: _Facts) -> Iterator[Blocked]:
-    """Reports from before the last end that EC2 told of; each is renewed within seconds."""
+def _outdated_reports(facts: _Facts) -> Iterator[Blocked]:
+    """Yield the reports that predate the last known termination. Agents renew them within seconds."""
     ended = facts.memory.ended_since
     last = max(ended, key=lambda name: ended[name], default=None)
     if last is None:
@@ -306,145 +307,144 @@ def _overtaken(facts: _Facts) -> Iterator[Blocked]:
     ago = (facts.o.now - ended[last]).total_seconds()
     for filed in facts.filed:
         if filed.report.instance in facts.fresh and filed.age_seconds >= ago:
-            said = f"last reported {filed.age_seconds:.0f} s ago, before {last} was known to have ended"
+            said = f"last reported {filed.age_seconds:.0f} s ago, before {last} was known to be terminated"
             yield Blocked(filed.report.instance, said)
 
 
-def _absence(facts: _Facts, instance: Instance) -> str:
+def _describe_missing_report(facts: _Facts, instance: Instance) -> str:
     ages = [each.age_seconds for each in facts.filed if each.report.instance == instance.id]
-    said = f"its last report is {min(ages):.0f} s old" if ages else "it has not reported"
-    return f"EC2 says {instance.state}, and {said}"
+    last_report = f"its last report is {min(ages):.0f} s old" if ages else "it has not reported"
+    return f"EC2 says {instance.state}, and {last_report}"
 
 
-def _could_come_back(facts: _Facts, report: Report) -> bool:
-    """A holder that fell silent, and is not known to have ended: in no listing, or asleep in a warm pool."""
+def _may_return_with_data(facts: _Facts, report: Report) -> bool:
+    """Return whether a stale report has data, and its instance (unlisted, or in a warm pool) may still exist."""
     name = report.instance
     silent = name not in facts.fresh and name not in facts.written_off
-    return silent and report.data is not Holding.NONE and facts.end_of(name) is None
+    return silent and report.data is not Holding.NONE and facts.termination(name) is None
 
 
-# ---- (3): everybody is accounted for --------------------------------------------------------------------------------
+# ---- (3): every member is accounted for ------------------------------------------------------------------------------
 
 
 def _accounts(facts: _Facts) -> Iterator[Blocked]:
-    for entry in _members(facts):
-        why = _unaccounted(facts, entry)
+    for entry in _known_members(facts):
+        why = _why_unaccounted(facts, entry)
         if why is not None:
             yield Blocked(str(entry), why)
-    if not facts.told_by_data:
-        yield from _founders(facts)
+    if not facts.has_member_list:
+        yield from _initial_member_blockers(facts)
 
 
-def _members(facts: _Facts) -> Sequence[MemberEntry]:
-    """Whoever is named by the data of anybody who reported, lately or not.
+def _known_members(facts: _Facts) -> Sequence[MemberEntry]:
+    """Return every member named by a report, fresh or stale, or by the newest manifest.
 
-    Each once, or once by each name that it is known by: a list may be from before its first start, or its move.
+    A member appears once for each name that it has: a list may predate its first start, or a move of its volume.
     """
-    told = [entry for each in facts.filed for members in lists_of(each.report) for entry in members]
-    told += facts.manifest.members if facts.manifest is not None else ()
-    if not facts.told_by_data:
+    entries = [entry for each in facts.filed for members in lists_of(each.report) for entry in members]
+    entries += facts.manifest.members if facts.manifest is not None else ()
+    if not facts.has_member_list:
         formed = facts.formed.voters if facts.formed is not None else {}
-        told += [MemberEntry(member, name, ()) for member, name in formed.items() if name]  # the rest: `_founders`
-    named = {(entry.id, entry.name): entry for entry in told if entry.name}
+        # `_initial_member_blockers` covers the voters without a name.
+        entries += [MemberEntry(member, name, ()) for member, name in formed.items() if name]
+    named = {(entry.id, entry.name): entry for entry in entries if entry.name}
     started = {member for member, _ in named}
-    unstarted = {(entry.id, entry.name): entry for entry in told if entry.id not in started}
+    unstarted = {(entry.id, entry.name): entry for entry in entries if entry.id not in started}
     found = {**named, **unstarted}
     return [found[each] for each in sorted(found)]
 
 
-def _unaccounted(facts: _Facts, entry: MemberEntry) -> str | None:
-    """Why it is not known what became of this member's data; None where it is."""
+def _why_unaccounted(facts: _Facts, entry: MemberEntry) -> str | None:
+    """Return why this member's data is not accounted for, or None if it is."""
     if any(each.member_id == entry.id for each in facts.holders) or str(entry.id) in facts.written_off:
         return None
     name = instance_of(entry, facts.record, facts.formed)
     if name:
-        return _absent(facts, name)
-    here = [each for each in facts.fresh.values() if each.peer_url in entry.peer_urls]
-    if any(each.data is Holding.NONE or each.member_id != entry.id for each in here):
+        return _why_instance_unaccounted(facts, name)
+    at_its_url = [each for each in facts.fresh.values() if each.peer_url in entry.peer_urls]
+    if any(each.data is Holding.NONE or each.member_id != entry.id for each in at_its_url):
         return None
-    return (
-        f"was never started as far as is known here, and nobody says where it is (`--exclude {entry.id}` writes it off)"
-    )
+    return f"is not known to have started, and its instance is unknown (`--exclude {entry.id}` excludes it)"
 
 
-def _absent(facts: _Facts, name: InstanceId) -> str | None:
-    """Its data is in nobody's hands: attested by its own instance, or ended with it."""
-    if name in facts.written_off or facts.end_of(name) is not None:
+def _why_instance_unaccounted(facts: _Facts, name: InstanceId) -> str | None:
+    """Return None if the instance is excluded, terminated, or reports that it cannot start; else the reason."""
+    if name in facts.written_off or facts.termination(name) is not None:
         return None
     report = facts.fresh.get(name)
     if report is None:
         instance = facts.fleet.find(name)
-        if name in facts.fleet.unheard_of and facts.doubt:
-            return f"is unknown to EC2, but {facts.doubt}"
-        return f"is not here, and EC2 {f'says {instance.state}' if instance else 'does not prove that it ended'}"
-    return "has no data, and may still start as a founder" if report.seat is InitialSlot.OPEN else None
+        if name in facts.fleet.unheard_of and facts.activity_elsewhere:
+            return f"is unknown to EC2, but {facts.activity_elsewhere}"
+        return f"has no fresh report, and EC2 {f'says {instance.state}' if instance else 'does not prove termination'}"
+    return "has no data, and may still start as an initial member" if report.seat is InitialSlot.OPEN else None
 
 
-def _founders(facts: _Facts) -> Iterator[Blocked]:
+def _initial_member_blockers(facts: _Facts) -> Iterator[Blocked]:
     for name in sorted(facts.record.founders):
-        why = _absent(facts, name) or _only_starting(facts, name)
+        why = _why_instance_unaccounted(facts, name) or _why_still_starting(facts, name)
         if why is not None:
             yield Blocked(name, why)
 
 
-def _only_starting(facts: _Facts, name: InstanceId) -> str | None:
-    """A founder's etcd has a log before it has written its first entries, which make it a voter."""
+def _why_still_starting(facts: _Facts, name: InstanceId) -> str | None:
+    """Block on an initial member with an empty raft log: etcd creates it before the entries that make it a voter."""
     report = facts.fresh.get(name)
     started = report is not None and report.data is Holding.INTACT
-    return "its log is empty yet: as a founder, it may only be starting" if started else None
+    return "is an initial member with an empty raft log, so it may still be starting" if started else None
 
 
-# ---- (4): no holder finds a quorum ----------------------------------------------------------------------------------
+# ---- (4): no surviving member can reach a quorum ---------------------------------------------------------------------
 
 
 def _quorums(facts: _Facts) -> Iterator[Blocked]:
-    held = {each.member_id for each in facts.holders}
-    for holder in facts.holders:
-        why = _electable(holder, held)
+    with_data = {each.member_id for each in facts.holders}
+    for report in facts.holders:
+        why = _electable(report, with_data)
         if why is not None:
-            yield Blocked(holder.instance, why)
+            yield Blocked(report.instance, why)
 
 
-def _electable(holder: Report, held: set[MemberId | None]) -> str | None:
-    """Why a leader may yet be elected under one of the lists that this holder may go by."""
-    if holder.data is Holding.DAMAGED and not holder.members:
-        return None  # whoever cannot read its list cannot campaign under it
-    if holder.position is not None and holder.position.last_index == 0 and not holder.members:
-        return None  # nor can a learner that was sent nothing yet
-    if holder.position is None or not holder.members:
-        return f"has data, and cannot tell how far it reaches{f' ({holder.trouble})' if holder.trouble else ''}"
-    if holder.position.pending_changes:
+def _electable(report: Report, with_data: set[MemberId | None]) -> str | None:
+    """Return why this member may still be elected under one of its member lists, or None."""
+    if report.data is Holding.DAMAGED and not report.members:
+        return None  # a member cannot campaign without a readable member list
+    if report.position is not None and report.position.last_index == 0 and not report.members:
+        return None  # a learner that has received nothing yet cannot campaign either
+    if report.position is None or not report.members:
+        return f"has data, but its log end or members are unknown{f' ({report.trouble})' if report.trouble else ''}"
+    if report.position.pending_changes:
         return "has membership changes that are committed and not applied yet"
-    return next(filter(None, (_quorum_in(members, held) for members in lists_of(holder))), None)
+    return next(filter(None, (_describe_quorum(members, with_data) for members in lists_of(report))), None)
 
 
 def lists_of(report: Report) -> Iterator[tuple[MemberEntry, ...]]:
-    """What its data has applied and, where that may be another, what it would go by after a restart."""
+    """Yield the applied member list and, if it differs, the one that the member would use after a restart."""
     yield report.members
     if report.restart_members:
         yield report.restart_members
 
 
-def _quorum_in(members: tuple[MemberEntry, ...], held: set[MemberId | None]) -> str | None:
+def _describe_quorum(members: tuple[MemberEntry, ...], with_data: set[MemberId | None]) -> str | None:
     voters = [each for each in members if not each.is_learner]
-    present = [each for each in voters if each.id in held]
+    present = [each for each in voters if each.id in with_data]
     if len(present) < quorum_of(len(voters)):
         return None
     names = ", ".join(sorted(each.name or str(each.id) for each in present))
-    return f"may yet be elected: {len(present)} of its {len(voters)} voters still have their data ({names})"
+    return f"may still be elected: {len(present)} of its {len(voters)} voters still have their data ({names})"
 
 
-# ---- what goes into the record --------------------------------------------------------------------------------------
+# ---- evidence for the generation record ------------------------------------------------------------------------------
 
 
 def _evidence(facts: _Facts) -> dict[str, Any]:
-    members = _members(facts)
+    members = _known_members(facts)
     names = sorted({each.name for each in members if each.name} | set(facts.record.founders))
-    ended = {name: facts.end_of(InstanceId(name)) for name in names}
+    ended = {name: facts.termination(InstanceId(name)) for name in names}
     return {
         "judged_by": facts.o.me.instance,
         "judged_at": facts.o.wall.isoformat(),
-        "reports": {name: _said(report) for name, report in sorted(facts.fresh.items())},
+        "reports": {name: _summarize_report(report) for name, report in sorted(facts.fresh.items())},
         "members": [each.to_document() for each in members],
         "ended": {name: why for name, why in ended.items() if why is not None},
         "unlisted": unlisted(facts.memory.expected, facts.fleet),
@@ -452,7 +452,7 @@ def _evidence(facts: _Facts) -> dict[str, Any]:
     }
 
 
-def _said(report: Report) -> dict[str, Any]:
+def _summarize_report(report: Report) -> dict[str, Any]:
     return {
         "data": report.data.value,
         "seat": report.seat.value,

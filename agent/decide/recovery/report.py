@@ -1,4 +1,4 @@
-"""All that an operator has to know before replacing a cluster by hand, and whether that cluster lives. Pure."""
+"""The facts that an operator needs before a manual recovery, including whether the cluster is alive. Pure."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ from agent.model.snapshot import Listed
 
 @dataclass(frozen=True, slots=True)
 class RecoveryReport:
-    """What there is, all of it read just now: whoever could not read a part of it has stopped before this."""
+    """The cluster's state, freshly read. The command stops earlier if it cannot read one of these fields."""
 
-    o: Observation  # head, fleet, reports, formed, exclusions, snapshots and membership of it are those below
+    o: Observation  # the source of `head`, `fleet`, `filed`, `listed` and `exclusions`
     memory: Memory
     policy: Policy
     head: GenerationRecord | None
@@ -30,9 +30,9 @@ class RecoveryReport:
     filed: tuple[FiledReport, ...]
     listed: tuple[Listed, ...]
     exclusions: tuple[Exclusion, ...]
-    peer_urls: Mapping[InstanceId, PeerUrl]  # by address, of everybody who is up
-    answers: Mapping[InstanceId, MemberStatus] = field(default_factory=dict)  # the etcds that answered
-    listening: frozenset[InstanceId] = frozenset()  # on whose client port anybody listens; asked where there is no head
+    peer_urls: Mapping[InstanceId, PeerUrl]  # of every instance that is up, built from its address
+    answers: Mapping[InstanceId, MemberStatus] = field(default_factory=dict)  # the members that answered
+    listening: frozenset[InstanceId] = frozenset()  # client port is open; checked only if there is no generation
 
     @property
     def fresh(self) -> tuple[Report, ...]:
@@ -52,7 +52,7 @@ class RecoveryReport:
 
     @property
     def unlisted(self) -> list[InstanceId]:
-        """The instances that a group or a report tells of, and EC2 does not."""
+        """The instances that a group or a report names, but EC2 does not list."""
         return unlisted(self._expected, self.fleet)
 
     @property
@@ -60,66 +60,66 @@ class RecoveryReport:
         return after_a_listing(after_reports({}, self.filed, self.o.now), self.fleet, self.o.now)
 
     def writing_off(self, more: tuple[Exclusion, ...]) -> RecoveryReport:
-        """The same, once these are in the bucket."""
+        """Return the report as it will be once these exclusions are in the bucket."""
         new = tuple(each for each in more if each.instance not in self.written_off)
-        every = self.exclusions + new
-        return replace(self, exclusions=every, o=replace(self.o, exclusions=every))
+        combined = self.exclusions + new
+        return replace(self, exclusions=combined, o=replace(self.o, exclusions=combined))
 
 
-# ---- does it live? --------------------------------------------------------------------------------------------------
+# ---- is the cluster alive? -------------------------------------------------------------------------------------------
 
 
 class Life(StrEnum):
-    """Whether the newest generation serves."""
+    """Whether the newest generation is serving."""
 
-    NONE = "none"  # there is no generation, and nobody has data
-    SERVES = "serves"  # a quorum answered, or somebody sees a leader
-    UNTOLD = "untold"  # it may, where nobody here can see it
-    LEADERLESS = "leaderless"  # everybody who is up was heard, and sees no leader
+    NONE = "none"  # there is no generation, and no instance has data
+    SERVES = "serves"  # a quorum answered, or a member sees a leader
+    UNTOLD = "untold"  # it may be serving where it cannot be observed from here
+    LEADERLESS = "leaderless"  # every instance that is up has answered, and none sees a leader
     LOST = "lost"  # proven: it can never have a leader again
 
 
-def life_of(case: RecoveryReport) -> tuple[Life, str]:
-    """And why, in a line."""
-    if isinstance(case.o.membership, Membership):
-        return Life.SERVES, f"a quorum answers at {case.o.membership.via}"
-    seers = {name for name, status in case.answers.items() if status.sees_a_leader}
-    seers |= {each.instance for each in case.fresh if each.sight is LeaderView.LEADER}
-    if seers:
-        return Life.SERVES, f"a leader is seen by {', '.join(sorted(seers))}"
-    if case.head is None:
-        return _without_a_record(case)
-    if case.o.is_foreign:
-        return Life.UNTOLD, f"it belongs to {case.o.location}, and may serve there"
-    if isinstance(case.verdict, Lost):
+def life_of(facts: RecoveryReport) -> tuple[Life, str]:
+    """Return whether the newest generation is serving, with a one-line reason."""
+    if isinstance(facts.o.membership, Membership):
+        return Life.SERVES, f"a quorum answers at {facts.o.membership.via}"
+    with_leader = {name for name, status in facts.answers.items() if status.sees_a_leader}
+    with_leader |= {each.instance for each in facts.fresh if each.sight is LeaderView.LEADER}
+    if with_leader:
+        return Life.SERVES, f"a leader is seen by {', '.join(sorted(with_leader))}"
+    if facts.head is None:
+        return _state_without_record(facts)
+    if facts.o.is_foreign:
+        return Life.UNTOLD, f"it belongs to {facts.o.location}, and may serve there"
+    if isinstance(facts.verdict, Lost):
         return Life.LOST, "it is proven that it can never have a leader again"
-    if "location" in case.o.ignorance():
-        return Life.UNTOLD, f"its account and region are {case.o.location}: it may serve in others than ours"
-    quiet = silent(case) - case.written_off
-    if quiet:
-        names = ", ".join(sorted(quiet))
-        return Life.UNTOLD, f"not heard, and possibly running: {names}; they may serve where nobody here can see it"
-    return Life.LEADERLESS, "everybody who is up was heard, and nobody sees a leader"
+    if "location" in facts.o.ignorance():
+        return Life.UNTOLD, f"its account and region are {facts.o.location}: it may be serving in a different one"
+    missing = silent(facts) - facts.written_off
+    if missing:
+        names = ", ".join(sorted(missing))
+        return Life.UNTOLD, f"silent, and possibly running: {names}; they may be serving but unreachable from here"
+    return Life.LEADERLESS, "every instance that is up has answered, and none sees a leader"
 
 
-def _without_a_record(case: RecoveryReport) -> tuple[Life, str]:
-    holders = sorted({each.report.instance for each in case.filed if each.report.data is not Holding.NONE})
-    if holders:
-        names = ", ".join(holders)
+def _state_without_record(facts: RecoveryReport) -> tuple[Life, str]:
+    with_data = sorted({each.report.instance for each in facts.filed if each.report.data is not Holding.NONE})
+    if with_data:
+        names = ", ".join(with_data)
         return Life.UNTOLD, f"there is no record of any generation, and there is data: a cluster may serve ({names})"
-    running = ", ".join(sorted(case.listening | set(case.answers)))
+    running = ", ".join(sorted(facts.listening | set(facts.answers)))
     if running:
         return Life.UNTOLD, f"there is no record of any generation, and an etcd runs: a cluster may serve ({running})"
-    return Life.NONE, "there is no generation, and nobody is known to hold data"
+    return Life.NONE, "there is no generation, and no instance is known to hold data"
 
 
-def silent(case: RecoveryReport) -> set[InstanceId]:
-    """The instances that may be up, and neither reported lately that it sees no leader nor has an etcd that says so."""
-    told = {each.instance for each in case.fresh if each.sight in (LeaderView.LEADERLESS, LeaderView.LONG_LEADERLESS)}
-    return {*(each.id for each in case.fleet.up), *case.unlisted} - told - set(case.answers)
+def silent(facts: RecoveryReport) -> set[InstanceId]:
+    """Return the instances that may be up, without a fresh report of "no leader" and without an etcd that answers."""
+    known = {each.instance for each in facts.fresh if each.sight in (LeaderView.LEADERLESS, LeaderView.LONG_LEADERLESS)}
+    return {*(each.id for each in facts.fleet.up), *facts.unlisted} - known - set(facts.answers)
 
 
-def unheard(case: RecoveryReport) -> tuple[InstanceId, ...]:
-    """Every instance that can come back and has not reported lately."""
-    told = {each.instance for each in case.fresh}
-    return tuple(sorted({*(each.id for each in case.fleet.live), *case.unlisted} - told))
+def unheard(facts: RecoveryReport) -> tuple[InstanceId, ...]:
+    """Return the instances that can come back and have no fresh report."""
+    reported = {each.instance for each in facts.fresh}
+    return tuple(sorted({*(each.id for each in facts.fleet.live), *facts.unlisted} - reported))

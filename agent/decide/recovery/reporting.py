@@ -1,8 +1,9 @@
-"""What an agent without a working cluster tells the others: before the first generation, and where a quorum is lost.
+"""The report that an agent without a working cluster writes: before the first generation, and after a quorum loss.
 
-A steady cluster writes nothing here. A report is a statement about one generation, on which its author can be held:
-"none" means that what was here, if anything, can never serve that generation again. A founder that might still start
-says so (`InitialSlot.OPEN`), because its start may bring the quorum back.
+- A healthy cluster writes no reports.
+- A report is a binding statement about one generation. `Holding.NONE` means that no data on this instance can ever
+  serve that generation again.
+- An initial member that may still start reports `InitialSlot.OPEN`, because its start can restore the quorum.
 """
 
 from __future__ import annotations
@@ -45,68 +46,68 @@ CANNOT_START = {
 
 
 def file_report(s: Situation) -> Decision | None:
-    """Let the others know that we are here, and with what.
+    """Write this instance's report to the bucket while there is no generation or no quorum.
 
-    This comes before the contradictions on purpose. Where the bucket was emptied, a disk with data is what
-    keeps the others from founding beside it, so its agent must have said so before it calls a human.
+    This rule precedes the contradiction alerts on purpose. If the bucket was emptied, only a report of data keeps the
+    other agents from forming a second cluster, so it must be written before the operator is alerted.
 
-    The report is renewed even if the other reports cannot be read. After a failed write, the next round is left to
-    the other rules: a bucket that takes no writes must not keep etcd from being restarted.
+    The report is renewed even if the other reports cannot be read. After a failed write this rule skips one round: a
+    bucket that rejects writes must not keep etcd from being restarted.
     """
     if s.o.reports == NOT_ASKED or s.memory.report_failed:
         return None
     filed = () if isinstance(s.o.reports, Unknown) else s.o.reports
     if s.o.head is None:
-        because = "there is no generation yet: telling the others what is here"
-        return _file(s, FIRST, _before_the_first(s), because, filed)
+        because = "there is no generation yet: reporting this instance's state"
+        return _file_if_due(s, FIRST, _report_without_generation(s), because, filed)
     record = s.record
     if record is None or not s.without_a_cluster:
         return None
-    because = f"no quorum of generation {record.generation} answers: telling the others what is here"
-    return _file(s, record.generation, _about(s, record), because, filed)
+    because = f"no quorum of generation {record.generation} answers: reporting this instance's state"
+    return _file_if_due(s, record.generation, _report_on_generation(s, record), because, filed)
 
 
-def _file(
+def _file_if_due(
     s: Situation, generation: GenerationNumber, report: Report, because: str, filed: Sequence[FiledReport]
 ) -> Decision | None:
-    """Unless it was lately, by the bucket's word or by ours: a store that lists late must not be written to always."""
+    """Write the report unless an equivalent one is recent. Memory counts too, because the listing may lag."""
     due = s.policy.report_interval
-    listed = any(_says_as_much(each.report, report) and each.age_seconds < due.total_seconds() for each in filed)
+    listed = any(_is_equivalent(each.report, report) and each.age_seconds < due.total_seconds() for each in filed)
     before = s.memory.reported
-    filed_at = s.memory.reported_at if before is not None and _says_as_much(before, report) else None
+    filed_at = s.memory.reported_at if before is not None and _is_equivalent(before, report) else None
     if listed or (filed_at is not None and s.o.now - filed_at < due):
         return None
     return do(FileReport(generation, report), because)
 
 
-def _says_as_much(earlier: Report, report: Report) -> bool:
-    """But for how far the log is: an etcd that serves everybody but its agent writes on all the time.
+def _is_equivalent(earlier: Report, report: Report) -> bool:
+    """Return whether the reports match, apart from the log position, the revision and the awaited instances.
 
-    For a while that is soon enough. Where a generation is lost nothing is written any more, for `leaderless_grace`
-    before that is proven. The awaited instances may change with every answer of EC2, and are left out as well.
+    The log grows constantly if etcd serves clients but not its agent, and the awaited instances can change with every
+    EC2 answer. The regular renewal is soon enough: a loss is proven only after `leaderless_grace` without a write.
     """
     return replace(earlier, position=report.position, revision=report.revision, awaited=report.awaited) == report
 
 
-def _before_the_first(s: Situation) -> Report:
-    """It attests nothing of the first generation: it lies among the reports for it, and is fresh for a while.
+def _report_without_generation(s: Situation) -> Report:
+    """Return a report that attests nothing about generation 1, because it is stored with that generation's reports.
 
-    Where the records were lost, the disk still knows its generation: whoever writes the next one must go beyond it.
+    It names the disk's generation: if the records were lost, the next record must have a higher number.
     """
     data = Holding.INTACT if s.holds_data else Holding.NONE
     generation = None if s.identity is None else s.identity.generation
-    return replace(_of_this_instance(s, data), generation=generation, sight=LeaderView.UNTOLD)
+    return replace(_base_report(s, data), generation=generation, sight=LeaderView.UNTOLD)
 
 
-def _of_this_instance(s: Situation, data: Holding) -> Report:
-    """The part of every report by which initial members are chosen."""
+def _base_report(s: Situation, data: Holding) -> Report:
+    """Return a report with the fields by which initial members are chosen."""
     (tls_mode,) = SharedSettings.of(s.policy).tls_modes
     report = Report(s.me.instance, s.me.peer_url, s.me.boot_id, data)
-    return replace(report, tls_mode=tls_mode, client_port=s.policy.client_port, cannot_start=_cannot_start(s))
+    return replace(report, tls_mode=tls_mode, client_port=s.policy.client_port, cannot_start=_why_cannot_start(s))
 
 
-def _cannot_start(s: Situation) -> str:
-    """In words that do not change from round to round."""
+def _why_cannot_start(s: Situation) -> str:
+    """Return why etcd cannot start here, or "". The text must not change from round to round."""
     if s.policy.issues_certificates and s.o.issued is None:
         return "it has no certificates"
     if isinstance(s.o.etcd_version, str) and s.o.etcd_version in CORRUPTING_VERSIONS:
@@ -115,9 +116,9 @@ def _cannot_start(s: Situation) -> str:
 
 
 def _awaited(s: Situation) -> tuple[InstanceId, ...]:
-    """Reports that cannot be read show no instance as heard.
+    """Return the expected instances without a fresh report. If the reports are unknown, that is all of them.
 
-    An agent that skips them in a large fleet adds none: it would name hundreds, and the agents before it name theirs.
+    An agent that skips the reports in a large fleet adds none: it would name hundreds, and other agents name theirs.
     """
     fresh = () if isinstance(s.o.reports, Unknown) else fresh_reports(s.o.reports, s.policy.report_max_age)
     silent = awaited(s.memory.expected, (s.me.instance, *(each.instance for each in fresh)))
@@ -127,39 +128,39 @@ def _awaited(s: Situation) -> tuple[InstanceId, ...]:
     return tuple(name for name in silent if name in before)
 
 
-def _about(s: Situation, record: GenerationRecord) -> Report:
-    identity, local, survey = s.identity, s.o.local, s.o.survey
-    data = _holding(s, record)
-    nothing = replace(
-        _of_this_instance(s, data),
+def _report_on_generation(s: Situation, record: GenerationRecord) -> Report:
+    identity, local, inspection = s.identity, s.o.local, s.o.survey
+    data = _data_state(s, record)
+    without_data = replace(
+        _base_report(s, data),
         member_id=identity.member_id if identity and identity.generation == record.generation else None,
-        seat=_seat(s, record) if data is Holding.NONE else InitialSlot.NONE,
-        sight=_sight(s),
+        seat=_initial_slot(s, record) if data is Holding.NONE else InitialSlot.NONE,
+        sight=_leader_view(s),
         leaderless_since=s.o.dated(s.memory.leaderless_since),
         etcd_version=s.memory.etcd_version if isinstance(s.o.etcd_version, Unknown) else s.o.etcd_version,
         awaited=_awaited(s),
     )
     if data is Holding.NONE or identity is None:
-        return nothing
-    read = survey if isinstance(survey, DataInspection) else None
-    answering = local if isinstance(local, MemberStatus) else None
-    members, restart_members = _lists(s, answering, read)
+        return without_data
+    files = inspection if isinstance(inspection, DataInspection) else None
+    status = local if isinstance(local, MemberStatus) else None
+    members, restart_members = _member_lists(s, status, files)
     return replace(
-        nothing,
+        without_data,
         generation=identity.generation,
-        cluster_id=identity.cluster_id or (None if read is None else read.cluster_id),
-        member_id=identity.member_id or (None if read is None else read.member_id),
-        running=answering is not None,
-        position=_position(answering, read),
-        revision=_revision(answering, read),
+        cluster_id=identity.cluster_id or (None if files is None else files.cluster_id),
+        member_id=identity.member_id or (None if files is None else files.member_id),
+        running=status is not None,
+        position=_position(status, files),
+        revision=_revision(status, files),
         members=members,
         restart_members=restart_members,
-        trouble=_trouble(s),
+        trouble=_rescue_problem(s),
     )
 
 
-def _holding(s: Situation, record: GenerationRecord) -> Holding:
-    """Of this generation. What is fenced, or of an older one, never serves it again."""
+def _data_state(s: Situation, record: GenerationRecord) -> Holding:
+    """Return what the disk holds of this generation. Fenced data and data of another generation count as none."""
     identity = s.identity
     if not s.holds_data or identity is None:
         return Holding.NONE
@@ -168,8 +169,8 @@ def _holding(s: Situation, record: GenerationRecord) -> Holding:
     return Holding.DAMAGED if isinstance(s.o.survey, Damaged) and not s.running else Holding.INTACT
 
 
-def _seat(s: Situation, record: GenerationRecord) -> InitialSlot:
-    """Spent only where the bucket holds a claim that this disk was not made for: it can then never be used."""
+def _initial_slot(s: Situation, record: GenerationRecord) -> InitialSlot:
+    """Return whether this instance may still start as an initial member. A claim that the disk cannot use is spent."""
     if s.me.instance not in record.founders:
         return InitialSlot.NONE
     if not isinstance(s.o.claim, Claim):
@@ -179,66 +180,66 @@ def _seat(s: Situation, record: GenerationRecord) -> InitialSlot:
     return InitialSlot.OPEN if usable and s.disk.data is Data.EMPTY else InitialSlot.SPENT
 
 
-def _sight(s: Situation) -> LeaderView:
-    """An etcd that runs on a disk without data is only starting: what it will hold is not told yet either."""
+def _leader_view(s: Situation) -> LeaderView:
+    """Return whether a leader is seen. Unknown while etcd runs without data: it is still starting."""
     if isinstance(s.o.leader_seen, Unknown) or (s.running and not s.holds_data):
         return LeaderView.UNTOLD
     if s.o.leader_seen:
         return LeaderView.LEADER
     since = s.memory.leaderless_since
-    long = since is not None and s.o.now - since >= s.policy.leaderless_grace
-    return LeaderView.LONG_LEADERLESS if long else LeaderView.LEADERLESS
+    past_grace = since is not None and s.o.now - since >= s.policy.leaderless_grace
+    return LeaderView.LONG_LEADERLESS if past_grace else LeaderView.LEADERLESS
 
 
-def _position(answering: MemberStatus | None, read: DataInspection | None) -> LogPosition | None:
-    """An etcd that answers knows better what is committed; only its files tell what else its log holds."""
-    if answering is None or read is None:
-        return None if read is None else read.position
-    unapplied = answering.applied_index < answering.committed_index
-    committed = max(answering.committed_index, read.position.committed_index)
-    return replace(read.position, committed_index=committed, pending_changes=unapplied)
+def _position(status: MemberStatus | None, files: DataInspection | None) -> LogPosition | None:
+    """Return the log position from etcd's files, with the newer commit index of a running etcd."""
+    if status is None or files is None:
+        return None if files is None else files.position
+    unapplied = status.applied_index < status.committed_index
+    committed = max(status.committed_index, files.position.committed_index)
+    return replace(files.position, committed_index=committed, pending_changes=unapplied)
 
 
-def _revision(answering: MemberStatus | None, read: DataInspection | None) -> int | None:
-    if answering is not None:
-        return answering.revision
-    return None if read is None else read.revision
+def _revision(status: MemberStatus | None, files: DataInspection | None) -> int | None:
+    if status is not None:
+        return status.revision
+    return None if files is None else files.revision
 
 
-def _members(s: Situation, answering: MemberStatus | None, read: DataInspection | None) -> Entries:
-    """A learner that runs tells no list; its files have the one that it goes by, since it hears of no changes."""
-    if answering is not None and not answering.is_learner:
+def _members(s: Situation, status: MemberStatus | None, files: DataInspection | None) -> Entries:
+    """Return the applied member list. A learner does not serve it, but gets no changes, so its files are current."""
+    if status is not None and not status.is_learner:
         return () if isinstance(s.o.own_list, Unknown) else s.o.own_list
-    return () if read is None else _with_our_name(s, read.members)
+    return () if files is None else _with_local_name(s, files.members)
 
 
-def _lists(s: Situation, answering: MemberStatus | None, read: DataInspection | None) -> tuple[Entries, Entries]:
-    """The member's list, and the one with other voters that its files hold, if any.
+def _member_lists(s: Situation, status: MemberStatus | None, files: DataInspection | None) -> tuple[Entries, Entries]:
+    """Return the applied member list and, if the files have one with different voters, that list too.
 
-    A running etcd may elect by either list of its files: now, or after a restart. A report has room for two lists.
-    Where there are three it tells none, which blocks the proof of a loss.
+    A running etcd can hold an election under either list in its files: now, or after a restart. A report has room for
+    two lists. If there are three it has none, which blocks the proof of loss.
     """
-    members = _members(s, answering, read)
-    on_disk = () if read is None else (read.restart_members, read.members)
+    members = _members(s, status, files)
+    on_disk = () if files is None else (files.restart_members, files.members)
     others = [each for each in on_disk if each and _voters(each) != _voters(members)]
     if len(others) > 1:
         return (), ()
-    return members, _with_our_name(s, others[0] if others else ())
+    return members, _with_local_name(s, others[0] if others else ())
 
 
-def _with_our_name(s: Situation, members: Entries) -> Entries:
-    """Files from which our member was removed have lost its name: without it, it would pass for one that never started.
+def _with_local_name(s: Situation, members: Entries) -> Entries:
+    """Fill in the local member's name, which etcd's files lose when the member is removed.
 
-    Of such a one nobody could ever tell, once this instance has ended, what became of its data.
+    Without a name it would look like a member that never started, and could not be accounted for after termination.
     """
-    ours = None if s.identity is None else s.identity.member_id
-    return tuple(replace(each, name=each.name or s.me.instance) if each.id == ours else each for each in members)
+    local_id = None if s.identity is None else s.identity.member_id
+    return tuple(replace(each, name=each.name or s.me.instance) if each.id == local_id else each for each in members)
 
 
 def _voters(members: Entries) -> set[MemberId]:
     return {each.id for each in members if not each.is_learner}
 
 
-def _trouble(s: Situation) -> str:
-    """What keeps this data from being rescued from here, in a line that does not change from round to round."""
+def _rescue_problem(s: Situation) -> str:
+    """Return why this data cannot be rescued here, or "". The text must not change from round to round."""
     return s.o.survey.why if isinstance(s.o.survey, Damaged) else s.memory.rescue_trouble

@@ -1,12 +1,12 @@
-"""What a generation that is lost can be restored from: which survivor, or which snapshot.
+"""The choice of what a lost generation is restored from: a surviving member or a snapshot.
 
-Survivors come first, because a log holds what no snapshot has yet. Among them, raft's own rule: the log with the
-higher last term, then the longer one, is the more complete. It must have whatever anybody knows to be committed: a
-branch that never counted may be of a later term.
-(The current term says nothing: a member that was cut off for an hour has the highest, and the shortest log.)
+Surviving members come first, because a raft log has writes that no snapshot has yet. Raft's own rule ranks them: the
+higher last term wins, then the longer log. The log must also have every entry that any member knows to be committed,
+because an uncommitted branch can have a later term. The current term is no guide: a member that was partitioned for an
+hour has the highest term and the shortest log.
 
-Of snapshots, only those of the generation itself, and of its own past: what its seed was, and what is older than
-that. What a fenced lineage went on to write after its successor began is nobody's past, whatever its revision.
+A snapshot qualifies only if it is in the generation's history: its own, its source snapshot, or one older than that.
+What a fenced generation wrote after its successor started never qualifies, whatever its revision.
 """
 
 from __future__ import annotations
@@ -24,15 +24,15 @@ from agent.model.snapshot import ELSEWHERE, MANIFEST, Listed, Manifest, Snapshot
 
 
 def best_survivor(reports: Iterable[Report]) -> Report | None:
-    """Whose log to use. None: nobody's can be.
+    """Return the report with the most complete usable raft log, or None if no log is usable.
 
-    Not that of a learner whose first data never came: etcd would serve an empty database on it. And nothing in the
-    choice changes by what is done about it, or two that are equal would take turns.
+    A learner that never received data is skipped: etcd would serve an empty database. The ranking must not depend on
+    anything that a rescue changes, or two equal members would take turns.
     """
-    able = [each for each in reports if each.data is Holding.INTACT and not each.trouble]
-    logs = {each.instance: each.position for each in able if each.position and each.position.last_index}
-    reaching = [each for each in able if each.instance in logs and all(map(logs[each.instance].covers, logs.values()))]
-    return max(reaching, key=_completeness, default=None)
+    usable = [each for each in reports if each.data is Holding.INTACT and not each.trouble]
+    logs = {each.instance: each.position for each in usable if each.position and each.position.last_index}
+    whole = [each for each in usable if each.instance in logs and all(map(logs[each.instance].covers, logs.values()))]
+    return max(whole, key=_completeness, default=None)
 
 
 def _completeness(report: Report) -> tuple[LogEnd, str]:
@@ -41,63 +41,63 @@ def _completeness(report: Report) -> tuple[LogEnd, str]:
 
 
 def holds_all_of(manifest: Manifest, survivor: Report) -> bool:
-    """Whether a snapshot has everything that this survivor's log can have committed.
+    """Return whether the snapshot has every entry of this member's raft log that can have been committed.
 
-    So it is with whoever was stopped for days, and comes back as the only one: what the others wrote meanwhile is in
-    the snapshot, and not in its log. That log may well be longer, by what its member appended as a leader without
-    followers. But a snapshot is of committed entries: where the last is of a later term than all of this log, that
-    term's leader began with whatever had been committed before, and what the log has beyond that never counted.
+    This happens when the only surviving member was stopped for days: the others' writes are in the snapshot, but not in
+    its log. The log can still be longer, by entries that it appended as a leader without followers. But a snapshot has
+    only committed entries. If its last one has a later term than the whole log, the leader of that term started with
+    everything committed before. The rest of the log was never committed.
     """
     assert survivor.position is not None
-    same = manifest.cluster_id is not None and manifest.cluster_id == survivor.cluster_id
+    same_cluster = manifest.cluster_id is not None and manifest.cluster_id == survivor.cluster_id
     committed = manifest.rescued is None or manifest.rescued.position.covers(survivor.position)
-    return same and committed and manifest.end >= survivor.position.end
+    return same_cluster and committed and manifest.end >= survivor.position.end
 
 
 def bumps_between(source: int, generation: int) -> int:
-    """How many revision bumps a generation needs that starts from a snapshot of the `source` generation.
+    """Return how many revision bumps `generation` needs to start from a snapshot of the `source` generation.
 
-    Each generation in between served revisions one bump higher. A watcher is only told if its revision is passed.
+    Each generation in between served revisions one bump higher. A watcher notices only if the bump passes its revision.
     """
     return max(1, generation - source)
 
 
 def seed_of(record: GenerationRecord) -> SnapshotName | None:
-    """The snapshot that a generation started from; None for none, or one made elsewhere under another name."""
+    """Return the name of the generation's source snapshot, or None if it has none or its key is no snapshot name."""
     return None if record.seed is None else SnapshotName.parse(record.seed.manifest.removesuffix(MANIFEST))
 
 
 def best_snapshot(record: GenerationRecord, listed: Iterable[Listed]) -> SnapshotName | None:
-    """The newest that this generation can be restored from.
+    """Return the newest snapshot that this generation can be restored from.
 
-    If an operator began it with an undone snapshot, the older generation's others are of the history that was rejected.
+    If an operator started it from an undone snapshot, the other snapshots of older generations are rejected history.
     """
-    listed, seed = tuple(listed), seed_of(record)
-    if any(each.name == seed and (each.undone or (each.usable and each not in standing(listed))) for each in listed):
-        listed = tuple(each for each in listed if each.name.generation == record.generation or each.name == seed)
+    listed, source = tuple(listed), seed_of(record)
+    if any(each.name == source and (each.undone or (each.usable and each not in standing(listed))) for each in listed):
+        listed = tuple(each for each in listed if each.name.generation == record.generation or each.name == source)
     usable = (each for each in standing(listed) if is_of_its_past(each.name, record))
     newest = max(usable, key=in_history, default=None)
     return None if newest is None else newest.name
 
 
 def in_history(listed: Listed) -> tuple[GenerationNumber, int, float, SnapshotName]:
-    """Orders by generation, then by revision. Of one revision the last one in the bucket is the newest.
+    """Return a sort key: by generation, then by revision, then by the time of storage in the bucket.
 
-    It may hold more: leases, users, who is a member. And its name is by the clock of whoever took it, which may have
-    been behind that of the one before.
+    A later snapshot of the same revision can have newer leases, users and members. The time in its name is unreliable,
+    because it comes from the clock of the instance that took it.
     """
     return listed.name.generation, listed.name.revision, -listed.age_seconds, listed.name
 
 
 def is_of_its_past(name: SnapshotName, record: GenerationRecord) -> bool:
-    """A file made elsewhere is so only as the seed itself: whoever took it in may have thought better of it."""
-    seed = seed_of(record)
-    older = seed is not None and name <= seed and name.generation != ELSEWHERE
-    return name.generation == record.generation or name == seed or older
+    """Return whether the snapshot is in this generation's history. An unused import is not: it may be abandoned."""
+    source = seed_of(record)
+    older = source is not None and name <= source and name.generation != ELSEWHERE
+    return name.generation == record.generation or name == source or older
 
 
 def manifest_wanted(record: GenerationRecord, o: Observation) -> SnapshotName | None:
-    """Whose manifest this round needs: the seed's for a founder that is to restore it, else the newest snapshot's."""
+    """Return the snapshot whose manifest to read: the source if this instance has to restore it, else the newest."""
     without_data = isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
     if without_data and o.me.instance in record.founders and isinstance(o.claim, Claim) and not _is_spent(o, o.claim):
         return seed_of(record)

@@ -1,7 +1,7 @@
-"""What would keep a cluster from working after `recover` has restored it from a backup. Pure.
+"""Checks for what would keep a cluster from working after `recover` restores it from a backup. Pure.
 
-A certain failure is refused where the old cluster may live. Where that is lost, it is a warning: a cluster that needs
-a repair is better than none.
+A certain failure refuses the plan if the old cluster may be alive. Otherwise it is only a warning, because a cluster
+that needs a repair is better than none.
 """
 
 from __future__ import annotations
@@ -14,27 +14,25 @@ from agent.model.known import Unknown
 from agent.model.limits import MIB
 from agent.model.snapshot import Inspection
 
-NAMED_USERS = 5
+MAX_USERS_SHOWN = 5
 
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """What the settings give to the agents."""
+    """The credentials and the KMS key that the settings give the agents."""
 
     logs_in: bool = False  # to etcd, by a password or a client certificate
     kms_key_id: str = ""
 
 
-def checked(
-    drafted: RecoveryPlan, found: Inspection | None, quota_bytes: int, access: Access
-) -> RecoveryPlan | Refusal:
-    """The plan with the warnings about its source, or its refusal. `found` None: it restores no backup."""
+def checked(plan: RecoveryPlan, found: Inspection | None, quota_bytes: int, access: Access) -> RecoveryPlan | Refusal:
+    """Add warnings about the backup to the plan, or refuse the plan. `found` is None if it restores no backup."""
     if found is None:
-        return drafted
+        return plan
     failures = tuple(_failures(found, quota_bytes, access))
-    if failures and drafted.grave:
-        return Refusal(f"the cluster is not replaced by one that cannot work: {'; '.join(failures)}")
-    return replace(drafted, warnings=(*failures, *_doubts(found, access), *drafted.warnings))
+    if failures and plan.grave:
+        return Refusal(f"refusing to replace the cluster with one that cannot work: {'; '.join(failures)}")
+    return replace(plan, warnings=(*failures, *_warnings(found, access), *plan.warnings))
 
 
 def _failures(found: Inspection, quota_bytes: int, access: Access) -> Iterator[str]:
@@ -50,7 +48,7 @@ def _failures(found: Inspection, quota_bytes: int, access: Access) -> Iterator[s
         )
 
 
-def _doubts(found: Inspection, access: Access) -> Iterator[str]:
+def _warnings(found: Inspection, access: Access) -> Iterator[str]:
     if isinstance(found.users, Unknown):
         yield f"the backup was not inspected for users and roles in TMPDIR: {found.users.detail}"
     elif found.users is not None and access.logs_in:
@@ -63,5 +61,5 @@ def _doubts(found: Inspection, access: Access) -> Iterator[str]:
 
 
 def _authentication(users: tuple[str, ...]) -> str:
-    more = f" and {len(users) - NAMED_USERS} more" if len(users) > NAMED_USERS else ""
-    return f"the backup has authentication on (users {', '.join(map(ascii, users[:NAMED_USERS]))}{more})"
+    more = f" and {len(users) - MAX_USERS_SHOWN} more" if len(users) > MAX_USERS_SHOWN else ""
+    return f"the backup has authentication on (users {', '.join(map(ascii, users[:MAX_USERS_SHOWN]))}{more})"

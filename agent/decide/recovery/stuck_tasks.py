@@ -1,4 +1,4 @@
-"""A task that a recovery depends on has failed for a cause that only an operator can remove."""
+"""The alert for a recovery task that fails for a cause that only an operator can fix."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from agent.model.actions import AlertOperator, Decision, Reason
 from agent.model.known import UnknownReason
 from agent.model.work import Ended, RestoreTest, Work
 
-HINT = "remove that cause (room below etcd.data_root, a permission, the KMS key): the agent tries again by itself"
+HINT = "fix the cause (free space in etcd.data_root, a permission, the KMS key): the agent retries automatically"
 
 
 def alert_if_stuck(work: Work) -> Decision | None:
-    """Alert between two attempts after a full disk or a denied request. None after an error that may pass."""
+    """Alert between retries after a full disk or a denied request. Return None for an error that may be transient."""
     if not isinstance(work, Ended) or work.trouble is None or isinstance(work.task, RestoreTest):
         return None
     if work.trouble.why not in (UnknownReason.OURS, UnknownReason.DENIED):
