@@ -1,9 +1,9 @@
-"""The doors as the agent uses them. Each has two implementations: the real one beside this file, and the simulated
-one under `tests/simulation`.
+"""The interfaces of the clients through which the agent reaches external systems.
 
-Every method may raise `Unavailable` (no answer; a write may have landed) or `Refused` (a definite no).
-Only requests to S3 are retried (`agent.aws.retries`); for all others the next round is the retry. Each method
-returns within its own deadline.
+- Each has a real implementation, and a simulated one under `tests/simulation`.
+- Every method may raise `Unavailable` (no answer; a write may have taken effect) or `Refused` (a definite refusal).
+- Every method returns within its own deadline.
+- Only requests to S3 are retried (`agent.aws.retries`). For all others, the next round is the retry.
 """
 
 from __future__ import annotations
@@ -34,42 +34,42 @@ from agent.model.work import Task, Work
 
 
 class Clock(Protocol):
-    """Time and chance."""
+    """Time and randomness."""
 
     def now(self) -> datetime:
-        """Monotonic time, for durations. It starts at the wall time and ignores every later step of that clock."""
+        """Return monotonic time, for durations. It starts at the wall time and ignores later steps of that clock."""
         ...
 
     def wall(self) -> datetime:
-        """The wall time in UTC, for dates that are stored, shown, or compared with dates from elsewhere."""
+        """Return the wall time in UTC, for dates that are stored, shown, or compared with dates from elsewhere."""
         ...
 
     def sleep(self, duration: timedelta) -> None: ...
 
     def nonce(self) -> Nonce:
-        """A word that nobody else will ever write; 128 random bits in hex."""
+        """Return a unique value: 128 random bits in hex."""
         ...
 
     def jitter(self) -> float:
-        """A random number in [0, 1)."""
+        """Return a random number in [0, 1)."""
         ...
 
 
 class Metadata(Protocol):
-    """IMDS: what the instance knows of itself."""
+    """IMDS, the instance metadata service."""
 
     def me(self) -> Me: ...
 
     def target_lifecycle_state(self) -> str | None:
-        """`autoscaling/target-lifecycle-state`; None where the instance belongs to no group (404)."""
+        """Return `autoscaling/target-lifecycle-state`, or None (404) if the instance belongs to no group."""
         ...
 
     def spot_notice(self) -> SpotNotice | None:
-        """`spot/instance-action`; None (404) while EC2 does not take this instance back."""
+        """Return `spot/instance-action`, or None (404) if AWS is not reclaiming this instance."""
         ...
 
     def rebalance_recommended(self) -> datetime | None:
-        """`events/recommendations/rebalance`: since when, by AWS's clock; None (404) where it is not."""
+        """Return the time in `events/recommendations/rebalance`, by AWS's clock, or None (404) if there is none."""
         ...
 
 
@@ -77,142 +77,141 @@ class Cloud(Protocol):
     """EC2 and Auto Scaling."""
 
     def fleet(self, also: frozenset[InstanceId], desired_capacity_too: bool) -> Fleet:
-        """All instances found by tag or group, every page, plus those of `also` that a listing left out.
+        """Return all instances found by tag or group, from every page, plus those in `also` that the listing omits.
 
-        Where `desired_capacity_too` is false the groups may be the last ones read.
+        Unless `desired_capacity_too` is set, the groups may come from an earlier read.
         """
         ...
 
     def complete_hook(self, transition: Transition) -> None:
-        """CONTINUE for every hook of our group that holds up this transition of our instance. None, or one that is
-        over already, is no error."""
+        """Send CONTINUE to this instance's hooks for the transition. A missing or finished hook is not an error."""
         ...
 
     def heartbeat_hook(self, transition: Transition) -> None:
-        """RecordLifecycleActionHeartbeat for every hook of our group that holds up this transition, if any."""
+        """Call RecordLifecycleActionHeartbeat for this instance's hooks for the transition, if there are any."""
         ...
 
     def protect(self, protected: bool) -> None:
-        """SetInstanceProtection, for this instance. The next fleet is read with its groups."""
+        """Call SetInstanceProtection for this instance. The next `fleet` call reads the groups again."""
         ...
 
     def call_unhealthy(self) -> None:
-        """SetInstanceHealth: Unhealthy, for this instance, after its group's grace period for new ones."""
+        """Mark this instance Unhealthy with SetInstanceHealth, respecting the group's health check grace period."""
         ...
 
 
 class Bucket(Protocol):
-    """The generation protocol's objects, all below one cluster's prefix."""
+    """The objects of the generation protocol in S3, all below one cluster's prefix."""
 
     def verdict(self) -> BucketVerdict:
-        """Prove with a probe written twice that preconditions count, and read the lifecycle rules."""
+        """Check the bucket: write a probe twice to test its preconditions, and read its lifecycle rules."""
         ...
 
     def head(self, after: GenerationRecord | None) -> GenerationRecord | None:
-        """The highest generation. With `after`, only its successors are asked for (one GET in a steady state)."""
+        """Return the newest generation. With `after`, ask only for its successors: one GET in a steady state."""
         ...
 
     def create_generation(self, record: GenerationRecord) -> bool:
-        """Write the record once. False: another record of that number exists. A lost answer is looked up."""
+        """Write the record once. Return False if another has that number. After a lost reply, read it back."""
         ...
 
     def claim(self, generation: GenerationNumber, instance: InstanceId) -> Claim | None: ...
 
     def write_claim(self, generation: GenerationNumber, claim: Claim) -> bool:
-        """Write the claim once. False: a claim with another nonce exists."""
+        """Write the claim once. Return False if a claim with another nonce exists."""
         ...
 
     def formed(self, generation: GenerationNumber) -> Formed | None: ...
 
     def write_formed(self, generation: GenerationNumber, formed: Formed) -> bool:
-        """Write it once. False: it says something else already."""
+        """Write `formed.json` once. Return False if it exists with other content."""
         ...
 
     def location(self, generation: GenerationNumber) -> Location | None: ...
 
     def write_location(self, generation: GenerationNumber, location: Location) -> bool:
-        """Write it once. False: it names another location already."""
+        """Write `location.json` once. Return False if it names another location."""
         ...
 
     def reports(self, generation: GenerationNumber) -> tuple[FiledReport, ...]:
-        """All reports for this generation, with their ages by S3's own clock."""
+        """Return all reports about this generation, with their ages by S3's clock."""
         ...
 
     def file_report(self, generation: GenerationNumber, report: Report) -> None: ...
 
     def snapshots(self) -> tuple[Listed, ...]:
-        """Every snapshot under `snapshots/`, oldest first by name, whole or not: every page, in one listing."""
+        """Return every snapshot under `snapshots/`, complete or not, from every page of one listing. Oldest first."""
         ...
 
     def manifest(self, name: SnapshotName) -> Manifest | None:
-        """None: there is none (any more). Unavailable(MALFORMED) where it makes no sense or is of another cluster."""
+        """Return the manifest, or None if absent. Raises Unavailable(MALFORMED) if invalid or of another cluster."""
         ...
 
     def mark_bad(self, name: SnapshotName, why: str) -> None:
-        """Leave word beside a snapshot that it was read and found wanting. Nothing is deleted."""
+        """Mark a snapshot that failed verification as bad. Nothing is deleted."""
         ...
 
     def expire(self, names: Sequence[SnapshotName]) -> None:
-        """Delete: manifest first, then data. Only below this cluster's own `snapshots/`."""
+        """Delete snapshots: the manifest first, then the data. Only keys below this cluster's `snapshots/`."""
         ...
 
     def last_drill(self) -> RestoreTestRecord | None:
-        """The newest, with its age. None: there never was one."""
+        """Return the newest restore test record, with its age, or None if there is none."""
         ...
 
     def hold(self) -> Hold | None:
-        """`hold.json`; None: there is none, or it was released. One that makes no sense holds."""
+        """Return the hold in `hold.json`, or None if it is absent or released. A malformed file counts as a hold."""
         ...
 
     def exclusions(self, generation: GenerationNumber) -> tuple[Exclusion, ...]:
-        """The instances that an operator has written off for this generation."""
+        """Return the operator's exclusions for this generation."""
         ...
 
     def exclude(self, generation: GenerationNumber, exclusion: Exclusion) -> bool:
-        """Write it once. False: that instance was excluded before."""
+        """Write the exclusion once. Return False if that instance is already excluded."""
         ...
 
 
 class Etcd(Protocol):
-    """etcd's own API. Every call has a deadline; errors are told apart by code and details."""
+    """etcd's API. Every call has a deadline. Errors are classified by their gRPC code and details."""
 
     def status(self, endpoint: ClientUrl) -> MemberStatus: ...
 
     def statuses(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, MemberStatus | Unknown]:
-        """All at once, within one Status deadline."""
+        """Ask all endpoints for their status concurrently, within one Status deadline."""
         ...
 
     def listening(self, endpoints: Sequence[ClientUrl]) -> frozenset[ClientUrl]:
-        """Where an etcd accepts a connection, whether or not it would tell us anything; silence is no proof."""
+        """Return the endpoints that accept a connection, even if they refuse requests. Silence proves nothing."""
         ...
 
     def membership(self, endpoint: ClientUrl) -> Membership:
-        """A linearizable read, then the member list through the same member: a quorum stood behind it."""
+        """Return the member list, confirmed by a quorum: make a linearizable read through the same member first."""
         ...
 
     def members_locally(self, endpoint: ClientUrl) -> tuple[MemberEntry, ...]:
-        """The list that this one member has applied: no quorum stands behind it, and a leaderless member gives it."""
+        """Return the member list that this member has applied. It needs no leader, and no quorum confirms it."""
         ...
 
     def has_leader(self, metrics_url: str) -> bool:
-        """Whether a voter sees a leader; False of a learner, which names its last one for as long as it runs.
+        """Return whether a voter sees a leader. False for a learner, which names its last leader as long as it runs.
 
-        By etcd's metrics port: plain, without a certificate, and open even where a member answers nothing else.
+        This reads etcd's metrics port, which needs no certificate and answers even when the client port does not.
         """
         ...
 
     def alarms(self, endpoint: ClientUrl) -> tuple[Alarm, ...]:
-        """Every alarm that is raised, by any member's name, one that left the list included."""
+        """Return all active alarms, including those of members that were removed."""
         ...
 
     def disarm(self, endpoint: ClientUrl, alarm: Alarm) -> None: ...
 
     def compact(self, endpoint: ClientUrl, revision: int) -> None:
-        """Drop the history before this revision, and wait until it is gone. Done already is done."""
+        """Compact the history before this revision, and wait for completion. Already compacted is not an error."""
         ...
 
     def defragment(self, endpoint: ClientUrl) -> None:
-        """Of this one member, which answers nobody meanwhile. Returns when it is over, which may take minutes."""
+        """Defragment this member, and wait for it, possibly for minutes. The member answers no requests meanwhile."""
         ...
 
     def add_learner(self, endpoint: ClientUrl, peer_url: PeerUrl) -> MemberId: ...
@@ -220,19 +219,19 @@ class Etcd(Protocol):
     def promote(self, endpoint: ClientUrl, member: MemberId) -> None: ...
 
     def remove(self, endpoint: ClientUrl, member: MemberId) -> None:
-        """Refused with "member not found" where it is out of the list already."""
+        """Remove a member. Raises Refused with "member not found" if it was already removed."""
         ...
 
     def move_leader(self, endpoint: ClientUrl, to: MemberId) -> None:
-        """Asked of the leader itself; returns when the other one leads."""
+        """Transfer leadership, and wait until `to` is the leader. `endpoint` must be the current leader."""
         ...
 
     def cancel_downgrade(self, endpoint: ClientUrl) -> None:
-        """End etcd's downgrade. Where none is enabled, nothing changes."""
+        """Cancel etcd's downgrade. If none is enabled, nothing changes."""
         ...
 
     def update_peer_url(self, endpoint: ClientUrl, member: MemberId, peer_url: PeerUrl) -> None:
-        """Never of a learner: etcd before 3.5.31 promotes it by that."""
+        """Change a voter's peer URL. Never call this for a learner: etcd before 3.5.31 would promote it."""
         ...
 
 
@@ -242,19 +241,19 @@ class Host(Protocol):
     def disk(self) -> Disk: ...
 
     def data_version(self) -> str | None:
-        """The cluster's version by the data here, `3.5.0`; None where it has none yet. Only while etcd is stopped."""
+        """Return the cluster version in the local data (`3.5.0`), or None if it has none. etcd must be stopped."""
         ...
 
     def last_run(self) -> str | None:
-        """The etcd version that last ran here; None where none was noted."""
+        """Return the etcd version that last ran here, or None if none was recorded."""
         ...
 
     def v2_requests(self) -> int:
-        """How many v2 requests the raft log here holds after its last disk snapshot."""
+        """Return the number of v2 requests in the local raft log after its last raft snapshot."""
         ...
 
     def etcd_version(self) -> str:
-        """Of the installed binary, e.g. `3.5.30`."""
+        """Return the version of the installed binary, e.g. `3.5.30`."""
         ...
 
     def stamp(self, identity: Identity, prepare: bool) -> None:
@@ -262,26 +261,26 @@ class Host(Protocol):
         ...
 
     def quarantine(self, why: str) -> None:
-        """Move data directory and identity file aside, in one folder that says why and when."""
+        """Move the data directory and the identity file to a quarantine folder that records the time and reason."""
         ...
 
     def survey(self) -> DataInspection | Damaged:
-        """What etcd's files say by themselves, whether or not etcd runs on them. Reads only."""
+        """Inspect etcd's files, whether or not etcd is running. Nothing is written."""
         ...
 
     def obstacle(self) -> StartFailure | None:
-        """What would keep any etcd from running here, whatever its data is. While one runs: only refused flags.
+        """Return what prevents etcd from running here, regardless of its data. While etcd runs, only flags are checked.
 
-        None: a small file could be written and synced, etcd's ports are free, and there is an etcd.
+        None means that a small file could be written and synced, etcd's ports are free, and etcd is installed.
         """
         ...
 
     def can_bump_revisions(self) -> bool:
-        """Whether the installed restore tool has `--bump-revision` (etcd 3.5.10 and later)."""
+        """Return whether the installed restore tool has `--bump-revision` (etcd 3.5.10 and later)."""
         ...
 
     def put_in_place(self, nonce: Nonce) -> None:
-        """Make the data directory that was restored for this nonce the member's: one rename over an empty `data/`."""
+        """Rename the data directory that was restored for this nonce over the empty `data/`, atomically."""
         ...
 
     def process(self) -> EtcdProcess: ...
@@ -289,7 +288,7 @@ class Host(Protocol):
     def start(self, launch: Launch) -> None: ...
 
     def stop(self) -> None:
-        """SIGTERM, and wait; etcd hands its leadership over by itself."""
+        """Send SIGTERM and wait for etcd to exit. etcd transfers its leadership by itself."""
         ...
 
 
@@ -297,60 +296,60 @@ class Dns(Protocol):
     """Route 53: one hosted zone."""
 
     def records(self, wanted: Sequence[tuple[str, RecordType]]) -> frozenset[RecordSet]:
-        """Those of these names and types that there are. Refused where one is not a simple record set."""
+        """Return the existing record sets with these names and types. Raises Refused if one is not a simple one."""
         ...
 
     def upsert(self, records: Collection[RecordSet]) -> None:
-        """Create or replace these, all of them or none; no other record set is touched."""
+        """Create or replace these record sets atomically. Other record sets stay unchanged."""
         ...
 
 
 class Certificates(Protocol):
-    """The certificate authorities in Parameter Store, and what they signed for this instance."""
+    """The certificate authorities in Parameter Store, and this instance's certificates."""
 
     def issued(self) -> Issued | None:
-        """What lies on this disk. None: nothing, or nothing that is whole."""
+        """Return the certificates on this disk, or None if they are missing or incomplete."""
         ...
 
     def authorities(self) -> Authorities | None:
-        """Whom to trust now. None: there is none, by an answer that was read to its end."""
+        """Return the current authorities. None only if a complete answer shows that there is none."""
         ...
 
     def create_authority(self) -> bool:
-        """Make the first, once. False: there is one."""
+        """Create the first authority, once. Return False if one exists."""
         ...
 
     def issue(self, authorities: Authorities) -> None:
-        """New keys, and certificates for them; all of it is exchanged at once."""
+        """Create new keys and certificates, and replace all the old ones atomically."""
         ...
 
     def trusted_by(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, frozenset[int] | Unknown]:
-        """Whom the etcds that run there take certificates from, by their handshakes. 0: somebody we do not know."""
+        """Return the authorities that each etcd trusts, from its TLS handshake. `SOMEBODY_ELSE` is an unknown one."""
 
 
 class TargetGroups(Protocol):
-    """Elastic Load Balancing: the target groups that the operator names, and this instance in them."""
+    """Elastic Load Balancing: the configured target groups, and this instance's registration in them."""
 
     def groups(self) -> tuple[TargetGroup, ...]:
-        """All of them, in the operator's order."""
+        """Return all configured target groups, in the order of the setting."""
         ...
 
     def register(self, arn: str) -> None: ...
 
     def deregister(self, arn: str) -> None:
-        """Clients are sent elsewhere from now on; connections there are stay for the group's deregistration delay."""
+        """Stop new connections to this instance. Existing ones stay for the group's deregistration delay."""
         ...
 
 
 class TaskRunner(Protocol):
-    """Tasks that outlast a round, one at a time (`agent.model.work`)."""
+    """Runs tasks in the background, one at a time (`agent.model.work`)."""
 
     def state(self) -> Work:
-        """Of this agent's process: an agent that was just started is idle."""
+        """Return the running or the last task of this process. After a restart of the agent, the state is Idle."""
         ...
 
     def begin(self, task: Task) -> None:
-        """Returns at once. Refused while another one is under way, unless that is a drill, which goes on beside it."""
+        """Start a task and return at once. Raises Refused while another task runs, unless that is a restore test."""
         ...
 
 
@@ -358,17 +357,17 @@ class OtherAgents(Protocol):
     """The agents of other instances."""
 
     def listening(self, instances: Sequence[Instance]) -> frozenset[InstanceId]:
-        """Those that accept a connection on the agent's port."""
+        """Return the instances that accept a connection on the agent's port."""
         ...
 
     def serving(self, instances: Sequence[Instance]) -> tuple[ServingMember, ...]:
-        """Those that lately said that they serve. An instance that is not listed may serve, too."""
+        """Return the instances whose agents recently reported that they serve. Others may serve, too."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Clients:
-    """All doors of one agent."""
+    """All clients of one agent."""
 
     clock: Clock
     metadata: Metadata
@@ -377,7 +376,7 @@ class Clients:
     etcd: Etcd
     host: Host
     task_runner: TaskRunner
-    dns: Dns | None = None  # None: the operator wants nothing published
-    certificates: Certificates | None = None  # None: others issue them, or there are none
-    targets: TargetGroups | None = None  # None: the operator names no target groups
-    agents: OtherAgents | None = None  # None: they are not asked
+    dns: Dns | None = None  # None: no DNS records are published
+    certificates: Certificates | None = None  # None: `tls.mode` is not "ca"
+    targets: TargetGroups | None = None  # None: no target groups are configured
+    agents: OtherAgents | None = None  # None: other agents are not contacted

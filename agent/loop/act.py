@@ -1,7 +1,7 @@
-"""The only room that changes the world: one action, one effect, one result.
+"""Carries out actions: one action, one effect, one result. It is the only part of a round that changes anything.
 
-Every write can land without its reply. `Unavailable` from a door is therefore MAYBE, never "no"; what
-happened is found out by looking again, in the next round, with the same code as after a restart.
+Any write can take effect although its reply is lost. So `Unavailable` from a client gives MAYBE, never REFUSED. The
+next round observes what happened, with the same code as after a restart of the agent.
 """
 
 from __future__ import annotations
@@ -58,60 +58,60 @@ from agent.model.observation import Observation
 
 DONE = Result(Outcome.DONE)
 
-ToTheCluster = AddLearner | PromoteMember | UpdatePeerUrl | MoveLeader | Disarm | Compact | EndDowngrade
-OnThisInstance = StampIdentity | StartEtcd | StopEtcd | Quarantine | PutInPlace | ReloadEtcd
-OfTheGroup = CompleteHook | LetRootBeReplaced | HeartbeatHook | AskToBeReplaced | ProtectFromScaleIn
-InTheBucket = FileReport | CreateGeneration | WriteClaim | WriteFormed | WriteLocation | MarkBad | ExpireSnapshots
+ClusterAction = AddLearner | PromoteMember | UpdatePeerUrl | MoveLeader | Disarm | Compact | EndDowngrade
+HostAction = StampIdentity | StartEtcd | StopEtcd | Quarantine | PutInPlace | ReloadEtcd
+GroupAction = CompleteHook | LetRootBeReplaced | HeartbeatHook | AskToBeReplaced | ProtectFromScaleIn
+BucketAction = FileReport | CreateGeneration | WriteClaim | WriteFormed | WriteLocation | MarkBad | ExpireSnapshots
 
 
 def act(clients: Clients, action: Action, o: Observation) -> Result:
-    """Carry out one action that was decided on this observation."""
+    """Carry out an action that was decided on this observation."""
     try:
-        return _effect(clients, action, o)
+        return _dispatch(clients, action, o)
     except Unavailable as trouble:
         return Result(Outcome.MAYBE, str(trouble))
     except Refused as refusal:
         return Result(Outcome.REFUSED, str(refusal))
 
 
-def _effect(clients: Clients, action: Action, o: Observation) -> Result:
+def _dispatch(clients: Clients, action: Action, o: Observation) -> Result:
     match action:
         case NoAction() | Wait() | AlertOperator():
             return DONE
-        case _ if isinstance(action, InTheBucket):
-            return _write(clients.bucket, action)
+        case _ if isinstance(action, BucketAction):
+            return _act_on_bucket(clients.bucket, action)
         case StampIdentity() | StartEtcd() | StopEtcd() | Quarantine() | PutInPlace() | ReloadEtcd():
-            return _done(lambda: _prepare(clients.host, action))
+            return _done(lambda: _act_on_host(clients.host, action))
         case RemoveMember(member=member):
             return _remove(clients.etcd, member, o)
         case AddLearner() | PromoteMember() | UpdatePeerUrl() | MoveLeader() | Disarm() | Compact() | EndDowngrade():
-            return _done(lambda: _change(clients.etcd, action, o))
+            return _done(lambda: _act_on_cluster(clients.etcd, action, o))
         case CompleteHook() | LetRootBeReplaced() | HeartbeatHook() | AskToBeReplaced() | ProtectFromScaleIn():
-            return _done(lambda: _ask_of_the_group(clients.cloud, action))
+            return _done(lambda: _act_on_group(clients.cloud, action))
         case CreateAuthority() | IssueCertificates():
-            assert clients.certificates is not None, "who issues certificates has a door to their authority (wiring)"
-            return _certify(clients.certificates, action)
+            assert clients.certificates is not None, 'tls.mode = "ca" always has a certificates client'
+            return _act_on_certificates(clients.certificates, action)
         case PublishRecords() | RegisterTarget() | DeregisterTarget():
-            return _done(lambda: _show_the_way(clients, action))
+            return _done(lambda: _act_on_routing(clients, action))
         case BeginTask(task=task):
             return _done(lambda: clients.task_runner.begin(task))
         case _:
             assert_never(action)
 
 
-def _write(bucket: Bucket, action: InTheBucket) -> Result:
-    """To the bucket; what decides is written once, so losing a race is an answer and not an error."""
+def _act_on_bucket(bucket: Bucket, action: BucketAction) -> Result:
+    """Write to the bucket. Losing the race for a write-once document gives STALE, not an error."""
     match action:
         case FileReport(generation=generation, report=report):
             return _done(lambda: bucket.file_report(generation, report))
         case CreateGeneration(record=record):
-            return _once(bucket.create_generation(record), "another agent's record came first")
+            return _done_or_stale(bucket.create_generation(record), "another agent's record came first")
         case WriteClaim(generation=generation, claim=claim):
-            return _once(bucket.write_claim(generation, claim), "a claim with another nonce exists")
+            return _done_or_stale(bucket.write_claim(generation, claim), "a claim with another nonce exists")
         case WriteFormed(generation=generation, formed=formed):
-            return _once(bucket.write_formed(generation, formed), "formed.json says something else")
+            return _done_or_stale(bucket.write_formed(generation, formed), "formed.json exists with other content")
         case WriteLocation(generation=generation, location=location):
-            return _once(bucket.write_location(generation, location), "location.json names another location")
+            return _done_or_stale(bucket.write_location(generation, location), "location.json names another location")
         case MarkBad(name=name, why=why):
             return _done(lambda: bucket.mark_bad(name, why))
         case ExpireSnapshots(names=names):
@@ -120,8 +120,8 @@ def _write(bucket: Bucket, action: InTheBucket) -> Result:
             assert_never(action)
 
 
-def _show_the_way(clients: Clients, action: PublishRecords | RegisterTarget | DeregisterTarget) -> None:
-    """To clients. Who has names to publish, or target groups, has a door to them (wiring)."""
+def _act_on_routing(clients: Clients, action: PublishRecords | RegisterTarget | DeregisterTarget) -> None:
+    """Change the DNS records or a target group. The wiring creates each client whenever its setting is used."""
     match action:
         case PublishRecords(records=records):
             assert clients.dns is not None
@@ -136,14 +136,14 @@ def _show_the_way(clients: Clients, action: PublishRecords | RegisterTarget | De
             assert_never(action)
 
 
-def _prepare(host: Host, action: OnThisInstance) -> None:
-    """On this instance: its disk and its etcd process."""
+def _act_on_host(host: Host, action: HostAction) -> None:
+    """Change this instance's disk or its etcd process."""
     match action:
         case StampIdentity(identity=identity, prepare=prepare):
             host.stamp(identity, prepare)
         case StartEtcd(launch=launch):
             host.start(launch)
-        case StopEtcd() | ReloadEtcd():  # the next round starts it in place
+        case StopEtcd() | ReloadEtcd():  # after ReloadEtcd, the next round restarts it
             host.stop()
         case Quarantine(why=why):
             host.quarantine(why)
@@ -153,7 +153,7 @@ def _prepare(host: Host, action: OnThisInstance) -> None:
             assert_never(action)
 
 
-def _ask_of_the_group(cloud: Cloud, action: OfTheGroup) -> None:
+def _act_on_group(cloud: Cloud, action: GroupAction) -> None:
     match action:
         case CompleteHook(transition=transition):
             cloud.complete_hook(transition)
@@ -169,10 +169,10 @@ def _ask_of_the_group(cloud: Cloud, action: OfTheGroup) -> None:
             assert_never(action)
 
 
-def _certify(certificates: Certificates, action: CreateAuthority | IssueCertificates) -> Result:
+def _act_on_certificates(certificates: Certificates, action: CreateAuthority | IssueCertificates) -> Result:
     match action:
         case CreateAuthority():
-            return _once(certificates.create_authority(), "another agent's authority came first")
+            return _done_or_stale(certificates.create_authority(), "another agent's authority came first")
         case IssueCertificates(authorities=authorities):
             return _done(lambda: certificates.issue(authorities))
         case _:
@@ -180,20 +180,20 @@ def _certify(certificates: Certificates, action: CreateAuthority | IssueCertific
 
 
 def _remove(etcd: Etcd, member: MemberId, o: Observation) -> Result:
-    """Of the entry that was judged: one that moved, started or got a vote since then is another case.
+    """Remove a member, unless its entry has changed since the decision: it moved, started or was promoted.
 
-    etcd removes by ID, whatever the entry says by now; and a round may have waited long for AWS after it read the list.
+    etcd removes by ID alone, and the round may have waited a long time for AWS after it read the member list.
     """
-    assert isinstance(o.membership, Membership), "no membership change without a list (objections)"
+    assert isinstance(o.membership, Membership), "the safety checks require a member list"
     endpoint = o.membership.via
     if etcd.membership(endpoint).find(member) != o.membership.find(member):
-        return Result(Outcome.STALE, "its entry has changed since it was judged")
+        return Result(Outcome.STALE, "its entry in the member list has changed since the decision")
     return _done(lambda: etcd.remove(endpoint, member))
 
 
-def _change(etcd: Etcd, action: ToTheCluster, o: Observation) -> None:
-    """The cluster's membership, through the member that the list was read from: a quorum stands behind it."""
-    assert isinstance(o.membership, Membership), "no membership change without a list (objections)"
+def _act_on_cluster(etcd: Etcd, action: ClusterAction, o: Observation) -> None:
+    """Change the cluster through the member that returned the member list, because that member reaches a quorum."""
+    assert isinstance(o.membership, Membership), "the safety checks require a member list"
     endpoint = o.membership.via
     match action:
         case AddLearner(peer_url=url):
@@ -219,5 +219,5 @@ def _done(effect: Callable[[], object]) -> Result:
     return DONE
 
 
-def _once(won: bool, lost: str) -> Result:
+def _done_or_stale(won: bool, lost: str) -> Result:
     return DONE if won else Result(Outcome.STALE, lost)

@@ -1,4 +1,4 @@
-"""Turns an unexpected exception in a client into `Unavailable`: a bug in one read then costs only that fact."""
+"""Turns an unexpected exception in a client into `Unavailable`, so that a bug in one read loses only that fact."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ NEVER_UNKNOWN = ("clock", "task_runner")
 
 
 def for_reading(clients: Clients, on_exception: OnException) -> Clients:
-    """The same clients, raising nothing but `Trouble`."""
+    """Return the same clients, wrapped so that they raise only `Trouble`."""
     if on_exception is reraise:
         return clients
     readers = {each.name: getattr(clients, each.name) for each in fields(clients) if each.name not in NEVER_UNKNOWN}

@@ -1,7 +1,7 @@
-"""All reading, in one place: one frozen Observation a round, in which each read may have failed alone.
+"""Does all the reading of a round, and returns one frozen Observation.
 
-Near facts first (own disk, process and etcd), then what they make worth asking for behind AWS, then what
-depends on that. Nothing here decides; a read that fails becomes an Unknown, and the next one is made.
+Local facts come first: the disk, the etcd process and its status. They determine what is read from AWS, which
+determines the remaining reads. Nothing here decides. A failed read becomes an Unknown, and the other reads continue.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ Statuses = Mapping[ClientUrl, MemberStatus | Unknown]
 
 
 def ask(read: Callable[[], T]) -> T | Unknown:
-    """The answer, or why there is none."""
+    """Return the result of a read, or an Unknown with the reason why it failed."""
     try:
         return read()
     except (Unavailable, Refused) as trouble:
@@ -48,50 +48,50 @@ def ask(read: Callable[[], T]) -> T | Unknown:
 
 
 def observe(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Observation:
-    """One round's facts."""
-    near = _with_a_watch(clients, _near(clients, me, policy), memory, policy)
-    asks = facts_to_read(near, memory, policy)
-    o = replace(near, bucket=_bucket(clients, asks, memory), head=_head(clients, asks, near, memory))
-    if Reads.LISTENING in asks and not isinstance(o.head, GenerationRecord):
+    """Return one round's facts."""
+    near = _with_member_check(clients, _local_facts(clients, me, policy), memory, policy)
+    reads = facts_to_read(near, memory, policy)
+    o = replace(near, bucket=_bucket(clients, reads, memory), head=_head(clients, reads, near, memory))
+    if Reads.LISTENING in reads and not isinstance(o.head, GenerationRecord):
         o = _with_listeners(clients, o, memory, policy)
     o = replace(
         o,
         fleet=_fleet(clients, near, memory, groups_are_due(memory, near.now, policy))
-        if Reads.FLEET in asks
+        if Reads.FLEET in reads
         else NOT_ASKED,
-        lifecycle_target=ask(clients.metadata.target_lifecycle_state) if Reads.LIFECYCLE in asks else NOT_ASKED,
-        spot=ask(clients.metadata.spot_notice) if Reads.LIFECYCLE in asks else NOT_ASKED,
-        rebalance=ask(clients.metadata.rebalance_recommended) if Reads.REBALANCE in asks else NOT_ASKED,
+        lifecycle_target=ask(clients.metadata.target_lifecycle_state) if Reads.LIFECYCLE in reads else NOT_ASKED,
+        spot=ask(clients.metadata.spot_notice) if Reads.LIFECYCLE in reads else NOT_ASKED,
+        rebalance=ask(clients.metadata.rebalance_recommended) if Reads.REBALANCE in reads else NOT_ASKED,
     )
-    o = _with_documents(clients, _unless_the_fleet_grew(o, memory), memory)
+    o = _with_documents(clients, _without_outdated_probe(o, memory), memory)
     if o.is_foreign:
-        return with_hold(clients, o) if Reads.HOLD in asks else o  # that cluster is not ours to ask
-    if Reads.OTHERS in asks and o.head is not None and o.formed is not None:
-        # where nothing has formed there is no list to ask for, and an etcd that starts keeps callers waiting
+        return with_hold(clients, o) if Reads.HOLD in reads else o  # never contact a foreign cluster
+    if Reads.OTHERS in reads and o.head is not None and o.formed is not None:
+        # before the cluster has formed there is no member list, and a starting etcd makes callers wait
         o = _with_others(clients, o, memory, policy)
     if ails(o, memory):
         o = replace(o, survey=ask(clients.host.survey), obstacle=ask(clients.host.obstacle))
     elif may_be_the_last(o, memory):
         o = replace(o, survey=ask(clients.host.survey))
-    o = _with_agent_ports(clients, _with_fitness(clients, o, asks, memory))
-    o = _with_snapshots(clients, o, asks, memory)
-    o = _with_upkeep(clients, o, asks, policy)
-    o = with_hold(clients, o) if Reads.HOLD in asks else o
-    return _with_assembly(clients, _with_authorities(clients, o, asks, policy), asks, memory, policy)
+    o = _with_agent_ports(clients, _with_start_checks(clients, o, reads, memory))
+    o = _with_snapshots(clients, o, reads, memory)
+    o = _with_upkeep(clients, o, reads, policy)
+    o = with_hold(clients, o) if Reads.HOLD in reads else o
+    return _with_reports(clients, _with_authorities(clients, o, reads, policy), reads, memory, policy)
 
 
 def with_hold(clients: Clients, o: Observation) -> Observation:
-    """The same observation, and whether an operator holds the cluster at this moment."""
+    """Return the observation with a fresh read of the operator's hold."""
     return replace(o, hold=ask(clients.bucket.hold))
 
 
 def with_groups(clients: Clients, o: Observation, memory: Memory) -> Observation:
-    """The same observation, with the fleet and its lifecycle states of this moment."""
+    """Return the observation with a fresh read of the fleet, including its groups and lifecycle states."""
     return _with_agent_ports(clients, replace(o, fleet=_fleet(clients, o, memory, groups_too=True)))
 
 
-def _near(clients: Clients, me: Me, policy: Policy) -> Observation:
-    """Our own disk, process and etcd; costs no request that leaves the instance, but for a quorum's read."""
+def _local_facts(clients: Clients, me: Me, policy: Policy) -> Observation:
+    """Read the local disk, etcd process and etcd. Only the linearizable read causes traffic to other instances."""
     process = ask(clients.host.process)
     now, nonce = clients.clock.now(), clients.clock.nonce()
     clock_step = timedelta(seconds=round((clients.clock.wall() - now).total_seconds()))
@@ -122,10 +122,10 @@ def _near(clients: Clients, me: Me, policy: Policy) -> Observation:
     return _with_data_versions(clients, o)
 
 
-def _with_a_watch(clients: Clients, near: Observation, memory: Memory, policy: Policy) -> Observation:
+def _with_member_check(clients: Clients, near: Observation, memory: Memory, policy: Policy) -> Observation:
     """Add the other members' status. A follower's occasional check is kept only if it finds a member in trouble.
 
-    Metrics that are derived from the answers would otherwise come and go with each check.
+    Otherwise the metrics derived from the answers would appear and disappear with each check.
     """
     always = near.beside_the_leader or policy.protect_voters or memory.must_reload
     if not isinstance(near.membership, Membership) or not (always or checks_the_others(near, memory)):
@@ -135,7 +135,7 @@ def _with_a_watch(clients: Clients, near: Observation, memory: Memory, policy: P
 
 
 def _with_data_versions(clients: Clients, o: Observation) -> Observation:
-    """What wrote this instance's data. Read only before a start: while etcd runs, its version fits."""
+    """Add the versions that wrote the local data. They are read only before a start: a running etcd fits its data."""
     if isinstance(o.process, EtcdRunning | Unknown) or isinstance(o.disk, Unknown):
         return o
     if o.disk.data is not Data.PRESENT:
@@ -148,9 +148,10 @@ def _with_data_versions(clients: Clients, o: Observation) -> Observation:
 def _leader_seen(
     clients: Clients, disk: Disk | Unknown, local: MemberStatus | Unknown, metrics_url: str
 ) -> bool | Unknown:
-    """A second witness where the first cannot be asked: a certificate of ours that expired is no lost quorum.
+    """Return whether the local etcd sees a leader, using its metrics port if Status failed.
 
-    Not of a learner that was sent nothing yet: it does not know that it is one, and names its last leader for ever.
+    An expired client certificate must not look like a lost quorum. The metrics of a learner that has received nothing
+    yet are ignored: it does not know that it is a learner, and names its last leader forever.
     """
     if isinstance(local, MemberStatus):
         return local.sees_a_leader
@@ -161,9 +162,10 @@ def _leader_seen(
 
 
 def _with_listeners(clients: Clients, o: Observation, memory: Memory, policy: Policy) -> Observation:
-    """Add the instances on which an etcd runs, of those that EC2 last listed as up.
+    """Add the instances on which an etcd listens, out of those that EC2 last listed as up.
 
-    An etcd starts after its record was written. So if one listens, the head is read again: it may be of this bucket.
+    An etcd starts only after its generation record is written. So if one listens, the newest generation is read again:
+    the record may just have been written to this bucket.
     """
     if memory.fleet is None:
         return o
@@ -175,28 +177,29 @@ def _with_listeners(clients: Clients, o: Observation, memory: Memory, policy: Po
     return replace(o, head=ask(partial(clients.bucket.head, None))) if found else o
 
 
-def _unless_the_fleet_grew(o: Observation, memory: Memory) -> Observation:
-    """Drops "no etcd listens" if EC2 now lists more instances than were tried: the last listing may be minutes old."""
+def _without_outdated_probe(o: Observation, memory: Memory) -> Observation:
+    """Discard "no etcd listens" if EC2 now lists instances that were not probed: the old listing may be outdated."""
     if o.listening != frozenset() or not isinstance(o.fleet, Fleet) or memory.fleet is None:
         return o
     untried = {each.private_ip for each in o.fleet.up} - {each.private_ip for each in memory.fleet.up}
     return replace(o, listening=NOT_ASKED) if untried else o
 
 
-def _bucket(clients: Clients, asks: frozenset[Reads], memory: Memory) -> BucketVerdict | Unknown:
+def _bucket(clients: Clients, reads: frozenset[Reads], memory: Memory) -> BucketVerdict | Unknown:
     if memory.bucket is not None:
         return memory.bucket
-    return ask(clients.bucket.verdict) if Reads.BUCKET in asks else NOT_ASKED
+    return ask(clients.bucket.verdict) if Reads.BUCKET in reads else NOT_ASKED
 
 
 def _head(
-    clients: Clients, asks: frozenset[Reads], near: Observation, memory: Memory
+    clients: Clients, reads: frozenset[Reads], near: Observation, memory: Memory
 ) -> GenerationRecord | Unknown | None:
-    """Only what comes after the head we know; but from the first beside the leader, and where a quorum was lost.
+    """Read the newest generation. Normally this only asks for successors of the known one.
 
-    A bucket that was emptied is then noticed before the others' agents take it for a first start.
+    The leader's agent, and a voter's agent without a quorum, read from the start. They then notice an emptied bucket
+    before other agents mistake it for a first start.
     """
-    if Reads.HEAD not in asks:
+    if Reads.HEAD not in reads:
         return NOT_ASKED
     voter = isinstance(near.local, MemberStatus) and not near.local.is_learner
     lost = voter and isinstance(near.membership, Unknown)
@@ -215,7 +218,7 @@ def _fleet(clients: Clients, near: Observation, memory: Memory, groups_too: bool
 
 
 def _with_documents(clients: Clients, o: Observation, memory: Memory) -> Observation:
-    """What the bucket holds beside the head. Documents are written once: those seen are not read again."""
+    """Add `formed.json`, the location and this instance's claim. The first two never change, and are read only once."""
     record = memory.head if isinstance(o.head, Unknown) else o.head
     if record is None:
         return o
@@ -232,10 +235,10 @@ def _with_documents(clients: Clients, o: Observation, memory: Memory) -> Observa
     return o
 
 
-def _with_fitness(clients: Clients, o: Observation, asks: frozenset[Reads], memory: Memory) -> Observation:
-    """Whether an etcd could start here and, while no quorum answers, which settings serving members have."""
+def _with_start_checks(clients: Clients, o: Observation, reads: frozenset[Reads], memory: Memory) -> Observation:
+    """Add any start failure and, while no quorum answers, the shared settings of members that do serve."""
     new = isinstance(o.process, EtcdStopped) and isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
-    alone = isinstance(o.membership, Unknown) and (o.head is None or Reads.ASSEMBLY in asks or o.issued is None)
+    alone = isinstance(o.membership, Unknown) and (o.head is None or Reads.ASSEMBLY in reads or o.issued is None)
     if (new or alone) and o.obstacle == NOT_ASKED:
         o = replace(o, obstacle=ask(clients.host.obstacle))
     fleet = described(o.fleet) or memory.all_told
@@ -245,15 +248,15 @@ def _with_fitness(clients: Clients, o: Observation, asks: frozenset[Reads], memo
 
 
 def _with_agent_ports(clients: Clients, o: Observation) -> Observation:
-    """Before the first generation: where an agent runs, whichever bucket it reports to."""
+    """Before the first generation, add the instances on which an agent listens, whichever bucket it uses."""
     if o.head is not None or not isinstance(o.fleet, Fleet) or len(o.fleet.groups) < 2 or clients.agents is None:
         return o
     return replace(o, agent_ports=ask(partial(clients.agents.listening, o.fleet.up)))
 
 
-def _with_snapshots(clients: Clients, o: Observation, asks: frozenset[Reads], memory: Memory) -> Observation:
-    """Which snapshots there are, and the manifest of the one that matters: manifests are written once, too."""
-    if o.head is None or Reads.SNAPSHOTS in asks or wants_a_snapshot_first(o):
+def _with_snapshots(clients: Clients, o: Observation, reads: frozenset[Reads], memory: Memory) -> Observation:
+    """Add the list of snapshots and the relevant manifest. A manifest never changes, so it is read only once."""
+    if o.head is None or Reads.SNAPSHOTS in reads or wants_a_snapshot_first(o):
         o = replace(o, snapshots=ask(clients.bucket.snapshots))
     record = memory.head if isinstance(o.head, Unknown) else o.head
     name = None if record is None else manifest_wanted(record, o)
@@ -264,13 +267,13 @@ def _with_snapshots(clients: Clients, o: Observation, asks: frozenset[Reads], me
     return replace(o, manifest=ask(lambda: clients.bucket.manifest(name)))
 
 
-def _with_authorities(clients: Clients, o: Observation, asks: frozenset[Reads], policy: Policy) -> Observation:
-    """Whom to trust, and whom the etcds trust that answered: ours and, where others were asked, theirs."""
+def _with_authorities(clients: Clients, o: Observation, reads: frozenset[Reads], policy: Policy) -> Observation:
+    """Add the current authorities, and the authorities trusted by the local etcd and each member that answered."""
     if clients.certificates is None:
         return o
-    if Reads.AUTHORITIES in asks:
+    if Reads.AUTHORITIES in reads:
         o = replace(o, authorities=ask(clients.certificates.authorities))
-    if Reads.TRUSTING not in asks or not isinstance(o.membership, Membership):
+    if Reads.TRUSTING not in reads or not isinstance(o.membership, Membership):
         return o
     asked = _answering(o, policy)
     found = ask(partial(clients.certificates.trusted_by, tuple(asked.values())))
@@ -289,69 +292,69 @@ def _answering(o: Observation, policy: Policy) -> dict[MemberId, ClientUrl]:
     return {**own, **others}
 
 
-def _with_upkeep(clients: Clients, o: Observation, asks: frozenset[Reads], policy: Policy) -> Observation:
-    """What a cluster that serves may need: inherited alarms, how clients find it, and when the last drill was."""
+def _with_upkeep(clients: Clients, o: Observation, reads: frozenset[Reads], policy: Policy) -> Observation:
+    """Add the facts for routine upkeep: alarms, DNS records, target groups, foreign reports, the last restore test."""
     if o.head is None:
         return o
-    if Reads.ALARMS in asks and isinstance(o.membership, Membership):
+    if Reads.ALARMS in reads and isinstance(o.membership, Membership):
         o = replace(o, alarms=ask(partial(clients.etcd.alarms, o.membership.via)))
-    if Reads.DNS in asks and policy.dns is not None and clients.dns is not None:
+    if Reads.DNS in reads and policy.dns is not None and clients.dns is not None:
         o = replace(o, dns=ask(partial(clients.dns.records, policy.dns.watched)))
-    if Reads.TARGETS in asks and clients.targets is not None:
+    if Reads.TARGETS in reads and clients.targets is not None:
         o = replace(o, targets=ask(clients.targets.groups))
-    if Reads.FOREIGN in asks:
+    if Reads.FOREIGN in reads:
         o = replace(o, foreign_reports=ask(lambda: clients.bucket.reports(FOREIGN)))
-    if Reads.DRILL in asks:
+    if Reads.DRILL in reads:
         o = replace(o, last_drill=ask(clients.bucket.last_drill))
     return o
 
 
-def _with_assembly(
-    clients: Clients, o: Observation, asks: frozenset[Reads], memory: Memory, policy: Policy
+def _with_reports(
+    clients: Clients, o: Observation, reads: frozenset[Reads], memory: Memory, policy: Policy
 ) -> Observation:
-    """Before the first generation, and where a quorum is lost: who else is here, and with what."""
+    """Add the reports and the other facts for forming or recovering a cluster, if no quorum answers."""
     if o.head is None:
         return replace(o, reports=_reports(clients, FIRST, o, memory))
     record = memory.head if isinstance(o.head, Unknown) else o.head
     if record is None or isinstance(o.membership, Membership):
         return o
-    if record.seed is not None or Reads.ASSEMBLY in asks:
+    if record.seed is not None or Reads.ASSEMBLY in reads:
         o = replace(o, can_bump_revisions=ask(clients.host.can_bump_revisions))
-    if Reads.ASSEMBLY not in asks:
+    if Reads.ASSEMBLY not in reads:
         return o
     o = replace(
         o,
         reports=_reports(clients, record.generation, o, memory),
         exclusions=ask(lambda: clients.bucket.exclusions(record.generation)),
     )
-    return _with_our_own(clients, o, policy)
+    return _with_local_data(clients, o, policy)
 
 
 def _reports(
     clients: Clients, of: GenerationNumber, o: Observation, memory: Memory
 ) -> tuple[FiledReport, ...] | Unknown:
-    """Each costs a request: 300 agents that all read them in every round would exceed what S3 serves."""
+    """Read the reports, or skip them. Each is one request: 300 agents reading all in every round would overload S3."""
     if not isinstance(o.fleet, Fleet) and is_far_back(o, memory):
         return SKIPPED
     return ask(lambda: clients.bucket.reports(of))
 
 
-def _with_our_own(clients: Clients, o: Observation, policy: Policy) -> Observation:
-    """What our own data says by itself: its files and, where it answers, its etcd."""
+def _with_local_data(clients: Clients, o: Observation, policy: Policy) -> Observation:
+    """Add what the local data shows without a quorum: the inspection of its files, and its etcd's member list."""
     if not isinstance(o.disk, Disk) or o.disk.data is not Data.PRESENT:
         return o
-    if o.survey == NOT_ASKED:  # else it was read in this round to find out why etcd keeps ending
+    if o.survey == NOT_ASKED:  # it may have been read earlier in this round, to find out why etcd keeps exiting
         o = replace(o, survey=ask(clients.host.survey))
     if not isinstance(o.local, MemberStatus) or o.local.is_learner:
-        return o  # a learner refuses to tell any list
+        return o  # a learner refuses to list the members
     return replace(o, own_list=ask(partial(clients.etcd.members_locally, policy.client_url(o.me.private_ip))))
 
 
 def _with_others(clients: Clients, o: Observation, memory: Memory, policy: Policy) -> Observation:
-    """The other members' status; and the member list through one of them where our own etcd gives none."""
+    """Add the other members' status. If the local etcd gave no member list, read it through one of them."""
     endpoints = _endpoints(o, memory, policy)
-    statuses = clients.etcd.statuses(endpoints) if endpoints else {}  # a list of ghosts has nobody to ask
-    seen = _somebody_sees_a_leader(statuses, _cluster_id(o, memory))
+    statuses = clients.etcd.statuses(endpoints) if endpoints else {}  # no other member may have a client URL yet
+    seen = _any_voter_sees_a_leader(statuses, _cluster_id(o, memory))
     membership = o.membership
     if isinstance(membership, Unknown):
         membership = _membership_through(clients, o, memory, statuses)
@@ -359,13 +362,13 @@ def _with_others(clients: Clients, o: Observation, memory: Memory, policy: Polic
     return replace(o, leader_seen=seen or o.leader_seen, membership=membership, answers=answers)
 
 
-def _somebody_sees_a_leader(statuses: Statuses, ours: ClusterId | None) -> bool:
-    said = [each for each in statuses.values() if isinstance(each, MemberStatus)]
-    return any(each.sees_a_leader and each.cluster_id == (ours or each.cluster_id) for each in said)
+def _any_voter_sees_a_leader(statuses: Statuses, cluster_id: ClusterId | None) -> bool:
+    answered = [each for each in statuses.values() if isinstance(each, MemberStatus)]
+    return any(each.sees_a_leader and each.cluster_id == (cluster_id or each.cluster_id) for each in answered)
 
 
 def _endpoints(o: Observation, memory: Memory, policy: Policy) -> Sequence[ClientUrl]:
-    """Where members may answer: the member list, the fleet, and the founders; ourselves apart."""
+    """Return where other members may answer, according to the member list, the fleet and the initial members."""
     membership = o.membership if isinstance(o.membership, Membership) else memory.membership
     fleet = o.fleet if isinstance(o.fleet, Fleet) else memory.fleet or described(o.fleet) or memory.described
     record = o.head if isinstance(o.head, GenerationRecord) else memory.head
@@ -375,7 +378,7 @@ def _endpoints(o: Observation, memory: Memory, policy: Policy) -> Sequence[Clien
     if membership is None or isinstance(o.membership, Unknown):
         ips = [each.private_ip for each in fleet.up] if fleet is not None else []
         if membership is not None and o.fleet == NOT_ASKED and is_far_back(o, memory):
-            ips = []  # the known members will do until the fleet is read again
+            ips = []  # the known members are enough until the fleet is read again
         founders = record.founders.values() if record is not None else ()
         ips += [urlsplit(url).hostname for url in founders]
         found.update(policy.client_url(ip) for ip in ips if ip)
@@ -383,16 +386,16 @@ def _endpoints(o: Observation, memory: Memory, policy: Policy) -> Sequence[Clien
 
 
 def _membership_through(clients: Clients, o: Observation, memory: Memory, statuses: Statuses) -> Membership | Unknown:
-    """A list with a quorum behind it, from the first member of our own cluster that has a leader."""
-    ours = _cluster_id(o, memory)
+    """Read the member list through the first voter of this cluster that reaches a quorum. The leader is tried first."""
+    cluster_id = _cluster_id(o, memory)
     answered = {url: each for url, each in statuses.items() if isinstance(each, MemberStatus)}
     if not answered:
         return Unknown(UnknownReason.UNREACHABLE, "no other member answers")
-    related = [url for url, each in answered.items() if each.cluster_id == ours and not each.is_learner]
-    if not related and any(each.cluster_id == ours for each in answered.values()):
+    related = [url for url, each in answered.items() if each.cluster_id == cluster_id and not each.is_learner]
+    if not related and any(each.cluster_id == cluster_id for each in answered.values()):
         return Unknown(UnknownReason.FAILED, "no other voter answers, only a learner")
     if not related:
-        return Unknown(UnknownReason.FAILED, f"who answers belongs to another cluster than {ours}")
+        return Unknown(UnknownReason.FAILED, f"the members that answer belong to another cluster than {cluster_id}")
     leading = [url for url in related if answered[url].leader is not None]
     last = Unknown(UnknownReason.FAILED, "the members that answer know no leader")
     for url in sorted(leading, key=lambda each: (not answered[each].leads, each)):
@@ -404,7 +407,7 @@ def _membership_through(clients: Clients, o: Observation, memory: Memory, status
 
 
 def _cluster_id(o: Observation, memory: Memory) -> ClusterId | None:
-    """Whose member list we want: that of our data, or of the formed head."""
+    """Return the ID of this instance's cluster: from the identity file, or else from `formed.json`."""
     identity = o.disk.identity if isinstance(o.disk, Disk) else None
     if identity is not None and identity.cluster_id is not None:
         return identity.cluster_id
@@ -413,12 +416,12 @@ def _cluster_id(o: Observation, memory: Memory) -> ClusterId | None:
 
 
 def _answers(local: MemberStatus | Unknown, membership: Membership | Unknown, statuses: Statuses) -> Answers:
-    """By member: what those of the list said, and Unknown for those who said nothing."""
-    said = [each for each in (*statuses.values(), local) if isinstance(each, MemberStatus)]
+    """Return the status of each member in the member list, with Unknown for those that did not answer."""
+    answered = [each for each in (*statuses.values(), local) if isinstance(each, MemberStatus)]
     if isinstance(membership, Unknown):
         return Answers()
     silent = Unknown(UnknownReason.UNREACHABLE, "did not answer Status")
     by_id: dict[MemberId, MemberStatus | Unknown] = {each.id: silent for each in membership.members}
     cluster = membership.cluster_id
-    by_id.update({each.member_id: each for each in said if each.cluster_id == cluster and each.member_id in by_id})
+    by_id.update({each.member_id: each for each in answered if each.cluster_id == cluster and each.member_id in by_id})
     return Answers(by_id)

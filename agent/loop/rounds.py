@@ -1,7 +1,7 @@
-"""One round after another: observe, remember, decide, object, act, pace.
+"""Runs the rounds: observe, remember, decide, check safety, act, sleep.
 
-An agent's end is not a member's end: nothing here stops etcd or changes membership when the agent stops.
-An unexpected exception goes to `on_exception`; `agent.model.containment` lists what it costs in each place.
+Stopping the agent never stops etcd or changes the membership. An unexpected exception goes to `on_exception`;
+`agent.model.containment` lists its effect in each place.
 """
 
 from __future__ import annotations
@@ -43,25 +43,25 @@ from agent.model.work import Working
 from agent.safety.checks import failed_checks, rejected
 
 MOST_FAILED_ROUNDS = 10
-"""In a row. Then the process ends: its own state may be the cause."""
+"""After this many failed rounds in a row the process exits, because its own state may be the cause."""
 
 
 class GaveUp(Exception):
-    """MOST_FAILED_ROUNDS rounds in a row met an unexpected exception."""
+    """`MOST_FAILED_ROUNDS` rounds in a row raised an unexpected exception."""
 
 
 def plan(clients: Clients, me: Me, memory: Memory, policy: Policy, on_exception: OnException = reraise) -> Round:
-    """Observe and decide, and do nothing."""
+    """Observe, decide and run the safety checks, without acting."""
     clients = for_reading(clients, on_exception)
     o = observe(clients, me, memory, policy)
     looks_lost = attempt(Where.RULE, partial(lacks_only_a_listing, o, memory, policy), on_exception)
     if looks_lost is True or must_ask_its_group(o, memory, policy):
         o = with_groups(clients, o, memory)
-    o, memory = _with_its_course(with_agentless_groups(o, memory, policy), memory)
+    o, memory = _with_group_lifecycle(with_agentless_groups(o, memory, policy), memory)
     memory = remember(memory, o, policy)
     decided = _decide(o, memory, policy, on_exception)
     if o.hold == NOT_ASKED and isinstance(o.disk, Disk) and is_held_back(decided.action, o.disk):
-        o = with_hold(clients, o)  # an answer of some time ago will not do
+        o = with_hold(clients, o)  # a hold would block this action, so an earlier read is not enough
         memory = remember_hold(memory, o)
         decided = _decide(o, memory, policy, on_exception)
     checked = attempt(Where.SAFETY_CHECK, partial(failed_checks, decided, o, memory), on_exception)
@@ -73,15 +73,15 @@ def plan(clients: Clients, me: Me, memory: Memory, policy: Policy, on_exception:
 
 
 def _decide(o: Observation, memory: Memory, policy: Policy, on_exception: OnException) -> Decision:
-    """No later rule is asked after one that raised: each relies on those before it."""
+    """Run the rules. If one raises, wait: no later rule runs, because each relies on those before it."""
     decided = attempt(Where.RULE, partial(decide, o, memory, policy), on_exception)
     if isinstance(decided, Exception):
         return Decision(Wait(Blocker.EXCEPTION), f"a rule raised {named(decided)}", "exception")
     return decided
 
 
-def _with_its_course(o: Observation, memory: Memory) -> tuple[Observation, Memory]:
-    """IMDS alone does not say where Auto Scaling takes this instance: its group does."""
+def _with_group_lifecycle(o: Observation, memory: Memory) -> tuple[Observation, Memory]:
+    """Correct the lifecycle target from IMDS with the state that the group lists: IMDS alone is ambiguous."""
     outdated = end_is_outdated(o, memory)
     if outdated != memory.end_is_outdated:
         memory = replace(memory, end_is_outdated=outdated)
@@ -89,11 +89,11 @@ def _with_its_course(o: Observation, memory: Memory) -> tuple[Observation, Memor
 
 
 def play(clients: Clients, me: Me, memory: Memory, policy: Policy, on_exception: OnException = reraise) -> Round:
-    """One whole round, with its one effect."""
+    """Run one whole round, including its action."""
     planned = plan(clients, me, memory, policy, on_exception)
     played = attempt(Where.ACTION, partial(_carry_out, clients, planned, policy), on_exception)
     if isinstance(played, Exception):
-        # The try is not remembered: a start that raised would count as a crash of etcd, and so against its data.
+        # The attempt is not remembered: a start that raised would count as a crash of etcd, and so against its data.
         result = Result(Outcome.MAYBE, named(played))
         return replace(planned, result=result, memory=forget_asking(planned.memory), failed=True)
     return played
@@ -109,10 +109,10 @@ def _carry_out(clients: Clients, planned: Round, policy: Policy) -> Round:
 
 
 def pace(decision: Decision, result: Result, o: Observation, memory: Memory, policy: Policy) -> timedelta:
-    """How long until the next look. After an effect at once; while all is well, seldom.
+    """Return the pause before the next round: none after a successful action, a long one if no action is needed.
 
-    Without a quorum never longer than reports are to be apart, whatever the other intervals say: they are filed and
-    read in rounds, and nothing is founded or proven lost unless everybody's are fresh at once.
+    Without a quorum the pause is at most `report_interval`. Reports are filed and read in rounds, and a cluster can be
+    formed or proven lost only while the reports of all agents are fresh at the same time.
     """
     pause = _pause(decision, result, o, memory, policy)
     return pause if memory.no_quorum_since is None else min(pause, policy.report_interval)
@@ -120,26 +120,26 @@ def pace(decision: Decision, result: Result, o: Observation, memory: Memory, pol
 
 def _pause(decision: Decision, result: Result, o: Observation, memory: Memory, policy: Policy) -> timedelta:
     if isinstance(decision.action, NoAction):
-        return _resting(o, memory, policy)
+        return _idle_pause(o, memory, policy)
     if isinstance(decision.action, AlertOperator):
         return policy.patient_interval
     if decision.action in (Wait(Blocker.HOLD), Wait(Blocker.MAINTENANCE)):
         return policy.loop_interval
-    if decision.action == Wait(Blocker.BACKOFF):  # each start begins the growing wait anew
+    if decision.action == Wait(Blocker.BACKOFF):  # each start would reset the usual growing interval
         return min(policy.patient_interval, memory.etcd_short_lives * policy.busy_interval)
     if isinstance(o.work, Working) and isinstance(decision.action, Wait):
         return growing(o.work.since, o.now, policy.busy_interval, policy.patient_interval)
     if isinstance(decision.action, HeartbeatHook) and result.outcome is not Outcome.DONE:
-        return policy.busy_interval  # or the next try were due by then, and nothing else was ever done
+        return policy.busy_interval  # or the retry would always be due, and displace every other action
     if isinstance(decision.action, CreateGeneration) and result.outcome is Outcome.STALE:
-        return timedelta(0)  # another agent's record is there to be read, and its cluster waits for us
+        return timedelta(0)  # another agent wrote the record, and its cluster is waiting for this instance
     if isinstance(decision.action, Wait) or result.outcome is not Outcome.DONE:
         return waiting_interval(o, memory, policy)
     return timedelta(0)
 
 
-def _resting(o: Observation, memory: Memory, policy: Policy) -> timedelta:
-    """Beside the leader, while a member is silent, EC2 may say every moment that it is gone."""
+def _idle_pause(o: Observation, memory: Memory, policy: Policy) -> timedelta:
+    """Return the idle pause. The leader's agent shortens it while a member is silent, to see its termination early."""
     if not memory.silent_since or not o.beside_the_leader:
         return policy.loop_interval
     return growing(min(memory.silent_since.values()), o.now, policy.busy_interval, policy.loop_interval)
@@ -155,9 +155,9 @@ def run(
     *,
     on_exception: OnException = reraise,
 ) -> None:
-    """Rounds until `stopping`; raises GaveUp.
+    """Run rounds until `stopping` returns True. Raises GaveUp.
 
-    `tell` gets each round, or the exception that left none, for logs, metrics and status. It never steers.
+    `tell` receives each round, or the exception that aborted it, for logs, metrics and status. It affects no decision.
     """
     memory, failures = memory or Memory(), 0
     while not stopping():

@@ -1,1 +1,1 @@
-"""The nouns: frozen values with units, and nothing that reads a clock, a disk or a network."""
+"""The data model: frozen values with units. Nothing here reads a clock, a disk or the network."""

@@ -1,4 +1,4 @@
-"""What an agent may do: one action a round, each with one effect. `agent.loop.act` is where they happen."""
+"""The actions that a rule can choose. Each round carries out one, with one effect, in `agent.loop.act`."""
 
 from __future__ import annotations
 
@@ -18,91 +18,91 @@ from agent.model.work import Task
 
 
 class Blocker(StrEnum):
-    """What an agent that does nothing is waiting for. Bounded, because it is a metric label."""
+    """What a waiting agent is waiting for. A metric label, so the set is fixed."""
 
-    IGNORANCE = "ignorance"  # a fact that this decision needs is unknown
-    ASSEMBLY = "assembly"  # other instances' reports
-    FORMATION = "formation"  # the founders of the head to form it
-    QUORUM = "quorum"  # a quorum of the cluster to answer
-    LEARNER_SLOT = "learner-slot"  # another learner to be promoted: etcd takes one at a time
-    SYNC = "sync"  # this learner to catch up with the leader
-    STARTUP = "startup"  # our etcd to answer for the first time
-    BACKOFF = "backoff"  # our etcd keeps ending: the next start is due later
-    ADDRESS = "address"  # an address of ours that the member list holds for somebody else
-    VETO = "veto"  # an objection to what the rules decided
+    IGNORANCE = "ignorance"  # a fact that the decision needs, which is unknown now
+    ASSEMBLY = "assembly"  # the reports of other instances
+    FORMATION = "formation"  # the initial members to form the newest generation
+    QUORUM = "quorum"  # a quorum to answer
+    LEARNER_SLOT = "learner-slot"  # another learner to be promoted: etcd allows one at a time
+    SYNC = "sync"  # the local learner to catch up with the leader
+    STARTUP = "startup"  # the first answer of the local etcd
+    BACKOFF = "backoff"  # the next start of an etcd that keeps exiting
+    ADDRESS = "address"  # a conflict to end: two members or instances have the same peer URL
+    VETO = "veto"  # a decision that passes the safety checks
     EXCEPTION = "exception"  # a round in which no rule raises an unexpected exception
-    RESCUE = "rescue"  # a survivor's log, or the newest snapshot, to be made ready for the next generation
-    RESTORE = "restore"  # this instance's data directory to be made from the generation's seed
-    LEAVING = "leaving"  # the instance is being terminated: it joins nothing any more
-    HOLD = "hold"  # the operator to release the cluster
-    MAINTENANCE = "maintenance"  # every member to be well, before one of them is blocked
-    UPGRADE = "upgrade"  # every member to be well and a fresh snapshot, before a newer etcd starts or joins
-    CERTIFICATES = "certificates"  # certificates for this instance, without which no etcd is started
+    RESCUE = "rescue"  # a surviving member's raft log, or the newest snapshot, to become the source snapshot
+    RESTORE = "restore"  # the data directory to be restored from the source snapshot
+    LEAVING = "leaving"  # the next step out of the cluster: the instance is terminating
+    HOLD = "hold"  # the operator to release the hold
+    MAINTENANCE = "maintenance"  # every member to be healthy, before maintenance blocks one of them
+    UPGRADE = "upgrade"  # every member to be healthy and a fresh snapshot, before a newer etcd starts or joins
+    CERTIFICATES = "certificates"  # this instance's certificates: etcd is not started without them
 
 
 class Reason(StrEnum):
-    """What a human is called for. Bounded, because it is a metric label; each has its entry in docs/operate.md."""
+    """Why the operator is alerted. A metric label, so the set is fixed. Each has an entry in docs/operate.md."""
 
-    UNSOUND_BUCKET = "unsound-bucket"  # it ignores preconditions, or expires what decides
-    GARBLED_RECORD = "garbled-record"  # a record, claim or formed.json that makes no sense
-    UNSIGNED_DATA = "unsigned-data"  # etcd's data without an identity
-    FOREIGN_CLUSTER = "foreign-cluster"  # data of a cluster of another name
+    UNSOUND_BUCKET = "unsound-bucket"  # the bucket ignores preconditions, or expires the generation records
+    GARBLED_RECORD = "garbled-record"  # a document in the bucket is malformed
+    UNSIGNED_DATA = "unsigned-data"  # etcd's data has no valid identity file
+    FOREIGN_CLUSTER = "foreign-cluster"  # the data belongs to a cluster with another name
     FOREIGN_BUCKET = "foreign-bucket"  # the cluster in this bucket belongs to another account or region
-    SHARED_BUCKET = "shared-bucket"  # agents of another account or region use this cluster's place in the bucket
-    COPIED_DISK = "copied-disk"  # data of an instance that may still run the same member
-    BUCKET_BEHIND_DISK = "bucket-behind-disk"  # the disk knows a generation that the bucket does not
-    RECORDS_MISSING = "records-missing"  # snapshots or data, and no generation that made them
-    CLUSTER_ELSEWHERE = "cluster-elsewhere"  # no generation in the bucket, and an etcd runs in the fleet
+    SHARED_BUCKET = "shared-bucket"  # agents in another account or region use the same bucket, prefix and name
+    COPIED_DISK = "copied-disk"  # the data comes from an instance that may still run the same member
+    BUCKET_BEHIND_DISK = "bucket-behind-disk"  # the identity file names a generation that the bucket lacks
+    RECORDS_MISSING = "records-missing"  # snapshots or data exist, but no generation record
+    CLUSTER_ELSEWHERE = "cluster-elsewhere"  # the bucket has no generation, but an etcd runs in the fleet
     UNCOUNTED_CAPACITY = "uncounted-capacity"  # a group's desired capacity is not a number of instances
-    STRANGE_CLUSTER_ID = "strange-cluster-id"  # our etcd is of another lineage
-    STRANGERS_ANSWER = "strangers-answer"  # at our members' addresses another cluster answers
-    STRANGE_MEMBER_ID = "strange-member-id"  # at our own address another member's etcd answers
-    CORRUPTION = "corruption"  # etcd's CORRUPT alarm
-    CORRUPTING_VERSION = "corrupting-version"  # an etcd that loses writes in a crash
-    NOTHING_TO_RESTORE = "nothing-to-restore"  # a generation lost, and neither survivor nor snapshot
-    NEWER_SNAPSHOT = "newer-snapshot"  # what is to be restored is of a newer etcd
-    ARCHIVED_SNAPSHOT = "archived-snapshot"  # what is to be restored is in an archive of S3, and no restore is ordered
-    BAD_SEED = "bad-seed"  # the snapshot a generation begins from cannot be restored
-    RESTORE_TOOL = "restore-tool"  # none beside etcd, or one that cannot do what the others' does
-    RECOVERY_STUCK = "recovery-stuck"  # a rescue or a restore lacks room on the disk, or a permission
-    DATABASE_FULL = "database-full"  # etcd's NOSPACE alarm
+    STRANGE_CLUSTER_ID = "strange-cluster-id"  # the local etcd has another cluster ID than its generation
+    STRANGERS_ANSWER = "strangers-answer"  # another cluster answers at the members' addresses
+    STRANGE_MEMBER_ID = "strange-member-id"  # another member's etcd answers at this instance's address
+    CORRUPTION = "corruption"  # etcd raised its CORRUPT alarm
+    CORRUPTING_VERSION = "corrupting-version"  # this etcd version loses writes in a crash
+    NOTHING_TO_RESTORE = "nothing-to-restore"  # a lost generation left no surviving member and no snapshot
+    NEWER_SNAPSHOT = "newer-snapshot"  # a newer etcd wrote the snapshot to restore
+    ARCHIVED_SNAPSHOT = "archived-snapshot"  # S3 has archived the snapshot to restore; no S3 restore is requested
+    BAD_SEED = "bad-seed"  # the source snapshot cannot be restored
+    RESTORE_TOOL = "restore-tool"  # the restore tool is missing, or cannot restore as the other members do
+    RECOVERY_STUCK = "recovery-stuck"  # a rescue or a restore lacks disk space or a permission
+    DATABASE_FULL = "database-full"  # etcd raised its NOSPACE alarm
     DISK_FULL = "disk-full"
-    DISK_FAILS = "disk-fails"  # or is read-only
-    PORT_TAKEN = "port-taken"  # one of etcd's
-    WRONG_ETCD = "wrong-etcd"  # none, or an older one than the data needs
-    NO_AUTHORITY = "no-authority"  # tls.mode = "ca", and none in Parameter Store although the cluster was founded
+    DISK_FAILS = "disk-fails"  # writes to the disk fail, or it is read-only
+    PORT_TAKEN = "port-taken"  # another process listens on one of etcd's ports
+    WRONG_ETCD = "wrong-etcd"  # etcd is not installed, or is too old for the data
+    NO_AUTHORITY = "no-authority"  # tls.mode = "ca" and the cluster exists, but Parameter Store has no authority
     SETTINGS_DIFFER = "settings-differ"  # the cluster has another name, TLS mode or client port than this instance
-    UNNAMED_DATA = "unnamed-data"  # damaged before etcd told which member it is
-    UNFIT_INSTANCE = "unfit-instance"  # no member lives here for long
-    DOWNGRADE = "downgrade"  # an older etcd than the cluster's version
-    UPGRADE_PATH = "upgrade-path"  # a newer one before which another step has to come
-    UNSAFE_VERSION = "unsafe-version"  # an etcd that must not be used
+    UNNAMED_DATA = "unnamed-data"  # the data was damaged before etcd reported its member ID
+    UNFIT_INSTANCE = "unfit-instance"  # every member on this instance soon fails
+    DOWNGRADE = "downgrade"  # the installed etcd is older than the cluster's version
+    UPGRADE_PATH = "upgrade-path"  # the installed etcd is newer, and another upgrade step must come first
+    UNSAFE_VERSION = "unsafe-version"  # this etcd version must not be used
     UNFIT_FLAG = "unfit-flag"  # the installed etcd refuses a flag of `[etcd] extra`, or an upgrade would lose one
 
 
 @dataclass(frozen=True, slots=True)
 class NoAction:
-    """All is well."""
+    """Do nothing: no action is needed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Wait:
-    """Not well, and nothing to do about it yet."""
+    """Do nothing yet: an action is needed, but `blocker` prevents it."""
 
     blocker: Blocker
 
 
 @dataclass(frozen=True, slots=True)
 class AlertOperator:
-    """The facts contradict each other, or the setup is wrong: page, observe, touch nothing."""
+    """Alert the operator and change nothing: the facts contradict each other, or the setup is wrong."""
 
-    hint: str
+    hint: str  # what the operator should do
     reason: Reason
 
 
 @dataclass(frozen=True, slots=True)
 class FileReport:
-    """Leave this report for the others, under the generation it is about."""
+    """Write this instance's report about a generation to the bucket."""
 
     generation: GenerationNumber
     report: Report
@@ -110,14 +110,14 @@ class FileReport:
 
 @dataclass(frozen=True, slots=True)
 class CreateGeneration:
-    """Write the record, if there is none of that number."""
+    """Write a generation record, unless one with that number exists."""
 
     record: GenerationRecord
 
 
 @dataclass(frozen=True, slots=True)
 class WriteClaim:
-    """Take the founder's once-only permission to start."""
+    """Write an initial member's claim: its permission to start, once."""
 
     generation: GenerationNumber
     claim: Claim
@@ -141,74 +141,73 @@ class WriteLocation:
 
 @dataclass(frozen=True, slots=True)
 class StampIdentity:
-    """Replace the identity file; `prepare` also creates the empty data directory."""
+    """Replace the identity file."""
 
     identity: Identity
-    prepare: bool = False
-    ends: bool = False  # nothing has replaced what is fenced here: it ends with its instance, and a snapshot has it
+    prepare: bool = False  # also create the empty data directory
+    ends: bool = False  # fences a terminating instance's data, which a snapshot has and no generation replaced yet
 
 
 @dataclass(frozen=True, slots=True)
 class Launch:
-    """How etcd is to be started. `initial_cluster` matters only while there is no data."""
+    """The parameters of one start of etcd."""
 
-    name: InstanceId
+    name: InstanceId  # the member's name
     peer_url: PeerUrl
     state: str  # etcd's --initial-cluster-state: `new` or `existing`
-    token: str
-    initial_cluster: tuple[tuple[str, PeerUrl], ...]
+    token: str  # etcd's --initial-cluster-token
+    initial_cluster: tuple[tuple[str, PeerUrl], ...]  # member names and peer URLs; etcd uses them only without data
     compare: bool = False
-    """Whether etcd compares its data with its peers' before it serves. Not where they may be only starting, too: all
-    of them then wait for each other, for 5 s and two election timeouts a peer, and compare nothing in the end."""
-    known_at: PeerUrl | None = None
-    """Where the others still look for it, on this instance, too: it is to listen at both."""
+    """Whether etcd compares its data with its peers' before it serves. Off if the peers may be starting, too: each
+    would wait 5 s plus two election timeouts per peer, and compare nothing."""
+    known_at: PeerUrl | None = None  # the old peer URL that the peers still use; etcd listens on both
 
 
 @dataclass(frozen=True, slots=True)
 class StartEtcd:
-    """Start the etcd process; DONE when it runs, not when it serves."""
+    """Start etcd. The outcome is DONE when the process runs, not when it serves."""
 
     launch: Launch
 
 
 @dataclass(frozen=True, slots=True)
 class StopEtcd:
-    """Stop the etcd process with SIGTERM and wait for its end."""
+    """Stop etcd with SIGTERM and wait for it to exit."""
 
     why: str
 
 
 @dataclass(frozen=True, slots=True)
 class Quarantine:
-    """Move data directory and identity file into quarantine. Nothing is deleted."""
+    """Move the data directory and the identity file to quarantine. Nothing is deleted."""
 
     why: str
 
 
 @dataclass(frozen=True, slots=True)
 class AddLearner:
-    """Ask the cluster for a learner's entry at this peer URL."""
+    """Add a learner with this peer URL to the member list."""
 
     peer_url: PeerUrl
 
 
 @dataclass(frozen=True, slots=True)
 class PromoteMember:
-    """Make a learner in sync a voter."""
+    """Promote a learner that has caught up to a voter."""
 
     member: MemberId
 
 
 @dataclass(frozen=True, slots=True)
 class RemoveMember:
-    """Take one member out of the list, by ID."""
+    """Remove a member from the member list."""
 
     member: MemberId
 
 
 @dataclass(frozen=True, slots=True)
 class MoveLeader:
-    """Hand the lead to this voter."""
+    """Transfer leadership to this voter."""
 
     to: MemberId
 
@@ -220,59 +219,59 @@ class EndDowngrade:
 
 @dataclass(frozen=True, slots=True)
 class CompleteHook:
-    """Let Auto Scaling go on with this transition of our instance (CONTINUE)."""
+    """Complete this instance's lifecycle hook with CONTINUE."""
 
     transition: Transition
 
 
 @dataclass(frozen=True, slots=True)
 class LetRootBeReplaced:
-    """Complete the terminating hook that waits before the root volume is replaced; this member's data stays."""
+    """Complete the terminating hook that precedes a root volume replacement. The member keeps its data."""
 
 
 @dataclass(frozen=True, slots=True)
 class HeartbeatHook:
-    """Keep a hook of this instance from timing out."""
+    """Keep this instance's lifecycle hook from timing out."""
 
     transition: Transition = Transition.TERMINATING
 
 
 @dataclass(frozen=True, slots=True)
 class AskToBeReplaced:
-    """Tell Auto Scaling that this instance is unhealthy: it terminates it, hooks and all, and launches another."""
+    """Mark this instance unhealthy. Auto Scaling terminates it, with the usual hooks, and launches another."""
 
 
 @dataclass(frozen=True, slots=True)
 class ProtectFromScaleIn:
-    """Keep Auto Scaling from choosing this instance when it scales in, or no longer."""
+    """Set or clear this instance's scale-in protection."""
 
     protected: bool
 
 
 @dataclass(frozen=True, slots=True)
 class PublishRecords:
-    """Write these record sets into the hosted zone, all of them or none; others stay as they are."""
+    """Write these record sets to the hosted zone atomically. Other record sets stay unchanged."""
 
     records: frozenset[RecordSet]
 
 
 @dataclass(frozen=True, slots=True)
 class RegisterTarget:
-    """Put this instance into a load balancer's target group."""
+    """Register this instance with a load balancer's target group."""
 
-    group: str
+    group: str  # the ARN
 
 
 @dataclass(frozen=True, slots=True)
 class DeregisterTarget:
-    """Take this instance out of a load balancer's target group."""
+    """Deregister this instance from a load balancer's target group."""
 
-    group: str
+    group: str  # the ARN
 
 
 @dataclass(frozen=True, slots=True)
 class UpdatePeerUrl:
-    """Tell the cluster where a member that moved listens now."""
+    """Update a member's peer URL after its address has changed."""
 
     member: MemberId
     peer_url: PeerUrl
@@ -280,21 +279,21 @@ class UpdatePeerUrl:
 
 @dataclass(frozen=True, slots=True)
 class BeginTask:
-    """Begin a piece of work that outlasts this round; what comes of it is seen in the rounds that follow."""
+    """Start a background task. Later rounds observe its result."""
 
     task: Task
 
 
 @dataclass(frozen=True, slots=True)
 class PutInPlace:
-    """Make the data directory that was restored for this nonce the member's. `data/` must be empty."""
+    """Rename the data directory that was restored for this nonce to `data/`, which must be empty."""
 
     nonce: Nonce
 
 
 @dataclass(frozen=True, slots=True)
 class MarkBad:
-    """Leave word in the bucket that this snapshot was found wanting."""
+    """Mark a snapshot that failed verification as bad in the bucket."""
 
     name: SnapshotName
     why: str
@@ -309,33 +308,33 @@ class ExpireSnapshots:
 
 @dataclass(frozen=True, slots=True)
 class Disarm:
-    """Take back an alarm that came with the data from a member of an older generation."""
+    """Clear an alarm, such as one that a restore inherited from a member of an older generation."""
 
     alarm: Alarm
 
 
 @dataclass(frozen=True, slots=True)
 class Compact:
-    """Drop the history before this revision, on every member; what is current stays."""
+    """Compact the history before this revision on every member. Current values stay."""
 
     revision: int
 
 
 @dataclass(frozen=True, slots=True)
 class CreateAuthority:
-    """Make the cluster's first certificate authority, if there is none."""
+    """Create the cluster's first certificate authority, unless one exists."""
 
 
 @dataclass(frozen=True, slots=True)
 class IssueCertificates:
-    """Make new keys for this instance, have their certificates signed, and put them in the old ones' place."""
+    """Create new keys and signed certificates for this instance, and replace the old ones."""
 
     authorities: Authorities
 
 
 @dataclass(frozen=True, slots=True)
 class ReloadEtcd:
-    """Stop etcd so that it starts again in place: it reads whom to trust only then."""
+    """Stop etcd so that the next round restarts it: etcd reads its trusted authorities only at startup."""
 
 
 Idle = NoAction | Wait | AlertOperator
@@ -380,25 +379,25 @@ MembershipChange = AddLearner | PromoteMember | RemoveMember | UpdatePeerUrl
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """One action, the rule that asked for it, and the reason in a sentence."""
+    """An action, the reason for it, and the rule that chose it."""
 
     action: Action
-    because: str
-    rule: str = ""  # filled in from the table of rules
+    because: str  # one sentence for the operator
+    rule: str = ""  # filled in from the rule table
 
 
 class Outcome(StrEnum):
-    """What became of an action."""
+    """The outcome of an action."""
 
-    DONE = "done"  # it happened
-    REFUSED = "refused"  # a definite no: nothing happened
-    MAYBE = "maybe"  # no answer: it may have happened, so look again
-    STALE = "stale"  # the world moved on before we acted: decide again
+    DONE = "done"  # it took effect
+    REFUSED = "refused"  # it was definitely refused, and had no effect
+    MAYBE = "maybe"  # no answer: it may have taken effect, so observe again
+    STALE = "stale"  # the facts changed after the decision: decide again
 
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """An outcome and, where there is something to say, one line of it."""
+    """An outcome, with an optional one-line explanation."""
 
     outcome: Outcome
     detail: str = ""

@@ -1,11 +1,11 @@
-"""IP addresses as text: one spelling for each address, its place in a URL, and which of an instance's two etcd uses.
+"""IP addresses as text: their canonical spelling, their form in URLs, and the address family that etcd uses.
 
-the setting   data on the disk      the instance has     etcd uses
+setting       data on the disk      the instance has     etcd uses
 auto          none                  IPv4 (and IPv6)      IPv4
 auto          none                  IPv6 only            IPv6
-auto          a member's at IPv6    both                 IPv6: data that exists keeps its family
-auto          a member's at IPv4    IPv6 only            nothing: an operator decides, by the setting
-ipv4, ipv6    any                   the one that is set  that one
+auto          of an IPv6 member     both                 IPv6: existing data keeps its family
+auto          of an IPv4 member     IPv6 only            nothing: the operator must change the setting
+ipv4, ipv6    any                   that family          that family
 ipv4, ipv6    any                   only the other one   nothing
 """
 
@@ -19,7 +19,7 @@ from ipaddress import ip_address
 
 
 class Family(StrEnum):
-    """Of an IP address."""
+    """An IP address family."""
 
     IPV4 = "ipv4"
     IPV6 = "ipv6"
@@ -31,23 +31,24 @@ class Family(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """The family that an instance's address must have, and why. None: IPv4 where there is such an address."""
+    """The address family that this instance must use, and why."""
 
-    family: Family | None = None
+    family: Family | None = None  # None: IPv4 if the instance has it, else IPv6
     because: str = ""
 
 
-def wanted(setting: str, of_the_data: str | None, runs: Callable[[], bool] = lambda: False) -> Wanted:
-    """By `etcd.address_family`, and the peer URL of the member whose data is on this disk (None: there is none).
+def wanted(setting: str, data_peer_url: str | None, runs: Callable[[], bool] = lambda: False) -> Wanted:
+    """Return the address family to use, given `etcd.address_family` and the data on this disk.
 
-    A setting never parts an agent from the etcd that it looks after: while etcd runs, it is where it was started.
+    `data_peer_url` is the peer URL stored with the data, or None without data. A running etcd keeps its family whatever
+    the setting says, so that the agent can still reach it.
     """
-    found = None if of_the_data is None else family_in(of_the_data)
+    found = None if data_peer_url is None else family_in(data_peer_url)
     if setting in list(Family) and (found in (None, setting) or not runs()):
         return Wanted(Family(setting), f'etcd.address_family is "{setting}"')
     if found is None:
         return Wanted()
-    kept = f"the data on this disk is a member's at {of_the_data}, and data keeps its address family"
+    kept = f"the data on this disk belongs to a member at {data_peer_url}, and data keeps its address family"
     return Wanted(found, f'{kept} unless etcd.address_family is set to "{_other(found)}"')
 
 
@@ -60,7 +61,7 @@ def family_of(address: str) -> Family:
 
 
 def family_in(url: str) -> Family | None:
-    """Of the address in a URL; None where it has no host."""
+    """Return the family of the address in a URL, or None if the URL has no host."""
     host = url.partition("://")[2]
     if not host:
         return None
@@ -68,7 +69,7 @@ def family_in(url: str) -> Family | None:
 
 
 def normal(address: str) -> str:
-    """The address as RFC 5952 spells it. What is no address stays as it is."""
+    """Return the canonical spelling of an address (RFC 5952). Other text is returned unchanged."""
     try:
         return str(ip_address(address))
     except ValueError:
@@ -76,7 +77,7 @@ def normal(address: str) -> str:
 
 
 def in_url(address: str) -> str:
-    """An address or a name as the host of a URL: IPv6 in brackets."""
+    """Return an address or a name as the host part of a URL: IPv6 goes in brackets."""
     return f"[{normal(address)}]" if ":" in address else address
 
 
@@ -84,11 +85,11 @@ BRACKETS = re.compile(r"(?<=://)\[([^\]]*)\]")
 
 
 def normal_url(url: str) -> str:
-    """The URL with an IPv6 address in its one spelling: etcd keeps whatever spelling it was given."""
+    """Return the URL with its IPv6 address spelled canonically. etcd keeps any spelling that it was given."""
     return BRACKETS.sub(lambda found: f"[{normal(found[1])}]", url) if "[" in url else url
 
 
 def reached_at(ipv4: str | None, ipv6: str | None, family: Family) -> str | None:
-    """Where an agent whose own address is of this family reaches another instance: the same family if there is one."""
+    """Return another instance's address of this family, or else its other address."""
     first, second = (ipv6, ipv4) if family is Family.IPV6 else (ipv4, ipv6)
     return first or second

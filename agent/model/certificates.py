@@ -1,7 +1,8 @@
-"""Whose certificates are trusted, who issues, and what was issued here: the nouns of `tls.mode = "ca"`.
+"""The certificate authorities and issued certificates of `tls.mode = "ca"`.
 
-An authority is one number of two certificate authorities, one for peers and one for clients, so that no client's
-certificate opens a peer's port. Numbers only grow, and what decides is written once (`agent.tls.authorities`).
+Each authority number stands for two certificate authorities, one for peers and one for clients, so that a client
+certificate is not valid on the peer port. Numbers only increase, and each step is written once
+(`agent.tls.authorities`).
 """
 
 from __future__ import annotations
@@ -10,21 +11,21 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 SOMEBODY_ELSE = 0
-"""Stands for an authority that this instance does not know (any more)."""
+"""The number for an authority that this instance does not know, or no longer knows."""
 
 
 @dataclass(frozen=True, slots=True)
 class Authorities:
-    """As Parameter Store has them now: the numbers that are trusted, and the one that issues."""
+    """The authorities in Parameter Store, by number."""
 
     trusted: tuple[int, ...]  # ascending
-    issuer: int
+    issuer: int  # signs new certificates
 
     def __post_init__(self) -> None:
-        assert self.issuer in self.trusted, "who issues is trusted"
+        assert self.issuer in self.trusted, "the issuer is trusted"
 
     def are_older_than(self, other: Authorities) -> bool:
-        """A rotation only ever goes on, so such an answer is late: Parameter Store promises no order."""
+        """Return whether this is a stale read. Rotation only moves forward, but Parameter Store may answer late."""
         return self.issuer < other.issuer or self.trusted[0] < other.trusted[0]
 
     def __str__(self) -> str:
@@ -34,24 +35,24 @@ class Authorities:
 
 @dataclass(frozen=True, slots=True)
 class Issued:
-    """The certificates on this disk, and what they were made for."""
+    """The certificates on this disk, and what they were issued for."""
 
-    authorities: Authorities
+    authorities: Authorities  # at the time of issue
     instance: str
     address: str
     issued_at: datetime
     expires_at: datetime
-    authority_expires_at: datetime  # of the first trusted authority that ends
-    names: tuple[str, ...] | None = ()  # under which clients find the instance; None: an older agent noted none
+    authority_expires_at: datetime  # the earliest expiry of a trusted authority
+    names: tuple[str, ...] | None = ()  # the DNS names for clients; None: an older agent did not record them
 
     def is_worn(self, now: datetime) -> bool:
-        """Two thirds of its life are over: time to renew, with a third left to wait for whatever is out."""
+        """Return whether two thirds of the lifetime have passed. The last third allows for outages during renewal."""
         return now - self.issued_at >= (self.expires_at - self.issued_at) * 2 / 3
 
     def is_nearly_over(self, now: datetime) -> bool:
-        """A tenth of its life is left, or less."""
+        """Return whether at most a tenth of the lifetime is left."""
         return self.expires_at - now <= (self.expires_at - self.issued_at) / 10
 
 
 TRY_AGAIN = timedelta(seconds=30)
-"""After an attempt to issue that failed, while what there is will do."""
+"""The pause after a failed attempt to issue certificates, if this instance already has some."""

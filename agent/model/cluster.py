@@ -1,4 +1,4 @@
-"""What etcd says of itself: members, one member's status, and the arithmetic of quorums."""
+"""What etcd reports about itself: members, their status and alarms. Also quorum arithmetic."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ from agent.model.known import Unknown
 
 
 def quorum_of(voters: int) -> int:
-    """How many of so many voters must agree."""
+    """Return how many of this many voters make a quorum."""
     return voters // 2 + 1
 
 
 def voter_target(desired_capacity: int) -> int:
-    """How many voters a fleet of this size should have: odd or two, at least one, at most seven.
+    """Return how many voters a fleet of this size should have: 1, 2, 3, 5 or 7.
 
-    An even number of voters tolerates no more failures than the odd number below it, except that one of
-    two cannot survive at all. Above seven, each write waits for more disks than it is worth (etcd's FAQ).
+    An even number of voters tolerates no more failures than the odd number below it. Two is the exception, because it
+    keeps a second copy of the data. Above seven, slower writes outweigh the gain (etcd's FAQ).
     """
     if desired_capacity <= 2:
         return max(1, desired_capacity)
@@ -27,24 +27,24 @@ def voter_target(desired_capacity: int) -> int:
 
 
 def minor_of(version: str) -> tuple[int, int] | None:
-    """(3, 5) for `3.5.30`; None for what is not such a version."""
+    """Return (3, 5) for `3.5.30`, or None if the text is not a version."""
     major, _, rest = version.partition(".")
     minor = rest.split(".")[0].split("-")[0]
     return (int(major), int(minor)) if major.isdecimal() and minor.isdecimal() else None
 
 
 def is_newer_minor(version: str, than: str) -> bool:
-    """Whether data of that version is too new for the other: etcd reads its own minor version's and older ones'."""
+    """Return whether `version` has a newer minor version. etcd cannot read the data of a newer minor version."""
     one, other = minor_of(version), minor_of(than)
     return one is not None and other is not None and one > other
 
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """An entry of the member list. A member has no name until it was started for the first time."""
+    """An entry of the member list."""
 
     id: MemberId
-    name: str
+    name: str  # the instance ID; "" until the member first starts
     peer_urls: tuple[PeerUrl, ...]
     client_urls: tuple[ClientUrl, ...] = ()
     is_learner: bool = False
@@ -66,27 +66,27 @@ class AlarmKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Alarm:
-    """An alarm that is raised, and by whom; a restored cluster still has those of the members it was made of."""
+    """An active alarm. A restored cluster inherits the alarms in its snapshot."""
 
-    member: MemberId
+    member: MemberId  # the member that raised it
     kind: AlarmKind
 
 
 @dataclass(frozen=True, slots=True)
 class MemberStatus:
-    """One member's answer to Status: its own view, which may be behind everybody else's."""
+    """One member's answer to Status. This is its local view, which may lag behind the other members."""
 
     member_id: MemberId
     cluster_id: ClusterId
-    version: str
-    leader: MemberId | None  # None: it knows of no leader
+    version: str  # of its etcd
+    leader: MemberId | None  # None: it knows no leader
     raft_term: int
     committed_index: int
     applied_index: int
     is_learner: bool
-    db_size_bytes: int
-    revision: int
-    errors: tuple[str, ...] = ()
+    db_size_bytes: int  # allocated on disk, including free pages
+    revision: int  # of the key-value store
+    errors: tuple[str, ...] = ()  # etcd's own messages, such as active alarms
     db_size_in_use_bytes: int = 0
     storage_version: str = ""  # the format of its data, which follows the cluster's version; "" before etcd 3.6
     downgrade_to: str = ""  # the target of an enabled downgrade; "" without one, and before etcd 3.6
@@ -97,13 +97,13 @@ class MemberStatus:
 
     @property
     def sees_a_leader(self) -> bool:
-        """As a witness for others. A learner is none: it never campaigns, and names its last leader until it ends."""
+        """Whether this member is evidence of a leader. A learner is not: it names its last leader until it exits."""
         return self.leader is not None and not self.is_learner
 
 
 @dataclass(frozen=True, slots=True)
 class Membership:
-    """The member list, read after a linearizable read through the same member: a quorum stood behind it."""
+    """The member list, confirmed by a quorum: it was read after a linearizable read through the same member."""
 
     cluster_id: ClusterId
     members: tuple[Member, ...]
@@ -129,9 +129,9 @@ class Membership:
 
 @dataclass(frozen=True, slots=True)
 class Answers:
-    """Who of the members answered Status just now, and what; the silent ones are Unknown, not dead."""
+    """The members' answers to Status in this round. A member that did not answer is Unknown, not dead."""
 
-    of: Mapping[MemberId, MemberStatus | Unknown] = field(default_factory=dict)
+    of: Mapping[MemberId, MemberStatus | Unknown] = field(default_factory=dict)  # empty: the members were not asked
 
     def answered(self, member: MemberId) -> bool:
         return isinstance(self.of.get(member), MemberStatus)

@@ -1,8 +1,9 @@
-"""What the instance's own disk holds: etcd's data, and the identity file that says whose it is.
+"""The state of this instance's disk and etcd process: etcd's data, and the identity file that names its owner.
 
-The order on disk is what makes a start happen once. `data/` is created *before* the claim is written and
-etcd creates its write-ahead log before it speaks to anybody. So, with our claim in the bucket:
-`data/` without a log means that we never ran; no `data/` at all means that the disk was lost.
+The order of writes ensures that an initial member starts only once. `data/` is created before the claim is written, and
+etcd creates its write-ahead log before it contacts a peer. So if this instance's claim is in the bucket:
+- `data/` without a write-ahead log means that etcd never ran;
+- no `data/` means that the disk was lost.
 """
 
 from __future__ import annotations
@@ -14,76 +15,73 @@ from enum import StrEnum
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
 
 BROKEN = "broken"
-"""How the name of a folder in the quarantine ends whose data etcd kept ending on (see `decide.healing`)."""
+"""The suffix of a quarantine folder with data on which etcd kept exiting (`agent.decide.membership.healing`)."""
 
 
 class Data(StrEnum):
     """The state of etcd's data directory."""
 
-    ABSENT = "absent"  # no directory: nothing was ever prepared here, or it was lost
-    EMPTY = "empty"  # prepared, but without a write-ahead log: etcd has never spoken from it
-    PRESENT = "present"  # has a write-ahead log: a member lives here
+    ABSENT = "absent"  # no directory: it was never created, or it was lost
+    EMPTY = "empty"  # no write-ahead log: etcd has never contacted a peer from this directory
+    PRESENT = "present"  # has a write-ahead log: this is a member's data
 
 
 class Stage(StrEnum):
-    """How far this instance came on its way to membership."""
+    """How far this instance has come in becoming a member."""
 
-    STARTING = "starting"  # a founder that is about to claim its start
-    ADDING = "adding"  # about to ask for a learner's entry
-    JOINING = "joining"  # has the entry `member_id`, which nobody ever started
-    MEMBER = "member"  # its etcd answered with `member_id` and `cluster_id`
-    FENCED = "fenced"  # must never start again: to be quarantined
+    STARTING = "starting"  # an initial member that is about to write its claim
+    ADDING = "adding"  # about to add itself as a learner
+    JOINING = "joining"  # was added as `member_id`, which has never been started
+    MEMBER = "member"  # the local etcd has answered with `member_id` and `cluster_id`
+    FENCED = "fenced"  # the data must never be started again, and goes to quarantine
 
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """`identity.json` beside the data directory: whose data it is, and what it may be used for."""
+    """The identity file, `identity.json` beside the data directory: the owner of the data, and its stage."""
 
-    cluster: str
-    instance: InstanceId
+    cluster: str  # the cluster's name
+    instance: InstanceId  # the instance that wrote this file
     generation: GenerationNumber
     stage: Stage
-    nonce: Nonce
+    nonce: Nonce  # links this disk to its claim and to the data directory restored for it
     peer_url: PeerUrl
-    member_id: MemberId | None = None
-    cluster_id: ClusterId | None = None
-    maybe_copy_of: InstanceId | None = None  # that instance ran while its data was already on another one
+    member_id: MemberId | None = None  # None: not known yet
+    cluster_id: ClusterId | None = None  # None: not known yet
+    maybe_copy_of: InstanceId | None = None  # the original instance, if it was seen running while the data was here
 
 
 @dataclass(frozen=True, slots=True)
 class Disk:
-    """Identity and data directory, read in one go. `identity` is None where there is no such file."""
+    """The identity file and the state of the data directory, read together."""
 
-    identity: Identity | None
+    identity: Identity | None  # None: there is no identity file
     data: Data
-    seeds: frozenset[str] = frozenset()
-    """Digests (sha256, hex) of the snapshots that lie here, fetched and verified."""
-    restored: frozenset[Nonce] = frozenset()
-    """Data directories that were restored for an identity of this nonce, and wait to be put in place."""
+    seeds: frozenset[str] = frozenset()  # SHA-256 digests (hex) of the verified source snapshots on this disk
+    restored: frozenset[Nonce] = frozenset()  # of the restored data directories that are not yet renamed to `data/`
     broken_at: tuple[datetime, ...] = ()
-    """When data went to quarantine on which etcd kept ending, oldest first; by this instance's clock."""
-    on_root: bool | None = False
-    """Whether it is the volume that the instance boots from. None: that cannot be told."""
+    """When data on which etcd kept exiting was quarantined. Oldest first, by this instance's clock."""
+    on_root: bool | None = False  # whether the data is on the root volume; None: unknown
 
 
 @dataclass(frozen=True, slots=True)
 class EtcdRunning:
-    """etcd's process is alive. `pid` is the operating system's."""
+    """The etcd process is running."""
 
     pid: int
-    peer_urls: tuple[PeerUrl, ...] = ()  # where it was told to listen for its peers; none: we cannot tell
+    peer_urls: tuple[PeerUrl, ...] = ()  # the peer URLs that it was started with; empty: unknown
 
 
 @dataclass(frozen=True, slots=True)
 class EtcdStopped:
-    """No etcd process of ours. `exit_code` where somebody saw it end (etcd exits 0 when it was removed)."""
+    """The etcd process is not running."""
 
-    exit_code: int | None = None
+    exit_code: int | None = None  # None: the exit was not observed. etcd exits with 0 when its member is removed
     message: str = ""  # etcd's own fatal message, if it is known
 
     @property
     def lost_entries(self) -> bool:
-        """Raft ended it because its log lacks entries that it once acknowledged: the disk is an older copy."""
+        """Whether etcd exited because its raft log lacks entries that it had acknowledged: the disk is an old copy."""
         return "tocommit(" in self.message and "is out of range" in self.message
 
 
@@ -91,21 +89,21 @@ EtcdProcess = EtcdRunning | EtcdStopped
 
 
 class StartFailureKind(StrEnum):
-    """What keeps any etcd from running here, whatever its data is."""
+    """What prevents etcd from running on this instance, regardless of its data."""
 
-    DISK = "disk"  # writes to it fail, or it is read-only
-    FULL = "full"
-    PORT = "port"  # somebody else listens on one of etcd's
-    BINARY = "binary"  # none, or not one for this data
+    DISK = "disk"  # writes to the disk fail, or it is read-only
+    FULL = "full"  # the disk is full
+    PORT = "port"  # another process listens on one of etcd's ports
+    BINARY = "binary"  # etcd is not installed, or its version does not fit the data
     FLAGS = "flags"  # etcd refuses `[etcd] extra` or the files of `[tls]`
 
 
 @dataclass(frozen=True, slots=True)
 class StartFailure:
-    """Found by looking while etcd does not run. `why` is one line for a person."""
+    """A cause that prevents etcd from starting, found by checking this instance."""
 
     kind: StartFailureKind
-    why: str
+    why: str  # one line for the operator
 
     def __str__(self) -> str:
         return self.why

@@ -1,4 +1,4 @@
-"""The names under which clients find the cluster: record sets as DNS and Route 53 know them."""
+"""The DNS records through which clients find the cluster, as Route 53 record sets."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from agent.model.ids import ClientUrl, MemberId
 
 
 class RecordType(StrEnum):
-    """Those that are kept."""
+    """The record types that the agent maintains."""
 
     A = "A"
     AAAA = "AAAA"
@@ -24,9 +24,9 @@ class RecordType(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class RecordSet:
-    """All values of one name and type. Names are in lower case, and end in a dot."""
+    """All values of one name and type."""
 
-    name: str
+    name: str  # in lower case, with a trailing dot
     type: RecordType
     ttl_seconds: int
     values: frozenset[str]
@@ -34,23 +34,23 @@ class RecordSet:
 
 @dataclass(frozen=True, slots=True)
 class DnsNames:
-    """What the operator wants published, and with which time to live."""
+    """The DNS names that the operator wants published."""
 
-    name: str  # with its dot at the end
+    name: str  # with a trailing dot
     ttl: timedelta
-    service: str = "_etcd-client._tcp"  # as etcd's --discovery-srv asks; `_etcd-client-ssl._tcp` with TLS
+    service: str = "_etcd-client._tcp"  # for etcd's --discovery-srv; `_etcd-client-ssl._tcp` with TLS
 
     @property
     def watched(self) -> tuple[tuple[str, RecordType], ...]:
-        """What is compared with what is wanted."""
+        """The names and types of the record sets that are read and compared with the desired ones."""
         srv = (f"{self.service}.{self.name}", RecordType.SRV)
         return (self.name, RecordType.A), (self.name, RecordType.AAAA), srv
 
     def of(self, endpoints: frozenset[tuple[str, int]]) -> frozenset[RecordSet]:
-        """For these addresses and ports: all of them under one name, one name for each, and how to find these.
+        """Return the record sets for these addresses and ports: the cluster's name, one name per host, and SRV.
 
-        A name like `ip-10-0-1-5.NAME` says nothing but where that address is. So it is true for ever, whoever has the
-        address, and never needs to be taken away; who serves is said by the two others alone.
+        A host name such as `ip-10-0-1-5.NAME` only maps to its own address, so it stays correct and is never deleted.
+        Only the cluster's name and the SRV record say which members serve.
         """
         seconds = int(self.ttl.total_seconds())
         hosts = {address: f"{_label(address)}.{self.name}" for address, _ in endpoints}
@@ -63,7 +63,7 @@ class DnsNames:
     def correction(
         self, published: frozenset[RecordSet], membership: Membership, own: MemberId
     ) -> frozenset[RecordSet]:
-        """The records that add this voter's address and drop those of former voters. Empty: no address would change."""
+        """Return the records that add this voter's address and drop former voters'. Empty if no address changes."""
         named = {value for each in published if each.name == self.name for value in each.values}
         endpoints = _endpoints_of(each for each in membership.voters if each.id == own)
         endpoints |= {each for each in _endpoints_of(membership.voters) if each[0] in named}
@@ -78,7 +78,7 @@ def _type(address: str) -> RecordType:
 
 
 def _label(address: str) -> str:
-    """`ip-10-0-1-5`; an IPv6 address in full, since a label must not have hyphens at its third and fourth place."""
+    """Return a label such as `ip-10-0-1-5`. IPv6 is written in full: characters 3 and 4 must not both be hyphens."""
     return "ip-" + re.sub("[.:]", "-", ip_address(address).exploded)
 
 
@@ -86,7 +86,7 @@ CLIENT_URL = re.compile(r"\w+://(?:\[([^\]]+)\]|([^\[\]:/]+)):([0-9]+)/?", re.AS
 
 
 def endpoint_of(url: ClientUrl) -> tuple[str, int] | None:
-    """The address and port of a client URL; None for what no address record can hold."""
+    """Return the IP address and port of a client URL, or None if its host is not an IP address."""
     found = CLIENT_URL.fullmatch(url)
     if found is None:
         return None
@@ -99,5 +99,5 @@ def endpoint_of(url: ClientUrl) -> tuple[str, int] | None:
 
 
 def _endpoints_of(members: Iterable[Member]) -> frozenset[tuple[str, int]]:
-    """The addresses and ports of these members, as far as a record can hold them."""
+    """Return the IP addresses and ports of these members, skipping those without an IP address."""
     return frozenset(filter(None, (endpoint_of(url) for each in members for url in each.client_urls[:1])))

@@ -1,7 +1,7 @@
-"""JSON documents, written and read. A field that is missing, mistyped or out of range is a `ValueError` that names it.
+"""Reads and writes JSON documents. A missing, mistyped or out-of-range field raises a `ValueError` that names it.
 
-Readers ignore fields they do not know, so that a newer agent may add some. A field that an older agent does not write
-is read behind `has` or `lacks`; one that every agent writes, if only as null, behind `is_null`.
+Readers ignore unknown fields, so that a newer agent may add some. Guard a field that older agents do not write with
+`has` or `lacks`. Guard a field that every agent writes, but possibly as null, with `is_null`.
 """
 
 from __future__ import annotations
@@ -22,19 +22,19 @@ T = TypeVar("T")
 Key = TypeVar("Key")
 Choice = TypeVar("Choice", bound=StrEnum)
 
-LARGEST = (1 << 64) - 1
+MAX_UINT64 = (1 << 64) - 1
 YEARS = range(1970, 9000)
-"""Time zones and durations can be applied to these without an overflow."""
+"""The accepted years. Time zones and durations can be applied to them without an overflow."""
 
 NAME = re.compile(r"\w[\w.:@+-]{0,254}", re.ASCII)
-"""Safe as a part of a file name, of a key and of etcd's --initial-cluster."""
+"""A name that is safe in a file name, in an S3 key and in etcd's --initial-cluster."""
 HEXADECIMAL = re.compile(r"[0-9a-fA-F]{1,16}")
 SHA256 = re.compile(r"[0-9a-f]{64}")
 PEER_URL = re.compile(r"https?://(?:[\w.-]{1,253}|\[[0-9a-fA-F:.]{2,45}\]):(\d{1,5})", re.ASCII)
 
 
 def dump(**fields: object) -> str:
-    """The same facts are the same bytes: a lost answer is recognised by reading our own text back."""
+    """Return the fields as JSON. Equal fields give equal bytes, so a writer can recognise its own write later."""
     return json.dumps(fields, indent=1) + "\n"
 
 
@@ -45,7 +45,7 @@ def load(text: str | bytes, limit: Limit = DOCUMENT) -> Any:
 
 
 def shallow(parse: Callable[[], T]) -> T:
-    """The result of a recursive parser of lists and dicts. Raises OverLimit if it is nested too deeply."""
+    """Return the result of a recursive parser of lists and dicts. Raises OverLimit if it is nested too deeply."""
     try:
         value = parse()
     except RecursionError:
@@ -63,13 +63,13 @@ def _without_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     found: dict[str, Any] = {}
     for key, value in pairs:
         if key in found:
-            raise ValueError(f"field {reprlib.repr(key)} is there twice")
+            raise ValueError(f"field {reprlib.repr(key)} appears twice")
         found[key] = value
     return found
 
 
 class Document:
-    """A JSON object whose fields are asked for by type."""
+    """A JSON object with typed, validating accessors for its fields."""
 
     def __init__(self, text: str | Mapping[str, Any]) -> None:
         value = load(text) if isinstance(text, str) else text
@@ -79,7 +79,7 @@ class Document:
         self.value = value
 
     def wrong(self, key: str, expected: str) -> ValueError:
-        """The error for a field that is not as expected. It quotes only a short part of the value."""
+        """Return the error for an invalid field. It quotes only a short part of the value."""
         found = reprlib.repr(self.value[key]) if self.has(key) else "nothing"
         return ValueError(f"field {key!r}: expected {expected}, got {found}")
 
@@ -96,22 +96,22 @@ class Document:
         return match
 
     def has(self, key: str) -> bool:
-        """Whether the field is there, with any value."""
+        """Return whether the field is present, with any value."""
         return key in self.value
 
     def lacks(self, key: str) -> bool:
-        """Not there, or null."""
+        """Return whether the field is missing or null."""
         return self.value.get(key) is None
 
     def is_null(self, key: str) -> bool:
-        """Whether the field is there, and null. A missing field is not: reading it fails."""
+        """Return whether the field is present and null. For a missing field this is False, so reading it fails."""
         return self.has(key) and self.lacks(key)
 
     def text(self, key: str) -> str:
         return self._get(key, str)
 
     def name(self, key: str) -> str:
-        """An instance ID, a cluster's name, a nonce or a token."""
+        """Return a field that holds an instance ID, a cluster name, a nonce or a token."""
         return self._matching(key, NAME, "a name")[0]
 
     def sha256(self, key: str) -> str:
@@ -130,7 +130,7 @@ class Document:
 
     def integer(self, key: str, least: int = 0) -> int:
         found = self._get(key, int)
-        if not least <= found <= LARGEST:
+        if not least <= found <= MAX_UINT64:
             raise self.wrong(key, f"a 64-bit number of at least {least}")
         return found
 
@@ -138,11 +138,11 @@ class Document:
         return self._get(key, bool)
 
     def hexadecimal(self, key: str) -> int:
-        """A number as etcdctl prints IDs."""
+        """Return a field that holds an ID in hex, as etcdctl prints it."""
         return int(self._matching(key, HEXADECIMAL, "a 64-bit ID in hex")[0], 16)
 
     def time(self, key: str) -> datetime:
-        """A time with its zone, converted to UTC."""
+        """Return a field that holds a time with its zone, converted to UTC."""
         with suppress(ValueError):
             moment = datetime.fromisoformat(self.text(key))
             if moment.tzinfo is not None and moment.year in YEARS:
@@ -150,23 +150,23 @@ class Document:
         raise self.wrong(key, "a time with its zone")
 
     def mapping(self, key: str) -> dict[str, Any]:
-        """An object whose content is not checked."""
+        """Return a nested object without checking its content."""
         return self._get(key, dict)
 
     def within(self, key: str) -> Document:
-        """A document within this one."""
+        """Return a nested object as a Document."""
         return Document(self.mapping(key))
 
     def sequence(self, key: str, read: Callable[[Document, str], T]) -> tuple[T, ...]:
-        """A list, each element read by one of the methods above: `doc.sequence("names", Document.text)`."""
+        """Return a list, reading each element with an accessor: `doc.sequence("names", Document.text)`."""
         return tuple(read(Document({key: each}), key) for each in self._get(key, list))
 
     def table(
         self, key: str, read_key: Callable[[Document, str], Key], read: Callable[[Document, str], T]
     ) -> dict[Key, T]:
-        """An object that is not empty, its keys and its values each read by one of the methods above."""
+        """Return a non-empty object, reading its keys and its values with the given accessors."""
         pairs = self.mapping(key).items()
         found = {read_key(Document({key: name}), key): read(Document({key: value}), key) for name, value in pairs}
         if not 0 < len(found) == len(pairs):
-            raise self.wrong(key, "at least one entry, and none twice")
+            raise self.wrong(key, "at least one entry, and no duplicates")
         return found

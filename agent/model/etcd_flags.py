@@ -1,7 +1,7 @@
-"""Which flags of `[etcd] extra` a line of etcd refuses or ignores, and what replaces them.
+"""Which flags of `[etcd] extra` each release line of etcd refuses or ignores, and what replaces them.
 
-etcd gets its flags through the environment, where it ignores an unknown name with one line in its own log. Only flags
-that differ between the supported lines are known here; tests/contracts/test_etcd_flags.py compares them with etcd.
+The agent passes flags through the environment, where etcd ignores an unknown name and only logs one line. Only flags
+that differ between the supported lines are listed; tests/contracts/test_etcd_flags.py checks them against etcd.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ GATE_OF = {
     "experimental-stop-grpc-service-on-defrag": "StopGRPCServiceOnDefrag",
     "experimental-txn-mode-write-with-shared-buffer": "TxnModeWriteWithSharedBuffer",
 }
-"""Flags that became feature gates in 3.6. It takes either form, but not both; 3.7 takes only the gate."""
+"""Flags that became feature gates in 3.6. 3.6 accepts either form, but not both; 3.7 accepts only the gate."""
 
 RENAMED_IN_3_6 = frozenset(
     {
@@ -45,7 +45,7 @@ RENAMED_IN_3_6 = frozenset(
         "watch-progress-notify-interval",
     }
 )
-"""In 3.5 their names begin with `experimental-`. 3.6 takes either name, but not both."""
+"""Flags with the prefix `experimental-` in 3.5. 3.6 accepts either name, but not both."""
 
 NEW_IN_3_6 = frozenset(
     {
@@ -62,19 +62,19 @@ GATES_NEW_IN_3_7 = frozenset({"FastLeaseKeepAlive", "PriorityRequest"})
 
 @dataclass(frozen=True, slots=True)
 class UnfitFlag:
-    """A flag that one line of etcd does not take."""
+    """A flag that a release line of etcd refuses or ignores."""
 
     flag: str
-    line: Minor
-    refused: bool  # etcd does not start; otherwise it starts without the setting
-    fix: str
+    line: Minor  # the minor version
+    refused: bool  # True: etcd does not start. False: it starts without the setting
+    fix: str  # what the operator should do
 
     def __str__(self) -> str:
         return f"etcd {dotted(self.line)} {'refuses' if self.refused else 'ignores'} {self.flag} in [etcd] extra"
 
 
 class Effect(StrEnum):
-    """What a flag did to a trial start of the installed etcd."""
+    """How the installed etcd treated a flag in a trial start."""
 
     REFUSED = "refuses"
     IGNORED = "ignores"
@@ -83,43 +83,43 @@ class Effect(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class FlagVerdict:
-    """A flag that the installed etcd did not take in a trial (`agent.host.etcd_trial`), with etcd's own message."""
+    """A flag that the installed etcd did not accept in a trial start (`agent.host.etcd_trial`)."""
 
     flag: str
     effect: Effect
-    message: str
+    message: str  # etcd's own
 
     def __str__(self) -> str:
         return f"etcd {self.effect} {self.flag}: {self.message}"
 
 
 def is_for_another_line(flag: str, extra: Mapping[str, str], line: Minor) -> bool:
-    """Whether ignoring this flag loses nothing: its form for this line is set, too, or it turns off what is gone."""
+    """Return whether ignoring this flag is harmless: its replacement is set, or it disables a removed feature."""
     known = flag in V2_API or flag in RENAMED_IN_3_6 or _is_replaced(flag, extra)
     return known and flag not in dict(_ignored(extra, line))
 
 
 def fix_for(flag: str, extra: Mapping[str, str], line: Minor | None) -> str:
-    """What to do about a flag that etcd does not take."""
+    """Return what the operator should do about a flag that etcd does not accept."""
     known = () if line is None else unfit_flags(extra, line)
     return next((each.fix for each in known if each.flag == flag), "correct or remove it: see `etcd --help`")
 
 
 def unfit_flags(extra: Mapping[str, str], line: Minor) -> tuple[UnfitFlag, ...]:
-    """The flags that this line refuses, then those that it ignores."""
+    """Return the flags that this release line refuses, then those that it ignores."""
     refused = [UnfitFlag(flag, line, refused=True, fix=fix) for flag, fix in _refused(extra, line)]
     ignored = [UnfitFlag(flag, line, refused=False, fix=fix) for flag, fix in _ignored(extra, line)]
     return (*refused, *ignored)
 
 
 def gates_in(extra: Mapping[str, str]) -> frozenset[str]:
-    """The names in the operator's `feature-gates`."""
+    """Return the gate names in the operator's `feature-gates`."""
     return frozenset(each.partition("=")[0].strip() for each in extra.get(FEATURE_GATES, "").split(","))
 
 
 def _refused(extra: Mapping[str, str], line: Minor) -> Iterator[tuple[str, str]]:
     if line >= (3, 6) and extra.get("v2-deprecation") == "not-yet":
-        yield "v2-deprecation", 'remove it: the value "not-yet" ended with 3.5'
+        yield "v2-deprecation", 'remove it: only 3.5 accepts the value "not-yet"'
     if line == (3, 6):
         yield from ((flag, "remove it: its replacement is set, too") for flag in extra if _is_replaced(flag, extra))
         for gate in sorted(gates_in(extra) & GATES_NEW_IN_3_7):
@@ -140,7 +140,7 @@ def _ignored(extra: Mapping[str, str], line: Minor) -> Iterator[tuple[str, str]]
 
 
 def _is_replaced(flag: str, extra: Mapping[str, str]) -> bool:
-    """Whether this is an experimental flag whose newer form is set beside it."""
+    """Return whether this is an experimental flag whose newer form is also set."""
     if flag in GATE_OF:
         # by substring, as in etcd 3.6: LeaseCheckpointPersist collides with the flag for LeaseCheckpoint
         return GATE_OF[flag] in extra.get(FEATURE_GATES, "")
@@ -154,6 +154,6 @@ def _new_name(flag: str) -> str | None:
 
 def _replacement(flag: str, value: str) -> str:
     if flag in GATE_OF:
-        return f'replace it by {FEATURE_GATES} = "{GATE_OF[flag]}={value}", which 3.6 takes, too'
+        return f'replace it by {FEATURE_GATES} = "{GATE_OF[flag]}={value}", which 3.6 also accepts'
     name = _new_name(flag)
-    return "remove it" if name is None else f"rename it to {name}, which 3.6 takes, too"
+    return "remove it" if name is None else f"rename it to {name}, which 3.6 also accepts"

@@ -1,9 +1,9 @@
-"""The instances that a new generation waits for although a listing lacks them.
+"""The instances that a recovery waits for even if a listing omits them.
 
-An instance may hold data that no report and no manifest tells of: a member that joined after the last snapshot, for
-one. Then only AWS tells that it exists, and one incomplete answer must not write off its disk. So while no quorum
-answers, an agent remembers every instance that it has heard of, and asks EC2 for the missing ones by ID. Reports pass
-the silent ones on to agents that start later, or that get other answers.
+An instance may hold data that no report or manifest mentions, such as a member that joined after the last snapshot.
+Then only AWS knows that it exists, and one incomplete listing must not cause its data to be abandoned. So while no
+quorum answers, the agent remembers every instance that it has seen, and asks EC2 for the omitted ones by ID. Its
+reports name those that have not reported, for agents that start later or get different listings.
 """
 
 from __future__ import annotations
@@ -19,77 +19,79 @@ from agent.model.ids import InstanceId
 
 
 class Standing(StrEnum):
-    """What is known of an instance."""
+    """What is known about an expected instance."""
 
-    DESCRIBED = "described"  # by EC2, to this agent or to one that reported it
-    IN_A_GROUP = "in-a-group"  # only Auto Scaling has listed it, which may go on long after EC2 has forgotten it
-    RULED_OUT = "ruled-out"  # terminated, never used, or outside of the fleet; kept so that no report brings it back
+    DESCRIBED = "described"  # EC2 described it, to this agent or to one whose report names it
+    IN_A_GROUP = "in-a-group"  # only Auto Scaling lists it, which can go on long after EC2 has forgotten it
+    RULED_OUT = "ruled-out"  # terminated, never used, or outside the fleet; kept so that no report adds it again
 
 
 @dataclass(frozen=True, slots=True)
 class Sighting:
-    """An instance's standing, and since when this agent has known of it."""
+    """What is known about an instance, and since when."""
 
     standing: Standing
-    since: datetime
+    since: datetime  # when this agent first saw it with this standing
 
 
 Expected = Mapping[InstanceId, Sighting]
 
 
 def after_a_listing(expected: Expected, fleet: Fleet, now: datetime) -> Expected:
-    """Add what a whole listing says. An instance that it lacks keeps its standing."""
-    told = {
+    """Return `expected` updated from a complete listing. An omitted instance keeps its standing."""
+    standings = {
         each.id: Standing.DESCRIBED if fleet.may_hold_data(each) and not each.outsider else Standing.RULED_OUT
         for each in fleet.instances
     }
-    told |= dict.fromkeys(sorted(fleet.ended_by_group), Standing.RULED_OUT)
-    grouped = set(fleet.undescribed_with_data) - _of(expected, Standing.DESCRIBED)
-    return _with(expected, told | dict.fromkeys(sorted(grouped), Standing.IN_A_GROUP), now)
+    standings |= dict.fromkeys(sorted(fleet.ended_by_group), Standing.RULED_OUT)
+    grouped = set(fleet.undescribed_with_data) - _with_standing(expected, Standing.DESCRIBED)
+    return _updated(expected, standings | dict.fromkeys(sorted(grouped), Standing.IN_A_GROUP), now)
 
 
 def after_reports(expected: Expected, reports: Iterable[FiledReport], now: datetime) -> Expected:
-    """Add the instances that other agents wait for."""
-    names = awaited_in(reports) - _of(expected, Standing.RULED_OUT)
-    return _with(expected, dict.fromkeys(sorted(names), Standing.DESCRIBED), now)
+    """Return `expected` plus the instances that other agents wait for."""
+    names = awaited_in(reports) - _with_standing(expected, Standing.RULED_OUT)
+    return _updated(expected, dict.fromkeys(sorted(names), Standing.DESCRIBED), now)
 
 
 def awaited_in(reports: Iterable[FiledReport]) -> set[InstanceId]:
-    """The instances that reports of the last hour wait for. Stale reports count: all their agents may have ended."""
+    """Return the instances that the last hour's reports wait for. Stale ones count: their agents may be dead."""
     return {name for each in reports if each.age_seconds < OLD_ENOUGH.total_seconds() for name in each.report.awaited}
 
 
-def _with(expected: Expected, told: Mapping[InstanceId, Standing], now: datetime) -> Expected:
-    changed = {name: each for name, each in told.items() if name not in expected or expected[name].standing is not each}
+def _updated(expected: Expected, standings: Mapping[InstanceId, Standing], now: datetime) -> Expected:
+    changed = {
+        name: each for name, each in standings.items() if name not in expected or expected[name].standing is not each
+    }
     return {**expected, **{name: Sighting(each, now) for name, each in changed.items()}}
 
 
-def _of(expected: Expected, standing: Standing) -> set[InstanceId]:
+def _with_standing(expected: Expected, standing: Standing) -> set[InstanceId]:
     return {name for name, each in expected.items() if each.standing is standing}
 
 
 def asked_for(expected: Expected) -> set[InstanceId]:
-    """The instances that EC2 is asked for by ID if a listing lacks them."""
-    return set(expected) - _of(expected, Standing.RULED_OUT)
+    """Return the instances to look up in EC2 by ID if a listing omits them."""
+    return set(expected) - _with_standing(expected, Standing.RULED_OUT)
 
 
 def awaited(expected: Expected, heard: Iterable[InstanceId]) -> tuple[InstanceId, ...]:
-    """The instances for a report: described by EC2, and not heard."""
-    return tuple(sorted(_of(expected, Standing.DESCRIBED).difference(heard)))
+    """Return the instances that a report should name: EC2 described them, and they have not reported."""
+    return tuple(sorted(_with_standing(expected, Standing.DESCRIBED).difference(heard)))
 
 
 def unlisted(expected: Expected, fleet: Fleet) -> list[InstanceId]:
-    """The expected instances that this listing lacks."""
+    """Return the expected instances that this listing omits."""
     return sorted(asked_for(expected) - {each.id for each in fleet.instances})
 
 
 def missing(
     expected: Expected, fleet: Fleet, unknown_since: Mapping[InstanceId, datetime], now: datetime
 ) -> list[InstanceId]:
-    """The unlisted instances that may still exist.
+    """Return the unlisted instances that may still exist.
 
-    As for a member, EC2 must not have known one for five minutes. If EC2 once described it, it must also be an hour
-    old: a terminated instance stays listed for that long.
+    An instance is dropped, like a member, once EC2 has not known it for five minutes. If EC2 ever described it, this
+    agent must also have known it for an hour, because a terminated instance stays listed for that long.
     """
 
     def is_forgotten(name: InstanceId) -> bool:

@@ -1,11 +1,11 @@
-"""The errors that cross from the doors into the agent, named by what the caller does next.
+"""The errors that clients raise, named by what the caller does next.
 
     Trouble
-    ├── Unavailable   no answer, or an answer that says nothing: look again; a write may have landed
-    └── Refused       a definite no: nothing happened, and the same request will be refused again for now
+    ├── Unavailable   no usable answer: observe again; a write may have taken effect
+    └── Refused       a definite refusal: nothing happened, and the same request will be refused again for now
 
-Facts that contradict each other are no error of a door: the rules find them, and decide to `AlertOperator`.
-Every foreign error (botocore, grpc, OSError, JSON) is translated into one of these in `agent.clients`.
+The clients translate every foreign error (botocore, grpc, OSError, JSON) into one of these. Contradictory facts are
+not a client error: the rules detect them and choose `AlertOperator`.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ ROLE_CANNOT_HELP = "no Allow in the instance role helps"
 
 
 class Trouble(Exception):
-    """Whatever a door can raise. `str()` of it is one line for a person."""
+    """The base class of all client errors. `str()` of it is one line for the operator."""
 
 
 class Unavailable(Trouble):
-    """We do not know. For a write: it may or may not have happened."""
+    """The result is unknown. A write may or may not have taken effect."""
 
     def __init__(self, why: UnknownReason, detail: str) -> None:
         super().__init__(detail)
@@ -29,7 +29,7 @@ class Unavailable(Trouble):
 
 
 class Refused(Trouble):
-    """A definite no from a service that is alive: the request had no effect."""
+    """A definite refusal from a working service: the request had no effect."""
 
     def __init__(self, detail: str, why: UnknownReason = UnknownReason.DENIED) -> None:
         super().__init__(detail)

@@ -1,4 +1,4 @@
-"""What EC2 and Auto Scaling say about the instances that carry, carried or may carry a member."""
+"""The fleet: the instances that have, had or may have a member, as EC2 and Auto Scaling describe them."""
 
 from __future__ import annotations
 
@@ -24,44 +24,44 @@ class InstanceState(StrEnum):
 
 
 class Transition(StrEnum):
-    """What a lifecycle hook of an Auto Scaling group holds up."""
+    """The transition that a lifecycle hook pauses."""
 
     LAUNCHING = "autoscaling:EC2_INSTANCE_LAUNCHING"
     TERMINATING = "autoscaling:EC2_INSTANCE_TERMINATING"
 
 
 LIVE = frozenset({InstanceState.PENDING, InstanceState.RUNNING, InstanceState.STOPPING, InstanceState.STOPPED})
-"""States from which an instance can come back with its disk."""
+"""The states from which an instance can come back with its disk."""
 
 UP = frozenset({InstanceState.PENDING, InstanceState.RUNNING})
-"""States in which an instance's agent can be expected to speak."""
+"""The states in which an instance's agent is expected to report."""
 
 UNKNOWN_FOR = timedelta(minutes=5)
-"""For so long EC2 must not have known an ID, in every look, before that says anything. What it answers agrees with what
-is so only after a while: AWS advises to go on asking for "up to about five minutes"."""
+"""How long every answer of EC2 must lack an instance ID before that counts as evidence. EC2 is eventually consistent:
+AWS advises retrying for "up to about five minutes"."""
 
 OLD_ENOUGH = timedelta(hours=1)
-"""Terminated instances stay in DescribeInstances for about an hour, and a new one may not be there yet."""
+"""How long a terminated instance stays in DescribeInstances. A younger instance may just not be visible yet."""
 
 GOING = frozenset({InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED})
-"""States without a way back: EC2 never returns a terminating instance to life."""
+"""The irreversible states: such an instance never runs again."""
 
 
 @dataclass(frozen=True, slots=True)
 class Instance:
-    """One instance as EC2 lists it, with what Auto Scaling says of it where it belongs to a group."""
+    """An instance as EC2 describes it, with its Auto Scaling state if it belongs to a group."""
 
     id: InstanceId
     state: InstanceState
     launched_at: datetime
     private_ip: str | None  # a terminated instance has none
-    zone: str
+    zone: str  # the availability zone
     group: str | None = None  # the Auto Scaling group's name
     lifecycle: str | None = None  # Auto Scaling's LifecycleState, e.g. `InService`, `Pending:Wait`
-    hold: Hold | None = None  # by a tag of its own: this instance's agent alone pauses
-    protected: bool | None = None  # from scale-in; None: in no group, or not told
-    ipv6: str | None = None  # as EC2 names it; None: it has none, or EC2's answer does not say
-    outsider: bool = False  # found by its ID, and has neither the fleet's tags nor a place in one of its groups
+    hold: Hold | None = None  # from a tag on the instance, which pauses only its own agent
+    protected: bool | None = None  # from scale-in; None: it is in no group, or this is unknown
+    ipv6: str | None = None  # None: it has none, or EC2's answer omits it
+    outsider: bool = False  # found only by its ID: it lacks the fleet's tags and is in none of the fleet's groups
 
     @property
     def live(self) -> bool:
@@ -69,20 +69,19 @@ class Instance:
 
     @property
     def warmed(self) -> bool:
-        """In, or on its way to, a warm pool: it joins nothing and counts for nothing."""
+        """Whether it is in a warm pool or entering one. Such an instance does not join and is not counted."""
         return course_of(self.lifecycle) in IN_THE_POOL
 
     @property
     def leaving(self) -> bool:
-        """On its way out of its group, or back into a warm pool: what runs there serves on for a while, and it founds
-        nothing."""
+        """Whether it is terminating or in a warm pool. Its etcd may still serve, but it is never an initial member."""
         return course_of(self.lifecycle) in ON_THE_WAY_OUT
 
 
 def why_uncounted(unit: str, weights: Iterable[str]) -> str | None:
-    """Why a group's desired capacity is not a number of instances; None: it is one.
+    """Return why a group's desired capacity is not a number of instances, or None if it is one.
 
-    `unit` is its DesiredCapacityType, `weights` every WeightedCapacity; "": Auto Scaling names none.
+    `unit` is the group's DesiredCapacityType and `weights` has every WeightedCapacity. "" means that it is not set.
     """
     if unit not in ("", "units"):
         return f"its desired capacity counts {unit}, not instances (DesiredCapacityType)"
@@ -98,17 +97,17 @@ class Group:
 
     name: str
     desired_capacity: int  # in instances, unless `uncounted`
-    hold: Hold | None = None  # by a tag of the group
-    takes_back: bool = False  # its warm pool takes instances back on scale-in, with what is on their disks
-    uncounted: str | None = None  # why the number of instances that it wants is not known: `why_uncounted`
-    agentless: bool = False  # it has the tags and runs no agent: see `agent.decide.agentless`
+    hold: Hold | None = None  # from a tag on the group
+    takes_back: bool = False  # on scale-in, instances return to its warm pool with their disks
+    uncounted: str | None = None  # why the desired capacity is not a number of instances; None: it is one
+    agentless: bool = False  # it has the cluster's tags but runs no agent (`agent.decide.agentless`)
 
 
 @dataclass(frozen=True, slots=True)
 class Described:
-    """What EC2 and Auto Scaling say about these instances, in the order of their IDs. There may be others."""
+    """Instances and groups as EC2 and Auto Scaling describe them. Unlike a Fleet, it may be incomplete."""
 
-    instances: tuple[Instance, ...]
+    instances: tuple[Instance, ...]  # sorted by ID
     groups: tuple[Group, ...]
     undescribed: tuple[tuple[InstanceId, str], ...] = field(default=(), kw_only=True)
     """Instances that only Auto Scaling lists, with their lifecycle states: their zone is impaired, or EC2 lags."""
@@ -121,60 +120,60 @@ class Described:
         return next((each for each in self.instances if each.id == instance), None)
 
     def lifecycle_of(self, instance: str) -> str | None:
-        """Its state in its group, whether or not EC2 describes it. None: Auto Scaling does not tell."""
+        """Return the instance's lifecycle state, even if EC2 omits it. None if Auto Scaling does not list it."""
         found = self.find(instance)
         return dict(self.undescribed).get(InstanceId(instance)) if found is None else found.lifecycle
 
     def tells_of(self, instance: str) -> bool:
-        """Whether EC2 or Auto Scaling does."""
+        """Return whether EC2 or Auto Scaling lists the instance."""
         return self.find(instance) is not None or self.lifecycle_of(instance) is not None
 
     @property
     def own_groups(self) -> tuple[Group, ...]:
-        """The groups whose capacity is the cluster's."""
+        """The groups that run the agent. Only their capacity counts for the cluster."""
         return tuple(each for each in self.groups if not each.agentless)
 
     @property
     def agentless(self) -> list[str]:
-        """The names of the other groups."""
+        """The names of the groups that run no agent."""
         return [each.name for each in self.groups if each.agentless]
 
     @property
     def desired_capacity(self) -> int:
-        """In instances, unless `uncounted`. 0 is always none."""
+        """The total desired capacity: in instances, unless `uncounted`. 0 means no instances in any unit."""
         return sum(group.desired_capacity for group in self.own_groups)
 
     @property
     def uncounted(self) -> str | None:
-        """Which group's desired capacity is not a number of instances, and why; None: each is one."""
+        """The first group whose desired capacity is not a number of instances, and why. None if there is none."""
         return next((f"group {each.name}: {each.uncounted}" for each in self.own_groups if each.uncounted), None)
 
     @property
     def up(self) -> tuple[Instance, ...]:
-        """Whose agents can be expected to speak, warm pools apart."""
+        """The pending and running instances outside warm pools. Their agents are expected to report."""
         return tuple(each for each in self.instances if each.state in UP and not each.warmed)
 
     @property
     def own_up(self) -> tuple[Instance, ...]:
-        """The same without the instances of agentless groups: for counting, never for a proof."""
+        """`up` without the instances of agentless groups. For counting only, never for a proof."""
         others = self.agentless
         return tuple(each for each in self.up if each.group not in others)
 
 
 @dataclass(frozen=True, slots=True)
 class Fleet(Described):
-    """One complete answer: every instance found by tag or by group.
+    """A complete listing: every instance found by tag or by group.
 
-    A door that could not read every page answers Unavailable, never a shorter Fleet; see `agent.model.unlisted`.
+    A client that cannot read every page raises Unavailable and never returns a shorter Fleet (`agent.model.unlisted`).
     """
 
     unheard_of: frozenset[InstanceId] = frozenset()
-    """Asked for by ID; EC2 answered, and knows no such instance (any more, or yet)."""
+    """Instances that were looked up by ID and that EC2 does not know, either no longer or not yet."""
     ended_by_group: frozenset[InstanceId] = frozenset()
-    """Named in a *successful* terminate activity of their Auto Scaling group."""
+    """Instances named in a *successful* terminate activity of their Auto Scaling group."""
 
     def may_hold_data(self, instance: Instance) -> bool:
-        """Whether it may have been a member, and be one again: not what waits in a warm pool for its first time."""
+        """Return whether it may hold member data: it is not terminated, and not waiting unused in a warm pool."""
         returned = any(each.takes_back for each in self.groups if each.name == instance.group)
         return instance.state is not InstanceState.TERMINATED and (returned or not instance.warmed)
 
@@ -186,11 +185,11 @@ class Fleet(Described):
 
     @property
     def live(self) -> tuple[Instance, ...]:
-        """Who can come back with a disk, warm pools apart."""
+        """The instances outside warm pools that can come back with their disks."""
         return tuple(each for each in self.instances if each.live and not each.warmed)
 
     def updated(self, news: Described) -> Fleet:
-        """This listing, with what was said later about some of its instances and groups, and about new ones."""
+        """Return this listing updated from a later, partial answer, which may also add instances and groups."""
         known = (replace(each, lifecycle=news.lifecycle_of(each.id) or each.lifecycle) for each in self.instances)
         instances = {each.id: each for each in (*known, *news.instances)}
         groups = {each.name: each for each in (*self.groups, *news.groups)}

@@ -1,4 +1,4 @@
-"""Which instance a member runs on. After a restore, etcd lists an initial member without a name until it starts."""
+"""Finds a member's instance. After a restore, etcd lists an initial member without a name until it starts."""
 
 from __future__ import annotations
 
@@ -9,9 +9,10 @@ from agent.model.members import MemberEntry
 
 
 def instance_of(member: Member | MemberEntry, record: GenerationRecord | None, formed: Formed | None) -> InstanceId:
-    """The member's name, or the instance that the record names for its peer URL; "" if neither tells.
+    """Return the member's name, or else the instance that the record names for its peer URL, or else "".
 
-    A later member may reuse the address of an initial one. It is not in `formed.json`, and none joins before that.
+    A later member may reuse an initial member's address. It cannot be mistaken for one: it is not in `formed.json`, and
+    no member joins before that file is written.
     """
     initial = not member.is_learner and (formed is None or member.id in formed.voters)
     if member.name or record is None or not initial:

@@ -1,7 +1,7 @@
-"""The documents in the bucket: records, claims, `formed.json` and reports, and how they read and write.
+"""The documents about a generation in the bucket: its record, claims, `formed.json`, reports and exclusions.
 
-Records, claims and `formed.json` are written once (`If-None-Match: *`) and never changed. Readers ignore
-fields they do not know, so that a newer agent may add some; a missing or invalid field is a `ValueError`.
+All except reports are written once (`If-None-Match: *`) and never changed. Readers ignore unknown fields, so that a
+newer agent may add some. A missing or invalid field raises `ValueError`.
 """
 
 from __future__ import annotations
@@ -30,10 +30,10 @@ FOREIGN = GenerationNumber(0)
 
 @dataclass(frozen=True, slots=True)
 class Cause:
-    """Why a generation exists: `first`, `quorum-lost` or `operator`, with every fact the proof used."""
+    """Why a generation was created."""
 
-    kind: str
-    evidence: Mapping[str, Any]
+    kind: str  # `first`, `quorum-lost` or `operator`
+    evidence: Mapping[str, Any]  # every fact that the proof used
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,28 +43,28 @@ class SourceSnapshot:
     manifest: str  # the manifest's key, below the cluster's prefix
     revision: int
     sha256: str
-    source: str  # `survivor i-…`, `snapshot` or `operator`
-    bump_revision: int = 0  # added to every revision at the restore, the same for all founders; 0: not at all
+    source: str  # where it came from: `survivor i-…`, `snapshot` or `operator`
+    bump_revision: int = 0  # added to every revision at the restore; the same for all initial members; 0: no bump
 
 
 @dataclass(frozen=True, slots=True)
 class GenerationRecord:
-    """`generations/N.json`: one incarnation's birth certificate."""
+    """`generations/N.json`: the record that creates a generation."""
 
     generation: GenerationNumber
-    cluster: str
+    cluster: str  # the cluster's name
     token: str  # etcd's --initial-cluster-token
     created_by: InstanceId
     created_at: datetime
-    agent: str  # the version that wrote it
-    nonce: Nonce
-    founders: Mapping[InstanceId, PeerUrl]
+    agent: str  # the version of the agent that wrote it
+    nonce: Nonce  # lets the writer recognise its own record after a lost reply
+    founders: Mapping[InstanceId, PeerUrl]  # the initial members
     cause: Cause
-    seed: SourceSnapshot | None = None
+    seed: SourceSnapshot | None = None  # None: the generation starts empty
     location: Location | None = None  # None: written by an older agent, or on an operator's machine
 
     def to_json(self) -> str:
-        """Evidence that would make the record too large to read is left out."""
+        """Return the record as JSON, without the evidence if that would make it too large to read."""
         whole = self._with_evidence(self.cause.evidence)
         if len(whole) <= DOCUMENT.most:
             return whole
@@ -105,21 +105,21 @@ class GenerationRecord:
             created_at=doc.time("created_at"),
             agent=doc.text("agent"),
             nonce=Nonce(doc.name("nonce")),
-            founders=_founders(doc),
-            seed=None if doc.is_null("seed") else _seed(doc.within("seed")),
+            founders=_initial_members(doc),
+            seed=None if doc.is_null("seed") else _source_snapshot(doc.within("seed")),
             cause=Cause(cause.name("kind"), cause.mapping("evidence") if cause.has("evidence") else {}),
             location=Location.within(doc),
         )
 
 
-def _founders(doc: Document) -> dict[InstanceId, PeerUrl]:
+def _initial_members(doc: Document) -> dict[InstanceId, PeerUrl]:
     founders = doc.table("founders", Document.name, Document.peer_url)
     if len(set(founders.values())) < len(founders):
         raise doc.wrong("founders", "a different URL for each")
     return {InstanceId(name): url for name, url in founders.items()}
 
 
-def _seed(doc: Document) -> SourceSnapshot:
+def _source_snapshot(doc: Document) -> SourceSnapshot:
     key = doc.text("manifest")
     name = SnapshotName.parse(key.removesuffix(MANIFEST))
     if name is None or name.manifest_key != key:
@@ -132,10 +132,10 @@ def _seed(doc: Document) -> SourceSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """`generations/N/claims/i-….json`: a founder's once-only permission to start."""
+    """`generations/N/claims/i-….json`: an initial member's permission to start, once."""
 
     instance: InstanceId
-    nonce: Nonce
+    nonce: Nonce  # equals the nonce in the identity file of the one disk that may use this claim
 
     def to_json(self) -> str:
         return dump(instance=self.instance, nonce=self.nonce)
@@ -151,7 +151,7 @@ class Formed:
     """`generations/N/formed.json`: written when a quorum first answered."""
 
     cluster_id: ClusterId
-    voters: Mapping[MemberId, InstanceId]
+    voters: Mapping[MemberId, InstanceId]  # at that time; the instance ID is "" for a voter that had not started
 
     def to_json(self) -> str:
         voters = {str(member): name for member, name in sorted(self.voters.items())}
@@ -168,62 +168,62 @@ class Formed:
 
 
 class Holding(StrEnum):
-    """What a reporter's disk holds of the generation that the report is about."""
+    """What the reporting instance's disk holds of the generation that the report is about."""
 
-    NONE = "none"  # nothing: what was here, if anything, can never serve again
+    NONE = "none"  # nothing: any earlier data can never serve again
     INTACT = "intact"  # a member's data
-    DAMAGED = "damaged"  # a member's data that etcd cannot run on as it is
+    DAMAGED = "damaged"  # a member's data that etcd cannot start from
 
 
 class InitialSlot(StrEnum):
-    """Whether a founder without data may still start the generation under its founder's identity."""
+    """Whether an instance without data may still start as an initial member of the generation."""
 
-    NONE = "none"  # no founder of it
-    OPEN = "open"  # it may, so it must not be written off: it is what may bring the quorum back
+    NONE = "none"  # it is not an initial member
+    OPEN = "open"  # it may, and could restore the quorum, so recovery must wait for it
     SPENT = "spent"  # its claim is in the bucket, and this disk cannot use it
 
 
 class LeaderView(StrEnum):
-    """Whether a reporter sees a raft leader."""
+    """Whether the reporting agent sees a raft leader."""
 
     LEADER = "leader"
-    LEADERLESS = "leaderless"  # none, for less than the grace
-    LONG_LEADERLESS = "long-leaderless"  # none, for the whole of `leaderless_grace`
-    UNTOLD = "untold"  # its etcd runs, and does not tell: a certificate of ours, or it is only starting
+    LEADERLESS = "leaderless"  # no leader, for less than `leaderless_grace`
+    LONG_LEADERLESS = "long-leaderless"  # no leader, for at least `leaderless_grace`
+    UNTOLD = "untold"  # unknown: its etcd runs but does not answer, because of a bad certificate or during startup
 
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """`assembly/N/i-….json`: what an agent without a working cluster has to say to the others about generation N.
+    """`assembly/N/i-….json`: what an agent without a working cluster reports to the others about generation N.
 
-    Nothing in it changes while nothing happens, so that filing it again only renews its age.
+    The content stays the same while nothing happens, so filing it again only renews its age.
     """
 
     instance: InstanceId
     peer_url: PeerUrl
-    boot_id: str
+    boot_id: str  # the kernel's; it changes with every boot
     data: Holding
-    generation: GenerationNumber | None = None  # which generation the data belongs to
-    cluster_id: ClusterId | None = None
+    generation: GenerationNumber | None = None  # of its data
+    cluster_id: ClusterId | None = None  # of its data
     member_id: MemberId | None = None  # of its data; without data, of the entry that it was about to start as
     seat: InitialSlot = InitialSlot.NONE
     sight: LeaderView = LeaderView.LONG_LEADERLESS
-    leaderless_since: datetime | None = None  # by the reporter's own clock: for people only
-    running: bool = False  # its etcd runs, and answers for itself
-    position: LogPosition | None = None  # how far its log reaches; None without data, or where it cannot be told
-    revision: int | None = None
-    members: tuple[MemberEntry, ...] = ()  # the list that its data has applied
-    restart_members: tuple[MemberEntry, ...] = ()  # the older one that a restart might go by; empty: no other
-    trouble: str = ""  # what is wrong with its data, or why it cannot be rescued from here
-    etcd_version: str = ""  # of the installed one: who cannot read a seed is no founder; "" as long as it is unknown
+    leaderless_since: datetime | None = None  # by the reporting instance's clock; only for display
+    running: bool = False  # its etcd runs and answers Status
+    position: LogPosition | None = None  # of its raft log; None: no data, or unknown
+    revision: int | None = None  # of its data
+    members: tuple[MemberEntry, ...] = ()  # the member list that its data has applied
+    restart_members: tuple[MemberEntry, ...] = ()  # the older list that a restart might use; empty: there is none
+    trouble: str = ""  # what is wrong with its data, or why its raft log cannot be rescued
+    etcd_version: str = ""  # installed; "": unknown. An initial member must be able to read the source snapshot
     location: Location | None = None  # only in reports under `FOREIGN`
     tls_mode: str = ""  # released agents report neither this nor the following fields
     client_port: int | None = None
-    cannot_start: str = ""  # why no etcd can start on this instance
-    awaited: tuple[InstanceId, ...] = ()  # instances that may hold data, and have not reported: `agent.model.expected`
+    cannot_start: str = ""  # why etcd cannot start on this instance; "": no cause is known
+    awaited: tuple[InstanceId, ...] = ()  # instances that may hold data and have not reported (`agent.model.expected`)
 
     def __post_init__(self) -> None:
-        object.__setattr__(self, "trouble", clipped(self.trouble))  # here, so that it equals what is read back
+        object.__setattr__(self, "trouble", clipped(self.trouble))  # so that it equals what is read back
 
     def to_json(self) -> str:
         since = self.leaderless_since
@@ -291,22 +291,21 @@ def _entries(doc: Document, key: str) -> tuple[MemberEntry, ...]:
 
 @dataclass(frozen=True, slots=True)
 class Exclusion:
-    """`generations/N/excluded/i-….json`: an operator's word that this instance will never serve generation N again.
+    """`generations/N/excluded/i-….json`: the operator's statement that an instance never serves generation N again.
 
-    It is about one loss, and ends with it: where any log goes on beyond the end that was known then, there has been a
-    leader since. A member that was never started as far as is known has no instance: it is named by its member ID, in
-    hex.
+    An exclusion applies to one loss of quorum. It expires when any raft log extends beyond `known_to`, because that
+    shows that there has been a leader since.
     """
 
-    instance: InstanceId
+    instance: InstanceId  # or a member ID in hex, for a member that is not known to have started
     why: str
-    by: str
+    by: str  # the operator
     at: datetime
-    known_to: LogEnd
+    known_to: LogEnd  # the end of the longest raft log that was known at that time
 
     @property
     def key(self) -> str:
-        """Within the generation's exclusions; another one for each loss."""
+        """The key within the generation's exclusions. It differs for each loss of quorum."""
         loss = "" if self.known_to == LogEnd(0, 0) else f"-{self.known_to.term}-{self.known_to.index}"
         return f"{self.instance}{loss}.json"
 
@@ -317,19 +316,19 @@ class Exclusion:
     @classmethod
     def from_json(cls, text: str) -> Exclusion:
         doc = Document(text)
-        told = doc.has("term") or doc.has("index")  # without both, it ends with the first raft log that is reported
-        known_to = LogEnd(doc.integer("term"), doc.integer("index")) if told else LogEnd(0, 0)
+        has_end = doc.has("term") or doc.has("index")  # with neither, it expires once any raft log is reported
+        known_to = LogEnd(doc.integer("term"), doc.integer("index")) if has_end else LogEnd(0, 0)
         return cls(InstanceId(doc.text("instance")), doc.text("why"), doc.text("by"), doc.time("at"), known_to)
 
 
 @dataclass(frozen=True, slots=True)
 class FiledReport:
-    """A report as the bucket holds it; its age is by S3's clock on both ends, never by ours."""
+    """A report as it was read from the bucket."""
 
     report: Report
-    age_seconds: float
+    age_seconds: float  # by S3's clock alone, never by an instance's
 
 
 def fresh_reports(filed: Iterable[FiledReport], max_age: timedelta) -> tuple[Report, ...]:
-    """The reports that are recent enough to describe the present."""
+    """Return the reports that are recent enough to describe the present."""
     return tuple(each.report for each in filed if each.age_seconds <= max_age.total_seconds())

@@ -1,7 +1,7 @@
-"""Settings in AWS that end or replace several members at once: when each is harmful, what it does, how to mend it.
+"""AWS settings that can terminate several members at once: how to detect each, its consequence, and its fix.
 
-`HAZARDS` is the one table. `agent.aws.hazards` reads what it is judged by; the doctor and the running agent show what
-is found. No decision depends on it. What could not be read is unknown: neither harmful nor well.
+`HAZARDS` is the table. `agent.aws.hazards` reads the settings; the doctor and the running agent show the findings. No
+decision depends on them. A setting that could not be read is unknown: neither harmful nor safe.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from agent.model.known import Unknown
 
 
 class Hazard(StrEnum):
-    """Bounded: a metric's label, and the name of the doctor's check."""
+    """A kind of harmful setting. A metric label and the name of a doctor check, so the set is fixed."""
 
     APPLICATION_CHECK = "application-status-check"
     BALANCER_CHECK = "load-balancer-health-check"
@@ -32,7 +32,7 @@ class Hazard(StrEnum):
 
 
 class Source(StrEnum):
-    """What is read, each by a call of its own that may fail alone."""
+    """A source of settings. Each is read by a separate call, which can fail independently."""
 
     GROUP = "the group's settings"
     HOOKS = "the group's lifecycle hooks"
@@ -46,90 +46,80 @@ class Source(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Range:
-    """How far the number of healthy instances may go down and up during replacements, in percent of the desired
-    capacity."""
+    """The bounds on healthy instances during replacements, in percent of the desired capacity."""
 
-    least: int
-    most: int
+    least: int  # MinHealthyPercentage
+    most: int  # MaxHealthyPercentage
 
     def at_once(self, desired: int) -> int:
-        """How many instances Auto Scaling may replace at the same time; it always replaces one."""
+        """Return how many instances Auto Scaling may replace at the same time. It is at least one, if there are any."""
         below = desired - -(-desired * self.least // 100)
         above = desired * self.most // 100 - desired
         return min(desired, max(1, below + above))
 
 
-USUAL = Range(90, 100)
-"""Auto Scaling's own, where neither the refresh nor the group says anything."""
+DEFAULT_RANGE = Range(90, 100)
+"""Auto Scaling's default, if neither the refresh nor the group sets a range."""
 
 ADVISED = Range(100, 110)
-"""Of up to ten instances, one more is launched before one is terminated."""
+"""The advised range: with up to ten instances, one is launched before one is terminated."""
 
 
 @dataclass(frozen=True, slots=True)
 class Refresh:
-    """An instance refresh that is under way. None: it goes by the group's maintenance policy."""
+    """An instance refresh in progress."""
 
     id: str
-    least: int | None = None
-    most: int | None = None
+    least: int | None = None  # MinHealthyPercentage; None: the group's maintenance policy applies
+    most: int | None = None  # MaxHealthyPercentage; None: the group's maintenance policy applies
 
 
 @dataclass(frozen=True, slots=True)
 class StatusCheck:
-    """An application status check of EC2 that counts for the health of current or future instances of the group."""
+    """An EC2 application status check that affects the health of current or future instances of the group."""
 
     id: str
     protocol: str
     port: int
     path: str
-    instances: tuple[str, ...] = ()
-    """Current instances on which it is not suppressed."""
-    tags: tuple[tuple[str, str], ...] = ()
-    """Key and value of each tag by which it applies to future instances, too."""
+    instances: tuple[str, ...] = ()  # the current instances on which it is not suppressed
+    tags: tuple[tuple[str, str], ...] = ()  # the tags (key, value) through which it also applies to future instances
 
 
 def own_tag(group: str) -> tuple[str, str]:
-    """The tag that Auto Scaling gives to every instance of this group, and to no other."""
+    """Return the tag that Auto Scaling puts on every instance of this group, and on no other."""
     return "aws:autoscaling:groupName", group
 
 
 @dataclass(frozen=True, slots=True)
 class GroupSettings:
-    """One Auto Scaling group. None: Auto Scaling does not say, or nothing is set."""
+    """The settings of one Auto Scaling group."""
 
     name: str
-    desired: int
-    """In instances."""
-    uncounted: str | None = None
-    """Why its desired capacity is not a number of instances (`agent.model.fleet.why_uncounted`); None: it is one."""
-    unweighted: str = ""
-    """Its mixed instances policy without weights, in JSON; empty: it has no weights."""
-    weighted: tuple[str, ...] = ()
-    """Instances that keep a weight which the group no longer gives."""
-    health_checks: frozenset[str] = frozenset({"EC2"})
-    policy: Range | None = None
-    rebalances: bool = False
-    max_lifetime_s: int = 0
-    replaces_in_a_shifted_zone: bool = False
+    desired: int  # in instances
+    uncounted: str | None = None  # why the desired capacity is not a number of instances; None: it is one
+    unweighted: str = ""  # its mixed instances policy without the weights, in JSON; "": it has no weights
+    weighted: tuple[str, ...] = ()  # instances that still have a weight that the group no longer sets
+    health_checks: frozenset[str] = frozenset({"EC2"})  # HealthCheckType
+    policy: Range | None = None  # its instance maintenance policy; None: it has none
+    rebalances: bool = False  # capacity rebalancing is on
+    max_lifetime_s: int = 0  # the maximum instance lifetime; 0: none
+    replaces_in_a_shifted_zone: bool = False  # it replaces unhealthy instances during a zonal shift
     deletion_protection: str = "none"
-    holds_leavers: bool | Unknown = True
-    """It has a terminating hook."""
-    refreshes: tuple[Refresh, ...] | Unknown = ()
+    holds_leavers: bool | Unknown = True  # it has a terminating hook
+    refreshes: tuple[Refresh, ...] | Unknown = ()  # those in progress
     checks: tuple[StatusCheck, ...] | Unknown = ()
-    agentless: bool = False
-    """It has the cluster's tags and no agent. Its other settings are then no concern of the cluster's."""
+    agentless: bool = False  # it has the cluster's tags but runs no agent; its other settings are then ignored
 
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """One whole look at AWS."""
+    """All the settings that the hazards are judged by."""
 
     groups: tuple[GroupSettings, ...]
-    launches_first: bool | Unknown = False
-    """The account setting `launchBeforeTerminate`."""
-    agent_port: int = 9379
-    agent_tls: bool = False
+    launches_first: bool | Unknown = False  # the account setting `launchBeforeTerminate`
+    agent_port: int = 9379  # of the agent's HTTP server
+    agent_tls: bool = False  # the agent's HTTP server uses TLS
 
 
 # ---- what is harmful ------------------------------------------------------------------------------------------------
@@ -137,30 +127,29 @@ class Seen:
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """A harmful setting: the fact, what comes of it, and the command that mends it."""
+    """A harmful setting that was found."""
 
     hazard: Hazard
-    group: str
-    fact: str
+    group: str  # the Auto Scaling group's name
+    fact: str  # what is set
     consequence: str
-    command: str
-    severe: bool
-    """Harmful by itself, without a further failure or mistake."""
+    command: str  # the AWS CLI command that fixes it
+    severe: bool  # harmful by itself, without a further failure or mistake
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One line of the table. `facts` gives a fact and its command for each harmful setting of a group."""
+    """A row of the table `HAZARDS`."""
 
     hazard: Hazard
-    reads: frozenset[Source]
+    reads: frozenset[Source]  # the verdict is unknown if one of these could not be read
     consequence: str
-    facts: Callable[[GroupSettings, Seen], Iterable[tuple[str, str]]]
-    severe: bool = True
+    facts: Callable[[GroupSettings, Seen], Iterable[tuple[str, str]]]  # yields (fact, command) for each harmful setting
+    severe: bool = True  # see `Found.severe`
 
 
 def found(seen: Seen) -> tuple[Found, ...]:
-    """Every harmful setting, in the order of the table."""
+    """Return every harmful setting, in the order of the table."""
     return tuple(
         Found(row.hazard, group.name, fact, row.consequence, command, row.severe)
         for row in HAZARDS
@@ -171,7 +160,7 @@ def found(seen: Seen) -> tuple[Found, ...]:
 
 
 def unread(seen: Seen) -> Mapping[Source, Unknown]:
-    """What could not be read, and why: the first reason of each source."""
+    """Return the sources that could not be read, each with its first error."""
     read: list[tuple[Source, object]] = [(Source.ACCOUNT, seen.launches_first)]
     for group in seen.groups:
         read += [
@@ -183,7 +172,7 @@ def unread(seen: Seen) -> Mapping[Source, Unknown]:
 
 
 def by_reason(missing: Iterable[tuple[str, Unknown]]) -> Mapping[Unknown, str]:
-    """Each reason once, with everything that it kept from being read."""
+    """Return each distinct error with the names of everything that it prevented from being read."""
     reasons = dict[Unknown, list[str]]()
     for what, why in missing:
         reasons.setdefault(why, []).append(what)
@@ -191,7 +180,7 @@ def by_reason(missing: Iterable[tuple[str, Unknown]]) -> Mapping[Unknown, str]:
 
 
 def verdicts(seen: Seen) -> Mapping[Hazard, bool | None]:
-    """Of every hazard whether it is there. None: unknown, because something that it is judged by was not read."""
+    """Return whether each hazard is present. None means unknown: one of its sources could not be read."""
     there, missing = {each.hazard for each in found(seen)}, set(unread(seen))
     return {row.hazard: True if row.hazard in there else None if row.reads & missing else False for row in HAZARDS}
 
@@ -199,54 +188,54 @@ def verdicts(seen: Seen) -> Mapping[Hazard, bool | None]:
 # ---- the table ------------------------------------------------------------------------------------------------------
 
 
-def _update(group: GroupSettings, *words: str) -> str:
-    return _aws("autoscaling", "update-auto-scaling-group", "--auto-scaling-group-name", group.name, *words)
+def _update(group: GroupSettings, *args: str) -> str:
+    return _aws("autoscaling", "update-auto-scaling-group", "--auto-scaling-group-name", group.name, *args)
 
 
-def _aws(*words: str) -> str:
-    return f"aws {shlex.join(words)}"
+def _aws(*args: str) -> str:
+    return f"aws {shlex.join(args)}"
 
 
 def _application_checks(group: GroupSettings, seen: Seen) -> Iterator[tuple[str, str]]:
-    """The check itself stays as it is: other fleets may be asked by it, too."""
+    """Yield each check that does not probe the agent's /livez. No fix edits the check: other fleets may use it."""
     livez = ("https" if seen.agent_tls else "http", seen.agent_port, "/livez")
     for check in () if isinstance(group.checks, Unknown) else group.checks:
         if (check.protocol.lower(), check.port, check.path) != livez:
-            asked, command = _remedy(check, group.name)
-            yield f"application status check {check.id} ({check.protocol}, :{check.port}{check.path}) {asked}", command
+            scope, command = _scope_and_fix(check, group.name)
+            yield f"application status check {check.id} ({check.protocol}, :{check.port}{check.path}) {scope}", command
 
 
-def _remedy(check: StatusCheck, group: str) -> tuple[str, str]:
-    """Which instances the check asks, and the next command. One that can affect other fleets comes last."""
+def _scope_and_fix(check: StatusCheck, group: str) -> tuple[str, str]:
+    """Return which instances the check probes, and the next command. One that can affect other fleets comes last."""
     if own_tag(group) in check.tags:
-        return f"asks every instance of {group}, new ones included", _disassociate(check, [own_tag(group)])
-    current = f"asks {', '.join(check.instances)} of {group}"
+        return f"probes every instance of {group}, new ones included", _disassociate(check, [own_tag(group)])
+    current = f"probes {', '.join(check.instances)} of {group}"
     suppress = _aws("ec2", "enable-application-status-check-suppression", "--instance-ids", *check.instances)
     if not check.tags:
         return current, suppress
     future = f"every new instance of {group} with the tag {' or '.join(map('='.join, check.tags))}"
     if check.instances:
-        then = "The command protects only the current ones: run `doctor` after it for the lasting remedy"
+        then = "The command protects only the current instances: run `doctor` afterwards for the permanent fix"
         return f"{current}, and {future}. {then}", suppress
     warning = (
-        "The command also takes the check off OTHER FLEETS with that tag: associate it with them by another tag first, "
-        f"or take the tag off {group} and its instances instead"
+        "The command also removes the check from OTHER FLEETS with that tag: associate it with them by another tag "
+        f"first, or remove the tag from {group} and its instances instead"
     )
-    return f"will ask {future}. {warning}", _disassociate(check, check.tags)
+    return f"will probe {future}. {warning}", _disassociate(check, check.tags)
 
 
 def _disassociate(check: StatusCheck, tags: Iterable[tuple[str, str]]) -> str:
-    """In JSON: a tag may hold the commas and equals signs of the AWS CLI's shorthand."""
+    """Return the command that disassociates the tags. It uses JSON: a tag may contain the CLI shorthand's , and =."""
     targets = json.dumps([{"Key": key, "Value": value} for key, value in tags], separators=(",", ":"))
     which = ("--application-status-check-id", check.id, "--target-tag-associations", targets)
     return _aws("ec2", "disassociate-application-status-check", *which)
 
 
 def _balancer_checks(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
-    asking = group.health_checks & {"ELB", "VPC_LATTICE"}
-    if asking:
-        kept = ",".join(sorted(group.health_checks - asking)) or "EC2"
-        fact = f"group {group.name} takes {' and '.join(sorted(asking))} health checks for the health of its instances"
+    harmful = group.health_checks & {"ELB", "VPC_LATTICE"}
+    if harmful:
+        kept = ",".join(sorted(group.health_checks - harmful)) or "EC2"
+        fact = f"group {group.name} uses {' and '.join(sorted(harmful))} health checks to judge its instances"
         yield fact, _update(group, "--health-check-type", kept)
 
 
@@ -259,18 +248,18 @@ def _policy(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
 
 
 def _refreshes(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
-    usual = group.policy or USUAL
+    default = group.policy or DEFAULT_RANGE
     for refresh in () if isinstance(group.refreshes, Unknown) else group.refreshes:
-        least = usual.least if refresh.least is None else refresh.least
-        most = usual.most if refresh.most is None else refresh.most
+        least = default.least if refresh.least is None else refresh.least
+        most = default.most if refresh.most is None else refresh.most
         several = Range(least, most).at_once(group.desired)
-        if several > 1 and (refresh.least, refresh.most) != (None, None):  # else the policy is what is named
+        if several > 1 and (refresh.least, refresh.most) != (None, None):  # otherwise `_policy` reports it
             fact = f"instance refresh {refresh.id} of group {group.name} replaces {several} instances at once"
             yield fact, _aws("autoscaling", "cancel-instance-refresh", "--auto-scaling-group-name", group.name)
 
 
-def _unheld(group: GroupSettings, fact: str) -> Iterator[tuple[str, str]]:
-    """Harmful only where no terminating hook keeps a member until the cluster can do without it."""
+def _without_hook(group: GroupSettings, fact: str) -> Iterator[tuple[str, str]]:
+    """Yield the fact only if no terminating hook keeps a member until the cluster can do without it."""
     if group.holds_leavers is False:
         hook = ("--lifecycle-hook-name", "terminating", "--default-result", "ABANDON", "--heartbeat-timeout", "3600")
         where = ("--auto-scaling-group-name", group.name, *hook)
@@ -283,28 +272,28 @@ def _unheld(group: GroupSettings, fact: str) -> Iterator[tuple[str, str]]:
 
 def _rebalancing(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
     if group.rebalances:
-        yield from _unheld(group, "capacity rebalancing replaces spot instances that may be interrupted")
+        yield from _without_hook(group, "capacity rebalancing replaces spot instances that may be interrupted")
 
 
 def _lifetime(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
     if group.max_lifetime_s:
-        yield from _unheld(group, f"instances are replaced after {group.max_lifetime_s / 86400:g} days")
+        yield from _without_hook(group, f"instances are replaced after {group.max_lifetime_s / 86400:g} days")
 
 
 def _launch_first(group: GroupSettings, seen: Seen) -> Iterator[tuple[str, str]]:
     if seen.launches_first is True and group.policy is None:
-        yield from _unheld(group, "the account setting launchBeforeTerminate decides how instances are replaced")
+        yield from _without_hook(group, "the account setting launchBeforeTerminate decides how instances are replaced")
 
 
 def _zonal_shift(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
     if group.replaces_in_a_shifted_zone:
         policy = "ZonalShiftEnabled=true,ImpairedZoneHealthCheckBehavior=IgnoreUnhealthy"
-        fact = f"group {group.name} takes part in zonal shifts, and replaces unhealthy instances of the zone meanwhile"
+        fact = f"group {group.name} has zonal shift enabled, and replaces unhealthy instances in the shifted zone"
         yield fact, _update(group, "--availability-zone-impairment-policy", policy)
 
 
 def _capacity_unit(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
-    if group.uncounted is not None and group.weighted:  # as many instances as before, with a weight of 1
+    if group.uncounted is not None and group.weighted:  # the replacement gets a weight of 1
         replace = ("--instance-id", group.weighted[0], "--no-should-decrement-desired-capacity")
         fact = f"group {group.name}: {group.uncounted}, because {', '.join(group.weighted)} had a weight at launch"
         yield fact, _aws("autoscaling", "terminate-instance-in-auto-scaling-group", *replace)
@@ -317,7 +306,7 @@ def _capacity_unit(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
 
 
 def _agentless(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
-    fact = f"group {group.name} has the cluster's tags and no agent: take a tag (KEY) off it and off its instances"
+    fact = f"group {group.name} has the cluster's tags and no agent: remove a tag (KEY) from it and its instances"
     tag = f"ResourceId={group.name},ResourceType=auto-scaling-group,Key=KEY"
     yield fact, _aws("autoscaling", "delete-tags", "--tags", tag)
 
@@ -328,8 +317,8 @@ def _deletion(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
         yield fact, _update(group, "--deletion-protection", "prevent-all-deletion")
 
 
-_IN_TURN = (
-    "an old member is ended as soon as its replacement runs, not when that one has a vote: "
+_TOO_EARLY = (
+    "an old member is terminated as soon as its replacement runs, before the replacement is a voter: "
     "a few replacements in a row cost the quorum"
 )
 
@@ -337,45 +326,51 @@ HAZARDS = (
     Row(
         Hazard.APPLICATION_CHECK,
         frozenset({Source.CHECKS}),
-        "on the day on which the quorum is lost no member passes that check: all are terminated, with their disks",
+        "if the quorum is lost, no member passes that check: all are terminated, with their disks",
         _application_checks,
     ),
     Row(
         Hazard.BALANCER_CHECK,
         frozenset({Source.GROUP}),
-        "on the day on which the quorum is lost no member is healthy for the load balancer: "
-        "all are terminated, with their disks",
+        "if the quorum is lost, no member passes the load balancer's check: all are terminated, with their disks",
         _balancer_checks,
     ),
     Row(
         Hazard.MAINTENANCE_POLICY,
         frozenset({Source.GROUP}),
-        "the next refresh, or a few unhealthy instances, take several voters at once: the quorum is lost, "
-        "unless terminating hooks last until the replacements vote",
+        "the next refresh, or a few unhealthy instances, can terminate several voters at once: the quorum is lost, "
+        "unless terminating hooks last until the replacements are voters",
         _policy,
     ),
     Row(
         Hazard.REFRESH,
         frozenset({Source.REFRESHES}),
-        "several voters go at once: the quorum is lost, unless terminating hooks last until the replacements vote",
+        "several voters are terminated at once: the quorum is lost, "
+        "unless terminating hooks last until the replacements are voters",
         _refreshes,
     ),
-    Row(Hazard.REBALANCING, frozenset({Source.GROUP, Source.HOOKS}), _IN_TURN, _rebalancing, severe=False),
-    Row(Hazard.LIFETIME, frozenset({Source.GROUP, Source.HOOKS}), _IN_TURN, _lifetime, severe=False),
-    Row(Hazard.LAUNCH_FIRST, frozenset({Source.ACCOUNT, Source.HOOKS}), _IN_TURN, _launch_first, severe=False),
+    Row(Hazard.REBALANCING, frozenset({Source.GROUP, Source.HOOKS}), _TOO_EARLY, _rebalancing, severe=False),
+    Row(Hazard.LIFETIME, frozenset({Source.GROUP, Source.HOOKS}), _TOO_EARLY, _lifetime, severe=False),
+    Row(
+        Hazard.LAUNCH_FIRST,
+        frozenset({Source.ACCOUNT, Source.HOOKS}),
+        _TOO_EARLY,
+        _launch_first,
+        severe=False,
+    ),
     Row(
         Hazard.ZONAL_SHIFT,
         frozenset({Source.GROUP}),
         "while traffic is shifted away from a zone, its member is replaced in another one: "
-        "two voters share a zone, and the next outage takes both",
+        "two voters share a zone, and the next outage affects both",
         _zonal_shift,
         severe=False,
     ),
     Row(
         Hazard.CAPACITY_UNIT,
         frozenset({Source.GROUP}),
-        "where an instance counts for more than one, the agent cannot tell how many members are wanted: "
-        "it forms no cluster there, and keeps as many voters as there are",
+        "if an instance counts as more than one unit, the desired number of members is unknown: "
+        "the agent forms no cluster, and keeps the current number of voters",
         _capacity_unit,
     ),
     Row(

@@ -1,4 +1,4 @@
-"""The operator's pause: who asked for it, when and why, and how it is written down."""
+"""The hold, with which an operator pauses the agents, and its two forms: `hold.json` and a tag."""
 
 from __future__ import annotations
 
@@ -9,32 +9,32 @@ from agent.model.documents import Document, dump
 from agent.model.limits import clipped
 
 TAG = "etcd-asg-agent:hold"
-"""On an Auto Scaling group it holds the cluster, on an instance this instance alone; its value says why."""
+"""On an Auto Scaling group this tag holds the cluster; on an instance, only that instance. Its value is the reason."""
 
-NO = frozenset({"off", "false", "no"})
-"""Values of the tag that hold nothing."""
+OFF_VALUES = frozenset({"off", "false", "no"})
+"""Tag values that set no hold."""
 
 
 @dataclass(frozen=True, slots=True)
 class Hold:
-    """A pause that is on. `since` None: a tag does not say."""
+    """An active hold."""
 
-    who: str
+    who: str  # the operator, or the tag that sets it
     why: str
-    since: datetime | None = None
+    since: datetime | None = None  # None: set by a tag, which has no time
 
     def to_json(self) -> str:
         return _document(True, self)
 
     @staticmethod
     def from_json(text: str) -> Hold | None:
-        """None: what was on is off again. What makes no sense was put there by somebody, and holds until it does."""
+        """Return the hold, or None if it was released. A malformed document counts as a hold until it is fixed."""
         try:
             document = Document(text)
             found = Hold(clipped(document.text("who")), clipped(document.text("why")), document.time("when"))
             return found if document.flag("held") else None
         except ValueError as error:
-            return Hold("somebody", f"hold.json makes no sense ({error})")
+            return Hold("an unknown operator", f"hold.json is malformed ({error})")
 
     def __str__(self) -> str:
         since = "" if self.since is None else f" since {self.since:%FT%XZ}"
@@ -42,17 +42,17 @@ class Hold:
 
 
 def released(who: str, why: str, when: datetime) -> str:
-    """What takes the place of a hold that is off: who released it stays on record."""
+    """Return the content of `hold.json` for a released hold. It records which operator released it."""
     return _document(False, Hold(who, why, when))
 
 
 def from_tag(value: str | None, of: str) -> Hold | None:
-    """What a tag's value says; None: there is no such tag, or it says `off`."""
-    if value is None or value.strip().lower() in NO:
+    """Return the hold that a tag value sets, or None if the tag is missing or off. `of` names the tagged resource."""
+    if value is None or value.strip().lower() in OFF_VALUES:
         return None
     return Hold(f"the tag {TAG} of {of}", value)
 
 
 def _document(held: bool, hold: Hold) -> str:
-    assert hold.since is not None, "only a tag does not say since when"
+    assert hold.since is not None, "only a hold from a tag has no time"
     return dump(held=held, who=clipped(hold.who), when=hold.since.isoformat(), why=clipped(hold.why))

@@ -1,4 +1,4 @@
-"""Names and numbers of etcd, raft and AWS, each a type of its own so that they cannot be mixed up."""
+"""Identifiers of etcd, raft and AWS. Each has its own type, so that they cannot be mixed up."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ InstanceId = NewType("InstanceId", str)
 
 
 class _Url(str):
-    """A URL that is compared as text, so an IPv6 address in it has one spelling."""
+    """A URL with its IPv6 address spelled canonically, so that it can be compared as text."""
 
     __slots__ = ()
 
@@ -20,22 +20,22 @@ class _Url(str):
 
 
 class PeerUrl(_Url):
-    """Where raft messages go, e.g. `https://10.0.1.5:2380` or `https://[2001:db8::5]:2380`."""
+    """A member's URL for raft messages, e.g. `https://10.0.1.5:2380` or `https://[2001:db8::5]:2380`."""
 
     __slots__ = ()
 
 
 class ClientUrl(_Url):
-    """Where clients go, e.g. `https://10.0.1.5:2379` or `https://[2001:db8::5]:2379`."""
+    """A member's URL for clients, e.g. `https://10.0.1.5:2379` or `https://[2001:db8::5]:2379`."""
 
     __slots__ = ()
 
 
 GenerationNumber = NewType("GenerationNumber", int)
-"""One incarnation of the cluster, counted from 1."""
+"""The number of a generation (one incarnation of the cluster), counted from 1."""
 
 Nonce = NewType("Nonce", str)
-"""A random word that tells our own write from somebody else's."""
+"""A random value by which an agent recognises its own write."""
 
 
 class _Hex(int):
@@ -57,6 +57,6 @@ class MemberId(_Hex):
 
 
 class ClusterId(_Hex):
-    """An etcd cluster ID; etcd derives it from the founders' member IDs."""
+    """An etcd cluster ID. etcd derives it from the IDs of the initial members."""
 
     __slots__ = ()

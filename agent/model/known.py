@@ -1,7 +1,7 @@
-"""Unknown is not absent: the value that a failed read leaves behind, and why it failed.
+"""`Unknown`: the result of a failed read, with the reason. Unknown does not mean absent.
 
-House rule: a read that failed is an `Unknown`, never an empty list, None or False. Fields that may be
-unknown are typed `T | Unknown`, so the type checker makes every reader say what ignorance means there.
+A failed read is always an `Unknown`, never an empty list, None or False. Fields that may be unknown have the type `T |
+Unknown`, so the type checker makes every reader handle that case.
 """
 
 from __future__ import annotations
@@ -12,28 +12,28 @@ from typing import NoReturn
 
 
 class UnknownReason(StrEnum):
-    """Why a read gave no fact. Bounded, because it is a metric label."""
+    """Why a fact is unknown. A metric label, so the set is fixed."""
 
-    NOT_ASKED = "not-asked"  # nobody needed the answer in this round
+    NOT_ASKED = "not-asked"  # it was not read in this round
     TIMEOUT = "timeout"  # the deadline passed without an answer
-    UNREACHABLE = "unreachable"  # refused, reset, no route, no name
-    THROTTLED = "throttled"  # the other side asked us to slow down
-    FAILED = "failed"  # the other side answered that it failed (5xx, no leader)
-    DENIED = "denied"  # we are not allowed to ask
-    OURS = "ours"  # our own certificate, credentials or configuration is at fault
-    STRANGER = "stranger"  # etcd asks who we are, and without a leader nobody can tell it
-    MALFORMED = "malformed"  # an answer came, and it makes no sense
+    UNREACHABLE = "unreachable"  # connection refused or reset, no route, or no DNS name
+    THROTTLED = "throttled"  # the service limited the request rate
+    FAILED = "failed"  # the service answered with a failure (5xx, no leader)
+    DENIED = "denied"  # the agent lacks the permission
+    OURS = "ours"  # this agent's certificate, credentials or configuration is at fault
+    STRANGER = "stranger"  # etcd requires authentication, which is impossible without a leader
+    MALFORMED = "malformed"  # the answer could not be parsed, or is invalid
 
 
 @dataclass(frozen=True, slots=True)
 class Unknown:
-    """No fact: `why` for machines, `detail` for people."""
+    """A fact that could not be read."""
 
     why: UnknownReason
-    detail: str = ""
+    detail: str = ""  # one line for the operator
 
     def __bool__(self) -> NoReturn:
-        message = "an Unknown is neither true nor false: ask isinstance(value, Unknown)"
+        message = "an Unknown is neither true nor false: use isinstance(value, Unknown)"
         raise TypeError(message)
 
     def __str__(self) -> str:

@@ -1,7 +1,7 @@
-"""What each lifecycle state of Auto Scaling means for the member on that instance: one table, read as data.
+"""A table of what each Auto Scaling lifecycle state means for the member on that instance.
 
-The states are those of Auto Scaling's API (`LifecycleState`). IMDS's `autoscaling/target-lifecycle-state` answers with
-some of them, too: the steady ones that an instance is on its way to.
+The states are those of the Auto Scaling API (`LifecycleState`). `autoscaling/target-lifecycle-state` in IMDS uses a
+subset: the steady state that the instance is heading for.
 """
 
 from __future__ import annotations
@@ -11,14 +11,14 @@ from enum import Enum, auto
 
 
 class Course(Enum):
-    """Where an instance is going."""
+    """A group of lifecycle states that mean the same for the member."""
 
-    ARRIVING = auto()  # into service: its member joins, or comes back
-    STAYING = auto()  # it runs on, in its group or out of it
+    ARRIVING = auto()  # it is entering service: its member joins or restarts
+    STAYING = auto()  # it keeps running, in its group or outside it
     REPLACING = auto()  # the root volume is replaced and the instance reboots; other volumes, ID and address stay
-    LEAVING = auto()  # it is terminated, and its disks with it
-    POOLED = auto()  # in a warm pool, or on its way there: it joins nothing
-    DISCARDED = auto()  # it is terminated out of the warm pool
+    LEAVING = auto()  # it is being terminated, with its disks
+    POOLED = auto()  # it is in a warm pool or entering one, and does not join
+    DISCARDED = auto()  # it is being terminated from the warm pool
 
 
 COURSES: Mapping[str, Course] = {
@@ -30,7 +30,7 @@ COURSES: Mapping[str, Course] = {
     "Terminating": Course.LEAVING,
     "Terminating:Wait": Course.LEAVING,
     "Terminating:Proceed": Course.LEAVING,
-    "Terminating:Retained": Course.LEAVING,  # its hook was abandoned: out of the group, until an operator ends it
+    "Terminating:Retained": Course.LEAVING,  # its hook was abandoned; it stays until an operator terminates it
     "Terminated": Course.LEAVING,
     "Detaching": Course.STAYING,
     "Detached": Course.STAYING,
@@ -55,20 +55,20 @@ COURSES: Mapping[str, Course] = {
 }
 
 HERE_TO_STAY = frozenset({Course.ARRIVING, Course.STAYING})
-"""No terminating hook is ahead."""
+"""The instance is not heading for a terminating hook."""
 
 IN_THE_POOL = frozenset({Course.POOLED, Course.DISCARDED})
-"""Counts for nothing, and joins nothing."""
+"""The instance does not join and is not counted."""
 
 ON_THE_WAY_OUT = frozenset({Course.LEAVING}) | IN_THE_POOL
-"""What runs there serves on for a while, and founds nothing."""
+"""The instance's etcd may still serve for a while, but it is never an initial member."""
 
 
 def course_of(state: object) -> Course | None:
-    """None: there is no state, it is unknown, or AWS has a new one, of which nothing is concluded."""
+    """Return the meaning of a lifecycle state. None if the state is absent, unknown, or not in the table."""
     return COURSES.get(state) if isinstance(state, str) else None
 
 
 def awaits_a_hook(state: str | None) -> bool:
-    """Auto Scaling waits until the hook is completed, or times out."""
+    """Return whether Auto Scaling is waiting for a lifecycle hook to be completed or to time out."""
     return state in COURSES and state is not None and state.endswith(":Wait")

@@ -1,4 +1,4 @@
-"""The limits of size and depth on what the agent reads and keeps. docs/limits.md lists them all."""
+"""Size and depth limits on what the agent reads and stores. docs/limits.md lists them all."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ class OverLimit(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Limit:
-    """The most that is accepted of one kind of input."""
+    """The maximum for one kind of input."""
 
-    what: str
-    most: int
+    what: str  # the kind of input, for the error message
+    most: int  # the maximum, in `unit`
     unit: str = "bytes"
 
     def __str__(self) -> str:
@@ -26,11 +26,11 @@ class Limit:
         return f"{self.most} {self.unit}"
 
     def exceeded(self) -> OverLimit:
-        """The error for an input that is over this limit."""
+        """Return the error for an input that is over this limit."""
         return OverLimit(f"over the limit of {self} for {self.what}")
 
     def check(self, found: int) -> None:
-        """Raise OverLimit if `found` is more than is accepted."""
+        """Raise OverLimit if `found` is over this limit."""
         if found > self.most:
             raise self.exceeded()
 
@@ -57,5 +57,5 @@ HTTP_TIME = Limit("a connection to the agent's port", 10, "seconds")
 
 
 def clipped(text: str, most: int = FREE_TEXT.most) -> str:
-    """The text, cut to `most` characters. A text that was cut ends in an ellipsis."""
+    """Return the text cut to `most` characters. A text that was cut ends in an ellipsis."""
     return text if len(text) <= most else f"{text[: most - 1]}…"

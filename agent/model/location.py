@@ -1,4 +1,4 @@
-"""The AWS account and region of a cluster. Bucket names are global, but EC2 knows one location only."""
+"""The AWS account and region of a cluster. Bucket names are global, but EC2 sees only one account and region."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from agent.model.documents import Document, dump
 
 @dataclass(frozen=True, slots=True)
 class Location:
-    """Part of a generation's record. For a record without it, members write `generations/N/location.json` once."""
+    """An account and a region. Stored in the generation record, or else once in `generations/N/location.json`."""
 
     account: str
     region: str
@@ -26,7 +26,7 @@ class Location:
 
     @classmethod
     def within(cls, doc: Document) -> Location | None:
-        """The `location` of a record or a report; None if its writer named none."""
+        """Return the `location` field of a record or a report, or None if it has none."""
         return cls._of(doc.within("location")) if doc.has("location") else None
 
     @classmethod
@@ -35,5 +35,5 @@ class Location:
 
 
 def location_field(location: Location | None) -> dict[str, object]:
-    """The field that `Location.within` reads."""
+    """Return the field that `Location.within` reads."""
     return {} if location is None else {"location": asdict(location)}

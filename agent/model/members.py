@@ -1,4 +1,4 @@
-"""What a member's data says by itself, without a quorum behind it: its list, and how far its log reaches."""
+"""What one member's data shows without confirmation by a quorum: its member list and its raft log position."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from agent.model.ids import ClusterId, MemberId, PeerUrl
 
 @dataclass(frozen=True, slots=True)
 class MemberEntry:
-    """A member as a list names it. Voters and learners alike: both may hold data that others lack."""
+    """An entry of a stored member list. Learners are included: they may hold data that the voters lack."""
 
     id: MemberId
-    name: str  # "" while it was never started
+    name: str  # the instance ID; "" until the member first starts
     peer_urls: tuple[PeerUrl, ...]
     is_learner: bool = False
 
@@ -36,7 +36,7 @@ class MemberEntry:
 
 @dataclass(frozen=True, slots=True, order=True)
 class LogEnd:
-    """Where a raft log ends; orders as raft does. Only a leader makes a log longer."""
+    """The last entry of a raft log. Instances compare as in raft: by term, then index. Only a leader extends a log."""
 
     term: int
     index: int
@@ -44,25 +44,25 @@ class LogEnd:
 
 @dataclass(frozen=True, slots=True)
 class LogPosition:
-    """How far a member's raft log reaches. Terms and indices are raft's."""
+    """How far a member's raft log reaches."""
 
     last_term: int  # of the last entry that a rescue keeps: the log's last, or the last before the member's own removal
-    last_index: int
+    last_index: int  # of the same entry
     committed_index: int  # the last entry that this member knows to be committed
     pending_changes: bool = False
-    """A running etcd has not applied all that it knows to be committed: its list is not its last word."""
+    """Whether the running etcd has yet to apply committed entries, so that its member list may still change."""
 
     ends: tuple[LogEnd, ...] = ()
-    """The last entry of each term, from the snapshot on that the log begins with. Empty: not told."""
+    """The last entry of each term, starting at the raft snapshot that the log begins with. Empty: unknown."""
 
     @property
     def end(self) -> LogEnd:
         return LogEnd(self.last_term, self.last_index)
 
     def covers(self, other: LogPosition) -> bool:
-        """Whether this log has all that the other one's member knows to be committed.
+        """Return whether this log contains every entry that the other member knows to be committed.
 
-        Two logs that have an entry of the same term at the same index are the same up to there.
+        Two raft logs with the same term at the same index are identical up to that index.
         """
         index = other.committed_index
         terms = {self._term_at(index), other._term_at(index)} - {None}
@@ -70,7 +70,7 @@ class LogPosition:
 
     def _term_at(self, index: int) -> int | None:
         if not self.ends or index < self.ends[0].index:
-            return None  # not told, or only a snapshot has it
+            return None  # unknown, or the entry is only in a raft snapshot
         return next((each.term for each in self.ends if each.index >= index), None)
 
     def to_document(self) -> dict[str, object]:
@@ -92,20 +92,20 @@ class LogPosition:
 
 @dataclass(frozen=True, slots=True)
 class DataInspection:
-    """What a look at etcd's files found: the write-ahead log to its end, and the database as it was last committed."""
+    """The result of inspecting etcd's files: the whole write-ahead log, and the database as last committed."""
 
     cluster_id: ClusterId
     member_id: MemberId
-    members: tuple[MemberEntry, ...]
+    members: tuple[MemberEntry, ...]  # the member list that the data has applied
     position: LogPosition
     revision: int
     restart_members: tuple[MemberEntry, ...] = ()
-    """What raft would go by if it started from its own note of what is committed, where that is an older list than
-    `members`: the note reaches the disk late, and the database may be ahead of it. Empty where it is no other."""
+    """The older member list that raft would use after a restart, or empty if it equals `members`. Raft writes its
+    commit index to disk late, so the database may be ahead of it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Damaged:
-    """The files are there, and etcd could not run on them: a checksum, a gap or a structure is wrong."""
+    """etcd's files exist, but etcd could not run on them: a checksum or a structure is wrong, or there is a gap."""
 
     why: str

@@ -1,8 +1,8 @@
-"""What an agent remembers from round to round: how long something has been so, and what was last seen.
+"""What an agent remembers between rounds: since when each condition has held, and what it last read.
 
-Memory is a value: `remember(memory, observation, policy)` gives the next one. It is lost when the agent
-restarts, and nothing but time is lost with it: everything that decides is on disk, in etcd or in the bucket. The
-exception is an expected instance that no report names (`agent.model.expected`): the next listing has to show it again.
+Memory is a value: `remember(memory, observation, policy)` returns the next one. A restart of the agent loses it, which
+only costs time: every fact that decides anything is on disk, in etcd or in the bucket. The exception is an expected
+instance that no report names (`agent.model.expected`): the next listing must show it again.
 """
 
 from __future__ import annotations
@@ -68,211 +68,198 @@ from agent.model.work import Defragment, Ended, RescueLog, RestoreTest, TakeSnap
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """How far a learner was when it last moved, and when that was."""
+    """A learner's progress in catching up."""
 
     applied_index: int
-    since: datetime
+    since: datetime  # when it last advanced, or was in sync
     looked_at: datetime | None = field(default=None, compare=False)
-    """When its status was last asked for, answered or not; no part of how far it is."""
+    """When this value was last updated, whether or not the learner answered."""
 
 
 @dataclass(frozen=True)  # no slots: `replace` copies its __dict__
 class Memory:
-    """Times are monotonic. None: not (any longer) so, or never seen."""
+    """The state that is carried between rounds. Times are monotonic. None means never seen, or no longer the case."""
 
     asked_at: Mapping[str, datetime] = field(default_factory=dict)
-    """When each field of the Observation was last asked for, answered or not."""
-    as_of: datetime | None = None
-    """When the last look began."""
-    head: GenerationRecord | None = None
+    """When each field of the Observation was last read, successfully or not."""
+    as_of: datetime | None = None  # when the last round began
+    head: GenerationRecord | None = None  # the newest generation, as last read
     formed: Formed | None = None  # of `head`; written once, so it never goes stale
-    location: Location | None = None  # likewise
-    head_unread: Unknown | None = None  # why the last read of the head, or of its location, failed
-    foreign_reports: tuple[FiledReport, ...] = ()  # as last read, and only beside the leader
-    fleet: Fleet | None = None
-    """The last whole listing, with what was said since about some of its instances."""
-    fleet_read_at: datetime | None = None  # when the last whole listing was read
-    described: Described | None = None
-    """What EC2 said about some instances since, because it lists none; None: its last answer was a whole listing."""
-    described_at: datetime | None = None
-    groups_read_at: datetime | None = None
-    backoffs: Mapping[str, Backoff] = field(default_factory=dict)  # by the Observation's field that was throttled
-    bucket: BucketVerdict | None = None
-    membership: Membership | None = None
-    members_since: datetime | None = None
-    """Since when the member list has been the same: nobody joined, left, moved or was promoted."""
+    location: Location | None = None  # of `head`; also written once
+    head_unread: Unknown | None = None  # why the last read of the newest generation, or of its location, failed
+    foreign_reports: tuple[FiledReport, ...] = ()  # as last read; kept only by the leader's agent
+    fleet: Fleet | None = None  # the last complete listing, updated from later partial answers
+    fleet_read_at: datetime | None = None  # when the last complete listing was read
+    described: Described | None = None  # EC2's last answer, if it was partial; None: it was a complete listing
+    described_at: datetime | None = None  # when `described` was read
+    groups_read_at: datetime | None = None  # when the desired capacity was last read
+    backoffs: Mapping[str, Backoff] = field(default_factory=dict)  # for throttled reads, by Observation field
+    bucket: BucketVerdict | None = None  # the result of the bucket check, which runs once
+    membership: Membership | None = None  # the last member list that a quorum confirmed
+    members_since: datetime | None = None  # since when the member list has been unchanged
     removed: frozenset[MemberId] = frozenset()
-    """In this generation: etcd acknowledged their removal, or a quorum's list dropped them. No ID ever comes back."""
+    """Members removed in this generation: etcd acknowledged it, or the member list dropped them. IDs never return."""
     seen_since: Mapping[MemberId, datetime] = field(default_factory=dict)
-    """Since when each member has been in every list we read: a lower bound of its age."""
-    silent_since: Mapping[MemberId, datetime] = field(default_factory=dict)
+    """Since when each member has been in every member list that this agent read: a lower bound on its age."""
+    silent_since: Mapping[MemberId, datetime] = field(default_factory=dict)  # for members that do not answer Status
     learners: Mapping[MemberId, Progress] = field(default_factory=dict)
     ended_since: Mapping[InstanceId, datetime] = field(default_factory=dict)
-    """Whom EC2 said to have ended, or not to know, in its last answer; and since which look in a row."""
+    """Since when each instance has been terminated, or unknown to EC2, in every answer of EC2."""
     listed_at: tuple[datetime, ...] = ()
-    """When EC2 answered during the last minutes, while it does not know some instance. For the safety checks."""
-    no_quorum_since: datetime | None = None
+    """When EC2 answered in the last five minutes, while it does not know some instance. For the safety checks."""
+    no_quorum_since: datetime | None = None  # since when no round has read a member list through a quorum
     unsettled_since: datetime | None = None
-    """Since when this instance has had no working member, or took the last step towards one."""
-    assembling_since: datetime | None = None
+    """Since when this instance has had no working member. Each step towards one restarts it."""
+    assembling_since: datetime | None = None  # since when the bucket has had no generation
     heard_elsewhere: Mapping[InstanceId, datetime] = field(default_factory=dict)
-    """Before the first generation: on whose client port somebody listened, and when last."""
-    reported: Report | None = None
-    """What we last filed, and know to be in the bucket since `reported_at`."""
-    reported_at: datetime | None = None
-    report_failed: bool = False  # in the last round
+    """Before the first generation: when each instance's client port last accepted a connection."""
+    reported: Report | None = None  # the last report that this agent filed successfully
+    reported_at: datetime | None = None  # when `reported` was filed
+    report_failed: bool = False  # the last round tried to file a report, and failed
     leaderless_since: datetime | None = None
-    """Since when nobody here has seen a leader; kept while it cannot be told."""
+    """Since when this agent has seen no leader. Unchanged while that is unknown."""
     named_since: Mapping[InstanceId, datetime] = field(default_factory=dict)
-    """Whom the head's documents and reports name as members, since when we know: EC2 is asked what became of them."""
+    """Since when each instance has been named by the newest generation's documents or reports. EC2 is asked by ID."""
     expected: Expected = field(default_factory=dict)
-    """While no quorum answers: the instances that listings and reports have told of."""
-    proven_lost: GenerationNumber | None = None
-    """The generation that was last found to be lost for good: such a finding stays true."""
-    proven_lost_at: datetime | None = None
+    """While no quorum answers: the instances seen in listings and reports."""
+    proven_lost: GenerationNumber | None = None  # the last generation that was proven lost; such a proof stays valid
+    proven_lost_at: datetime | None = None  # the last round that relied on that proof
     rescue_trouble: str = ""
-    """Why this disk's log cannot be rescued, for good; told to the others until there is another generation."""
-    serving_since: datetime | None = None
+    """Why this disk's raft log can never be rescued. It is included in reports until the next generation."""
+    serving_since: datetime | None = None  # since when the local etcd has been a working voter (`is_settled`)
     snapshots: tuple[Listed, ...] | None = None  # as last listed
     snapshots_read_at: datetime | None = None
     manifest: Manifest | None = None  # the last one read
     behind_since: datetime | None = None
-    """Since when our etcd has applied more than that manifest's snapshot holds, or undone snapshots lack marks."""
-    last_drill_at: datetime | None = None  # by this instance's clock; or a try that failed here for good
-    drill_failed_at: datetime | None = None  # when this agent last could not carry one out
-    drill_in_doubt: bool = False
-    """The last record of a drill that was read is of one that failed, or was given up."""
+    """Since when the local etcd has applied more than the snapshot of `manifest` holds, or undone ones are unmarked."""
+    last_drill_at: datetime | None = None  # the last restore test, or local attempt that failed permanently
+    drill_failed_at: datetime | None = None  # when this agent last failed to run a restore test
+    drill_in_doubt: bool = False  # the last restore test record that was read is failed or skipped
     own_lifecycle: str | None = None
-    """The last state in which the group listed this instance. A listing that lacks the instance does not change it."""
+    """This instance's last lifecycle state in its group. A listing that omits the instance does not change it."""
     arriving_since: datetime | None = None
-    """Auto Scaling was still launching this instance when the fleet was last read: a hook may wait for it."""
+    """Since when the listings have shown this instance as launching. A launching hook may be waiting."""
     leaving_since: datetime | None = None
-    """Since when Auto Scaling has been terminating this instance."""
+    """Since when Auto Scaling has been terminating this instance, or returning it to the warm pool with its data."""
     end_is_confirmed: bool = False
-    """The group has listed this instance as leaving: a later listing in which it stays is stale."""
+    """Whether the group has listed this instance as terminating. A later listing that says otherwise is stale."""
     end_is_outdated: bool = False
-    """IMDS's `Terminated` dates from before this instance's root volume was replaced."""
-    pooled: bool = False  # in a warm pool or on its way there, as IMDS last said
-    heartbeat_at: datetime | None = None  # of its hook, as far as we know
-    heartbeat_tried_at: datetime | None = None  # and the last one that may have been lost
-    heartbeat_refused: bool = False  # no hook waits for this agent, or it may not answer it
+    """Whether `Terminated` in IMDS is left over from a replacement of this instance's root volume."""
+    pooled: bool = False  # this instance is in a warm pool or entering one, by the last answer of IMDS
+    heartbeat_at: datetime | None = None  # the last lifecycle hook heartbeat that Auto Scaling answered
+    heartbeat_tried_at: datetime | None = None  # the last heartbeat without an answer
+    heartbeat_refused: bool = False  # the last one was refused: no hook is waiting, or the permission is missing
     completed: Mapping[Transition, datetime] = field(default_factory=dict)
-    """When we last let this instance's hooks go on."""
-    spot: SpotNotice | None = None  # as last heard
-    spot_since: datetime | None = None  # since when EC2 has been telling that it takes this instance back
-    handed_over_at: datetime | None = None  # when we last gave the lead away
-    hold: Hold | Unknown | None = NOT_ASKED
-    """By the bucket's last answer, however old; Unknown: there never was one."""
-    compacted: int | None = None  # up to which revision, by this agent
+    """When this agent last completed each of this instance's lifecycle hooks."""
+    spot: SpotNotice | None = None  # as last read
+    spot_since: datetime | None = None  # since when IMDS has had a spot interruption notice
+    handed_over_at: datetime | None = None  # when this agent last tried to transfer leadership
+    hold: Hold | Unknown | None = NOT_ASKED  # the bucket's last answer, however old; Unknown: none yet
+    compacted: int | None = None  # the revision to which this agent last compacted
     defragmented: Mapping[MemberId, datetime] = field(default_factory=dict)
-    """When this agent last had each member defragmented, whatever became of it; since it last compacted, if it did."""
-    protected: bool | None = None  # this instance, from scale-in, as last told or set; None: not known
-    protection_tried_at: datetime | None = None
+    """When this agent last tried to defragment each member. Cleared when it compacts."""
+    protected: bool | None = None  # this instance's scale-in protection, as last read or set; None: unknown
+    protection_tried_at: datetime | None = None  # when the last change of it failed; None: it succeeded
     published: frozenset[RecordSet] | None = None
-    """What the cluster's names say, as last read beside the leader; None: to be read."""
+    """The cluster's DNS records as last read, kept only by the leader's agent. None: they must be read."""
     names_checked_at: datetime | None = None
-    """When a read of the names last showed this voter's address, and none of a former voter."""
-    publishing_refused_at: datetime | None = None
+    """When the DNS records were last seen to include this voter's address and no former voter's."""
+    publishing_refused_at: datetime | None = None  # when Route 53 last refused a change
     targets: tuple[TargetGroup, ...] | None = None
-    """Who is in the target groups, as last read; None: to be read, because we have just gone in or out."""
+    """The target groups as last read. None: they must be read, as after a registration or deregistration."""
     targets_read_at: datetime | None = None
     registering_tried_at: Mapping[RegisterTarget | DeregisterTarget, datetime] = field(default_factory=dict)
-    """When this instance last went into, or out of, each target group, whatever came of it."""
-    failures: int = 0  # of tasks in a row
-    work_ended_at: datetime | None = None
+    """When this agent last tried each registration or deregistration."""
+    failures: int = 0  # consecutive failed tasks
+    work_ended_at: datetime | None = None  # when the last task ended
     etcd_running_since: datetime | None = None
-    etcd_ended_at: datetime | None = None
-    downgrade_cancelled: bool = False  # tried since the last start of etcd, whatever the answer was
-    etcd_short_lives: int = 0
-    """How often in a row etcd ended soon after its start."""
+    etcd_ended_at: datetime | None = None  # when etcd was last found to have exited by itself
+    downgrade_cancelled: bool = False  # a cancellation was tried since etcd last started, whatever the outcome
+    etcd_short_lives: int = 0  # how many times in a row etcd exited soon after its start
     etcd_unexplained: int = 0
-    """How many of these nothing explains that was found beside its data: what was mended since then is given a try."""
-    etcd_version: str = ""  # of the installed one, as last told
-    etcd_refused: bool = False
-    """The last start was refused by this instance itself: its disk, its supervisor."""
-    issuing_failed_at: datetime | None = None
-    """When certificates could last not be had; None: the last attempt went well."""
-    must_reload: bool = False
-    """Our etcd was last seen to trust others than Parameter Store says."""
-    whole_since: datetime | None = None
-    """Since when every member has answered, in every round that asked them."""
-    replacement_asked_at: datetime | None = None
-    """When Auto Scaling was last asked to replace this instance, whatever came of it."""
+    """How many of those exits came after the last start failure or change of version, so that a fix gets a new try."""
+    etcd_version: str = ""  # of the installed binary, as last read
+    etcd_refused: bool = False  # this instance's disk or supervisor refused the last start of etcd
+    issuing_failed_at: datetime | None = None  # when issuing certificates last failed; None: it succeeded
+    must_reload: bool = False  # the local etcd trusts other authorities than those on this disk
+    whole_since: datetime | None = None  # since when every member has answered, with a leader, whenever asked
+    replacement_asked_at: datetime | None = None  # when this agent last tried to have this instance replaced
 
     @property
     def last_told(self) -> tuple[Described | None, datetime | None]:
-        """EC2's last answer, be it about some instances only, and when it was read."""
+        """EC2's last answer, complete or partial, and when it was read."""
         whole = self.described is None
         return (self.fleet, self.fleet_read_at) if whole else (self.described, self.described_at)
 
     @property
     def all_told(self) -> Described | None:
-        """The last whole listing with the news since; where there was none yet, what EC2 described by ID."""
+        """The last complete listing with later updates or, if there was none yet, the last partial answer."""
         return self.fleet or self.described
 
     def told_of(self, instance: InstanceId) -> datetime | None:
-        """When AWS last told of this instance, or last listed the fleet without it."""
+        """Return when AWS last described this instance, or last listed the fleet without it."""
         by_id = self.described is not None and self.described.tells_of(instance)
         return self.described_at if by_id else self.fleet_read_at
 
     def lifecycle_was_read(self, instance: InstanceId, since: datetime) -> bool:
-        """Whether the group has told this instance's state since then."""
-        told, at = self.all_told, self.told_of(instance)
-        return told is not None and told.lifecycle_of(instance) is not None and at is not None and at >= since
+        """Return whether this instance's lifecycle state has been read from its group since that time."""
+        listing, at = self.all_told, self.told_of(instance)
+        return listing is not None and listing.lifecycle_of(instance) is not None and at is not None and at >= since
 
     @property
     def going_since(self) -> datetime | None:
-        """Since when this instance has been coming to its end, by Auto Scaling's word or by EC2's notice."""
+        """Since when this instance has been terminating: the earlier of `leaving_since` and a spot notice."""
         interrupted = self.spot is not None and self.spot.takes_the_disk
-        told = (self.leaving_since, self.spot_since if interrupted else None)
-        return min((each for each in told if each is not None), default=None)
+        times = (self.leaving_since, self.spot_since if interrupted else None)
+        return min((each for each in times if each is not None), default=None)
 
 
-KEPT = ("fleet", "bucket", "hold", "dns", "targets", "foreign_reports")
-"""What an effect of ours does not make worth asking for again."""
+UNAFFECTED_BY_ACTIONS = ("fleet", "bucket", "hold", "dns", "targets", "foreign_reports")
+"""The fields of the Observation that keep their polling schedule after an action. All others are due at once."""
 
 FIELDS = tuple(each.name for each in fields(Observation))
 
 SHORT_LIFE_SECONDS = 30
 
-A_LOOK = timedelta(seconds=30)
-"""A round takes no longer, however slow its neighbours are."""
+LONGEST_ROUND = timedelta(seconds=30)
+"""The longest that a round takes, however slow the other services are."""
 
 LONGEST_GAP = timedelta(minutes=1)
-"""After a longer time without an answer from EC2, the time for which it has not known an instance starts again."""
+"""If EC2 gives no answer for longer, the time for which it has not known an instance starts again."""
 
 DEFRAGMENTED_LATELY = timedelta(hours=1)
-"""A database that is fragmented again so soon is written anew all the time: defragmenting it is in vain."""
+"""A database that is fragmented again within this time is rewritten constantly: defragmenting it does not help."""
 
 CRASHES = 2
-"""Short lives in a row after which the reason is looked for."""
+"""After this many quick exits of etcd in a row, the agent looks for the cause."""
 
 PROVEN_LOST = "recover"
-"""The rule that speaks only where the generation is proven lost."""
+"""The name of the rule that applies only when the generation is proven lost."""
 
 COPYING = "await-copy"
-"""The rule that speaks while a log is made a snapshot. That proves no loss; one that was proven before stays so."""
+"""The name of the rule that applies while a raft log is being rescued. It proves no loss, but keeps an earlier proof.
+"""
 
 
 def remember(memory: Memory, o: Observation, policy: Policy) -> Memory:
-    """The memory after this observation."""
-    stepped = not isinstance(o.head, Unknown) and o.head != memory.head
-    unsettled_since = o.now if stepped else _since(memory.unsettled_since, o.now)
+    """Return the memory after this observation."""
+    new_generation = not isinstance(o.head, Unknown) and o.head != memory.head
+    unsettled_since = o.now if new_generation else _since(memory.unsettled_since, o.now)
     before = memory
-    memory = _begin_anew(memory) if stepped else memory
+    memory = _reset_for_new_generation(memory) if new_generation else memory
     memory = _remember_head(memory, o)
     memory = _remember_fleet(memory, o, policy)
     memory = _remember_cluster(memory, o)
-    memory = _remember_unexplained(_remember_process(memory, o), o, before=memory)
+    memory = _remember_unexplained_exits(_remember_process(memory, o), o, before=memory)
     memory = _remember_expected(_remember_loss(memory, o), o, before)
     memory = _remember_snapshots(memory, o)
     memory = _remember_spot(memory, o)
     memory = _remember_trust(memory, o)
-    memory = _remember_names(memory, o, policy)
+    memory = _remember_dns(memory, o, policy)
     memory = remember_hold(memory, o)
     leaving_since = _leaving_since(before, memory, o)
     foreign = memory.foreign_reports if isinstance(o.foreign_reports, Unknown) else o.foreign_reports
-    confirmed = memory.end_is_confirmed or _own_course(described(o.fleet), o) is Course.LEAVING
+    confirmed = memory.end_is_confirmed or _own_phase(described(o.fleet), o) is Course.LEAVING
     return replace(
         memory,
         asked_at=_asked_at(memory, o),
@@ -287,19 +274,19 @@ def remember(memory: Memory, o: Observation, policy: Policy) -> Memory:
         end_is_confirmed=confirmed and leaving_since is not None,
         pooled=memory.pooled if isinstance(o.lifecycle_target, Unknown) else o.pooled,
         serving_since=_since(memory.serving_since, o.now) if is_settled(o) else None,
-        assembling_since=_assembling_since(memory.assembling_since, o),
-        heard_elsewhere=_heard_elsewhere(memory, o),
+        assembling_since=_no_generation_since(memory.assembling_since, o),
+        heard_elsewhere=_last_listening(memory, o),
         unsettled_since=None if is_settled(o) else unsettled_since,
     )
 
 
 def _leaving_since(before: Memory, memory: Memory, o: Observation) -> datetime | None:
-    """Since when the terminating hook has been next.
+    """Return since when this instance has been heading for the terminating hook.
 
-    Where a root volume could not be replaced the instance is terminated: a hook waits once more, and time begins. An
-    end that only IMDS told of is over once the group lists the instance as one that stays.
+    If a root volume replacement fails, the instance is terminated: the hook waits again, so the time restarts. A
+    termination that only IMDS reported is dropped once the group lists the instance as launching or in service.
     """
-    was, now = _own_course(before.all_told, o), _own_course(described(o.fleet), o)
+    was, now = _own_phase(before.all_told, o), _own_phase(described(o.fleet), o)
     if (was, now) == (Course.REPLACING, Course.LEAVING):
         return o.now
     if isinstance(o.lifecycle_target, Unknown):
@@ -308,19 +295,19 @@ def _leaving_since(before: Memory, memory: Memory, o: Observation) -> datetime |
     return _since(memory.leaving_since, o.now) if o.leaving else None
 
 
-def _own_course(told: Described | None, o: Observation) -> Course | None:
-    return None if told is None else course_of(told.lifecycle_of(o.me.instance))
+def _own_phase(listing: Described | None, o: Observation) -> Course | None:
+    return None if listing is None else course_of(listing.lifecycle_of(o.me.instance))
 
 
 def _remember_spot(memory: Memory, o: Observation) -> Memory:
-    """EC2 takes a notice back only where it is taken for another one."""
+    """Keep the last spot notice while IMDS does not answer."""
     if isinstance(o.spot, Unknown):
         return memory
     return replace(memory, spot=o.spot, spot_since=None if o.spot is None else _since(memory.spot_since, o.now))
 
 
-def _remember_names(memory: Memory, o: Observation, policy: Policy) -> Memory:
-    """A follower's agent keeps no copy of the names: it would be out of date when its member becomes the leader."""
+def _remember_dns(memory: Memory, o: Observation, policy: Policy) -> Memory:
+    """Remember the DNS records. A follower's agent keeps no copy: it would be stale when its member becomes leader."""
     if policy.dns is None or isinstance(o.local, Unknown) or isinstance(o.membership, Unknown):
         return memory
     if not isinstance(o.dns, Unknown):
@@ -330,10 +317,10 @@ def _remember_names(memory: Memory, o: Observation, policy: Policy) -> Memory:
 
 
 def _remember_trust(memory: Memory, o: Observation) -> Memory:
-    """Whether our etcd has to reload, and since when nobody was missing."""
+    """Remember whether the local etcd must reload its trusted authorities, and since when all members have answered."""
     if isinstance(o.membership, Membership) and o.answers.of:
-        spoken = [o.answers.of.get(each.id) for each in o.membership.members]
-        whole = all(isinstance(each, MemberStatus) and each.leader is not None for each in spoken)
+        statuses = [o.answers.of.get(each.id) for each in o.membership.members]
+        whole = all(isinstance(each, MemberStatus) and each.leader is not None for each in statuses)
         since = _since(memory.whole_since, o.now) if whole else None
         memory = replace(memory, whole_since=since)
     if isinstance(o.trusting, Unknown) or not isinstance(o.local, MemberStatus):
@@ -342,28 +329,28 @@ def _remember_trust(memory: Memory, o: Observation) -> Memory:
     if own is None or isinstance(own, Unknown) or not isinstance(o.issued, Issued):
         return memory
     must = own != frozenset(o.issued.authorities.trusted)
-    begins = must and not memory.must_reload  # what was seen long ago says nothing of now
+    begins = must and not memory.must_reload  # answers from before the reload was needed do not count
     return replace(memory, must_reload=must, whole_since=None if begins else memory.whole_since)
 
 
-def _begin_anew(memory: Memory) -> Memory:
-    """With a generation its clocks begin: that the one before was without a leader, or lost, says nothing of it."""
+def _reset_for_new_generation(memory: Memory) -> Memory:
+    """Reset what was about the previous generation: its loss of leader or quorum says nothing about the new one."""
     return replace(
         memory, no_quorum_since=None, leaderless_since=None, rescue_trouble="", removed=frozenset(), expected={}
     )
 
 
 def forget_asking(memory: Memory) -> Memory:
-    """After an effect the world is another one: everything but what is KEPT is worth asking for again."""
-    kept = {name: when for name, when in memory.asked_at.items() if name in KEPT}
+    """Make every read due again, except those in `UNAFFECTED_BY_ACTIONS`: an action may have changed the answers."""
+    kept = {name: when for name, when in memory.asked_at.items() if name in UNAFFECTED_BY_ACTIONS}
     return replace(memory, asked_at=kept)
 
 
-def _forget_an_unused_fleet(memory: Memory) -> Memory:
-    """Where a quorum is lost, the fleet and a report, or a hook's heartbeat, tend to be due in the same rounds.
+def _make_fleet_due_again(memory: Memory) -> Memory:
+    """Make the fleet due again if this round read it, but spent its action on a report or a heartbeat.
 
-    Who does either proves nothing. So what was read in such a round is asked for once more in the next, or no round
-    would ever have all facts.
+    After a loss of quorum, the listing tends to be due in the same rounds as those actions. Such a round cannot also
+    prove the loss. Without a new listing in the next round, no round would ever have all the facts.
     """
     asked = memory.asked_at
     if memory.head is None or "fleet" not in asked or asked["fleet"] != asked.get("process"):
@@ -372,7 +359,7 @@ def _forget_an_unused_fleet(memory: Memory) -> Memory:
 
 
 def remember_result(memory: Memory, decision: Decision, result: Result, now: datetime) -> Memory:
-    """The memory after an action: what it may have changed is worth asking for again."""
+    """Return the memory after an action. Facts that the action may have changed are due to be read again."""
     done = result.outcome is Outcome.DONE
     memory = replace(memory, report_failed=isinstance(decision.action, FileReport) and not done)
     if memory.head is not None and _is_lost(memory.head.generation, decision.rule, memory):
@@ -382,26 +369,26 @@ def remember_result(memory: Memory, decision: Decision, result: Result, now: dat
     if isinstance(decision.action, RegisterTarget | DeregisterTarget):
         return _remember_registering(memory, decision.action, now)
     if isinstance(decision.action, HeartbeatHook | ProtectFromScaleIn | AskToBeReplaced):
-        return _remember_what_was_asked_of_the_group(memory, decision.action, result.outcome, now)
+        return _remember_group_request(memory, decision.action, result.outcome, now)
     if isinstance(decision.action, CreateAuthority | IssueCertificates):
         return replace(forget_asking(memory), issuing_failed_at=None if done else now)
-    memory = _remember_a_try_to_start(memory, decision.action, result.outcome)
+    memory = _remember_start_attempt(memory, decision.action, result.outcome)
     if isinstance(decision.action, NoAction | Wait | AlertOperator | BeginTask) or result.outcome is Outcome.REFUSED:
         return memory  # nothing has changed yet
     if isinstance(decision.action, ExpireSnapshots | WriteLocation):
-        return memory  # what was not done is seen by the next read, and that is soon enough
+        return memory  # the next scheduled read shows what is left to do, which is soon enough
     if isinstance(decision.action, CompleteHook | LetRootBeReplaced):
         hook = decision.action.transition if isinstance(decision.action, CompleteHook) else Transition.TERMINATING
         return replace(memory, completed={**memory.completed, hook: now}) if done else memory
     if isinstance(decision.action, Compact) and done:
         return replace(memory, compacted=decision.action.revision, defragmented={})
     if isinstance(decision.action, FileReport):
-        memory = forget_asking(_forget_an_unused_fleet(memory))
+        memory = forget_asking(_make_fleet_due_again(memory))
         return replace(memory, reported=decision.action.report, reported_at=now) if done else memory
-    return _remember_a_change(forget_asking(memory), decision.action, now, done)
+    return _remember_change(forget_asking(memory), decision.action, now, done)
 
 
-def _remember_a_try_to_start(memory: Memory, action: Action, outcome: Outcome) -> Memory:
+def _remember_start_attempt(memory: Memory, action: Action, outcome: Outcome) -> Memory:
     if isinstance(action, StartEtcd):
         return replace(memory, etcd_refused=outcome is Outcome.REFUSED, downgrade_cancelled=False)
     return replace(memory, downgrade_cancelled=True) if isinstance(action, EndDowngrade) else memory
@@ -411,45 +398,45 @@ def _is_lost(generation: GenerationNumber, rule: str, memory: Memory) -> bool:
     return rule == PROVEN_LOST or (rule == COPYING and memory.proven_lost == generation)
 
 
-def _remember_a_change(memory: Memory, action: Action, now: datetime, done: bool) -> Memory:
+def _remember_change(memory: Memory, action: Action, now: datetime, done: bool) -> Memory:
     memory = replace(memory, unsettled_since=None if memory.unsettled_since is None else now)
     if isinstance(action, RemoveMember) and done:
         return replace(memory, removed=memory.removed | {action.member})
     if isinstance(action, MoveLeader):
         return replace(memory, handed_over_at=now)
     if isinstance(action, StartEtcd):
-        return replace(memory, etcd_running_since=now)  # it may have ended before we look again
+        return replace(memory, etcd_running_since=now)  # it may exit before the next round sees it running
     if isinstance(action, StopEtcd | ReloadEtcd):
-        return replace(memory, etcd_running_since=None)  # ended by us: not a life that was too short
+        return replace(memory, etcd_running_since=None)  # a deliberate stop does not count as a crash
     return memory
 
 
 def _remember_publishing(memory: Memory, outcome: Outcome, now: datetime) -> Memory:
-    """Unless it was refused, what is published now is read again at once."""
+    """Remember a change of the DNS records. Unless it was refused, they are read again at once."""
     if outcome is Outcome.REFUSED:
         return replace(memory, publishing_refused_at=now)
     if outcome is not Outcome.DONE and memory.published is None:
-        return memory  # a follower's agent keeps its pauses: several may be trying
+        return memory  # a follower's agent keeps its polling interval: several may be trying
     asked_at = {name: when for name, when in memory.asked_at.items() if name != "dns"}
     return replace(memory, asked_at=asked_at, published=None, publishing_refused_at=None)
 
 
 def _remember_registering(memory: Memory, action: RegisterTarget | DeregisterTarget, now: datetime) -> Memory:
-    """Who is in the groups now is read again at once: there may be another group to go into."""
+    """Remember the attempt, and read the target groups again at once: another one may need a change."""
     asked_at = {name: when for name, when in memory.asked_at.items() if name != "targets"}
     tried_at = {**memory.registering_tried_at, action: now}
     return replace(memory, asked_at=asked_at, targets=None, registering_tried_at=tried_at)
 
 
-def _remember_what_was_asked_of_the_group(
+def _remember_group_request(
     memory: Memory, action: HeartbeatHook | ProtectFromScaleIn | AskToBeReplaced, outcome: Outcome, now: datetime
 ) -> Memory:
     match action:
         case HeartbeatHook() if outcome is Outcome.MAYBE:
-            return replace(_forget_an_unused_fleet(memory), heartbeat_tried_at=now)
+            return replace(_make_fleet_due_again(memory), heartbeat_tried_at=now)
         case HeartbeatHook():
-            refused = outcome is Outcome.REFUSED  # the next would be, too: no sooner than after one that arrived
-            return replace(_forget_an_unused_fleet(memory), heartbeat_at=now, heartbeat_refused=refused)
+            refused = outcome is Outcome.REFUSED  # a retry would be refused, too: wait the full interval
+            return replace(_make_fleet_due_again(memory), heartbeat_at=now, heartbeat_refused=refused)
         case AskToBeReplaced():
             return replace(memory, replacement_asked_at=now)
         case ProtectFromScaleIn(protected=protected):
@@ -461,7 +448,7 @@ def _remember_what_was_asked_of_the_group(
 
 
 def is_settled(o: Observation) -> bool:
-    """Our etcd is a voter that knows its leader, a quorum answers through it, and the disk says so."""
+    """Return whether the local etcd is a working voter: it has a leader, a quorum answers, and its stage is MEMBER."""
     if isinstance(o.disk, Unknown) or isinstance(o.local, Unknown) or isinstance(o.membership, Unknown):
         return False
     stage = o.disk.identity and o.disk.identity.stage
@@ -472,15 +459,15 @@ def _since(before: datetime | None, now: datetime) -> datetime:
     return now if before is None else before
 
 
-def _assembling_since(before: datetime | None, o: Observation) -> datetime | None:
-    """Only a record ends the assembly: a bucket that answers now and then must not begin the grace anew."""
+def _no_generation_since(before: datetime | None, o: Observation) -> datetime | None:
+    """Return since when there has been no generation. A failed read of the bucket does not restart this time."""
     if isinstance(o.head, Unknown):
         return before
     return _since(before, o.now) if o.head is None else None
 
 
-def _heard_elsewhere(memory: Memory, o: Observation) -> Mapping[InstanceId, datetime]:
-    """One answer that was lost does not undo those before it."""
+def _last_listening(memory: Memory, o: Observation) -> Mapping[InstanceId, datetime]:
+    """Return when each client port last accepted a connection. A failed probe does not erase earlier ones."""
     if isinstance(o.listening, Unknown) or not o.listening:
         return memory.heard_elsewhere
     return {**memory.heard_elsewhere, **dict.fromkeys(sorted(o.listening), o.now)}
@@ -504,33 +491,33 @@ def _remember_head(memory: Memory, o: Observation) -> Memory:
 
 
 def _remember_fleet(memory: Memory, o: Observation, policy: Policy) -> Memory:
-    """An instance that EC2 did not describe is as it was."""
-    told = described(o.fleet)
-    if told is None:
+    """Remember EC2's answer. A partial answer leaves the instances that it omits unchanged."""
+    listing = described(o.fleet)
+    if listing is None:
         return memory
-    here = told.find(o.me.instance)
+    here = listing.find(o.me.instance)
     groups_too = groups_are_due(memory, o.now, policy)
-    memory = replace(memory, own_lifecycle=told.lifecycle_of(o.me.instance) or memory.own_lifecycle)
-    if here is not None or isinstance(told, Fleet):
+    memory = replace(memory, own_lifecycle=listing.lifecycle_of(o.me.instance) or memory.own_lifecycle)
+    if here is not None or isinstance(listing, Fleet):
         memory = replace(memory, protected=None if here is None else here.protected)
-    if told.tells_of(o.me.instance) or isinstance(told, Fleet):
-        arriving = _own_course(told, o) is Course.ARRIVING
+    if listing.tells_of(o.me.instance) or isinstance(listing, Fleet):
+        arriving = _own_phase(listing, o) is Course.ARRIVING
         memory = replace(memory, arriving_since=_since(memory.arriving_since, o.now) if arriving else None)
-    terminated = {each.id for each in told.instances if each.state is InstanceState.TERMINATED}
-    if not isinstance(told, Fleet):
-        known = None if memory.fleet is None else memory.fleet.updated(told)
-        there = {each.id for each in told.instances} - terminated  # not ended, and not unknown to EC2, in this look
+    terminated = {each.id for each in listing.instances if each.state is InstanceState.TERMINATED}
+    if not isinstance(listing, Fleet):
+        known = None if memory.fleet is None else memory.fleet.updated(listing)
+        there = {each.id for each in listing.instances} - terminated  # EC2 knows them, and they are not terminated
         before = {name: since for name, since in memory.ended_since.items() if name not in there}
         ended_since = {**dict.fromkeys(sorted(terminated), o.now), **before}
-        return replace(memory, fleet=known, described=told, described_at=o.now, ended_since=ended_since)
-    unknown = told.unheard_of.union(told.undescribed_with_data if isinstance(o.membership, Unknown) else ())
-    ended = sorted(terminated | told.ended_by_group | unknown)
-    missing = unknown - told.ended_by_group
+        return replace(memory, fleet=known, described=listing, described_at=o.now, ended_since=ended_since)
+    unknown = listing.unheard_of.union(listing.undescribed_with_data if isinstance(o.membership, Unknown) else ())
+    ended = sorted(terminated | listing.ended_by_group | unknown)
+    missing = unknown - listing.ended_by_group
     unbroken = memory.fleet_read_at is not None and o.now - memory.fleet_read_at <= LONGEST_GAP
     counted = {name: since for name, since in memory.ended_since.items() if unbroken or name not in missing}
     return replace(
         memory,
-        fleet=told,
+        fleet=listing,
         fleet_read_at=o.now,
         described=None,
         described_at=None,
@@ -541,13 +528,13 @@ def _remember_fleet(memory: Memory, o: Observation, policy: Policy) -> Memory:
 
 
 def groups_are_due(memory: Memory, now: datetime, policy: Policy) -> bool:
-    """Whether the next look at the fleet reads the desired capacity again."""
+    """Return whether the next read of the fleet should also read the groups and their desired capacity."""
     if memory.groups_read_at is None or memory.unsettled_since is not None:
         return True
     if memory.going_since is not None or memory.arriving_since is not None:
-        return True  # who else is, and whether a hook waits by now
+        return True  # to see which other instances are launching or terminating, and whether a hook waits by now
     if memory.protected and policy.protect_voters:
-        return True  # whether fewer are wanted by now
+        return True  # to see whether the desired capacity has fallen
     return now - memory.groups_read_at >= policy.groups_interval
 
 
@@ -586,19 +573,22 @@ def _learners(memory: Memory, membership: Membership, answers: Answers, now: dat
 
 
 def _remember_loss(memory: Memory, o: Observation) -> Memory:
-    """Since when there is no leader, and whom EC2 must be asked about before the generation may be called lost."""
+    """Remember since when there is no leader, and the instances to look up in EC2 before the loss can be proven."""
     if not isinstance(o.membership, Unknown) or o.leader_seen is True:
         if (memory.leaderless_since, memory.named_since, memory.proven_lost_at) == (None, {}, None):
             return memory
         return replace(memory, leaderless_since=None, named_since={}, proven_lost=None, proven_lost_at=None)
-    cannot_tell = isinstance(o.leader_seen, Unknown) or isinstance(o.process, Unknown)
-    since = memory.leaderless_since if cannot_tell else _since(memory.leaderless_since, o.now)
-    named = {name: memory.named_since.get(name, o.now) for name in sorted(_named(memory, o))}
+    is_unknown = isinstance(o.leader_seen, Unknown) or isinstance(o.process, Unknown)
+    since = memory.leaderless_since if is_unknown else _since(memory.leaderless_since, o.now)
+    named = {name: memory.named_since.get(name, o.now) for name in sorted(_named_instances(memory, o))}
     return replace(memory, leaderless_since=since, named_since=named)
 
 
 def _remember_expected(memory: Memory, o: Observation, before: Memory) -> Memory:
-    """The last listing before the loss counts only if EC2 would still show what has been terminated since."""
+    """Remember the expected instances while no quorum answers.
+
+    The last listing before the loss counts only if EC2 would still show the instances terminated since then.
+    """
     if not isinstance(o.membership, Unknown):
         return replace(memory, expected={}) if memory.expected else memory
     found, read_at = memory.expected, before.fleet_read_at
@@ -611,8 +601,8 @@ def _remember_expected(memory: Memory, o: Observation, before: Memory) -> Memory
     return replace(memory, expected=found)
 
 
-def _named(memory: Memory, o: Observation) -> set[InstanceId]:
-    """The members that the head's record, `formed.json`, the newest manifest and the reports name; and reporters."""
+def _named_instances(memory: Memory, o: Observation) -> set[InstanceId]:
+    """Return the instances named by the newest record, `formed.json`, the newest manifest and the reports."""
     found = set(memory.named_since)
     if memory.head is not None:
         found.update(memory.head.founders)
@@ -638,19 +628,19 @@ def _remember_snapshots(memory: Memory, o: Observation) -> Memory:
         at = o.now - timedelta(seconds=o.last_drill.age_seconds)
         at = at if memory.last_drill_at is None else max(at, memory.last_drill_at)
         memory = replace(memory, last_drill_at=at, drill_in_doubt=o.last_drill.result is not RestoreTestResult.PASSED)
-    return _remember_work(memory, o.work) if isinstance(o.work, Ended) else memory
+    return _remember_task(memory, o.work) if isinstance(o.work, Ended) else memory
 
 
 def _is_behind(memory: Memory, local: MemberStatus) -> bool:
-    """Whether the last snapshot lacks writes, or undone ones lack marks. Each generation has its own raft index."""
+    """Return whether the last snapshot lacks writes, or undone ones are unmarked. Raft indexes are per generation."""
     manifest, head = memory.manifest, memory.head
     if manifest is None or head is None or manifest.name.generation != head.generation:
         return True
     return not is_current(manifest, local) or bool(beyond(memory.snapshots or (), head.generation, local.revision))
 
 
-def _remember_work(memory: Memory, work: Ended) -> Memory:
-    """What became of the last task, once. A definite no must not be forgotten when the next task begins."""
+def _remember_task(memory: Memory, work: Ended) -> Memory:
+    """Remember the last task's outcome, once. A permanent failure must outlast the start of the next task."""
     if work.at == memory.work_ended_at:
         return memory
     memory = replace(memory, failures=0 if work.trouble is None else memory.failures + 1, work_ended_at=work.at)
@@ -670,7 +660,7 @@ def _remember_work(memory: Memory, work: Ended) -> Memory:
 
 
 def remember_hold(memory: Memory, o: Observation) -> Memory:
-    """The last answer stays until there is another."""
+    """Remember the bucket's last answer about the hold. A failed read does not replace it."""
     if o.hold == NOT_ASKED:
         return memory
     asked_at = {**memory.asked_at, "hold": o.now}
@@ -680,9 +670,9 @@ def remember_hold(memory: Memory, o: Observation) -> Memory:
 
 
 def _progress(before: Progress | None, status: MemberStatus | Unknown | None, now: datetime) -> Progress:
-    """A learner makes progress while it applies entries, or while there are none left to apply.
+    """Return a learner's progress. It makes progress while it applies entries, or has none left to apply.
 
-    Only silence in answer to a question counts against it: its time does not run for agents that never ask.
+    Silence counts against it only if it was asked: its time does not run in an agent that never asks.
     """
     if status is None:
         return Progress(0 if before is None else before.applied_index, now, now)
@@ -694,15 +684,15 @@ def _progress(before: Progress | None, status: MemberStatus | Unknown | None, no
 
 
 def _no_progress(before: Progress | None, now: datetime) -> Progress:
-    """Nor does time count in which this agent did not look, because its machine stood still."""
+    """Return unchanged progress. Time in which this agent made no rounds, as on a frozen machine, does not count."""
     if before is None:
         return Progress(0, now, now)
-    unseen = timedelta(0) if before.looked_at is None else max(timedelta(0), now - before.looked_at - A_LOOK)
+    unseen = timedelta(0) if before.looked_at is None else max(timedelta(0), now - before.looked_at - LONGEST_ROUND)
     return Progress(before.applied_index, before.since + unseen, now)
 
 
-def _remember_unexplained(memory: Memory, o: Observation, before: Memory) -> Memory:
-    """Short lives in a row with the same etcd installed, and nothing found that kept it from running."""
+def _remember_unexplained_exits(memory: Memory, o: Observation, before: Memory) -> Memory:
+    """Count etcd's consecutive quick exits with the same version installed and no start failure found."""
     version = before.etcd_version if isinstance(o.etcd_version, Unknown) else o.etcd_version
     lives = min(memory.etcd_short_lives, before.etcd_unexplained + memory.etcd_short_lives - before.etcd_short_lives)
     if isinstance(o.obstacle, StartFailure) or version != before.etcd_version:

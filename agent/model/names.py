@@ -9,7 +9,7 @@ _RELEASED_AS = {
     "RestoreSource": "RestoreSeed",
     "RestoreTest": "Drill",
 }
-"""A class that is renamed gets a line here. `tests/telemetry/external_names.json` pins the result."""
+"""The released name of each class that was renamed. `tests/telemetry/external_names.json` pins the result."""
 
 
 def external_name(of: object) -> str:

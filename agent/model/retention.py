@@ -1,6 +1,6 @@
-"""Which snapshots may go. Pure, and it looks at no clock: ages are taken from the newest snapshot.
+"""Decides which snapshots may be deleted. It reads no clock: ages count from the newest snapshot.
 
-So nothing is ever deleted while nothing new arrives: where uploads fail, or an agent is idle, what is there stays.
+So nothing expires while no new snapshot arrives, whether uploads fail or the cluster is idle.
 """
 
 from __future__ import annotations
@@ -12,16 +12,19 @@ from agent.model.generation import GenerationRecord
 from agent.model.policy import Policy
 from agent.model.snapshot import MANIFEST, Listed, SnapshotName
 
-BROKEN_OFF_FOR = timedelta(days=1)
-"""Data without a manifest, and what was found bad, stays for so long behind a newer sound one, to be looked at."""
+KEEP_UNUSABLE_FOR = timedelta(days=1)
+"""How long incomplete and bad snapshots are kept behind a newer usable one, so that the operator can inspect them."""
 
 
 def expired(listed: Iterable[Listed], head: GenerationRecord, policy: Policy) -> tuple[SnapshotName, ...]:
-    """Every snapshot that the policy does not keep, oldest first.
+    """Return every snapshot that may be deleted, oldest first.
 
-    Kept whatever the policy says: the newest sound one of each generation, the newest that S3 has not archived, the
-    last one that was stored (takers' clocks differ, and the next is due by its age), the head's seed, the last
-    undone one of each generation, and everything where there is no sound one that is newer.
+    These are kept regardless of the policy:
+    - the newest usable snapshot, and the last undone one, of each generation;
+    - the newest usable snapshot that S3 has not archived;
+    - the last usable snapshot stored (instances' clocks differ, and its age schedules the next one);
+    - the source snapshot of the newest generation;
+    - every snapshot without a newer usable one.
     """
     every = sorted(listed, key=lambda each: each.name)
     kept = kept_for(every, head, policy)
@@ -29,41 +32,41 @@ def expired(listed: Iterable[Listed], head: GenerationRecord, policy: Policy) ->
 
 
 def kept_for(listed: Iterable[Listed], head: GenerationRecord, policy: Policy) -> Mapping[SnapshotName, str]:
-    """Every snapshot that stays, and why: the gravest reason of those it has."""
+    """Return every snapshot that is kept, each with its most important reason."""
     every = sorted(listed, key=lambda each: each.name)
-    sound = [each.name for each in every if each.usable]
-    if not sound:
-        return {each.name: "there is no sound one" for each in every}
-    reasons = {**dict(_by_policy(sound, policy)), **dict(_whatever_the_policy(sound, head))}
+    usable = [each.name for each in every if each.usable]
+    if not usable:
+        return {each.name: "there is no usable snapshot" for each in every}
+    reasons = {**dict(_by_policy(usable, policy)), **dict(_always_kept(usable, head))}
     readable = max((each.name for each in every if each.usable and not each.archived), default=None)
     if readable is not None:
-        reasons.setdefault(readable, "the newest sound one that can be read without a restore")
+        reasons.setdefault(readable, "the newest usable snapshot that S3 has not archived")
     youngest = min(each.age_seconds for each in every if each.usable)
-    newest = sound[-1]
+    newest = usable[-1]
     undone = sorted((each.name for each in every if each.undone), key=lambda name: name.taken_at)
     for name in {name.generation: name for name in undone}.values():
-        reasons.setdefault(name, "the last one before the disks were put back")
+        reasons.setdefault(name, "the last snapshot before the disks were rolled back")
     for each in every:
         if each.usable and each.age_seconds == youngest:
-            reasons.setdefault(each.name, "the last sound one that was stored")
+            reasons.setdefault(each.name, "the last usable snapshot that was stored")
         if each.name >= newest:
-            reasons.setdefault(each.name, "there is no newer sound one")
-        elif not each.usable and each.age_seconds - youngest <= BROKEN_OFF_FOR.total_seconds():
-            reasons.setdefault(each.name, "not sound, and kept for a day to be looked at")
+            reasons.setdefault(each.name, "there is no newer usable snapshot")
+        elif not each.usable and each.age_seconds - youngest <= KEEP_UNUSABLE_FOR.total_seconds():
+            reasons.setdefault(each.name, "not usable, and kept for a day for inspection")
     return reasons
 
 
-def _whatever_the_policy(sound: Sequence[SnapshotName], head: GenerationRecord) -> Iterator[tuple[SnapshotName, str]]:
-    for name in {name.generation: name for name in sorted(sound)}.values():
-        yield name, f"the newest sound one of generation {name.generation}"
-    seed = None if head.seed is None else SnapshotName.parse(head.seed.manifest.removesuffix(MANIFEST))
-    if seed is not None:
-        yield seed, f"generation {head.generation} was restored from it"
+def _always_kept(usable: Sequence[SnapshotName], head: GenerationRecord) -> Iterator[tuple[SnapshotName, str]]:
+    for name in {name.generation: name for name in sorted(usable)}.values():
+        yield name, f"the newest usable snapshot of generation {name.generation}"
+    source = None if head.seed is None else SnapshotName.parse(head.seed.manifest.removesuffix(MANIFEST))
+    if source is not None:
+        yield source, f"generation {head.generation} was restored from it"
 
 
-def _by_policy(sound: Sequence[SnapshotName], policy: Policy) -> Iterator[tuple[SnapshotName, str]]:
-    """The last of each of the newest days that have any; the last of each of the newest hours; the newest ones."""
-    by_time = sorted(sound, key=lambda name: (name.taken_at, name))
+def _by_policy(usable: Sequence[SnapshotName], policy: Policy) -> Iterator[tuple[SnapshotName, str]]:
+    """Yield the last snapshot of each of the newest days and hours that have any, then the newest snapshots."""
+    by_time = sorted(usable, key=lambda name: (name.taken_at, name))
     for unit, count, what in (("%Y%m%d", policy.keep_daily, "day"), ("%Y%m%d%H", policy.keep_hourly, "hour")):
         last_in = {f"{name.taken_at:{unit}}": name for name in by_time}
         for period in sorted(last_in)[-count:] if count else ():

@@ -1,4 +1,4 @@
-"""One round of the loop as a value: what it saw, decided and did."""
+"""The record of one round: what it observed, decided and did."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from agent.model.observation import Observation
 
 @dataclass(frozen=True, slots=True)
 class Round:
-    """`decided` is what the rules asked for, `decision` what was carried out: the same, or a veto's wait."""
+    """One round of the control loop."""
 
     observation: Observation
-    decided: Decision
-    objections: tuple[str, ...]
-    decision: Decision
+    decided: Decision  # what the rules chose
+    objections: tuple[str, ...]  # the safety checks that rejected it
+    decision: Decision  # what was carried out: `decided`, or a wait if it was rejected
     result: Result
-    memory: Memory
-    took: timedelta  # from the first read to the end of the effect
-    pause: timedelta  # how long to rest before the next round
+    memory: Memory  # after the round
+    took: timedelta  # from the first read to the end of the action
+    pause: timedelta  # how long to sleep before the next round
     failed: bool = False  # a rule, a safety check or the action raised an unexpected exception

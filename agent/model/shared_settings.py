@@ -1,6 +1,6 @@
-"""The settings in which all members of a cluster must agree.
+"""The settings that must be equal on all members of a cluster.
 
-The peer port, the metrics port and the names in certificates and DNS are not among them: they change member by member.
+The peer port, the metrics port, and the names in certificates and DNS may differ: they can change member by member.
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ from agent.model.policy import Policy
 
 @dataclass(frozen=True, slots=True)
 class SharedSettings:
-    """What is known of one instance's. None agrees with every value."""
+    """What is known about one instance's shared settings. None means unknown, and matches every value."""
 
-    tls_modes: tuple[str, ...]  # it is one of these
+    tls_modes: tuple[str, ...]  # the possible values of `tls.mode`
     client_port: int | None = None
-    cluster: str | None = None
+    cluster: str | None = None  # the cluster's name
 
     @classmethod
     def of(cls, policy: Policy) -> SharedSettings:
@@ -25,7 +25,7 @@ class SharedSettings:
         return cls((mode,), policy.client_port, policy.cluster)
 
     def differences(self, other: SharedSettings) -> list[tuple[str, str, str]]:
-        """Each setting that is known to differ: its key, this value and the other one."""
+        """Return each setting that is known to differ, as (key, this value, the other value)."""
         found = []
         if self.cluster and other.cluster and self.cluster != other.cluster:
             found.append(("cluster.name", f'"{self.cluster}"', f'"{other.cluster}"'))
@@ -39,12 +39,12 @@ class SharedSettings:
 
 @dataclass(frozen=True, slots=True)
 class ServingMember:
-    """An instance whose agent says that a quorum answers through its etcd."""
+    """An instance whose agent reports that a quorum answers through its etcd."""
 
     instance: InstanceId
     settings: SharedSettings
 
 
 def tls_modes_of(url: str) -> tuple[str, ...]:
-    """The values of `tls.mode` with which a member has this URL."""
+    """Return the values of `tls.mode` that give a member this URL."""
     return ("files", "ca") if url.startswith("https:") else ("off",)

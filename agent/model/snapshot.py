@@ -1,13 +1,13 @@
-"""Snapshots: their names in the bucket, the manifest that makes one count, and what is offered to restore from.
+"""Snapshots: their names in the bucket, their manifests, and the records of restore tests.
 
     snapshots/000001/00000000000000123456-20261122T070000Z.db.zst   the data: etcd's own snapshot, compressed
     snapshots/000001/00000000000000123456-20261122T070000Z.json     the manifest, written last: the commit point
-    snapshots/000001/00000000000000123456-20261122T070000Z.bad      somebody read it, and it is not what was written
-    snapshots/000001/00000000000000123456-20261122T070000Z.undone   beside `.bad`: it is intact, but see `rollback`
+    snapshots/000001/00000000000000123456-20261122T070000Z.bad      a mark: the snapshot failed verification
+    snapshots/000001/00000000000000123456-20261122T070000Z.undone   with `.bad`: intact, but undone (see `rollback`)
 
-Data without a manifest is an upload that broke off, and is nothing. Names order by generation first and by
-revision second: a revision means something only within its own generation, because a recovery may begin at a
-lower one than the lineage that it replaced had reached.
+Data without a manifest is an incomplete upload and does not count. Names sort by generation, then by revision.
+Revisions are comparable only within a generation, because a recovery may start at a lower revision than the previous
+generation had reached.
 """
 
 from __future__ import annotations
@@ -28,20 +28,20 @@ STAMP = "%Y%m%dT%H%M%SZ"
 NAME = re.compile(r"snapshots/(\d{6,})/(\d{20})-(\d{8}T\d{6}Z)")
 
 ELSEWHERE = GenerationNumber(0)
-"""For a file that plain etcd made and that was taken in: no generation's past but of the one that begins with it."""
+"""The generation number of imported snapshots. One belongs only to the history of a generation that starts from it."""
 
 DATA, MANIFEST, BAD, UNDONE = ".db.zst", ".json", ".bad", ".undone"
 SUFFIXES = (MANIFEST, DATA, BAD, UNDONE)
-"""In the order of deletion: no manifest stands without its data, or without its marks."""
+"""In the order of deletion, so that a manifest never outlives its data or its marks."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class SnapshotName:
-    """Which snapshot: where it stands in history, and in the bucket. Orders as history does."""
+    """A snapshot's name, which gives its keys in the bucket. Names sort in the order of history."""
 
     generation: GenerationNumber
     revision: int  # the snapshot holds at least everything up to this revision
-    taken_at: datetime  # in whole seconds, by the clock of whoever took it
+    taken_at: datetime  # in whole seconds, by the clock of the instance that took it
 
     def __str__(self) -> str:
         return f"snapshots/{self.generation:06d}/{self.revision:020d}-{self.taken_at.astimezone(UTC):{STAMP}}"
@@ -64,7 +64,7 @@ class SnapshotName:
 
     @classmethod
     def parse(cls, text: str) -> SnapshotName | None:
-        """The name in a key, without what follows it; None for what is none of ours."""
+        """Parse a key without its suffix. Return None if it is not a snapshot's name."""
         match = NAME.fullmatch(text)
         if match is None:
             return None
@@ -78,19 +78,19 @@ class SnapshotName:
 class Origin(StrEnum):
     """Why a snapshot was taken."""
 
-    SCHEDULE = "schedule"  # the interval, or a generation that has just formed
+    SCHEDULE = "schedule"  # the interval has passed, or the generation has just formed
     DEMAND = "demand"  # an operator's `snapshot take`
-    RESCUE = "rescue"  # a survivor of a lost quorum
-    IMPORT = "import"  # made elsewhere by plain etcd
+    RESCUE = "rescue"  # to save a member's raft log when there is no quorum
+    IMPORT = "import"  # taken elsewhere by plain etcd, and imported
 
 
 @dataclass(frozen=True, slots=True)
 class Fingerprint:
-    """What the keyspace at the manifest's revision looks like, by etcd's own word; compared again by a drill."""
+    """etcd's summary of the keyspace at the manifest's revision. A restore test compares it again."""
 
     key_count: int
     hash_kv: int  # etcd's HashKV at that revision
-    compact_revision: int  # which it depends on
+    compact_revision: int  # the hash depends on it
 
     def to_document(self) -> dict[str, object]:
         return {"key_count": self.key_count, "hash_kv": self.hash_kv, "compact_revision": self.compact_revision}
@@ -103,7 +103,7 @@ class Fingerprint:
 
 @dataclass(frozen=True, slots=True)
 class Rescued:
-    """Whose log a rescue was made of, and how far it reached: tells whether it needs to be made again."""
+    """The member whose raft log a rescue saved, and the log's position. It shows whether a new rescue is needed."""
 
     instance: InstanceId
     member_id: MemberId
@@ -115,25 +115,25 @@ class Manifest:
     """The commit point of a snapshot: written once, after its data was uploaded and verified."""
 
     name: SnapshotName
-    cluster: str
+    cluster: str  # the cluster's name
     origin: Origin
-    instance: InstanceId  # who took it
-    agent: str  # the version that did
-    etcd_version: str  # of the server that gave it; an older minor cannot read it
+    instance: InstanceId  # the instance that took it
+    agent: str  # the version of the agent that took it
+    etcd_version: str  # of the member that it was taken from; an older minor version cannot read it
     size_bytes: int  # etcd's snapshot with its trailing digest, uncompressed
-    sha256: str  # of the database, without the trailer; in hex. etcd's own trailer says the same
-    stored_bytes: int  # the object's size
-    cluster_id: ClusterId | None = None  # None: unknown, as of a file made elsewhere
-    member_id: MemberId | None = None
-    raft_term: int = 0  # of the last applied entry: so etcd's Status has it, whatever elections came after that
-    raft_index: int = 0  # applied, when the snapshot was begun: it holds at least everything up to this
-    members: tuple[MemberEntry, ...] = ()
-    fingerprint: Fingerprint | None = None  # None: it could not be taken (a leaderless member, a file made elsewhere)
-    rescued: Rescued | None = None
+    sha256: str  # in hex, of the database without the trailing digest, which must equal it
+    stored_bytes: int  # the size of the compressed object
+    cluster_id: ClusterId | None = None  # None: unknown, as for an imported snapshot
+    member_id: MemberId | None = None  # of the member that it was taken from
+    raft_term: int = 0  # of the last applied entry, as etcd's Status reports it, regardless of later elections
+    raft_index: int = 0  # the applied index when the snapshot began: it holds at least everything up to this
+    members: tuple[MemberEntry, ...] = ()  # the member list at that time
+    fingerprint: Fingerprint | None = None  # None: not available (a member without a leader, an imported snapshot)
+    rescued: Rescued | None = None  # None: it is not a rescue
 
     @property
     def end(self) -> LogEnd:
-        """Where the log ends that it holds, as `LogPosition.end`. A rescue's own etcd has added to the index."""
+        """The end of the raft log that it holds. A rescue uses the original log's: its scratch etcd appends entries."""
         return LogEnd(self.raft_term, self.raft_index) if self.rescued is None else self.rescued.position.end
 
     def to_json(self) -> str:
@@ -215,19 +215,18 @@ def _rescued(doc: Document) -> Rescued:
 
 @dataclass(frozen=True, slots=True)
 class Listed:
-    """A snapshot as a listing of the bucket shows it, without reading its manifest.
+    """A snapshot as a bucket listing shows it, without reading its manifest.
 
-    It counts only with a manifest; `bad` says that somebody who read it found it wanting. One that S3 has archived
-    counts like any other: it is there, and can be restored.
+    A snapshot that S3 has archived counts like any other: it exists and can be restored.
     """
 
     name: SnapshotName
-    age_seconds: float  # of the newest of its objects, by the bucket's clock on both ends
+    age_seconds: float  # of its newest object, by S3's clock alone
     stored_bytes: int | None  # of the data object; None: there is none
     committed: bool  # it has a manifest
-    bad: bool = False
-    archived: tuple[Archived, ...] = ()  # its data, its manifest or both, where S3 refuses to give them out now
-    undone: bool = False  # why it is `bad`: all disks were put back to a state before it
+    bad: bool = False  # it is marked as bad: it failed verification, or is `undone`
+    archived: tuple[Archived, ...] = ()  # its data, its manifest or both, if S3 has archived them
+    undone: bool = False  # it is `bad` because all disks were rolled back to an earlier state
 
     @property
     def usable(self) -> bool:
@@ -240,36 +239,36 @@ class Listed:
 
 @dataclass(frozen=True, slots=True)
 class Inspection:
-    """What a backup was found to hold, before a cluster is restored from it."""
+    """What an inspection found in a backup, before a cluster is restored from it."""
 
-    size_bytes: int | None = None  # uncompressed; None: not known
-    revision: int = 0  # 0: not known
-    users: tuple[str, ...] | Unknown | None = None  # None: etcd's authentication is off
+    size_bytes: int | None = None  # uncompressed; None: unknown
+    revision: int = 0  # 0: unknown
+    users: tuple[str, ...] | Unknown | None = None  # etcd's user names; None: authentication is off
     kms_key: str = ""  # the ARN of the key that the instance role needs for it; "": none
 
 
 class RestoreTestResult(StrEnum):
-    """What became of a drill. Bounded, because it is a metric label."""
+    """The result of a restore test. A metric label, so the set is fixed."""
 
     PASSED = "passed"
-    FAILED = "failed"  # it does not restore, or not to what its manifest says
-    SKIPPED = "skipped"  # not tried, for lack of room
+    FAILED = "failed"  # the snapshot does not restore, or does not match its manifest
+    SKIPPED = "skipped"  # not tried, for lack of disk space
 
 
 @dataclass(frozen=True, slots=True)
 class RestoreTestRecord:
-    """`drills/…json`: a snapshot was restored into a scratch etcd and compared with its manifest."""
+    """`drills/…json`: the record of a restore test, which restores a snapshot and compares it with its manifest."""
 
     name: SnapshotName
-    instance: InstanceId  # whose agent did it
+    instance: InstanceId  # the instance that ran the test
     result: RestoreTestResult
-    detail: str  # what was compared, what differed, or why not
+    detail: str  # what was compared, what differed, or why the test was skipped
     duration_seconds: float
-    age_seconds: float = 0.0  # by the bucket's clock on both ends; not part of the document
+    age_seconds: float = 0.0  # by S3's clock alone; not part of the document
 
     @property
     def key(self) -> str:
-        """One for each snapshot and instance, so that nothing is ever written over."""
+        """The key in the bucket: one per snapshot and instance, so that nothing is overwritten."""
         return f"drills/{str(self.name).removeprefix('snapshots/')}-{self.instance}.json"
 
     def to_json(self) -> str:

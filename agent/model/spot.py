@@ -1,7 +1,4 @@
-"""What EC2 tells a spot instance in its own metadata: that it takes it back, when, and what becomes of its disk.
-
-See AWS, "Spot Instance interruption notices".
-"""
+"""The notice in IMDS that AWS is reclaiming this spot instance. See AWS, "Spot Instance interruption notices"."""
 
 from __future__ import annotations
 
@@ -10,11 +7,11 @@ from datetime import datetime, timedelta
 from enum import StrEnum
 
 NOTICE = timedelta(minutes=2)
-"""The longest warning there is. Nothing promises that it is that long: it may be seconds, or none."""
+"""The longest notice that AWS gives. It is not guaranteed: there may be only seconds, or no notice."""
 
 
 class SpotAction(StrEnum):
-    """IMDS's `spot/instance-action`."""
+    """The `action` in IMDS's `spot/instance-action`."""
 
     TERMINATE = "terminate"
     STOP = "stop"
@@ -23,12 +20,12 @@ class SpotAction(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class SpotNotice:
-    """EC2 takes this instance back at about `at`, by AWS's clock."""
+    """A spot interruption notice."""
 
     action: SpotAction
-    at: datetime
+    at: datetime  # the approximate time of the interruption, by AWS's clock
 
     @property
     def takes_the_disk(self) -> bool:
-        """What is stopped or hibernated comes back with its disk: a member that is away, and no leaving."""
+        """Whether the instance is terminated. A stopped or hibernated one keeps its disk, and its member stays."""
         return self.action is SpotAction.TERMINATE

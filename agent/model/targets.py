@@ -1,4 +1,4 @@
-"""A load balancer's target groups, as Elastic Load Balancing tells of them."""
+"""A load balancer's target groups, as Elastic Load Balancing describes them."""
 
 from __future__ import annotations
 
@@ -9,9 +9,8 @@ from agent.model.ids import InstanceId
 
 @dataclass(frozen=True, slots=True)
 class TargetGroup:
-    """Who is registered in one group of instances; whose deregistration is under way is not."""
+    """The instances in one target group."""
 
     arn: str
-    registered: frozenset[InstanceId]
-    healthy: frozenset[InstanceId]
-    """Of those, to whom the load balancer sends clients."""
+    registered: frozenset[InstanceId]  # without those that are being deregistered
+    healthy: frozenset[InstanceId]  # the registered instances to which the load balancer sends clients

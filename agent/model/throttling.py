@@ -1,6 +1,6 @@
-"""Backoff for reads that AWS throttles: their quota is the account's, so asking again soon harms other callers, too.
+"""Backoff for reads that AWS throttles. The quota is per account, so an early retry also harms other callers.
 
-S3 is not among them: its limits are per prefix, and reports must stay fresh (see `agent.aws.retries`).
+S3 reads have no backoff here: S3's limits are per prefix, and reports must stay fresh (see `agent.aws.retries`).
 """
 
 from __future__ import annotations
@@ -14,21 +14,21 @@ from agent.model.observation import Observation
 from agent.model.policy import Policy
 
 READS = ("fleet", "dns", "targets", "authorities")
-"""Fields of the Observation."""
+"""The fields of the Observation whose reads back off."""
 
 
 @dataclass(frozen=True, slots=True)
 class Backoff:
-    """A read was throttled at `since`, and is not made again before `until`."""
+    """A read was throttled at `since`, and is not repeated before `until`."""
 
     since: datetime
     until: datetime
 
 
 def backoffs_after(before: Mapping[str, Backoff], o: Observation, policy: Policy) -> dict[str, Backoff]:
-    """Each throttle in a row doubles that read's pause; any other outcome ends it.
+    """Return the backoffs after this round. Each throttle in a row doubles the pause; any other outcome ends it.
 
-    The longest pause is 30 s by default. A proof that needs an answer in every minute overrides it.
+    The longest pause is 30 s by default. A proof that needs an answer every minute overrides it.
     """
     after = {name: each for name, each in before.items() if getattr(o, name) == NOT_ASKED}
     for name in READS:

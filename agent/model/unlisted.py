@@ -1,7 +1,7 @@
-"""What is known of the fleet while EC2 lists no instances: a zone is impaired, and it still answers for IDs elsewhere.
+"""Partial answers from EC2. While a zone is impaired, EC2 lists nothing but still describes IDs in other zones.
 
-Such an answer is an `Unknown` to everything that reads a fleet. It says nothing about an instance that it does not
-describe: neither that there is none, nor that it has ended.
+Code that needs a Fleet sees such an answer as an `Unknown`. It proves nothing about an instance that it omits: neither
+that the instance does not exist, nor that it is terminated.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ NOTHING = Described((), ())
 
 @dataclass(frozen=True, slots=True)
 class Unlisted(Unknown):
-    """In place of a Fleet: why there is no listing, and the instances that EC2 described by ID."""
+    """An unknown Fleet, together with the instances that EC2 described by ID."""
 
     described: Described = NOTHING
 
 
 class NoListing(Unavailable):
-    """EC2 did not list the fleet, and described some of it."""
+    """EC2 did not list the fleet, but described some of its instances."""
 
     def __init__(self, why: UnknownReason, detail: str, described: Described) -> None:
         super().__init__(why, detail)
@@ -31,7 +31,7 @@ class NoListing(Unavailable):
 
 
 def described(fleet: Fleet | Unknown) -> Described | None:
-    """The instances that EC2 described just now, be it all of them or some."""
+    """Return the instances that EC2 described in this answer, complete or partial. None if there was no answer."""
     if isinstance(fleet, Unlisted):
         return fleet.described
     return None if isinstance(fleet, Unknown) else fleet

@@ -1,4 +1,4 @@
-"""What is known of etcd's releases: the supported lines, the versions never to use, and what their tools can do.
+"""Facts about etcd's releases: the supported lines, the versions never to use, and what their tools can do.
 
 Sources: etcd's changelogs, advisories and upgrade guides. docs/upgrade.md shows `LINES` to operators.
 """
@@ -13,10 +13,9 @@ Minor = tuple[int, int]
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """A supported minor version."""
+    """A supported release line: one minor version."""
 
-    minimum: Number
-    """The oldest patch to upgrade to, and to upgrade from."""
+    minimum: Number  # the oldest patch to upgrade to, and to upgrade from
 
     @property
     def minor(self) -> Minor:
@@ -27,31 +26,31 @@ LINES = (Line((3, 5, 32)), Line((3, 6, 11)), Line((3, 7, 0)))
 """Oldest first. The minimum patches are those of etcd's upgrade guides for 3.6 and 3.7."""
 
 CORRUPTING_VERSIONS = frozenset({"3.5.0", "3.5.1", "3.5.2"})
-"""They can lose committed entries in a crash (etcd's advisory of March 2022). The agent never starts them."""
+"""Versions that can lose committed entries in a crash (etcd's advisory of March 2022). They are never started."""
 
 BUMPS_SINCE: Number = (3, 5, 10)
-"""`snapshot restore --bump-revision`."""
+"""The first version with `snapshot restore --bump-revision`."""
 
 PROMOTIONS_ARE_KEPT: Number = (3, 5, 26)
-"""Before this patch of 3.5 the database may still list a promoted voter as a learner, and 3.6 goes by the database."""
+"""Before this patch of 3.5, the database may still list a promoted voter as a learner, and 3.6 trusts the database."""
 
 READS_V2_REQUESTS: Number = (3, 7, 4)
 """Earlier patches of 3.7 panic on the v2 requests that every 3.5 member writes to the raft log."""
 
 ADVICE = ("never-use", "end-of-life", "lost-promotions", "below-minimum", "unknown")
-"""Bounded, because it is a metric label."""
+"""The kinds of Advice. A metric label, so the set is fixed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Advice:
-    """Why another version should run."""
+    """Why the operator should install another version."""
 
     kind: str  # one of ADVICE
     why: str
 
 
 def number_of(version: str) -> Number | None:
-    """(3, 5, 30) for `3.5.30`, also with a suffix; None for what is not such a version."""
+    """Return (3, 5, 30) for `3.5.30`, with or without a suffix. None if the text is not a version."""
     parts = version.split("-", maxsplit=1)[0].split("+", maxsplit=1)[0].split(".")
     if len(parts) != 3 or not all(each.isdecimal() for each in parts):
         return None
@@ -60,7 +59,7 @@ def number_of(version: str) -> Number | None:
 
 
 def dotted(numbers: Number | Minor) -> str:
-    """`3.6` for (3, 6)."""
+    """Return `3.6` for (3, 6)."""
     return ".".join(map(str, numbers))
 
 
@@ -69,7 +68,7 @@ def next_minor(minor: Minor) -> Minor:
 
 
 def minimum_of(minor: Minor) -> Number:
-    """The minimum patch of a line; its first release where the line is not in `LINES`."""
+    """Return the minimum patch of a release line, or its first release if it is not in `LINES`."""
     return next((each.minimum for each in LINES if each.minor == minor), (*minor, 0))
 
 
@@ -79,7 +78,7 @@ def is_below_minimum(version: str) -> bool:
 
 
 def what_to_install(version: str) -> str:
-    """Advice that stays within the line in use, unless that line has ended."""
+    """Return which version to install. The advice stays within the current line unless that is at its end of life."""
     number = number_of(version)
     if number is None:
         return "install a supported release of etcd (docs/upgrade.md)"
@@ -88,7 +87,7 @@ def what_to_install(version: str) -> str:
 
 
 def never_use(version: str) -> str | None:
-    """The fault for which this version must not be used; None if it has none."""
+    """Return the bug because of which this version must not be used, or None."""
     if version in CORRUPTING_VERSIONS:
         return "loses committed writes in a crash"
     if _within(version, (3, 6, 0), (3, 6, 4)):  # etcd-io/etcd#20340
@@ -101,7 +100,7 @@ def panics_on_v2_requests(version: str) -> bool:
 
 
 def may_have_lost_promotions(version: str) -> bool:
-    """Of the 3.5 line, before the fixes."""
+    """Return whether this is a 3.5 version whose database may still list a promoted voter as a learner."""
     return _within(version, (3, 5, 0), PROMOTIONS_ARE_KEPT)
 
 
@@ -111,16 +110,16 @@ def _within(version: str, first: Number, fixed: Number) -> bool:
 
 
 def can_bump_revisions(version: str) -> bool:
-    """Whether the restore tool of that version raises revisions; what cannot be told is taken for a current one."""
+    """Return whether this version's restore tool can bump revisions. An unparsable version counts as current."""
     number = number_of(version)
     return number is None or number >= BUMPS_SINCE
 
 
 def advice_on(version: str) -> Advice | None:
-    """Why an operator should run another version than this one; None: no reason is known."""
+    """Return why the operator should install another version, or None if no reason is known."""
     number, fix = number_of(version), what_to_install(version)
     if number is None:
-        return Advice("unknown", f"{version!r} is no version of etcd that anything is known of")
+        return Advice("unknown", f"{version!r} is not a known version of etcd")
     if number[:2] < LINES[0].minor:
         return Advice("end-of-life", f"etcd {version} gets no fixes any more: {fix}")
     if may_have_lost_promotions(version):

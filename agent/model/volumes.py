@@ -1,6 +1,6 @@
-"""Whether a data volume is new: created for this launch of the instance, and never written to before this boot.
+"""Decides whether a data volume is new: created for this launch of the instance, and not written before this boot.
 
-A new volume may read as pseudorandom data, and so may a disk full of encrypted data. Only its history tells them apart.
+A new volume may read as pseudorandom data, just like a disk of encrypted data. Only its history distinguishes them.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from datetime import datetime, timedelta
 from agent.model.ids import InstanceId
 
 EARLIEST = timedelta(seconds=-10)
-"""AWS gives a launch in whole seconds, and its services' clocks differ a little."""
+"""How long before the launch a new volume may date from: launch times are whole seconds, and AWS's clocks differ."""
 
 LATEST = timedelta(minutes=1)
 """EC2 creates and attaches the volumes of a launch template within seconds of the launch."""
@@ -30,36 +30,36 @@ class Volume:
 
 @dataclass(frozen=True, slots=True)
 class Launch:
-    """The instance's last start from the state `stopped`, or its first one."""
+    """The instance's latest start: its first launch, or a start from the state `stopped`."""
 
     instance: InstanceId
     at: datetime
-    other_boots: tuple[datetime, ...]  # recorded on the root disk: without the present one
+    other_boots: tuple[datetime, ...]  # the earlier boots that the root volume has recorded
 
 
 def why_not_new(volume: Volume, others: tuple[Volume, ...], launch: Launch) -> str | None:
-    """The first fact that allows for data on the volume; None where there is none.
+    """Return the first reason why the volume might hold data, or None if it is new.
 
-    `others` are the instance's other volumes. The root volume is one of them: a replaced one, which is attached later,
-    has lost the record of earlier boots.
+    `others` are the instance's other volumes, including the root volume. A replaced root volume has lost the record of
+    earlier boots, and is recognised by its late attachment.
     """
     if volume.copy_of:
         return f"it was created from {volume.copy_of}"
     if volume.shared_with:
         return f"it is attached to {', '.join(volume.shared_with)}, too"
-    if not _at(launch, volume.created_at):
+    if not _is_at_launch(launch, volume.created_at):
         return f"it was created at {_text(volume.created_at)}, and {launch.instance} was launched at {_text(launch.at)}"
-    late = [each for each in (volume, *others) if not _at(launch, each.attached_at)]
+    late = [each for each in (volume, *others) if not _is_at_launch(launch, each.attached_at)]
     if late:
-        said = f"{late[0].id} was attached at {_text(late[0].attached_at)}"
-        return f"{said}, and {launch.instance} was launched at {_text(launch.at)}"
+        attached = f"{late[0].id} was attached at {_text(late[0].attached_at)}"
+        return f"{attached}, and {launch.instance} was launched at {_text(launch.at)}"
     boots = [each for each in launch.other_boots if each >= launch.at]
     if boots:
         return f"{launch.instance} has booted before, at {_text(min(boots))}"
     return None
 
 
-def _at(launch: Launch, moment: datetime) -> bool:
+def _is_at_launch(launch: Launch, moment: datetime) -> bool:
     return EARLIEST <= moment - launch.at <= LATEST
 
 

@@ -1,9 +1,10 @@
-"""Work that outlasts a round: what it is, and how far it came. One piece at a time, but for drills, each on a thread.
+"""Tasks, which take longer than a round, and their progress. Each runs on its own thread.
 
-A task never touches etcd's data directory or the identity: it reads, it writes below `scratch/`, it writes
-snapshots to the bucket, and it asks etcd for what takes etcd long. What it has prepared is put in place by an
-action of its own, which the rules decide on what they see then. So an agent may die, or be fenced, in the middle of
-any task: nothing was changed.
+- One task runs at a time. A restore test is the exception: another task may run beside it.
+- A task never changes etcd's data directory or the identity file. It only reads, writes below `scratch/`, writes
+  snapshots to the bucket, and makes slow calls to etcd.
+- A separate action installs what a task has prepared, and the rules choose that action from new facts. So an agent may
+  die or be fenced during any task without harm.
 """
 
 from __future__ import annotations
@@ -19,16 +20,16 @@ from agent.model.snapshot import Manifest, Origin, Rescued, SnapshotName
 
 @dataclass(frozen=True, slots=True)
 class TakeSnapshot:
-    """Stream a snapshot of our own running etcd into the bucket, then let go of the old ones."""
+    """Stream a snapshot of the running local etcd to the bucket, then delete the expired snapshots."""
 
     generation: GenerationNumber
     origin: Origin = Origin.SCHEDULE
-    rescued: Rescued | None = None  # a survivor whose log has nothing beyond what it serves: no need to stop it
+    rescued: Rescued | None = None  # set for a rescue without a stop: the member serves everything in its raft log
 
 
 @dataclass(frozen=True, slots=True)
 class RescueLog:
-    """Copy the stopped data directory, run the copy alone on loopback with its whole log, and snapshot that."""
+    """Copy the data of the stopped etcd, run the copy alone on loopback with its whole raft log, and snapshot it."""
 
     generation: GenerationNumber
     rescued: Rescued
@@ -36,21 +37,21 @@ class RescueLog:
 
 @dataclass(frozen=True, slots=True)
 class FetchSource:
-    """Download a snapshot, verify it, and keep it here under its digest."""
+    """Download a source snapshot, verify it, and store it on this disk under its digest."""
 
     manifest: Manifest
 
 
 @dataclass(frozen=True, slots=True)
 class RestoreSource:
-    """Make a data directory out of a verified snapshot, for the identity with this nonce."""
+    """Restore a data directory from a verified source snapshot."""
 
     seed: SourceSnapshot
-    nonce: Nonce
-    name: InstanceId
+    nonce: Nonce  # of the identity file that the directory is for
+    name: InstanceId  # the member's name
     peer_url: PeerUrl
-    token: str
-    initial_cluster: tuple[tuple[str, PeerUrl], ...]
+    token: str  # etcd's --initial-cluster-token
+    initial_cluster: tuple[tuple[str, PeerUrl], ...]  # member names and peer URLs
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +63,7 @@ class RestoreTest:
 
 @dataclass(frozen=True, slots=True)
 class Defragment:
-    """Have this member's etcd rewrite its database to what is in use; it answers nobody meanwhile."""
+    """Defragment this member's database. The member answers no requests meanwhile."""
 
     member: MemberId
     endpoint: ClientUrl
@@ -73,37 +74,33 @@ Task = TakeSnapshot | RescueLog | FetchSource | RestoreSource | RestoreTest | De
 
 @dataclass(frozen=True, slots=True)
 class Idle:
-    """Nothing is under way, and nothing was since the agent started."""
+    """No task has run since the agent started."""
 
 
 @dataclass(frozen=True, slots=True)
 class Working:
-    """Under way; `bytes_done` is of the database, uncompressed."""
+    """A task is running."""
 
     task: Task
     since: datetime
-    bytes_done: int = 0
+    bytes_done: int = 0  # of the database, uncompressed
 
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """The last task and what became of it.
-
-    `trouble` None: it did what it was to do. `final`: a definite no, which the same task would meet again: a
-    snapshot that is not what its manifest says, data that etcd cannot run on.
-    """
+    """The last task and its outcome."""
 
     task: Task
-    since: datetime
-    at: datetime
-    trouble: Unknown | None = None
-    final: bool = False
-    manifest: Manifest | None = None  # of what was taken, rescued or drilled
+    since: datetime  # when it started
+    at: datetime  # when it ended
+    trouble: Unknown | None = None  # why it failed; None: it succeeded
+    final: bool = False  # a retry would fail, too: a snapshot does not match its manifest, or the data is damaged
+    manifest: Manifest | None = None  # of the snapshot that was taken, rescued or tested
 
 
 Work = Idle | Working | Ended
 
 
 def in_the_way(work: Work) -> Working | None:
-    """What has to end before anything else begins. A drill gives way to everything, and goes on beside it."""
+    """Return the running task that must end before another starts. A restore test never blocks another task."""
     return work if isinstance(work, Working) and not isinstance(work.task, RestoreTest) else None

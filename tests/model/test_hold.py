@@ -22,10 +22,10 @@ def test_it_is_what_was_written_and_released_it_is_none() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "hold", "{}", '{"held": "no", "who": "a", "why": "", "when": "2026-01-01T00Z"}'])
-def test_what_makes_no_sense_was_put_there_by_somebody_and_holds(text: str) -> None:
+def test_a_malformed_document_counts_as_a_hold(text: str) -> None:
     found = Hold.from_json(text)
     assert found is not None
-    assert "makes no sense" in found.why
+    assert "is malformed" in found.why
 
 
 @pytest.mark.parametrize("value", [None, "off", "False", " no "])

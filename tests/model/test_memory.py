@@ -36,8 +36,8 @@ from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.members import MemberEntry
 from agent.model.memory import (
-    A_LOOK,
     COPYING,
+    LONGEST_ROUND,
     PROVEN_LOST,
     Memory,
     Progress,
@@ -225,8 +225,8 @@ class TestLearners:
         """Its machine was paused for minutes, and the first answer after it was lost: that is no silence of minutes."""
         paused = timedelta(minutes=5)
         looked = Memory(learners={MEMBERS[D]: Progress(500, LATER - paused, LATER - paused)})
-        assert self.seen(looked, TIMEOUT) == Progress(500, LATER - A_LOOK)
-        lately = Memory(learners={MEMBERS[D]: Progress(500, LATER - paused, LATER - A_LOOK)})
+        assert self.seen(looked, TIMEOUT) == Progress(500, LATER - LONGEST_ROUND)
+        lately = Memory(learners={MEMBERS[D]: Progress(500, LATER - paused, LATER - LONGEST_ROUND)})
         assert self.seen(lately, TIMEOUT) == Progress(500, LATER - paused)
 
     def test_applying_entries_is_progress(self) -> None:

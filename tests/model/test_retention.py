@@ -13,7 +13,7 @@ from agent.model.archived import Archived
 from agent.model.generation import GenerationRecord
 from agent.model.ids import GenerationNumber
 from agent.model.policy import Policy
-from agent.model.retention import BROKEN_OFF_FOR, expired, kept_for
+from agent.model.retention import KEEP_UNUSABLE_FOR, expired, kept_for
 from agent.model.snapshot import Listed, SnapshotName
 from tests.decide.examples import NOW, A, a_snapshot, manifest, record, seed, snapshot_name
 
@@ -147,7 +147,7 @@ def test_without_a_sound_one_nothing_goes() -> None:
 
 def test_what_broke_off_or_is_bad_stays_for_a_day_by_the_buckets_clock() -> None:
     """An instance whose clock is a year ahead once would have had every upload deleted under way."""
-    day = BROKEN_OFF_FOR.total_seconds()
+    day = KEEP_UNUSABLE_FOR.total_seconds()
     year_ahead = a_snapshot(snapshot_name(900, generation=3, minutes_ago=-525_600), age_seconds=10.0)
     under_way = a_snapshot(snapshot_name(890, generation=3, minutes_ago=0), age_seconds=10.0 + day, committed=False)
     assert expired([year_ahead, under_way], HEAD, POLICY) == ()
@@ -168,4 +168,4 @@ def test_what_s3_has_archived_is_kept_like_any_other_and_so_is_the_newest_that_c
     tight = replace(POLICY, keep_newest=1, keep_hourly=0, keep_daily=0)
     gone = expired(listed, HEAD, tight)
     assert gone == tuple(each.name for each in others[:-1])
-    assert "without a restore" in kept_for(listed, HEAD, tight)[readable.name]
+    assert "S3 has not archived" in kept_for(listed, HEAD, tight)[readable.name]

@@ -189,7 +189,7 @@ def test_any_value_in_any_field_is_refused_or_keeps_its_type(value: Any) -> None
 
 
 def test_a_field_that_is_there_twice_is_refused() -> None:
-    with pytest.raises(ValueError, match="'seed' is there twice"):
+    with pytest.raises(ValueError, match="'seed' appears twice"):
         GenerationRecord.from_json(json.dumps(RELEASED["record"])[:-1] + ', "seed": null}')
 
 
