@@ -1,7 +1,4 @@
-"""`etcd-asg-agent config check | show | example`: the settings as a person or a script wants to see them.
-
-House rules: every command answers with its exit code: 0, or 2 for settings that have problems.
-"""
+"""`etcd-asg-agent config check | show | example`, and the arguments with which all commands load the settings."""
 
 import argparse
 import json
@@ -16,9 +13,9 @@ EXIT_BAD_SETTINGS = 2
 
 
 def add_settings_arguments(parser: argparse.ArgumentParser) -> None:
-    """`--config PATH` and `--set KEY=VALUE`, for every command that reads the settings."""
+    """Add `--config PATH` and `--set KEY=VALUE`."""
     parser.add_argument(
-        "--config", type=Path, default=DEFAULT_PATH, metavar="PATH", help="TOML file (default: %(default)s)"
+        "--config", type=Path, default=DEFAULT_PATH, metavar="PATH", help="settings file (default: %(default)s)"
     )
     parser.add_argument(
         "--set",
@@ -26,14 +23,14 @@ def add_settings_arguments(parser: argparse.ArgumentParser) -> None:
         default=[],
         metavar="KEY=VALUE",
         dest="settings",
-        help="one setting, such as timing.loop_interval=2s; repeatable, wins over environment and file",
+        help="set one value, such as timing.loop_interval=2s; repeatable; overrides the environment and the file",
     )
 
 
 def load_settings(args: argparse.Namespace) -> Settings:
-    """From the file, this process's environment and `--set`. Raises SettingsError with every problem."""
+    """Load the settings from the file, the environment and `--set`. Raises SettingsError with all problems."""
     pairs = [given.partition("=") for given in args.settings]
-    broken = tuple(
+    malformed = tuple(
         Problem("", "flag --set", repr(key), "KEY=VALUE, such as log.level=debug")
         for key, equals, _ in pairs
         if not equals
@@ -41,14 +38,14 @@ def load_settings(args: argparse.Namespace) -> Settings:
     try:
         settings = Settings.load(args.config, os.environ, {key: value for key, equals, value in pairs if equals})
     except SettingsError as error:
-        raise SettingsError(broken + error.problems) from None
-    if broken:
-        raise SettingsError(broken)
+        raise SettingsError(malformed + error.problems) from None
+    if malformed:
+        raise SettingsError(malformed)
     return settings
 
 
 def print_problems(error: SettingsError, *, as_json: bool = False) -> int:
-    """Every problem, one a line, on standard error, or one object on standard output. Returns the exit code."""
+    """Print the problems as lines on standard error, or as JSON on standard output. Return the exit code."""
     if as_json:
         found = [{"key": p.key, "source": p.source, "got": p.got, "expected": p.expected} for p in error.problems]
         print(json.dumps({"ok": False, "problems": found}, indent=2))
@@ -59,26 +56,26 @@ def print_problems(error: SettingsError, *, as_json: bool = False) -> int:
 
 
 def config_check(args: argparse.Namespace) -> int:
-    """Says whether the settings are good, and if not, everything that is wrong with them."""
+    """Report all problems with the settings, or confirm that there are none."""
     try:
         settings = load_settings(args)
     except SettingsError as error:
         return print_problems(error, as_json=args.json)
-    flags, unchecked = _ask_etcd(settings)
+    flags, unchecked = _check_etcd_flags(settings)
     for each in () if args.json else unchecked:
         print(f"etcd.extra was not fully checked: {each}. Run this check on an instance.", file=sys.stderr)
     if problems := (*reserved_names(settings), *flags):
         return print_problems(SettingsError(problems), as_json=args.json)
-    chosen = sum(source != "default" for source in settings.origins.values())
+    given_count = sum(source != "default" for source in settings.origins.values())
     if args.json:
         print(json.dumps({"ok": True, "problems": [], **({"unchecked": unchecked} if unchecked else {})}, indent=2))
     else:
-        print(f"The settings are good: {chosen} given, {len(DECLARED) - chosen} left at their defaults.")
+        print(f"The settings are good: {given_count} given, {len(DECLARED) - given_count} left at their defaults.")
     return 0
 
 
-def _ask_etcd(settings: Settings) -> tuple[list[Problem], list[str]]:
-    """The flags of `[etcd] extra` that the installed etcd does not take, and what cannot be checked on this machine."""
+def _check_etcd_flags(settings: Settings) -> tuple[list[Problem], list[str]]:
+    """Return the flags of `etcd.extra` that the installed etcd rejects, and notes on what could not be checked here."""
     extra, binary = dict(settings.etcd.extra), settings.etcd.binary
     if not extra:
         return [], []
@@ -107,12 +104,14 @@ def _ask_etcd(settings: Settings) -> tuple[list[Problem], list[str]]:
 
 
 def config_show(args: argparse.Namespace) -> int:
-    """Every setting with its value and where that came from."""
+    """Print every setting with its value and source."""
     try:
         settings = load_settings(args)
     except SettingsError as error:
         return print_problems(error, as_json=args.json)
-    shown = {one.key: (one.kind.toml(settings.value(one.key)), settings.origins[one.key]) for one in DECLARED.values()}
+    shown = {
+        each.key: (each.kind.toml(settings.value(each.key)), settings.origins[each.key]) for each in DECLARED.values()
+    }
     if args.json:
         values = {key: tomllib.loads(f"value = {toml}")["value"] for key, (toml, _) in shown.items()}
         print(json.dumps({k: {"value": values[k], "source": source} for k, (_, source) in shown.items()}, indent=2))
@@ -124,6 +123,6 @@ def config_show(args: argparse.Namespace) -> int:
 
 
 def config_example(_args: argparse.Namespace) -> int:
-    """A config file with every setting in it, explained."""
+    """Print a config file that explains every setting."""
     print(example(), end="")
     return 0

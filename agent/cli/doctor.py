@@ -1,4 +1,4 @@
-"""`etcd-asg-agent doctor`: says what would keep the agent from its work here, and how to mend it."""
+"""`etcd-asg-agent doctor`: finds what would keep the agent from working on this machine, and says how to fix it."""
 
 from __future__ import annotations
 
@@ -13,30 +13,29 @@ from agent.settings.schema import DECLARED, Problem, Settings, SettingsError
 if TYPE_CHECKING:
     Commands = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - what add_subparsers returns
 
-ABOUT = """Each finding says what was found, what comes of it and what to do about it. Nothing is changed. Exit code 0:
-nothing fails (a warning is no failure, and neither is what could not be learned); 1: something does; 2: the settings
-have problems."""
+DESCRIPTION = """Checks this machine and changes nothing. Each finding says what was found, what it means and how to fix
+it. Exit code 0: no check failed (warnings and unknown results are not failures); 1: a check failed; 2: the settings
+are invalid."""
 
 
 def add_parser(commands: Commands) -> None:
-    """`doctor`, beside the other commands."""
     parser = commands.add_parser(
-        "doctor", help="check this machine, and say what would keep the agent from its work", description=ABOUT
+        "doctor", help="check this machine for problems that would affect the agent", description=DESCRIPTION
     )
     add_settings_arguments(parser)
-    parser.add_argument("--json", action="store_true", help="for scripts")
+    parser.add_argument("--json", action="store_true", help="print JSON")
     parser.add_argument(
-        "--image", action="store_true", help="only what an image has while it is made: no AWS, no IMDS, nothing runs"
+        "--image", action="store_true", help="for image builds: skip checks that need AWS, IMDS or running services"
     )
-    parser.set_defaults(command=examine)
+    parser.set_defaults(command=_doctor)
 
 
-def examine(args: argparse.Namespace) -> int:
-    """Look, say what was found, and end with whether anything fails."""
+def _doctor(args: argparse.Namespace) -> int:
+    """Run the checks, print the findings, and return the exit code."""
     from agent.doctor import examination, finding
 
     if args.image:
-        settings, missing = settings_of_an_image(args)
+        settings, missing = _image_settings(args)
         found = list(examination.of_an_image(settings, args.config, missing))
     else:
         found = list(examination.of_an_instance(load_settings(args), args.config))
@@ -47,8 +46,11 @@ def examine(args: argparse.Namespace) -> int:
     return finding.exit_code(found)
 
 
-def settings_of_an_image(args: argparse.Namespace) -> tuple[Settings, Sequence[Problem]]:
-    """An image may lack what user data sets later, and no check of an image reads that. Other problems are raised."""
+def _image_settings(args: argparse.Namespace) -> tuple[Settings, Sequence[Problem]]:
+    """Return the settings and the required ones that are missing. Raises SettingsError for any other problem.
+
+    User data may supply the required settings later. No image check reads them, so example values stand in.
+    """
     try:
         return load_settings(args), ()
     except SettingsError as error:

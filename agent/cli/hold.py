@@ -1,6 +1,6 @@
-"""`etcd-asg-agent hold on --why TEXT | off`, and without an argument: whether the cluster is held.
+"""`etcd-asg-agent hold [on --why TEXT | off]`: sets, releases or shows the hold.
 
-It needs the bucket alone, so it works wherever AWS credentials do.
+It uses only the bucket, so it works on any machine with AWS credentials.
 """
 
 from __future__ import annotations
@@ -23,21 +23,21 @@ if TYPE_CHECKING:
 EXIT_USAGE = 2
 
 DESCRIPTION = f"""\
-While a cluster is held its agents change nothing that matters: no member is added, promoted or removed, nothing is
-founded, recovered or defragmented, no instance leaves or is let in (its lifecycle hook is kept from timing out). A
-running etcd serves, one that ended is started again on its own data, snapshots and drills go on, and what a newer
-generation has replaced is fenced.
+Paused during a hold: adding, promoting and removing members; forming, recovering and defragmenting the cluster;
+completing lifecycle hooks (heartbeats keep them from timing out).
+Not paused: etcd keeps serving, and is restarted on its own data if it exits; snapshots and restore tests continue;
+members of a replaced generation are fenced.
 
-The word is hold.json in the bucket, and each agent reads it right before it would do such a thing: once this command
-has returned, nothing of the kind is begun. What was asked of AWS or etcd before may still end.
+The hold is stored as hold.json in the bucket. Agents read it right before each action that a hold pauses, so no such
+action starts after `hold on` returns. A request that was already sent to AWS or etcd may still complete.
 
-The tag {TAG} does the same, its value says why (`off` holds nothing): on an Auto Scaling group for the cluster,
-noticed within timing.groups_interval (5 min) by whoever reads the groups; on an instance for its agent alone. A hold
-by tag ends when the tag goes."""
+The tag {TAG} also sets a hold, until it is removed. Its value is the reason; `off` sets no hold.
+On an Auto Scaling group it holds the cluster, and agents that read the groups notice it within timing.groups_interval
+(5 min by default). On an instance it holds only the agent of that instance."""
 
 
-class Desk(Protocol):
-    """The bucket, as far as the hold goes."""
+class HoldStore(Protocol):
+    """The bucket operations for the hold."""
 
     def hold(self) -> Hold | None: ...
 
@@ -47,16 +47,15 @@ class Desk(Protocol):
 
 
 def add_parser(commands: Commands) -> None:
-    """`hold` and its verbs."""
-    text = "pause everything but serving and snapshots, or go on"
+    text = "pause or resume changes to the cluster; etcd and snapshots continue"
     parser = commands.add_parser(
         "hold", help=text, description=DESCRIPTION, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("word", nargs="?", choices=("on", "off"), help="without it: show whether the cluster is held")
-    parser.add_argument("--why", default="", metavar="TEXT", help="for whoever wonders; `on` asks for it")
-    parser.add_argument("--who", default="", metavar="NAME", help="in whose name (default: user@host)")
+    parser.add_argument("state", nargs="?", choices=("on", "off"), help="omit it to show the current hold")
+    parser.add_argument("--why", default="", metavar="TEXT", help="the reason, shown with the hold; required for `on`")
+    parser.add_argument("--who", default="", metavar="NAME", help="the operator's name to record (default: user@host)")
     add_settings_arguments(parser)
-    parser.add_argument("--json", action="store_true", help="for scripts")
+    parser.add_argument("--json", action="store_true", help="print JSON")
     parser.set_defaults(command=_hold)
 
 
@@ -64,26 +63,30 @@ def _hold(args: argparse.Namespace) -> int:
     from agent.daemon.wiring import bucket_only
     from agent.system.clock import SystemClock
 
-    if args.word == "on" and not args.why.strip():
-        print("etcd-asg-agent: hold on needs --why, for whoever finds the cluster held", file=sys.stderr)
+    if args.state == "on" and not args.why.strip():
+        print("etcd-asg-agent: hold on needs --why, so that other operators see the reason", file=sys.stderr)
         return EXIT_USAGE
-    desk, who = bucket_only(load_settings(args)).bucket, args.who or whoami()
-    return hold(desk, args.word, who, args.why, SystemClock().wall().replace(microsecond=0), as_json=args.json)
+    store, who = bucket_only(load_settings(args)).bucket, args.who or whoami()
+    return hold(store, args.state, who, args.why, SystemClock().wall().replace(microsecond=0), as_json=args.json)
 
 
-def hold(desk: Desk, word: str | None, who: str, why: str, now: datetime, *, as_json: bool) -> int:
-    """Change it, where a word says so, and show what is so now. Whoever holds a held cluster takes it over."""
-    if word == "on":
-        desk.put_on_hold(Hold(who, why, now))
-    elif word == "off":
-        desk.release(who, why, now)
-    found = desk.hold()
+def hold(store: HoldStore, state: str | None, who: str, why: str, now: datetime, *, as_json: bool) -> int:
+    """Set or release the hold if `state` is given, then print it. A new hold replaces an existing one."""
+    if state == "on":
+        store.put_on_hold(Hold(who, why, now))
+    elif state == "off":
+        store.release(who, why, now)
+    found = store.hold()
     if as_json:
         print(json.dumps({"held": found is not None, "hold": plain(found)}, indent=2))
     else:
-        print("The cluster is not held." if found is None else one_line(f"The cluster is {found}{_for(found, now)}"))
+        print(
+            "The cluster is not held."
+            if found is None
+            else one_line(f"The cluster is {found}{_age_suffix(found, now)}")
+        )
     return 0
 
 
-def _for(found: Hold, now: datetime) -> str:
+def _age_suffix(found: Hold, now: datetime) -> str:
     return "" if found.since is None else f" ({max(timedelta(0), now - found.since)} ago)"

@@ -1,4 +1,4 @@
-"""`etcd-asg-agent iam-policy`: the policy that the instance role needs for these settings, and not a word more."""
+"""`etcd-asg-agent iam-policy`: prints the least IAM policy that the instance role needs for these settings."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from agent.daemon.wiring import scope_of
 if TYPE_CHECKING:
     Commands = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - what add_subparsers returns
 
-ABOUT = """Prints JSON, as `aws iam put-role-policy --policy-document` takes it: a statement for every kind of call that
-the agent makes with these settings. Lifecycle hooks are answered for groups that carry discovery.tags; where the groups
-themselves carry no tags, name them with --group. A line in the agent's log about a denied call names the statement."""
+DESCRIPTION = """\
+Prints JSON for `aws iam put-role-policy --policy-document`, with one statement for each kind of call that the agent
+makes with these settings. The policy allows completing lifecycle hooks in groups that have discovery.tags. If the
+groups lack these tags, name them with --group. When AWS denies a call, the agent's log names the statement."""
 
 
 def add_parser(commands: Commands) -> None:
-    """`iam-policy`, beside the other commands."""
     parser = commands.add_parser(
-        "iam-policy", help="print the instance role's policy for these settings", description=ABOUT
+        "iam-policy", help="print the IAM policy that the instance role needs", description=DESCRIPTION
     )
     add_settings_arguments(parser)
     parser.add_argument(
@@ -34,6 +34,6 @@ def add_parser(commands: Commands) -> None:
 
 
 def show_policy(args: argparse.Namespace) -> int:
-    """For a script or a person: nothing but the policy on standard output."""
+    """Print the policy, and nothing else, on standard output."""
     print(json.dumps(policy(scope_of(load_settings(args), tuple(args.group), args.partition)), indent=2))
     return 0

@@ -1,7 +1,7 @@
-"""`etcd-asg-agent`: the command line. Parses, hands over, and turns every error into one line and an exit code.
+"""`etcd-asg-agent`: parses the command line, runs the command, and turns errors into a message and an exit code.
 
-Exit codes: 0 done, 1 it could not be done, 2 the settings or the command line are wrong, 130 interrupted.
-Nothing heavy is imported before a command needs it.
+Exit codes: 0 success, 1 failure, 2 invalid settings or arguments, 130 interrupted.
+Slow imports are deferred until a command needs them.
 """
 
 from __future__ import annotations
@@ -31,18 +31,18 @@ if TYPE_CHECKING:
     Commands = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - what add_subparsers returns
 
 DESCRIPTION = """\
-Keeps one etcd cluster alive on an AWS Auto Scaling group: forms it, replaces its dead, and never guesses.
-On an instance systemd runs `etcd-asg-agent run`; everything else here is for people."""
+Forms, repairs and backs up an etcd cluster on AWS Auto Scaling groups.
+systemd runs `etcd-asg-agent run` on each instance. The other commands are for operators."""
 
 EPILOG = """\
-On a laptop, `etcd-asg-agent lab demo` shows a real cluster forming and healing on an emulated AWS."""
+To try it without an AWS account, run `etcd-asg-agent lab demo`: a real cluster on an emulated AWS."""
 
 EXIT_FAILED = 1
 EXIT_INTERRUPTED = 130
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run one command; returns its exit code."""
+    """Run one command and return its exit code."""
     with escaping():
         return _dispatch(sys.argv[1:] if argv is None else argv)
 
@@ -60,13 +60,13 @@ def _dispatch(argv: Sequence[str]) -> int:
     except KeyboardInterrupt:
         return EXIT_INTERRUPTED
     except BrokenPipeError:
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # whoever read has seen enough
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # the reader closed the pipe
         return EXIT_FAILED
     return code
 
 
 def _parser(asked: str) -> argparse.ArgumentParser:
-    """Of this command alone, because an agent starts twice as fast without the others; of all where there is none."""
+    """Return a parser for only the command `asked`, which halves the start time, or for all if there is no such one."""
     parser = argparse.ArgumentParser(
         "etcd-asg-agent", description=DESCRIPTION, epilog=EPILOG, formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -81,52 +81,52 @@ def _parser(asked: str) -> argparse.ArgumentParser:
 def _add_run(commands: Commands) -> None:
     run = commands.add_parser(
         "run",
-        help="look after this instance's etcd member until told to stop",
-        description="Observe, decide, act, for ever. Stopping it (SIGTERM) neither stops etcd nor changes membership.",
+        help="run the agent, which manages this instance's etcd member",
+        description="Runs the agent until SIGTERM. Stopping the agent does not stop etcd or change the member list.",
     )
     add_settings_arguments(run)
     run.set_defaults(command=_run)
 
 
-def _add_question(
-    commands: Commands, name: str, command: Callable[[argparse.Namespace], int], text: str, more: str
+def _add_query(
+    commands: Commands, name: str, command: Callable[[argparse.Namespace], int], text: str, description: str
 ) -> None:
-    parser = commands.add_parser(name, help=text, description=more)
+    parser = commands.add_parser(name, help=text, description=description)
     add_settings_arguments(parser)
-    parser.add_argument("--json", action="store_true", help="for scripts")
+    parser.add_argument("--json", action="store_true", help="print JSON")
     parser.set_defaults(command=command)
 
 
 def _add_plan(commands: Commands) -> None:
-    _add_question(commands, "plan", _plan, "show what the agent would do now, and why, and do nothing", _PLAN)
+    _add_query(commands, "plan", _plan, "show what the agent would do now and why, without doing it", _PLAN)
 
 
 def _add_status(commands: Commands) -> None:
-    _add_question(commands, "status", _status, "ask the agent on this instance what it last saw and decided", _STATUS)
+    _add_query(commands, "status", _status, "show the latest decision of the agent on this instance", _STATUS)
 
 
 def _add_members(commands: Commands) -> None:
-    text = "list the members with their instances, and how far each is"
-    _add_question(commands, "members", _members, text, _MEMBERS)
+    text = "list the members with their instances and raft progress"
+    _add_query(commands, "members", _members, text, _MEMBERS)
 
 
-_PLAN = """Observes with the same code as the running agent, decides with the same rules, prints the evidence, the rule,
-its reason and any objections. Changes nothing, so it is safe to run at any time, beside a running agent too."""
-_STATUS = "Reads /status of the agent on this instance (see http.listen in the settings)."
-_MEMBERS = """Reads the member list through a quorum and asks every member for its own status. A member that does not
-answer is shown as silent: that is not the same as dead."""
+_PLAN = """Reads the same state and applies the same rules as the running agent. Prints what it read, the rule that
+applies, the reason, and any failed safety checks. It changes nothing, so it is safe while the agent runs."""
+_STATUS = "Shows the latest round of the agent on this instance, from its /status page at http.listen."
+_MEMBERS = """Reads the member list through a quorum and asks each member for its status. A member that does not
+answer is shown as silent, which does not mean that it is dead."""
 
 
 def _add_config(commands: Commands) -> None:
-    config = commands.add_parser("config", help="check, show or write an example of the settings")
+    config = commands.add_parser("config", help="check or show the settings, or print an example file")
     verbs = config.add_subparsers(metavar="VERB", required=True)
     for name, command, text in (
-        ("check", config_check, "say everything that is wrong with the settings, at once; exit code 2 if anything is"),
-        ("show", config_show, "print every setting, its value and where it came from"),
+        ("check", config_check, "report all problems with the settings; exit code 2 if there are any"),
+        ("show", config_show, "print every setting with its value and source"),
     ):
         verb = verbs.add_parser(name, help=text, description=text)
         add_settings_arguments(verb)
-        verb.add_argument("--json", action="store_true", help="for scripts")
+        verb.add_argument("--json", action="store_true", help="print JSON")
         verb.set_defaults(command=command)
     text = "print a settings file with every setting explained"
     verbs.add_parser("example", help=text, description=text).set_defaults(command=config_example)
@@ -210,12 +210,12 @@ COMMANDS: Mapping[str, Callable[[Commands], None]] = {
     "new-volume": _add_new_volume,
     "lab": _add_lab,
 }
-"""In the order of the help. Each imports what it needs when it is added."""
+"""The commands in the order of `--help`. Each function imports its command's module."""
 
 
 def _run(args: argparse.Namespace) -> NoReturn:
-    """The process ends with the agent: Python would wait for the threads of an upload for as long as S3 is silent."""
-    gc.disable()  # modules stay for good: searching them for garbage takes a tenth of the agent's start
+    """Run the agent, then exit at once. A normal exit would wait for upload threads for as long as S3 hangs."""
+    gc.disable()  # imported modules are never garbage, and scanning them takes a tenth of the start time
     from agent.daemon.run import run
 
     gc.freeze()
@@ -223,7 +223,7 @@ def _run(args: argparse.Namespace) -> NoReturn:
     try:
         code = run(load_settings(args))
     except (SettingsError, Trouble):
-        raise  # from before the first round: `main` prints them
+        raise  # raised before the first round; `main` prints them
     except Exception:
         logging.getLogger("agent").exception("unexpected exception")
         code = EXIT_FAILED

@@ -1,7 +1,6 @@
-"""How far a transfer is, on a terminal: one line on standard error, written over. Silent where nobody watches.
+"""Shows the progress of a transfer as one line on standard error, if that is a terminal.
 
-House rules: nothing here ever reaches standard output, which may be a script's. Called from whatever thread moves the
-bytes; the last call wins, and nothing is lost by that.
+Nothing goes to standard output, which a script may be reading. Any thread may report progress: the last call wins.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from agent.system.terminal import one_line, unfiltered
 
 OnBytes = Callable[[int], None]
 
-EVERY_SECONDS = 0.2
+REDRAW_SECONDS = 0.2
 WIDTH = 24
 CLEAR = "\r\x1b[K"
 
@@ -24,16 +23,16 @@ CLEAR = "\r\x1b[K"
 def progress(
     label: str, total_bytes: int, stream: TextIO, elapsed: Callable[[], float] = perf_counter
 ) -> Iterator[OnBytes]:
-    """Hears of the bytes that are done; `total_bytes` 0: nobody knows how many there will be."""
+    """Yield a callback that takes the number of bytes done. `total_bytes` is 0 if the size is unknown."""
     if not stream.isatty():
         yield lambda _: None
         return
     stream, label = unfiltered(stream), one_line(label)
-    began, shown = elapsed(), [-EVERY_SECONDS]
+    began, shown = elapsed(), [-REDRAW_SECONDS]
 
     def on_bytes(done: int) -> None:
         now = elapsed() - began
-        if now - shown[0] >= EVERY_SECONDS:
+        if now - shown[0] >= REDRAW_SECONDS:
             shown[0] = now
             stream.write(f"{CLEAR}{label}  {_bar(done, total_bytes)}  {_rate(done, now)}")
             stream.flush()

@@ -1,4 +1,4 @@
-"""`etcd-asg-agent quarantine list | delete NAME…`. It needs only the local disk: no agent, no etcd, no AWS."""
+"""`etcd-asg-agent quarantine list | delete NAME…`: uses only the local disk, and needs no agent, etcd or AWS."""
 
 from __future__ import annotations
 
@@ -23,22 +23,23 @@ if TYPE_CHECKING:
     Commands = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - what add_subparsers returns
 
 DESCRIPTION = """The agent moves data that must not serve again to quarantine/ below etcd.data_root, and never deletes
-it. A folder's name says when it was moved, of which generation it is, and why."""
+it. The name of each folder gives the time of the move, the generation and the reason."""
 
 WARNING = "Data of an older generation may be the only copy of writes that a recovery did not restore."
 
 
 def add_parser(commands: Commands) -> None:
-    """`quarantine` and its verbs."""
-    parser = commands.add_parser("quarantine", help="list or delete data that was set aside", description=DESCRIPTION)
+    parser = commands.add_parser(
+        "quarantine", help="list or delete quarantined data directories", description=DESCRIPTION
+    )
     verbs = parser.add_subparsers(metavar="VERB", required=True)
     listing = verbs.add_parser("list", help="show each folder with its size", description=DESCRIPTION)
-    deleting = verbs.add_parser("delete", help="delete folders for good", description=WARNING)
-    deleting.add_argument("names", nargs="+", metavar="NAME", help="as `quarantine list` shows it")
-    deleting.add_argument("--yes", action="store_true", help="do not ask")
+    deleting = verbs.add_parser("delete", help="delete folders permanently", description=WARNING)
+    deleting.add_argument("names", nargs="+", metavar="NAME", help="a name from `quarantine list`")
+    deleting.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     for verb, command in ((listing, _list), (deleting, _delete)):
         add_settings_arguments(verb)
-        verb.add_argument("--json", action="store_true", help="for scripts")
+        verb.add_argument("--json", action="store_true", help="print JSON")
         verb.set_defaults(command=command)
 
 
@@ -48,7 +49,7 @@ def _list(args: argparse.Namespace) -> int:
     with durable.refusing(f"measuring the disk of {root}"):
         size, _, free = shutil.disk_usage(root)
     if args.json:
-        print(json.dumps({"entries": _values(found), "disk_size_bytes": size, "disk_free_bytes": free}, indent=2))
+        print(json.dumps({"entries": _as_json(found), "disk_size_bytes": size, "disk_free_bytes": free}, indent=2))
         return 0
     for each in found:
         print(_line(each))
@@ -58,10 +59,10 @@ def _list(args: argparse.Namespace) -> int:
 
 
 def _delete(args: argparse.Namespace) -> int:
-    chosen = _chosen(load_settings(args).etcd.data_root, args.names)
-    if not args.yes and not _confirmed(chosen):
+    selected = _select(load_settings(args).etcd.data_root, args.names)
+    if not args.yes and not _confirmed(selected):
         raise Refused("nothing was deleted: type `delete` on a terminal, or pass --yes")
-    for each in chosen:
+    for each in selected:
         with durable.refusing(f"deleting {each.path}"):
             if not each.path.is_symlink() and each.path.is_dir():
                 shutil.rmtree(each.path)
@@ -70,24 +71,24 @@ def _delete(args: argparse.Namespace) -> int:
         if not args.json:
             print(f"deleted {_line(each)}")
     if args.json:
-        print(json.dumps({"deleted": _values(chosen)}, indent=2))
+        print(json.dumps({"deleted": _as_json(selected)}, indent=2))
     return 0
 
 
-def _chosen(root: Path, names: Sequence[str]) -> list[Entry]:
-    """The entries of these names. Raises Refused unless all of them can be deleted."""
-    there = {each.path.name: each for each in quarantine.entries(root)}
+def _select(root: Path, names: Sequence[str]) -> list[Entry]:
+    """Return the entries with these names. Raises Refused unless all of them can be deleted."""
+    by_name = {each.path.name: each for each in quarantine.entries(root)}
     wanted = dict.fromkeys(name.rstrip("/") for name in names)
     for name in wanted:
-        if name not in there:
+        if name not in by_name:
             raise Refused(f"{name} is not in the quarantine, so nothing was deleted: see `quarantine list`")
-        if _is_in_use(root, there[name].path):
+        if _is_in_use(root, by_name[name].path):
             raise Refused(f"{name} holds etcd's current data or a mounted filesystem, so nothing was deleted")
-    return [there[name] for name in wanted]
+    return [by_name[name] for name in wanted]
 
 
 def _is_in_use(root: Path, path: Path) -> bool:
-    """Whether data/ is a link or a bind mount into this path, or another filesystem is mounted in it."""
+    """Return whether data/ is a link or bind mount into this path, or another filesystem is mounted in it."""
     with durable.refusing(f"reading {path}"):
         live = [each.stat() for each in (root / "data", root / "data" / "member") if each.exists()]
         device = path.parent.stat().st_dev
@@ -95,14 +96,14 @@ def _is_in_use(root: Path, path: Path) -> bool:
     return any(each.st_dev != device or any(os.path.samestat(each, one) for one in live) for each in folders)
 
 
-def _confirmed(chosen: Sequence[Entry]) -> bool:
+def _confirmed(selected: Sequence[Entry]) -> bool:
     if not sys.stdin.isatty():
         return False
-    print(*map(_line, chosen), WARNING, "Type `delete` to go on: ", sep="\n", end="", file=sys.stderr, flush=True)
+    print(*map(_line, selected), WARNING, "Type `delete` to go on: ", sep="\n", end="", file=sys.stderr, flush=True)
     return sys.stdin.readline().strip() == "delete"
 
 
-def _values(found: Sequence[Entry]) -> list[dict[str, object]]:
+def _as_json(found: Sequence[Entry]) -> list[dict[str, object]]:
     return [{"name": each.path.name, "size_bytes": each.size_bytes} for each in found]
 
 

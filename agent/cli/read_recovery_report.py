@@ -1,7 +1,7 @@
-"""Everything that an operator has to know before replacing a cluster, read once: bucket, EC2 and every etcd.
+"""Reads the recovery report, the facts that an operator needs to replace a cluster, from the bucket, EC2 and etcd.
 
-House rules. Reads only. What the bucket or EC2 does not say ends the inquiry: a person who replaces a cluster must not
-guess either. An etcd that does not answer is no answer, and `agent.decide.recovery.report` says what that means.
+It only reads. If the bucket or EC2 fails, the read fails: a cluster must not be replaced on a guess. An etcd that does
+not answer is left out, and `agent.decide.recovery.report` decides what that means.
 """
 
 from __future__ import annotations
@@ -29,8 +29,8 @@ from agent.model.policy import Policy
 from agent.model.snapshot import Listed, Manifest, SnapshotName
 
 
-class Records(Protocol):
-    """The bucket, as far as recovery goes."""
+class RecoveryBucket(Protocol):
+    """The bucket operations for a manual recovery."""
 
     def head(self, after: GenerationRecord | None) -> GenerationRecord | None: ...
 
@@ -51,8 +51,8 @@ class Records(Protocol):
     def create_generation(self, record: GenerationRecord) -> bool: ...
 
 
-class Members(Protocol):
-    """etcd, as far as its members say who leads."""
+class EtcdReader(Protocol):
+    """The etcd operations that find a leader and the member list."""
 
     def statuses(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, MemberStatus | Unknown]: ...
 
@@ -61,17 +61,17 @@ class Members(Protocol):
     def membership(self, endpoint: ClientUrl) -> Membership: ...
 
 
-class Post(Protocol):
-    """What is asked: `agent.daemon.wiring.CommandPost`."""
+class RecoveryClients(Protocol):
+    """The clients that are read. Implemented by `agent.daemon.wiring.OperatorClients`."""
 
     @property
-    def bucket(self) -> Records: ...
+    def bucket(self) -> RecoveryBucket: ...
 
     @property
     def cloud(self) -> Cloud: ...
 
     @property
-    def etcd(self) -> Members: ...
+    def etcd(self) -> EtcdReader: ...
 
     @property
     def clock(self) -> Clock: ...
@@ -86,99 +86,99 @@ class Post(Protocol):
     def peer_url(self) -> Callable[[str], PeerUrl]: ...
 
 
-def inquire(post: Post) -> RecoveryReport:
-    """Raises what the bucket or EC2 raises: then nothing can be ordered."""
-    bucket, policy = post.bucket, post.policy
+def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
+    """Return the recovery report. Errors of the bucket and of EC2 propagate."""
+    bucket, policy = clients.bucket, clients.policy
     head = bucket.head(None)
-    about = FIRST if head is None else head.generation
-    formed, filed = bucket.formed(about) if head else None, bucket.reports(about)
-    exclusions = bucket.exclusions(about) if head else ()
+    generation = FIRST if head is None else head.generation
+    formed, filed = bucket.formed(generation) if head else None, bucket.reports(generation)
+    exclusions = bucket.exclusions(generation) if head else ()
     listed = bucket.snapshots()
     manifest = _newest_manifest(bucket, head, listed)
-    fleet = post.cloud.fleet(_names(head, formed, filed, manifest), desired_capacity_too=True)
-    answers = _answers(post, fleet)
+    fleet = clients.cloud.fleet(_named_instances(head, formed, filed, manifest), desired_capacity_too=True)
+    answers = _statuses(clients, fleet)
     o = Observation(
-        now=post.clock.now(),
-        nonce=post.clock.nonce(),
-        me=post.me,
+        now=clients.clock.now(),
+        nonce=clients.clock.nonce(),
+        me=clients.me,
         head=head,
         formed=formed,
-        location=None if head is None else head.location or ask(lambda: bucket.location(about)),
+        location=None if head is None else head.location or ask(lambda: bucket.location(generation)),
         fleet=fleet,
         reports=filed,
         exclusions=exclusions,
         snapshots=listed,
         manifest=manifest,
-        membership=_membership(post, answers),
+        membership=_membership(clients, answers),
     )
     return RecoveryReport(
         o=o,
-        memory=Memory(head=head, formed=formed),  # one look at EC2 proves nothing of whom it does not know
+        memory=Memory(head=head, formed=formed),  # one read of EC2 cannot prove that an unlisted instance is gone
         policy=policy,
         head=head,
         fleet=fleet,
         filed=filed,
         listed=listed,
         exclusions=exclusions,
-        peer_urls={each.id: post.peer_url(each.private_ip) for each in fleet.up if each.private_ip},
+        peer_urls={each.id: clients.peer_url(each.private_ip) for each in fleet.up if each.private_ip},
         answers={each: status for each, (_, status) in answers.items()},
-        listening=_listening(post, fleet) if head is None else frozenset(),
+        listening=_listening(clients, fleet) if head is None else frozenset(),
     )
 
 
 def _newest_manifest(
-    bucket: Records, head: GenerationRecord | None, listed: Sequence[Listed]
+    bucket: RecoveryBucket, head: GenerationRecord | None, listed: Sequence[Listed]
 ) -> Manifest | Unknown | None:
-    """It names members, too. One that makes no sense says nothing, as to the agents."""
+    """Return the manifest of the best snapshot, for its member list. An invalid one is Unknown, as for the agents."""
     name = None if head is None else best_snapshot(head, listed)
     return None if name is None else ask(lambda: bucket.manifest(name))
 
 
-def _names(
+def _named_instances(
     head: GenerationRecord | None,
     formed: Formed | None,
     filed: Sequence[FiledReport],
     manifest: Manifest | Unknown | None,
 ) -> frozenset[InstanceId]:
-    """Everybody whom the documents and the reports name: EC2 is asked what became of them."""
+    """Return every instance that the records, the reports or the manifest name, to look up its state in EC2."""
     found = set(head.founders) if head is not None else set()
     if formed is not None:
         found.update(formed.voters.values())
     found.update(awaited_in(filed))
     for each in filed:
         found.add(each.report.instance)
-        told = (entry for members in lists_of(each.report) for entry in members)
-        found.update(InstanceId(entry.name) for entry in told if entry.name)
+        entries = (entry for members in lists_of(each.report) for entry in members)
+        found.update(InstanceId(entry.name) for entry in entries if entry.name)
     if isinstance(manifest, Manifest):
         found.update(InstanceId(entry.name) for entry in manifest.members if entry.name)
     return frozenset(found)
 
 
-Answers = Mapping[InstanceId, tuple[ClientUrl, MemberStatus]]
+Statuses = Mapping[InstanceId, tuple[ClientUrl, MemberStatus]]
 
 
-def _answers(post: Post, fleet: Fleet) -> Answers:
-    urls = _client_urls(post, fleet)
-    statuses = post.etcd.statuses(sorted(urls.values()))
+def _statuses(clients: RecoveryClients, fleet: Fleet) -> Statuses:
+    urls = _client_urls(clients, fleet)
+    statuses = clients.etcd.statuses(sorted(urls.values()))
     found = {name: (url, statuses.get(url)) for name, url in urls.items()}
     return {name: (url, status) for name, (url, status) in found.items() if isinstance(status, MemberStatus)}
 
 
-def _listening(post: Post, fleet: Fleet) -> frozenset[InstanceId]:
-    """An etcd that refuses to tell us anything is one, too."""
-    urls = _client_urls(post, fleet)
-    found = post.etcd.listening(sorted(urls.values()))
+def _listening(clients: RecoveryClients, fleet: Fleet) -> frozenset[InstanceId]:
+    """Return the instances whose client port accepts connections, even if etcd then refuses the request."""
+    urls = _client_urls(clients, fleet)
+    found = clients.etcd.listening(sorted(urls.values()))
     return frozenset(name for name, url in urls.items() if url in found)
 
 
-def _client_urls(post: Post, fleet: Fleet) -> Mapping[InstanceId, ClientUrl]:
-    return {each.id: post.policy.client_url(each.private_ip) for each in fleet.up if each.private_ip}
+def _client_urls(clients: RecoveryClients, fleet: Fleet) -> Mapping[InstanceId, ClientUrl]:
+    return {each.id: clients.policy.client_url(each.private_ip) for each in fleet.up if each.private_ip}
 
 
-def _membership(post: Post, answers: Answers) -> Membership | Unknown:
-    """Through the first that sees a leader: a quorum stands behind what it reads, or it says nothing."""
+def _membership(clients: RecoveryClients, answers: Statuses) -> Membership | Unknown:
+    """Return the member list, read through a quorum by way of the first voter that sees a leader and answers."""
     for url, status in answers.values():
         if status.leader is not None and not status.is_learner:
             with suppress(Trouble):
-                return post.etcd.membership(url)
-    return Unknown(UnknownReason.UNREACHABLE, "no etcd of the fleet that answers here has a quorum behind it")
+                return clients.etcd.membership(url)
+    return Unknown(UnknownReason.UNREACHABLE, "no reachable etcd has a quorum")

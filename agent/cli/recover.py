@@ -1,9 +1,9 @@
-"""`etcd-asg-agent recover`: an operator's word where no proof holds. Shows the evidence, asks, and only then acts.
+"""`etcd-asg-agent recover`: manual recovery, for when the agents cannot prove that the cluster is lost.
 
-House rules. What would be done is drafted by `agent.decide.recovery.manual` and shown before anybody is asked; it is
-drafted
-again from a fresh look right before it is done, and whatever became graver meanwhile is refused. A cluster that may
-live is replaced only by whoever types its name, or says so with a flag of its own. Nothing is ever deleted.
+- `agent.decide.recovery.manual` makes the plan. The operator sees it before being asked to confirm.
+- The plan is made again from a fresh report right before it is carried out, and refused if it has become riskier.
+- Replacing a cluster that may be alive requires typing its name, or `--replace-living-cluster`.
+- Nothing is deleted.
 """
 
 from __future__ import annotations
@@ -13,11 +13,12 @@ import json
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, TextIO
 
 from agent.cli.config import add_settings_arguments, load_settings
 from agent.cli.progress import OnBytes, progress
-from agent.cli.snapshot import age, latest, named
+from agent.cli.snapshot import age, latest, resolve_name
 from agent.cli.whoami import whoami
 from agent.decide.forming.first_generation import record_of
 from agent.decide.recovery import archiving
@@ -46,26 +47,28 @@ from agent.telemetry.recovery import report_line, verdict
 
 if TYPE_CHECKING:
     from agent.bucket.snapshot_stream import Uploaded
-    from agent.cli.read_recovery_report import Records
+    from agent.cli.read_recovery_report import RecoveryBucket
 
     Commands = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - what add_subparsers returns
 
 EXIT_FAILED = 1
-FEW = 5
-MADE_ELSEWHERE = "unknown"
-"""The etcd version of a file that does not tell. Nothing calls it too new, or too old."""
+MAX_LISTED = 5
+UNKNOWN_VERSION = "unknown"
+"""The etcd version in the manifest of an imported file. It never counts as too new or too old."""
 
 DESCRIPTION = """\
-Agents recover a cluster by themselves once it is proven that it can never have a leader again. Where that cannot be
-proven, they wait and say for whom; this command is the way out. It shows what is known, what would be done and what
-would be lost, and asks before it does anything.
+The agents recover a cluster automatically once they can prove that it will never have a leader again. Without that
+proof they wait, and `status` shows for which instances. Use this command to decide in their place. It shows what is
+known, what it would do and what would be lost, and asks for confirmation.
 
---from survivor (the default where an instance reports data): write off instances that will never come back, each with
---exclude. The agents then recover from the best disk that is left, or from the newest snapshot.
---from latest | MANIFEST | s3://BUCKET/KEY | empty: begin the next generation from the newest snapshot, from the one of
-this name or key (`snapshot list` prints them), from a file that `etcdctl snapshot save` made elsewhere, or with no
-data.
-The old generation, if it still runs, stops as soon as its agents read the new record."""
+--from survivor (the default if an instance reports data): name each instance that will never return with --exclude.
+The agents then recover from the best remaining disk, or from the newest snapshot.
+
+The other sources start the next generation. If the old one still runs, it stops when its agents read the new record.
+  latest           the newest snapshot
+  MANIFEST         the snapshot with this name or key (see `snapshot list`)
+  s3://BUCKET/KEY  a file from `etcdctl snapshot save`
+  empty            no data"""
 
 EPILOG = """\
 examples:
@@ -74,11 +77,11 @@ examples:
   etcd-asg-agent recover --from latest --exclude i-0abc123
   etcd-asg-agent recover --from s3://backups/prod/2026-11-22.db
 
-See docs/recovery.md for what each costs."""
+See docs/recovery.md for what each source can lose."""
 
 
-class Store(Protocol):
-    """Snapshots into the bucket and out of it: `SnapshotStore`."""
+class SourceStore(Protocol):
+    """The snapshot operations for a manual recovery. Implemented by `SnapshotStore`."""
 
     def verify(self, manifest: Manifest, on_bytes: OnBytes) -> None: ...
 
@@ -89,46 +92,45 @@ class Store(Protocol):
     def commit(self, manifest: Manifest) -> None: ...
 
 
-class Place(Protocol):
-    """Where the order is given: the bucket that it goes to, and which machine this is."""
+class RecoveryTarget(Protocol):
+    """The bucket that the recovery writes to, and the identity of this machine."""
 
     @property
-    def bucket(self) -> Records: ...
+    def bucket(self) -> RecoveryBucket: ...
 
     @property
     def me(self) -> Me: ...
 
 
 @dataclass(frozen=True, slots=True)
-class Person:
-    """Whoever gives the order, and how they are asked. `type_in` None: nobody is there to ask."""
+class Operator:
+    """The operator and how they confirm. `prompt` is None if standard input is not a terminal."""
 
     name: str
-    type_in: Callable[[str], str] | None
+    prompt: Callable[[str], str] | None
     yes: bool = False
     replace_living: bool = False
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
-    """The command line. `source` None: as the evidence suggests."""
+class Request:
+    """The options of the command. If `source` is None, the recovery report decides it."""
 
     source: str | None = None
     exclude: tuple[InstanceId, ...] = ()
     why: str = ""
     dry_run: bool = False
     as_json: bool = False
-    access: Access = field(default_factory=Access)  # by the settings that it names
+    access: Access = field(default_factory=Access)  # from the settings
 
 
 # ---- the command line -----------------------------------------------------------------------------------------------
 
 
 def add_parser(commands: Commands) -> None:
-    """`recover` and its options."""
     parser = commands.add_parser(
         "recover",
-        help="decide by hand what no proof decides: write instances off, or begin the next generation",
+        help="recover manually: exclude lost instances, or start the next generation",
         description=DESCRIPTION,
         epilog=EPILOG,
         formatter_class=argparse.RawDescriptionHelpFormatter,
@@ -142,103 +144,104 @@ def add_parser(commands: Commands) -> None:
         action="append",
         default=[],
         metavar="INSTANCE",
-        help="will never serve again: an instance or, of a member without a name, its ID; repeatable",
+        help="an instance that will never serve again, or the ID of a member without a name; repeatable",
     )
-    parser.add_argument("--why", default="", metavar="TEXT", help="kept in the bucket with what is written")
-    parser.add_argument("--dry-run", action="store_true", help="show everything, ask nothing, do nothing")
-    parser.add_argument("--yes", action="store_true", help="do not ask; not enough for a cluster that may live")
+    parser.add_argument("--why", default="", metavar="TEXT", help="the reason, recorded in the bucket")
+    parser.add_argument("--dry-run", action="store_true", help="show the report and the plan, and change nothing")
+    parser.add_argument("--yes", action="store_true", help="skip confirmation, unless the cluster may be alive")
     parser.add_argument(
-        "--replace-living-cluster", action="store_true", help="with --yes: also where the cluster may live"
+        "--replace-living-cluster", action="store_true", help="with --yes: proceed even if the cluster may be alive"
     )
-    parser.add_argument("--json", action="store_true", help="for scripts")
+    parser.add_argument("--json", action="store_true", help="print JSON")
     parser.set_defaults(command=_recover)
 
 
 def _recover(args: argparse.Namespace) -> int:
-    from agent.cli.read_recovery_report import inquire
-    from agent.daemon.wiring import command_post
+    from agent.cli.read_recovery_report import read_recovery_report
+    from agent.daemon.wiring import operator_clients
 
     settings = load_settings(args)
-    post = command_post(settings)
+    clients = operator_clients(settings)
     logs_in = settings.auth.password_file is not None or settings.tls.mode in ("ca", "files")
     access = Access(logs_in, settings.storage.kms_key_id)
     exclude = tuple(map(InstanceId, dict.fromkeys(args.exclude)))
-    order = Order(args.source, exclude, args.why, dry_run=args.dry_run, as_json=args.json, access=access)
-    asked = _type_in if sys.stdin.isatty() else None
-    person = Person(whoami(), asked, yes=args.yes, replace_living=args.replace_living_cluster)
-    return recover(post, post.store, lambda: inquire(post), post.can_bump_revisions, order, person)
+    request = Request(args.source, exclude, args.why, dry_run=args.dry_run, as_json=args.json, access=access)
+    prompt = _prompt if sys.stdin.isatty() else None
+    operator = Operator(whoami(), prompt, yes=args.yes, replace_living=args.replace_living_cluster)
+    read_report = partial(read_recovery_report, clients)
+    return recover(clients, clients.store, read_report, clients.can_bump_revisions, request, operator)
 
 
-def _type_in(prompt: str) -> str:
-    print(prompt, end="", file=sys.stderr, flush=True)
+def _prompt(question: str) -> str:
+    print(question, end="", file=sys.stderr, flush=True)
     return sys.stdin.readline().strip()
 
 
-# ---- the order ------------------------------------------------------------------------------------------------------
+# ---- planning -------------------------------------------------------------------------------------------------------
 
 
 def recover(
-    post: Place,
-    store: Store,
-    inquire: Callable[[], RecoveryReport],
-    tool_bumps: Callable[[], bool],
-    order: Order,
-    person: Person,
+    clients: RecoveryTarget,
+    store: SourceStore,
+    read_report: Callable[[], RecoveryReport],
+    can_bump_revisions: Callable[[], bool],
+    request: Request,
+    operator: Operator,
 ) -> int:
-    """Look, draft, show, ask, look again, act."""
-    case = inquire()
-    audience = _Audience(sys.stderr if order.as_json else sys.stdout, silent=order.as_json and not person.type_in)
-    audience.hear(evidence_lines(case))
+    """Show the report and the plan, ask for confirmation, check again, and write. Return the exit code."""
+    report = read_report()
+    output = _Output(sys.stderr if request.as_json else sys.stdout, silent=request.as_json and not operator.prompt)
+    output.write(evidence_lines(report))
     exclude = tuple(
-        Exclusion(each, order.why, person.name, case.o.now, known_log_end(case.o)) for each in order.exclude
+        Exclusion(each, request.why, operator.name, report.o.now, known_log_end(report.o)) for each in request.exclude
     )
-    bumps = tool_bumps() if case.fleet.find(post.me.instance) is not None else None
+    bumps = can_bump_revisions() if report.fleet.find(clients.me.instance) is not None else None
     try:
-        source = _source(post, case, order)
-        drafted = _possible(draft(case, source, exclude, bumps))
-        found = _inspected(store, source)
-        drafted = _possible(checked(drafted, found, case.policy.quota_bytes, order.access))
+        source = _source(clients, report, request)
+        plan = _plan_or_raise(draft(report, source, exclude, bumps))
+        found = _inspect(store, source)
+        plan = _plan_or_raise(checked(plan, found, report.policy.quota_bytes, request.access))
     except Refused as refused:
-        if order.source is None and life_of(case)[0] is Life.LOST:
-            audience.hear(("\nwithout this command:", *(f"  - {line}" for line in outlook(case))))
-        if order.as_json:
-            _print_values(case, None, (), str(refused))
+        if request.source is None and life_of(report)[0] is Life.LOST:
+            output.write(("\nwithout this command:", *(f"  - {line}" for line in outlook(report))))
+        if request.as_json:
+            _print_json(report, None, (), str(refused))
         raise
-    audience.hear(_draft_lines(drafted))
-    if order.dry_run or drafted.idle:
-        return _tell(case, drafted, order, wrote=(), said="nothing was done" if order.dry_run else "nothing to do")
-    if not _agreed(drafted, person, case.policy.cluster):
-        _tell(case, drafted, order, wrote=(), said="nothing was done: it was not agreed to")
+    output.write(_plan_lines(plan))
+    if request.dry_run or plan.idle:
+        return _print_result(report, plan, request, (), "nothing was done" if request.dry_run else "nothing to do")
+    if not _confirmed(plan, operator, report.policy.cluster):
+        _print_result(report, plan, request, wrote=(), message="nothing was done: it was not confirmed")
         return EXIT_FAILED
-    source = _in_the_bucket(post, store, case, source, 0 if found is None else found.revision)
+    source = _verified_source(clients, store, report, source, 0 if found is None else found.revision)
     if found is not None and found.size_bytes is None and isinstance(source, FromSnapshot):
         found = replace(found, size_bytes=source.manifest.size_bytes)
-        sized = _possible(checked(drafted, found, case.policy.quota_bytes, order.access))
-        audience.hear(f"  ! {line}" for line in sized.warnings if line not in drafted.warnings)
-    case = inquire()
-    drafted = _still(drafted, draft(case, source, exclude, bumps))
-    drafted = _possible(checked(drafted, found, case.policy.quota_bytes, order.access))
-    if drafted.idle or drafted.exclusions:
-        return _tell(case, drafted, order, _write_off(post, drafted), said="the agents take it from here")
-    record = _record(case, drafted, source, order, person)
-    if not post.bucket.create_generation(record):
-        first = f"another record of generation {record.generation} came first: run this again and look"
+        sized = _plan_or_raise(checked(plan, found, report.policy.quota_bytes, request.access))
+        output.write(f"  ! {line}" for line in sized.warnings if line not in plan.warnings)
+    report = read_report()
+    plan = _unchanged(plan, draft(report, source, exclude, bumps))
+    plan = _plan_or_raise(checked(plan, found, report.policy.quota_bytes, request.access))
+    if plan.idle or plan.exclusions:
+        return _print_result(report, plan, request, _write_exclusions(clients, plan), "the agents take it from here")
+    record = _record(report, plan, source, request, operator)
+    if not clients.bucket.create_generation(record):
+        first = f"another record of generation {record.generation} was written first: run this command again"
         raise Unavailable(UnknownReason.FAILED, first)
-    said = f"generation {record.generation} is written; watch it form with `members` and `status`"
-    return _tell(case, drafted, order, (f"generations/{record.generation:06d}.json",), said=said)
+    message = f"generation {record.generation} is written; watch it form with `members` and `status`"
+    return _print_result(report, plan, request, (f"generations/{record.generation:06d}.json",), message=message)
 
 
-def _possible(drafted: RecoveryPlan | Refusal) -> RecoveryPlan:
-    if isinstance(drafted, Refusal):
-        raise Refused(drafted.why)
-    return drafted
+def _plan_or_raise(plan: RecoveryPlan | Refusal) -> RecoveryPlan:
+    if isinstance(plan, Refusal):
+        raise Refused(plan.why)
+    return plan
 
 
-def _source(post: Place, case: RecoveryReport, order: Order) -> Source:
-    """What `--from` means; without it, the survivors if there may be any, or an instance is written off."""
-    text = order.source
+def _source(clients: RecoveryTarget, report: RecoveryReport, request: Request) -> Source:
+    """Return the source that `--from` names. The default is the surviving members, if any may exist."""
+    text = request.source
     if text is None:
-        if case.holders or order.exclude or life_of(case)[0] is Life.SERVES:
+        if report.holders or request.exclude or life_of(report)[0] is Life.SERVES:
             return FromSurvivor()
         raise Refused("no instance reports data: name a source, with --from latest, MANIFEST, s3://BUCKET/KEY or empty")
     if text == "survivor":
@@ -247,67 +250,69 @@ def _source(post: Place, case: RecoveryReport, order: Order) -> Source:
         return FromNothing()
     if text.startswith("s3://"):
         return FromUrl(text)
-    name = named(text, case.head, case.listed)
-    archived = archiving.find(name, case.listed)
+    name = resolve_name(text, report.head, report.listed)
+    archived = archiving.find(name, report.listed)
     if archived is not None:
-        raise Refused(f"{archiving.because(archived)}; {archiving.what_to_do(archived)}{_or_an_older_one(case, name)}")
-    manifest = post.bucket.manifest(name)
+        raise Refused(f"{archiving.because(archived)}; {archiving.what_to_do(archived)}{_older_hint(report, name)}")
+    manifest = clients.bucket.manifest(name)
     if manifest is None:
-        raise Refused(f"{name} has no manifest, so it is no snapshot: see `etcd-asg-agent snapshot list`")
-    return FromSnapshot(manifest, marked_bad=any(each.bad for each in case.listed if each.name == name))
+        raise Refused(f"{name} has no manifest, so it is not a snapshot: see `etcd-asg-agent snapshot list`")
+    return FromSnapshot(manifest, marked_bad=any(each.bad for each in report.listed if each.name == name))
 
 
-def _inspected(store: Store, source: Source) -> Inspection | None:
+def _inspect(store: SourceStore, source: Source) -> Inspection | None:
     if not isinstance(source, FromSnapshot | FromUrl):
         return None
     with progress("reading the backup", 0, sys.stderr) as on_bytes:
         return store.inspect(source.url if isinstance(source, FromUrl) else source.manifest, on_bytes)
 
 
-def _or_an_older_one(case: RecoveryReport, name: SnapshotName) -> str:
-    older = None if case.head is None else archiving.newest_readable(case.head, case.listed)
+def _older_hint(report: RecoveryReport, name: SnapshotName) -> str:
+    older = None if report.head is None else archiving.newest_readable(report.head, report.listed)
     if older is None or older.name > name:
         return ""
-    return f"; or take an older one, --from {older.name}: {archiving.lost_by(older.name, name)}"
+    return f"; or use an older one, --from {older.name}: {archiving.lost_by(older.name, name)}"
 
 
-# ---- asking ---------------------------------------------------------------------------------------------------------
+# ---- confirming -----------------------------------------------------------------------------------------------------
 
 
-def _agreed(drafted: RecoveryPlan, person: Person, cluster: str) -> bool:
-    """Whether to go on. Refused where nobody can be asked and no flag says it."""
-    if drafted.grave and not (person.yes and person.replace_living):
-        return _agreed_by_name(drafted, person, cluster)
-    if person.yes:
+def _confirmed(plan: RecoveryPlan, operator: Operator, cluster: str) -> bool:
+    """Return whether the operator confirms. Raises Refused if there is neither a terminal nor the needed flag."""
+    if plan.grave and not (operator.yes and operator.replace_living):
+        return _confirmed_by_name(plan, operator, cluster)
+    if operator.yes:
         return True
-    if person.type_in is None:
-        raise Refused("nobody can be asked here, since standard input is no terminal: say --yes to go on")
-    return person.type_in("Type yes to go on: ") == "yes"
+    if operator.prompt is None:
+        raise Refused("cannot ask for confirmation, because standard input is not a terminal: pass --yes")
+    return operator.prompt("Type yes to go on: ") == "yes"
 
 
-def _agreed_by_name(drafted: RecoveryPlan, person: Person, cluster: str) -> bool:
-    if person.yes or person.type_in is None:
-        said = "say --yes and --replace-living-cluster to do it all the same"
-        raise Refused(f"this may replace a cluster that lives ({drafted.grave}): {said}")
-    what = "WRITE OFF INSTANCES OF" if drafted.exclusions else "REPLACE"
-    print(f"\nYOU ARE ABOUT TO {what} A CLUSTER THAT MAY BE ALIVE: {drafted.grave}.", file=sys.stderr)
-    print("WHATEVER IT WRITES FROM NOW ON, AND WHAT THE NEW ONE DOES NOT HOLD, WILL BE LOST.", file=sys.stderr)
-    return person.type_in("Type the cluster's name to go on: ") == cluster
+def _confirmed_by_name(plan: RecoveryPlan, operator: Operator, cluster: str) -> bool:
+    if operator.yes or operator.prompt is None:
+        message = "pass --yes and --replace-living-cluster to do it anyway"
+        raise Refused(f"this may replace a live cluster ({plan.grave}): {message}")
+    what = "EXCLUDE INSTANCES OF" if plan.exclusions else "REPLACE"
+    print(f"\nYOU ARE ABOUT TO {what} A CLUSTER THAT MAY BE ALIVE: {plan.grave}.", file=sys.stderr)
+    print("ITS FUTURE WRITES, AND ALL DATA THAT THE NEW CLUSTER LACKS, WILL BE LOST.", file=sys.stderr)
+    return operator.prompt("Type the cluster's name to go on: ") == cluster
 
 
-# ---- acting ---------------------------------------------------------------------------------------------------------
+# ---- writing --------------------------------------------------------------------------------------------------------
 
 
-def _write_off(post: Place, drafted: RecoveryPlan) -> tuple[str, ...]:
-    for each in drafted.exclusions:
-        post.bucket.exclude(drafted.generation, each)  # False: somebody else did, which is as good
-    return tuple(f"generations/{drafted.generation:06d}/excluded/{each.key}" for each in drafted.exclusions)
+def _write_exclusions(clients: RecoveryTarget, plan: RecoveryPlan) -> tuple[str, ...]:
+    for each in plan.exclusions:
+        clients.bucket.exclude(plan.generation, each)  # False means that the exclusion already exists
+    return tuple(f"generations/{plan.generation:06d}/excluded/{each.key}" for each in plan.exclusions)
 
 
-def _in_the_bucket(post: Place, store: Store, case: RecoveryReport, source: Source, revision: int) -> Source:
-    """The seed, verified before any record names it; what lies elsewhere is taken in first."""
+def _verified_source(
+    clients: RecoveryTarget, store: SourceStore, report: RecoveryReport, source: Source, revision: int
+) -> Source:
+    """Return the source after verifying its snapshot, before any record names it. An external file is imported."""
     if isinstance(source, FromUrl):
-        manifest = import_snapshot(post, store, case, source.url, revision)
+        manifest = import_snapshot(clients, store, report, source.url, revision)
         return FromSnapshot(manifest)
     if isinstance(source, FromSnapshot):
         with progress("verifying the snapshot", source.manifest.size_bytes, sys.stderr) as on_bytes:
@@ -315,18 +320,20 @@ def _in_the_bucket(post: Place, store: Store, case: RecoveryReport, source: Sour
     return source
 
 
-def import_snapshot(post: Place, store: Store, case: RecoveryReport, url: str, revision: int) -> Manifest:
-    """A file that plain etcd saved becomes a snapshot of ours: uploaded, verified, with a manifest."""
-    name = SnapshotName(ELSEWHERE, revision, case.o.now.replace(microsecond=0))
-    with progress("taking the file in", 0, sys.stderr) as on_bytes:
+def import_snapshot(
+    clients: RecoveryTarget, store: SourceStore, report: RecoveryReport, url: str, revision: int
+) -> Manifest:
+    """Upload and verify a file from `etcdctl snapshot save`, and write a manifest for it."""
+    name = SnapshotName(ELSEWHERE, revision, report.o.now.replace(microsecond=0))
+    with progress("importing the file", 0, sys.stderr) as on_bytes:
         uploaded = store.adopt(url, name, on_bytes)
     manifest = Manifest(
         name=name,
-        cluster=case.policy.cluster,
+        cluster=report.policy.cluster,
         origin=Origin.IMPORT,
-        instance=post.me.instance,
-        agent=case.policy.agent_version,
-        etcd_version=MADE_ELSEWHERE,
+        instance=clients.me.instance,
+        agent=report.policy.agent_version,
+        etcd_version=UNKNOWN_VERSION,
         size_bytes=uploaded.size_bytes,
         sha256=uploaded.sha256,
         stored_bytes=uploaded.stored_bytes,
@@ -335,141 +342,143 @@ def import_snapshot(post: Place, store: Store, case: RecoveryReport, url: str, r
     return manifest
 
 
-def _still(drafted: RecoveryPlan, again: RecoveryPlan | Refusal) -> RecoveryPlan:
-    """What was agreed to, by a fresh look; Refused where it would now be another thing."""
-    if isinstance(again, Refusal):
-        raise Refused(f"things changed meanwhile: {again.why}")
-    graver = (again.grave and not drafted.grave) or (again.serves and not drafted.serves)
-    if again.generation != drafted.generation or graver:
-        why = again.grave or f"generation {again.generation - 1} was written"
-        raise Refused(f"things changed meanwhile ({why}): run this again and look at what it says")
-    return again
+def _unchanged(plan: RecoveryPlan, fresh: RecoveryPlan | Refusal) -> RecoveryPlan:
+    """Return the fresh plan. Raises Refused if it is for another generation or riskier than the confirmed one."""
+    if isinstance(fresh, Refusal):
+        raise Refused(f"things changed meanwhile: {fresh.why}")
+    riskier = (fresh.grave and not plan.grave) or (fresh.serves and not plan.serves)
+    if fresh.generation != plan.generation or riskier:
+        why = fresh.grave or f"generation {fresh.generation - 1} was written"
+        raise Refused(f"things changed meanwhile ({why}): run this command again and review the plan")
+    return fresh
 
 
 def _record(
-    case: RecoveryReport, drafted: RecoveryPlan, source: Source, order: Order, person: Person
+    report: RecoveryReport, plan: RecoveryPlan, source: Source, request: Request, operator: Operator
 ) -> GenerationRecord:
     seed = None
     if isinstance(source, FromSnapshot):
         name, digest = source.manifest.name, source.manifest.sha256
-        seed = SourceSnapshot(name.manifest_key, name.revision, digest, "operator", drafted.bump_revision)
-    cause = Cause("operator", _evidence(case, order, person))
-    return record_of(case.o, case.policy, drafted.generation, drafted.founders, cause, seed)
+        seed = SourceSnapshot(name.manifest_key, name.revision, digest, "operator", plan.bump_revision)
+    cause = Cause("operator", _evidence(report, request, operator))
+    return record_of(report.o, report.policy, plan.generation, plan.founders, cause, seed)
 
 
-def _evidence(case: RecoveryReport, order: Order, person: Person) -> dict[str, Any]:
-    """Every fact that was shown, for the record."""
-    life, why = life_of(case)
-    judged = case.verdict
+def _evidence(report: RecoveryReport, request: Request, operator: Operator) -> dict[str, Any]:
+    """Return the facts that the operator saw, for the generation record."""
+    life, why = life_of(report)
+    judged = report.verdict
     return {
-        "by": person.name,
-        "why": order.why,
-        "from": order.source or "survivor",
-        "excluded": sorted(order.exclude),
+        "by": operator.name,
+        "why": request.why,
+        "from": request.source or "survivor",
+        "excluded": sorted(request.exclude),
         "life": life.value,
         "because": why,
-        "reports": {each.report.instance: report_line(each) for each in case.filed},
+        "reports": {each.report.instance: report_line(each) for each in report.filed},
         **({"proof": judged.evidence} if isinstance(judged, Lost) else verdict(judged)),
     }
 
 
-# ---- showing --------------------------------------------------------------------------------------------------------
+# ---- printing -------------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
-class _Audience:
-    """Where people read along: standard output, or, where that is a script's, standard error if anybody is there."""
+class _Output:
+    """The stream for readable text. With `--json` it is standard error, and silent without a terminal."""
 
     to: TextIO
     silent: bool
 
-    def hear(self, lines: Iterable[str]) -> None:
+    def write(self, lines: Iterable[str]) -> None:
         for line in () if self.silent else lines:
             print(one_line(line), file=self.to)
 
 
-def _draft_lines(drafted: RecoveryPlan) -> Iterator[str]:
+def _plan_lines(plan: RecoveryPlan) -> Iterator[str]:
     yield "\nwhat this does:"
-    yield from (f"  - {line}" for line in drafted.consequences)
-    yield from (f"  ! {line}" for line in drafted.warnings)
+    yield from (f"  - {line}" for line in plan.consequences)
+    yield from (f"  ! {line}" for line in plan.warnings)
 
 
-def evidence_lines(case: RecoveryReport) -> list[str]:
-    """All that is known, for a person who has to decide."""
-    life, why = life_of(case)
-    head = case.head
-    lines = [f"cluster {case.policy.cluster}: {life.value.upper()}: {why}"]
+def evidence_lines(report: RecoveryReport) -> list[str]:
+    """Return the recovery report as lines for the operator."""
+    life, why = life_of(report)
+    head = report.head
+    lines = [f"cluster {report.policy.cluster}: {life.value.upper()}: {why}"]
     if head is not None:
         lines.append(f"newest generation {head.generation}, of {head.created_at:%FT%XZ} ({head.cause.kind})")
-    lines += ["", "reports:", *(f"  {_report(case, each)}" for each in case.filed)]
-    if not case.filed:
-        lines[-1] = "reports: none (agents of a cluster that works file none)"
-    for name in unheard(case):
-        instance = case.fleet.find(name)
-        lines.append(f"  {name}, {instance.state if instance else 'unknown'}: no report lately")
+    lines += ["", "reports:", *(f"  {_report_with_age(report, each)}" for each in report.filed)]
+    if not report.filed:
+        lines[-1] = "reports: none (agents write none while the cluster works)"
+    for name in unheard(report):
+        instance = report.fleet.find(name)
+        lines.append(f"  {name}, {instance.state if instance else 'unknown'}: no recent report")
     lines += [
-        f"  {each.instance}: written off by {each.by}: {each.why or 'no reason given'}"
-        f"{'' if each.instance in case.written_off else ' (no longer holds: somebody has told of a longer log since)'}"
-        for each in case.exclusions
+        f"  {each.instance}: excluded by {each.by}: {each.why or 'no reason given'}"
+        f"{'' if each.instance in report.written_off else ' (no longer in force: a longer log was reported since)'}"
+        for each in report.exclusions
     ]
-    blockers = verdict(case.verdict)["blockers"]
+    blockers = verdict(report.verdict)["blockers"]
     if head is not None and blockers and life is not Life.SERVES:
         lines += ["", "not proven lost, because of:", *(f"  {each['who']}: {each['why']}" for each in blockers)]
-        if case.fleet.find(case.o.me.instance) is None:
-            lines.append("  (this machine is none of the fleet: that EC2 does not know somebody proves nothing here)")
-    sound = [each for each in sorted(case.listed, key=lambda each: each.name, reverse=True) if each.usable]
+        if report.fleet.find(report.o.me.instance) is None:
+            lines.append("  (this machine is not in the cluster, so an instance unknown to EC2 may still exist)")
+    sound = [each for each in sorted(report.listed, key=lambda each: each.name, reverse=True) if each.usable]
     lines += ["", "sound snapshots:" if sound else "sound snapshots: none"]
-    best = latest(head, case.listed)
+    best = latest(head, report.listed)
     lines += [
         f"  {each.name}, {age(each.age_seconds)} old{' (latest)' if each.name == best else ''}"
         f"{f', {archived}' if (archived := archiving.state_of(each)) else ''}"
-        for each in sound[:FEW]
+        for each in sound[:MAX_LISTED]
     ]
-    return lines if len(sound) <= FEW else [*lines, f"  and {len(sound) - FEW} more (`snapshot list`)"]
+    return lines if len(sound) <= MAX_LISTED else [*lines, f"  and {len(sound) - MAX_LISTED} more (`snapshot list`)"]
 
 
-def _report(case: RecoveryReport, filed: FiledReport) -> str:
-    old = filed.age_seconds > case.policy.report_max_age.total_seconds()
+def _report_with_age(report: RecoveryReport, filed: FiledReport) -> str:
+    old = filed.age_seconds > report.policy.report_max_age.total_seconds()
     return f"{report_line(filed)}{' (too old to count)' if old else ''}"
 
 
-def _tell(case: RecoveryReport, drafted: RecoveryPlan, order: Order, wrote: tuple[str, ...], said: str) -> int:
-    if order.as_json:
-        _print_values(case, drafted, wrote, said)
+def _print_result(
+    report: RecoveryReport, plan: RecoveryPlan, request: Request, wrote: tuple[str, ...], message: str
+) -> int:
+    if request.as_json:
+        _print_json(report, plan, wrote, message)
         return 0
     print()
     for key in wrote:
         print(f"wrote {key}")
-    print(f"{said[0].upper()}{said[1:]}.")
+    print(f"{message[0].upper()}{message[1:]}.")
     return 0
 
 
-def _print_values(case: RecoveryReport, drafted: RecoveryPlan | None, wrote: tuple[str, ...], said: str) -> None:
-    life, why = life_of(case)
+def _print_json(report: RecoveryReport, plan: RecoveryPlan | None, wrote: tuple[str, ...], message: str) -> None:
+    life, why = life_of(report)
     values = {
-        "cluster": case.policy.cluster,
-        "head": None if case.head is None else case.head.generation,
+        "cluster": report.policy.cluster,
+        "head": None if report.head is None else report.head.generation,
         "life": life.value,
         "because": why,
-        "verdict": verdict(case.verdict),
-        "reports": [{"age_seconds": each.age_seconds, **json.loads(each.report.to_json())} for each in case.filed],
-        "unheard": list(unheard(case)),
-        "excluded": sorted(case.written_off),
-        "snapshots": [str(each.name) for each in case.listed if each.usable],
-        "plan": None if drafted is None else _as_values(drafted),
+        "verdict": verdict(report.verdict),
+        "reports": [{"age_seconds": each.age_seconds, **json.loads(each.report.to_json())} for each in report.filed],
+        "unheard": list(unheard(report)),
+        "excluded": sorted(report.written_off),
+        "snapshots": [str(each.name) for each in report.listed if each.usable],
+        "plan": None if plan is None else _plan_as_json(plan),
         "wrote": list(wrote),
-        "said": said,
+        "said": message,
     }
     print(json.dumps(values, indent=2))
 
 
-def _as_values(drafted: RecoveryPlan) -> dict[str, Any]:
+def _plan_as_json(plan: RecoveryPlan) -> dict[str, Any]:
     return {
-        "generation": drafted.generation,
-        "founders": dict(drafted.founders),
-        "exclude": [each.instance for each in drafted.exclusions],
-        "bump_revision": drafted.bump_revision,
-        "consequences": list(drafted.consequences),
-        "warnings": list(drafted.warnings),
-        "grave": drafted.grave,
+        "generation": plan.generation,
+        "founders": dict(plan.founders),
+        "exclude": [each.instance for each in plan.exclusions],
+        "bump_revision": plan.bump_revision,
+        "consequences": list(plan.consequences),
+        "warnings": list(plan.warnings),
+        "grave": plan.grave,
     }

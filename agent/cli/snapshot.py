@@ -1,8 +1,8 @@
-"""`etcd-asg-agent snapshot take | list | verify | prune | drill`: the snapshots in the bucket, for people and scripts.
+"""`etcd-asg-agent snapshot take | list | verify | prune | drill`: manages the snapshots in the bucket.
 
-House rules. `list`, `verify` and `prune` need the bucket alone, so they work wherever AWS credentials do; `take` and
-`drill` need the etcd and the disk of the instance they run on, and keep out of the running agent's way. Every command
-is a function of the doors that it needs, which are handed in; it returns its exit code.
+- `list`, `verify` and `prune` use only the bucket, so they work on any machine with AWS credentials.
+- `take` and `drill` need this instance's etcd and disk. They refuse to run while the local agent runs a task.
+- Each verb is a function that takes its clients as arguments and returns the exit code.
 """
 
 from __future__ import annotations
@@ -48,8 +48,8 @@ if TYPE_CHECKING:
 EXIT_FAILED = 1
 
 
-class Shelf(Protocol):
-    """The bucket, as far as snapshots go."""
+class SnapshotBucket(Protocol):
+    """The bucket operations for snapshots."""
 
     def head(self, after: GenerationRecord | None) -> GenerationRecord | None: ...
 
@@ -66,14 +66,14 @@ class Shelf(Protocol):
     def last_drill(self) -> RestoreTestRecord | None: ...
 
 
-class Reader(Protocol):
-    """Reads a snapshot to its end: `SnapshotStore`."""
+class Verifier(Protocol):
+    """The check of a stored snapshot. Implemented by `SnapshotStore`."""
 
     def verify(self, manifest: Manifest, on_bytes: OnBytes) -> None: ...
 
 
-class Taker(Protocol):
-    """Takes and tries out: `Tasks`."""
+class SnapshotTasks(Protocol):
+    """The snapshot task and the restore test. Implemented by `Tasks`."""
 
     def take(self, generation: GenerationNumber, origin: Origin, rescued: None, on_bytes: OnBytes) -> Manifest: ...
 
@@ -83,45 +83,44 @@ class Taker(Protocol):
 # ---- the command line -----------------------------------------------------------------------------------------------
 
 DESCRIPTION = """\
-A snapshot is etcd's own, compressed, in the bucket below PREFIX/CLUSTER/snapshots/. It counts once its manifest is
-there, which is written last. The running agents take, expire and try out snapshots by themselves; this is for people.
+The agents take, expire and test snapshots automatically. These commands do the same on demand. Snapshots are stored
+compressed below PREFIX/CLUSTER/snapshots/. A snapshot is complete once its manifest exists, which is written last.
 
-NAME is what `list` prints, such as snapshots/000001/00000000000000000812-20261122T070000Z, or `latest`: the one that
-a recovery would use now."""
+NAME is a name from `snapshot list`, such as snapshots/000001/00000000000000000812-20261122T070000Z, or `latest` for
+the snapshot that a recovery would use now."""
 
-_TAKE = """Streams a snapshot of this instance's own etcd into the bucket, verifies it, and prints what it is. Needs a
-cluster that works: where a quorum is lost, the agents rescue what the survivors hold (see `recover`)."""
-_LIST = """Newest first: how old each is, its size in the bucket, whether it counts, what a recovery would use now."""
-_VERIFY = """Downloads snapshots and compares sizes and digests with the manifest and with etcd's own trailing digest.
-Nothing is written to this disk. With --mark, what is found bad is marked in the bucket, and no agent uses it again.
-Exit code 1 if any of them is bad or cannot be read."""
-_PRUNE = """Deletes what the settings do not keep (snapshots.keep_newest, keep_hourly, keep_daily), as the agents do by
-themselves. Never: the newest sound one of any generation, what the newest generation was restored from, or anything
-that has no newer sound one behind which to go."""
-_DRILL = """Restores a snapshot into a scratch etcd on this instance, alone on loopback, and compares it with its
-manifest: revision, number of keys, hash. Needs room on the disk below etcd.data_root. Files the result in the bucket,
-as the agents' own drills do. Exit code 1 unless it passed."""
+_TAKE = """Streams a snapshot of the local etcd into the bucket, verifies it, and prints its name, revision and size. It
+needs a working cluster. After a quorum loss, the agents save the data of the surviving members (see `recover`)."""
+_LIST = """Lists snapshots, newest first, with age, stored size and state, and marks the one a recovery would use."""
+_VERIFY = """Downloads snapshots and checks their sizes and digests against the manifest and etcd's trailing digest. It
+writes nothing to the local disk. With --mark, a bad snapshot is marked in the bucket, and no agent uses it again.
+Exit code 1 if any snapshot is bad or cannot be read."""
+_PRUNE = """Deletes the snapshots that snapshots.keep_newest, keep_hourly and keep_daily do not keep, as the agents do.
+It always keeps the newest sound snapshot of each generation, the source snapshot of the newest generation, and any
+snapshot that has no newer sound one."""
+_DRILL = """Runs a restore test: restores a snapshot into a scratch etcd on loopback, and compares the revision, key
+count and hash with the manifest. It needs free space below etcd.data_root. The result is recorded in the bucket, like
+the agents' own restore tests. Exit code 1 unless the test passes."""
 
 
 def add_parser(commands: Commands) -> None:
-    """`snapshot` and its verbs."""
     snapshot = commands.add_parser(
         "snapshot",
-        help="take, list, verify, prune or try out snapshots",
+        help="take, list, verify, prune or test snapshots",
         description=DESCRIPTION,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     verbs = snapshot.add_subparsers(metavar="VERB", required=True)
-    for name, command, text, more in (
+    for name, command, text, description in (
         ("take", _take, "take a snapshot of this instance's etcd now", _TAKE),
         ("list", _list, "list the snapshots in the bucket", _LIST),
         ("verify", _verify, "download snapshots and check their digests", _VERIFY),
         ("prune", _prune, "delete what the retention settings do not keep", _PRUNE),
-        ("drill", _drill, "restore a snapshot into a scratch etcd and compare", _DRILL),
+        ("drill", _drill, "test that a snapshot can be restored", _DRILL),
     ):
-        verb = verbs.add_parser(name, help=text, description=more)
+        verb = verbs.add_parser(name, help=text, description=description)
         add_settings_arguments(verb)
-        verb.add_argument("--json", action="store_true", help="for scripts")
+        verb.add_argument("--json", action="store_true", help="print JSON")
         verb.set_defaults(command=command)
         _add_options(name, verb)
 
@@ -129,13 +128,13 @@ def add_parser(commands: Commands) -> None:
 def _add_options(verb: str, parser: argparse.ArgumentParser) -> None:
     if verb == "verify":
         which = parser.add_mutually_exclusive_group(required=True)
-        which.add_argument("name", nargs="?", metavar="NAME", help="which one, or `latest`")
-        which.add_argument("--all", action="store_true", help="every one that has a manifest")
-        parser.add_argument("--mark", action="store_true", help="mark in the bucket what is found bad")
+        which.add_argument("name", nargs="?", metavar="NAME", help="a snapshot name, or `latest`")
+        which.add_argument("--all", action="store_true", help="verify every snapshot that has a manifest")
+        parser.add_argument("--mark", action="store_true", help="mark bad snapshots in the bucket")
     elif verb == "prune":
-        parser.add_argument("--dry-run", action="store_true", help="say what would go, and delete nothing")
+        parser.add_argument("--dry-run", action="store_true", help="show what would be deleted, and delete nothing")
     elif verb == "drill":
-        parser.add_argument("name", nargs="?", default="latest", metavar="NAME", help="which one (default: latest)")
+        parser.add_argument("name", nargs="?", default="latest", metavar="NAME", help="the snapshot (default: latest)")
 
 
 def _list(args: argparse.Namespace) -> int:
@@ -144,7 +143,7 @@ def _list(args: argparse.Namespace) -> int:
 
     settings = load_settings(args)
     installed = ""
-    with suppress(Trouble):  # an operator's machine need not have one
+    with suppress(Trouble):  # an operator's machine may have no etcd
         installed = EtcdBinary(settings.etcd.binary).version()
     return show_list(bucket_only(settings).bucket, installed, as_json=args.json)
 
@@ -152,49 +151,49 @@ def _list(args: argparse.Namespace) -> int:
 def _verify(args: argparse.Namespace) -> int:
     from agent.daemon.wiring import bucket_only
 
-    side = bucket_only(load_settings(args))
+    clients = bucket_only(load_settings(args))
     name = None if args.all else args.name
-    return verify(side.bucket, side.store, name, mark=args.mark, as_json=args.json)
+    return verify(clients.bucket, clients.store, name, mark=args.mark, as_json=args.json)
 
 
 def _prune(args: argparse.Namespace) -> int:
     from agent.daemon.wiring import bucket_only
 
-    side = bucket_only(load_settings(args))
-    return prune(side.bucket, side.policy, dry_run=args.dry_run, as_json=args.json)
+    clients = bucket_only(load_settings(args))
+    return prune(clients.bucket, clients.policy, dry_run=args.dry_run, as_json=args.json)
 
 
 def _take(args: argparse.Namespace) -> int:
-    from agent.daemon.status_client import refuse_beside_a_busy_agent
+    from agent.daemon.status_client import refuse_if_agent_is_busy
     from agent.daemon.wiring import wire
 
     settings = load_settings(args)
     wired = wire(settings)
-    generation, status = what_to_take(wired)
-    refuse_beside_a_busy_agent(settings)
-    return take(wired.errands, generation, status.db_size_bytes, as_json=args.json)
+    generation, status = _local_voter(wired)
+    refuse_if_agent_is_busy(settings)
+    return take(wired.tasks, generation, status.db_size_bytes, as_json=args.json)
 
 
 def _drill(args: argparse.Namespace) -> int:
-    from agent.daemon.status_client import refuse_beside_a_busy_agent
+    from agent.daemon.status_client import refuse_if_agent_is_busy
     from agent.daemon.wiring import bucket_only, wire
 
     settings = load_settings(args)
-    side, wired = bucket_only(settings), wire(settings)
-    refuse_beside_a_busy_agent(settings)
-    return drill(side.bucket, wired.errands, args.name, wired.me.instance, as_json=args.json)
+    clients, wired = bucket_only(settings), wire(settings)
+    refuse_if_agent_is_busy(settings)
+    return drill(clients.bucket, wired.tasks, args.name, wired.me.instance, as_json=args.json)
 
 
 # ---- list -----------------------------------------------------------------------------------------------------------
 
 
-def show_list(shelf: Shelf, installed: str = "", *, as_json: bool) -> int:
-    """Every snapshot, newest first. `installed`: the etcd here; "" where it is not known."""
-    head, listed = shelf.head(None), shelf.snapshots()
+def show_list(bucket: SnapshotBucket, installed: str = "", *, as_json: bool) -> int:
+    """Print all snapshots, newest first. `installed` is the local etcd version, or "" if unknown."""
+    head, listed = bucket.head(None), bucket.snapshots()
     best = latest(head, listed)
-    too_new = "" if best is None else _too_new(shelf, best, installed)
+    too_new = "" if best is None else _too_new(bucket, best, installed)
     rows = [
-        _row(shelf, head, each, each.name == best, too_new)
+        _row(bucket, head, each, each.name == best, too_new)
         for each in sorted(listed, key=lambda each: each.name, reverse=True)
     ]
     if as_json:
@@ -212,19 +211,23 @@ def show_list(shelf: Shelf, installed: str = "", *, as_json: bool) -> int:
     return 0
 
 
-def _too_new(shelf: Shelf, name: SnapshotName, installed: str) -> str:
-    """Why the etcd here cannot restore this one; "" where it can, or nobody can tell."""
+def _too_new(bucket: SnapshotBucket, name: SnapshotName, installed: str) -> str:
+    """Return why the installed etcd cannot restore the snapshot, or "" if it can or that is unknown."""
     try:
-        manifest = shelf.manifest(name) if installed else None
+        manifest = bucket.manifest(name) if installed else None
     except Trouble:
         return ""
     if manifest is None or not is_newer_minor(manifest.etcd_version, installed):
         return ""
-    return f"of etcd {manifest.etcd_version}, which the {installed} here cannot read: a recovery waits for a newer one"
+    return (
+        f"from etcd {manifest.etcd_version}, which the installed {installed} cannot read: a recovery needs a newer etcd"
+    )
 
 
-def _row(shelf: Shelf, head: GenerationRecord | None, each: Listed, is_best: bool, too_new: str) -> dict[str, Any]:
-    state, why = _state(shelf, each)
+def _row(
+    bucket: SnapshotBucket, head: GenerationRecord | None, each: Listed, is_best: bool, too_new: str
+) -> dict[str, Any]:
+    state, why = _state(bucket, each)
     return {
         "name": str(each.name),
         "generation": each.name.generation,
@@ -241,17 +244,17 @@ def _row(shelf: Shelf, head: GenerationRecord | None, each: Listed, is_best: boo
     }
 
 
-def _state(shelf: Shelf, each: Listed) -> tuple[str, str]:
-    """In a word, and why where it does not count."""
+def _state(bucket: SnapshotBucket, each: Listed) -> tuple[str, str]:
+    """Return the snapshot's state, and the reason if it is not sound."""
     if each.bad:
-        return "bad", shelf.why_bad(each.name) or "nobody said why"
+        return "bad", bucket.why_bad(each.name) or "no reason given"
     if each.stored_bytes is None:
         return "unfinished", "it has no data"
-    return ("sound", "") if each.committed else ("unfinished", "it has no manifest: under way, or broken off")
+    return ("sound", "") if each.committed else ("unfinished", "it has no manifest: still uploading, or interrupted")
 
 
 def _cells(row: dict[str, Any]) -> Iterable[str]:
-    notes = {"recovery_would_use": "recovery would use this", "seed_of_head": "the newest generation's seed"}
+    notes = {"recovery_would_use": "recovery would use this", "seed_of_head": "source of the newest generation"}
     stored = row["stored_bytes"]
     return (
         row["name"],
@@ -263,14 +266,14 @@ def _cells(row: dict[str, Any]) -> Iterable[str]:
 
 
 def latest(head: GenerationRecord | None, listed: Iterable[Listed]) -> SnapshotName | None:
-    """What a recovery would use now; where there is no generation, the newest sound one of the newest there was."""
+    """Return the snapshot that a recovery would use now. Without a generation record, return the newest sound one."""
     if head is not None:
         return best_snapshot(head, listed)
     return max((each.name for each in standing(listed)), default=None)
 
 
-def named(text: str, head: GenerationRecord | None, listed: Sequence[Listed]) -> SnapshotName:
-    """The snapshot that a person means: `latest`, a name, or a key of it. Refused where there is none."""
+def resolve_name(text: str, head: GenerationRecord | None, listed: Sequence[Listed]) -> SnapshotName:
+    """Return the snapshot for `latest`, a name or an object key. Raises Refused if there is none."""
     if text == "latest":
         found = latest(head, listed)
         if found is None:
@@ -279,7 +282,7 @@ def named(text: str, head: GenerationRecord | None, listed: Sequence[Listed]) ->
     stem = next((text.removesuffix(end) for end in SUFFIXES if text.endswith(end)), text)
     name = SnapshotName.parse(stem if stem.startswith("snapshots/") else f"snapshots/{stem}")
     if name is None:
-        raise Refused(f"{text!r} is no snapshot's name: `etcd-asg-agent snapshot list` prints them")
+        raise Refused(f"{text!r} is not a snapshot name: `etcd-asg-agent snapshot list` prints them")
     if name not in {each.name for each in listed}:
         raise Refused(f"there is no {name} in the bucket: see `etcd-asg-agent snapshot list`")
     return name
@@ -288,16 +291,16 @@ def named(text: str, head: GenerationRecord | None, listed: Sequence[Listed]) ->
 # ---- verify ---------------------------------------------------------------------------------------------------------
 
 
-def verify(shelf: Shelf, reader: Reader, which: str | None, *, mark: bool, as_json: bool) -> int:
-    """Read them to their ends; `which` None: all that have a manifest."""
-    head, listed = shelf.head(None), shelf.snapshots()
+def verify(bucket: SnapshotBucket, verifier: Verifier, which: str | None, *, mark: bool, as_json: bool) -> int:
+    """Download and check one snapshot, or all that have a manifest if `which` is None."""
+    head, listed = bucket.head(None), bucket.snapshots()
     every = [each.name for each in listed if each.committed]
-    names = sorted(every, reverse=True) if which is None else [named(which, head, listed)]
+    names = sorted(every, reverse=True) if which is None else [resolve_name(which, head, listed)]
     results = []
     for name in names:
-        results.append(_verified(shelf, reader, name, mark=mark))
+        results.append(_verify_one(bucket, verifier, name, mark=mark))
         if not as_json:
-            print(_said(results[-1]))
+            print(_result_line(results[-1]))
     if as_json:
         _print_json(snapshots=results)
     elif not names:
@@ -305,26 +308,26 @@ def verify(shelf: Shelf, reader: Reader, which: str | None, *, mark: bool, as_js
     return 0 if all(each["state"] == "sound" for each in results) else EXIT_FAILED
 
 
-def _verified(shelf: Shelf, reader: Reader, name: SnapshotName, *, mark: bool) -> dict[str, Any]:
-    """`bad`: it is not what was written. `unread`: that cannot be told now; nothing is marked for it."""
+def _verify_one(bucket: SnapshotBucket, verifier: Verifier, name: SnapshotName, *, mark: bool) -> dict[str, Any]:
+    """Return the result for one snapshot: `sound`, `bad` (corrupt) or `unread` (unknown, and never marked)."""
     result: dict[str, Any] = {"name": str(name), "marked": False}
     manifest = None
     try:
-        manifest = shelf.manifest(name)
+        manifest = bucket.manifest(name)
         if manifest is None:
             return result | {"state": "unread", "why": "it has no manifest"}
         with progress(str(name), manifest.size_bytes, sys.stderr) as on_bytes:
-            reader.verify(manifest, on_bytes)
+            verifier.verify(manifest, on_bytes)
     except Trouble as trouble:
-        final = (Refused, Unavailable) if manifest is None else Refused  # of data that is unavailable nothing was seen
+        final = (Refused, Unavailable) if manifest is None else Refused  # unavailable data is not proven bad
         bad = isinstance(trouble, final) and trouble.unknown.why is UnknownReason.MALFORMED
         if bad and mark:
-            shelf.mark_bad(name, str(trouble))
+            bucket.mark_bad(name, str(trouble))
         return result | {"state": "bad" if bad else "unread", "why": str(trouble), "marked": bad and mark}
     return result | {"state": "sound", "why": "", "size_bytes": manifest.size_bytes, "sha256": manifest.sha256}
 
 
-def _said(result: dict[str, Any]) -> str:
+def _result_line(result: dict[str, Any]) -> str:
     if result["state"] == "sound":
         return f"sound   {result['name']}  {result['size_bytes'] / 1e6:.1f} MB  sha256 {result['sha256']}"
     marked = " (marked)" if result["marked"] else ""
@@ -334,62 +337,62 @@ def _said(result: dict[str, Any]) -> str:
 # ---- prune ----------------------------------------------------------------------------------------------------------
 
 
-def prune(shelf: Shelf, policy: Policy, *, dry_run: bool, as_json: bool) -> int:
-    """Delete what the policy does not keep, and say why the rest stays."""
-    head, listed = shelf.head(None), shelf.snapshots()
+def prune(bucket: SnapshotBucket, policy: Policy, *, dry_run: bool, as_json: bool) -> int:
+    """Delete the snapshots that the retention settings do not keep, and print why the others are kept."""
+    head, listed = bucket.head(None), bucket.snapshots()
     if head is None:
-        raise Refused("there is no generation in the bucket, so nobody can tell which snapshots matter: nothing goes")
-    going, staying = expired(listed, head, policy), kept_for(listed, head, policy)
-    if not dry_run and going:
-        shelf.expire(going)
+        raise Refused("there is no generation in the bucket, so any snapshot may be needed: nothing was deleted")
+    to_delete, to_keep = expired(listed, head, policy), kept_for(listed, head, policy)
+    if not dry_run and to_delete:
+        bucket.expire(to_delete)
     if as_json:
-        kept = {str(name): why for name, why in sorted(staying.items(), reverse=True)}
-        _print_json(dry_run=dry_run, expired=[str(name) for name in going], kept=kept)
+        kept = {str(name): why for name, why in sorted(to_keep.items(), reverse=True)}
+        _print_json(dry_run=dry_run, expired=[str(name) for name in to_delete], kept=kept)
         return 0
-    there = {each.name for each in listed}
-    for name in sorted(there, reverse=True):
-        print(f"{'goes' if name in going else 'stays':<5}  {name}  {staying.get(name, 'nothing keeps it')}")
-    print(f"{len(going)} {'would go' if dry_run else 'are gone'}, {len(there) - len(going)} stay.")
+    names = {each.name for each in listed}
+    for name in sorted(names, reverse=True):
+        print(f"{'delete' if name in to_delete else 'keep':<6}  {name}  {to_keep.get(name, 'expired')}")
+    print(f"{len(to_delete)} {'would be deleted' if dry_run else 'deleted'}, {len(names) - len(to_delete)} kept.")
     return 0
 
 
 # ---- take -----------------------------------------------------------------------------------------------------------
 
-RESCUE = "what a survivor holds is rescued by its agent; `etcd-asg-agent plan` says what that waits for"
+RESCUE_HINT = "the agents save the data of surviving members; `etcd-asg-agent plan` shows what they wait for"
 
 
-def what_to_take(wired: Wired) -> tuple[GenerationNumber, MemberStatus]:
-    """Our own generation, and what our etcd says of itself. Refused unless it is a voter of a cluster that works.
+def _local_voter(wired: Wired) -> tuple[GenerationNumber, MemberStatus]:
+    """Return the generation and status of the local etcd. Raises Refused unless it is a voter of a working cluster.
 
-    Data with another cluster ID was restored by hand. It is of no generation, so no agent restores it unasked.
+    Data with another cluster ID was restored manually. It belongs to no generation, so no agent restores it on its own.
     """
     clients, disk = wired.clients, wired.clients.host.disk()
     assert isinstance(disk, Disk)
     if disk.identity is None:
-        raise Refused("no member lives on this instance: take the snapshot on another")
+        raise Refused("this instance has no member: take the snapshot on another instance")
     generation = disk.identity.generation
     head = clients.bucket.head(None)
     if head is None or head.generation != generation:
         newest = "none" if head is None else head.generation
-        raise Refused(f"this disk is of generation {generation}, and the newest is {newest}: `plan` says what follows")
+        raise Refused(f"this disk has generation {generation}, but the newest is {newest}: see `plan`")
     endpoint = wired.policy.client_url(wired.me.private_ip)
     status = clients.etcd.status(endpoint)
     if status.leader is None:
-        raise Refused(f"our etcd sees no leader: {RESCUE}")
+        raise Refused(f"the local etcd has no leader: {RESCUE_HINT}")
     if status.is_learner:
-        raise Refused("our etcd is a learner, which gives no snapshots: take it on a voter (`members` lists them)")
+        raise Refused("the local etcd is a learner and serves no snapshots: run this on a voter (see `members`)")
     try:
         clients.etcd.membership(endpoint)
     except Unavailable as trouble:
-        raise Unavailable(trouble.unknown.why, f"no quorum answers ({trouble}): {RESCUE}") from trouble
+        raise Unavailable(trouble.unknown.why, f"no quorum answers ({trouble}): {RESCUE_HINT}") from trouble
     formed = clients.bucket.formed(generation)
     return (generation if formed is None or formed.cluster_id == status.cluster_id else ELSEWHERE), status
 
 
-def take(taker: Taker, generation: GenerationNumber, expected_bytes: int, *, as_json: bool) -> int:
-    """A snapshot of our own etcd into the bucket."""
+def take(tasks: SnapshotTasks, generation: GenerationNumber, expected_bytes: int, *, as_json: bool) -> int:
+    """Upload a snapshot of the local etcd and print its manifest."""
     with progress("taking a snapshot", expected_bytes, sys.stderr) as on_bytes:
-        manifest = taker.take(generation, Origin.DEMAND, None, on_bytes)
+        manifest = tasks.take(generation, Origin.DEMAND, None, on_bytes)
     if as_json:
         print(manifest.to_json(), end="")
         return 0
@@ -407,15 +410,15 @@ def take(taker: Taker, generation: GenerationNumber, expected_bytes: int, *, as_
 # ---- drill ----------------------------------------------------------------------------------------------------------
 
 
-def drill(shelf: Shelf, taker: Taker, which: str, me: InstanceId, *, as_json: bool) -> int:
-    """Restore one into a scratch etcd and compare; what came of it is in the bucket."""
-    name = named(which, shelf.head(None), shelf.snapshots())
-    manifest = shelf.manifest(name)
+def drill(bucket: SnapshotBucket, tasks: SnapshotTasks, which: str, me: InstanceId, *, as_json: bool) -> int:
+    """Run a restore test and print the result that it recorded in the bucket."""
+    name = resolve_name(which, bucket.head(None), bucket.snapshots())
+    manifest = bucket.manifest(name)
     with progress("fetching the snapshot", 0 if manifest is None else manifest.size_bytes, sys.stderr) as on_bytes:
-        taker.drill(name, on_bytes)
-    record = shelf.last_drill()
+        tasks.drill(name, on_bytes)
+    record = bucket.last_drill()
     if record is None or (record.name, record.instance) != (name, me):
-        raise Unavailable(UnknownReason.FAILED, f"{name} was tried out, and what came of it is not in the bucket")
+        raise Unavailable(UnknownReason.FAILED, f"the restore test of {name} ran, but its result is not in the bucket")
     if as_json:
         print(record.to_json(), end="")
     else:
@@ -423,11 +426,11 @@ def drill(shelf: Shelf, taker: Taker, which: str, me: InstanceId, *, as_json: bo
     return 0 if record.result is RestoreTestResult.PASSED else EXIT_FAILED
 
 
-# ---- on paper -------------------------------------------------------------------------------------------------------
+# ---- printing -------------------------------------------------------------------------------------------------------
 
 
 def age(seconds: float) -> str:
-    """In the largest unit that leaves a number to read."""
+    """Return the age in the largest unit that gives a value of at least 2."""
     for unit, length in (("d", 86400), ("h", 3600), ("min", 60)):
         if seconds >= 2 * length:
             return f"{seconds / length:.0f} {unit}"

@@ -1,4 +1,4 @@
-"""The commands that only ask: `plan`, `status`, `members`. They change nothing, here or anywhere."""
+"""The read-only commands `plan`, `status` and `members`."""
 
 from __future__ import annotations
 
@@ -35,9 +35,9 @@ A_DAY = timedelta(days=1)
 
 
 def show_plan(args: argparse.Namespace) -> int:
-    """Observe and decide as the agent would, print it, do nothing."""
+    """Observe and decide as the agent would, and print the result without acting."""
     wired = wire(load_settings(args))
-    planned = _look(wired)
+    planned = _plan_round(wired)
     if args.json:
         print(json.dumps(describe.whole_round(planned, judge(planned, wired.policy)), indent=2))
         return 0
@@ -47,7 +47,7 @@ def show_plan(args: argparse.Namespace) -> int:
 
 
 def plan_lines(planned: Round, policy: Policy) -> Iterator[str]:
-    """Evidence, rule and reason for people; what keeps a lost quorum from being recovered, one obstacle a line."""
+    """Yield the observation, the decision and its reason, with one line for each blocker of a recovery."""
     for name, value in describe.evidence(planned.observation).items():
         yield from _labelled(name, _evidence_lines(planned.observation, name, value))
     yield ""
@@ -59,7 +59,7 @@ def plan_lines(planned: Round, policy: Policy) -> Iterator[str]:
     yield from _reason_lines(planned.decided.because, recovery)
     yield from _what_to_do(planned.decided.action)
     for objection in planned.objections:
-        yield from _labelled("vetoed", [objection])
+        yield from _labelled("rejected", [objection])
 
 
 def _what_to_do(action: Action) -> Iterator[str]:
@@ -69,7 +69,7 @@ def _what_to_do(action: Action) -> Iterator[str]:
 
 
 def _evidence_lines(o: Observation, name: str, value: Any) -> list[str]:
-    """What would be too long for a line is said in several, or in short."""
+    """Return the lines for one observed fact. Reports get one line each, and snapshots are summarized."""
     if name == "reports" and not isinstance(o.reports, Unknown) and o.reports:
         return [report_line(each) for each in o.reports]
     if name == "snapshots" and not isinstance(o.snapshots, Unknown) and o.snapshots:
@@ -80,10 +80,10 @@ def _evidence_lines(o: Observation, name: str, value: Any) -> list[str]:
 
 
 def _reason_lines(because: str, recovery: Mapping[str, Any] | None) -> Iterator[str]:
-    """The blockers that a reason ends in, one a line instead."""
+    """Yield the reason, with the recovery blockers at its end moved to lines of their own."""
     yield from _labelled("because", [because.partition("; recovery waits for ")[0]])
     if recovery is not None:
-        lost = ["is proven: it can never have a leader again"] if recovery["proven_lost"] else []
+        lost = ["proven: the cluster can never have a leader again"] if recovery["proven_lost"] else []
         yield from _labelled("loss", lost)
         yield from _labelled("recovery waits", [f"{each['who']}: {each['why']}" for each in recovery["blockers"]])
 
@@ -93,18 +93,16 @@ def _labelled(label: str, lines: Iterable[str]) -> Iterator[str]:
         yield one_line(f"{'' if number else label:>18}  {line}")
 
 
-def _look(wired: Wired) -> Round:
-    """As the agent looks. Without a quorum a second time, as if it had been so for long: then recovery is looked at."""
+def _plan_round(wired: Wired) -> Round:
+    """Plan a round. Without a quorum, plan again as if it had been lost long ago, so that recovery is evaluated."""
     now = wired.clients.clock.now()
-    asked_at: dict[str, datetime] = {
-        Reads.BUCKET: now + A_DAY
-    }  # judging the bucket writes a probe: not from here, ever
+    asked_at: dict[str, datetime] = {Reads.BUCKET: now + A_DAY}  # skip the bucket check, which writes a probe
     first = plan(wired.clients, wired.me, Memory(asked_at=asked_at), wired.policy)
     o = first.observation
     if not isinstance(o.membership, Unknown) or not isinstance(o.head, GenerationRecord):
         return first
-    long_ago = now - A_DAY  # what the agents have known for long: a first look must not take it for news
-    seeded = replace(
+    long_ago = now - A_DAY  # the running agents have known these facts for a while, so skip the grace periods
+    backdated = replace(
         first.memory,
         asked_at=asked_at,
         no_quorum_since=long_ago,
@@ -112,17 +110,17 @@ def _look(wired: Wired) -> Round:
         ended_since=dict.fromkeys(first.memory.ended_since, long_ago),
         listed_at=tuple(now - timedelta(seconds=ago) for ago in range(300, 0, -30)),
     )
-    second = plan(wired.clients, wired.me, seeded, wired.policy)
-    return with_since_when(second, seeded, wired.policy)
+    second = plan(wired.clients, wired.me, backdated, wired.policy)
+    return with_reported_leader_loss(second, backdated, wired.policy)
 
 
-def with_since_when(second: Round, seeded: Memory, policy: Policy) -> Round:
-    """The same look, judged by since when the reports say that there is no leader; by now, where they say nothing."""
+def with_reported_leader_loss(second: Round, backdated: Memory, policy: Policy) -> Round:
+    """Decide the round again, with the time without a leader taken from the reports."""
     o = second.observation
     if not isinstance(o.membership, Unknown):
         return second
     since = _leaderless_since(o)
-    known = remember(replace(seeded, no_quorum_since=since, leaderless_since=since), o, policy)
+    known = remember(replace(backdated, no_quorum_since=since, leaderless_since=since), o, policy)
     decided = decide(o, known, policy)
     objections = failed_checks(decided, o, known)
     decision = rejected(decided, objections) if objections else decided
@@ -130,35 +128,35 @@ def with_since_when(second: Round, seeded: Memory, policy: Policy) -> Round:
 
 
 def _leaderless_since(o: Observation) -> datetime:
-    """By our own agent's report, which says it for this instance; else by whoever says the earliest."""
+    """Return when the leader was lost: by this instance's report, else by the earliest report, else now."""
     reports = [] if isinstance(o.reports, Unknown) else [each.report for each in o.reports]
-    ours = [each for each in reports if each.instance == o.me.instance]
-    said = [each.leaderless_since for each in ours or reports if each.leaderless_since is not None]
-    return min(said, default=o.now)
+    local = [each for each in reports if each.instance == o.me.instance]
+    times = [each.leaderless_since for each in local or reports if each.leaderless_since is not None]
+    return min(times, default=o.now)
 
 
 def show_status(args: argparse.Namespace) -> int:
-    """What the running agent last saw and decided."""
+    """Print the latest round of the running agent."""
     settings = load_settings(args)
-    seen = ask_the_agent(settings)
+    status = ask_the_agent(settings)
     if args.json:
-        print(json.dumps(seen, indent=2))
+        print(json.dumps(status, indent=2))
         return 0
-    for line in status_lines(seen):
+    for line in status_lines(status):
         print(line)
     return 0
 
 
-def status_lines(seen: Mapping[str, Any]) -> Iterator[str]:
-    """The last round in short: decision and reason, work, what is unknown."""
-    decision, observation = seen.get("decision") or {}, seen.get("observation") or {}
-    recovery = seen.get("recovery")
-    yield from _labelled("instance", [seen.get("instance", "unknown")])
-    hold = seen.get("hold") or {}
+def status_lines(status: Mapping[str, Any]) -> Iterator[str]:
+    """Yield a summary of `/status`: decision, reason, running task, hazards and unknown facts."""
+    decision, observation = status.get("decision") or {}, status.get("observation") or {}
+    recovery = status.get("recovery")
+    yield from _labelled("instance", [status.get("instance", "unknown")])
+    hold = status.get("hold") or {}
     yield from _labelled("HELD", [f"by {hold['who']}: {hold['why'] or 'no reason given'}"] if "who" in hold else [])
     yield from _labelled("decision", [f"{decision.get('action', 'none yet')} (rule {decision.get('rule', '-')})"])
     hint = (decision.get("details") or {}).get("hint")
-    waiting = f"waiting {seen['waiting']}" if "waiting" in seen else "-"
+    waiting = f"waiting {status['waiting']}" if "waiting" in status else "-"
     yield from _reason_lines(decision.get("because", waiting), recovery)
     yield from _labelled("what to do", [hint] if hint else [])
     yield from _labelled("runbook", [decision["runbook"]] if decision.get("runbook") else [])
@@ -167,14 +165,14 @@ def status_lines(seen: Mapping[str, Any]) -> Iterator[str]:
     work = observation.get("work") or {}
     if work.get("state") == "working":
         yield from _labelled("work", [f"{work['task']}, {work['bytes_done'] / 1e6:.0f} MB so far"])
-    yield from _labelled("etcd version", seen.get("version_notes") or ())
-    yield from _hazard_lines(seen.get("hazards") or {})
+    yield from _labelled("etcd version", status.get("version_notes") or ())
+    yield from _hazard_lines(status.get("hazards") or {})
     unknown = {name: value["unknown"] for name, value in observation.items() if _is_unknown(value)}
     yield from _labelled("unknown", [f"{name}: {each['why']} {each['detail']}" for name, each in unknown.items()])
 
 
 def _hazard_lines(hazards: Mapping[str, Any]) -> Iterator[str]:
-    """Each harmful setting in AWS with its consequence and the command that mends it."""
+    """Yield each hazard with its consequence and the command that fixes it."""
     for each in hazards.get("found") or ():
         lines = [each["fact"], f"so:  {each['consequence']}", f"fix: {each['command']}"]
         yield from _labelled("hazard", lines)
@@ -190,12 +188,12 @@ def _is_unknown(value: Any) -> bool:
 
 
 def show_members(args: argparse.Namespace) -> int:
-    """The member list, and every member's own status."""
+    """Print the member list with the status of each member."""
     wired = wire(load_settings(args))
-    planned = _look(wired)
+    planned = _plan_round(wired)
     membership = planned.observation.membership
     if isinstance(membership, Unknown):
-        raise Unavailable(membership.why, f"no quorum answers, so nobody can vouch for a member list: {membership}")
+        raise Unavailable(membership.why, f"no quorum answers, so the member list is unknown: {membership}")
     urls = {each.id: each.client_urls[0] for each in membership.members if each.client_urls}
     statuses = wired.clients.etcd.statuses(sorted(urls.values()))
     rows = [_row(each, statuses.get(urls[each.id]) if each.id in urls else None) for each in membership.members]

@@ -1,6 +1,6 @@
-"""`etcd-asg-agent upgrade plan | back`: the steps to another etcd version, and etcd's own downgrade.
+"""`etcd-asg-agent upgrade plan | back`: lists the steps to another etcd version, and drives etcd's downgrade.
 
-Neither command installs etcd or replaces an instance: the image and the instance refresh stay with the operator.
+Neither command installs etcd or replaces an instance. The operator builds the image and starts the instance refresh.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
 from agent.cli.config import add_settings_arguments, load_settings
-from agent.cli.read_recovery_report import Post, inquire
-from agent.cli.snapshot import Reader, age
+from agent.cli.read_recovery_report import RecoveryClients, read_recovery_report
+from agent.cli.snapshot import Verifier, age
 from agent.decide.upgrade.plan import (
     Downgrade,
     Running,
@@ -40,22 +40,21 @@ if TYPE_CHECKING:
 
 EXIT_FAILED = 1
 
-_PLAN = """Shows the steps from the running etcd version to another one, what stands in the way, and what to do first.
+_PLAN = """Shows the steps from the running etcd version to another one, what blocks them, and what to do first.
 It changes nothing. Flags are checked in this command's settings: pass --config to check those of a new image.
-Exit code 1 if anything stands in the way of any step."""
+Exit code 1 if any step is blocked."""
 _BACK = """Downgrades the cluster by one minor version and keeps all data. It checks the cluster, enables etcd's
 downgrade, and waits while you roll out the older etcd, by an instance refresh or in place. It ends when it has verified
-a snapshot by the older version. You can interrupt it and run it again, on any instance."""
+a snapshot from the older version. You can interrupt it and run it again, on any instance."""
 
 
 def add_parser(commands: Commands) -> None:
-    """`upgrade` and its verbs."""
-    upgrade = commands.add_parser("upgrade", help="plan the way to another etcd version, or step back to the last one")
+    upgrade = commands.add_parser("upgrade", help="plan an etcd upgrade, or downgrade by one minor version")
     verbs = upgrade.add_subparsers(metavar="VERB", required=True)
-    ahead = verbs.add_parser("plan", help="show the steps and what stands in the way", description=_PLAN)
+    ahead = verbs.add_parser("plan", help="show the steps and what blocks them", description=_PLAN)
     text = "a line such as 3.6, or a release such as 3.6.18 (default: %(default)s)"
     ahead.add_argument("--to", type=_version, default=dotted(LINES[-1].minor), metavar="VERSION", help=text)
-    ahead.add_argument("--json", action="store_true", help="for scripts")
+    ahead.add_argument("--json", action="store_true", help="print JSON")
     ahead.set_defaults(command=_plan)
     back = verbs.add_parser("back", help="downgrade by one minor version", description=_BACK)
     what = back.add_mutually_exclusive_group(required=True)
@@ -77,11 +76,11 @@ def _version(text: str) -> str:
 
 
 def _plan(args: argparse.Namespace) -> int:
-    from agent.daemon.wiring import command_post
+    from agent.daemon.wiring import operator_clients
     from agent.host.client import v2_requests_in
 
     settings = load_settings(args)
-    cluster = read_cluster(command_post(settings))
+    cluster = read_cluster(operator_clients(settings))
     if panics_on_v2_requests(args.to):  # reading the raft log takes seconds for each segment
         requests = ask(partial(v2_requests_in, settings.etcd.data_root / "data"))
         cluster = replace(cluster, o=replace(cluster.o, v2_requests=requests))
@@ -89,21 +88,21 @@ def _plan(args: argparse.Namespace) -> int:
 
 
 def _back(args: argparse.Namespace) -> int:
-    from agent.daemon.wiring import command_post
+    from agent.daemon.wiring import operator_clients
 
-    post = command_post(load_settings(args))
-    pause = partial(post.clock.sleep, post.policy.patient_interval)
-    driver = StepBack(partial(read_cluster, post), post.etcd, post.store, pause)
+    clients = operator_clients(load_settings(args))
+    pause = partial(clients.clock.sleep, clients.policy.patient_interval)
+    driver = Downgrader(partial(read_cluster, clients), clients.etcd, clients.store, pause)
     return driver.cancel() if args.cancel else driver.run(args.to, wait=not args.no_wait)
 
 
-def read_cluster(post: Post) -> Running:
-    """The members of the newest generation with their statuses. Unavailable where no quorum of it answers."""
-    found = inquire(post)
+def read_cluster(clients: RecoveryClients) -> Running:
+    """Return the members of the newest generation with their statuses. Raises Unavailable without a quorum."""
+    found = read_recovery_report(clients)
     membership, formed = found.o.membership, found.memory.formed
     if found.head and formed and isinstance(membership, Membership) and membership.cluster_id == formed.cluster_id:
-        said = {each.member_id: each for each in found.answers.values() if each.cluster_id == formed.cluster_id}
-        members = {each.name or str(each): said.get(each.id) for each in membership.members}
+        statuses = {each.member_id: each for each in found.answers.values() if each.cluster_id == formed.cluster_id}
+        members = {each.name or str(each): statuses.get(each.id) for each in membership.members}
         cluster = Running(dict(sorted(members.items())), found.head, found.o, found.policy)
         if cluster.lines:
             return cluster
@@ -169,17 +168,17 @@ class Downgrades(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class StepBack:
-    """Drives one downgrade. It keeps no state: each look at the cluster says which stage it is in."""
+class Downgrader:
+    """The driver of one downgrade. It keeps no state: each read of the cluster gives the current stage."""
 
-    look: Callable[[], Running]
+    read: Callable[[], Running]
     etcd: Downgrades
-    store: Reader
+    store: Verifier
     pause: Callable[[], object]
 
     def run(self, target: str, *, wait: bool) -> int:
         """Begin the downgrade unless it has begun, and follow it."""
-        older, cluster = minor_of(target), self.look()
+        older, cluster = minor_of(target), self.read()
         assert older is not None
         if not is_one_step_back(cluster, older):
             raise Refused(
@@ -200,7 +199,7 @@ class StepBack:
     def _follow(self, older: Minor, *, wait: bool) -> int:
         last = ""
         while True:
-            cluster = ask(self.look)
+            cluster = ask(self.read)
             stage = None if isinstance(cluster, Unknown) else downgrade_stage(cluster, older)
             if stage is Downgrade.NOT_BEGUN:
                 raise Refused("the downgrade has ended early: it was cancelled, or no member of the older etcd is left")
@@ -222,10 +221,10 @@ class StepBack:
 
     def cancel(self) -> int:
         """End etcd's downgrade. The request is always sent, because members of 3.5 do not report a downgrade."""
-        cluster = self.look()
+        cluster = self.read()
         self.etcd.cancel_downgrade(_endpoint(cluster))
         self.pause()
-        if self.look().downgrade_to is not None:
+        if self.read().downgrade_to is not None:
             raise Refused("a member still reports the downgrade: check `members`, and run this command again")
         print("No downgrade is enabled now.")
         print(f"The cluster's version is {dotted(max(cluster.lines))} once every member runs it.")

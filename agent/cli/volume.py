@@ -1,6 +1,6 @@
-"""`etcd-asg-agent new-volume VOLUME`: whether a data volume was created for this launch of the instance.
+"""`etcd-asg-agent new-volume VOLUME`: checks whether a data volume was created for this launch of the instance.
 
-The image's etcd-data-volume asks before it formats a volume that does not read as zeros. Needs no settings.
+The image's etcd-data-volume runs it before formatting a volume that does not read as zeros. It needs no settings.
 """
 
 from __future__ import annotations
@@ -15,21 +15,20 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     Commands = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - what add_subparsers returns
 
-ASK_AGAIN_SECONDS = 5.0
+RETRY_SECONDS = 5.0
 
 DESCRIPTION = """\
-Asks EC2 when this volume and this instance were created. Exit code 0: it was created for this launch, without a
-snapshot, and this is the first boot, so that it cannot hold data yet. 1: it may hold data, or that is not known.
-Changes nothing."""
+Asks EC2 when the volume and this instance were created, and changes nothing. Exit code 0: the volume cannot hold data,
+because it was created for this launch without a snapshot and this is the first boot. Exit code 1: it may hold data, or
+the check failed."""
 
 
 def add_parser(commands: Commands) -> None:
-    """`new-volume`, beside the other commands."""
-    text = "say whether EC2 created a volume for this launch of the instance"
+    text = "check whether EC2 created a volume for this launch of the instance"
     parser = commands.add_parser("new-volume", help=text, description=DESCRIPTION)
-    parser.add_argument("volume", type=_volume, metavar="VOLUME", help="its ID, such as vol-0123456789abcdef0")
+    parser.add_argument("volume", type=_volume, metavar="VOLUME", help="a volume ID, such as vol-0123456789abcdef0")
     parser.add_argument(
-        "--wait", type=_seconds, default=0, metavar="SECONDS", help="ask again for so long where there is no answer"
+        "--wait", type=_seconds, default=0, metavar="SECONDS", help="how long to retry if AWS fails or denies the call"
     )
     parser.add_argument("--boots", type=Path, help=argparse.SUPPRESS)
     parser.set_defaults(command=_new_volume)
@@ -37,7 +36,7 @@ def add_parser(commands: Commands) -> None:
 
 def _volume(text: str) -> str:
     if not re.fullmatch(r"vol-[0-9a-f]{8,17}", text):
-        raise argparse.ArgumentTypeError(f"{text!r} is no volume's ID, such as vol-0123456789abcdef0")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a volume ID, such as vol-0123456789abcdef0")
     return text
 
 
@@ -47,7 +46,7 @@ def _seconds(text: str) -> float:
     except ValueError:
         seconds = math.nan
     if not 0 <= seconds < math.inf:
-        raise argparse.ArgumentTypeError(f"{text!r} is no number of seconds, such as 180")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a number of seconds, such as 180")
     return seconds
 
 
@@ -59,19 +58,19 @@ def _new_volume(args: argparse.Namespace) -> int:
     from agent.model.known import UnknownReason
     from agent.model.volumes import why_not_new
 
-    def may_pass(error: BaseException) -> bool:
-        """Also a denial: a new role's policy takes a moment to be in force. Not what is wrong on this instance."""
+    def is_transient(error: BaseException) -> bool:
+        """Return whether to retry. A denial counts, because a new role's policy takes a moment to apply."""
         return isinstance(error, Unavailable) or (
             isinstance(error, Refused) and error.unknown.why is UnknownReason.DENIED
         )
 
-    again = Retrying(
-        retry=retry_if_exception(may_pass),
+    retrying = Retrying(
+        retry=retry_if_exception(is_transient),
         stop=stop_after_delay(args.wait),
-        wait=wait_fixed(ASK_AGAIN_SECONDS),
+        wait=wait_fixed(RETRY_SECONDS),
         reraise=True,
     )
-    found = again(attached_here, args.volume, args.boots or BOOTS)
+    found = retrying(attached_here, args.volume, args.boots or BOOTS)
     why = why_not_new(found.volume, found.others, found.launch)
     if why is not None:
         raise Refused(f"{args.volume} may hold data: {why}")

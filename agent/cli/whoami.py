@@ -1,4 +1,4 @@
-"""In whose name an operator's command writes."""
+"""Names the operator in the records that commands write."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import socket
 
 
 def whoami() -> str:
-    """`user@host`; in a container the user may have a number and no name."""
+    """Return `user@host`. A user without a name, as in some containers, is given by its UID."""
     try:
         user = getpass.getuser()
     except (KeyError, OSError):

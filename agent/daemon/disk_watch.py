@@ -1,6 +1,6 @@
-"""Watches what grows beside etcd's data: rotates etcd.log, and reports the size of quarantine/ and the free space.
+"""Rotates etcd.log, and reports the size of quarantine/ and the free disk space as metrics.
 
-It has a thread of its own, so that neither a round nor a scrape waits for a walk through the quarantine.
+It runs on its own thread, so that neither a round nor a scrape waits while the quarantine is measured.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ INTERVAL_SECONDS = 15
 
 
 def start(data_root: Path, metrics: Metrics, stop: threading.Event) -> None:
-    """Check now, and then at each interval until `stop` is set."""
+    """Start a thread that checks now and then at each interval, until `stop` is set."""
 
     def run() -> None:
         while not stop.is_set():
@@ -29,7 +29,7 @@ def start(data_root: Path, metrics: Metrics, stop: threading.Event) -> None:
 
 
 def check(data_root: Path, metrics: Metrics) -> None:
-    """What cannot be measured is reported as unknown."""
+    """Rotate the log and update the disk metrics. A size that cannot be measured is reported as unknown."""
     etcd_log.rotate(data_root / etcd_log.NAME)
     quarantined = size = free = None
     with suppress(Trouble):

@@ -1,7 +1,7 @@
-"""Looks once an hour for settings in AWS that can end several members at once, on a thread of its own.
+"""Checks once an hour for hazards: AWS settings that can terminate several members at once.
 
-What is found goes to the log, the metrics and the status; it delays no round and changes no decision. Every agent
-looks, so that each instance's status shows it: that takes five calls an hour.
+Findings go to the log, the metrics and `/status`. The check runs on its own thread and affects no decision. Every agent
+runs it, so that the status of each instance shows the result. It costs five AWS calls an hour.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from datetime import timedelta
 
 from agent.aws.hazards import look
 from agent.aws.session import Aws, OnCall
-from agent.daemon.wiring import Counting
+from agent.daemon.wiring import CallCounter
 from agent.interfaces import Clock
 from agent.model.faults import Refused, Unavailable
 from agent.model.fleet import Group
@@ -23,23 +23,23 @@ from agent.settings.schema import Settings
 
 log = logging.getLogger("agent.lookout")
 
-FIRST = timedelta(minutes=1)
-"""After the agent's start, and as long as the agent does not know its groups: forming a cluster comes first."""
-EVERY = timedelta(hours=1)
+FIRST_DELAY = timedelta(minutes=1)
+"""The pause after the agent starts, and while the groups are unknown. Forming the cluster comes first."""
+INTERVAL = timedelta(hours=1)
 
 
 @dataclass(frozen=True, slots=True)
 class HazardWatch:
-    """`groups` are the fleet's, None while they are unknown; `look` may raise Unavailable or Refused."""
+    """The hourly check. `groups` returns None while they are unknown. `check` may raise Unavailable or Refused."""
 
     groups: Callable[[], Collection[Group] | None]
-    look: Callable[[Collection[Group]], Seen]
-    tell: Callable[[Seen | Unknown], None]
+    check: Callable[[Collection[Group]], Seen]
+    report: Callable[[Seen | Unknown], None]
     clock: Clock
 
     def run(self, stopping: Callable[[], bool]) -> None:
-        """Looks until `stopping`."""
-        pause = FIRST
+        """Check repeatedly until `stopping` returns true."""
+        pause = FIRST_DELAY
         while True:
             self.clock.sleep(pause)
             if stopping():
@@ -47,33 +47,35 @@ class HazardWatch:
             try:
                 pause = self.once()
             except Exception:  # `groups` or `tell` raised
-                log.exception("looking at AWS's settings failed")
-                pause = EVERY
+                log.exception("the check for hazards in AWS failed")
+                pause = INTERVAL
 
     def once(self) -> timedelta:
-        """One look, and the pause until the next. Spread a little: the instances of a group start together."""
+        """Check once and return the next pause. It has jitter, because a group's instances start together."""
         groups = self.groups()
         if groups is None:
-            return FIRST
+            return FIRST_DELAY
         try:
-            self.tell(self.look(groups))
+            self.report(self.check(groups))
         except (Unavailable, Refused) as trouble:
-            self.tell(trouble.unknown)
-        except Exception as error:  # a fault in what is only shown must not end the looks
-            log.exception("looking at AWS's settings failed")
-            self.tell(Unknown(UnknownReason.FAILED, f"a fault of the agent's: {error!r}"))
-        return EVERY * (1 + self.clock.jitter() / 10)
+            self.report(trouble.unknown)
+        except Exception as error:  # a bug in this informational check must not stop later checks
+            log.exception("the check for hazards in AWS failed")
+            self.report(Unknown(UnknownReason.FAILED, f"a bug in the agent: {error!r}"))
+        return INTERVAL * (1 + self.clock.jitter() / 10)
 
 
-def looking(settings: Settings, aws: Aws, counting: Counting) -> Callable[[Collection[Group]], Seen]:
-    """A look with the agent's own clients."""
-    apart = aws.counted_by(counted_apart(counting.aws_call))
-    return lambda groups: look(apart, groups, settings.http.listen.port, agent_tls=settings.http.tls)
+def hazard_check(settings: Settings, aws: Aws, counter: CallCounter) -> Callable[[Collection[Group]], Seen]:
+    """Return a function that checks for hazards with the agent's AWS session."""
+    session = aws.counted_by(count_refusals_separately(counter.aws_call))
+    return lambda groups: look(session, groups, settings.http.listen.port, agent_tls=settings.http.tls)
 
 
-def counted_apart(on_call: OnCall) -> OnCall:
-    """Counts a refusal under a name of its own: a role without SeeHazards, or a region without the feature, is no
-    reason for the alert on denied calls."""
+def count_refusals_separately(on_call: OnCall) -> OnCall:
+    """Wrap `on_call` so that it counts refused calls under a separate result.
+
+    A role without SeeHazards, or a region without the feature, must not trigger the alert on denied calls.
+    """
 
     def count(service: str, operation: str, result: str, seconds: float) -> None:
         on_call(service, operation, "could-not-look" if result in ("denied", "ours") else result, seconds)

@@ -1,7 +1,7 @@
-"""`etcd-asg-agent run`: the doors, the loop, the metrics and the status server, until SIGTERM.
+"""`etcd-asg-agent run`: starts the clients, the loop, the metrics and the status server, and runs until SIGTERM.
 
-Stopping is only stopping: nothing here touches etcd or its membership on the way out. systemd's watchdog is fed by each
-round that ends, and by each try to begin; what outlasts a round runs on threads of its own, so that rounds go on.
+- Stopping the agent never touches etcd or its membership.
+- Each finished round, and each attempt to start, resets systemd's watchdog. Longer work runs on other threads.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from agent import __version__
 from agent.aws.imds import NoAddress
 from agent.aws.retries import RETRY_WITHIN
 from agent.daemon import disk_watch
-from agent.daemon.hazard_watch import HazardWatch, looking
+from agent.daemon.hazard_watch import HazardWatch, hazard_check
 from agent.daemon.wiring import Wired, policy, server_tls_of, wire
 from agent.decide import RULES
 from agent.decide.holding import HOLD
@@ -52,24 +52,24 @@ from agent.telemetry.status import CannotListen, Pulse, ServerFiles, Sources, St
 
 log = logging.getLogger("agent.daemon")
 
-EXIT_FAILED, EXIT_REFUSED = 1, 2  # systemd starts the agent again after the first, and leaves it after the second
-RETRY = timedelta(seconds=1)
+EXIT_FAILED, EXIT_REFUSED = 1, 2  # systemd restarts the agent after 1, but not after 2
+RETRY_INTERVAL = timedelta(seconds=1)
 SLOWEST_ROUND_SECONDS = 120.0
-"""What `/livez` takes for a loop that makes progress: a pause of 75 s at most, and a round of a member that serves.
+"""The longest time without progress that `/livez` accepts: a pause of up to 75 s, plus a round of a serving member.
 
-Nothing ends the agent over it; systemd is more patient. But `/readyz` says no, too.
+After it, `/readyz` fails too. The agent keeps running, because systemd's watchdog has a longer timeout.
 """
 
-CALLS_TO_AWS = 20
-"""No round makes more, but for further pages: the longest begins where a quorum is lost and nothing is known yet."""
+MAX_AWS_CALLS = 20
+"""The most AWS calls in one round, not counting pagination. The worst case is a lost quorum with nothing cached."""
 
 
 def run(settings: Settings) -> int:
-    """Look after this instance's member until told to stop. Exit code 2 where the setup must be mended first."""
+    """Manage this instance's member until a stop signal. Return the exit code: 2 if the setup must be fixed first."""
     heap.few_arenas()
-    faulthandler.enable()  # the watchdog ends a stuck agent with SIGABRT: the journal then shows where it was stuck
-    always: dict[str, object] = {"cluster": settings.cluster.name}
-    set_up(settings.log.level, settings.log.format, sys.stderr, always=always)
+    faulthandler.enable()  # on the watchdog's SIGABRT, write the stack traces of the stuck agent to the journal
+    log_fields: dict[str, object] = {"cluster": settings.cluster.name}
+    set_up(settings.log.level, settings.log.format, sys.stderr, always=log_fields)
     notifier = Notifier(os.environ)
     stop = _stop_on_signals()
     clock = SystemClock(stop)
@@ -77,27 +77,27 @@ def run(settings: Settings) -> int:
     blockers = [blocker.value for blocker in Blocker]
     metrics = Metrics(version=__version__, rules=rules, blockers=blockers, on_exception=log_exception)
     RepeatFilter(metrics.raised, clock.elapsed).install()
-    teller = Reporter(policy(settings), metrics, log_exception)
+    reporter = Reporter(policy(settings), metrics, log_exception)
     pulse = Pulse(clock.elapsed, SLOWEST_ROUND_SECONDS)
-    sources = Sources(metrics.exposition, pulse.alive, teller.ready, teller.status)
+    sources = Sources(metrics.exposition, pulse.alive, reporter.ready, reporter.status)
     try:
         listen = settings.http.listen
         host = listening_at(listen.host, routes())
-        with StatusServer(host, listen.port, sources, _served_with(settings)):
+        with StatusServer(host, listen.port, sources, _https_files(settings)):
             log.info("agent started", extra=facts(version=__version__, cluster=settings.cluster.name))
-            _warn_of_an_impatient_watchdog(notifier.watchdog, settings.timing)
+            _warn_if_watchdog_is_short(notifier.watchdog, settings.timing)
             disk_watch.start(settings.etcd.data_root, metrics, stop)
-            beginning = _Beginning(settings, metrics, pulse, notifier, stop, clock, always)
-            return _look_after(beginning, teller)
+            startup = _Startup(settings, metrics, pulse, notifier, stop, clock, log_fields)
+            return _run_loop(startup, reporter)
     except CannotListen as error:
-        log.error("cannot start", extra=facts(because=str(error)))  # noqa: TRY400 - a person's mistake, no traceback
+        log.error("cannot start", extra=facts(because=str(error)))  # noqa: TRY400 - a setup error needs no traceback
         return EXIT_FAILED if error.in_use else EXIT_REFUSED
     except GaveUp as error:
-        log.error("agent gives up; etcd is left as it is", extra=facts(because=str(error), runbook=ENTRY))  # noqa: TRY400
+        log.error("agent exits; etcd is left as it is", extra=facts(because=str(error), runbook=ENTRY))  # noqa: TRY400
         return EXIT_FAILED
 
 
-def _served_with(settings: Settings) -> ServerFiles | None:
+def _https_files(settings: Settings) -> ServerFiles | None:
     files = server_tls_of(settings) if settings.http.tls else None
     return None if files is None else ServerFiles(files.cert, files.key)
 
@@ -105,33 +105,33 @@ def _served_with(settings: Settings) -> ServerFiles | None:
 def _stop_on_signals() -> threading.Event:
     stop = threading.Event()
 
-    def told(_number: int, _frame: Any) -> None:
+    def on_signal(_number: int, _frame: Any) -> None:
         stop.set()
 
     for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, told)
+        signal.signal(number, on_signal)
     return stop
 
 
 def slowest_round(timing: Timing) -> timedelta:
-    """Of a round in which every door is at its deadline, and every name resolves at once."""
+    """Return the duration of a round in which every call reaches its deadline, not counting DNS lookups."""
     etcd = 2 * (timing.etcd_status_timeout + timing.etcd_read_timeout + timing.etcd_membership_timeout)
     call = RETRY_WITHIN + timing.aws_connect_timeout + timing.aws_read_timeout
-    return CALLS_TO_AWS * call + etcd + timing.etcd_stop_timeout
+    return MAX_AWS_CALLS * call + etcd + timing.etcd_stop_timeout
 
 
-def _warn_of_an_impatient_watchdog(watchdog: timedelta | None, timing: Timing) -> None:
+def _warn_if_watchdog_is_short(watchdog: timedelta | None, timing: Timing) -> None:
     longest = slowest_round(timing)
     if watchdog is not None and watchdog < longest:
         log.warning(
-            "systemd's watchdog may end a round that is only slow",
+            "systemd's watchdog may kill the agent during a slow round",
             extra=facts(watchdog=watchdog, longest=longest, hint="set a longer WatchdogSec="),
         )
 
 
 @dataclass(frozen=True, slots=True)
-class _Beginning:
-    """All that there is before IMDS has said who we are."""
+class _Startup:
+    """The parts of the agent that exist before IMDS has identified the instance."""
 
     settings: Settings
     metrics: Metrics
@@ -139,86 +139,88 @@ class _Beginning:
     notifier: Notifier
     stop: threading.Event
     clock: SystemClock
-    always: dict[str, object]
-    """What every event in the journal carries."""
+    log_fields: dict[str, object]
+    """The fields that are added to every journal entry."""
 
     def progress(self, status: str) -> None:
         self.pulse.beat()
         self.notifier.progress(status)
 
 
-def _look_after(begin: _Beginning, teller: Reporter) -> int:
-    wired = _wire_when_possible(begin, teller)
+def _run_loop(startup: _Startup, reporter: Reporter) -> int:
+    wired = _wire_when_possible(startup, reporter)
     if wired is None:
         return 0
-    begin.always["instance"] = wired.me.instance
-    verdict = _judge_the_bucket(wired)
+    startup.log_fields["instance"] = wired.me.instance
+    verdict = _check_bucket(wired)
     if isinstance(verdict, BucketUnsound):
         log.error("cannot start", extra=facts(because=verdict.why, hint=verdict.hint))
         return EXIT_REFUSED
-    begin.notifier.ready("the first round is under way")
+    startup.notifier.ready("the first round is under way")
 
-    def tell(played: Round | Exception) -> None:
-        if isinstance(played, Exception):
-            teller.lost_a_round(played)
+    def on_round(outcome: Round | Exception) -> None:
+        if isinstance(outcome, Exception):
+            reporter.lost_a_round(outcome)
             return
-        line = attempt(Where.TELEMETRY, lambda: in_a_line(played), log_exception)
-        begin.progress(line if isinstance(line, str) else "see the log")
-        local, root = played.observation.local, begin.settings.etcd.data_root
+        line = attempt(Where.TELEMETRY, lambda: in_a_line(outcome), log_exception)
+        startup.progress(line if isinstance(line, str) else "see the log")
+        local, root = outcome.observation.local, startup.settings.etcd.data_root
         if isinstance(local, MemberStatus):
             attempt(Where.OTHER, lambda: version_note.keep(root, local.version), log_exception)
-        teller.tell(played)
+        reporter.tell(outcome)
 
-    lookout = HazardWatch(teller.groups, looking(begin.settings, wired.aws, begin.metrics), teller.looked, begin.clock)
-    threading.Thread(target=lookout.run, args=(begin.stop.is_set,), name="lookout", daemon=True).start()
+    hazards = HazardWatch(
+        reporter.groups, hazard_check(startup.settings, wired.aws, startup.metrics), reporter.looked, startup.clock
+    )
+    threading.Thread(target=hazards.run, args=(startup.stop.is_set,), name="lookout", daemon=True).start()
     loop(
         wired.clients,
         wired.policy,
         wired.me,
-        tell,
-        begin.stop.is_set,
+        on_round,
+        startup.stop.is_set,
         Memory(bucket=verdict),
         on_exception=log_exception,
     )
-    begin.notifier.stopping()
+    startup.notifier.stopping()
     log.info("agent stopped; etcd is left as it is")
     return 0
 
 
-def _wire_when_possible(begin: _Beginning, teller: Reporter) -> Wired | None:
-    """IMDS may be late at boot, and may be out: wait for it, as long as it takes, and say so.
+def _wire_when_possible(startup: _Startup, reporter: Reporter) -> Wired | None:
+    """Build the clients, retrying for as long as IMDS is unavailable. Return None if the agent is stopped first.
 
-    Waiting is what such an agent is for, so it counts as started: nothing that waits for its start waits for IMDS.
+    A waiting agent reports itself to systemd as ready, so that units ordered after it do not wait for IMDS.
     """
-    said, repeats = False, Repeats()
-    while not begin.stop.is_set():
+    notified, repeats = False, Repeats()
+    while not startup.stop.is_set():
         try:
-            return wire(begin.settings, begin.metrics, begin.stop)
+            return wire(startup.settings, startup.metrics, startup.stop)
         except (Unavailable, Refused) as trouble:
             what = "a private address" if isinstance(trouble, NoAddress) else "the instance metadata service"
             waiting = f"waiting for {what}: {trouble}"
-            if not said:
-                begin.notifier.ready(waiting)
-            if repeats.is_news((what, kind_of(trouble.unknown.why)), begin.clock.now(), LONG_GAP):
-                _warn_of_waiting(trouble)
-            said = True
-            teller.waits(f"for {what}: {trouble}")
-            begin.progress(waiting)
-            begin.clock.sleep(RETRY)
+            if not notified:
+                startup.notifier.ready(waiting)
+            if repeats.is_news((what, kind_of(trouble.unknown.why)), startup.clock.now(), LONG_GAP):
+                _log_waiting(trouble)
+            notified = True
+            reporter.waits(f"for {what}: {trouble}")
+            startup.progress(waiting)
+            startup.clock.sleep(RETRY_INTERVAL)
     return None
 
 
-def _warn_of_waiting(trouble: Trouble) -> None:
+def _log_waiting(trouble: Trouble) -> None:
     if isinstance(trouble, NoAddress):
         log.warning("waiting for a private address", extra=facts(because=str(trouble)))
     else:
         log.warning("waiting for the instance metadata service", extra=facts(because=str(trouble)))
 
 
-def _judge_the_bucket(wired: Wired) -> BucketVerdict | None:
-    """A bucket that breaks the protocol is refused at once; one that does not answer is judged by the loop, later."""
+def _check_bucket(wired: Wired) -> BucketVerdict | None:
+    """Return whether the bucket supports the protocol, or None if it does not answer. The loop then checks later."""
     try:
         return for_reading(wired.clients, log_exception).bucket.verdict()
     except Trouble as trouble:
-        log.warning("the bucket cannot be judged yet", extra=facts(because=str(trouble)))
+        log.warning("the bucket cannot be checked yet", extra=facts(because=str(trouble)))
         return None

@@ -21,12 +21,12 @@ TIMEOUT_SECONDS = 5.0
 
 
 def ask_the_agent(settings: Settings) -> dict[str, Any]:
-    """What it last saw and decided. Unavailable where none answers as an agent does."""
+    """Return the agent's `/status` document. Raises Unavailable if there is no valid response."""
     listen = settings.http.listen
     host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(listen.host, listen.host)
     files = server_tls_of(settings) if settings.http.tls else None
     url = f"{'http' if files is None else 'https'}://{f'[{host}]' if ':' in host else host}:{listen.port}/status"
-    # by its authority alone: a certificate of yours need not name loopback
+    # Verify only the CA: an operator's certificate need not name the loopback address.
     trust: dict[str, Any] = {} if files is None else {"ca_certs": str(files.ca), "assert_hostname": False}
     try:
         if files is not None:
@@ -35,19 +35,19 @@ def ask_the_agent(settings: Settings) -> dict[str, Any]:
             found = load(fetch(pool, url, AGENT_STATUS, TIMEOUT_SECONDS)[1], AGENT_STATUS)
         return Document({"/status": found}).mapping("/status")
     except (urllib3.exceptions.HTTPError, OSError, ValueError) as error:
-        hint = "is it running? `systemctl status etcd-asg-agent` and `journalctl -u etcd-asg-agent` tell"
+        hint = "is it running? See `systemctl status etcd-asg-agent` and `journalctl -u etcd-asg-agent`"
         raise Unavailable(UnknownReason.UNREACHABLE, f"the agent does not answer at {url} ({error}); {hint}") from error
 
 
-def refuse_beside_a_busy_agent(settings: Settings) -> None:
-    """The agent on this instance works in the same scratch folder: one task at a time. No agent, no trouble."""
-    with suppress(Unavailable):
+def refuse_if_agent_is_busy(settings: Settings) -> None:
+    """Raise Refused if the local agent is running a task, because tasks share one scratch directory."""
+    with suppress(Unavailable):  # no agent is running
         refuse_if_busy(ask_the_agent(settings))
 
 
-def refuse_if_busy(seen: Mapping[str, Any]) -> None:
-    """Refused where this status says that a task is under way."""
-    work = (seen.get("observation") or {}).get("work") or {}
+def refuse_if_busy(status: Mapping[str, Any]) -> None:
+    """Raise Refused if the status shows a running task."""
+    work = (status.get("observation") or {}).get("work") or {}
     if work.get("state") == "working":
-        said = f"the agent on this instance is busy with {work.get('task')}: wait until `status` shows no work"
-        raise Refused(said, UnknownReason.FAILED)
+        message = f"the agent on this instance is busy with {work.get('task')}: wait until `status` shows no work"
+        raise Refused(message, UnknownReason.FAILED)

@@ -1,4 +1,4 @@
-"""Settings in, doors out: the only place that knows both. The rest of the agent sees `Clients` and `Policy`."""
+"""Builds the clients and the `Policy` from the settings. The loop and the rules see only `Clients` and `Policy`."""
 
 from __future__ import annotations
 
@@ -57,8 +57,8 @@ if TYPE_CHECKING:
     from agent.tls.certificates import InstanceCertificates
 
 
-class Counting(Protocol):
-    """Hears of every call to AWS and to etcd: the metrics, or nobody."""
+class CallCounter(Protocol):
+    """A receiver of the result and duration of every call to AWS and etcd."""
 
     def aws_call(self, service: str, operation: str, result: str, seconds: float) -> None: ...
 
@@ -66,7 +66,7 @@ class Counting(Protocol):
 
 
 class Silence:
-    """Nobody listens: for commands that run once."""
+    """A `CallCounter` that discards everything, for commands that run once."""
 
     def aws_call(self, service: str, operation: str, result: str, seconds: float) -> None:
         pass
@@ -77,19 +77,19 @@ class Silence:
 
 @dataclass(frozen=True, slots=True)
 class Wired:
-    """One agent, ready to play rounds."""
+    """Everything that an agent needs to run rounds."""
 
     aws: Aws
     clients: Clients
     policy: Policy
     me: Me
-    errands: Tasks
+    tasks: Tasks
     store: SnapshotStore
 
 
 @dataclass(frozen=True, slots=True)
-class BucketSide:
-    """The bucket alone: what works wherever AWS credentials do."""
+class BucketClients:
+    """The clients for the bucket, which need only AWS credentials."""
 
     bucket: S3Bucket
     store: SnapshotStore
@@ -97,38 +97,40 @@ class BucketSide:
 
 
 @dataclass(frozen=True, slots=True)
-class CommandPost:
-    """What an operator decides by, on an instance or elsewhere: bucket, EC2 and every etcd that answers."""
+class OperatorClients:
+    """The clients for an operator's command, on an instance or elsewhere: the bucket, EC2 and etcd."""
 
     bucket: S3Bucket
     store: SnapshotStore
     policy: Policy
     clock: SystemClock
-    me: Me  # `OPERATOR` where IMDS does not say
+    me: Me  # `OPERATOR` if IMDS does not answer
     cloud: Ec2Cloud
     etcd: EtcdClient
     peer_url: Callable[[str], PeerUrl]
     can_bump_revisions: Callable[[], bool]
-    """Of the restore tool on this machine, which says something of the others only on an instance of the fleet."""
+    """Whether the local restore tool can bump revisions. Meaningful only on an instance of the cluster."""
 
 
 OPERATOR = Me(InstanceId("operator"), private_ip="", peer_url=PeerUrl(""), boot_id="")
-"""A machine that is no instance, as far as it can tell."""
+"""The identity of a machine on which IMDS does not answer, such as an operator's laptop."""
 
 
-def metadata(settings: Settings, counting: Counting) -> Imds:
-    """The door to IMDS, which tells who we are and in which region."""
+def metadata(settings: Settings, counter: CallCounter) -> Imds:
+    """Return the IMDS client, which identifies this instance and its region."""
     return Imds(
         endpoint_from(os.environ),
         _scheme(settings),
         settings.etcd.peer_port,
-        on_call=counting.aws_call,
-        wanted=lambda: wanted(settings.etcd.address_family, _peer_url_on_disk(settings), lambda: _may_run(settings)),
+        on_call=counter.aws_call,
+        wanted=lambda: wanted(
+            settings.etcd.address_family, _peer_url_on_disk(settings), lambda: _etcd_may_be_running(settings)
+        ),
     )
 
 
-def _may_run(settings: Settings) -> bool:
-    """Whether etcd runs here, or nobody can tell."""
+def _etcd_may_be_running(settings: Settings) -> bool:
+    """Return whether the local etcd is running or its state is unknown."""
     try:
         return isinstance(supervisor(settings, SystemClock()).state(), EtcdRunning)
     except Trouble:
@@ -136,7 +138,7 @@ def _may_run(settings: Settings) -> bool:
 
 
 def _peer_url_on_disk(settings: Settings) -> PeerUrl | None:
-    """Of the member whose data is here. A disk that cannot be read keeps no agent from starting: it is to say so."""
+    """Return the peer URL of the local data. An unreadable disk gives None: the agent must start to report it."""
     try:
         found = DataRoot(settings.etcd.data_root, SystemClock(), boot_id="").read()
     except Trouble:
@@ -144,23 +146,23 @@ def _peer_url_on_disk(settings: Settings) -> PeerUrl | None:
     return found.identity.peer_url if found.identity is not None and found.data is Data.PRESENT else None
 
 
-def wire(settings: Settings, counting: Counting | None = None, stop: threading.Event | None = None) -> Wired:
-    """All doors. Asks IMDS who we are: raises Unavailable where it does not answer."""
-    counting = counting or Silence()
-    imds = metadata(settings, counting)
+def wire(settings: Settings, counter: CallCounter | None = None, stop: threading.Event | None = None) -> Wired:
+    """Build all clients. Raises Unavailable if IMDS does not answer."""
+    counter = counter or Silence()
+    imds = metadata(settings, counter)
     me = imds.me()
-    aws = aws_of(settings, os.environ.get("AWS_REGION") or imds.region(), counting, family_of(me.private_ip))
+    aws = aws_of(settings, os.environ.get("AWS_REGION") or imds.region(), counter, family_of(me.private_ip))
     bucket, store = _bucket(settings, aws)
-    etcd = _etcd(settings, counting)
-    patient = SystemClock()  # not ended by a stop: what was begun is waited for
-    balanced = settings.load_balancer.target_groups
+    etcd = _etcd(settings, counter)
+    steady_clock = SystemClock()  # a stop signal does not cut its sleeps short, so started work can finish
+    target_groups = settings.load_balancer.target_groups
     root = settings.etcd.data_root
-    disk = DataRoot(root, patient, me.boot_id, on_root=is_on_root_volume(root))
-    chosen = policy(settings)
-    place = TaskContext(
-        settings.cluster.name, me.instance, __version__, chosen.client_url(me.private_ip), settings.etcd.binary
+    disk = DataRoot(root, steady_clock, me.boot_id, on_root=is_on_root_volume(root))
+    agent_policy = policy(settings)
+    context = TaskContext(
+        settings.cluster.name, me.instance, __version__, agent_policy.client_url(me.private_ip), settings.etcd.binary
     )
-    errands = Tasks(place, patient, bucket, store, etcd, disk)
+    tasks = Tasks(context, steady_clock, bucket, store, etcd, disk)
     cloud = cloud_of(settings, aws, me)
     etcd.others = lambda: cloud.others
     clients = Clients(
@@ -169,37 +171,37 @@ def wire(settings: Settings, counting: Counting | None = None, stop: threading.E
         cloud=cloud,
         bucket=bucket,
         etcd=etcd,
-        host=_host(settings, me, disk, patient),
-        task_runner=ThreadTaskRunner(errands.run, patient),
+        host=_host(settings, me, disk, steady_clock),
+        task_runner=ThreadTaskRunner(tasks.run, steady_clock),
         dns=Route53(aws, settings.dns.zone_id) if settings.dns.zone_id else None,
-        certificates=_certificates(settings, aws, me, chosen.certificate_names),
-        targets=Elbv2(aws, me.instance, balanced) if balanced else None,
-        agents=HttpAgents(settings.http.listen.port, patient, chosen.patient_trouble_interval),
+        certificates=_certificates(settings, aws, me, agent_policy.certificate_names),
+        targets=Elbv2(aws, me.instance, target_groups) if target_groups else None,
+        agents=HttpAgents(settings.http.listen.port, steady_clock, agent_policy.patient_trouble_interval),
     )
-    return Wired(aws, clients, chosen, me, errands, store)
+    return Wired(aws, clients, agent_policy, me, tasks, store)
 
 
-def bucket_only(settings: Settings) -> BucketSide:
-    """No IMDS where `AWS_REGION` says which region: for an operator's machine."""
+def bucket_only(settings: Settings) -> BucketClients:
+    """Build the clients for the bucket. IMDS is not used if the environment names the region."""
     bucket, store = _bucket(settings, aws_of(settings, _region(settings), Silence()))
-    return BucketSide(bucket, store, policy(settings))
+    return BucketClients(bucket, store, policy(settings))
 
 
-def command_post(settings: Settings) -> CommandPost:
-    """Without `discovery.tags` only an instance of the fleet knows which fleet: Refused elsewhere."""
+def operator_clients(settings: Settings) -> OperatorClients:
+    """Build an operator's clients. Raises Refused if this is not an instance and `discovery.tags` is empty."""
     aws = aws_of(settings, _region(settings), Silence())
     me, tags = _me_or_operator(settings), settings.discovery.tags
     if me is OPERATOR and not tags:
-        hint = "set discovery.tags, or run this on an instance of the fleet"
-        raise Refused(f"nothing says which instances belong to the cluster: {hint}", UnknownReason.OURS)
+        hint = "set discovery.tags, or run this on an instance of the cluster"
+        raise Refused(f"cannot tell which instances belong to the cluster: {hint}", UnknownReason.OURS)
     bucket, store = _bucket(settings, aws)
-    chosen, scheme = policy(settings), _scheme(settings)
+    agent_policy, scheme = policy(settings), _scheme(settings)
     cloud, etcd = cloud_of(settings, aws, OPERATOR if tags else me), _etcd(settings, Silence())
     etcd.others = lambda: cloud.others
-    return CommandPost(
+    return OperatorClients(
         bucket=bucket,
         store=store,
-        policy=chosen,
+        policy=agent_policy,
         clock=SystemClock(),
         me=me,
         cloud=cloud,
@@ -214,9 +216,7 @@ def _region(settings: Settings) -> str:
     try:
         return named or metadata(settings, Silence()).region()
     except Trouble as trouble:
-        raise Refused(
-            f"set AWS_REGION: nothing else names the region here ({trouble})", UnknownReason.OURS
-        ) from trouble
+        raise Refused(f"set AWS_REGION: the region is unknown ({trouble})", UnknownReason.OURS) from trouble
 
 
 def _me_or_operator(settings: Settings) -> Me:
@@ -226,10 +226,10 @@ def _me_or_operator(settings: Settings) -> Me:
         return OPERATOR
 
 
-def aws_of(settings: Settings, region: str, counting: Counting, family: Family = Family.IPV6) -> Aws:
-    """Refused where the environment names a profile that there is not, or a file that makes no sense.
+def aws_of(settings: Settings, region: str, counter: CallCounter, family: Family = Family.IPV6) -> Aws:
+    """Return the AWS session. Raises Refused if the environment names a missing profile or an invalid config file.
 
-    `family` is that of the instance's address; where there is none, the routes alone decide how AWS is reached.
+    `family` is the family of this instance's address. With the default, only the routes decide how AWS is reached.
     """
     timing = settings.timing
     clock, encryption = SystemClock(), settings.storage.encryption
@@ -239,19 +239,21 @@ def aws_of(settings: Settings, region: str, counting: Counting, family: Family =
             region,
             timing.aws_connect_timeout,
             timing.aws_read_timeout,
-            counting.aws_call,
+            counter.aws_call,
             s3_retries=Retries(clock.sleep, clock.elapsed, clock.jitter),
             s3_encryption="" if encryption == "auto" else encryption,
         )
     except BotoCoreError as error:
-        raise Refused(f"AWS's own settings (AWS_PROFILE, AWS_CONFIG_FILE): {error}", UnknownReason.OURS) from error
+        raise Refused(
+            f"invalid AWS configuration (AWS_PROFILE, AWS_CONFIG_FILE): {error}", UnknownReason.OURS
+        ) from error
 
 
 def cloud_of(settings: Settings, aws: Aws, me: Me) -> AddressedCloud:
-    """EC2 and Auto Scaling, with each instance's address in the family that etcd uses here."""
-    mine, etcd = None if me is OPERATOR else me.instance, settings.etcd
+    """Return the EC2 and Auto Scaling client. It gives instance addresses in the family that the local etcd uses."""
+    instance, etcd = None if me is OPERATOR else me.instance, settings.etcd
     family = family_of(me.private_ip) if me.private_ip else wanted(etcd.address_family, None).family or Family.IPV4
-    return AddressedCloud(aws, mine, family, settings.discovery.tags, settings.autoscaling.hooks)
+    return AddressedCloud(aws, instance, family, settings.discovery.tags, settings.autoscaling.hooks)
 
 
 def _bucket(settings: Settings, aws: Aws) -> tuple[S3Bucket, SnapshotStore]:
@@ -265,7 +267,7 @@ def _scheme(settings: Settings) -> str:
 
 
 def authority_store(settings: Settings, aws: Aws) -> AuthorityStore:
-    """For `tls.mode = "ca"` alone: what signs costs memory, and is imported by whoever needs it."""
+    """Return the store for `tls.mode = "ca"`. It is imported late, because the signing library costs memory."""
     from agent.tls.authorities import AuthorityStore
 
     storage = settings.storage
@@ -274,7 +276,7 @@ def authority_store(settings: Settings, aws: Aws) -> AuthorityStore:
 
 
 def operators_authority_store(settings: Settings) -> AuthorityStore:
-    """With whatever credentials the environment has."""
+    """Return the authority store with the AWS credentials of the environment."""
     return authority_store(settings, aws_of(settings, _region(settings), Silence()))
 
 
@@ -296,18 +298,18 @@ def _certificates(settings: Settings, aws: Aws, me: Me, names: tuple[str, ...]) 
 
 
 def _certificate_names(settings: Settings) -> tuple[str, ...]:
-    """Each once: those of `tls.names`, then the cluster's own in DNS."""
+    """Return `tls.names` and then the cluster's DNS names, without duplicates."""
     dns = settings.dns.name
     names = [each.strip() for each in settings.tls.names.split(",") if each.strip()]
     return tuple(dict.fromkeys([*names, *([dns, f"*.{dns}"] if dns else [])]))
 
 
-def _etcd(settings: Settings, counting: Counting) -> EtcdAtAnyAddress:
+def _etcd(settings: Settings, counter: CallCounter) -> EtcdAtAnyAddress:
     timing = settings.timing
     deadlines = Deadlines(timing.etcd_status_timeout, timing.etcd_read_timeout, timing.etcd_membership_timeout)
     auth = settings.auth
     login = Login(auth.user, auth.password_file) if auth.password_file is not None else None
-    return EtcdAtAnyAddress(_client_tls(settings), deadlines, counting.etcd_call, login)
+    return EtcdAtAnyAddress(_client_tls(settings), deadlines, counter.etcd_call, login)
 
 
 def _client_tls(settings: Settings) -> TlsFiles | None:
@@ -322,7 +324,7 @@ def _client_tls(settings: Settings) -> TlsFiles | None:
 
 
 def server_tls_of(settings: Settings) -> ServerTls | None:
-    """The files that etcd serves with; None where it speaks plain HTTP."""
+    """Return etcd's certificate files, or None if etcd serves plain HTTP."""
     tls = settings.tls
     if tls.mode == "ca":
         from agent.tls.certificates import server_tls
@@ -334,7 +336,7 @@ def server_tls_of(settings: Settings) -> ServerTls | None:
 
 
 def supervisor(settings: Settings, clock: SystemClock) -> Supervisor:
-    """Who runs etcd here."""
+    """Return the supervisor that runs the local etcd."""
     etcd = settings.etcd
     if etcd.supervisor == "process":
         return ProcessSupervisor(etcd.binary, etcd.data_root, etcd.data_root / etcd_log.NAME, clock)
@@ -343,7 +345,7 @@ def supervisor(settings: Settings, clock: SystemClock) -> Supervisor:
 
 def _host(settings: Settings, me: Me, disk: DataRoot, clock: SystemClock) -> InstanceHost:
     etcd = settings.etcd
-    launched_with = EtcdSettings(
+    etcd_settings = EtcdSettings(
         data_dir=disk.data,
         private_ip=me.private_ip,
         client_port=etcd.client_port,
@@ -357,11 +359,11 @@ def _host(settings: Settings, me: Me, disk: DataRoot, clock: SystemClock) -> Ins
         extra=etcd.extra,
     )
     return InstanceHost(
-        disk, supervisor(settings, clock), etcd.binary, launched_with, settings.timing.etcd_stop_timeout
+        disk, supervisor(settings, clock), etcd.binary, etcd_settings, settings.timing.etcd_stop_timeout
     )
 
 
-def _names(settings: Settings) -> DnsNames | None:
+def _dns_names(settings: Settings) -> DnsNames | None:
     if not settings.dns.name:
         return None
     service = "_etcd-client-ssl._tcp" if settings.tls.mode != "off" else "_etcd-client._tcp"
@@ -369,7 +371,7 @@ def _names(settings: Settings) -> DnsNames | None:
 
 
 def policy(settings: Settings) -> Policy:
-    """What decisions depend on, out of the settings."""
+    """Return the settings that decisions depend on."""
     timing, snapshots = settings.timing, settings.snapshots
     return Policy(
         cluster=settings.cluster.name,
@@ -406,7 +408,7 @@ def policy(settings: Settings) -> Policy:
         maintenance_after=settings.maintenance.after,
         nospace=settings.maintenance.nospace,
         drain=timing.drain,
-        dns=_names(settings),
+        dns=_dns_names(settings),
         target_groups=settings.load_balancer.target_groups,
         protect_voters=settings.autoscaling.protect_voters,
         replace_unhealthy=settings.autoscaling.replace_unhealthy,
@@ -416,7 +418,7 @@ def policy(settings: Settings) -> Policy:
 
 
 def scope_of(settings: Settings, groups: tuple[str, ...] = (), partition: str = "aws") -> Scope:
-    """What these settings say about the policy. Groups that are named need no tags."""
+    """Return the scope of the IAM policy for these settings. Named groups replace the condition on tags."""
     storage = settings.storage
     return Scope(
         bucket=storage.bucket,

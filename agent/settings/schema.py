@@ -1,12 +1,10 @@
-"""The operator's settings: declared once, read from a TOML file, the environment and flags, later ones winning.
+"""Declares every setting, and loads the values from a TOML file, the environment and flags. Later sources win.
 
-House rules:
-* A setting is declared in one place, with its kind, default and one line of doc. `config show`, `config check`, the
-  example file, the documentation's table and every error are made from these declarations.
-* `Settings.load` answers with settings in which every value is valid, or raises `SettingsError` with every problem
-  there is. It raises nothing else, whatever the file holds.
-* No secret is a setting: AWS credentials come from the instance's role or the SDK's own places.
-* Standard library only.
+- Each setting is declared once, with its kind, its default and a one-line description. `config show`, `config check`,
+  the example file, the table in the documentation and all error messages are derived from the declarations.
+- `Settings.load` returns valid settings or raises `SettingsError` with all problems. It raises nothing else.
+- No setting is a secret: AWS credentials come from the instance role or the SDK's usual sources.
+- Only the standard library is used.
 """
 
 import dataclasses
@@ -25,17 +23,17 @@ from agent.settings.kinds import (
     PORT,
     AbsolutePath,
     Address,
+    Boolean,
     Choice,
+    Duration,
+    Integer,
+    InvalidValue,
     Kind,
-    Listen,
+    ListenAddress,
     Size,
-    Span,
-    Switch,
     Table,
     Text,
-    Texts,
-    Whole,
-    Wrong,
+    TextList,
 )
 
 DEFAULT_PATH = Path("/etc/etcd-asg-agent/config.toml")
@@ -47,7 +45,7 @@ ENVIRONMENT_PREFIX = "ETCD_ASG_AGENT__"
 
 @dataclass(frozen=True, slots=True, order=True)
 class Problem:
-    """One mistake: where it is, what was found and what was expected. `str()` is its line."""
+    """One mistake in the settings: its key and source, the value found, and what was expected."""
 
     key: str
     source: str
@@ -60,7 +58,7 @@ class Problem:
 
 
 class SettingsError(Exception):
-    """Every problem with the settings, at once. The command line prints them and exits with 2."""
+    """All problems with the settings. The command line prints them and exits with code 2."""
 
     def __init__(self, problems: tuple[Problem, ...]) -> None:
         assert problems
@@ -72,18 +70,18 @@ class SettingsError(Exception):
 
 
 def setting(kind: Kind, default: object, doc: str) -> Any:
-    """A setting with a default, of any type: the annotation beside it says which."""
+    """Declare an optional setting. Returns `Any`, so that the annotation of the field gives the type."""
     return field(default=default, metadata={"kind": kind, "doc": doc})
 
 
 def required(kind: Kind, example: object, doc: str) -> Any:
-    """A setting that the operator must give; `example` stands in the example file."""
+    """Declare a required setting. `example` is its value in the example file."""
     return field(metadata={"kind": kind, "doc": doc, "example": example})
 
 
-def _span(least: str, most: str) -> Span:
-    whole = Span(timedelta(0), timedelta(days=366))
-    return Span(whole.read_text(least), whole.read_text(most))
+def _duration(minimum: str, maximum: str) -> Duration:
+    any_duration = Duration(timedelta(0), timedelta(days=366))
+    return Duration(any_duration.read_text(minimum), any_duration.read_text(maximum))
 
 
 def _seconds(seconds: float) -> timedelta:
@@ -114,8 +112,8 @@ _TAGS = Table(
     key=Text("a tag's key of 1 to 128 characters", r"[^*?\\]+", max_length=128),
     value=Text("a tag's value of at most 256 characters without * and ?", r"[^*?\\]*", max_length=256),
 )
-# The flags that say who a member is and where it lives are the agent's: with another's value there, a member could
-# start in the wrong cluster or on the wrong disk.
+# Flags that the agent sets are refused. With another identity, address or directory, a member could start in the wrong
+# cluster or on the wrong disk.
 _EXTRA = Table(
     'etcd\'s flags without dashes in front and their values, such as { snapshot-count = "10000" }',
     key=Text("a flag's name in lower-case letters, digits and hyphens", r"[a-z][a-z0-9-]*[a-z0-9]"),
@@ -144,11 +142,11 @@ _DNS_NAME = Text(
     r"([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?(\.[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)+)?",
     max_length=200,
 )
-_HOOKS = Texts(
+_HOOKS = TextList(
     'names of lifecycle hooks, such as ["launching", "terminating"]',
     Text("a lifecycle hook's name", r"[A-Za-z0-9_/-]{1,255}"),
 )
-_TARGET_GROUPS = Texts(
+_TARGET_GROUPS = TextList(
     'ARNs of target groups, such as ["arn:aws:elasticloadbalancing:eu-west-1:123456789012:targetgroup/etcd/0123abcd"]',
     Text(
         "an ARN of a target group",
@@ -159,10 +157,10 @@ _TARGET_GROUPS = Texts(
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """Which cluster this is."""
+    """The identity of the cluster."""
 
     name: str = required(
-        _CLUSTER_NAME, "prod", "the cluster's name: part of every path in the bucket and of every token"
+        _CLUSTER_NAME, "prod", "the name of the cluster, used in every bucket path and every cluster token"
     )
 
 
@@ -173,21 +171,21 @@ class Discovery:
     tags: tuple[tuple[str, str], ...] = setting(
         _TAGS,
         (),
-        "instances that carry all of these tags, in any number of Auto Scaling groups; none: the instance's own group",
+        "the tags that every instance of the cluster has, across Auto Scaling groups; empty: this instance's group",
     )
 
 
 @dataclass(frozen=True, slots=True)
 class Storage:
-    """Where generations, reports and snapshots are kept."""
+    """Where the agents store generation records, reports and snapshots."""
 
-    bucket: str = required(_BUCKET, "acme-etcd", "the S3 bucket; it must honour conditional writes (If-None-Match)")
-    prefix: str = setting(_PREFIX, "", "everything is written below PREFIX/CLUSTER/")
-    kms_key_id: str = setting(_KMS_KEY, "", "encrypt with this KMS key; empty: the bucket's own default encryption")
+    bucket: str = required(_BUCKET, "acme-etcd", "the S3 bucket; it must support conditional writes (If-None-Match)")
+    prefix: str = setting(_PREFIX, "", "the key prefix in the bucket; the agents write only below PREFIX/CLUSTER/")
+    kms_key_id: str = setting(_KMS_KEY, "", "the KMS key that encrypts uploads; empty: the bucket's default encryption")
     encryption: str = setting(
         Choice(("auto", "AES256", "aws:kms", "aws:kms:dsse")),
         "auto",
-        "the encryption header of uploads, where a policy demands one; auto: aws:kms with kms_key_id, else none",
+        "the encryption header of uploads, if a policy requires one; auto: aws:kms if kms_key_id is set, else none",
     )
 
 
@@ -195,286 +193,319 @@ class Storage:
 class Etcd:
     """How etcd is run."""
 
-    binary: str = setting(_BINARY, "etcd", "the etcd to run, by name (found on PATH) or path")
+    binary: str = setting(_BINARY, "etcd", "the etcd executable: a name on PATH, or a path")
     data_root: Path = setting(
-        AbsolutePath(), Path("/var/lib/etcd"), "data/, identity.json and quarantine/ live here, on one filesystem"
+        AbsolutePath(),
+        Path("/var/lib/etcd"),
+        "the directory for data/, identity.json and quarantine/, all on one filesystem",
     )
     supervisor: str = setting(
         Choice(("systemd", "process")),
         "systemd",
-        "who runs etcd: systemd (etcd.service), or the agent as a process that outlives it",
+        "what runs etcd; systemd: etcd.service; process: the agent starts a process that outlives it",
     )
     client_port: int = setting(PORT, 2379, "etcd's port for clients")
-    peer_port: int = setting(PORT, 2380, "etcd's port for its peers")
+    peer_port: int = setting(PORT, 2380, "etcd's port for other members")
     metrics_port: int = setting(
-        PORT, 2381, "etcd's port for metrics and health: all that a member without quorum answers on"
+        PORT, 2381, "etcd's port for metrics and health checks, which answers even without a quorum"
     )
     quota_backend_bytes: int = setting(
         Size(16 << 20, 64 << 30),
         2 << 30,
-        "etcd refuses writes when its database is this large (etcd advises at most 8GiB)",
+        "the database size at which etcd refuses writes (etcd advises at most 8GiB)",
     )
     auto_compaction_retention: timedelta = setting(
-        _span("0s", "30d"),
+        _duration("0s", "30d"),
         timedelta(hours=1),
-        'history kept before it is compacted; "0s" keeps all of it until the quota is full',
+        'how much history etcd keeps before it compacts; "0s": all history, until the quota is reached',
     )
     heartbeat_ms: int = setting(
-        Whole(10, 10_000, "ms"), 100, "the raft leader's heartbeat: about one round trip between zones"
+        Integer(10, 10_000, "ms"), 100, "the raft heartbeat interval: about one round trip between zones"
     )
     election_ms: int = setting(
-        Whole(50, 50_000, "ms"),
+        Integer(50, 50_000, "ms"),
         1000,
-        "followers elect a new leader after this silence; at least 5 heartbeats",
+        "how long a follower waits for a heartbeat before it starts an election; at least 5 heartbeats",
     )
     address_family: str = setting(
         Choice(("auto", "ipv4", "ipv6")),
         "auto",
-        "the private address that etcd uses; auto: IPv4 where the instance has it, and data keeps its family",
+        "which private address etcd uses; auto: the family of existing data, else IPv4 if the instance has it",
     )
-    extra: tuple[tuple[str, str], ...] = setting(_EXTRA, (), "more flags for etcd, handed to it unread")
+    extra: tuple[tuple[str, str], ...] = setting(_EXTRA, (), "additional etcd flags, passed on to etcd")
 
 
 @dataclass(frozen=True, slots=True)
 class Snapshots:
-    """How often the data is saved, for how long, and how a restore goes about it."""
+    """Snapshot schedule, retention and restore."""
 
     interval: timedelta = setting(
-        _span("10s", "7d"), timedelta(minutes=5), "what is lost at most when every disk of the cluster is lost at once"
+        _duration("10s", "7d"),
+        timedelta(minutes=5),
+        "the time between snapshots, and so the most that is lost if all disks fail at once",
     )
-    keep_newest: int = setting(Whole(1, 10_000, "snapshots"), 24, "the newest of them are kept, whatever their age")
-    keep_hourly: int = setting(Whole(0, 10_000, "hours"), 24, "the last of each of so many hours is kept, too")
-    keep_daily: int = setting(Whole(0, 10_000, "days"), 7, "the last of each of so many days is kept, too")
+    keep_newest: int = setting(
+        Integer(1, 10_000, "snapshots"), 24, "keep this many of the newest snapshots, whatever their age"
+    )
+    keep_hourly: int = setting(
+        Integer(0, 10_000, "hours"), 24, "also keep the last snapshot of each hour, for this many hours"
+    )
+    keep_daily: int = setting(
+        Integer(0, 10_000, "days"), 7, "also keep the last snapshot of each day, for this many days"
+    )
     drill_interval: timedelta = setting(
-        _span("0s", "90d"),
+        _duration("0s", "90d"),
         timedelta(days=1),
-        'how often the newest is restored into a scratch etcd and compared; "0s": never, and nobody knows if it would',
+        'the time between restore tests, which restore the newest snapshot into a scratch etcd; "0s": no tests',
     )
     bump_revision: int = setting(
-        Whole(0, 1 << 50, "revisions"),
+        Integer(0, 1 << 50, "revisions"),
         1_000_000_000,
-        "a restore raises revisions by so much, lest watchers miss writes (etcd 3.5.10 and later); 0: not at all",
+        "added to the revision on restore, so that watchers miss no writes (etcd 3.5.10 or later); 0: no bump",
     )
 
 
 @dataclass(frozen=True, slots=True)
 class Maintenance:
-    """What the agent beside the leader does for etcd's databases while all is well."""
+    """Database maintenance, which the leader's agent runs while the cluster is healthy."""
 
     defragment: bool = setting(
-        Switch(), True, "defragment fragmented members, one at a time, the leader last; each answers nobody meanwhile"
+        Boolean(), True, "defragment members one at a time, the leader last; a member blocks its clients meanwhile"
     )
     defragment_size: int = setting(
-        Size(1 << 20, 64 << 30), 100 << 20, "a smaller database is left as it is, however fragmented"
+        Size(1 << 20, 64 << 30), 100 << 20, "defragment only a database of at least this size"
     )
     defragment_percent: int = setting(
-        Whole(10, 95, "percent"), 50, "how much of a database must be unused; less: members are blocked more often"
+        Integer(10, 95, "percent"),
+        50,
+        "defragment only if this share of the database is unused; lower: members are blocked more often",
     )
     after: timedelta = setting(
-        _span("0s", "7d"), timedelta(minutes=5), "for so long nothing must have changed before a member is blocked"
+        _duration("0s", "7d"),
+        timedelta(minutes=5),
+        "how long the cluster must be stable before a member is defragmented",
     )
     nospace: bool = setting(
-        Switch(),
+        Boolean(),
         False,
-        "where a database is full: compact up to the newest snapshot, defragment each member, disarm; "
-        "false: call a human",
+        "on a NOSPACE alarm, compact up to the newest snapshot, defragment and disarm; false: alert the operator",
     )
 
 
 @dataclass(frozen=True, slots=True)
 class Timing:
-    """Every interval, grace period and timeout. The defaults suit one region; each line says what a change costs."""
+    """Intervals, grace periods and timeouts. The defaults suit a cluster in one region."""
 
     loop_interval: timedelta = setting(
-        _span("500ms", "1m"),
+        _duration("500ms", "1m"),
         _seconds(3),
-        "between rounds while all is well; longer: a lost member is noticed and removed later",
+        "the pause between rounds in a healthy cluster; longer: a lost member is noticed and removed later",
     )
     busy_interval: timedelta = setting(
-        _span("100ms", "1m"),
+        _duration("100ms", "1m"),
         _seconds(0.25),
-        "between rounds while something is under way; longer: forming and joining are slower",
+        "the first pause between rounds during a change; longer: forming and joining are slower",
     )
     patient_interval: timedelta = setting(
-        _span("500ms", "1m"),
+        _duration("500ms", "1m"),
         _seconds(5),
-        "the same at most: the longer something takes, the longer the interval; longer: a late change is noticed later",
+        "the limit to which busy_interval grows while a change lasts; longer: its end is noticed later",
     )
     fleet_interval: timedelta = setting(
-        _span("2s", "1h"),
+        _duration("2s", "1h"),
         _seconds(60),
-        "the leader's look at EC2 while all is well; shorter: more EC2 calls, 60 an hour at 60s",
+        "how often the leader's agent reads EC2 in a healthy cluster; shorter: more EC2 calls (60 an hour at 1m)",
     )
     trouble_fleet_interval: timedelta = setting(
-        _span("500ms", "1h"), _seconds(2), "the same while a member is missing; longer: a dead member is removed later"
+        _duration("500ms", "1h"),
+        _seconds(2),
+        "how often EC2 is read at first while a member is missing; longer: a dead member is removed later",
     )
     patient_trouble_fleet_interval: timedelta = setting(
-        _span("500ms", "1h"),
+        _duration("500ms", "1h"),
         _seconds(15),
-        "the same at most: the longer it takes, the longer the interval; shorter: more EC2 calls during long trouble",
+        "the limit to which trouble_fleet_interval grows; shorter: more EC2 calls during a long outage",
     )
     groups_interval: timedelta = setting(
-        _span("10s", "1h"),
+        _duration("10s", "1h"),
         timedelta(minutes=5),
-        "the leader's look at Auto Scaling for the desired capacity; longer: a scale-up adds voters later",
+        "how often the leader's agent reads the desired capacity; longer: a scale-out adds voters later",
     )
     head_interval: timedelta = setting(
-        _span("10s", "1h"),
+        _duration("10s", "1h"),
         timedelta(minutes=5),
-        "a serving member's look for a newer generation; longer: a fenced member serves its clients longer",
+        "how often a serving member's agent checks for a newer generation; longer: a replaced member is fenced later",
     )
     founding_grace: timedelta = setting(
-        _span("1s", "1h"),
+        _duration("1s", "1h"),
         timedelta(minutes=2),
-        "wait this long for the whole fleet to report before a majority founds the first cluster",
+        "how long to wait for reports from all instances before a majority forms the first cluster",
     )
     report_interval: timedelta = setting(
-        _span("500ms", "5m"), _seconds(5), "between reports while there is no cluster; shorter: more S3 writes"
+        _duration("500ms", "5m"),
+        _seconds(5),
+        "how often an agent without a working cluster writes its report; shorter: more S3 writes",
     )
     report_max_age: timedelta = setting(
-        _span("2s", "1h"),
+        _duration("2s", "1h"),
         _seconds(20),
-        "an older report says nothing; shorter: a slow agent is overlooked, and recovery waits for it",
+        "the age at which a report is ignored; shorter: recovery may have to wait for a slow agent",
     )
     leaderless_grace: timedelta = setting(
-        _span("2s", "1h"),
+        _duration("2s", "1h"),
         _seconds(30),
-        "no leader for this long before a generation may be called lost; longer: recovery starts later",
+        "how long a generation must be without a leader before it can count as lost; longer: recovery starts later",
     )
     join_timeout: timedelta = setting(
-        _span("10s", "1d"),
+        _duration("10s", "1d"),
         timedelta(minutes=2),
-        "a learner without progress is removed after this; shorter: slow disks never join",
+        "how long a learner may make no progress before it is removed; shorter: a slow disk may never join",
     )
     address_grace: timedelta = setting(
-        _span("1s", "10m"),
+        _duration("1s", "10m"),
         _seconds(10),
-        "wait this long for a quorum to take a new address before etcd is started regardless",
+        "how long to wait for a quorum to accept a member's new address before etcd is started anyway",
     )
     drain: timedelta = setting(
-        _span("0s", "1h"),
+        _duration("0s", "1h"),
         timedelta(0),
-        "a member that leaves serves on for this long after /readyz says no, so that load balancers notice",
+        "how long a terminating or rebooting member serves after /readyz fails, so that load balancers notice",
     )
     etcd_stop_timeout: timedelta = setting(
-        _span("1s", "10m"),
+        _duration("1s", "10m"),
         _seconds(30),
-        "for etcd to stop after SIGTERM, so that leadership is handed over; then it is killed",
+        "how long etcd has after SIGTERM to transfer leadership and exit before it is killed",
     )
     etcd_restart_backoff_max: timedelta = setting(
-        _span("1s", "1h"), _seconds(30), "the longest wait between starts of an etcd that keeps ending"
+        _duration("1s", "1h"), _seconds(30), "the longest pause between restarts of an etcd that keeps exiting"
     )
-    aws_connect_timeout: timedelta = setting(_span("100ms", "1m"), _seconds(2), "to connect to an AWS endpoint")
-    aws_read_timeout: timedelta = setting(_span("100ms", "5m"), _seconds(5), "for the answer to an AWS call")
-    etcd_status_timeout: timedelta = setting(_span("100ms", "1m"), _seconds(2), "for a member's status")
-    etcd_read_timeout: timedelta = setting(_span("100ms", "1m"), _seconds(3), "for a linearizable read")
+    aws_connect_timeout: timedelta = setting(
+        _duration("100ms", "1m"), _seconds(2), "the timeout for connecting to an AWS endpoint"
+    )
+    aws_read_timeout: timedelta = setting(
+        _duration("100ms", "5m"), _seconds(5), "the timeout for the response to an AWS call"
+    )
+    etcd_status_timeout: timedelta = setting(
+        _duration("100ms", "1m"), _seconds(2), "the timeout for reading a member's status"
+    )
+    etcd_read_timeout: timedelta = setting(_duration("100ms", "1m"), _seconds(3), "the timeout for a linearizable read")
     etcd_membership_timeout: timedelta = setting(
-        _span("1s", "5m"),
+        _duration("1s", "5m"),
         _seconds(10),
-        "for a membership change; etcd itself gives up after 5 s and two election timeouts",
+        "the timeout for a membership change; etcd's own is 5 s plus two election timeouts",
     )
 
 
 @dataclass(frozen=True, slots=True)
 class Tls:
-    """Encryption between clients, agents and members."""
+    """TLS between clients, agents and members. See docs/tls.md."""
 
     mode: str = setting(
         Choice(("off", "files", "ca")),
         "off",
-        "off; files: certificates that you put on each instance; ca: the agents issue their own (docs/tls.md)",
+        "off: no TLS; files: you put certificates on each instance; ca: the agents issue certificates",
     )
     parameters: str = setting(
-        _PARAMETERS, "", 'ca: the path of the authority in Parameter Store; empty: "/etcd-asg-agent/CLUSTER"'
+        _PARAMETERS,
+        "",
+        'mode "ca": the Parameter Store path of the certificate authority; empty: "/etcd-asg-agent/CLUSTER"',
     )
     kms_key_id: str = setting(
-        _KMS_KEY, "", "ca: encrypt the authority's parameter with this KMS key; empty: with AWS's own (aws/ssm)"
+        _KMS_KEY,
+        "",
+        'mode "ca": the KMS key that encrypts the authority\'s parameter; empty: the AWS managed key aws/ssm',
     )
     life: timedelta = setting(
-        _span("30s", "90d"),
+        _duration("30s", "90d"),
         timedelta(days=7),
-        "ca: how long a certificate is valid; renewed after two thirds of it, so an SSM that is out for a third is "
-        "no trouble",
+        'mode "ca": the lifetime of a certificate; it is renewed with a third left, to outlast an SSM outage',
     )
     names: str = setting(
         _HOST_NAMES,
         "",
-        "ca: names under which clients find the members, such as a load balancer's, with commas between; those of "
-        "dns.name are in any case",
+        'mode "ca": more DNS names for the certificates, such as a load balancer\'s; dns.name is always included',
     )
     ca: Path | None = setting(
-        AbsolutePath(optional=True), None, "the authority that signed clients' and servers' certificates (PEM)"
+        AbsolutePath(optional=True), None, 'mode "files": the CA of the client and server certificates (PEM)'
     )
-    cert: Path | None = setting(AbsolutePath(optional=True), None, "this instance's certificate for clients (PEM)")
-    key: Path | None = setting(AbsolutePath(optional=True), None, "its key (PEM)")
+    cert: Path | None = setting(
+        AbsolutePath(optional=True), None, 'mode "files": this instance\'s certificate for the client port (PEM)'
+    )
+    key: Path | None = setting(AbsolutePath(optional=True), None, 'mode "files": the private key for tls.cert (PEM)')
     peer_ca: Path | None = setting(
-        AbsolutePath(optional=True), None, "the authority that signed the peers' certificates (PEM)"
+        AbsolutePath(optional=True), None, 'mode "files": the CA of the peer certificates (PEM)'
     )
-    peer_cert: Path | None = setting(AbsolutePath(optional=True), None, "this instance's certificate for peers (PEM)")
-    peer_key: Path | None = setting(AbsolutePath(optional=True), None, "its key (PEM)")
+    peer_cert: Path | None = setting(
+        AbsolutePath(optional=True), None, 'mode "files": this instance\'s certificate for the peer port (PEM)'
+    )
+    peer_key: Path | None = setting(
+        AbsolutePath(optional=True), None, 'mode "files": the private key for tls.peer_cert (PEM)'
+    )
 
 
 @dataclass(frozen=True, slots=True)
 class Auth:
-    """Who the agent is to an etcd whose authentication is on, unless its certificate says so. docs/auth.md."""
+    """The agent's login if etcd authentication is on and no certificate names the user. See docs/auth.md."""
 
     user: str = setting(
         Text("a user's name of letters, digits and ._@-, or nothing", r"[A-Za-z0-9._@-]{0,128}"),
         "",
-        "a user of etcd with the role root",
+        "an etcd user with the role root",
     )
     password_file: Path | None = setting(
-        AbsolutePath(optional=True), None, "its password is the first line of this file, which nobody else may read"
+        AbsolutePath(optional=True),
+        None,
+        "a file with the user's password on its first line; other users must not be able to read it",
     )
 
 
 @dataclass(frozen=True, slots=True)
 class Http:
-    """The agent's own metrics, health and status page."""
+    """The agent's HTTP server for metrics, health checks and status."""
 
     listen: Address = setting(
-        Listen(), Address("0.0.0.0", 9379), "where /metrics, /livez, /readyz and /status are served"
+        ListenAddress(), Address("0.0.0.0", 9379), "the address that serves /metrics, /livez, /readyz and /status"
     )
     tls: bool = setting(
-        Switch(), False, "serve them over TLS, with this instance's certificate for clients; nobody is asked for one"
+        Boolean(), False, "serve HTTPS with the certificate of etcd's client port; clients need no certificate"
     )
 
 
 @dataclass(frozen=True, slots=True)
 class Autoscaling:
-    """What the agent asks of its instance's Auto Scaling group. What is off by default needs its own permission."""
+    """Use of the Auto Scaling group. Each feature that is off by default needs the IAM permission named."""
 
     hooks: tuple[str, ...] = setting(
         _HOOKS,
         (),
-        "the group's lifecycle hooks that wait for the agent, where others wait for somebody else; empty: all",
+        "the lifecycle hooks that the agent completes, if the group has others too; empty: all hooks",
     )
     protect_voters: bool = setting(
-        Switch(),
+        Boolean(),
         False,
-        "protect voters from scale-in while one more loss would cost the quorum (SetInstanceProtection)",
+        "protect voters from scale-in while one more loss would break the quorum (SetInstanceProtection)",
     )
     replace_unhealthy: bool = setting(
-        Switch(),
+        Boolean(),
         False,
-        "ask for another instance where etcd cannot run here and the others have a quorum (SetInstanceHealth)",
+        "have this instance replaced if etcd cannot run on it and the other members have a quorum (SetInstanceHealth)",
     )
 
 
 @dataclass(frozen=True, slots=True)
 class Dns:
-    """Names in Route 53 under which clients find the voters that serve. Empty: none are kept."""
+    """Route 53 records through which clients find the serving voters. Off unless zone_id and name are set."""
 
     zone_id: str = setting(
-        _ZONE_ID, "", "the hosted zone's ID; the leader's agent writes there, and never deletes anything"
+        _ZONE_ID, "", "the ID of the hosted zone; the leader's agent writes records there and never deletes any"
     )
     name: str = setting(
         _DNS_NAME,
         "",
-        "all addresses, as A records; also _etcd-client._tcp.NAME (with TLS _etcd-client-ssl._tcp) as SRV",
+        "the name of the A or AAAA records; SRV records go to _etcd-client._tcp.NAME (TLS: _etcd-client-ssl._tcp)",
     )
     ttl: timedelta = setting(
-        _span("1s", "1d"), _seconds(30), "how long clients may keep an answer; longer: they find a new voter later"
+        _duration("1s", "1d"), _seconds(30), "the TTL of the records; longer: clients find a new voter later"
     )
 
 
@@ -485,27 +516,25 @@ class LoadBalancer:
     target_groups: tuple[str, ...] = setting(
         _TARGET_GROUPS,
         (),
-        "each instance registers itself here while its member serves, and goes before it leaves; groups of instances",
+        "target groups of type instance; an instance is registered while its member serves, until it terminates",
     )
 
 
 @dataclass(frozen=True, slots=True)
 class Log:
-    """What the agent writes to standard error."""
+    """The agent's log, on standard error."""
 
-    level: str = setting(
-        Choice(("debug", "info", "warning", "error")), "info", "the least important level that is written"
-    )
+    level: str = setting(Choice(("debug", "info", "warning", "error")), "info", "the lowest level that is logged")
     format: str = setting(
         Choice(("auto", "text", "json")),
         "auto",
-        "auto: text on a terminal, fields where journald listens, else JSON, one object a line",
+        "auto: text on a terminal, journal fields under journald, else one JSON object per line",
     )
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """All settings, every one valid. `origins` says for each key where its value came from."""
+    """A complete and valid set of settings. `origins` maps each key to the source of its value."""
 
     cluster: Cluster
     storage: Storage
@@ -530,32 +559,32 @@ class Settings:
         env: Mapping[str, str] = MappingProxyType({}),
         flags: Mapping[str, str] = MappingProxyType({}),
     ) -> Self:
-        """Read the file, then the environment, then flags (dotted key -> text); the last to name a key wins.
+        """Read the file, then the environment, then `flags` (dotted key to text). The last value for a key wins.
 
-        The file at the default path may be missing, any other may not. Raises SettingsError with every problem.
+        Only the file at the default path may be missing. Raises SettingsError with all problems.
         """
-        reading = _Reading()
+        loader = _Loader()
         if path is not None:
-            reading.file(path)
-        reading.environment(env)
-        reading.flags(flags)
-        reading.missing()
-        sections: dict[str, Any] = {name: _build(kind, name, reading.values) for name, kind in SECTIONS.items()}
-        settings = cls(**sections, origins=MappingProxyType(reading.origins()))
-        problems = [*reading.problems, *(p for p in _contradictions(settings) if p.key not in reading.spoiled)]
+            loader.file(path)
+        loader.environment(env)
+        loader.flags(flags)
+        loader.missing()
+        sections: dict[str, Any] = {name: _build(kind, name, loader.values) for name, kind in SECTIONS.items()}
+        settings = cls(**sections, origins=MappingProxyType(loader.origins()))
+        problems = [*loader.problems, *(p for p in _conflicts(settings) if p.key not in loader.failed_keys)]
         if problems:
             raise SettingsError(tuple(dict.fromkeys(problems)))
         return settings
 
     @property
     def authority_path(self) -> str:
-        """Where Parameter Store has the certificate authorities; empty: nowhere."""
+        """The Parameter Store path of the certificate authorities. Empty unless `tls.mode` is "ca"."""
         if self.tls.mode != "ca":
             return ""
         return self.tls.parameters or f"/etcd-asg-agent/{self.cluster.name}"
 
     def value(self, key: str) -> object:
-        """The value of a dotted key."""
+        """Return the value of a dotted key."""
         section, name = key.split(".")
         return getattr(getattr(self, section), name)
 
@@ -581,15 +610,15 @@ SECTIONS: Mapping[str, type] = MappingProxyType(
 
 
 @dataclass(frozen=True, slots=True)
-class Declared:
-    """One setting as it is declared above."""
+class Declaration:
+    """The declaration of one setting."""
 
     key: str
     kind: Kind
     doc: str
     required: bool
     default: object
-    """For a required setting: its example."""
+    """The default, or the example value of a required setting."""
 
     @property
     def section(self) -> str:
@@ -601,36 +630,38 @@ class Declared:
 
     @property
     def variable(self) -> str:
-        """The environment variable that sets it."""
+        """The name of the environment variable for this setting."""
         return ENVIRONMENT_PREFIX + self.key.replace(".", "__").upper()
 
 
-def _declared() -> Iterator[Declared]:
+def _declarations() -> Iterator[Declaration]:
     for section, kind in SECTIONS.items():
-        for one in dataclasses.fields(kind):
-            must = "example" in one.metadata
-            default = one.metadata["example"] if must else one.default
-            yield Declared(f"{section}.{one.name}", one.metadata["kind"], one.metadata["doc"], must, default)
+        for each in dataclasses.fields(kind):
+            is_required = "example" in each.metadata
+            default = each.metadata["example"] if is_required else each.default
+            yield Declaration(
+                f"{section}.{each.name}", each.metadata["kind"], each.metadata["doc"], is_required, default
+            )
 
 
-DECLARED: Mapping[str, Declared] = MappingProxyType({one.key: one for one in _declared()})
-_VARIABLES: Mapping[str, Declared] = MappingProxyType({one.variable: one for one in DECLARED.values()})
+DECLARED: Mapping[str, Declaration] = MappingProxyType({each.key: each for each in _declarations()})
+_VARIABLES: Mapping[str, Declaration] = MappingProxyType({each.variable: each for each in DECLARED.values()})
 
 
 # ---- reading -------------------------------------------------------------------------------------------------------
 
 
 @dataclass(slots=True)
-class _Reading:
-    """What has been read so far: the last good value of each key, and every problem."""
+class _Loader:
+    """The state of one load: the last valid value of each key, and all problems so far."""
 
     values: dict[str, object] = field(default_factory=dict)
     sources: dict[str, str] = field(default_factory=dict)
     problems: list[Problem] = field(default_factory=list)
-    spoiled: set[str] = field(default_factory=set)
-    """Keys that have a problem of their own: no further complaint about them."""
+    failed_keys: set[str] = field(default_factory=set)
+    """Keys that already have a problem. No second problem is reported for them."""
     unreadable: bool = False
-    """The file could not be read: a key that is missing may well be in it."""
+    """Whether the file could not be read. Required keys may be in it, so they are not reported as missing."""
 
     def origins(self) -> dict[str, str]:
         return {key: self.sources.get(key, "default") for key in DECLARED}
@@ -649,7 +680,7 @@ class _Reading:
         except UnicodeDecodeError:
             self._unreadable(source, "bytes that are not UTF-8", "a TOML file in UTF-8")
             return
-        except ValueError as error:  # TOMLDecodeError, OverLimit, a path with a NUL, an endless number
+        except ValueError as error:  # TOMLDecodeError, OverLimit, a path with a NUL, a number with too many digits
             self._unreadable(source, _printable(f"{error}"), "valid TOML")
             return
         for section, content in tables.items():
@@ -663,13 +694,13 @@ class _Reading:
         if section not in SECTIONS:
             self._unknown(section, source, content, suggestion(section, SECTIONS))
         elif not isinstance(content, dict):
-            self.problems.append(Problem(section, source, _shown(content), f"a table: [{section}]"))
-            self.spoiled |= {key for key in DECLARED if key.startswith(f"{section}.")}
+            self.problems.append(Problem(section, source, _short_repr(content), f"a table: [{section}]"))
+            self.failed_keys |= {key for key in DECLARED if key.startswith(f"{section}.")}
         else:
             for name, raw in content.items():
                 declared = DECLARED.get(f"{section}.{name}") if "." not in name else None
                 if declared:
-                    self._take(declared, source, raw, declared.kind.read)
+                    self._store(declared, source, raw, declared.kind.read)
                 else:
                     self._unknown(f"{section}.{name}", source, raw, suggestion(f"{section}.{name}", DECLARED))
 
@@ -679,7 +710,7 @@ class _Reading:
                 continue
             declared = _VARIABLES.get(variable)
             if declared:
-                self._take(declared, f"environment {variable}", text, declared.kind.read_text)
+                self._store(declared, f"environment {variable}", text, declared.kind.read_text)
             else:
                 self._unknown(variable, "environment", text, suggestion(variable, _VARIABLES))
 
@@ -687,61 +718,72 @@ class _Reading:
         for key, text in flags.items():
             declared = DECLARED.get(key)
             if declared:
-                self._take(declared, "flag", text, declared.kind.read_text)
+                self._store(declared, "flag", text, declared.kind.read_text)
             else:
                 self._unknown(key, "flag", text, suggestion(key, DECLARED))
 
     def missing(self) -> None:
-        for one in DECLARED.values():
-            if one.required and one.key not in self.values and one.key not in self.spoiled and not self.unreadable:
-                self.problems.append(Problem(one.key, "required", "nothing", one.kind.expected))
+        for each in DECLARED.values():
+            if (
+                each.required
+                and each.key not in self.values
+                and each.key not in self.failed_keys
+                and not self.unreadable
+            ):
+                self.problems.append(Problem(each.key, "required", "nothing", each.kind.expected))
 
-    def _take(self, declared: Declared, source: str, raw: Any, read: Callable[[Any], object]) -> None:
+    def _store(self, declared: Declaration, source: str, raw: Any, read: Callable[[Any], object]) -> None:
         try:
             self.values[declared.key] = read(raw)
             self.sources[declared.key] = source
-        except Wrong as wrong:
-            self.problems.append(Problem(declared.key, source, _shown(raw), str(wrong)))
-            self.spoiled.add(declared.key)
+        except InvalidValue as error:
+            self.problems.append(Problem(declared.key, source, _short_repr(raw), str(error)))
+            self.failed_keys.add(declared.key)
 
     def _unknown(self, key: str, source: str, raw: object, expected: str) -> None:
-        self.problems.append(Problem(_printable(key), source, _shown(raw), expected))
-        # What was meant is set after all, under another name: its absence is no second mistake.
+        self.problems.append(Problem(_printable(key), source, _short_repr(raw), expected))
+        # A misspelled key is one problem: do not also report the intended key as missing.
         dotted = key.removeprefix(ENVIRONMENT_PREFIX).replace("__", ".").lower()
-        meant = difflib.get_close_matches(dotted, DECLARED, n=1, cutoff=0.85)
-        self.spoiled.update(meant)
+        intended = difflib.get_close_matches(dotted, DECLARED, n=1, cutoff=0.85)
+        self.failed_keys.update(intended)
 
 
 def _build(kind: type, section: str, values: Mapping[str, object]) -> object:
-    """The section with what was read. A required setting that is missing gets its example, so that the others can still
-    be checked against one another: its absence is a problem already, and nobody will see these settings.
+    """Return a section with the values that were read.
+
+    A missing required setting gets its example value, so that the other settings can still be checked against each
+    other. The load fails in that case, so the example value is never used.
     """
-    names = [one.name for one in dataclasses.fields(kind)]
+    names = [each.name for each in dataclasses.fields(kind)]
     return kind(**{name: values.get(f"{section}.{name}", DECLARED[f"{section}.{name}"].default) for name in names})
 
 
 def suggestion(key: str, known: Mapping[str, object]) -> str:
-    """What to expect instead of an unknown key: the most similar known one, or the list of those beside it."""
+    """Return the `expected` text for an unknown key: the most similar known key, or the keys of its section."""
     close = difflib.get_close_matches(key, known, n=1, cutoff=0.75)
     if not close:  # the right name in the wrong section
-        close = [one for one in known if "." in key and one.endswith("." + key.rpartition(".")[2])]
+        close = [each for each in known if "." in key and each.endswith("." + key.rpartition(".")[2])]
     if close:
         return f"a known setting: did you mean {close[0]}?"
-    beside = [one.rpartition(".")[2] for one in known if "." in key and one.startswith(key.partition(".")[0] + ".")]
-    return f"a known setting: one of {', '.join(beside or known)}" if len(beside or known) < 20 else "a known setting"
+    siblings = [
+        each.rpartition(".")[2] for each in known if "." in key and each.startswith(key.partition(".")[0] + ".")
+    ]
+    return (
+        f"a known setting: one of {', '.join(siblings or known)}" if len(siblings or known) < 20 else "a known setting"
+    )
 
 
-class _Shown(reprlib.Repr):
+class _ShortRepr(reprlib.Repr):
     def repr_int(self, x: int, level: int) -> str:
         return super().repr_int(x, level) if abs(x) < 10**40 else "a huge number"
 
 
-_SHOWN = _Shown()
-_SHOWN.maxstring = _SHOWN.maxother = 80
+_SHORT_REPR = _ShortRepr()
+_SHORT_REPR.maxstring = _SHORT_REPR.maxother = 80
 
 
-def _shown(raw: object) -> str:
-    return _SHOWN.repr(raw)
+def _short_repr(raw: object) -> str:
+    return _SHORT_REPR.repr(raw)
 
 
 def _printable(text: str) -> str:
@@ -749,15 +791,15 @@ def _printable(text: str) -> str:
     return text if text.isprintable() else ascii(text)
 
 
-# ---- what must fit together ----------------------------------------------------------------------------------------
+# ---- checks across settings ----------------------------------------------------------------------------------------
 
 
-def _contradictions(s: Settings) -> Iterator[Problem]:
-    for key, got, expected in (*_ports(s), *_timings(s), *_tls_files(s), *_names(s), *_encryption(s), *_login(s)):
+def _conflicts(s: Settings) -> Iterator[Problem]:
+    for key, got, expected in (*_ports(s), *_timings(s), *_tls_files(s), *_dns(s), *_encryption(s), *_login(s)):
         yield Problem(key, s.origins[key], got, expected)
 
 
-def _names(s: Settings) -> Iterator[tuple[str, str, str]]:
+def _dns(s: Settings) -> Iterator[tuple[str, str, str]]:
     if bool(s.dns.zone_id) != bool(s.dns.name):
         missing, other = ("dns.name", "dns.zone_id") if s.dns.zone_id else ("dns.zone_id", "dns.name")
         yield missing, "nothing", f"a value, because {other} is set"
@@ -803,17 +845,17 @@ def _timings(s: Settings) -> Iterator[tuple[str, str, str]]:
         (
             "timing.leaderless_grace",
             t.leaderless_grace >= 5 * election,
-            "at least 5 × etcd.election_ms: an election is no loss",
+            "at least 5 × etcd.election_ms: an election must not look like a lost cluster",
         ),
         (
             "timing.report_max_age",
             t.report_max_age <= t.leaderless_grace,
-            "at most timing.leaderless_grace: whoever saw a leader since must have said so by then",
+            "at most timing.leaderless_grace: an agent that saw a leader must have reported it by then",
         ),
         (
             "timing.etcd_membership_timeout",
             t.etcd_membership_timeout > _seconds(5) + 2 * election,
-            "more than 5s + 2 × etcd.election_ms, after which etcd itself gives up",
+            "more than 5s + 2 × etcd.election_ms, which is etcd's own timeout",
         ),
     )
     for key, holds, expected in rules:
@@ -829,36 +871,39 @@ def _tls_files(s: Settings) -> Iterator[tuple[str, str, str]]:
         if s.tls.mode == "files" and path is None:
             yield f"tls.{name}", "nothing", 'an absolute path, since tls.mode is "files"'
         if s.tls.mode != "files" and path is not None:
-            yield f"tls.{name}", str(path), f'nothing, or tls.mode = "files": with "{s.tls.mode}" nobody would read it'
+            yield f"tls.{name}", str(path), f'nothing, or tls.mode = "files": with "{s.tls.mode}" it is not used'
 
 
 RESERVED_LATER = re.compile(r"^amzn-s3-demo-|(--x-s3|--table-s3|\.mrap)$")
 
 
 def reserved_names(s: Settings) -> tuple[Problem, ...]:
-    """Names that S3 gives to no bucket any more. An older one may have it, so no agent ends because of them."""
+    """Return a problem if S3 now reserves the bucket's name.
+
+    An older bucket can still have such a name, so only `config check` reports it and the agent starts anyway.
+    """
     key, bucket = "storage.bucket", s.storage.bucket
     if RESERVED_LATER.search(bucket) is None:
         return ()
-    return (Problem(key, s.origins[key], f'"{bucket}"', "a bucket's name that S3 does not reserve for other things"),)
+    return (Problem(key, s.origins[key], f'"{bucket}"', "a bucket name that S3 does not reserve"),)
 
 
-# ---- made from the declarations ------------------------------------------------------------------------------------
+# ---- printing ------------------------------------------------------------------------------------------------------
 
 
 def example() -> str:
-    """The example config file: what must be given is given, everything else stands there with its default."""
+    """Return an example config file. Optional settings are commented out and show their defaults."""
     lines = [
-        "# etcd-asg-agent: every setting, its default and what it means.",
+        "# etcd-asg-agent: every setting, with its default and meaning.",
         f"# Put this at {DEFAULT_PATH} and check it with: etcd-asg-agent config check",
-        f"# Any of them can also be set by the environment, for instance {_VARIABLES_EXAMPLE}=debug",
+        f"# Environment variables override this file, for example {_VARIABLES_EXAMPLE}=debug",
     ]
     section = ""
-    for one in DECLARED.values():
-        if one.section != section:
-            section = one.section
+    for each in DECLARED.values():
+        if each.section != section:
+            section = each.section
             lines += ["", f"[{section}] # {SECTIONS[section].__doc__}"]
-        lines += [f"# {one.doc}", f"{'' if one.required else '#'}{one.name} = {one.kind.toml(one.default)}"]
+        lines += [f"# {each.doc}", f"{'' if each.required else '#'}{each.name} = {each.kind.toml(each.default)}"]
     return "\n".join(lines) + "\n"
 
 
@@ -866,9 +911,9 @@ _VARIABLES_EXAMPLE = DECLARED["log.level"].variable
 
 
 def markdown_table() -> str:
-    """The documentation's table of settings."""
+    """Return the table of settings for the documentation."""
     rows = ["| setting | default | meaning | allowed |", "| --- | --- | --- | --- |"]
-    for one in DECLARED.values():
-        default = "*required*" if one.required else f"`{one.kind.toml(one.default)}`"
-        rows.append(f"| `{one.key}` | {default} | {one.doc} | {one.kind.expected} |")
+    for each in DECLARED.values():
+        default = "*required*" if each.required else f"`{each.kind.toml(each.default)}`"
+        rows.append(f"| `{each.key}` | {default} | {each.doc} | {each.kind.expected} |")
     return "\n".join(rows) + "\n"

@@ -1,4 +1,4 @@
-"""Parses the TOML of settings within the limits of size, nesting and number of keys."""
+"""Parses TOML settings within limits on size, nesting and number of keys."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from agent.system import bounded
 
 KEY_PART = r"""[ \t]*+(?:[\w-]++|"(?:[^"\\\n]|\\.)*+"|'[^'\n]*+')[ \t]*+\."""
 DEEP_KEY = re.compile(rf"(?:^|[\[{{,])(?:{KEY_PART}){{{NESTING.most}}}", re.MULTILINE)
-"""Looked for before parsing: tomllib's time and memory grow with the square of a dotted key's parts."""
+"""A key nested too deeply. Checked before parsing, because tomllib's cost is quadratic in a dotted key's parts."""
 
 
 def read(path: Path) -> dict[str, Any]:
-    """The tables of a file, which may begin with a byte order mark. Raises OSError or ValueError."""
+    """Return the tables of a file, which may start with a byte order mark. Raises OSError or ValueError."""
     tables = parse(bounded.file(path, SETTINGS_FILE).decode("utf-8-sig"))
     SETTINGS_KEYS.check(len(tables) + sum(len(each) for each in tables.values() if isinstance(each, dict)))
     return tables
 
 
 def parse(text: str) -> dict[str, Any]:
-    """Raises ValueError only."""
+    """Return the tables of a TOML text. Raises only ValueError."""
     if DEEP_KEY.search(text):
         raise NESTING.exceeded()
     return shallow(lambda: tomllib.loads(text))

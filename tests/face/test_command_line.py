@@ -131,4 +131,4 @@ def test_an_agent_starts_without_what_only_others_need() -> None:
 def test_a_volume_or_a_time_that_is_none_is_refused_before_anything_is_asked(words: list[str], typed: Typed) -> None:
     done = typed("new-volume", *words)
     assert (done.code, done.out) == (2, "")
-    assert f"{words[-1]!r} is no " in done.err
+    assert f"{words[-1]!r} is not a " in done.err

@@ -7,7 +7,7 @@ from datetime import timedelta
 from types import SimpleNamespace
 from typing import Any
 
-from agent.cli.read_recovery_report import inquire
+from agent.cli.read_recovery_report import read_recovery_report
 from agent.decide.recovery.loss import NotProven
 from agent.decide.recovery.report import Life, life_of
 from tests.decide.examples import IPS, NOW, A, B, C, a_healthy_three, fleet, instance, me, record
@@ -25,7 +25,7 @@ def test_without_a_record_an_etcd_that_tells_us_nothing_may_be_a_cluster() -> No
         me=me(A),
         peer_url=lambda address: f"http://{address}:2380",
     )
-    life, why = life_of(inquire(post))
+    life, why = life_of(read_recovery_report(post))
     assert life is Life.UNTOLD
     assert B in why
 
@@ -50,7 +50,7 @@ def test_whom_ec2_does_not_know_in_one_moment_is_not_proven_to_have_ended() -> N
         me=me(A),
         peer_url=lambda address: f"http://{address}:2380",
     )
-    verdict = inquire(post).verdict
+    verdict = read_recovery_report(post).verdict
     assert isinstance(verdict, NotProven)
     said = {each.who: each.why for each in verdict.blockers}
     assert said[C] == "is not here, and EC2 does not prove that it ended"

@@ -10,7 +10,7 @@ from datetime import timedelta
 import pytest
 
 from agent.cli.status import status_lines
-from agent.daemon.hazard_watch import EVERY, FIRST, HazardWatch, counted_apart
+from agent.daemon.hazard_watch import FIRST_DELAY, INTERVAL, HazardWatch, count_refusals_separately
 from agent.model.faults import Refused
 from agent.model.fleet import Fleet, Group
 from agent.model.hazards import GroupSettings, Hazard, Range, Seen
@@ -61,7 +61,7 @@ def looked(answers: list[Seen | Exception], groups: list[Collection[Group] | Non
 def test_it_looks_once_an_hour_and_first_when_its_groups_are_known() -> None:
     told, clock = looked([WELL, HARMFUL], [None, (ETCD,), (ETCD,)])
     assert told == [WELL, HARMFUL]
-    assert clock.pauses == [FIRST, FIRST, EVERY * 1.05, EVERY * 1.05]
+    assert clock.pauses == [FIRST_DELAY, FIRST_DELAY, INTERVAL * 1.05, INTERVAL * 1.05]
 
 
 def test_what_goes_wrong_is_unknown_and_ends_no_look(caplog: pytest.LogCaptureFixture) -> None:
@@ -72,7 +72,7 @@ def test_what_goes_wrong_is_unknown_and_ends_no_look(caplog: pytest.LogCaptureFi
     assert isinstance(odd, Unknown)
     assert "odd" in odd.detail
     assert well == WELL
-    assert [each.message for each in caplog.records] == ["looking at AWS's settings failed"]
+    assert [each.message for each in caplog.records] == ["the check for hazards in AWS failed"]
 
 
 def test_an_exception_while_reporting_ends_no_look() -> None:
@@ -81,7 +81,7 @@ def test_an_exception_while_reporting_ends_no_look() -> None:
 
     clock = Paused()
     HazardWatch(lambda: (ETCD,), lambda _: WELL, tell, clock).run(lambda: len(clock.pauses) > 2)
-    assert clock.pauses == [FIRST, EVERY, EVERY]
+    assert clock.pauses == [FIRST_DELAY, INTERVAL, INTERVAL]
 
 
 @pytest.mark.parametrize(
@@ -89,7 +89,9 @@ def test_an_exception_while_reporting_ends_no_look() -> None:
 )
 def test_a_role_without_the_statement_raises_no_alert_on_denied_calls(result: str, counted: str) -> None:
     results: list[str] = []
-    counted_apart(lambda *call: results.append(call[2]))("ec2", "DescribeApplicationStatusChecks", result, 0.1)
+    count_refusals_separately(lambda *call: results.append(call[2]))(
+        "ec2", "DescribeApplicationStatusChecks", result, 0.1
+    )
     assert results == [counted]
 
 

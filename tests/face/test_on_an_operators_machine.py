@@ -21,7 +21,7 @@ import boto3
 import pytest
 
 from agent.cli import main as cli
-from agent.daemon.wiring import BucketSide, bucket_only
+from agent.daemon.wiring import BucketClients, bucket_only
 from agent.etcd.client import EtcdClient
 from agent.host.scratch_etcd import scratch_etcd
 from agent.model.generation import GenerationRecord, Holding, Report
@@ -65,7 +65,7 @@ class Desk:
         )
 
     @property
-    def side(self) -> BucketSide:
+    def side(self) -> BucketClients:
         return bucket_only(Settings.load(self.config))
 
     def run(self, *words: str) -> int:

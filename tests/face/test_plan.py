@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 
-from agent.cli.status import plan_lines, status_lines, with_since_when
+from agent.cli.status import plan_lines, status_lines, with_reported_leader_loss
 from agent.daemon.status_client import refuse_if_busy
 from agent.model.actions import Outcome, Result, Wait
 from agent.model.faults import Refused
@@ -51,7 +51,7 @@ def planned(*reports: Report, example: Example | None = None) -> Round:
     example = example or a_lost_three(A)
     second = seen(example.seeing(reports=fresh(*reports)))
     seeded = replace(example.memory, no_quorum_since=NOW - timedelta(days=1), leaderless_since=None)
-    return with_since_when(second, seeded, example.policy)
+    return with_reported_leader_loss(second, seeded, example.policy)
 
 
 OURS = holding(A, B, C, leaderless_since=HOURS_AGO)
@@ -75,7 +75,7 @@ def test_without_a_report_of_our_own_the_earliest_counts() -> None:
 
 def test_a_quorum_that_answers_needs_no_second_thought() -> None:
     healthy = seen(a_healthy_three())
-    assert with_since_when(healthy, Memory(), a_healthy_three().policy) is healthy
+    assert with_reported_leader_loss(healthy, Memory(), a_healthy_three().policy) is healthy
 
 
 def test_the_blockers_are_one_a_line() -> None:
@@ -92,7 +92,7 @@ def test_the_blockers_are_one_a_line() -> None:
 
 def test_a_proven_loss_is_said_and_what_follows() -> None:
     found = lines(planned(OURS, nothing(D), nothing(E)))
-    assert "              loss  is proven: it can never have a leader again" in found
+    assert "              loss  proven: the cluster can never have a leader again" in found
     assert not any("recovery waits" in each for each in found)
     assert any("(rule recover)" in each for each in found)
 
@@ -110,7 +110,7 @@ def test_snapshots_that_are_all_unfinished() -> None:
 
 def test_objections_are_shown() -> None:
     played = replace(seen(a_healthy_three()), objections=("no quorum is left",))
-    assert "            vetoed  no quorum is left" in lines(played)
+    assert "          rejected  no quorum is left" in lines(played)
 
 
 # ---- status ---------------------------------------------------------------------------------------------------------

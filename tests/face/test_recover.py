@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from agent.cli import main as cli
-from agent.cli.recover import Order, Person, recover
+from agent.cli.recover import Operator, Request, recover
 from agent.cli.snapshot import latest
 from agent.decide.recovery.report import RecoveryReport
 from agent.model.archived import Archived
@@ -61,9 +61,9 @@ class Desk:
         case = self.looks.pop(0) if len(self.looks) > 1 else self.looks[0]
         return replace(case, listed=(*case.listed, *(a_snapshot(each.name) for each in self.store.committed)))
 
-    def recover(self, person: Person | None = None, **order: Any) -> int:
+    def recover(self, person: Operator | None = None, **order: Any) -> int:
         post = Office(self.shelf, self.here)
-        return recover(post, self.store, self.inquire, lambda: self.tool_bumps, Order(**order), person or SURE)
+        return recover(post, self.store, self.inquire, lambda: self.tool_bumps, Request(**order), person or SURE)
 
     @property
     def record(self) -> GenerationRecord:
@@ -92,13 +92,13 @@ class Typing:
         return self.words
 
 
-SURE = Person("alice@desk", None, yes=True)
+SURE = Operator("alice@desk", None, yes=True)
 CERTAIN = replace(SURE, replace_living=True)
-NOBODY = Person("cron@desk", None)
+NOBODY = Operator("cron@desk", None)
 
 
-def typing(words: str) -> Person:
-    return Person("alice@desk", Typing(words))
+def typing(words: str) -> Operator:
+    return Operator("alice@desk", Typing(words))
 
 
 # ---- what is shown --------------------------------------------------------------------------------------------------
@@ -149,8 +149,8 @@ def test_the_blockers_are_one_a_line(capsys: pytest.CaptureFixture[str]) -> None
         Desk([case]).recover(source="survivor")
     out = capsys.readouterr().out.splitlines()
     assert f"  {B}: EC2 says running, and it has not reported" in out
-    assert f"  {B}, running: no report lately" in out
-    assert f"  {C}: written off by alice: gone" in out
+    assert f"  {B}, running: no recent report" in out
+    assert f"  {C}: excluded by alice: gone" in out
     assert out[0].startswith("cluster prod: UNTOLD")
 
 
@@ -158,7 +158,7 @@ def test_a_machine_that_is_none_of_the_fleet_says_so(capsys: pytest.CaptureFixtu
     case = two_of_three_unknown()
     elsewhere = replace(case, o=replace(case.o, me=replace(me(A), instance=InstanceId("operator"))))
     Desk([elsewhere]).recover(source="latest", dry_run=True)
-    assert "this machine is none of the fleet" in capsys.readouterr().out
+    assert "this machine is not in the cluster" in capsys.readouterr().out
 
 
 def test_where_a_quorum_answers_nobody_asks_what_keeps_it_from_being_lost(capsys: pytest.CaptureFixture[str]) -> None:
@@ -268,7 +268,7 @@ def test_without_a_source_data_or_a_proof_a_source_must_be_named() -> None:
 
 REFUSED: dict[str, tuple[RecoveryReport, dict[str, Any], str]] = {
     "no snapshot": (case_of(with_nobody_left(), listed=()), {"source": "latest"}, "no sound snapshot"),
-    "no name": (case_of(with_nobody_left()), {"source": "yesterday"}, "is no snapshot's name"),
+    "no name": (case_of(with_nobody_left()), {"source": "yesterday"}, "is not a snapshot name"),
     "not there": (case_of(with_nobody_left()), {"source": str(snapshot_name(1))}, "there is no snapshots/"),
     "no manifest": (
         case_of(with_nobody_left(), listed=(a_snapshot(snapshot_name(1), committed=False),)),
@@ -306,7 +306,7 @@ def test_yes_is_asked_for(words: str, code: int, capsys: pytest.CaptureFixture[s
     desk, person = Desk([case_of(with_nobody_left())]), typing(words)
     assert desk.recover(person, source="latest") == code
     assert len(desk.shelf.written) == (1 if code == 0 else 0)
-    assert ("not agreed to" in capsys.readouterr().out) == (code == 1)
+    assert ("not confirmed" in capsys.readouterr().out) == (code == 1)
 
 
 @pytest.mark.parametrize("case", [ALIVE, two_of_three_unknown()], ids=["alive", "nobody can tell"])
@@ -325,8 +325,8 @@ def test_a_cluster_that_may_live_takes_more_than_yes(case: RecoveryReport) -> No
 def test_the_living_are_called_by_their_name(words: str, code: int, capsys: pytest.CaptureFixture[str]) -> None:
     desk, person = Desk([ALIVE]), typing(words)
     assert desk.recover(person, source="latest") == code
-    assert isinstance(person.type_in, Typing)
-    assert person.type_in.asked == ["Type the cluster's name to go on: "]
+    assert isinstance(person.prompt, Typing)
+    assert person.prompt.asked == ["Type the cluster's name to go on: "]
     err = capsys.readouterr().err
     assert "YOU ARE ABOUT TO REPLACE A CLUSTER THAT MAY BE ALIVE: a quorum answers" in err
     assert len(desk.shelf.written) == (1 if code == 0 else 0)
@@ -343,7 +343,7 @@ def test_whoever_is_written_off_is_written_down(capsys: pytest.CaptureFixture[st
         (1, Exclusion(each, "ticket 4711", "alice@desk", case.o.now, POSITION.end)) for each in (B, C)
     ]
     out, err = capsys.readouterr()
-    assert "YOU ARE ABOUT TO WRITE OFF INSTANCES OF" in err
+    assert "YOU ARE ABOUT TO EXCLUDE INSTANCES OF" in err
     assert f"wrote generations/000001/excluded/{B}-7-1000.json" in out
     assert "The agents take it from here." in out
 
@@ -432,7 +432,7 @@ def test_who_left_meanwhile_is_looked_at_again() -> None:
 
 def test_another_record_that_came_first_is_an_error() -> None:
     desk = Desk([case_of(with_nobody_left())], Shelf(manifests={NAME: manifest()}, wins=False))
-    with pytest.raises(Unavailable, match="came first"):
+    with pytest.raises(Unavailable, match="was written first"):
         desk.recover(source="latest")
 
 

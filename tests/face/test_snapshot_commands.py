@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from agent.cli import main as cli
-from agent.cli.snapshot import age, drill, latest, named, prune, show_list, take, verify
+from agent.cli.snapshot import age, drill, latest, prune, resolve_name, show_list, take, verify
 from agent.model.archived import Archived
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber
@@ -59,7 +59,7 @@ def test_the_newest_of_a_future_etcd_is_named_with_its_version(capsys: pytest.Ca
     future = shelf(manifests={NEW: replace(manifest(NEW), etcd_version="3.7.0"), OLD: manifest(OLD)})
     assert show_list(future, "3.5.30", as_json=False) == 0
     out = capsys.readouterr().out
-    assert "sound: of etcd 3.7.0, which the 3.5.30 here cannot read" in out
+    assert "sound: from etcd 3.7.0, which the installed 3.5.30 cannot read" in out
     assert "recovery would use this" not in out
     for installed in ("3.7.1", ""):
         assert show_list(future, installed, as_json=False) == 0
@@ -110,7 +110,7 @@ def test_an_empty_list(capsys: pytest.CaptureFixture[str]) -> None:
 
 def test_a_bad_one_of_which_nobody_said_why(capsys: pytest.CaptureFixture[str]) -> None:
     assert show_list(shelf(words={}), as_json=False) == 0
-    assert "bad: nobody said why" in capsys.readouterr().out
+    assert "bad: no reason given" in capsys.readouterr().out
 
 
 def test_what_latest_means() -> None:
@@ -122,16 +122,16 @@ def test_what_latest_means() -> None:
 
 @pytest.mark.parametrize("text", [str(NEW), NEW.data_key, NEW.manifest_key, str(NEW).removeprefix("snapshots/")])
 def test_a_snapshot_has_many_names(text: str) -> None:
-    assert named(text, record(A), shelf().listed) == NEW
+    assert resolve_name(text, record(A), shelf().listed) == NEW
 
 
 @pytest.mark.parametrize(
     ("text", "said"),
-    [("nonsense", "is no snapshot's name"), (str(OTHER), "there is no snapshots/000002"), ("latest", "no sound")],
+    [("nonsense", "is not a snapshot name"), (str(OTHER), "there is no snapshots/000002"), ("latest", "no sound")],
 )
 def test_a_name_that_is_none(text: str, said: str) -> None:
     with pytest.raises(Refused, match=said):
-        named(text, record(A), ())
+        resolve_name(text, record(A), ())
 
 
 @pytest.mark.parametrize(("seconds", "said"), [(0, "0 s"), (119, "119 s"), (120, "2 min"), (7200, "2 h"), (2e5, "2 d")])
@@ -205,11 +205,11 @@ def test_a_dry_run_says_what_would_go_and_why_the_rest_stays(capsys: pytest.Capt
     assert prune(bucket, POLICY, dry_run=True, as_json=False) == 0
     assert bucket.written == []
     lines = capsys.readouterr().out.splitlines()
-    assert [line.split("  ")[0].strip() for line in lines[:-1]] == ["stays", "stays", "stays", "goes"]
-    assert lines[0] == f"stays  {TORN}  there is no newer sound one"
-    assert lines[1] == f"stays  {NEW}  the newest sound one of generation 1"
-    assert lines[2] == f"stays  {BAD}  not sound, and kept for a day to be looked at"
-    assert lines[-1] == "1 would go, 3 stay."
+    assert [line.split("  ")[0].strip() for line in lines[:-1]] == ["keep", "keep", "keep", "delete"]
+    assert lines[0] == f"keep    {TORN}  there is no newer sound one"
+    assert lines[1] == f"keep    {NEW}  the newest sound one of generation 1"
+    assert lines[2] == f"keep    {BAD}  not sound, and kept for a day to be looked at"
+    assert lines[-1] == "1 would be deleted, 3 kept."
 
 
 def test_what_goes_is_deleted(capsys: pytest.CaptureFixture[str]) -> None:
@@ -226,7 +226,7 @@ def test_where_nothing_goes_nothing_is_deleted(capsys: pytest.CaptureFixture[str
     bucket = shelf()
     assert prune(bucket, replace(POLICY, keep_newest=9), dry_run=False, as_json=False) == 0
     assert bucket.written == []
-    assert capsys.readouterr().out.endswith("0 are gone, 4 stay.\n")
+    assert capsys.readouterr().out.endswith("0 deleted, 4 kept.\n")
 
 
 def test_without_a_generation_nothing_goes() -> None:

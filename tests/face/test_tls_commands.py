@@ -10,7 +10,7 @@ import pytest
 
 from agent.aws.permissions import policy
 from agent.cli.main import main
-from agent.cli.tls import Seen, Silent, first_unused, issue_client, next_step
+from agent.cli.tls import Handshakes, Unchecked, first_unused, issue_client, next_step
 from agent.daemon.wiring import scope_of
 from agent.lab.iam import Request, allowed
 from agent.model.certificates import Authorities, Issued
@@ -25,12 +25,12 @@ ONE, BOTH, ISSUING, TWO = Authorities((1,), 1), Authorities((1, 2), 1), Authorit
 GIVEN = ("--set", "cluster.name=prod", "--set", "storage.bucket=acme-etcd")
 
 
-def seen(name: str, trusts: set[int], shows: set[int]) -> Seen:
-    return Seen(name, frozenset(trusts), frozenset(shows), NOW)
+def seen(name: str, trusts: set[int], shows: set[int]) -> Handshakes:
+    return Handshakes(name, frozenset(trusts), frozenset(shows), NOW)
 
 
 def test_a_rotation_step_by_step() -> None:
-    def three(trusts: set[int], shows: set[int]) -> list[Seen]:
+    def three(trusts: set[int], shows: set[int]) -> list[Handshakes]:
         return [seen(name, trusts, shows) for name in ("i-a", "i-b", "i-c")]
 
     assert next_step(ONE, three({1}, {1})) == (2, "authority", ())
@@ -45,14 +45,14 @@ def test_a_rotation_step_by_step() -> None:
         (ONE, seen("i-c", {0, 1}, {1})),
         (ONE, seen("i-c", {1}, {0})),
         (BOTH, seen("i-c", {1}, {1})),
-        (BOTH, Silent("i-c", "no answer")),
+        (BOTH, Unchecked("i-c", "no answer")),
         (ISSUING, seen("i-c", {1, 2}, {1})),
         (ISSUING, seen("i-c", {1, 2}, {1, 2})),
         (TWO, seen("i-c", {1, 2}, {2})),
     ],
 )
 def test_one_member_that_is_not_ready_keeps_all_from_the_next_step(
-    authorities: Authorities, late: Seen | Silent
+    authorities: Authorities, late: Handshakes | Unchecked
 ) -> None:
     ready = seen("i-a", set(authorities.trusted), {authorities.issuer})
     _, _, waits = next_step(authorities, [ready, late])
@@ -90,13 +90,13 @@ def test_an_authority_that_was_lost_is_followed_by_a_newer_one() -> None:
     assert first_unused(issued, None) == 3
     assert first_unused(issued, 7) == 7
     for wanted in (1, 2):
-        with pytest.raises(Refused, match="leave --number out"):
+        with pytest.raises(Refused, match="omit --number"):
             first_unused(issued, wanted)
 
 
 def test_where_nothing_tells_which_there_were_a_person_says_so() -> None:
     """A newcomer's agent calls for help first, and has no certificates: it was authority 1 that was made there."""
-    with pytest.raises(Refused, match="run this on an instance that has some"):
+    with pytest.raises(Refused, match="run this on an instance with certificates"):
         first_unused(None, None)
     assert first_unused(None, 1) == 1
 

@@ -10,7 +10,7 @@ import pytest
 
 from agent.cli.main import main
 from agent.cli.progress import OnBytes
-from agent.cli.upgrade import StepBack, show_plan
+from agent.cli.upgrade import Downgrader, show_plan
 from agent.decide.upgrade.plan import Running
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl
@@ -51,8 +51,8 @@ class Scripted:
         self.calls.append(f"verify {manifest.etcd_version}")
 
     @property
-    def driver(self) -> StepBack:
-        return StepBack(self.look, self, self, lambda: None)
+    def driver(self) -> Downgrader:
+        return Downgrader(self.look, self, self, lambda: None)
 
 
 def test_the_page_shows_a_real_plan(capsys: pytest.CaptureFixture[str]) -> None:

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.model.policy import Policy
-from agent.settings.kinds import Address, Span, span_text
+from agent.settings.kinds import Address, Duration, duration_text
 from agent.settings.schema import (
     DECLARED,
     ENVIRONMENT_PREFIX,
@@ -74,7 +74,7 @@ def test_ipv6() -> None:
 
 @given(st.integers(0, 366 * 86_400_000).map(lambda ms: timedelta(milliseconds=ms)))
 def test_durations_survive_being_written(span: timedelta) -> None:
-    assert Span(timedelta(0), timedelta(days=366)).read_text(span_text(span)) == span
+    assert Duration(timedelta(0), timedelta(days=366)).read_text(duration_text(span)) == span
 
 
 def test_every_default_survives_being_written() -> None:
@@ -86,11 +86,23 @@ def test_every_default_survives_being_written() -> None:
 def test_the_packages_file_stays_as_it_was_released() -> None:
     """Every operator has edited it: were ours another one, dpkg would ask which to keep, and wait for an answer.
 
-    `config example` tells of the settings that came later.
+    `config example` has the later settings and the current descriptions. The file's keys and defaults must stay true.
     """
     path = Path(__file__).parents[2] / "systemd" / "config.toml"
     assert sha256(path.read_bytes()).hexdigest() == "80969e5a70a1c9a293e27df1c35783b08bccb217712fdcd5c40f704663738760"
-    assert set(path.read_text().splitlines()) <= set(example().splitlines()), "what it says is still true"
+    assert _assignments(path.read_text()) <= _assignments(example())
+
+
+def _assignments(config: str) -> set[tuple[str, str]]:
+    """Return each `key = value` line with its section, including the lines that are commented out."""
+    section, found = "", set()
+    for line in config.splitlines():
+        if line.startswith("["):
+            section = line.split()[0]
+        elif line and not line.startswith("# "):
+            found.add((section, line))
+    assert found
+    return found
 
 
 def test_the_example_file_loads_as_it_stands_and_with_every_line_on(tmp_path: Path) -> None:
