@@ -1,7 +1,7 @@
-"""One gRPC channel per etcd endpoint, as python-etcd3 makes it: plain or TLS, found by URL, renewed with its files.
+"""One gRPC channel per etcd endpoint, plain or TLS, created by python-etcd3.
 
-House rules. A channel is made when first needed, and closed when it has been unused for longest or the TLS files
-changed: gRPC reads them once. Which methods exist, and whose messages they speak, is the table in `Link`.
+A channel is opened on first use. It is closed when it is the least recently used of a full pool, or when the TLS files
+change, because gRPC reads them only once. `Link` lists the available methods and their message types.
 """
 
 from __future__ import annotations
@@ -25,38 +25,38 @@ Request = TypeVar("Request")
 Answer = TypeVar("Answer")
 
 OPTIONS: Final = (
-    # gRPC's defaults (backoff to two minutes, subchannels shared between channels) call a server down for up to
-    # 25 s after it is back (measured); with these it is about one second.
+    # With gRPC's defaults (backoff of up to two minutes, subchannels shared between channels), a server counts as
+    # down for up to 25 s after it is back (measured). With these options it is about 1 s.
     ("grpc.initial_reconnect_backoff_ms", 200),
     ("grpc.max_reconnect_backoff_ms", 1_000),
-    ("grpc.min_reconnect_backoff_ms", 2_000),  # how long a connection may take to come about; default 20 s
+    ("grpc.min_reconnect_backoff_ms", 2_000),  # also the connect timeout; the default is 20 s
     ("grpc.use_local_subchannel_pool", 1),
-    # Only while a call is under way: etcd hangs up on pings without one, and on more than one in 5 s.
+    # Ping only during a call: etcd disconnects on pings without a call, and on more than one ping in 5 s.
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 5_000),
     ("grpc.enable_retries", 0),  # a write is sent once
-    # A snapshot is read by the thread that wants it, and not handed over by another one piece by piece: a fifth less
-    # CPU, and a quarter less time, for a GB. A window of our own, because the one that gRPC probes grows to 30 MB more.
+    # The calling thread reads a snapshot itself, which saves 20% of the CPU and 25% of the time for 1 GB.
+    # The flow-control window is fixed, because the one that gRPC probes for uses up to 30 MB more.
     ("SingleThreadedUnaryStream", 1),  # `grpc.experimental.ChannelOptions`
     ("grpc.http2.bdp_probe", 0),
     ("grpc.http2.lookahead_bytes", 4 * 1024 * 1024),
-    ("grpc.enable_http_proxy", 0),  # members are neighbours; an https_proxy is for the Internet
+    ("grpc.enable_http_proxy", 0),  # an https_proxy is for the Internet, not for members
     ("grpc.max_receive_message_length", 4 * 1024 * 1024),
     ("grpc.max_send_message_length", 64 * 1024),
 )
 
 BATCH: Final = 16
-"""Endpoints that are asked at once: more than the members of one cluster."""
+"""The number of endpoints that are queried at once. It exceeds the size of a cluster."""
 
 MAX_CHANNELS: Final = BATCH + 4
-"""A batch, and what other threads use; the one unused for longest is closed, so that the dead do not pile up."""
+"""One batch plus the channels of other threads. The limit keeps channels to terminated instances from piling up."""
 
 DEFAULT_PORT: Final = 2379
 
 
 @dataclass(frozen=True, slots=True)
 class TlsFiles:
-    """PEM files: who may vouch for etcd and, where etcd asks for it, our own certificate and its key."""
+    """PEM files: the CA that signs etcd's certificate and, if etcd requires them, a client certificate and key."""
 
     ca: Path
     cert: Path | None = None
@@ -66,15 +66,15 @@ class TlsFiles:
         assert (self.cert is None) == (self.key is None), "a certificate and its key go together"
 
     def stamp(self) -> tuple[tuple[int, int, int], ...]:
-        """Differs after any of the files was written or replaced."""
+        """Return a value that changes when any of the files is written or replaced."""
         paths = (path for path in (self.ca, self.cert, self.key) if path is not None)
         files = (bounded.checked(path, PEM_FILE) for path in paths)
-        return tuple((seen.st_mtime_ns, seen.st_ino, seen.st_size) for seen in files)
+        return tuple((each.st_mtime_ns, each.st_ino, each.st_size) for each in files)
 
 
 @dataclass(frozen=True, slots=True)
 class Method(Generic[Request, Answer]):
-    """One of etcd's calls on one channel. The name is a metric label."""
+    """A unary etcd call on one channel. The name is a metric label."""
 
     name: str
     call: lib.grpc.UnaryUnaryMultiCallable[Request, Answer]
@@ -82,7 +82,7 @@ class Method(Generic[Request, Answer]):
 
 @dataclass(frozen=True, slots=True)
 class Stream(Generic[Request, Answer]):
-    """One of etcd's calls that is answered in many pieces."""
+    """An etcd call with a streamed response."""
 
     name: str
     call: lib.grpc.UnaryStreamMultiCallable[Request, Answer]
@@ -93,7 +93,7 @@ class Link:
 
     def __init__(self, endpoint: ClientUrl, tls: TlsFiles | None) -> None:
         self.endpoint = endpoint
-        files = _files_for(endpoint, tls)
+        files = _tls_arguments(endpoint, tls)
         self._client = lib.Etcd3Client(**_address_of(endpoint), **files, grpc_options=OPTIONS)
         kv, cluster, maintenance = self._client.kvstub, self._client.clusterstub, self._client.maintenancestub
         # python-etcd3's own messages
@@ -105,19 +105,19 @@ class Link:
         self.hash_kv: Method[Any, Any] = Method("HashKV", maintenance.HashKV)
         self.compact: Method[Any, Any] = Method("Compact", kv.Compact)
         self.defragment: Method[Any, Any] = Method("Defragment", maintenance.Defragment)
-        self.authenticate = self._own(
+        self.authenticate = self._unary(
             "Auth/Authenticate", lib.etcdrpc.AuthenticateRequest, lib.etcdrpc.AuthenticateResponse
         )
-        # ours, for what its messages leave out
-        self.status = self._own("Maintenance/Status", lib.wire.StatusRequest, lib.wire.StatusResponse)
-        self.downgrade = self._own("Maintenance/Downgrade", lib.wire.DowngradeRequest, lib.wire.DowngradeResponse)
-        self.member_list = self._own("Cluster/MemberList", lib.wire.MemberListRequest, lib.wire.MemberListResponse)
-        self.member_add = self._own("Cluster/MemberAdd", lib.wire.MemberAddRequest, lib.wire.MemberAddResponse)
-        self.member_promote = self._own(
+        # messages from wire.proto, for fields that python-etcd3 lacks
+        self.status = self._unary("Maintenance/Status", lib.wire.StatusRequest, lib.wire.StatusResponse)
+        self.downgrade = self._unary("Maintenance/Downgrade", lib.wire.DowngradeRequest, lib.wire.DowngradeResponse)
+        self.member_list = self._unary("Cluster/MemberList", lib.wire.MemberListRequest, lib.wire.MemberListResponse)
+        self.member_add = self._unary("Cluster/MemberAdd", lib.wire.MemberAddRequest, lib.wire.MemberAddResponse)
+        self.member_promote = self._unary(
             "Cluster/MemberPromote", lib.wire.MemberPromoteRequest, lib.wire.MemberPromoteResponse
         )
 
-        # whose messages are many and large: python-etcd3's, in pure Python, cost more than everything else about them
+        # Decoded by hand: python-etcd3's pure-Python decoder would dominate the cost of so many large messages.
         self.snapshot: Stream[Any, bytes] = Stream(
             "Snapshot",
             self._client.channel.unary_stream(
@@ -127,7 +127,7 @@ class Link:
             ),
         )
 
-    def _own(self, path: str, request: type[Request], answer: type[Answer]) -> Method[Request, Answer]:
+    def _unary(self, path: str, request: type[Request], answer: type[Answer]) -> Method[Request, Answer]:
         call: lib.grpc.UnaryUnaryMultiCallable[Request, Answer] = self._client.channel.unary_unary(
             f"/etcdserverpb.{path}",
             request_serializer=request.SerializeToString,  # type: ignore[attr-defined]
@@ -136,17 +136,17 @@ class Link:
         return Method(path.partition("/")[2], call)
 
     def close(self) -> None:
-        """End the connection and every call on it."""
+        """Close the connection and cancel every call on it."""
         self._client.close()
 
 
 def _blob_of(message: bytes) -> bytes:
-    """Field 3 of etcdserverpb.SnapshotResponse; empty where it has none."""
+    """Return field 3 of an etcdserverpb.SnapshotResponse, or no bytes if it is absent."""
     return texts(message).get(3, b"")
 
 
 class Links:
-    """The open channels, by endpoint. May be used from several threads."""
+    """The pool of open channels, by endpoint. Thread-safe."""
 
     def __init__(self, tls: TlsFiles | None) -> None:
         self._tls = tls
@@ -155,12 +155,12 @@ class Links:
         self._stamp: object = None
 
     def to(self, endpoint: ClientUrl) -> Link:
-        """The channel to this endpoint; `Unavailable` where the endpoint or our files cannot make one."""
+        """Return the shared channel to this endpoint. Raises Unavailable if the URL or the TLS files are unusable."""
         with self._lock:
-            self._forget_old_files()
+            self._close_if_tls_changed()
             link = self._open.get(endpoint)
             if link is None:
-                link = self._open[endpoint] = _opened(endpoint, self._tls)
+                link = self._open[endpoint] = _open_link(endpoint, self._tls)
             self._open.move_to_end(endpoint)
             if len(self._open) > MAX_CHANNELS:
                 self._open.popitem(last=False)[1].close()
@@ -170,24 +170,24 @@ class Links:
         with self._lock:
             return endpoint in self._open
 
-    def apart(self, endpoint: ClientUrl) -> Link:
-        """A channel that nobody else uses, for a call that outlasts the others. Whoever asks for it closes it."""
+    def dedicated(self, endpoint: ClientUrl) -> Link:
+        """Open an unshared channel for a long call. The caller closes it."""
         with self._lock:
-            self._forget_old_files()
-        return _opened(endpoint, self._tls)
+            self._close_if_tls_changed()
+        return _open_link(endpoint, self._tls)
 
     def close(self) -> None:
         with self._lock:
             self._close_all()
 
-    def _forget_old_files(self) -> None:
+    def _close_if_tls_changed(self) -> None:
         if self._tls is None:
             return
         try:
             stamp = self._tls.stamp()
         except OSError as error:
             raise Unavailable(UnknownReason.OURS, f"TLS files: {error}") from error
-        if stamp != self._stamp:  # taken before the files are read: a change in between is seen the next time
+        if stamp != self._stamp:  # taken before gRPC reads the files, so a change in between is seen next time
             self._stamp = stamp
             self._close_all()
 
@@ -196,7 +196,7 @@ class Links:
             self._open.popitem()[1].close()
 
 
-def _opened(endpoint: ClientUrl, tls: TlsFiles | None) -> Link:
+def _open_link(endpoint: ClientUrl, tls: TlsFiles | None) -> Link:
     try:
         return Link(endpoint, tls)
     except OSError as error:
@@ -204,14 +204,14 @@ def _opened(endpoint: ClientUrl, tls: TlsFiles | None) -> Link:
 
 
 def host_and_port(endpoint: ClientUrl) -> tuple[str, int]:
-    """Unavailable where the endpoint is no URL."""
+    """Parse an endpoint. Raises Unavailable if it is not a URL."""
     try:
         url = urlsplit(endpoint)
         host, port = url.hostname, url.port or DEFAULT_PORT
     except ValueError:
         host, port = None, DEFAULT_PORT
     if host is None:
-        raise Unavailable(UnknownReason.MALFORMED, f"{endpoint!r} is no URL of an etcd client port")
+        raise Unavailable(UnknownReason.MALFORMED, f"{endpoint!r} is not the URL of an etcd client port")
     return host, port
 
 
@@ -220,11 +220,11 @@ def _address_of(endpoint: ClientUrl) -> dict[str, str | int]:
     return {"host": f"[{host}]" if ":" in host else host, "port": port}
 
 
-def _files_for(endpoint: ClientUrl, tls: TlsFiles | None) -> dict[str, str]:
-    """python-etcd3 speaks TLS exactly when it is given a CA file."""
+def _tls_arguments(endpoint: ClientUrl, tls: TlsFiles | None) -> dict[str, str]:
+    """Return the TLS arguments for python-etcd3, which uses TLS if and only if it gets a CA file."""
     if not endpoint.startswith("https://"):
         return {}
     if tls is None:
-        raise Unavailable(UnknownReason.OURS, f"{endpoint} speaks TLS and no CA file is configured")
-    own = {"cert_cert": str(tls.cert), "cert_key": str(tls.key)} if tls.cert is not None else {}
-    return {"ca_cert": str(tls.ca), **own}
+        raise Unavailable(UnknownReason.OURS, f"{endpoint} uses TLS and no CA file is configured")
+    client_cert = {"cert_cert": str(tls.cert), "cert_key": str(tls.key)} if tls.cert is not None else {}
+    return {"ca_cert": str(tls.ca), **client_cert}

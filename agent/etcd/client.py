@@ -1,10 +1,9 @@
-"""The door to etcd, on python-etcd3's channels and messages; what those lack is in `etcd_wire.proto`.
+"""The etcd client, built on python-etcd3's channels and messages. `wire.proto` has the messages that those lack.
 
-House rules. Every call has a deadline: an established connection to a frozen server hangs for ever without one.
-The stubs are called directly, because python-etcd3's own methods take no deadline and lose the error's text.
-Only two things are retried: a call that lacked a login (`etcd_auth`), and `cancel_downgrade`. Channels are
-kept in `etcd_channels`, errors told apart in `etcd_errors`, a snapshot's stream is watched in `etcd_stream`. These
-files are all that knows the library, so that another can take its place.
+- Every call has a deadline. Without one, a call to a frozen server hangs for ever.
+- The gRPC stubs are called directly, because python-etcd3's methods take no deadline and drop the error text.
+- Only two calls are retried: one that lacked a token (see `agent.etcd.auth`), and `cancel_downgrade`.
+- Only this package uses python-etcd3, so the library can be replaced.
 """
 
 from __future__ import annotations
@@ -34,29 +33,29 @@ from agent.model.versions import Minor, dotted
 T = TypeVar("T")
 
 BATCHES_WITHIN = 4
-"""Status deadlines after which no further batch begins, so that a round ends however many endpoints hang."""
+"""The number of Status deadlines after which no new batch starts. It bounds a round if many endpoints hang."""
 
 OnCall = Callable[[str, str, float], None]
-"""Hears of every call: its method, its result (`ok`, `refused` or an `UnknownReason`) and its seconds."""
+"""A callback for every call: its method, its result (`ok`, `refused` or an `UnknownReason`) and its seconds."""
 
 
 @dataclass(frozen=True, slots=True)
 class Deadlines:
-    """How long to wait for an answer."""
+    """The time limit for each kind of call."""
 
     status: timedelta = timedelta(seconds=2)
-    read: timedelta = timedelta(seconds=3)  # `membership`: both of its calls together
-    change: timedelta = timedelta(seconds=10)  # etcd itself gives up after 7 s, and its answer is worth having
-    metrics: timedelta = timedelta(seconds=1)  # a page that its process writes from memory
-    count: timedelta = timedelta(seconds=60)  # over all keys: HashKV reads 1.2 GB in 0.2 s where nothing else runs
-    compact: timedelta = timedelta(seconds=30)  # etcd goes on with it whoever waits
-    defragment: timedelta = timedelta(minutes=10)  # 8 GB, the most that etcd advises, at 14 MB/s
-    progress: timedelta = timedelta(seconds=20)  # of a snapshot: how long nothing of it may come
+    read: timedelta = timedelta(seconds=3)  # for both calls of `membership` together
+    change: timedelta = timedelta(seconds=10)  # longer than etcd's own 7 s timeout, to receive etcd's error
+    metrics: timedelta = timedelta(seconds=1)  # etcd serves the page from memory
+    count: timedelta = timedelta(seconds=60)  # scans all keys; on an idle host HashKV reads 1.2 GB in 0.2 s
+    compact: timedelta = timedelta(seconds=30)  # etcd continues after the deadline
+    defragment: timedelta = timedelta(minutes=10)  # 8 GB, etcd's advised maximum, at 14 MB/s
+    progress: timedelta = timedelta(seconds=20)  # the longest pause in a snapshot stream
 
 
 @dataclass(frozen=True, slots=True)
 class HashKv:
-    """What etcd's HashKV says of a keyspace; comparable only at one revision and after the same compaction."""
+    """A result of etcd's HashKV. Two are comparable only at the same revision and compact revision."""
 
     hash: int
     compact_revision: int
@@ -64,10 +63,7 @@ class HashKv:
 
 
 class EtcdClient:
-    """`agent.interfaces.Etcd` over the network. May be used from several threads.
-
-    TLS is spoken where the endpoint's URL says `https`.
-    """
+    """`agent.interfaces.Etcd` over gRPC. Thread-safe. Uses TLS if the endpoint's scheme is `https`."""
 
     def __init__(
         self,
@@ -82,83 +78,82 @@ class EtcdClient:
         self._on_call = on_call
 
     def status(self, endpoint: ClientUrl) -> MemberStatus:
-        """What this member says of itself; it answers without a leader, too."""
+        """Return the member's own status. Works without a leader."""
         link = self._links.to(endpoint)
-        said = self._call(link, link.status, lib.wire.StatusRequest(), self._deadlines.status)
-        return self._status_from(endpoint, said)
+        response = self._call(link, link.status, lib.wire.StatusRequest(), self._deadlines.status)
+        return self._status_from(endpoint, response)
 
     def statuses(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, MemberStatus | Unknown]:
-        """Up to `BATCH` endpoints at once, within one Status deadline.
+        """Return the status of each endpoint. Up to `BATCH` endpoints take one Status deadline together.
 
-        Of more, only those are asked that accept a connection, batch after batch: most instances of a large fleet run
-        no etcd, and each batch of silent ones would take a whole deadline.
+        With more endpoints, only those that accept a connection are queried, batch by batch. Most instances of a large
+        fleet run no etcd, and each batch of them would take a whole deadline.
         """
         if len(endpoints) <= BATCH:
             return self._batch(endpoints, self._links.to)
-        known = [each for each in endpoints if self._links.is_open(each)]
-        others = [each for each in endpoints if each not in known]
-        there = _attempt(partial(accepting, others, self._deadlines.status))
-        said = self._batches(known if isinstance(there, Unknown) else [*known, *there])
-        silent = there if isinstance(there, Unknown) else Unknown(UnknownReason.UNREACHABLE, "it accepts no connection")
-        return {each: said.get(each, silent) for each in endpoints}
+        connected = [each for each in endpoints if self._links.is_open(each)]
+        others = [each for each in endpoints if each not in connected]
+        up = _or_unknown(partial(accepting, others, self._deadlines.status))
+        results = self._batches(connected if isinstance(up, Unknown) else [*connected, *up])
+        fallback = up if isinstance(up, Unknown) else Unknown(UnknownReason.UNREACHABLE, "it accepts no connection")
+        return {each: results.get(each, fallback) for each in endpoints}
 
     def _batches(self, endpoints: Sequence[ClientUrl]) -> dict[ClientUrl, MemberStatus | Unknown]:
-        """Only the first batch keeps its channels: more would close those that other threads are using."""
+        """Query in batches. Only the first uses the pool: more would evict the channels of other threads."""
         end = perf_counter() + BATCHES_WITHIN * self._deadlines.status.total_seconds()
-        said = self._batch(endpoints[:BATCH], self._links.to)
+        results = self._batch(endpoints[:BATCH], self._links.to)
         for start in range(BATCH, len(endpoints), BATCH):
             if perf_counter() > end:
                 late = Unknown(UnknownReason.TIMEOUT, f"not asked: the {start} endpoints before it took too long")
-                return said | dict.fromkeys(endpoints[start:], late)
-            said |= self._batch_apart(endpoints[start : start + BATCH])
-        return said
+                return results | dict.fromkeys(endpoints[start:], late)
+            results |= self._batch_dedicated(endpoints[start : start + BATCH])
+        return results
 
-    def _batch_apart(self, endpoints: Sequence[ClientUrl]) -> dict[ClientUrl, MemberStatus | Unknown]:
+    def _batch_dedicated(self, endpoints: Sequence[ClientUrl]) -> dict[ClientUrl, MemberStatus | Unknown]:
         with ExitStack() as links:
-            return self._batch(endpoints, lambda each: links.enter_context(closing(self._links.apart(each))))
+            return self._batch(endpoints, lambda each: links.enter_context(closing(self._links.dedicated(each))))
 
     def _batch(
         self, endpoints: Sequence[ClientUrl], link_to: Callable[[ClientUrl], Link]
     ) -> dict[ClientUrl, MemberStatus | Unknown]:
-        asked = {endpoint: _attempt(partial(self._ask_status, endpoint, link_to)) for endpoint in endpoints}
+        asked = {endpoint: _or_unknown(partial(self._send_status, endpoint, link_to)) for endpoint in endpoints}
         return {
-            endpoint: pending if isinstance(pending, Unknown) else _attempt(pending)
+            endpoint: pending if isinstance(pending, Unknown) else _or_unknown(pending)
             for endpoint, pending in asked.items()
         }
 
     def listening(self, endpoints: Sequence[ClientUrl]) -> frozenset[ClientUrl]:
-        """By a bare connection: an etcd that refuses our certificate, or waits for its quorum, accepts one, too.
+        """Return the endpoints that accept a TCP connection, except those that refuse a Status call.
 
-        So do some proxies, in everybody's name. They have no Status, which every etcd has.
+        An etcd that rejects the agent's certificate or waits for its quorum is included. Some proxies accept
+        connections for any address. They are excluded because they lack Status, which every etcd has.
         """
-        said = self._batches(accepting(endpoints, self._deadlines.status)).items()
+        results = self._batches(accepting(endpoints, self._deadlines.status)).items()
         return frozenset(
-            each for each, what in said if isinstance(what, MemberStatus) or what.why != UnknownReason.DENIED
+            each for each, result in results if isinstance(result, MemberStatus) or result.why != UnknownReason.DENIED
         )
 
     def membership(self, endpoint: ClientUrl) -> Membership:
-        """The member list that a quorum stands behind, also where etcd answers it from one member's memory (3.4).
+        """Return the member list as confirmed by a quorum, even on 3.4, which has no linearizable MemberList.
 
-        The order is the proof: a linearizable read succeeds only once its member has applied everything that was
-        committed when the read began, membership changes included, so what the same member lists afterwards is
-        no older than that. In the other order it could be. (A member that restarts in between answers no client
-        before a quorum took its publication.) From 3.5 on etcd makes the list itself linearizable when asked; 3.4
-        ignores the question.
+        A linearizable read comes first. It succeeds only once the member has applied everything that was committed when
+        it began, including membership changes, so the list that follows is at least as new. If the member restarts in
+        between, it serves no client until a quorum has accepted its publication.
         """
         link = self._links.to(endpoint)
         end = perf_counter() + self._deadlines.read.total_seconds()
-        cheapest = lib.etcdrpc.RangeRequest(key=b"\0", count_only=True)  # of the linearizable reads
+        cheapest = lib.etcdrpc.RangeRequest(key=b"\0", count_only=True)  # the cheapest linearizable read
         read = self._call(link, link.range, cheapest, self._deadlines.read)
         left = timedelta(seconds=end - perf_counter())
         listed = self._call(link, link.member_list, lib.wire.MemberListRequest(linearizable=True), left)
-        if _answerer(read) != _answerer(listed):
-            raise Unavailable(UnknownReason.MALFORMED, f"{endpoint}: two members answered in turn: is it a proxy?")
+        if _responder(read) != _responder(listed):
+            raise Unavailable(UnknownReason.MALFORMED, f"{endpoint}: two different members answered: is it a proxy?")
         return Membership(
             ClusterId(listed.header.cluster_id), tuple(_member_from(each) for each in listed.members), via=endpoint
         )
 
     def members_locally(self, endpoint: ClientUrl) -> tuple[MemberEntry, ...]:
-        """What this one member has applied; it answers without a leader, too."""
+        """Return the member list that this member has applied. Works without a leader."""
         link = self._links.to(endpoint)
         request = lib.wire.MemberListRequest(linearizable=False)
         return tuple(
@@ -166,7 +161,7 @@ class EtcdClient:
         )
 
     def has_leader(self, metrics_url: str) -> bool:
-        """By `etcd_server_has_leader` and `etcd_server_is_learner` on the metrics port, e.g. of `http://10.0.0.1:2381`."""
+        """Return whether the member is a voter that sees a leader, by its metrics URL (`http://10.0.0.1:2381`)."""
         started = perf_counter()
         try:
             found = leader_seen(metrics_url, self._deadlines.metrics)
@@ -177,16 +172,16 @@ class EtcdClient:
         return found
 
     def alarms(self, endpoint: ClientUrl) -> tuple[Alarm, ...]:
-        """All that are raised. etcd sends the question through raft: it takes a quorum, and an entry in the log.
+        """Return all active alarms.
 
-        So ask where `status` shows errors, and not in every round.
+        The call needs a quorum and adds an entry to the raft log. Make it only if `status` shows errors.
         """
         link = self._links.to(endpoint)
         request = lib.etcdrpc.AlarmRequest(action=lib.etcdrpc.AlarmRequest.GET)
         return tuple(_alarm_from(each) for each in self._call(link, link.alarm, request, self._deadlines.change).alarms)
 
     def disarm(self, endpoint: ClientUrl, alarm: Alarm) -> None:
-        """Take the alarm back, whoever raised it; once more is no harm."""
+        """Clear an alarm of any member. Idempotent."""
         link = self._links.to(endpoint)
         request = lib.etcdrpc.AlarmRequest(
             action=lib.etcdrpc.AlarmRequest.DEACTIVATE,
@@ -196,7 +191,7 @@ class EtcdClient:
         self._call(link, link.alarm, request, self._deadlines.change)
 
     def compact(self, endpoint: ClientUrl, revision: int) -> None:
-        """Drop the history before this revision everywhere, and wait until this member's is gone; twice is no harm."""
+        """Compact the cluster's history up to the revision, and wait until this member has finished. Idempotent."""
         link = self._links.to(endpoint)
         request = lib.etcdrpc.CompactionRequest(revision=revision, physical=True)
         try:
@@ -206,27 +201,27 @@ class EtcdClient:
                 raise
 
     def defragment(self, endpoint: ClientUrl) -> None:
-        """Rewrite this member's database to what is in use; it answers nobody meanwhile.
+        """Shrink this member's database to the space in use. The member serves no requests meanwhile.
 
-        etcd goes on with it to its end, whether or not anybody still waits for the answer.
+        etcd finishes the work even if the call is cancelled.
         """
-        link = self._links.apart(endpoint)
+        link = self._links.dedicated(endpoint)
         try:
             self._call(link, link.defragment, lib.etcdrpc.DefragmentRequest(), self._deadlines.defragment)
         finally:
             link.close()
 
     def hash_kv(self, endpoint: ClientUrl, revision: int) -> HashKv:
-        """This member's digest of its keyspace up to the revision; 0: as it is. Equal data has equal digests.
+        """Return the hash of this member's keyspace up to the revision (0: the current one).
 
-        Refused where that revision was compacted, or is in the future. A learner does not answer.
+        Raises Refused if the revision is compacted or in the future. A learner does not serve this call.
         """
         link = self._links.to(endpoint)
-        said = self._call(link, link.hash_kv, lib.etcdrpc.HashKVRequest(revision=revision), self._deadlines.count)
-        return HashKv(said.hash, said.compact_revision, revision or said.header.revision)
+        response = self._call(link, link.hash_kv, lib.etcdrpc.HashKVRequest(revision=revision), self._deadlines.count)
+        return HashKv(response.hash, response.compact_revision, revision or response.header.revision)
 
     def count_keys(self, endpoint: ClientUrl, revision: int) -> int:
-        """How many keys there were at this revision, 0: are, by this one member. Refused as `hash_kv`."""
+        """Return this member's key count at the revision (0: the current one). Raises Refused like `hash_kv`."""
         link = self._links.to(endpoint)
         request = lib.etcdrpc.RangeRequest(
             key=b"\0", range_end=b"\0", count_only=True, serializable=True, revision=revision
@@ -234,16 +229,17 @@ class EtcdClient:
         return int(self._call(link, link.range, request, self._deadlines.count).count)
 
     def snapshot(self, endpoint: ClientUrl) -> Generator[bytes, None, None]:
-        """The database as a file that etcd's tools restore, piece by piece: SHA-256 of all before in the last 32 bytes.
+        """Yield the chunks of a snapshot file. Its last 32 bytes are the SHA-256 of the rest.
 
-        A member gives it without a leader, too. The stream ends early by an error only. However long it takes, pieces
-        must come: Unavailable(TIMEOUT) where none did for `progress`. The time that our side takes does not count.
-        Unavailable(STRANGER) where only an identity is missing, which no member can give us while there is no leader.
+        Works without a leader. A stream that ends early always raises:
+
+        - Unavailable(TIMEOUT) if no chunk arrives for `Deadlines.progress`. The consumer's time does not count.
+        - Unavailable(STRANGER) if only a token is missing, which no member can issue without a leader.
         """
-        link = self._links.apart(endpoint)
+        link = self._links.dedicated(endpoint)
         started, result = perf_counter(), "ok"
         try:
-            yield from self._pieces(link)
+            yield from self._snapshot_chunks(link)
         except lib.grpc.RpcError as error:
             fault = trouble(f"Snapshot at {endpoint}", *_code_and_details(error))
             result = "refused" if isinstance(fault, Refused) else fault.unknown.why.value
@@ -255,24 +251,24 @@ class EtcdClient:
             link.close()
             self._on_call("Snapshot", result, perf_counter() - started)
 
-    def _pieces(self, link: Link) -> Iterator[bytes]:
-        """etcd asks who we are before the first of them."""
-        patience = self._deadlines.progress
+    def _snapshot_chunks(self, link: Link) -> Iterator[bytes]:
+        """Stream the snapshot, logging in if needed. etcd authenticates before the first chunk, so none repeats."""
+        timeout = self._deadlines.progress
         try:
-            yield from pieces(link, patience, self._tokens.metadata(link.endpoint))
+            yield from pieces(link, timeout, self._tokens.metadata(link.endpoint))
         except lib.grpc.RpcError as error:
             try:
-                renewed = self._tokens.renewed(link, error, patience)
+                renewed = self._tokens.renew(link, error, timeout)
             except Unavailable as fault:
                 if fault.unknown.why is not UnknownReason.FAILED:
                     raise
                 raise Unavailable(UnknownReason.STRANGER, fault.unknown.detail) from error
             if not renewed:
                 raise
-            yield from pieces(link, patience, self._tokens.metadata(link.endpoint))
+            yield from pieces(link, timeout, self._tokens.metadata(link.endpoint))
 
     def add_learner(self, endpoint: ClientUrl, peer_url: PeerUrl) -> MemberId:
-        """The new learner's ID. etcd takes it only while it has been connected to its voters for 5 s."""
+        """Add a learner and return its ID. etcd refuses until the member has been connected to its voters for 5 s."""
         link = self._links.to(endpoint)
         request = lib.wire.MemberAddRequest(peerURLs=[peer_url], isLearner=True)
         try:
@@ -280,43 +276,43 @@ class EtcdClient:
         except Refused as refusal:
             if "member not found" not in str(refusal):
                 raise
-            # etcd makes the ID from peer URL, token and the second, and takes a removed ID never again
+            # etcd derives the ID from the peer URL, the token and the current second, and never reuses a removed ID
             detail = f"{refusal}: this URL's last member was removed within the same second"
             raise Refused(detail, refusal.unknown.why) from refusal
         return MemberId(answer.member.ID)
 
     def promote(self, endpoint: ClientUrl, member: MemberId) -> None:
-        """Make a learner a voter; refused until it is in sync with the leader. Best asked of the leader."""
+        """Promote a learner to voter, preferably through the leader. Refused until the learner has caught up."""
         link = self._links.to(endpoint)
         self._call(link, link.member_promote, lib.wire.MemberPromoteRequest(ID=member), self._deadlines.change)
 
     def remove(self, endpoint: ClientUrl, member: MemberId) -> None:
-        """Take a member out; refused with "member not found" when it is out already."""
+        """Remove a member. Refused with "member not found" if it is already removed."""
         link = self._links.to(endpoint)
         self._call(link, link.member_remove, lib.etcdrpc.MemberRemoveRequest(ID=member), self._deadlines.change)
 
     def move_leader(self, endpoint: ClientUrl, to: MemberId) -> None:
-        """Hand the lead over: refused by whoever does not lead. Returns when the other one leads."""
+        """Transfer leadership and wait until `to` is the leader. Refused unless the endpoint is the leader."""
         link = self._links.to(endpoint)
         self._call(link, link.move_leader, lib.etcdrpc.MoveLeaderRequest(targetID=to), self._deadlines.change)
 
     def update_peer_url(self, endpoint: ClientUrl, member: MemberId, peer_url: PeerUrl) -> None:
-        """Replace all peer URLs of a voter. Of a learner: never, etcd before 3.5.31 makes it a voter by that."""
+        """Replace a voter's peer URLs. Never use it on a learner: before 3.5.31, etcd turns that into a voter."""
         link = self._links.to(endpoint)
         request = lib.etcdrpc.MemberUpdateRequest(ID=member, peerURLs=[peer_url])
         self._call(link, link.member_update, request, self._deadlines.change)
 
     def enable_downgrade(self, endpoint: ClientUrl, to: Minor) -> None:
-        """Have etcd lower the cluster's version. Refused unless `to` is exactly one minor version below it."""
+        """Lower the cluster version. Refused unless `to` is exactly one minor version below it."""
         link = self._links.to(endpoint)
         request = lib.wire.DowngradeRequest(action=lib.wire.DowngradeRequest.ENABLE, version=f"{dotted(to)}.0")
         self._call(link, link.downgrade, request, self._deadlines.change)
 
     def cancel_downgrade(self, endpoint: ClientUrl) -> None:
-        """End the downgrade; where none is enabled, nothing changes.
+        """Cancel the downgrade, if one is enabled.
 
-        etcd 3.6 and later answer yes even where that failed: `status` tells. 3.5 lets a cancel that succeeds time out,
-        so it is asked a second time, and then says that there is no downgrade.
+        etcd 3.6 and later report success even on failure, so check `status`. On 3.5 a successful cancel times out, so
+        the call is repeated, and etcd then reports that there is no downgrade.
         """
         link = self._links.to(endpoint)
         request = lib.wire.DowngradeRequest(action=lib.wire.DowngradeRequest.CANCEL)
@@ -330,13 +326,15 @@ class EtcdClient:
                 raise
 
     def close(self) -> None:
-        """Close every channel; the next call opens the one it needs."""
+        """Close all channels. The next call reopens the one that it needs."""
         self._links.close()
 
     def _call(self, link: Link, method: Method[Request, Answer], request: Request, deadline: timedelta) -> Answer:
-        return self._told(link, method, perf_counter(), lambda: self._sent(link, method, request, deadline))
+        return self._await_and_report(
+            link, method, perf_counter(), lambda: self._send_with_login(link, method, request, deadline)
+        )
 
-    def _sent(
+    def _send_with_login(
         self,
         link: Link,
         method: Method[Request, Answer],
@@ -344,7 +342,7 @@ class EtcdClient:
         deadline: timedelta,
         first: Callable[[], Answer] | None = None,
     ) -> Answer:
-        """Its answer; sent once more if etcd asks who we are. `first` awaits what is on its way already."""
+        """Make the call, and resend it once if etcd requires a token. `first` awaits a call that is already sent."""
         end = perf_counter() + deadline.total_seconds()
 
         def send() -> Answer:
@@ -354,36 +352,36 @@ class EtcdClient:
         try:
             return send() if first is None else first()
         except lib.grpc.RpcError as error:
-            if not self._tokens.renewed(link, error, timedelta(seconds=end - perf_counter())):
+            if not self._tokens.renew(link, error, timedelta(seconds=end - perf_counter())):
                 raise
         return send()
 
-    def _ask_status(self, endpoint: ClientUrl, link_to: Callable[[ClientUrl], Link]) -> Callable[[], MemberStatus]:
-        """Send the question now; what is returned waits for the answer, and raises what `status` raises."""
+    def _send_status(self, endpoint: ClientUrl, link_to: Callable[[ClientUrl], Link]) -> Callable[[], MemberStatus]:
+        """Send a Status request. Return a function that waits for the response and raises like `status`."""
         link = link_to(endpoint)
         started, deadline, request = perf_counter(), self._deadlines.status, lib.wire.StatusRequest()
-        known = self._tokens.metadata(endpoint)
-        with _open(link):
-            future = link.status.call.future(request, timeout=deadline.total_seconds(), metadata=known)
+        metadata = self._tokens.metadata(endpoint)
+        with _translate_closed_channel(link):
+            future = link.status.call.future(request, timeout=deadline.total_seconds(), metadata=metadata)
 
-        def answered() -> lib.wire.StatusResponse:
-            return self._sent(link, link.status, request, deadline, first=future.result)
+        def wait() -> lib.wire.StatusResponse:
+            return self._send_with_login(link, link.status, request, deadline, first=future.result)
 
-        return lambda: self._status_from(endpoint, self._told(link, link.status, started, answered))
+        return lambda: self._status_from(endpoint, self._await_and_report(link, link.status, started, wait))
 
-    def _status_from(self, endpoint: ClientUrl, said: lib.wire.StatusResponse) -> MemberStatus:
-        self._tokens.seen(endpoint, said.header.cluster_id)
-        return _status_from(endpoint, said)
+    def _status_from(self, endpoint: ClientUrl, response: lib.wire.StatusResponse) -> MemberStatus:
+        self._tokens.note_cluster(endpoint, response.header.cluster_id)
+        return _status_from(endpoint, response)
 
-    def _told(
-        self, link: Link, method: Method[Request, Answer], started: float, answered: Callable[[], Answer]
+    def _await_and_report(
+        self, link: Link, method: Method[Request, Answer], started: float, wait: Callable[[], Answer]
     ) -> Answer:
-        """The answer, or our error for its failure; either way the metrics hear of it."""
+        """Return the response or raise the translated error, and report the result to `on_call`."""
         try:
-            with _open(link):
-                answer = answered()
+            with _translate_closed_channel(link):
+                answer = wait()
         except lib.grpc.RpcError as error:
-            if method.name == "Status" and error.code().name in SILENT:
+            if method.name == "Status" and error.code().name in NO_RESPONSE_CODES:
                 self._tokens.forget(link.endpoint)
             fault = trouble(f"{method.name} at {link.endpoint}", *_code_and_details(error))
             result = "refused" if isinstance(fault, Refused) else fault.unknown.why.value
@@ -393,52 +391,52 @@ class EtcdClient:
         return answer
 
 
-SILENT = ("UNAVAILABLE", "DEADLINE_EXCEEDED")
-"""Status waits for nobody: a member that does not answer it has ended, is frozen, or waits because of our token."""
+NO_RESPONSE_CODES = ("UNAVAILABLE", "DEADLINE_EXCEEDED")
+"""Codes of an unanswered Status. It needs no quorum: the member has exited, is frozen, or is blocked by the token."""
 
 
 @contextmanager
-def _open(link: Link) -> Iterator[None]:
-    """Another thread may close a channel under us, because the TLS files changed: gRPC says ValueError then."""
+def _translate_closed_channel(link: Link) -> Iterator[None]:
+    """Translate the ValueError that gRPC raises if another thread closed the channel after a TLS file changed."""
     try:
         yield
     except ValueError as error:
         raise Unavailable(UnknownReason.UNREACHABLE, f"{link.endpoint}: {error}") from error
 
 
-def _code_and_details(error: Any) -> tuple[lib.grpc.StatusCode, str]:  # every RpcError of a call is a Call, too
+def _code_and_details(error: Any) -> tuple[lib.grpc.StatusCode, str]:  # a call's RpcError is also a grpc.Call
     return error.code(), error.details() or ""
 
 
-def _attempt(ask: Callable[[], T]) -> T | Unknown:
+def _or_unknown(ask: Callable[[], T]) -> T | Unknown:
     try:
         return ask()
     except (Unavailable, Refused) as fault:
         return fault.unknown
 
 
-def _answerer(answer: lib.wire.MemberListResponse) -> tuple[int, int]:
+def _responder(answer: lib.wire.MemberListResponse) -> tuple[int, int]:
     return answer.header.cluster_id, answer.header.member_id
 
 
-def _status_from(endpoint: ClientUrl, said: lib.wire.StatusResponse) -> MemberStatus:
-    if not said.header.member_id or not said.header.cluster_id:
-        raise Unavailable(UnknownReason.MALFORMED, f"Status at {endpoint}: an answer from no member: is it a proxy?")
+def _status_from(endpoint: ClientUrl, response: lib.wire.StatusResponse) -> MemberStatus:
+    if not response.header.member_id or not response.header.cluster_id:
+        raise Unavailable(UnknownReason.MALFORMED, f"Status at {endpoint}: no member ID in the answer: is it a proxy?")
     return MemberStatus(
-        member_id=MemberId(said.header.member_id),
-        cluster_id=ClusterId(said.header.cluster_id),
-        version=said.version,
-        leader=MemberId(said.leader) if said.leader else None,
-        raft_term=said.raftTerm,
-        committed_index=said.raftIndex,
-        applied_index=said.raftAppliedIndex,
-        is_learner=said.isLearner,
-        db_size_bytes=said.dbSize,
-        revision=said.header.revision,
-        errors=tuple(said.errors),
-        db_size_in_use_bytes=said.dbSizeInUse,
-        storage_version=said.storageVersion,
-        downgrade_to=said.downgradeInfo.targetVersion if said.downgradeInfo.enabled else "",
+        member_id=MemberId(response.header.member_id),
+        cluster_id=ClusterId(response.header.cluster_id),
+        version=response.version,
+        leader=MemberId(response.leader) if response.leader else None,
+        raft_term=response.raftTerm,
+        committed_index=response.raftIndex,
+        applied_index=response.raftAppliedIndex,
+        is_learner=response.isLearner,
+        db_size_bytes=response.dbSize,
+        revision=response.header.revision,
+        errors=tuple(response.errors),
+        db_size_in_use_bytes=response.dbSizeInUse,
+        storage_version=response.storageVersion,
+        downgrade_to=response.downgradeInfo.targetVersion if response.downgradeInfo.enabled else "",
     )
 
 
@@ -448,11 +446,11 @@ def _entry_from(member: lib.wire.Member) -> MemberEntry:
     )
 
 
-def _alarm_from(said: Any) -> Alarm:
+def _alarm_from(alarm: Any) -> Alarm:
     try:
-        return Alarm(MemberId(said.memberID), AlarmKind(lib.etcdrpc.AlarmType.Name(said.alarm)))
+        return Alarm(MemberId(alarm.memberID), AlarmKind(lib.etcdrpc.AlarmType.Name(alarm.alarm)))
     except ValueError as error:
-        raise Unavailable(UnknownReason.MALFORMED, f"an alarm of a kind that is not known: {said.alarm}") from error
+        raise Unavailable(UnknownReason.MALFORMED, f"unknown alarm type: {alarm.alarm}") from error
 
 
 def _member_from(member: lib.wire.Member) -> Member:

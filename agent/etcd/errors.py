@@ -1,10 +1,13 @@
-"""What a failed call to etcd means, told by its gRPC code and its details together.
+"""Classifies a failed etcd call by its gRPC code and its details.
 
-The code alone lies: etcd answers `UNAVAILABLE` for a policy refusal ("unhealthy cluster"), and gRPC says `UNAVAILABLE`
-for a refused port and for a certificate of ours that is wrong. So the order is: what etcd itself said, then what is
-wrong on our side, then the network. A failure of our own is never taken for a dead member. What nobody has seen yet
-is `Unavailable`, because only a definite no may be called one. Texts: etcd's api/v3rpc/rpctypes/error.go (3.4, 3.5 and
-3.6 agree), gRPC's by experiment with grpcio 1.85; `tests/contracts/test_etcd.py` provokes them.
+The code alone is ambiguous. `UNAVAILABLE` covers a refusal by etcd ("unhealthy cluster"), a closed port and a bad
+client certificate. The order of checks is therefore: etcd's own message, a local fault, the network.
+
+- A local fault is never classified as a dead member.
+- An unrecognized error is `Unavailable`. Only a definite refusal is `Refused`.
+
+etcd's texts are from api/v3rpc/rpctypes/error.go (the same in 3.4, 3.5 and 3.6). gRPC's texts were found by experiment
+with grpcio 1.85. `tests/contracts/test_etcd.py` provokes them.
 """
 
 from __future__ import annotations
@@ -36,7 +39,7 @@ REFUSALS = (
     "etcdserver: mvcc: required revision has been compacted",
     "etcdserver: mvcc: required revision is a future revision",
 )
-"""What a live etcd says when it did nothing and will do nothing about the same request for now."""
+"""Messages of a running etcd that did nothing, and will refuse the same request for now."""
 
 AUTHENTICATION = (
     "etcdserver: user name is empty",
@@ -45,43 +48,43 @@ AUTHENTICATION = (
     "etcdserver: invalid auth token",
     "etcdserver: authentication failed",
     "etcdserver: revision of auth store is old",
-    "auth: ",  # HashKV and its like answer in the words of etcd's innards
+    "auth: ",  # HashKV and similar calls return etcd's internal error texts
 )
-"""etcd's authentication is on and does not know us: our certificate's name has no user with the root role."""
+"""Messages of an etcd whose authentication rejects the agent, e.g. because its certificate names no root user."""
 
-UNKNOWN_TO_ETCD = (
+UNAUTHENTICATED = (
     "user name is empty",
     "invalid auth token",
     "revision of auth store is old",
     "revision in header is old",
 )
-"""It does not know who asks; not that whoever asks may not."""
+"""Messages that mean that the caller is unidentified, as opposed to lacking a permission."""
 
-OUR_SIDE = (
-    "CERTIFICATE_VERIFY_FAILED",  # another authority, or an expired server certificate
+HANDSHAKE_FAILURES = (
+    "CERTIFICATE_VERIFY_FAILED",  # another CA, or an expired server certificate
     "erification check failed",  # the server's certificate is not for this address
-    "TSI_",  # any other failure of the TLS layer; "Unwrap failed (TSI_DATA_CORRUPTED)": our certificate is refused
-    "Failed to create security handshaker",  # our files are no certificate, or no pair
+    "TSI_",  # any other TLS failure; "Unwrap failed (TSI_DATA_CORRUPTED)" means a rejected client certificate
+    "Failed to create security handshaker",  # the client's files are not a certificate, or do not match
     "Handshake read failed (Socket closed)",  # TLS to a plain port, which closes
-    "Handshake read failed (recvmsg:Connection reset by peer",  # the same, before it has read all that we said
+    "Handshake read failed (recvmsg:Connection reset by peer",  # the same, before the server read the whole hello
     "Failed parsing HTTP/2",  # something else listens there: a metrics port, a proxy
     "Trying to connect an http1.x server",
 )
-"""A connection was made, and then TLS or HTTP/2 did not come about."""
+"""Messages that mean that TCP connected, but the TLS or HTTP/2 handshake failed."""
 
 SLOW_HANDSHAKE = ("before receiving SETTINGS frame", "Handshake read failed (Endpoint closing)")
-"""Somebody accepted the connection and said nothing: a frozen etcd, or one restarted without a quorum."""
+"""Messages about a server that accepted and then sent nothing: a frozen etcd, or one restarted without a quorum."""
 
 DEADLINE_AT_THE_SERVER = (
     "context deadline exceeded",  # 3.4 gives it the code UNKNOWN
     "RST_STREAM with error code 8",  # gRPC's Go server cancels the stream
 )
-"""The server has a timer for the call's deadline, too, and it may fire before the client's."""
+"""Messages from the server's own timer for the call's deadline, which may fire before the client's."""
 
 
 @dataclass(frozen=True, slots=True)
 class Meaning:
-    """Why a call failed, and whether the other side refused for certain."""
+    """The reason why a call failed, and whether the server definitely refused it."""
 
     why: UnknownReason
     refused: bool = False
@@ -97,20 +100,20 @@ BY_CODE = {
     "UNAUTHENTICATED": OURS,
     "PERMISSION_DENIED": OURS,
     "DEADLINE_EXCEEDED": TIMEOUT,
-    "CANCELLED": UNREACHABLE,  # our own channel was closed meanwhile: the certificates changed
-    "UNIMPLEMENTED": DENIED,  # an etcd without that call, or no etcd
+    "CANCELLED": UNREACHABLE,  # the agent closed the channel because the TLS files changed
+    "UNIMPLEMENTED": DENIED,  # an etcd without this call, or not an etcd
     "RESOURCE_EXHAUSTED": Meaning(UnknownReason.THROTTLED),
     "INTERNAL": Meaning(UnknownReason.MALFORMED),  # also an answer that does not parse
 }
 
 
 def meaning(code: lib.grpc.StatusCode, details: str) -> Meaning:
-    """What a failed call says about etcd, the network or ourselves. Pure; see the head of this file."""
+    """Classify a failed call as a fault of etcd, the network or this instance."""
     if details.startswith(REFUSALS):
         return DENIED
     if details.startswith(AUTHENTICATION):
         return OURS
-    if any(sign in details for sign in DEADLINE_AT_THE_SERVER):
+    if any(text in details for text in DEADLINE_AT_THE_SERVER):
         return TIMEOUT
     if code.name == "UNAVAILABLE":
         return _unavailable(details)
@@ -119,30 +122,30 @@ def meaning(code: lib.grpc.StatusCode, details: str) -> Meaning:
 
 def _unavailable(details: str) -> Meaning:
     if details.startswith("etcdserver: "):
-        return FAILED  # no leader, a leader lost while we asked, shutting down: a write may have landed
-    if any(sign in details for sign in SLOW_HANDSHAKE):
+        return FAILED  # no leader, leader lost during the call, or shutting down: a write may have been applied
+    if any(text in details for text in SLOW_HANDSHAKE):
         return TIMEOUT
-    if any(sign in details for sign in OUR_SIDE) or _closed_before_a_word(details):
+    if any(text in details for text in HANDSHAKE_FAILURES) or _closed_on_connect(details):
         return OURS
     return UNREACHABLE
 
 
-def _closed_before_a_word(details: str) -> bool:
-    """The server took the connection and hung up at once: plain text to a TLS port.
+def _closed_on_connect(details: str) -> bool:
+    """Return whether the server accepted and closed at once, as a TLS port does on plain text.
 
-    "Socket closed" on a connection that had worked is a server that ended.
+    "Socket closed" on an established connection means that the server exited.
     """
     return details.startswith("failed to connect to all addresses") and details.endswith("Socket closed")
 
 
 def wants_an_identity(details: str) -> bool:
-    """Whether the same call may do with a token, or with a newer one. It has done nothing."""
-    return details.startswith(AUTHENTICATION) and details.endswith(UNKNOWN_TO_ETCD)
+    """Return whether the call had no effect and may succeed with a new token."""
+    return details.startswith(AUTHENTICATION) and details.endswith(UNAUTHENTICATED)
 
 
 def trouble(doing: str, code: lib.grpc.StatusCode, details: str) -> Unavailable | Refused:
-    """The error to raise; its text is `doing` and the telling part of the details, in one line."""
-    what = meaning(code, details)
-    said = details.rpartition("last error: ")[2] or code.name
-    text = f"{doing}: {said}"
-    return Refused(text, what.why) if what.refused else Unavailable(what.why, text)
+    """Return the error to raise. Its text is `doing` and the relevant part of the details, on one line."""
+    classified = meaning(code, details)
+    cause = details.rpartition("last error: ")[2] or code.name
+    text = f"{doing}: {cause}"
+    return Refused(text, classified.why) if classified.refused else Unavailable(classified.why, text)

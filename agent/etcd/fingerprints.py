@@ -1,4 +1,4 @@
-"""What a keyspace looks like at a revision, by etcd's own word, and how that compares with what a manifest says."""
+"""Reads the fingerprint of a keyspace (key count and HashKV) at a revision, and compares it with a manifest."""
 
 from __future__ import annotations
 
@@ -10,19 +10,19 @@ from agent.model.snapshot import Fingerprint, Manifest
 
 
 def look(etcd: EtcdClient, endpoint: ClientUrl, revision: int) -> Fingerprint | Unknown:
-    """Unknown where it cannot be had: a compaction came between, or etcd does not know us. It is worth no less."""
+    """Return the fingerprint at a revision, or Unknown, e.g. after a compaction or if etcd rejects the agent."""
     try:
-        hashed = _digest(etcd, endpoint, revision)
+        hashed = _hash_at(etcd, endpoint, revision)
         return Fingerprint(etcd.count_keys(endpoint, revision), hashed.hash, hashed.compact_revision)
     except (Unavailable, Refused) as trouble:
         return trouble.unknown
 
 
-def _digest(etcd: EtcdClient, endpoint: ClientUrl, revision: int) -> HashKv:
-    """HashKV at the revision, as whoever restores the data would compute it.
+def _hash_at(etcd: EtcdClient, endpoint: ClientUrl, revision: int) -> HashKv:
+    """Return HashKV at the revision, as an etcd restored from this data would compute it.
 
-    At the very revision that was compacted last, as in a cluster to which nobody writes, 3.4 refuses, and 3.5 keeps
-    what it computed before the compaction removed anything. Then only the digest of the present can be had.
+    In an idle cluster the revision may be exactly the last compacted one. There 3.4 refuses, and 3.5 returns a hash
+    that it cached before the compaction. Only the hash of the current revision is usable then.
     """
     try:
         hashed = etcd.hash_kv(endpoint, revision)
@@ -35,7 +35,7 @@ def _digest(etcd: EtcdClient, endpoint: ClientUrl, revision: int) -> HashKv:
 
 
 def look_now(etcd: EtcdClient, endpoint: ClientUrl) -> Fingerprint | Unknown:
-    """At an etcd to which nobody writes."""
+    """Return the fingerprint at the current revision of an etcd that receives no writes."""
     try:
         return look(etcd, endpoint, etcd.status(endpoint).revision)
     except (Unavailable, Refused) as trouble:
@@ -43,30 +43,30 @@ def look_now(etcd: EtcdClient, endpoint: ClientUrl) -> Fingerprint | Unknown:
 
 
 def differences(manifest: Manifest, revision: int, seen: Fingerprint | Unknown) -> list[str]:
-    """What a restored snapshot has other than its manifest says. Its revision may be higher: writes went on."""
+    """List how a restored snapshot differs from its manifest. A higher revision is fine: writes may have gone on."""
     found = []
     if revision < manifest.name.revision:
-        found.append(f"its revision is {revision}, and not at least {manifest.name.revision}")
+        found.append(f"its revision is {revision}, expected at least {manifest.name.revision}")
     wanted = manifest.fingerprint
-    if wanted is None or _knows_us_not(seen):
+    if wanted is None or _is_unauthenticated(seen):
         return found
     if isinstance(seen, Unknown):
         return [*found, f"its keys at revision {manifest.name.revision} cannot be read: {seen}"]
     for what in ("key_count", "hash_kv"):
-        has, wants = getattr(seen, what), getattr(wanted, what)
-        if has != wants:
-            found.append(f"its {what.replace('_', ' ')} is {has}, and not {wants}")
+        actual, expected = getattr(seen, what), getattr(wanted, what)
+        if actual != expected:
+            found.append(f"its {what.replace('_', ' ')} is {actual}, expected {expected}")
     return found
 
 
 def compared(manifest: Manifest, seen: Fingerprint | Unknown) -> str:
-    """What was found to be as the manifest says."""
+    """Describe what was compared with the manifest, for a restore test that passed."""
     if manifest.fingerprint is not None and isinstance(seen, Fingerprint):
-        return "revision, key count and HashKV are"
-    why = "etcd's authentication keeps its keys from us" if _knows_us_not(seen) else "the manifest says no more"
-    return f"its revision is ({why})"
+        return "revision, key count and HashKV are as the manifest says"
+    why = "etcd's authentication hides the keys" if _is_unauthenticated(seen) else "it has no fingerprint"
+    return f"the revision is as the manifest says ({why})"
 
 
-def _knows_us_not(seen: Fingerprint | Unknown) -> bool:
-    """With authentication on, nobody on loopback is etcd's root."""
+def _is_unauthenticated(seen: Fingerprint | Unknown) -> bool:
+    """Return whether etcd's authentication rejected the read. The loopback client is never etcd's root user."""
     return isinstance(seen, Unknown) and seen.why is UnknownReason.OURS

@@ -1,7 +1,7 @@
-"""`etcd_library`, imported when something of it is first used.
+"""Imports `agent.etcd.library` on first use.
 
-It takes a quarter of the time in which an agent starts, and an instance that founds a cluster has an etcd to ask only
-once it has started one. Import this module, not a name out of it: that would import the library at once.
+That import takes a quarter of the agent's start time, and an initial member has no etcd to call until it has started
+one. Import this module, not a name from it: importing a name loads the library at once.
 """
 
 from __future__ import annotations

@@ -1,9 +1,10 @@
-"""The one place that imports python-etcd3, gRPC and our own messages, because the import needs care.
+"""The only module that imports python-etcd3, gRPC and the messages of `wire.proto`.
 
-Its messages (2020) were generated for a protobuf that is gone: current protobuf takes them only with its pure-Python
-backend, chosen for the whole process before protobuf's first import, and warns 81 times. gRPC's own log, up to four
-lines on stderr for each failed handshake, is off unless the operator asks for it (every failure reaches us as an
-error with the same text); it too is chosen before the first import. So the other files take all three from here.
+Two process-wide settings must be made before the first import:
+
+- protobuf loads python-etcd3's messages (generated in 2020) only with its pure-Python backend, and warns 81 times.
+- gRPC's log is off unless the operator enables it. It writes up to four lines to stderr per failed handshake, and the
+  agent receives the same text as an error.
 """
 
 from __future__ import annotations

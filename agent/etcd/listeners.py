@@ -16,13 +16,13 @@ from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
 
 SOCKETS = 256
-"""Open at once: a quarter of the 1,024 files that a service may have by default."""
+"""The number of sockets open at once: a quarter of a service's default limit of 1,024 files."""
 
 
 def accepting(endpoints: Sequence[ClientUrl], within: timedelta) -> list[ClientUrl]:
-    """Those that accept, in the order given; takes `within` for each `SOCKETS` of them at most.
+    """Return the endpoints that accept a connection, in order. Takes up to `within` per `SOCKETS` endpoints.
 
-    Unavailable where this process cannot open a socket: that says nothing about an endpoint.
+    Raises Unavailable if this process cannot open a socket, which says nothing about the endpoints.
     """
     found = set[ClientUrl]()
     try:
@@ -37,7 +37,7 @@ def _accepting(endpoints: Sequence[ClientUrl], within: timedelta) -> set[ClientU
     found = set[ClientUrl]()
     with ExitStack() as sockets, selectors.DefaultSelector() as pending:
         for endpoint in endpoints:
-            for each in _connecting(endpoint, sockets):
+            for each in _start_connections(endpoint, sockets):
                 pending.register(each, selectors.EVENT_WRITE, (endpoint, each))
         end = perf_counter() + within.total_seconds()
         while pending.get_map() and (ready := pending.select(end - perf_counter())):
@@ -49,13 +49,13 @@ def _accepting(endpoints: Sequence[ClientUrl], within: timedelta) -> set[ClientU
     return found
 
 
-def _connecting(endpoint: ClientUrl, sockets: ExitStack) -> list[socket.socket]:
-    """A connection under way to each address of the endpoint that can be reached from here."""
+def _start_connections(endpoint: ClientUrl, sockets: ExitStack) -> list[socket.socket]:
+    """Start a non-blocking connection to each address of the endpoint that has a route."""
     try:
         addresses = socket.getaddrinfo(*host_and_port(endpoint), type=socket.SOCK_STREAM)
     except (Unavailable, socket.gaierror, UnicodeError):
         return []
-    begun = []
+    started = []
     for family, kind, _, _, address in addresses:
         try:
             each = sockets.enter_context(socket.socket(family, kind))
@@ -65,5 +65,5 @@ def _connecting(endpoint: ClientUrl, sockets: ExitStack) -> list[socket.socket]:
             raise
         each.settimeout(0)
         if each.connect_ex(address) in (0, errno.EINPROGRESS):
-            begun.append(each)
-    return begun
+            started.append(each)
+    return started

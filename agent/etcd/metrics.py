@@ -1,4 +1,4 @@
-"""etcd's metrics port: what it tells even where a member answers nothing else, without a certificate."""
+"""Reads etcd's metrics port, which needs no certificate and answers even when the client port does not."""
 
 from __future__ import annotations
 
@@ -14,48 +14,48 @@ from agent.system.http_request import fetch
 
 HAS_LEADER = re.compile(rb"^etcd_server_has_leader (\S+)$", re.MULTILINE)
 IS_LEARNER = re.compile(rb"^etcd_server_is_learner 1$", re.MULTILINE)
-SYNCED = re.compile(
+FSYNC_BUCKET = re.compile(
     rb'^etcd_disk_wal_fsync_duration_seconds_bucket\{le="(\+Inf|\d+(?:\.\d+)?)"\} (\d{1,20})$', re.MULTILINE
 )
 
 
 def leader_seen(url: str, deadline: timedelta) -> bool:
-    """Whether a voter sees a leader: a learner names its last one for as long as it runs, which says nothing.
+    """Return whether the member is a voter that sees a leader. Raises Unavailable without a valid answer in time.
 
-    Unavailable where the port does not say so in time.
+    A learner does not count: it reports its last leader for as long as it runs.
     """
-    text = _page(f"{url.rstrip('/')}/metrics", deadline.total_seconds())
+    text = _fetch_page(f"{url.rstrip('/')}/metrics", deadline.total_seconds())
     match = HAS_LEADER.search(text)
     if match is None or match[1] not in (b"0", b"1"):
-        raise Unavailable(UnknownReason.MALFORMED, f"{url} says nothing of etcd_server_has_leader: is it etcd's?")
+        raise Unavailable(UnknownReason.MALFORMED, f"{url} does not report etcd_server_has_leader: is it etcd's?")
     return match[1] == b"1" and IS_LEARNER.search(text) is None
 
 
 def sync_histogram(url: str, deadline: timedelta) -> dict[float, int]:
-    """How often the log was synced within how many seconds, by etcd's own count since it started; `inf`: ever."""
-    found = SYNCED.findall(_page(f"{url.rstrip('/')}/metrics", deadline.total_seconds()))
+    """Return the cumulative count of raft log fsyncs since etcd started, by upper bound in seconds (`inf`: all)."""
+    found = FSYNC_BUCKET.findall(_fetch_page(f"{url.rstrip('/')}/metrics", deadline.total_seconds()))
     if not found:
-        raise Unavailable(UnknownReason.MALFORMED, f"{url} says nothing of etcd_disk_wal_fsync_duration_seconds")
+        raise Unavailable(UnknownReason.MALFORMED, f"{url} does not report etcd_disk_wal_fsync_duration_seconds")
     return {float(bound): int(count) for bound, count in found}
 
 
-def _page(url: str, seconds: float) -> bytes:
+def _fetch_page(url: str, seconds: float) -> bytes:
     try:
         with urllib3.PoolManager(num_pools=1) as pool:
             status, body = fetch(pool, url, ETCD_METRICS, seconds)
     except OverLimit as error:
         raise Unavailable(UnknownReason.MALFORMED, f"{url} is {error}: is it etcd's?") from error
     except (urllib3.exceptions.HTTPError, ValueError) as error:
-        raise _silence(error, url) from error
+        raise _translate_error(error, url) from error
     if status != 200:
         raise Unavailable(UnknownReason.FAILED, f"{url} answered {status}")
     return body
 
 
-def _silence(error: Exception, url: str) -> Unavailable:
-    refused = isinstance(error, urllib3.exceptions.NewConnectionError)  # to urllib3 a kind of timeout
+def _translate_error(error: Exception, url: str) -> Unavailable:
+    refused = isinstance(error, urllib3.exceptions.NewConnectionError)  # urllib3 derives it from TimeoutError
     if isinstance(error, urllib3.exceptions.TimeoutError) and not refused:
         return Unavailable(UnknownReason.TIMEOUT, f"{url}: no answer in time")
     if isinstance(error, ValueError):
-        return Unavailable(UnknownReason.MALFORMED, f"{url!r} is no URL of a metrics port")
+        return Unavailable(UnknownReason.MALFORMED, f"{url!r} is not the URL of a metrics port")
     return Unavailable(UnknownReason.UNREACHABLE, f"{url}: {type(error).__name__}")

@@ -1,6 +1,6 @@
-"""Fields of a protobuf message, for the few that have no stubs here, or come in such numbers that these are too slow.
+"""Reads and writes protobuf fields directly, for messages that have no stubs here or are too many for the stubs.
 
-The encoding is protobuf's (developers.google.com/protocol-buffers/docs/encoding): varints, and bytes with a length.
+The encoding is described at developers.google.com/protocol-buffers/docs/encoding.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ VARINT, FIXED64, BYTES, FIXED32 = 0, 1, 2, 5
 
 
 def varint(data: bytes, at: int) -> tuple[int, int]:
-    """The number that begins here, and where the next field begins. IndexError beyond the end."""
+    """Return the varint at offset `at` and the offset after it. Raises IndexError past the end of the data."""
     number = shift = 0
     while True:
         byte = data[at]
@@ -25,7 +25,7 @@ def varint(data: bytes, at: int) -> tuple[int, int]:
 
 
 def fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
-    """Number and value of every field, in order. ValueError or IndexError where it is no message."""
+    """Yield the number and value of each field, in order. Raises ValueError or IndexError for an invalid message."""
     at = 0
     while at < len(data):
         tag, at = varint(data, at)
@@ -40,24 +40,24 @@ def fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
                 length, at = varint(data, at)
                 value, at = data[at : at + length], at + length
             case kind:
-                raise ValueError(f"no field has the type {kind}")
+                raise ValueError(f"a field has the unknown type {kind}")
         if at > len(data):
             raise ValueError("a field reaches beyond its message")
         yield tag >> 3, value
 
 
 def numbers(data: bytes) -> dict[int, int]:
-    """The last value of each number field; a missing one is left out, and means 0."""
+    """Return the last value of each integer field. An absent field is omitted, and means 0."""
     return {field: value for field, value in fields(data) if isinstance(value, int)}
 
 
 def texts(data: bytes) -> dict[int, bytes]:
-    """The last value of each field of bytes."""
+    """Return the last value of each bytes field."""
     return {field: value for field, value in fields(data) if isinstance(value, bytes)}
 
 
 def encoded(*values: int) -> bytes:
-    """A message of number fields only: 1, 2, 3 … in order."""
+    """Encode the values as integer fields 1, 2, 3 and so on."""
     return b"".join(bytes([field << 3]) + as_varint(value) for field, value in enumerate(values, start=1))
 
 

@@ -1,8 +1,7 @@
-"""A snapshot on its way: pieces as they come, and an end to a stream in which none does.
+"""Streams a snapshot from etcd, and cancels the stream if it stalls.
 
-gRPC knows a deadline for a whole call only, and a good snapshot may take an hour. So a watcher looks on, and cancels
-the call when a piece has been awaited for too long. While our own side works on a piece, nobody is awaited: a slow
-upload is not a slow etcd.
+A gRPC deadline covers a whole call, and a healthy snapshot may take an hour. A watcher thread therefore cancels the
+call when one chunk takes too long. Time spent by the consumer does not count: a slow upload is not a slow etcd.
 """
 
 from __future__ import annotations
@@ -18,37 +17,37 @@ from agent.etcd.channels import Link
 from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
 
-LOOKS = 10
-"""How often in one patience the watcher looks: it ends a stream at most a tenth too late."""
+CHECKS_PER_TIMEOUT = 10
+"""The number of checks per timeout. A stalled stream is cancelled at most 10% late."""
 
 
-def pieces(link: Link, patience: timedelta, metadata: Metadata = ()) -> Iterator[bytes]:
-    """Raises gRPC's errors as they are; Unavailable(TIMEOUT) for a stream that stood still."""
+def pieces(link: Link, timeout: timedelta, metadata: Metadata = ()) -> Iterator[bytes]:
+    """Yield the snapshot's chunks. Raises gRPC's errors unchanged, and Unavailable(TIMEOUT) if the stream stalls."""
     call = link.snapshot.call(lib.etcdrpc.SnapshotRequest(), metadata=metadata)
-    watcher = _Watcher(call, patience.total_seconds())
+    watcher = _Watcher(call, timeout.total_seconds())
     try:
         while True:
             with watcher:
-                piece = next(call, None)
-            if piece is None:
+                chunk = next(call, None)
+            if chunk is None:
                 return
-            if piece:
-                yield piece
+            if chunk:
+                yield chunk
     except lib.grpc.RpcError as error:
-        if watcher.gave_up:
-            said = f"Snapshot at {link.endpoint}: nothing of it came for {patience.total_seconds():.0f} s"
-            raise Unavailable(UnknownReason.TIMEOUT, said) from error
+        if watcher.timed_out:
+            message = f"Snapshot at {link.endpoint}: no data arrived for {timeout.total_seconds():.0f} s"
+            raise Unavailable(UnknownReason.TIMEOUT, message) from error
         raise
     finally:
         watcher.done.set()
-        call.cancel()  # no harm to one that has ended
+        call.cancel()  # harmless if the call has ended
 
 
 class _Watcher:
-    """Within its `with`, a piece is awaited."""
+    """A context manager that cancels the call if its `with` block lasts longer than `seconds`."""
 
     def __init__(self, call: lib.grpc.Call, seconds: float) -> None:
-        self.gave_up = False
+        self.timed_out = False
         self.done = threading.Event()
         self._since: float | None = None
         self._call = call
@@ -62,9 +61,9 @@ class _Watcher:
         self._since = None
 
     def _watch(self) -> None:
-        while not self.done.wait(self._seconds / LOOKS):
+        while not self.done.wait(self._seconds / CHECKS_PER_TIMEOUT):
             since = self._since
             if since is not None and perf_counter() - since > self._seconds:
-                self.gave_up = True
+                self.timed_out = True
                 self._call.cancel()
                 return

@@ -1,4 +1,4 @@
-"""The door to the instance itself: its disk, its etcd binary and its etcd process."""
+"""The client for this instance: its disk, its etcd binary and its etcd process."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from agent.host import etcd_exit, version_note
 from agent.host.disk import DataRoot
 from agent.host.etcd_launch import EtcdSettings, etcd_environment
 from agent.host.etcd_restore import can_bump_revisions, restore_tool
-from agent.host.start_failures import FlagTrials, is_in_use, obstacle
+from agent.host.start_failures import FlagTrials, find_failure, is_in_use
 from agent.host.supervisor import Supervisor
 from agent.model.actions import Launch
 from agent.model.disk import Data, Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, StartFailure
@@ -60,11 +60,11 @@ class InstanceHost:
 
     def stamp(self, identity: Identity, prepare: bool) -> None:
         if prepare:
-            self._only_while_stopped("preparing the data directory")
+            self._require_stopped("preparing the data directory")
         self._disk.stamp(identity, prepare)
 
     def quarantine(self, why: str) -> None:
-        self._only_while_stopped("moving data aside")
+        self._require_stopped("moving data aside")
         self._disk.quarantine(why)
 
     def survey(self) -> DataInspection | Damaged:
@@ -87,16 +87,16 @@ class InstanceHost:
     def obstacle(self) -> StartFailure | None:
         etcd, state = self._settings, self._supervisor.state()
         ports = (etcd.client_port, etcd.peer_port, etcd.metrics_port)
-        idle = isinstance(state, EtcdStopped) and self._disk.root.exists()  # the first identity creates it
-        found = obstacle(self._disk.root, etcd.private_ip, ports, self.etcd_version) if idle else None
-        return found or self._unfit_flags(has_failed=_has_failed(state))
+        idle = isinstance(state, EtcdStopped) and self._disk.root.exists()  # the first identity file creates it
+        found = find_failure(self._disk.root, etcd.private_ip, ports, self.etcd_version) if idle else None
+        return found or self._flag_failure(has_failed=_has_failed(state))
 
-    def _unfit_flags(self, *, has_failed: bool) -> StartFailure | None:
-        """No trial where the data explains the failure: one that cannot run must not keep the member from healing."""
+    def _flag_failure(self, *, has_failed: bool) -> StartFailure | None:
+        """Test the flags, unless the data explains the failure: a failing trial must not block the member's repair."""
         has_data = has_failed and self._disk.read().data is Data.PRESENT
         if has_data and self._data_is_at_fault():
             return None
-        return self._flags.obstacle(self.etcd_version(), has_failed=has_failed, has_data=has_data)
+        return self._flags.failure(self.etcd_version(), has_failed=has_failed, has_data=has_data)
 
     def _data_is_at_fault(self) -> bool:
         state = self.process()
@@ -105,20 +105,20 @@ class InstanceHost:
         return False
 
     def can_bump_revisions(self) -> bool:
-        """Asked of the tool once, and again when another was installed."""
+        """Return whether the restore tool has `--bump-revision`. Cached until the tool is replaced."""
         tool = restore_tool(self._binary)
         with durable.refusing(f"looking at {tool}"):
-            mark = _mark_of(tool)
+            mark = _file_stamp(tool)
         if self._bumps is None or self._bumps[0] != mark:
             self._bumps = (mark, can_bump_revisions(tool))
         return self._bumps[1]
 
     def put_in_place(self, nonce: Nonce) -> None:
-        self._only_while_stopped("putting restored data in place")
+        self._require_stopped("putting restored data in place")
         self._disk.put_in_place(nonce)
 
-    def _only_while_stopped(self, doing: str) -> None:
-        """Rules and objections say so too; moving files under a running etcd is worth a third look."""
+    def _require_stopped(self, doing: str) -> None:
+        """Refuse to move files under a running etcd. This backs up both the rules and the safety checks."""
         state = self._supervisor.state()
         if isinstance(state, EtcdRunning):
             raise Refused(f"{doing}: etcd runs (process {state.pid})", UnknownReason.FAILED)
@@ -126,33 +126,33 @@ class InstanceHost:
     def process(self) -> EtcdProcess:
         state = self._supervisor.state()
         if isinstance(state, EtcdRunning):
-            return replace(state, peer_urls=_told_to_listen_at(state.pid))
+            return replace(state, peer_urls=_listen_peer_urls(state.pid))
         message = etcd_exit.fatal_message(self._disk.root / etcd_exit.COPY) if _has_failed(state) else ""
         return replace(state, message=message)
 
     def start(self, launch: Launch) -> None:
         etcd = self._settings
-        own = (etcd.client_port, etcd.metrics_port)
-        if launch.known_at is not None and is_in_use(etcd.private_ip, launch.known_at, own):
-            launch = replace(launch, known_at=None)  # a member that nobody finds is better than one that cannot start
+        other_ports = (etcd.client_port, etcd.metrics_port)
+        if launch.known_at is not None and is_in_use(etcd.private_ip, launch.known_at, other_ports):
+            launch = replace(launch, known_at=None)  # an unreachable member is better than one that cannot start
         version, root = self.etcd_version(), self._disk.root
         environment = etcd_environment(launch, etcd, version)
-        retries = _has_failed(self._supervisor.state())
+        is_retry = _has_failed(self._supervisor.state())
         etcd_exit.discard_the_copy(root)
         self._flags.forget()
-        self._supervisor.start(etcd_exit.with_a_copy(environment, root, version) if retries else environment)
+        self._supervisor.start(etcd_exit.with_a_copy(environment, root, version) if is_retry else environment)
 
     def stop(self) -> None:
         self._supervisor.stop(self._stop_timeout)
 
 
 def _has_failed(state: EtcdProcess) -> bool:
-    """etcd exits 1 after a fatal message and 2 after a panic."""
+    """Return whether etcd exited with a fatal message (1) or a panic (2)."""
     return isinstance(state, EtcdStopped) and state.exit_code in (1, 2)
 
 
 def v2_requests_in(data: Path) -> int:
-    """Refused where this data directory has no raft log that can be read."""
+    """Count the v2 requests that etcd 3.7 would replay. Raises Refused without a readable raft log."""
     try:
         with durable.refusing(f"reading the raft log in {data}"):
             return v2_requests_to_replay(data)
@@ -161,7 +161,7 @@ def v2_requests_in(data: Path) -> int:
 
 
 class EtcdBinary:
-    """The installed etcd; asked for its version once, and again when another was installed."""
+    """The installed etcd. Its version is cached until the binary is replaced."""
 
     def __init__(self, binary: str) -> None:
         self._binary = binary
@@ -170,17 +170,17 @@ class EtcdBinary:
     def version(self) -> str:
         path = shutil.which(self._binary)
         if path is None:
-            said = f"there is no etcd: {self._binary!r} is not on PATH or not executable; set etcd.binary"
-            raise Refused(said, UnknownReason.OURS)
+            message = f"there is no etcd: {self._binary!r} is not on PATH or not executable; set etcd.binary"
+            raise Refused(message, UnknownReason.OURS)
         with durable.refusing(f"running {path} --version"):
-            mark = _mark_of(Path(path))
+            mark = _file_stamp(Path(path))
             if self._known is None or self._known[0] != mark:
                 self._known = (mark, _version_of(path))
         return self._known[1]
 
 
-def _told_to_listen_at(pid: int) -> tuple[PeerUrl, ...]:
-    """By its environment: an agent with other settings may have started it. Nowhere: we may not see."""
+def _listen_peer_urls(pid: int) -> tuple[PeerUrl, ...]:
+    """Return the peer URLs in the process's environment, if readable. They may be from an earlier agent's settings."""
     with suppress(OSError):
         for each in Path(f"/proc/{pid}/environ").read_bytes().split(b"\0"):
             name, _, value = each.partition(b"=")
@@ -189,8 +189,8 @@ def _told_to_listen_at(pid: int) -> tuple[PeerUrl, ...]:
     return ()
 
 
-def _mark_of(path: Path) -> object:
-    """Differs after another was installed in its place."""
+def _file_stamp(path: Path) -> object:
+    """Return a value that changes when the file is replaced."""
     found = path.stat()
     return (path, found.st_ino, found.st_size, found.st_mtime_ns)
 
@@ -210,5 +210,5 @@ def _version_of(path: str) -> str:
         raise Unavailable(UnknownReason.TIMEOUT, f"{path} --version did not end in time") from error
     match = VERSION.search(done.stdout)
     if match is None:
-        raise Unavailable(UnknownReason.MALFORMED, f"{path} --version did not say a version: is it etcd?")
+        raise Unavailable(UnknownReason.MALFORMED, f"{path} --version printed no version: is it etcd?")
     return match[1]

@@ -1,23 +1,21 @@
-"""The instance's disk: identity.json, the data directory beside it, and the quarantine where both go.
+"""The data root: etcd's data directory, the identity file, the quarantine and the scratch space.
 
-    DATA_ROOT/data/            etcd's, made by `stamp(prepare=True)` before an identity says that it is ours
-    DATA_ROOT/identity.json    whose data it is
+    DATA_ROOT/data/            etcd's data; `stamp(prepare=True)` creates it before the identity file
+    DATA_ROOT/identity.json    the member that the data belongs to
     DATA_ROOT/etcd-version     the etcd version that last ran (`version_note`)
     DATA_ROOT/quarantine/TIME-gN-WHY/{data,identity.json}
-    DATA_ROOT/scratch/seed-SHA256-BOOT.db       a snapshot, under this name only once it is verified
-    DATA_ROOT/scratch/restored-NONCE-BOOT/      a data directory made of one, under this name only once it is whole
-    DATA_ROOT/scratch/TASK-….work/              where a task works (`scratch.working_folder`)
+    DATA_ROOT/scratch/seed-SHA256-BOOT.db       a source snapshot; it gets this name once it is verified
+    DATA_ROOT/scratch/restored-NONCE-BOOT/      a restored data directory; it gets this name once it is complete
+    DATA_ROOT/scratch/TASK-….work/              a task's working directory (`scratch.working_folder`)
 
-No member's data is ever deleted; what lies in scratch is no member's, and is made again where it is missed. It counts
-only while the machine runs that made it (BOOT is the kernel's boot ID): so a seed need not wait for the disk, to which
-it would be written twice, and a power cut leaves nothing that looks verified and is not. All of it is on one
-filesystem, so that moving is renaming.
-
-Quarantine takes two renames, and the data goes first. Stopped in between, the disk holds an identity without data:
-where that identity is `fenced`, the next agent quarantines what is left, and any other without its data is one that
-lost its disk and never starts again (see `agent.decide.forming.first_start`). The other order would leave data without
-a name,
-which only a human may judge. Each rename is on the disk before the next is made, lest a power cut change their order.
+- A member's data is never deleted. `scratch/` holds no member's data, and its contents are recreated when needed.
+- Scratch files count only during the boot that made them (BOOT is the kernel's boot ID). A source snapshot therefore
+  needs no fsync, and a power cut cannot leave a corrupt file that looks verified.
+- Everything is on one filesystem, so every move is a rename.
+- Quarantine renames the data first, then the identity file, and syncs each rename so that a power cut keeps the order.
+  A crash in between leaves an identity without data. If it is `fenced`, the next agent completes the quarantine.
+  Otherwise it counts as a lost disk and never starts again (see `agent.decide.forming.first_start`). The other order
+  would leave data without an identity, which needs an operator.
 """
 
 from __future__ import annotations
@@ -40,15 +38,15 @@ from agent.model.ids import Nonce
 from agent.model.known import UnknownReason
 from agent.system import durable
 
-SEED = re.compile(r"seed-([0-9a-f]{64})-([0-9a-f]+)\.db")
+SOURCE_SNAPSHOT = re.compile(r"seed-([0-9a-f]{64})-([0-9a-f]+)\.db")
 RESTORED = re.compile(r"restored-([0-9A-Za-z]+)-([0-9a-f]+)")
-SET_ASIDE_BROKEN = re.compile(rf"(\d{{8}}T\d{{6}}Z)-.*-{BROKEN}(\.\d+)?")
+QUARANTINED_AS_BROKEN = re.compile(rf"(\d{{8}}T\d{{6}}Z)-.*-{BROKEN}(\.\d+)?")
 SLUG = re.compile(r"[^a-z0-9.]+")
 ATTEMPTS = 100
 
 
 class DataRoot:
-    """One folder that belongs to the agent and its etcd. Nobody else writes in it."""
+    """The directory that only the agent and its etcd write to."""
 
     def __init__(self, root: Path, clock: Clock, boot_id: str, on_root: bool | None = False) -> None:
         self.root = root
@@ -60,29 +58,29 @@ class DataRoot:
         self._quarantine = root / quarantine.NAME
         self.scratch = root / "scratch"
 
-    def seed(self, sha256: str) -> Path:
-        """Where a verified snapshot of this digest lies, or is to be put by one rename."""
+    def source_snapshot(self, sha256: str) -> Path:
+        """Return the path of the verified source snapshot with this digest. Create it only by a rename."""
         return self.scratch / f"seed-{sha256}-{self._boot}.db"
 
     def restored(self, nonce: Nonce) -> Path:
-        """Where the data directory lies that was restored for this nonce, or is to be put by one rename."""
+        """Return the path of the data directory restored for this nonce. Create it only by a rename."""
         return self.scratch / f"restored-{nonce}-{self._boot}"
 
     def read(self) -> Disk:
-        """Raises Refused where the disk denies it, Unavailable(MALFORMED) where the identity makes no sense."""
+        """Read the disk's state. Raises Refused on an OS error, and Unavailable(MALFORMED) for an invalid identity."""
         with durable.refusing(f"reading {self.root}"):
             identity = identity_file.read(self._identity)
             data = state_of(self.data)
             names = _names(self.scratch)
-            set_aside = _names(self._quarantine)
-        seeds = frozenset(self._of_this_boot(SEED, names))
+            quarantined = _names(self._quarantine)
+        seeds = frozenset(self._of_this_boot(SOURCE_SNAPSHOT, names))
         restored = frozenset(map(Nonce, self._of_this_boot(RESTORED, names)))
         return Disk(
             identity=identity,
             data=data,
             seeds=seeds,
             restored=restored,
-            broken_at=tuple(_broken_at(set_aside)),
+            broken_at=tuple(_broken_at(quarantined)),
             on_root=self._on_root,
         )
 
@@ -91,7 +89,7 @@ class DataRoot:
         return [match[1] for match in found if match[2] == self._boot]
 
     def stamp(self, identity: Identity, prepare: bool) -> None:
-        """The identity counts from the moment at which this returns; the data directory is durable before it."""
+        """Write the identity file durably. With `prepare`, first create the data directory durably."""
         if prepare:
             self._prepare()
         durable.write(self._identity, identity_file.to_json(identity))
@@ -99,63 +97,61 @@ class DataRoot:
     def _prepare(self) -> None:
         with durable.refusing(f"creating {self.data}"):
             if state_of(self.data) is Data.PRESENT:
-                raise Refused(f"{self.data} holds a member's data: it is not prepared for another", UnknownReason.OURS)
+                raise Refused(f"{self.data} holds a member's data and cannot be reused", UnknownReason.OURS)
             self.root.mkdir(parents=True, exist_ok=True)
             self.data.mkdir(mode=0o700, exist_ok=True)
-            self.data.chmod(0o700)  # etcd warns of any other
-            self._give_to_etcd(self.data)
+            self.data.chmod(0o700)  # etcd warns about any other mode
+            self._chown_to_etcd(self.data)
             durable.sync(self.root)
 
-    def _give_to_etcd(self, path: Path) -> None:
-        """An agent of root's serves an etcd of another user: the owner of the root folder says which."""
+    def _chown_to_etcd(self, path: Path) -> None:
+        """If the agent runs as root, give the path to etcd's user, which is the owner of the data root."""
         owner = self.root.stat()
         if os.geteuid() == 0 and (owner.st_uid, owner.st_gid) != (0, 0):
             os.chown(path, owner.st_uid, owner.st_gid)
 
     def put_in_place(self, nonce: Nonce) -> None:
-        """Make what was restored for this nonce the member's data: one rename over an empty directory.
+        """Atomically rename the directory restored for this nonce to `data/`, after syncing it.
 
-        Before it everything is on the disk, after it nothing is half there. What an etcd that never spoke has left
-        in `data/` is taken away first; a member's data, or a `data/` that is missing, is refused.
+        First removes what an etcd left in `data/` before it had a log. Refused if `data/` is missing or has data.
         """
         restored = self.restored(nonce)
         doing = f"putting {restored} in place of {self.data}"
         if RESTORED.fullmatch(restored.name) is None:
-            raise Refused(f"{doing}: {nonce!r} is no nonce of ours", UnknownReason.OURS)
+            raise Refused(f"{doing}: {nonce!r} is not a valid nonce", UnknownReason.OURS)
         with durable.refusing(doing):
             if not restored.is_dir():
                 raise Refused(f"{doing}: nothing was restored for it", UnknownReason.OURS)
             if (found := state_of(self.data)) is not Data.EMPTY:
                 raise Refused(f"{doing}: {self.data} is {found}, and must be prepared and empty", UnknownReason.OURS)
-            self._make_ready(restored)
+            self._chown_and_sync(restored)
             _clear(self.data)
             restored.rename(self.data)
-        self.clear_scratch()  # the seed is as large as the database, and has served
+        self.clear_scratch()  # the source snapshot is as large as the database, and no longer needed
         durable.sync_after(self.root, doing)
         durable.sync_after(self.scratch, doing)
 
-    def _make_ready(self, restored: Path) -> None:
-        """Whole, durable and etcd's own before it has the name that counts."""
+    def _chown_and_sync(self, restored: Path) -> None:
+        """Set the mode and owner of a restored directory and sync it, before it is renamed."""
         restored.chmod(0o700)
         for path in (restored, *sorted(restored.rglob("*"))):
-            self._give_to_etcd(path)
+            self._chown_to_etcd(path)
             durable.sync_any(path)
         durable.sync(self.scratch)
 
     def clear_scratch(self) -> None:
-        """Take away what is of no use any more. Asked for only while no task of the agent's is under way.
+        """Delete scratch files that are no longer needed. Call it only while the agent has no task under way.
 
-        Working copies that a killed agent has left always are; seeds and what was made of them, once a member lives
-        here or the machine has booted anew. What cannot be taken away now stays for the next time, and so does what
-        an operator's command works in.
+        Abandoned working directories are always deleted. Source snapshots and restored directories are deleted once
+        `data/` holds a member's data, or after a reboot. Anything that is in use or cannot be deleted now is left.
         """
-        lives = state_of(self.data) is Data.PRESENT
+        has_data = state_of(self.data) is Data.PRESENT
         for name in _names(self.scratch):
-            if lives or not (self._of_this_boot(SEED, [name]) or self._of_this_boot(RESTORED, [name])):
+            if has_data or not (self._of_this_boot(SOURCE_SNAPSHOT, [name]) or self._of_this_boot(RESTORED, [name])):
                 remove_unless_in_use(self.scratch / name)
 
     def quarantine(self, why: str) -> None:
-        """Unavailable: half of it moved; whoever asks again moves the rest."""
+        """Move data and identity file to the quarantine. Raises Unavailable if only the data moved: call it again."""
         doing = f"moving {self.data} to {self._quarantine}"
         folder = self._new_folder(doing, why)
         moved = False
@@ -168,7 +164,7 @@ class DataRoot:
                 raise durable.refused(doing, error) from error
 
     def _new_folder(self, doing: str, why: str) -> Path:
-        """A folder that was not there before: nothing in the quarantine is ever written over."""
+        """Create a new directory in the quarantine. An existing one is never reused."""
         name = f"{self._clock.wall():%Y%m%dT%H%M%SZ}-{self._generation()}-{SLUG.sub('-', why.lower()).strip('-')[:60]}"
         with durable.refusing(doing):
             self._quarantine.mkdir(mode=0o700, exist_ok=True)
@@ -187,18 +183,18 @@ class DataRoot:
         try:
             identity = self.read().identity
         except (Unavailable, Refused):
-            identity = None  # what cannot be read must be movable all the same
+            identity = None  # unreadable data must still be movable
         return "unknown" if identity is None else f"g{identity.generation:06d}"
 
 
 def _broken_at(quarantined: list[str]) -> Iterator[datetime]:
-    for match in filter(None, map(SET_ASIDE_BROKEN.fullmatch, quarantined)):
-        with suppress(ValueError):  # no date, so not a name that the agent gave
+    for match in filter(None, map(QUARANTINED_AS_BROKEN.fullmatch, quarantined)):
+        with suppress(ValueError):  # not a date, so the agent did not create it
             yield datetime.strptime(match[1], "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
 
 
 def _names(folder: Path) -> list[str]:
-    """None where there is no such folder."""
+    """Return the sorted names in a directory, or an empty list if it does not exist."""
     try:
         return sorted(path.name for path in folder.iterdir())
     except FileNotFoundError:
@@ -206,7 +202,7 @@ def _names(folder: Path) -> list[str]:
 
 
 def _clear(data: Path) -> None:
-    """Only of a directory that was just seen to be EMPTY: no etcd has spoken from it."""
+    """Delete the directory's contents. Only for a data directory that was just found to be EMPTY."""
     for path in data.iterdir():
         if path.is_dir():
             shutil.rmtree(path)
@@ -215,7 +211,7 @@ def _clear(data: Path) -> None:
 
 
 def _move(source: Path, target: Path) -> bool:
-    """Whether there was anything. Durable on both sides: a crash loses neither the old name nor the new one."""
+    """Rename the source if it exists, sync both directories, and return whether it existed."""
     try:
         source.rename(target)
     except FileNotFoundError:

@@ -1,7 +1,7 @@
-"""Reads why etcd ended from etcd's own log.
+"""Reads the reason for etcd's exit from etcd's own log.
 
-The agent may not read the journal. So a start that follows a failed one tells etcd to copy its log to a file in the
-data root, which etcd rotates at 1 MB. That works alike under both supervisors and needs no privilege.
+The agent may lack access to the journal. After a failed start, it therefore makes etcd copy its log to a file in the
+data root, which etcd rotates at 1 MB. This works under both supervisors and needs no privilege.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ TAIL_BYTES = 64 << 10
 MESSAGE_CHARACTERS = 300
 
 PLAIN_PATH = re.compile(r"[\w/.+-]+", re.ASCII)
-"""etcd splits its outputs at commas and parses each as a URL."""
+"""A path that is safe as a log output: etcd splits its outputs at commas and parses each as a URL."""
 
 FATAL = re.compile(r'^panic: |^fatal error: |"level":"(fatal|panic)"|\t(fatal|panic)\t|failed to verify flags')
 
 
 def with_a_copy(environment: Mapping[str, str], root: Path, version: str) -> Mapping[str, str]:
-    """The environment of an etcd that copies its log. Unchanged if the operator directs the log, or before 3.5."""
+    """Add the variables that make etcd copy its log, unless the operator has set any or etcd is older than 3.5."""
     copying = {
         "ETCD_LOG_OUTPUTS": f"stderr,{root / COPY}",
         "ETCD_ENABLE_LOG_ROTATION": "true",
@@ -36,13 +36,13 @@ def with_a_copy(environment: Mapping[str, str], root: Path, version: str) -> Map
 
 
 def discard_the_copy(root: Path) -> None:
-    """Before each start, so that a copy is always of the last run. A disk that refuses this is found as an obstacle."""
+    """Delete the copy before a start, so that it covers one run. `start_failures` reports a disk that refuses this."""
     with suppress(OSError):
         (root / COPY).unlink()
 
 
 def fatal_message(log: Path) -> str:
-    """The message with which etcd ended, in one line. Empty if the log has none or cannot be read."""
+    """Return etcd's fatal message on one line, or "" if the log has none or cannot be read."""
     try:
         with log.open("rb") as file:
             file.seek(max(0, log.stat().st_size - TAIL_BYTES))
@@ -53,10 +53,10 @@ def fatal_message(log: Path) -> str:
 
 
 def message_of(line: str) -> str:
-    """One log line without its time and stack."""
+    """Return a log line's message and error, without its time and stack trace."""
     try:
-        said = json.loads(line)
-        text = ": ".join(str(said[key]) for key in ("msg", "error") if said.get(key))
+        record = json.loads(line)
+        text = ": ".join(str(record[key]) for key in ("msg", "error") if record.get(key))
     except (ValueError, AttributeError, TypeError, RecursionError):
         text = line
     return " ".join(text.split())[:MESSAGE_CHARACTERS]

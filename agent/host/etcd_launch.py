@@ -1,8 +1,8 @@
-"""How etcd is told what to do: a launch and the operator's settings become its environment. Pure.
+"""Builds etcd's environment from a `Launch` and the operator's settings. No side effects.
 
-etcd reads every flag from `ETCD_…`; what it does not know there it logs and ignores, so that one environment serves a
-binary that was exchanged. All listeners are on the instance's own address: several members may share a machine, and
-nothing of etcd's belongs on an address that nobody chose.
+Flags are passed as `ETCD_…` variables. etcd logs and ignores unknown variables, so an environment still works after the
+binary is replaced. All listeners bind the instance's own address: several members may share a machine, and etcd must
+not listen on an address that was not configured.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from agent.model.etcd_flags import FEATURE_GATES, GATE_OF, gates_in
 
 @dataclass(frozen=True, slots=True)
 class ServerTls:
-    """Files in PEM; clients and peers have to show a certificate of the authority beside them."""
+    """etcd's PEM files. Clients and peers must present a certificate signed by the respective CA."""
 
     ca: Path
     cert: Path
@@ -32,7 +32,7 @@ class ServerTls:
 
 @dataclass(frozen=True, slots=True)
 class EtcdSettings:
-    """The operator's choices for etcd, and where it lives."""
+    """The operator's settings for etcd, with its data directory and address."""
 
     data_dir: Path
     private_ip: str
@@ -43,12 +43,12 @@ class EtcdSettings:
     heartbeat_ms: int = 100
     election_ms: int = 1000
     tls: ServerTls | None = None
-    peer_port: int = 2380  # where a launch's peer URL points
-    extra: tuple[tuple[str, str], ...] = ()  # flags without dashes in front, and their values
+    peer_port: int = 2380  # the port of `Launch.peer_url`
+    extra: tuple[tuple[str, str], ...] = ()  # flag names without leading dashes, and their values
 
 
 def etcd_environment(launch: Launch, settings: EtcdSettings, version: str) -> dict[str, str]:
-    """Everything that this etcd is to know. The operator's extra flags win."""
+    """Return etcd's complete configuration as environment variables. The operator's extra flags take precedence."""
     scheme = "http" if settings.tls is None else "https"
     host = in_url(settings.private_ip)
     client_url = f"{scheme}://{host}:{settings.client_port}"
@@ -57,7 +57,7 @@ def etcd_environment(launch: Launch, settings: EtcdSettings, version: str) -> di
         "ETCD_DATA_DIR": str(settings.data_dir),
         "ETCD_LISTEN_PEER_URLS": ",".join(url for url in (launch.peer_url, launch.known_at) if url),
         "ETCD_LISTEN_CLIENT_URLS": client_url,
-        # plain, and open even where a member without a quorum answers on no other port (see docs/design.md)
+        # plain HTTP; it answers even when a member without a quorum serves no other port (see docs/design.md)
         "ETCD_LISTEN_METRICS_URLS": f"http://{host}:{settings.metrics_port}",
         "ETCD_ADVERTISE_CLIENT_URLS": client_url,
         "ETCD_INITIAL_ADVERTISE_PEER_URLS": launch.peer_url,
@@ -70,7 +70,7 @@ def etcd_environment(launch: Launch, settings: EtcdSettings, version: str) -> di
         "ETCD_AUTO_COMPACTION_RETENTION": _duration(settings.auto_compaction_retention),
         "ETCD_HEARTBEAT_INTERVAL": str(settings.heartbeat_ms),
         "ETCD_ELECTION_TIMEOUT": str(settings.election_ms),
-        **_of_version(version, compare=launch.compare),
+        **_version_flags(version, compare=launch.compare),
         **({} if settings.tls is None else _tls(settings.tls)),
         **{variable(flag): value for flag, value in settings.extra},
         **_feature_gates(version, dict(settings.extra), compare=launch.compare),
@@ -78,28 +78,28 @@ def etcd_environment(launch: Launch, settings: EtcdSettings, version: str) -> di
 
 
 def variable(flag: str) -> str:
-    """etcd's own rule: `snapshot-count` is `ETCD_SNAPSHOT_COUNT`."""
+    """Return etcd's environment variable for a flag: `snapshot-count` becomes `ETCD_SNAPSHOT_COUNT`."""
     return "ETCD_" + flag.replace("-", "_").upper()
 
 
 def _duration(retention: timedelta) -> str:
-    """A number without a unit would be hours to etcd."""
+    """Format the retention with a unit. etcd reads a bare number as hours."""
     return f"{int(retention.total_seconds())}s" if retention else "0"
 
 
-def _of_version(version: str, *, compare: bool) -> dict[str, str]:
-    """Flags that a minor version has and another has not. A version that nobody has tried gets none of them.
+def _version_flags(version: str, *, compare: bool) -> dict[str, str]:
+    """Return the flags that are specific to a minor version. An untested version gets none.
 
-    The corruption check at compaction costs nothing in between. The one at the start keeps a member from listening
-    while it asks every peer in turn (see `Launch.compare`). The periodic one, which hashes the whole keyspace of every
-    member, is left to the operator.
+    The corruption check at compaction costs nothing between compactions. The check at startup delays listening while
+    the member queries each peer in turn (see `Launch.compare`). The periodic check hashes the whole keyspace of every
+    member, and is left to the operator.
     """
     checked = "true" if compare else "false"
     match minor_of(version):
         case (3, 4):
             return {
-                "ETCD_LOGGER": "zap",  # what later versions log
-                "ETCD_PRE_VOTE": "true",  # lest a member that was cut off disturbs the leader when it is back
+                "ETCD_LOGGER": "zap",  # the log format of later versions
+                "ETCD_PRE_VOTE": "true",  # a member that returns from a partition must not disrupt the leader
                 "ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK": checked,
             }
         case (3, 5):
@@ -112,16 +112,16 @@ def _of_version(version: str, *, compare: bool) -> dict[str, str]:
 
 
 def _feature_gates(version: str, extra: Mapping[str, str], *, compare: bool) -> dict[str, str]:
-    """The same corruption checks as feature gates, joined with the operator's gates.
+    """Return the same corruption checks as feature gates, merged with the operator's gates.
 
-    A gate that the operator sets is left out of ours. On 3.6 that includes its experimental flag: etcd refuses both.
+    A gate is omitted if the operator sets it, or on 3.6 its experimental flag: etcd refuses to get both.
     """
-    line = minor_of(version)
-    if line not in ((3, 6), (3, 7)):
+    minor = minor_of(version)
+    if minor not in ((3, 6), (3, 7)):
         return {}
-    taken = gates_in(extra) | {gate for flag, gate in GATE_OF.items() if extra.get(flag) and line == (3, 6)}
-    ours = {"InitialCorruptCheck": compare, "CompactHashCheck": True}
-    gates = [f"{gate}={str(on).lower()}" for gate, on in ours.items() if gate not in taken]
+    overridden = gates_in(extra) | {gate for flag, gate in GATE_OF.items() if extra.get(flag) and minor == (3, 6)}
+    defaults = {"InitialCorruptCheck": compare, "CompactHashCheck": True}
+    gates = [f"{gate}={str(on).lower()}" for gate, on in defaults.items() if gate not in overridden]
     return {variable(FEATURE_GATES): ",".join(filter(None, (*gates, extra.get(FEATURE_GATES))))}
 
 

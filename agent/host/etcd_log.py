@@ -15,18 +15,18 @@ NAME = "etcd.log"
 
 
 def rotate(log: Path) -> None:
-    """Move the end of a log that is over the limit to NAME.1, and empty the log. A link is left alone."""
-    with suppress(OSError), open(log, "r+b", buffering=0, opener=_not_a_link) as file:
+    """If the log is over the limit, copy its end to NAME.1 and truncate it. A symbolic link is left alone."""
+    with suppress(OSError), open(log, "r+b", buffering=0, opener=_open_no_follow) as file:
         size = os.fstat(file.fileno()).st_size
         if size <= ETCD_LOG.most:
             return
         older = log.with_name(f"{log.name}.1")
-        with suppress(OSError):  # on a full disk the room matters more than the copy
+        with suppress(OSError):  # on a full disk, freeing space matters more than the copy
             older.unlink(missing_ok=True)
             with older.open("xb", buffering=0) as copy:
                 os.sendfile(copy.fileno(), file.fileno(), size - ETCD_LOG.most, ETCD_LOG.most)
         file.truncate(0)
 
 
-def _not_a_link(path: str, flags: int) -> int:
+def _open_no_follow(path: str, flags: int) -> int:
     return os.open(path, flags | os.O_NOFOLLOW)

@@ -1,8 +1,8 @@
-"""A data directory out of a snapshot, by etcd's own tool; and a copy of one, for a rescue.
+"""Restores a snapshot to a data directory with etcd's own tool, and copies a data directory for a rescue.
 
-House rules. Nothing is ever written over: the target must not be there. The tool's own check of the digest is
-skipped, because whoever calls has verified it, and a file without etcd's trailer is as good. Every founder of a
-generation runs the same tool on the same bytes with the same arguments, and so has the same data.
+- Nothing is overwritten: the target must not exist.
+- The tool's hash check is skipped. The caller has verified the file, which may lack etcd's trailing hash.
+- All initial members of a generation restore the same bytes with the same cluster arguments, and so get the same data.
 """
 
 from __future__ import annotations
@@ -25,20 +25,20 @@ from agent.system import durable
 from agent.system.attached import attached
 
 TOOLS: Final = ("etcdutl", "etcdctl")
-"""In this order: from 3.5 on etcdutl restores, and since 3.6 only it does; 3.4 has but the other."""
+"""The restore tools in order of preference. 3.4 has only etcdctl, and from 3.6 on only etcdutl restores."""
 
 HELP_TIMEOUT: Final = timedelta(seconds=10)
 FICLONE: Final = 0x40049409  # linux/fs.h
 CHUNK_BYTES: Final = 64 << 20
-ROOM_TO_RUN_BYTES: Final = 256 << 20
-"""What an etcd on the copy takes besides: two segments of its log in reserve, and the database's growth."""
+HEADROOM_BYTES: Final = 256 << 20
+"""The extra space that etcd needs to run on a copy: two preallocated log segments, and database growth."""
 
 
 # ---- restore --------------------------------------------------------------------------------------------------------
 
 
 def restore_tool(binary: str | Path) -> Path:
-    """The tool beside the configured etcd, where links lead to it, or on PATH. Refused where there is none."""
+    """Find the restore tool beside the etcd binary, beside its link target, or on PATH. Raises Refused if absent."""
     etcd = shutil.which(binary)
     folders = [] if etcd is None else [Path(etcd).parent, Path(etcd).resolve().parent]
     for tool in TOOLS:
@@ -49,7 +49,7 @@ def restore_tool(binary: str | Path) -> Path:
 
 
 def can_bump_revisions(tool: Path) -> bool:
-    """Whether it has `--bump-revision` (etcd 3.5.10 and later), by its own help."""
+    """Return whether the tool's help lists `--bump-revision` (etcd 3.5.10 and later)."""
     doing = f"{tool} snapshot restore --help"
     with durable.refusing(doing):
         try:
@@ -77,15 +77,16 @@ def restore(
     initial_cluster: Sequence[tuple[str, PeerUrl]],
     bump_revision: int = 0,
 ) -> None:
-    """Make `into`, a data directory of a new cluster of these members, with the snapshot's keys.
+    """Restore the snapshot to `into`, as the data directory of a member of a new cluster.
 
-    `bump_revision` > 0: revisions go on so many higher, and all before are compacted, so that a client that watches
-    is told to look anew instead of waiting in silence. Refused: the tool failed on it, with its last line.
-    Unavailable: it did not end in time, which the snapshot's size decides, or failed for another reason. What it left
-    then is removed.
+    A positive `bump_revision` raises the revision by that amount and marks all earlier revisions as compacted. A
+    watching client then gets an error and resynchronizes, instead of silently missing events.
+
+    Raises Refused if the tool fails because of the snapshot. Raises Unavailable if it fails for another reason or
+    exceeds a timeout that grows with the snapshot's size. Partial output is removed.
     """
     if into.exists():
-        raise Refused(f"restoring {snapshot}: {into} is there already", UnknownReason.OURS)
+        raise Refused(f"restoring {snapshot}: {into} already exists", UnknownReason.OURS)
     command = [
         *(str(tool), "snapshot", "restore", str(snapshot), f"--data-dir={into}", "--skip-hash-check"),
         *(f"--name={name}", f"--initial-advertise-peer-urls={peer_url}", f"--initial-cluster-token={token}"),
@@ -113,8 +114,8 @@ def _run(command: list[str], timeout: timedelta) -> None:
                 check=False,
             )
         except subprocess.TimeoutExpired as error:
-            said = f"{doing} did not end within {timeout.total_seconds():.0f} s"
-            raise Unavailable(UnknownReason.TIMEOUT, said) from error
+            message = f"{doing} did not end within {timeout.total_seconds():.0f} s"
+            raise Unavailable(UnknownReason.TIMEOUT, message) from error
     if done.returncode != 0:
         raise ended(f"{doing} failed", done.returncode, _last_line(done.stdout))
 
@@ -125,26 +126,25 @@ def _environment() -> dict[str, str]:
 
 def _last_line(output: bytes) -> str:
     lines = [line for line in output.decode(errors="replace").splitlines() if line.strip()]
-    telling = [line for line in lines if line.startswith(("Error:", "panic:", "fatal error:"))]
-    return " ".join((telling or lines or ["it said nothing"])[-1].split())[:300]
+    errors = [line for line in lines if line.startswith(("Error:", "panic:", "fatal error:"))]
+    return " ".join((errors or lines or ["no output"])[-1].split())[:300]
 
 
 # ---- copy -----------------------------------------------------------------------------------------------------------
 
 
 def copy_data_dir(source: Path, into: Path) -> None:
-    """Copy the member's files of a *stopped* etcd. Never links: what runs on the copy writes into it.
+    """Copy the member files of a *stopped* etcd. Uses no hard links, because etcd will write to the copy.
 
-    Where the filesystem can, the copy shares blocks, and needs room only for the raft log, which a rescue rewrites, and
-    for what etcd writes. Refused where there is no room for it, or something fails; what was copied until then is
-    removed. Not durable: it is scratch.
+    If the filesystem supports it, the copy shares blocks. It then needs space only for the raft log, which a rescue
+    rewrites, and for etcd's writes. It is not synced. On any failure, raises Refused and removes the partial copy.
     """
     if into.exists():
-        raise Refused(f"copying {source}: {into} is there already", UnknownReason.OURS)
+        raise Refused(f"copying {source}: {into} already exists", UnknownReason.OURS)
     with durable.refusing(f"copying {source} to {into}"):
         files = [path for path in sorted((source / "member").rglob("*")) if path.is_file() and _is_needed(path)]
-        own = [path for path in files if path.suffix == ".wal"] if _shares_blocks(files, into.parent) else files
-        _check_room(into.parent, sum(path.stat().st_size for path in own))
+        unshared = [path for path in files if path.suffix == ".wal"] if _shares_blocks(files, into.parent) else files
+        _check_free_space(into.parent, sum(path.stat().st_size for path in unshared))
         try:
             for path in files:
                 target = into / path.relative_to(source)
@@ -157,26 +157,28 @@ def copy_data_dir(source: Path, into: Path) -> None:
 
 
 def _is_needed(path: Path) -> bool:
-    """Neither the log's space in reserve nor a database that was being received."""
+    """Exclude preallocated log segments, partly received databases and symbolic links."""
     return path.suffix != ".tmp" and not path.name.startswith("tmp") and not path.is_symlink()
 
 
-def _check_room(folder: Path, size_bytes: int) -> None:
-    free, wanted = shutil.disk_usage(folder).free, size_bytes + ROOM_TO_RUN_BYTES
+def _check_free_space(folder: Path, size_bytes: int) -> None:
+    free, wanted = shutil.disk_usage(folder).free, size_bytes + HEADROOM_BYTES
     if free < wanted:
-        said = f"{free / 1e6:.0f} MB are free on {folder}, and a copy that etcd can run on takes {wanted / 1e6:.0f} MB"
-        raise Refused(said, UnknownReason.OURS)
+        detail = (
+            f"{free / 1e6:.0f} MB are free on {folder}, and a copy that etcd can run on takes {wanted / 1e6:.0f} MB"
+        )
+        raise Refused(detail, UnknownReason.OURS)
 
 
 def _shares_blocks(files: Sequence[Path], folder: Path) -> bool:
-    """Whether copies of these files below `folder` take no room of their own, as on XFS and Btrfs."""
+    """Return whether copies of these files in `folder` can share their blocks, as on XFS and Btrfs."""
     if not files:
         return False
     with files[0].open("rb") as old, tempfile.TemporaryFile(dir=folder) as probe:
-        return _cloned(old, probe)
+        return _try_clone(old, probe)
 
 
-def _cloned(old: IO[bytes], new: IO[bytes]) -> bool:
+def _try_clone(old: IO[bytes], new: IO[bytes]) -> bool:
     try:
         fcntl.ioctl(new, FICLONE, old.fileno())
     except OSError:
@@ -186,7 +188,7 @@ def _cloned(old: IO[bytes], new: IO[bytes]) -> bool:
 
 def _copy(source: Path, target: Path) -> None:
     with source.open("rb", buffering=0) as old, target.open("xb", buffering=0) as new:
-        if _cloned(old, new):
+        if _try_clone(old, new):
             return
         left = os.fstat(old.fileno()).st_size
         while left > 0:
@@ -197,7 +199,7 @@ def _copy(source: Path, target: Path) -> None:
 
 
 def _copy_chunk(old: int, new: int, count: int) -> int:
-    """Within the kernel where it can, between the files' own positions."""
+    """Copy up to `count` bytes inside the kernel, at the files' current positions."""
     try:
         return os.copy_file_range(old, new, count)
     except OSError:

@@ -1,8 +1,8 @@
-"""Asks the installed etcd whether it takes the operator's flags, by starting it on an empty temporary directory.
+"""Tests whether the installed etcd accepts the operator's flags, by starting it on an empty temporary directory.
 
 etcd checks some values (cipher suites, token options) only after it has opened its data, so the trial waits until it
-reports that it is ready. It listens on Unix sockets in that directory, exports no traces and writes no log elsewhere.
-A flag is blamed only if the same etcd starts without it.
+reports that it is ready. It listens on Unix sockets in that directory, exports no traces and writes no log elsewhere. A
+flag is blamed only if the same etcd starts without it.
 """
 
 from __future__ import annotations
@@ -37,48 +37,48 @@ NO_ACCESS = re.compile(r"open /\S+: (no such file|permission denied|read-only fi
 STREAMS = ("default", "stderr", "stdout", "systemd/journal")
 TRACING = ("enable-distributed-tracing", "experimental-enable-distributed-tracing")
 TRUE = ("1", "t", "T", "true", "TRUE", "True")
-"""Go's strconv.ParseBool."""
+"""The values that Go's strconv.ParseBool reads as true."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Run:
-    failure: str | None  # etcd's message; None: it became ready
+    failure: str | None  # etcd's message, or None if it became ready
     unrecognized: frozenset[str]  # names of variables
 
 
 def try_flags(
     binary: str, version: str, extra: Mapping[str, str], tls: ServerTls | None = None
 ) -> tuple[FlagVerdict, ...]:
-    """One verdict for each flag that etcd does not take. Unavailable or Refused if the trial itself fails."""
+    """Return a verdict for each flag that etcd does not accept. Raises Unavailable or Refused if the trial fails."""
     if not extra and tls is None:
         return ()
-    run, line = _run(binary, version, extra, tls), minor_of(version)
+    run, minor = _run(binary, version, extra, tls), minor_of(version)
     unknown = [flag for flag, value in extra.items() if value and variable(flag) in run.unrecognized]
-    ignored = [flag for flag in unknown if line is None or not is_for_another_line(flag, extra, line)]
-    refused = () if run.failure is None else _refused(binary, version, extra, tls)
+    ignored = [flag for flag in unknown if minor is None or not is_for_another_line(flag, extra, minor)]
+    refused = () if run.failure is None else _bad_flags(binary, version, extra, tls)
     return (*refused, *(FlagVerdict(flag, Effect.IGNORED, UNRECOGNIZED) for flag in ignored))
 
 
-def _refused(binary: str, version: str, extra: Mapping[str, str], tls: ServerTls | None) -> Iterator[FlagVerdict]:
-    """etcd names one mistake at a time: add flag after flag. A refused one is retried: it may need a later one."""
+def _bad_flags(binary: str, version: str, extra: Mapping[str, str], tls: ServerTls | None) -> Iterator[FlagVerdict]:
+    """Add flags one by one, because etcd reports one error at a time. Retry a refused flag: it may need a later one."""
     if failure := _run(binary, version, {}, None).failure:
         raise Unavailable(UnknownReason.FAILED, f"a trial of {binary} fails without [etcd] extra, too: {failure}")
     if tls is not None and (failure := _run(binary, version, {}, tls).failure):
         yield _verdict(TLS_FILES, failure)
         return
-    taken: dict[str, str] = {}
+    accepted: dict[str, str] = {}
     failures: dict[str, str] = {}
-    while untried := [flag for flag in extra if flag not in taken and flag not in failures]:
-        more = taken | {untried[0]: extra[untried[0]]}
-        if failure := _run(binary, version, more, tls).failure:
+    while untried := [flag for flag in extra if flag not in accepted and flag not in failures]:
+        candidate = accepted | {untried[0]: extra[untried[0]]}
+        if failure := _run(binary, version, candidate, tls).failure:
             failures[untried[0]] = failure
         else:
-            taken, failures = more, {}
+            accepted, failures = candidate, {}
     yield from (_verdict(flag, failure) for flag, failure in failures.items())
 
 
 def _verdict(flag: str, failure: str) -> FlagVerdict:
-    """etcd prefixes every late failure with "discovery failed", which would mislead."""
+    """Classify a failure. Strip "discovery failed", etcd's misleading prefix for every late failure."""
     effect = Effect.NO_ACCESS if NO_ACCESS.search(failure) else Effect.REFUSED
     return FlagVerdict(flag, effect, failure.removeprefix("discovery failed: "))
 
@@ -86,18 +86,18 @@ def _verdict(flag: str, failure: str) -> FlagVerdict:
 def _run(binary: str, version: str, extra: Mapping[str, str], tls: ServerTls | None) -> _Run:
     with durable.refusing(f"a trial of {binary}"), TemporaryDirectory(prefix="etcd-trial-") as name:
         log = Path(name) / "output"
-        exit_code = _exit_code(binary, _environment(version, _contained(extra, log), tls, log.parent), log)
+        exit_code = _exit_code(binary, _environment(version, _without_side_effects(extra, log), tls, log.parent), log)
         if exit_code is not None and exit_code < 0:
             raise Unavailable(UnknownReason.FAILED, f"a trial of {binary} was ended by signal {-exit_code}")
         output, last = log.read_text(errors="replace"), fatal_message(log) or f"exit code {exit_code}"
-    # the last message about a token's key file is only "invalid auth options"
-    failure = next((message_of(line) for line in output.splitlines() if NO_ACCESS.search(line)), last)
+    # for an unreadable token key file, the last message is only "invalid auth options"
+    failure = next((message_of(minor) for minor in output.splitlines() if NO_ACCESS.search(minor)), last)
     unrecognized = frozenset(re.findall(rf"{UNRECOGNIZED}.*?(ETCD_\w+)=", output))
     return _Run(None if exit_code is None else failure, unrecognized)
 
 
 def _exit_code(binary: str, environment: Mapping[str, str], log: Path) -> int | None:
-    """None if etcd became ready. It says so by sd_notify, whatever its log level is."""
+    """Run etcd and return its exit code, or None if it became ready. sd_notify reports that at any log level."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notified, log.open("ab") as output:
         notified.bind("")  # the kernel chooses an abstract name
         process = subprocess.Popen(
@@ -120,7 +120,7 @@ def _exit_code(binary: str, environment: Mapping[str, str], log: Path) -> int | 
 
 
 def _environment(version: str, extra: Mapping[str, str], tls: ServerTls | None, folder: Path) -> dict[str, str]:
-    """A member's own environment, so that conflicts with the agent's flags show, on other listeners."""
+    """Return a real member's environment with other listeners, so that conflicts with the agent's flags show."""
     peer, client = (f"{'unix' if tls is None else 'unixs'}://127.0.0.1:{number}" for number in (1, 2))
     launch = Launch(InstanceId("trial"), PeerUrl(peer), "new", "", (("trial", PeerUrl(peer)),))
     settings = EtcdSettings(folder / "data", "", heartbeat_ms=10, election_ms=100, tls=tls, extra=(*extra.items(),))
@@ -132,17 +132,17 @@ def _environment(version: str, extra: Mapping[str, str], tls: ServerTls | None, 
     }
 
 
-def _contained(extra: Mapping[str, str], log: Path) -> dict[str, str]:
-    """The flags without their effects outside of the trial."""
+def _without_side_effects(extra: Mapping[str, str], log: Path) -> dict[str, str]:
+    """Return the flags, changed so that they have no effect outside the trial."""
     contained = {flag: "false" if flag in TRACING and value in TRUE else value for flag, value in extra.items()}
     if outputs := extra.get("log-outputs"):
         rotates = extra.get("enable-log-rotation") in TRUE
-        contained["log-outputs"] = ",".join(_output(each, log, rotates=rotates) for each in outputs.split(","))
+        contained["log-outputs"] = ",".join(_redirect_output(each, log, rotates=rotates) for each in outputs.split(","))
     return contained
 
 
-def _output(output: str, log: Path, *, rotates: bool) -> str:
-    """A file that cannot be opened is left for etcd to report. With rotation etcd would create its directory."""
+def _redirect_output(output: str, log: Path, *, rotates: bool) -> str:
+    """Redirect a log output. Keep an unwritable file for etcd to report, unless rotation would create its directory."""
     if output in STREAMS:
         return "stderr" if output == "systemd/journal" else output
     path = Path(output)

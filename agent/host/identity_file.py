@@ -1,4 +1,4 @@
-"""The format of identity.json, which says whose data lies beside it."""
+"""The format of identity.json, which names the member that the data directory belongs to."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from agent.system import bounded
 
 
 def read(path: Path) -> Identity | None:
-    """The identity; None if there is no such file. Raises OSError, or Unavailable if the content is invalid."""
+    """Return the identity, or None if the file does not exist. Raises OSError, or Unavailable if it is invalid."""
     try:
         return from_json(bounded.file(path, DOCUMENT).decode())
     except FileNotFoundError:

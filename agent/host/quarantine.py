@@ -1,4 +1,4 @@
-"""Lists and measures what lies in quarantine/. Only an operator deletes there, with `agent.cli.quarantine`."""
+"""Lists and measures the contents of quarantine/. Only an operator deletes them, with `agent.cli.quarantine`."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ BLOCK_BYTES = 512
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One folder of the quarantine, or anything else that was put there."""
+    """A directory or file directly below quarantine/."""
 
     path: Path
     size_bytes: int  # allocated on the disk, as `du` counts
 
 
 def entries(data_root: Path) -> tuple[Entry, ...]:
-    """Sorted by name, which is oldest first for the agent's own folders. Raises Refused if a part cannot be read."""
+    """Return the entries by name, which puts the agent's oldest first. Raises Refused if a part cannot be read."""
     folder = data_root / NAME
     with durable.refusing(f"reading {folder}"):
         paths = sorted(folder.iterdir()) if folder.exists() else []
@@ -31,7 +31,7 @@ def entries(data_root: Path) -> tuple[Entry, ...]:
 
 
 def walk(top: Path) -> Iterator[os.stat_result]:
-    """The status of a path and of everything below it. Links are not followed."""
+    """Yield the status of a path and of everything below it. Links are not followed."""
     left = [top]
     while left:
         path = left.pop()

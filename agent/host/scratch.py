@@ -1,8 +1,8 @@
-"""Working folders below `scratch/`: each of its own, and safe from others for as long as it is worked in.
+"""Private working directories below `scratch/`.
 
-The agent's tasks and an operator's `snapshot drill` may be at work beside each other, and either may be killed. So a
-folder has a name that nobody had before, and is locked while it is worked in; the kernel lets go of the lock when its
-process ends, however it ends. A folder whose lock can be had was left behind, and is taken away.
+The agent's tasks and an operator's `snapshot drill` may run at the same time, and either may be killed. Each directory
+therefore has a unique name and is locked while in use. The kernel releases the lock when the process exits, so an
+unlocked directory is abandoned and can be deleted.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ ATTEMPTS = 10
 
 @contextmanager
 def working_folder(scratch: Path, task: str) -> Iterator[Path]:
-    """Empty, ours alone, and gone afterwards. What was left behind goes first: its room may be wanted."""
+    """Provide an empty, locked directory and delete it afterwards. First delete abandoned ones to free space."""
     with durable.refusing(f"making a folder below {scratch}"):
         scratch.mkdir(parents=True, exist_ok=True)
         for path in scratch.glob(f"*{SUFFIX}"):
             remove_unless_in_use(path)
-        folder, lock = _made(scratch, task)
+        folder, lock = _create_and_lock(scratch, task)
     try:
         yield folder
     finally:
@@ -39,7 +39,7 @@ def working_folder(scratch: Path, task: str) -> Iterator[Path]:
 
 
 def remove_unless_in_use(path: Path) -> None:
-    """Take away a file or a folder; what cannot be taken away now stays for the next time."""
+    """Delete a file or an unlocked directory. Errors are ignored: the next call tries again."""
     with suppress(OSError):
         if path.is_symlink() or not path.is_dir():
             path.unlink()
@@ -48,17 +48,17 @@ def remove_unless_in_use(path: Path) -> None:
             os.close(lock)
 
 
-def _made(scratch: Path, task: str) -> tuple[Path, int]:
+def _create_and_lock(scratch: Path, task: str) -> tuple[Path, int]:
     for _ in range(ATTEMPTS):
         folder = Path(tempfile.mkdtemp(SUFFIX, f"{task}-", scratch))
         lock = _lock(folder)
         if lock is not None:
             return folder, lock
-    raise Refused(f"making a folder below {scratch}: each was taken away at once", UnknownReason.OURS)
+    raise Refused(f"making a folder below {scratch}: another process deleted each at once", UnknownReason.OURS)
 
 
 def _lock(folder: Path) -> int | None:
-    """A descriptor that holds it. None: another does, or has taken the folder away meanwhile. Else raises OSError."""
+    """Lock the directory and return the descriptor, or None if it is locked or deleted. May raise OSError."""
     with suppress(FileNotFoundError):
         descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
         with suppress(BlockingIOError, FileNotFoundError):

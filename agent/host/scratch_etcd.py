@@ -1,7 +1,8 @@
-"""An etcd of our own, alone on loopback, on a scratch data directory: for rescues and drills.
+"""Runs a temporary single-member etcd on loopback, for rescues and restore tests.
 
-House rules. Never on a member's data: that is copied or restored first. On free ports that no client and no peer
-knows, with an environment that says nothing of the agent's. It ends with the `with` block, and with the agent.
+- It runs only on a copied or restored directory, never on a member's data.
+- It uses free ports that no client or peer knows, and inherits neither AWS credentials nor `ETCD_…` variables.
+- It exits at the end of the `with` block, or with the agent.
 """
 
 from __future__ import annotations
@@ -28,23 +29,23 @@ from agent.system import durable
 from agent.system.attached import attached
 
 LOOPBACK = "127.0.0.1"
-UNLIMITED_BYTES = 8 << 30
-"""What etcd allows at most without a warning; a copy may be at its member's quota, and must not raise an alarm."""
+QUOTA_BYTES = 8 << 30
+"""The largest quota that etcd accepts without a warning. A copy of a full member must not raise an alarm."""
 
 AFTER_SIGTERM = timedelta(seconds=30)
 AFTER_SIGKILL = timedelta(seconds=10)
-LOOK_EVERY_SECONDS = 0.05
-LINES_OF_LOG_BYTES = 64 * 1024
-ASKING = Deadlines(status=timedelta(seconds=1), read=timedelta(seconds=1), change=timedelta(seconds=1))
-KNOWS_US_NOT = ("user name is empty", "permission denied")
-"""etcd's authentication is on. It answers so only after it has read linearizably, so it serves."""
+POLL_SECONDS = 0.05
+LOG_TAIL_BYTES = 64 * 1024
+PROBE_DEADLINES = Deadlines(status=timedelta(seconds=1), read=timedelta(seconds=1), change=timedelta(seconds=1))
+AUTHENTICATION_ERRORS = ("user name is empty", "permission denied")
+"""Authentication errors. etcd returns them only after a linearizable read, so they prove that it serves."""
 
-ABOUT_THE_MACHINE = (
+HOST_ERRORS = (
     *("no space left on device", "disk quota exceeded", "read-only file system", "input/output error"),
     *("address already in use", "permission denied", "too many open files"),
     *("out of memory", "cannot allocate memory", "newosproc"),
 )
-"""Why etcd and its tools may end on data that is sound; the last is Go's, for want of threads."""
+"""Errors with which etcd and its tools exit on sound data. The last is Go's, when it cannot create a thread."""
 
 
 @contextmanager
@@ -57,19 +58,20 @@ def scratch_etcd(
     deadline: timedelta | None = None,
     extra: tuple[tuple[str, str], ...] = (),
 ) -> Iterator[ClientUrl]:
-    """The URL of an etcd that serves linearizable reads; ended with SIGTERM, so that its files are whole after it.
+    """Start etcd and yield its URL once it serves linearizable reads. Stop it with SIGTERM, which flushes its files.
 
-    `extra` are flags without dashes in front, and their values. Refused: etcd ended on this data, with the last telling
-    line of its log. Unavailable: it did not serve within the deadline, by default one that its data's size decides; or
-    it ended for a reason that is not the data's, at any moment until the block is left: its files are not whole then.
-    Its log lies beside the data directory. Must be left by the thread that entered it (see `attached`).
+    `extra` holds flag names without leading dashes, and their values. The log is written beside the data directory. The
+    thread that enters the block must also leave it (see `attached`).
+
+    Raises Refused if etcd exits because of the data. Raises Unavailable if it does not serve within the deadline (by
+    default `patience`), or if it exits for another reason before the block ends: its files may be incomplete then.
     """
     found = found_on_path(binary)
     deadline = deadline or patience(data_dir)
     ports = _free_ports(3)
     log = data_dir.with_name(f"{data_dir.name}.log")
-    more = {variable(flag): value for flag, value in extra}
-    environment = _environment(data_dir, name, ports, force_new_cluster) | more
+    extra_variables = {variable(flag): value for flag, value in extra}
+    environment = _environment(data_dir, name, ports, force_new_cluster) | extra_variables
     with durable.refusing(f"starting {found} on {data_dir}"), log.open("wb") as output:
         process = subprocess.Popen(
             attached([found]),
@@ -84,11 +86,11 @@ def scratch_etcd(
     try:
         _wait_until_it_serves(process, endpoint, log, deadline)
         yield endpoint
-        if not _closes(process):
-            said = f"etcd ended ({process.returncode}) without closing its files: {last_words(log)}"
-            raise Unavailable(UnknownReason.OURS, said)
+        if not _stop_cleanly(process):
+            detail = f"etcd ended ({process.returncode}) without closing its files: {last_words(log)}"
+            raise Unavailable(UnknownReason.OURS, detail)
     finally:
-        _end(process)
+        _stop(process)
 
 
 def found_on_path(binary: str | Path) -> str:
@@ -99,12 +101,12 @@ def found_on_path(binary: str | Path) -> str:
 
 
 def inherited() -> dict[str, str]:
-    """What a command gets of our own environment: none of our AWS credentials, above all, and no `ETCD_…`."""
+    """Return the variables that a child process inherits. They exclude AWS credentials and `ETCD_…`."""
     return {name: os.environ[name] for name in INHERITED if name in os.environ}
 
 
 def patience(data: Path) -> timedelta:
-    """How long a start or a copy of so many bytes may take: a minute, and one for each GB (measured: 14 s, idle)."""
+    """Return the timeout for a start or a restore: one minute, plus one per GB (measured: 14 s on an idle host)."""
     with durable.refusing(f"reading {data}"):
         files = [data] if data.is_file() else [path for path in data.rglob("*") if path.is_file()]
         size_bytes = sum(path.stat().st_size for path in files)
@@ -112,7 +114,7 @@ def patience(data: Path) -> timedelta:
 
 
 def _free_ports(count: int) -> list[int]:
-    """Free now, and chosen by the kernel, which takes its time before it gives one of them to somebody else."""
+    """Return ports that are free now. The kernel picks them, and is unlikely to hand them out again soon."""
     probes = [socket.create_server((LOOPBACK, 0)) for _ in range(count)]
     try:
         return [probe.getsockname()[1] for probe in probes]
@@ -122,7 +124,7 @@ def _free_ports(count: int) -> list[int]:
 
 
 def _environment(data_dir: Path, name: str, ports: list[int], force: bool) -> dict[str, str]:
-    """Loopback in every place, and nothing that changes data by itself: no compaction, no quota, no alarm."""
+    """Return an environment with only loopback URLs, no automatic compaction, and a quota that raises no alarm."""
     client, peer, metrics = (f"http://{LOOPBACK}:{port}" for port in ports)
     return {
         "ETCD_NAME": name,
@@ -133,9 +135,9 @@ def _environment(data_dir: Path, name: str, ports: list[int], force: bool) -> di
         "ETCD_INITIAL_ADVERTISE_PEER_URLS": peer,
         "ETCD_INITIAL_CLUSTER": f"{name}={peer}",
         "ETCD_LISTEN_METRICS_URLS": metrics,
-        "ETCD_QUOTA_BACKEND_BYTES": str(UNLIMITED_BYTES),
+        "ETCD_QUOTA_BACKEND_BYTES": str(QUOTA_BYTES),
         **({"ETCD_FORCE_NEW_CLUSTER": "true"} if force else {}),
-        "ETCD_LOGGER": "zap",  # 3.4 has another; later ones know no other
+        "ETCD_LOGGER": "zap",  # not the default on 3.4; the only logger of later versions
     }
 
 
@@ -143,53 +145,54 @@ def _wait_until_it_serves(
     process: subprocess.Popen[bytes], endpoint: ClientUrl, log: Path, deadline: timedelta
 ) -> None:
     end = perf_counter() + deadline.total_seconds()
-    door = EtcdClient(deadlines=ASKING)
+    client = EtcdClient(deadlines=PROBE_DEADLINES)
     try:
-        while not _serves(door, endpoint):
-            if _ended(process, LOOK_EVERY_SECONDS):
+        while not _serves(client, endpoint):
+            if _wait_for_exit(process, POLL_SECONDS):
                 raise ended("etcd ended", process.returncode, last_words(log))
             if perf_counter() > end:
-                said = f"etcd on {log.stem} did not serve within {deadline.total_seconds():.0f} s: {last_words(log)}"
-                raise Unavailable(UnknownReason.TIMEOUT, said)
+                detail = f"etcd on {log.stem} did not serve within {deadline.total_seconds():.0f} s: {last_words(log)}"
+                raise Unavailable(UnknownReason.TIMEOUT, detail)
     finally:
-        door.close()
+        client.close()
 
 
-def ended(what: str, exit_code: int, said: str) -> Unavailable | Refused:
-    """What a command's failure means. Only what is due to the data is a definite no: whoever was killed, or found no
-    room, is to be tried again, or the best log there is would be given up for an older snapshot.
+def ended(what: str, exit_code: int, last_line: str) -> Unavailable | Refused:
+    """Return the error for a failed command. It is Refused only if the data is the cause.
+
+    After a kill or a lack of resources it must be retried, or recovery would drop the best log for an older snapshot.
     """
-    told = f"{what} ({exit_code}): {said}"
-    if exit_code < 0 or any(each in said.lower() for each in ABOUT_THE_MACHINE):
-        return Unavailable(UnknownReason.OURS, told)
-    return Refused(told, UnknownReason.FAILED)
+    message = f"{what} ({exit_code}): {last_line}"
+    if exit_code < 0 or any(each in last_line.lower() for each in HOST_ERRORS):
+        return Unavailable(UnknownReason.OURS, message)
+    return Refused(message, UnknownReason.FAILED)
 
 
-def _serves(door: EtcdClient, endpoint: ClientUrl) -> bool:
+def _serves(client: EtcdClient, endpoint: ClientUrl) -> bool:
     try:
-        door.membership(endpoint)
+        client.membership(endpoint)
     except (Unavailable, Refused) as trouble:
-        return any(text in str(trouble) for text in KNOWS_US_NOT)
+        return any(text in str(trouble) for text in AUTHENTICATION_ERRORS)
     return True
 
 
-def _closes(process: subprocess.Popen[bytes]) -> bool:
-    """Whether it still ran, and ends at SIGTERM: only then is all that it has replayed in its database, too."""
+def _stop_cleanly(process: subprocess.Popen[bytes]) -> bool:
+    """Stop etcd, and return whether it ran until SIGTERM and exited cleanly. Only then is its database complete."""
     if process.poll() is not None:
         return False
     process.terminate()
-    return _ended(process, AFTER_SIGTERM.total_seconds()) and process.returncode in (0, -signal.SIGTERM)
+    return _wait_for_exit(process, AFTER_SIGTERM.total_seconds()) and process.returncode in (0, -signal.SIGTERM)
 
 
-def _end(process: subprocess.Popen[bytes]) -> None:
-    """Popen waits for nobody but its own child, so a process ID that came to mean another is never signalled."""
+def _stop(process: subprocess.Popen[bytes]) -> None:
+    """Stop etcd, with SIGKILL if needed. Popen tracks its own child, so it never signals a reused process ID."""
     process.terminate()
-    if not _ended(process, AFTER_SIGTERM.total_seconds()):
+    if not _wait_for_exit(process, AFTER_SIGTERM.total_seconds()):
         process.kill()
-        _ended(process, AFTER_SIGKILL.total_seconds())
+        _wait_for_exit(process, AFTER_SIGKILL.total_seconds())
 
 
-def _ended(process: subprocess.Popen[bytes], seconds: float) -> bool:
+def _wait_for_exit(process: subprocess.Popen[bytes], seconds: float) -> bool:
     try:
         process.wait(seconds)
     except subprocess.TimeoutExpired:
@@ -198,18 +201,18 @@ def _ended(process: subprocess.Popen[bytes], seconds: float) -> bool:
 
 
 def last_words(log: Path) -> str:
-    """The last line that tells of a failure, or else the last line; in one line, without stack and time."""
+    """Return the message of the log's last fatal line, or else of its last line."""
     try:
         with log.open("rb") as file:
-            file.seek(max(0, log.stat().st_size - LINES_OF_LOG_BYTES))
+            file.seek(max(0, log.stat().st_size - LOG_TAIL_BYTES))
             lines = [line for line in file.read().decode(errors="replace").splitlines() if line.strip()]
     except OSError as error:
         return durable.explained(error)
-    telling = [line for line in lines if _is_telling(line)]
-    return message_of((telling or lines or ["it said nothing"])[-1])
+    fatal = [line for line in lines if _is_fatal(line)]
+    return message_of((fatal or lines or ["no output"])[-1])
 
 
-def _is_telling(line: str) -> bool:
+def _is_fatal(line: str) -> bool:
     return (
         line.startswith(("panic:", "fatal error:", "Error:")) or '"level":"fatal"' in line or '"level":"panic"' in line
     )

@@ -1,7 +1,7 @@
-"""What would keep any etcd from running on this instance, whatever its data is. Looked for while none runs.
+"""Finds causes that would keep etcd from starting on this instance, whatever its data. Used while etcd is stopped.
 
-Only what was seen is named: an error that says nothing of the kind (no permission, an address that is not here) leaves
-as `Refused`, which is ignorance to whoever asks.
+Only an observed cause is reported. An error that proves none (no permission, an address that is not local) raises
+`Refused`, which the caller treats as unknown.
 """
 
 from __future__ import annotations
@@ -24,26 +24,28 @@ from agent.model.known import Unknown
 from agent.system import durable
 
 LEAST_FREE_BYTES = 96 << 20
-"""etcd allocates its write-ahead log in segments of 64 MB ahead of time, and needs some for its database."""
+"""The free space that etcd needs: a preallocated 64 MB log segment, plus some for the database."""
 
-TRIAL_AGAIN_SECONDS = 60
-"""After a trial that found an obstacle, or failed."""
+TRIAL_RETRY_SECONDS = 60
+"""The time before a trial is repeated if it failed or found a bad flag."""
 
 FULL = frozenset({errno.ENOSPC, errno.EDQUOT})
 FAILING = frozenset({errno.EIO, errno.EROFS, errno.ENXIO, errno.ENODEV})
 
 
-def obstacle(root: Path, address: str, ports: Sequence[int], etcd_version: Callable[[], str]) -> StartFailure | None:
-    """The first that is found: no etcd, a disk that takes nothing, a port that is somebody else's."""
+def find_failure(
+    root: Path, address: str, ports: Sequence[int], etcd_version: Callable[[], str]
+) -> StartFailure | None:
+    """Return the first cause found: a missing binary, a full or failing disk, or a port in use."""
     try:
         etcd_version()
     except Refused as refused:
         return StartFailure(StartFailureKind.BINARY, str(refused))
-    return _of_the_disk(root) or _of_the_ports(address, ports)
+    return _disk_failure(root) or _port_failure(address, ports)
 
 
 class FlagTrials:
-    """Finds flags that keep etcd from starting. A trial starts an etcd, so its result is kept."""
+    """A cached test for flags that keep etcd from starting. Each trial starts an etcd."""
 
     def __init__(self, binary: str, settings: EtcdSettings) -> None:
         self._binary = binary
@@ -53,15 +55,16 @@ class FlagTrials:
         self._at = 0.0
 
     def forget(self) -> None:
-        """At each start of etcd: a file that a flag names may have changed."""
+        """Drop the cached result. Called at each start of etcd, because a file that a flag names may have changed."""
         self._tried = None
 
-    def obstacle(self, version: str, *, has_failed: bool, has_data: bool = True) -> StartFailure | None:
-        """A file that the trial cannot open may be open to etcd's own unit.
+    def failure(self, version: str, *, has_failed: bool, has_data: bool = True) -> StartFailure | None:
+        """Return the failure that the flags cause, if any.
 
-        So it counts only after the real etcd has failed, and only to keep data from being blamed.
+        etcd's own unit may have access to a file that the trial cannot open. Such a file counts only after the real
+        etcd has failed, and only to keep its data from being blamed.
         """
-        stale = self._found is not None and perf_counter() - self._at >= TRIAL_AGAIN_SECONDS
+        stale = self._found is not None and perf_counter() - self._at >= TRIAL_RETRY_SECONDS
         if stale or self._tried != (version, has_failed, has_data):
             self._found = self._try(version, has_failed=has_failed, has_data=has_data)
             self._tried, self._at = (version, has_failed, has_data), perf_counter()
@@ -76,17 +79,17 @@ class FlagTrials:
             verdicts = try_flags(self._binary, version, dict(self._settings.extra), tls)
         except (Unavailable, Refused) as trouble:
             return trouble.unknown
-        said = "; ".join(str(each) for each in verdicts if each.effect in fatal)
-        return StartFailure(StartFailureKind.FLAGS, f"the settings do not fit: {said}") if said else None
+        problems = "; ".join(str(each) for each in verdicts if each.effect in fatal)
+        return StartFailure(StartFailureKind.FLAGS, f"the settings do not fit: {problems}") if problems else None
 
 
-def _of_the_disk(root: Path) -> StartFailure | None:
-    """By writing a little, as durably as etcd does."""
+def _disk_failure(root: Path) -> StartFailure | None:
+    """Test the disk with a small synced write, and check its free space."""
     doing, probe = f"writing to {root}", root / ".probe"
     try:
         probe.write_bytes(bytes(4096))
         durable.sync_any(probe)
-        probe.unlink(missing_ok=True)  # `plan` may look at the same time
+        probe.unlink(missing_ok=True)  # `plan` may run the same probe concurrently
         found = os.statvfs(root)
     except OSError as error:
         why = f"{doing}: {durable.explained(error)}"
@@ -103,7 +106,7 @@ def _of_the_disk(root: Path) -> StartFailure | None:
     return None
 
 
-def _of_the_ports(address: str, ports: Sequence[int]) -> StartFailure | None:
+def _port_failure(address: str, ports: Sequence[int]) -> StartFailure | None:
     taken = [str(port) for port in ports if _is_taken(address, port)]
     if not taken:
         return None
@@ -111,17 +114,17 @@ def _of_the_ports(address: str, ports: Sequence[int]) -> StartFailure | None:
 
 
 def is_in_use(address: str, url: PeerUrl, own: Sequence[int]) -> bool:
-    """Whether an etcd could not listen there: by another of its own ports, or by somebody else's."""
+    """Return whether the URL's port is one of etcd's other ports (`own`), or is bound by another process."""
     port = urlsplit(url).port
     return port is None or port in own or _is_taken(address, port)
 
 
 def _is_taken(address: str, port: int) -> bool:
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    with socket.socket(family, socket.SOCK_STREAM) as mine:
-        mine.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # whoever only just closed it does not count
+    with socket.socket(family, socket.SOCK_STREAM) as probe_socket:
+        probe_socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # ignore connections in TIME_WAIT
         try:
-            mine.bind((address, port))
+            probe_socket.bind((address, port))
         except OSError as error:
             if error.errno == errno.EADDRINUSE:
                 return True

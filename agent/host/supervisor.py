@@ -1,4 +1,4 @@
-"""What the host asks of whoever runs etcd. Two do: the agent itself (`supervisor_process`) and systemd."""
+"""The interface for running etcd, implemented by `supervisor_process` and `supervisor_systemd`."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ from agent.model.disk import EtcdProcess
 
 
 class Supervisor(Protocol):
-    """Runs at most one etcd on this data directory, whatever became of the agents before."""
+    """A supervisor that runs at most one etcd on the data directory, across restarts and crashes of the agent."""
 
     def state(self) -> EtcdProcess:
-        """Unavailable where it cannot be told: never Stopped then."""
+        """Return the state of the process. An unknown state raises Unavailable and is never reported as stopped."""
         ...
 
     def start(self, environment: Mapping[str, str]) -> None:
-        """Returns when the process runs, not when it serves. Refused where one runs already."""
+        """Start etcd and return once the process runs, even if it does not serve yet. Refused if one is running."""
         ...
 
     def stop(self, timeout: timedelta) -> None:
-        """SIGTERM, and SIGKILL after `timeout`. Returns when nothing of it runs any more."""
+        """Send SIGTERM, then SIGKILL after `timeout`, and wait for etcd to exit."""
         ...

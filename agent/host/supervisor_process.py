@@ -1,10 +1,12 @@
-"""etcd as a process of the agent's that outlives it, and is found again by the next agent.
+"""Runs etcd as a child process that outlives the agent and is found again by the next agent.
 
-One file lock tells whether an etcd of ours is alive. The agent takes it, and the child inherits it before it becomes
-etcd; the kernel lets go of it when the last process that holds it ends. So there is no moment between fork and a
-written process ID at which a killed agent leaves an etcd that the next one does not see; an ID that was given to
-another process is never mistaken; and a second etcd on one data directory cannot start. The process ID in the lock's
-file is a hint, believed only of a process that has the file open and our environment.
+A file lock shows whether the local etcd is alive. The agent takes the lock, the child inherits it, and the kernel
+releases it when the last holder exits. Therefore:
+
+- An agent that is killed right after the fork cannot leave an etcd that the next agent misses.
+- A reused process ID is never mistaken for etcd. The ID in the lock file is only a hint: the process must also have the
+  file open and etcd's environment.
+- A second etcd cannot start on the same data directory.
 """
 
 from __future__ import annotations
@@ -29,15 +31,15 @@ from agent.model.limits import DOCUMENT
 from agent.system import bounded, durable
 
 INHERITED = ("PATH", "HOME", "TMPDIR", "TZ", "GODEBUG", "GOGC", "GOMAXPROCS", "GOMEMLIMIT", "GOTRACEBACK")
-"""What etcd gets of the agent's own environment; above all, none of its AWS credentials and no `ETCD_…`."""
+"""The variables that etcd inherits from the agent. They exclude AWS credentials and `ETCD_…`."""
 
-LOCK_PATIENCE = timedelta(seconds=1)
-"""Others look at the lock for a moment: `plan`, or an agent that is being replaced."""
+LOCK_TIMEOUT = timedelta(seconds=1)
+"""The time to wait for the lock. `plan`, or an agent that is being replaced, may hold it briefly to test it."""
 
-HOLDER_PATIENCE = timedelta(milliseconds=500)
-"""A process that is just starting or ending holds the lock for a moment without showing whose it is."""
+HOLDER_TIMEOUT = timedelta(milliseconds=500)
+"""The time to wait for a starting or exiting process, which holds the lock but cannot be identified."""
 
-AT_ONCE = timedelta(0)
+NO_WAIT = timedelta(0)
 
 AFTER_SIGKILL = timedelta(seconds=10)
 
@@ -52,60 +54,60 @@ class ProcessSupervisor:
         self._log = log
         self._clock = clock
         self._child: subprocess.Popen[bytes] | None = None
-        self._known: int | None = None
+        self._known_pid: int | None = None
 
     # ---- state -----------------------------------------------------------------------------------------------------
 
     def state(self) -> EtcdProcess:
         pause = timedelta(milliseconds=20)
         with durable.refusing(f"looking for the process that holds {self._lock}"):
-            for _ in range(HOLDER_PATIENCE // pause):
+            for _ in range(HOLDER_TIMEOUT // pause):
                 held = self._is_held()
-                exit_code = self._reap(AT_ONCE if held else HOLDER_PATIENCE)
+                exit_code = self._reap(NO_WAIT if held else HOLDER_TIMEOUT)
                 if not held:
-                    self._known = None
+                    self._known_pid = None
                     return EtcdStopped(exit_code)
                 pid = self._holder()
                 if pid is not None:
                     return EtcdRunning(pid)
                 self._clock.sleep(pause)
-        said = f"{self._lock} is held by a process that cannot be found: is it of another user?"
-        raise Unavailable(UnknownReason.FAILED, said)
+        message = f"{self._lock} is held by a process that cannot be found: does it run as another user?"
+        raise Unavailable(UnknownReason.FAILED, message)
 
     def _is_held(self) -> bool:
-        """Whether a process holds the lock. Looking takes it shared, so that several may look at once."""
+        """Return whether a process holds the lock. The test takes a shared lock, so tests can run concurrently."""
         try:
             descriptor = os.open(self._lock, os.O_RDONLY | os.O_CLOEXEC)
         except FileNotFoundError:
             return False
         try:
-            return not _locked(descriptor, fcntl.LOCK_SH)
+            return not _try_lock(descriptor, fcntl.LOCK_SH)
         finally:
             os.close(descriptor)
 
-    def _reap(self, patience: timedelta) -> int | None:
-        """The exit code of our own child, if it has ended. etcd exits 0 when it was removed from its cluster.
+    def _reap(self, timeout: timedelta) -> int | None:
+        """Return the child's exit code if it has exited. etcd exits with 0 after its removal from the cluster.
 
-        Linux closes the files of one that ends before its parent hears of it: who let go of the lock needs a moment.
+        Linux releases a process's lock slightly before it notifies the parent, hence the timeout.
         """
         if self._child is None:
             return None
         with suppress(subprocess.TimeoutExpired):
-            return self._child.wait(patience.total_seconds())
+            return self._child.wait(timeout.total_seconds())
         return None
 
     def _holder(self) -> int | None:
-        """The process ID of the etcd that holds the lock."""
+        """Return the process ID of the etcd that holds the lock."""
         lock = self._lock.stat()
         for pid in self._candidates():
-            if _is_our_etcd(pid, lock):
-                self._known = pid
+            if _is_local_etcd(pid, lock):
+                self._known_pid = pid
                 return pid
         return None
 
     def _candidates(self) -> Iterator[int]:
-        if self._known is not None:
-            yield self._known
+        if self._known_pid is not None:
+            yield self._known_pid
         with suppress(OSError, ValueError):
             yield int(bounded.file(self._lock, DOCUMENT))
         yield from sorted((int(each.name) for each in Path("/proc").iterdir() if each.name.isdecimal()), reverse=True)
@@ -121,26 +123,26 @@ class ProcessSupervisor:
         with durable.refusing(f"starting {binary}"):
             descriptor = os.open(self._lock, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
             try:
-                self._take(descriptor)
+                self._acquire_lock(descriptor)
                 self._spawn(binary, environment, descriptor)
             finally:
-                os.close(descriptor)  # the child has its own
+                os.close(descriptor)  # the child has its own descriptor
 
-    def _take(self, descriptor: int) -> None:
+    def _acquire_lock(self, descriptor: int) -> None:
         pause = timedelta(milliseconds=50)
-        for _ in range(LOCK_PATIENCE // pause):
-            if _locked(descriptor, fcntl.LOCK_EX):
+        for _ in range(LOCK_TIMEOUT // pause):
+            if _try_lock(descriptor, fcntl.LOCK_EX):
                 return
             self._clock.sleep(pause)
         raise Refused(f"an etcd runs on {self._root} already (it holds {self._lock})", UnknownReason.FAILED)
 
     def _spawn(self, binary: str, environment: Mapping[str, str], lock: int) -> None:
-        self._reap(HOLDER_PATIENCE)
-        ours = {name: os.environ[name] for name in INHERITED if name in os.environ}
+        self._reap(HOLDER_TIMEOUT)
+        inherited = {name: os.environ[name] for name in INHERITED if name in os.environ}
         with self._log.open("ab") as log:
             self._child = subprocess.Popen(
                 [binary],
-                env=ours | dict(environment),
+                env=inherited | dict(environment),
                 cwd=self._root,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
@@ -148,7 +150,7 @@ class ProcessSupervisor:
                 start_new_session=True,
                 pass_fds=(lock,),
             )
-        self._known = self._child.pid
+        self._known_pid = self._child.pid
         with suppress(OSError):  # only a hint, and etcd runs already
             os.ftruncate(lock, 0)
             os.pwrite(lock, f"{self._child.pid}\n".encode(), 0)
@@ -156,33 +158,35 @@ class ProcessSupervisor:
     # ---- stop ------------------------------------------------------------------------------------------------------
 
     def stop(self, timeout: timedelta) -> None:
-        """etcd needs its time: SIGTERM hands leadership over and closes the log (at least 30 s are wise)."""
+        """Stop etcd and wait for it. Allow at least 30 s: it transfers leadership and closes its log first."""
         state = self.state()
         if isinstance(state, EtcdStopped):
             return
-        if not self._ended(state.pid, timeout):
+        if not self._terminate(state.pid, timeout):
             raise Unavailable(UnknownReason.TIMEOUT, f"etcd (process {state.pid}) did not end, not even after SIGKILL")
-        self._reap(AT_ONCE)
+        self._reap(NO_WAIT)
         if self._is_held():
-            said = f"etcd (process {state.pid}) ended, but another process still holds {self._lock}"
-            raise Unavailable(UnknownReason.FAILED, said)
+            message = f"etcd (process {state.pid}) ended, but another process still holds {self._lock}"
+            raise Unavailable(UnknownReason.FAILED, message)
 
-    def _ended(self, pid: int, timeout: timedelta) -> bool:
-        """By a descriptor of the process, which never comes to mean another one."""
+    def _terminate(self, pid: int, timeout: timedelta) -> bool:
+        """Stop the process and return whether it exited. A pidfd guards against reuse of the process ID."""
         try:
             process = os.pidfd_open(pid)
         except ProcessLookupError:
             return True
         try:
-            if not _is_our_etcd(pid, self._lock.stat()):
-                return True  # it ended, and its ID is somebody else's by now
-            return _signalled(process, signal.SIGTERM, timeout) or _signalled(process, signal.SIGKILL, AFTER_SIGKILL)
+            if not _is_local_etcd(pid, self._lock.stat()):
+                return True  # etcd has exited, and its process ID was reused
+            return _signal_and_wait(process, signal.SIGTERM, timeout) or _signal_and_wait(
+                process, signal.SIGKILL, AFTER_SIGKILL
+            )
         finally:
             os.close(process)
 
 
-def _locked(descriptor: int, kind: int) -> bool:
-    """Whether we got the lock. It is let go when the last copy of the descriptor is closed."""
+def _try_lock(descriptor: int, kind: int) -> bool:
+    """Try to take the lock without blocking. It is released when the last copy of the descriptor is closed."""
     try:
         fcntl.flock(descriptor, kind | fcntl.LOCK_NB)
     except OSError as error:
@@ -192,10 +196,10 @@ def _locked(descriptor: int, kind: int) -> bool:
     return True
 
 
-def _is_our_etcd(pid: int, lock: os.stat_result) -> bool:
-    """Whether that process was given its environment by us, and has this very lock open: an agent has only the latter.
+def _is_local_etcd(pid: int, lock: os.stat_result) -> bool:
+    """Return whether the process has etcd's environment and has this lock open. An agent has only the latter.
 
-    False where we may not see.
+    Returns False if its entries in /proc cannot be read.
     """
     with suppress(OSError):
         return b"ETCD_DATA_DIR=" in Path(f"/proc/{pid}/environ").read_bytes() and _has_open(pid, lock)
@@ -212,8 +216,8 @@ def _has_open(pid: int, file: os.stat_result) -> bool:
     return False
 
 
-def _signalled(process: int, number: int, patience: timedelta) -> bool:
-    """Send the signal and wait; whether the process ended."""
+def _signal_and_wait(process: int, number: int, timeout: timedelta) -> bool:
+    """Send the signal, wait, and return whether the process exited."""
     try:
         signal.pidfd_send_signal(process, number)
     except ProcessLookupError:
@@ -222,4 +226,4 @@ def _signalled(process: int, number: int, patience: timedelta) -> bool:
         raise durable.refused("stopping etcd", error) from error
     poll = select.poll()
     poll.register(process, select.POLLIN)
-    return bool(poll.poll(max(1, int(patience.total_seconds() * 1000))))
+    return bool(poll.poll(max(1, int(timeout.total_seconds() * 1000))))

@@ -1,8 +1,8 @@
-"""etcd as a unit of systemd's. The agent writes its environment and asks; systemd starts, stops and remembers.
+"""Runs etcd as a systemd unit. The agent writes its environment file and calls `systemctl`.
 
-The unit has to read `DATA_ROOT/etcd.env` (EnvironmentFile=) and must not restart etcd by itself (Restart=no): when a
-member may start is the agent's decision, and etcd ends with 0 when it was removed. Every call has a timeout; what
-systemd was asked to do is then looked up, never assumed.
+- The unit must read `DATA_ROOT/etcd.env` (EnvironmentFile=).
+- The unit must have Restart=no. The agent decides when a member may start, and a removed member exits with 0.
+- Every call has a timeout. The result of a start or stop is read back from systemd, never assumed.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.system import durable
 
-FILES = "EnvironmentFiles"  # a line for each, such as "/var/lib/etcd/etcd.env (ignore_errors=no)"
+FILES = "EnvironmentFiles"  # one line per file, such as "/var/lib/etcd/etcd.env (ignore_errors=no)"
 PROPERTIES = (
     *("LoadState", "ActiveState", "SubState", "MainPID", "ExecMainStatus", "ExecMainExitTimestampMonotonic"),
     FILES,
@@ -28,11 +28,11 @@ CALL_TIMEOUT = timedelta(seconds=10)
 START_TIMEOUT = timedelta(seconds=10)
 POLL = timedelta(milliseconds=100)
 DENIALS = ("Access denied", "Permission denied", "Interactive authentication required", "Operation not permitted")
-SILENCES = ("Failed to connect to bus", "System has not been booted with systemd")
+NO_SYSTEMD = ("Failed to connect to bus", "System has not been booted with systemd")
 
 
 class SystemdSupervisor:
-    """`agent.host.supervisor.Supervisor` by way of `systemctl`."""
+    """`agent.host.supervisor.Supervisor` on `systemctl`."""
 
     def __init__(
         self,
@@ -53,8 +53,8 @@ class SystemdSupervisor:
         pid, active = shown["MainPID"], shown["ActiveState"]
         if shown["LoadState"] not in ("loaded", "masked"):
             raise Refused(f'{self._unit} is {shown["LoadState"]}: install it, or set etcd.supervisor to "process"')
-        if shown["LoadState"] == "loaded" and not self._is_read(shown[FILES]):
-            raise Refused(self._of_another_root(shown[FILES]), UnknownReason.OURS)
+        if shown["LoadState"] == "loaded" and not self._reads_environment_file(shown[FILES]):
+            raise Refused(self._wrong_root_message(shown[FILES]), UnknownReason.OURS)
         if pid != "0":
             return EtcdRunning(int(pid))
         if shown["SubState"] == "auto-restart":
@@ -65,13 +65,13 @@ class SystemdSupervisor:
             UnknownReason.FAILED, f"{self._unit} is {active} ({shown['SubState']}), and has no process now"
         )
 
-    def _is_read(self, files: str) -> bool:
-        """By whatever name."""
+    def _reads_environment_file(self, files: str) -> bool:
+        """Return whether the unit reads the agent's environment file, directly or through a link."""
         read = [Path(each.rpartition(" (")[0] or each) for each in files.splitlines()]
         return any(self._environment_file.resolve() == each.resolve() for each in read)
 
-    def _of_another_root(self, files: str) -> str:
-        """Its member's data would pass for lost, and the unit would go on to run what it is told there."""
+    def _wrong_root_message(self, files: str) -> str:
+        """Explain a unit that uses another data root. It would ignore the agent, and its data would seem lost."""
         read = files.partition(" (")[0] or "no file"
         hint = (
             "was etcd.data_root changed? Put it back, or move the whole folder and the unit's EnvironmentFile= with it"
@@ -81,32 +81,32 @@ class SystemdSupervisor:
     def start(self, environment: Mapping[str, str]) -> None:
         if isinstance(self.state(), EtcdRunning):
             raise Refused(f"{self._unit} runs already", UnknownReason.FAILED)
-        told = {**environment, BINARY: self._binary}  # which etcd the unit runs
-        durable.write(self._environment_file, environment_file(told), mode=0o600)
-        self._ask("reset-failed", self._unit)  # or a few failures in a row would be held against it
+        variables = {**environment, BINARY: self._binary}  # which etcd the unit runs
+        durable.write(self._environment_file, environment_file(variables), mode=0o600)
+        self._run_systemctl("reset-failed", self._unit)  # otherwise repeated failures hit systemd's start limit
         before = self._ended_at()
-        self._ask("start", "--no-block", self._unit)
-        # an etcd that refuses its flags or its data may end between two looks
+        self._run_systemctl("start", "--no-block", self._unit)
+        # an etcd that rejects its flags or its data may exit between two polls
         if not self._wait(START_TIMEOUT, lambda state: isinstance(state, EtcdRunning) or self._ended_at() > before):
             raise Unavailable(
                 UnknownReason.TIMEOUT, f"{self._unit} was asked to start, and does not run: see journalctl"
             )
 
     def _ended_at(self) -> int:
-        """When etcd last ended, in microseconds since the boot; 0 if systemd knows of no run."""
+        """Return the time of etcd's last exit in microseconds since boot, or 0 if systemd knows of none."""
         shown = self._show().get("ExecMainExitTimestampMonotonic", "")
         return int(shown) if shown.isdecimal() else 0
 
     def stop(self, timeout: timedelta) -> None:
-        """systemd sends SIGTERM, and SIGKILL after the unit's TimeoutStopSec=, which `timeout` should exceed."""
+        """Stop the unit and wait. `timeout` should exceed TimeoutStopSec=, after which systemd sends SIGKILL."""
         if isinstance(self.state(), EtcdStopped):
             return
-        self._ask("stop", "--no-block", self._unit)
+        self._run_systemctl("stop", "--no-block", self._unit)
         if not self._wait(timeout, lambda state: isinstance(state, EtcdStopped)):
             raise Unavailable(UnknownReason.TIMEOUT, f"{self._unit} was asked to stop, and still runs")
 
     def _wait(self, timeout: timedelta, until: Callable[[EtcdProcess], bool]) -> bool:
-        """Whether it came about in time. In between, systemd may be in a state that says neither."""
+        """Poll until the condition holds, and return False on timeout. Transitional states are ignored."""
         for _ in range(max(1, timeout // POLL)):
             try:
                 if until(self.state()):
@@ -119,14 +119,14 @@ class SystemdSupervisor:
     # ---- systemctl -------------------------------------------------------------------------------------------------
 
     def _show(self) -> dict[str, str]:
-        said = self._ask("show", f"--property={','.join(PROPERTIES)}", self._unit)
-        lines = [line.split("=", 1) for line in said.splitlines() if "=" in line]
+        output = self._run_systemctl("show", f"--property={','.join(PROPERTIES)}", self._unit)
+        lines = [line.split("=", 1) for line in output.splitlines() if "=" in line]
         shown = dict(lines) | {FILES: "\n".join(value for name, value in lines if name == FILES)}
         if not shown.keys() >= {"LoadState", "ActiveState", "SubState", "MainPID"} or not shown["MainPID"].isdecimal():
-            raise Unavailable(UnknownReason.MALFORMED, f"systemctl show {self._unit} said: {said.strip()[:200]!r}")
+            raise Unavailable(UnknownReason.MALFORMED, f"systemctl show {self._unit} printed: {output.strip()[:200]!r}")
         return shown
 
-    def _ask(self, verb: str, *arguments: str) -> str:
+    def _run_systemctl(self, verb: str, *arguments: str) -> str:
         command = [self._systemctl, verb, *arguments]
         doing = f"systemctl {verb} {self._unit}"
         try:
@@ -144,29 +144,29 @@ class SystemdSupervisor:
         except OSError as error:
             raise durable.refused(doing, error) from error
         if done.returncode != 0 and verb != "reset-failed":
-            raise _trouble(doing, " ".join(done.stderr.split()))
+            raise _translate_error(doing, " ".join(done.stderr.split()))
         return done.stdout
 
 
-def _trouble(doing: str, said: str) -> Refused | Unavailable:
-    if any(denial in said for denial in DENIALS):
-        return Refused(f"{doing} was denied ({said}): the package's polkit rule allows it to the user etcd")
-    if any(silence in said for silence in SILENCES):
-        return Unavailable(UnknownReason.UNREACHABLE, f"{doing}: {said}")
-    if "not found" in said or "not loaded" in said or "masked" in said:
-        return Refused(f"{doing}: {said}", UnknownReason.OURS)
-    return Unavailable(UnknownReason.FAILED, f"{doing}: {said or 'failed without a word'}")
+def _translate_error(doing: str, stderr: str) -> Refused | Unavailable:
+    if any(denial in stderr for denial in DENIALS):
+        return Refused(f"{doing} was denied ({stderr}): the package's polkit rule allows it to the user etcd")
+    if any(text in stderr for text in NO_SYSTEMD):
+        return Unavailable(UnknownReason.UNREACHABLE, f"{doing}: {stderr}")
+    if "not found" in stderr or "not loaded" in stderr or "masked" in stderr:
+        return Refused(f"{doing}: {stderr}", UnknownReason.OURS)
+    return Unavailable(UnknownReason.FAILED, f"{doing}: {stderr or 'failed without a message'}")
 
 
 def _exit_code(shown: Mapping[str, str]) -> int | None:
-    """Of the last run. systemd shows 0 for a unit that never ran, too; then nobody saw it end."""
+    """Return the exit code of the last run, or None for a unit that never ran, for which systemd shows 0."""
     status = shown.get("ExecMainStatus", "")
     never_ran = shown.get("ExecMainExitTimestampMonotonic", "0") == "0"
     return int(status) if status.isdecimal() and not never_ran else None
 
 
 def environment_file(environment: Mapping[str, str]) -> str:
-    """In systemd's syntax (systemd.exec, EnvironmentFile=): double quotes, in which four characters are escaped."""
+    """Format the variables for EnvironmentFile= (systemd.exec): double-quoted, with four characters escaped."""
     return "".join(f'{name}="{_escaped(name, value)}"\n' for name, value in sorted(environment.items()))
 
 

@@ -1,7 +1,7 @@
 """The file beside etcd's data that names the version which last ran on it.
 
-etcd itself stores only the cluster's minor version. The note is taken from a running member's status and not at its
-start: it then also covers an etcd that an earlier agent started, and never names one that failed to start.
+etcd itself stores only the cluster's minor version. The version is taken from a running member's status, not at its
+start. It therefore covers an etcd that an earlier agent started, and never names one that failed to start.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ NAME = "etcd-version"
 
 
 def read(root: Path) -> str | None:
-    """The noted version; None without a note that makes sense."""
+    """Return the recorded version, or None if the file is missing or invalid."""
     path = root / NAME
     noted = ""
     with durable.refusing(f"reading {path}"), suppress(OverLimit):
@@ -27,7 +27,7 @@ def read(root: Path) -> str | None:
 
 
 def keep(root: Path, version: str) -> None:
-    """Write the note if it differs. A failure is left to the next round."""
+    """Record the version if it has changed. A failure is ignored: the next round tries again."""
     with suppress(Trouble):
         if number_of(version) and read(root) != version:
             durable.write(root / NAME, f"{version}\n")

@@ -1,4 +1,4 @@
-"""Where this agent's errands are run, and what trouble with working copies of etcd's files means."""
+"""The context in which tasks run, and the translation of errors from working copies of etcd's files."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ from agent.system import durable
 
 @dataclass(frozen=True, slots=True)
 class TaskContext:
-    """Where this agent's errands are run: its cluster, its member, and its tools."""
+    """The cluster, the instance and the local etcd that tasks work on."""
 
     cluster: str
     instance: InstanceId
-    agent: str  # its version
-    endpoint: ClientUrl  # of its own etcd
+    agent: str  # the agent's version
+    endpoint: ClientUrl  # the local etcd
     binary: str
 
 
 @contextmanager
 def working_on(what: str) -> Iterator[None]:
-    """Working copies of etcd's files: what is wrong with them is final, what cannot be read may pass."""
+    """Translate errors from a working copy: damage is permanent (Refused), an OS error may pass (Unavailable)."""
     try:
         yield
     except Damage as damage:

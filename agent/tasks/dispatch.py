@@ -1,9 +1,9 @@
-"""What the tasks do: snapshots taken and rescued (`taking`), seeds fetched and restored (here), drills (`drills`).
+"""Dispatches each task to its implementation, and fetches and restores source snapshots.
 
-House rules. Nothing here decides, and nothing here touches the member's data directory or identity: it is read, and
-what is made lies below `scratch/` until an action of the rules puts it in place. Working copies in `scratch/` are
-ours, and are deleted when they are of no use any more; data of a member never is. An operator's command may be at
-work beside the agent: see `scratch`.
+- Tasks make no decisions, and never write the member's data directory or identity file.
+- Their output stays below `scratch/` until an action puts it in place.
+- Working copies are deleted once they are no longer needed. A member's data is never deleted.
+- An operator's command may run at the same time as the agent (see `agent.host.scratch`).
 """
 
 from __future__ import annotations
@@ -30,39 +30,39 @@ from agent.tasks.snapshot import SnapshotTasks
 
 log = logging.getLogger("agent.world.errands")
 
-STALE_UPLOADS = timedelta(days=1)
-"""Whoever uploads for longer than this has long been given up by its own timeouts."""
+STALE_UPLOAD_AGE = timedelta(days=1)
+"""The age at which an unfinished upload counts as abandoned. It is far beyond every upload timeout."""
 
 
 class Tasks:
-    """Carries out one task at a time; raises `Unavailable` for what may pass and `Refused` for what will not."""
+    """The implementation of all tasks. They raise `Unavailable` for transient and `Refused` for permanent failures."""
 
     def __init__(
         self,
-        place: TaskContext,
+        context: TaskContext,
         clock: Clock,
         bucket: S3Bucket,
         store: SnapshotStore,
         etcd: EtcdClient,
         root: DataRoot,
     ) -> None:
-        self._place = place
+        self._context = context
         self._store = store
         self._etcd = etcd
         self._root = root
-        self._taking = SnapshotTasks(place, clock, store, etcd, root)
-        self._drills = RestoreTests(place, bucket, store, etcd, root)
+        self._snapshots = SnapshotTasks(context, clock, store, etcd, root)
+        self._restore_tests = RestoreTests(context, bucket, store, etcd, root)
 
     def run(self, task: Task, on_bytes: OnBytes) -> Manifest | None:
         match task:
             case TakeSnapshot(generation=generation, origin=origin, rescued=rescued):
                 taken = self.take(generation, origin, rescued, on_bytes)
                 if rescued is None:
-                    self._sweep()
+                    self._clean_up()
                 return taken
             case RescueLog(generation=generation, rescued=rescued):
-                self._root.clear_scratch()  # a copy of the data wants room
-                return self._taking.rescue(generation, rescued, on_bytes)
+                self._root.clear_scratch()  # make room for the copy of the data
+                return self._snapshots.rescue(generation, rescued, on_bytes)
             case FetchSource(manifest=manifest):
                 self.fetch(manifest, on_bytes)
                 return manifest
@@ -75,32 +75,29 @@ class Tasks:
                 self._etcd.defragment(endpoint)
                 return None
 
-    def _sweep(self) -> None:
-        """What broken-off tasks and uploads have left, while all is well and nothing of it is wanted.
-
-        That is tidiness, and no reason to fail: what cannot be swept is told, and the next snapshot tries again.
-        """
+    def _clean_up(self) -> None:
+        """Delete what interrupted tasks and uploads left behind. A failure is logged: the next snapshot retries."""
         try:
             self._root.clear_scratch()
-            self._store.abort_stale_uploads(STALE_UPLOADS)
+            self._store.abort_stale_uploads(STALE_UPLOAD_AGE)
         except Trouble as trouble:
-            log.warning("what was left behind cannot be swept: %s", trouble)
+            log.warning("cannot clean up after interrupted tasks: %s", trouble)
 
     def take(
         self, generation: GenerationNumber, origin: Origin, rescued: Rescued | None, on_bytes: OnBytes
     ) -> Manifest:
-        """A snapshot of our own running etcd."""
-        return self._taking.take(generation, origin, rescued, on_bytes)
+        """Take a snapshot of the running local etcd."""
+        return self._snapshots.take(generation, origin, rescued, on_bytes)
 
     def drill(self, name: SnapshotName, on_bytes: OnBytes) -> Manifest:
-        """Restore the snapshot, start it, compare it with its manifest; what came of it is filed in the bucket."""
-        return self._drills.drill(name, on_bytes)
+        """Run a restore test of the snapshot, and store the result in the bucket."""
+        return self._restore_tests.run(name, on_bytes)
 
-    # ---- out of the bucket -----------------------------------------------------------------------------------------
+    # ---- source snapshots ------------------------------------------------------------------------------------------
 
     def fetch(self, manifest: Manifest, on_bytes: OnBytes) -> Path:
-        """The verified snapshot as a file, in the place where the disk is looked at for it."""
-        path = self._root.seed(manifest.sha256)
+        """Download and verify the snapshot unless it is already there, and return its path in `scratch/`."""
+        path = self._root.source_snapshot(manifest.sha256)
         if not path.exists():
             path.parent.mkdir(parents=True, exist_ok=True)
             self._store.fetch(manifest, path, on_bytes)
@@ -111,8 +108,8 @@ class Tasks:
         unfinished = into.with_name(f"{into.name}.partial")
         shutil.rmtree(unfinished, ignore_errors=True)
         restore(
-            restore_tool(self._place.binary),
-            self._root.seed(task.seed.sha256),
+            restore_tool(self._context.binary),
+            self._root.source_snapshot(task.seed.sha256),
             unfinished,
             name=task.name,
             peer_url=task.peer_url,

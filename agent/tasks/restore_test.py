@@ -1,7 +1,7 @@
-"""Drills: a snapshot is restored, started alone on loopback, and compared with its manifest.
+"""Restore tests: restore a snapshot, start etcd on it on loopback, and compare it with its manifest.
 
-What came of it is filed in the bucket, for everybody. Only what the snapshot itself is to blame for is a failure:
-whatever is about us (our rights, our disk, our tools) is told to whoever asked, and tried again another time.
+The result is stored in the bucket for all agents. A test fails only if the snapshot is at fault. A local problem
+(permissions, disk, tools) is raised to the caller, and the test is tried again later.
 """
 
 from __future__ import annotations
@@ -26,56 +26,56 @@ from agent.model.snapshot import Manifest, RestoreTestRecord, RestoreTestResult,
 from agent.tasks.context import TaskContext, working_on
 from agent.tasks.runner import MAY_PASS, OnBytes
 
-DRILL_ROOM = 3
-"""A drill has the snapshot, the restored database and its log on the disk, and leaves as much as that free."""
+TEST_SPACE = 3
+"""The snapshot sizes that a test uses: the snapshot, the restored database and its log. As much must stay free."""
 
-SAYS_SOMETHING = frozenset({UnknownReason.DENIED, UnknownReason.OURS})
-"""Why a look at restored keys may fail for good: there is no such revision in them, or authentication is on."""
+CONCLUSIVE_REASONS = frozenset({UnknownReason.DENIED, UnknownReason.OURS})
+"""Reasons for an unknown fingerprint that a retry cannot fix: the revision is absent, or authentication is on."""
 
 
 class RestoreTests:
-    """Tries snapshots out."""
+    """The restore test task."""
 
     def __init__(
-        self, place: TaskContext, bucket: S3Bucket, store: SnapshotStore, etcd: EtcdClient, root: DataRoot
+        self, context: TaskContext, bucket: S3Bucket, store: SnapshotStore, etcd: EtcdClient, root: DataRoot
     ) -> None:
-        self._place = place
+        self._context = context
         self._bucket = bucket
         self._store = store
         self._etcd = etcd
         self._root = root
 
-    def drill(self, name: SnapshotName, on_bytes: OnBytes) -> Manifest:
-        """Restore the snapshot, start it, compare it with its manifest; what came of it is filed in the bucket."""
+    def run(self, name: SnapshotName, on_bytes: OnBytes) -> Manifest:
+        """Test the snapshot, store the result in the bucket, and return the manifest."""
         manifest = self._bucket.manifest(name)
         if manifest is None:
             raise Unavailable(UnknownReason.FAILED, f"{name} has no manifest any more")
         began = perf_counter()
-        result, detail = self._try_out(manifest, on_bytes)
+        result, detail = self._test(manifest, on_bytes)
         took = perf_counter() - began
-        self._bucket.file_drill(RestoreTestRecord(name, self._place.instance, result, detail, took))
+        self._bucket.file_drill(RestoreTestRecord(name, self._context.instance, result, detail, took))
         return manifest
 
-    def _try_out(self, manifest: Manifest, on_bytes: OnBytes) -> tuple[RestoreTestResult, str]:
+    def _test(self, manifest: Manifest, on_bytes: OnBytes) -> tuple[RestoreTestResult, str]:
         free = shutil.disk_usage(self._root.scratch.parent).free
-        if free < DRILL_ROOM * 2 * manifest.size_bytes:
-            room = f"{free / 1e6:.0f} MB are free, and {DRILL_ROOM * 2} times {manifest.size_bytes / 1e6:.0f} MB wanted"
+        if free < TEST_SPACE * 2 * manifest.size_bytes:
+            room = f"{free / 1e6:.0f} MB are free, and {TEST_SPACE * 2} times {manifest.size_bytes / 1e6:.0f} MB wanted"
             return RestoreTestResult.SKIPPED, f"there is no room to try a restore: {room}"
         try:
             with working_folder(self._root.scratch, "drill") as folder:
-                return self._restored_and_compared(manifest, folder, on_bytes)
+                return self._restore_and_compare(manifest, folder, on_bytes)
         except Refused as refused:
             if refused.unknown.why in MAY_PASS:
                 raise
             return RestoreTestResult.FAILED, str(refused)
 
-    def _restored_and_compared(
+    def _restore_and_compare(
         self, manifest: Manifest, folder: Path, on_bytes: OnBytes
     ) -> tuple[RestoreTestResult, str]:
         snapshot, data = folder / "snapshot.db", folder / "data"
-        tool = restore_tool(self._place.binary)  # before anything is fetched for nothing
+        tool = restore_tool(self._context.binary)  # fail before the download if there is no tool
         self._store.fetch(manifest, snapshot, on_bytes)
-        url = PeerUrl("http://127.0.0.1:2380")  # nobody listens there: a cluster of one never dials itself
+        url = PeerUrl("http://127.0.0.1:2380")  # unused: a single member never dials itself
         restore(
             tool,
             snapshot,
@@ -86,13 +86,13 @@ class RestoreTests:
             initial_cluster=(("drill", url),),
             bump_revision=0,
         )
-        with scratch_etcd(self._place.binary, data, "drill", force_new_cluster=False) as endpoint:
-            seen = look(self._etcd, endpoint, manifest.name.revision)
-        if isinstance(seen, Unknown) and seen.why not in SAYS_SOMETHING:
-            raise Unavailable(seen.why, f"looking at what was restored: {seen.detail}")
+        with scratch_etcd(self._context.binary, data, "drill", force_new_cluster=False) as endpoint:
+            fingerprint = look(self._etcd, endpoint, manifest.name.revision)
+        if isinstance(fingerprint, Unknown) and fingerprint.why not in CONCLUSIVE_REASONS:
+            raise Unavailable(fingerprint.why, f"reading the restored snapshot: {fingerprint.detail}")
         with working_on("the restored snapshot"):
             revision = bolt.read(data / "member" / "snap" / "db").revision
-        found = differences(manifest, revision, seen)
+        found = differences(manifest, revision, fingerprint)
         if found:
             return RestoreTestResult.FAILED, "; ".join(found)
-        return RestoreTestResult.PASSED, f"{compared(manifest, seen)} as the manifest says"
+        return RestoreTestResult.PASSED, compared(manifest, fingerprint)

@@ -1,7 +1,7 @@
-"""Tasks that outlast a round, each on a thread of its own, one at a time (`agent.model.work`).
+"""Runs tasks on threads and tracks their progress and outcome (see `agent.model.work`).
 
-House rules. What a task does is in `errands`; here is only that it runs, how far it is, and what became of it. The
-thread is a daemon: an agent that ends does not wait for it, and whatever it left is found or begun anew by the next.
+One task runs at a time, except that a restore test may continue beside another task. Threads are daemons, so an exiting
+agent does not wait for them. The next agent reuses or redoes their work.
 """
 
 from __future__ import annotations
@@ -27,25 +27,25 @@ log = logging.getLogger("agent.world.workshop")
 
 OnBytes = Callable[[int], None]
 Errand = Callable[[Task, OnBytes], Manifest | None]
-"""Carries out a task; hears how many bytes have passed; the manifest of what it made, if it made one."""
+"""A function that runs a task, reports the bytes processed, and returns the snapshot's manifest if there is one."""
 
-IN_NO_HURRY = 19
-"""The nice value of a thread whose work nobody waits for."""
+BACKGROUND_NICE = 19
+"""The nice value of a background task."""
 
 MAY_PASS = frozenset({UnknownReason.OURS, UnknownReason.DENIED})
-"""A no that is about us and our rights, and says nothing about the snapshot, or the data, that the task was about."""
+"""Reasons for a refusal that concern this instance or its permissions, not the task's snapshot or data."""
 
 
 class ThreadTaskRunner:
-    """`agent.interfaces.TaskRunner`."""
+    """`agent.interfaces.TaskRunner` on threads."""
 
-    def __init__(self, errand: Errand, clock: Clock) -> None:
-        self._errand = errand
+    def __init__(self, run_task: Errand, clock: Clock) -> None:
+        self._run_task = run_task
         self._clock = clock
         self._lock = threading.Lock()
         self._state: Work = Idle()
-        self._drill: Working | None = None  # under way, whether or not anything else is
-        self._failed_drill: Ended | None = None  # of which nobody has been told
+        self._restore_test: Working | None = None  # running, possibly beside another task
+        self._failed_test: Ended | None = None  # not yet reported through `state`
 
     def state(self) -> Work:
         with self._lock:
@@ -56,59 +56,59 @@ class ThreadTaskRunner:
             working = self._state if isinstance(task, RestoreTest) else in_the_way(self._state)
             if isinstance(working, Working):
                 raise Refused(f"{external_name(working.task)} is under way", UnknownReason.FAILED)
-            if isinstance(task, RestoreTest) and self._drill is not None:
-                self._state = self._drill  # the last one has gone on beside another task
+            if isinstance(task, RestoreTest) and self._restore_test is not None:
+                self._state = self._restore_test  # the previous test still runs: show it instead
                 return
-            if isinstance(task, RestoreTest) and self._failed_drill is not None:
-                self._state, self._failed_drill = self._failed_drill, None  # beside another task
+            if isinstance(task, RestoreTest) and self._failed_test is not None:
+                self._state, self._failed_test = self._failed_test, None  # it failed beside another task
                 return
             self._state = Working(task, self._clock.now())
             if isinstance(task, RestoreTest):
-                self._drill = self._state
+                self._restore_test = self._state
         name = external_name(task).lower()
         threading.Thread(target=self._run, args=(task, self._clock.now()), name=name, daemon=True).start()
 
     def _run(self, task: Task, since: datetime) -> None:
         if isinstance(task, RestoreTest):
-            _be_in_no_hurry()
+            _lower_priority()
         ended = self._outcome(task, since)
         with self._lock:
             if isinstance(task, RestoreTest):
-                self._drill = None
-            if self._is_of(task):
+                self._restore_test = None
+            if self._is_current(task):
                 self._state = ended
             elif ended.trouble is not None:
-                self._failed_drill = ended
+                self._failed_test = ended
 
     def _outcome(self, task: Task, since: datetime) -> Ended:
         try:
-            manifest = self._errand(task, partial(self._count, task))
+            manifest = self._run_task(task, partial(self._record_progress, task))
         except Unavailable as trouble:
             return Ended(task, since, self._clock.now(), trouble.unknown)
         except Refused as trouble:
             final = trouble.unknown.why not in MAY_PASS
             return Ended(task, since, self._clock.now(), trouble.unknown, final)
-        except Exception as bug:  # a thread's end must be known, or the agent would wait for it for ever
-            log.exception("a task failed in a way that nobody expected")
+        except Exception as bug:  # record every outcome, or the agent would wait for the task for ever
+            log.exception("a task failed with an unexpected error")
             return Ended(
                 task, since, self._clock.now(), Unknown(UnknownReason.MALFORMED, f"{type(bug).__name__}: {bug}")
             )
         return Ended(task, since, self._clock.now(), manifest=manifest)
 
-    def _count(self, task: Task, bytes_done: int) -> None:
+    def _record_progress(self, task: Task, bytes_done: int) -> None:
         with self._lock:
-            if isinstance(self._state, Working) and self._is_of(task):
+            if isinstance(self._state, Working) and self._is_current(task):
                 self._state = replace(self._state, bytes_done=bytes_done)
 
-    def _is_of(self, task: Task) -> bool:
-        """Not of one that has begun beside this drill."""
+    def _is_current(self, task: Task) -> bool:
+        """Return whether the state describes this task, and not one that began beside a restore test."""
         return isinstance(self._state, Working) and self._state.task is task
 
 
-def _be_in_no_hurry() -> None:
-    """For this thread and what it starts: the kernel keeps a nice value and a class of disk access for each thread."""
+def _lower_priority() -> None:
+    """Lower the CPU and I/O priority of this thread and its children. Linux keeps both per thread."""
     thread = threading.get_native_id()
     with suppress(OSError):
-        os.setpriority(os.PRIO_PROCESS, thread, IN_NO_HURRY)
-    with suppress(OSError, subprocess.SubprocessError):  # not installed, or not allowed: the nice value says the same
+        os.setpriority(os.PRIO_PROCESS, thread, BACKGROUND_NICE)
+    with suppress(OSError, subprocess.SubprocessError):  # without ionice, I/O priority follows the nice value
         subprocess.run(["ionice", "-c3", "-p", str(thread)], capture_output=True, timeout=5, check=False)

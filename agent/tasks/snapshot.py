@@ -1,6 +1,6 @@
-"""Snapshots into the bucket: of our own running etcd, and of the whole log of one that has stopped.
+"""Uploads snapshots to the bucket: of the running local etcd, or rescued from the whole raft log of a stopped one.
 
-House rules. The member's data directory is read and never written; what runs, runs on a copy.
+The member's data directory is only read. A rescue runs etcd on a copy.
 """
 
 from __future__ import annotations
@@ -36,33 +36,33 @@ log = logging.getLogger("agent.world.taking")
 
 
 class SnapshotTasks:
-    """Takes and rescues: uploads, and writes the manifest last."""
+    """The snapshot and rescue tasks. Both upload the data first and write the manifest last."""
 
     def __init__(
-        self, place: TaskContext, clock: Clock, store: SnapshotStore, etcd: EtcdClient, root: DataRoot
+        self, context: TaskContext, clock: Clock, store: SnapshotStore, etcd: EtcdClient, root: DataRoot
     ) -> None:
-        self._place = place
+        self._context = context
         self._clock = clock
         self._store = store
         self._etcd = etcd
         self._root = root
-        self._version = EtcdBinary(place.binary).version
+        self._version = EtcdBinary(context.binary).version
 
     def take(
         self, generation: GenerationNumber, origin: Origin, rescued: Rescued | None, on_bytes: OnBytes
     ) -> Manifest:
-        """A snapshot of our own running etcd. Marks the snapshots that a rollback has undone, once it is stored."""
-        endpoint = self._place.endpoint
+        """Store a snapshot of the running local etcd, then mark the snapshots that a rollback has undone."""
+        endpoint = self._context.endpoint
         listed = self._store.listed() if rescued is None else ()
         if rollback.beyond(listed, generation, 0):
             self._etcd.membership(endpoint)  # linearizable: a member that only lags catches up here, or fails
         members, status = self._etcd.members_locally(endpoint), self._etcd.status(endpoint)
-        name = self._named(generation, status.revision)
+        name = self._new_name(generation, status.revision)
         with self._stream(endpoint, status.revision) as (blobs, fingerprint):
             uploaded = self._store.upload(name, blobs, on_bytes)
         manifest = self._commit(
             Manifest(
-                **self._signed(name, origin, uploaded),
+                **self._common_fields(name, origin, uploaded),
                 etcd_version=status.version,
                 cluster_id=status.cluster_id,
                 member_id=status.member_id,
@@ -82,17 +82,17 @@ class SnapshotTasks:
         if names:
             log.warning("the disks were put back: recovery uses %s, and %s is marked as undone", by, names[-1])
 
-    def _named(self, generation: GenerationNumber, revision: int) -> SnapshotName:
+    def _new_name(self, generation: GenerationNumber, revision: int) -> SnapshotName:
         return SnapshotName(generation, revision, self._clock.wall().replace(microsecond=0))
 
-    def _signed(self, name: SnapshotName, origin: Origin, uploaded: Uploaded) -> dict[str, Any]:
-        """What every manifest of ours says of who took it, and of what was stored."""
+    def _common_fields(self, name: SnapshotName, origin: Origin, uploaded: Uploaded) -> dict[str, Any]:
+        """Return the manifest fields that identify this agent and the uploaded data."""
         return {
             "name": name,
-            "cluster": self._place.cluster,
+            "cluster": self._context.cluster,
             "origin": origin,
-            "instance": self._place.instance,
-            "agent": self._place.agent,
+            "instance": self._context.instance,
+            "agent": self._context.agent,
             "size_bytes": uploaded.size_bytes,
             "sha256": uploaded.sha256,
             "stored_bytes": uploaded.stored_bytes,
@@ -104,23 +104,23 @@ class SnapshotTasks:
 
     @contextmanager
     def _stream(self, endpoint: ClientUrl, revision: int) -> Iterator[tuple[Iterator[bytes], Fingerprint | None]]:
-        """The snapshot, opened, and what the keyspace looked like to it at this revision.
+        """Open the snapshot stream, and yield it with the keyspace's fingerprint at this revision.
 
-        etcd reads a snapshot in one transaction, which is open once the first piece is here. If nothing was compacted
-        between a look before that and one after it, the snapshot looks the same.
+        etcd reads a snapshot in one transaction, which is open once the first chunk arrives. If the fingerprint is the
+        same before and after that, no compaction intervened and it also holds for the snapshot.
         """
         before = look(self._etcd, endpoint, revision)
-        with closing(self._etcd.snapshot(endpoint)) as blobs:  # else whoever keeps an error keeps the transaction open
+        with closing(self._etcd.snapshot(endpoint)) as blobs:  # else a retained exception keeps the transaction open
             first = next(blobs, b"")
             after = look(self._etcd, endpoint, revision)
             same = before if before == after and isinstance(before, Fingerprint) else None
             yield chain((first,), blobs), same
 
     def rescue(self, generation: GenerationNumber, rescued: Rescued, on_bytes: OnBytes) -> Manifest:
-        """The whole log of a stopped member, its uncommitted end included; the original stays as it is.
+        """Store a snapshot of a stopped member's whole raft log, including its uncommitted entries.
 
-        A copy replays it, alone, and is stopped again: its database is the snapshot, whether or not etcd's own could
-        be had of it (with authentication on, nobody on loopback is its root).
+        A temporary etcd replays the log on a copy and is stopped. Its database file is then uploaded directly, because
+        with authentication on, etcd would refuse a Snapshot call from the loopback client.
         """
         found = survey(self._root.data)
         if isinstance(found, Damaged):
@@ -132,15 +132,15 @@ class SnapshotTasks:
             database = copy / "member" / "snap" / "db"
             copy_data_dir(self._root.data, copy)
             rescue_copy.prepare(copy, self._version())
-            with scratch_etcd(self._place.binary, copy, rescued.instance, force_new_cluster=True) as endpoint:
+            with scratch_etcd(self._context.binary, copy, rescued.instance, force_new_cluster=True) as endpoint:
                 fingerprint = look_now(self._etcd, endpoint)
             contents = bolt.read(database)
-            name = self._named(generation, contents.revision)
+            name = self._new_name(generation, contents.revision)
             uploaded = self._store.upload(name, bolt.as_snapshot(database), on_bytes)
         return self._commit(
             Manifest(
-                **self._signed(name, Origin.RESCUE, uploaded),
-                etcd_version=self._version(),  # what the copy ran on
+                **self._common_fields(name, Origin.RESCUE, uploaded),
+                etcd_version=self._version(),  # the version that ran on the copy
                 cluster_id=found.cluster_id,  # the original's, which recovery compares
                 member_id=found.member_id,
                 raft_term=rescued.position.last_term,

@@ -314,7 +314,7 @@ def test_the_same_with_authentication_on_and_its_drill_compares_the_revision_alo
     record = desk.bucket.last_drill()
     assert record is not None
     assert record.result is RestoreTestResult.PASSED
-    assert record.detail == "its revision is (etcd's authentication keeps its keys from us) as the manifest says"
+    assert record.detail == "the revision is as the manifest says (etcd's authentication hides the keys)"
 
 
 @pytest.fixture(scope="module")
@@ -481,8 +481,8 @@ def test_a_flipped_bit_fails(tested: tuple[Desk, Manifest]) -> None:
 @pytest.mark.parametrize(
     ("lie", "said"),
     [
-        ({"hash_kv": 7}, r"its hash kv is \d+, and not 7"),
-        ({"key_count": 7}, "its key count is 30, and not 7"),
+        ({"hash_kv": 7}, r"its hash kv is \d+, expected 7"),
+        ({"key_count": 7}, "its key count is 30, expected 7"),
     ],
     ids=["hash", "count"],
 )
@@ -499,7 +499,7 @@ def test_a_revision_that_it_does_not_reach_fails(tested: tuple[Desk, Manifest]) 
     desk, manifest = tested
     result, detail = drilled(desk, as_another(desk, manifest, name=replace(manifest.name, revision=99)))
     assert result is RestoreTestResult.FAILED
-    assert detail.startswith("its revision is 31, and not at least 99; its keys at revision 99 cannot be read: ")
+    assert detail.startswith("its revision is 31, expected at least 99; its keys at revision 99 cannot be read: ")
 
 
 def test_a_foreign_file_fails(tested: tuple[Desk, Manifest]) -> None:

@@ -476,8 +476,9 @@ def test_another_authoritys_server_is_our_failure(tls: Secured) -> None:
 HANDSHAKE = """
 import sys
 from pathlib import Path
-from agent.etcd.client import EtcdDoor, TlsFiles
-print(EtcdDoor(TlsFiles(Path(sys.argv[1]))).statuses([sys.argv[2]])[sys.argv[2]].why)
+from agent.etcd.channels import TlsFiles
+from agent.etcd.client import EtcdClient
+print(EtcdClient(TlsFiles(Path(sys.argv[1]))).statuses([sys.argv[2]])[sys.argv[2]].why)
 """
 
 

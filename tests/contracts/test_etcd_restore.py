@@ -136,7 +136,7 @@ def test_bumping_is_what_the_tool_says_of_itself(version: EtcdVersion, tmp_path:
 
 def test_nothing_is_restored_over_anything(version: EtcdVersion, taken: Taken, tmp_path: Path) -> None:
     (tmp_path / "data").mkdir()
-    with pytest.raises(Refused, match="is there already"):
+    with pytest.raises(Refused, match="already exists"):
         restored(version, taken.path, tmp_path / "data")
     assert list((tmp_path / "data").iterdir()) == []
 
@@ -187,7 +187,7 @@ def test_a_copy_is_the_same_and_shares_no_file(version: EtcdVersion, taken: Take
     for name in files:
         assert filecmp.cmp(data / name, tmp_path / "copy" / name, shallow=False)
         assert not (data / name).samefile(tmp_path / "copy" / name)
-    with pytest.raises(Refused, match="is there already"):
+    with pytest.raises(Refused, match="already exists"):
         copy_data_dir(data, tmp_path / "copy")
 
 

@@ -206,7 +206,7 @@ def take_the_log(data: Path) -> None:
 
 HURTS: dict[Callable[[Path], None], tuple[str, bool]] = {
     # what it is called, and whether etcd itself sees it
-    hurt_the_log: ("is not what was written", True),
+    hurt_the_log: ("is corrupt", True),
     cut_the_database: ("are in use", True),
     hurt_both_metas: ("neither of its two meta pages", True),
     take_the_log: ("no segment", False),  # it starts as somebody new, with the old keys
@@ -339,9 +339,9 @@ def test_a_missing_segment_and_a_garbled_old_one_are_damage(long_copy: Path, tmp
     first.unlink()
     first.write_bytes(content)
     flip(first, len(content) // 2)
-    assert "is not what was written" in damage(long_copy)
+    assert "is corrupt" in damage(long_copy)
     first.write_bytes(content[: len(content) // 2])
-    assert "is not what was written" in damage(long_copy)
+    assert "is corrupt" in damage(long_copy)
 
 
 def test_a_snapshot_that_is_garbled_is_passed_over_for_an_older_one(long_copy: Path) -> None:
@@ -360,7 +360,7 @@ def test_a_snapshot_that_lists_the_members_in_an_unknown_way_tells_nothing_and_i
     content = texts(newest.read_bytes())[2].replace(b"raftAttributes", b"raftAttributez")
     newest.unlink()
     newest.write_bytes(encoded(google_crc32c.value(content)) + b"\x12" + as_varint(len(content)) + content)
-    with pytest.raises(Unavailable, match="lists the members in a way that is not known"):
+    with pytest.raises(Unavailable, match="lists the members in an unknown format"):
         survey(long_copy)
 
 

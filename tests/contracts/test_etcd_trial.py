@@ -82,9 +82,9 @@ def test_the_doctor_asks_etcd(tmp_path: Path) -> None:
 def test_a_missing_file_counts_only_after_etcd_has_failed(tmp_path: Path) -> None:
     extra = (("auth-token", f"jwt,sign-method=RS256,priv-key={tmp_path}/key"),)
     trials = FlagTrials(str(default().etcd), EtcdSettings(tmp_path, "127.0.0.1", extra=extra))
-    assert trials.obstacle(str(default()), has_failed=False) is None
-    assert "/key: no such file" in str(trials.obstacle(str(default()), has_failed=True))
-    assert trials.obstacle(str(default()), has_failed=True, has_data=False) is None, "it would never join"
+    assert trials.failure(str(default()), has_failed=False) is None
+    assert "/key: no such file" in str(trials.failure(str(default()), has_failed=True))
+    assert trials.failure(str(default()), has_failed=True, has_data=False) is None, "it would never join"
 
 
 @pytest.mark.every_line
@@ -93,8 +93,8 @@ def test_an_unusable_certificate_is_an_obstacle(line: str, tmp_path: Path) -> No
     pair = authority.issue("member", ("10.0.0.1",))
     tls = ServerTls(*[authority.cert, pair.cert, pair.key] * 2)
     trials = FlagTrials(str(etcd.etcd), EtcdSettings(tmp_path, "10.0.0.1", tls=tls))
-    assert trials.obstacle(str(etcd), has_failed=True) is None
+    assert trials.failure(str(etcd), has_failed=True) is None
     pair.key.write_text("no key")
-    assert trials.obstacle(str(etcd), has_failed=True) is None, "one trial for each start"
+    assert trials.failure(str(etcd), has_failed=True) is None, "one trial for each start"
     trials.forget()
-    assert "etcd refuses the files of [tls]" in str(trials.obstacle(str(etcd), has_failed=True))
+    assert "etcd refuses the files of [tls]" in str(trials.failure(str(etcd), has_failed=True))

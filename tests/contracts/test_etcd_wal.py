@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from agent.etcd.files.bolt import NOTHING
-from agent.etcd.files.inspection import _told
+from agent.etcd.files.inspection import _build_inspection
 from agent.etcd.files.records import Change, ChangeKind, HardState, Mark
 from agent.etcd.files.wal import End, Log, Membership
 from agent.model.faults import Unavailable
@@ -91,7 +91,7 @@ def test_learners_beyond_the_first_count_where_something_proves_that_they_were_t
 
 def test_a_change_that_is_asked_for_again_is_not_known_to_be_committed_because_the_first_was() -> None:
     log = a_log(remove(B), add(C), remove(B))
-    found = _told(log, replace(NOTHING, members=(entry(A),), removed=frozenset({B})))
+    found = _build_inspection(log, replace(NOTHING, members=(entry(A),), removed=frozenset({B})))
     assert found.position.committed_index == 3
     assert [each.id for each in found.members] == [A]
 
@@ -107,5 +107,8 @@ def test_three_possible_sets_of_voters_are_unknown() -> None:
     log = replace(a_log(add(C)), state=HardState(commit=2))
     database = replace(NOTHING, consistent_index=3, members=tuple(map(entry, (A, B, C, D))), cluster_version="3.6.0")
     with pytest.raises(Unavailable, match="three different sets of voters"):
-        _told(log, database)
-    assert [each.id for each in _told(log, replace(database, cluster_version="3.5.0")).restart_members] == [A, B]
+        _build_inspection(log, database)
+    assert [each.id for each in _build_inspection(log, replace(database, cluster_version="3.5.0")).restart_members] == [
+        A,
+        B,
+    ]

@@ -418,7 +418,7 @@ def test_nothing_takes_the_place_of_a_members_data_of_a_lost_disk_or_of_a_runnin
 def test_a_nonce_never_leads_out_of_the_scratch_folder(host: Host, root: Path, nonce: str) -> None:
     host.stamp(IDENTITY, prepare=True)
     restored(root)
-    with pytest.raises(Refused, match="no nonce of ours"):
+    with pytest.raises(Refused, match="not a valid nonce"):
         host.put_in_place(Nonce(nonce))
 
 

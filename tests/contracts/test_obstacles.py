@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.host.start_failures import LEAST_FREE_BYTES, is_in_use, obstacle
+from agent.host.start_failures import LEAST_FREE_BYTES, find_failure, is_in_use
 from agent.model.disk import StartFailureKind
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import PeerUrl
@@ -43,17 +43,17 @@ def listening() -> Iterator[int]:
 
 
 def test_where_all_is_well_nothing_is_found_and_nothing_left(tmp_path: Path) -> None:
-    assert obstacle(tmp_path, HERE, (), version) is None
+    assert find_failure(tmp_path, HERE, (), version) is None
     assert list(tmp_path.iterdir()) == []
 
 
 def test_a_port_that_somebody_listens_on_is_named(tmp_path: Path) -> None:
     with listening() as port:
-        found = obstacle(tmp_path, HERE, (port,), version)
+        found = find_failure(tmp_path, HERE, (port,), version)
         assert found is not None
         assert found.kind is StartFailureKind.PORT
         assert str(port) in found.why
-    assert obstacle(tmp_path, HERE, (port,), version) is None
+    assert find_failure(tmp_path, HERE, (port,), version) is None
 
 
 def test_the_port_before_is_listened_at_only_where_it_is_free() -> None:
@@ -68,7 +68,7 @@ def test_the_port_before_is_listened_at_only_where_it_is_free() -> None:
 def test_an_address_that_is_not_here_says_nothing(tmp_path: Path) -> None:
     """Not even that nothing is in the way: etcd cannot listen there either, and its data is not to blame."""
     with pytest.raises(Refused, match=r"192\.0\.2\.1 port 2379"):
-        obstacle(tmp_path, "192.0.2.1", (2379,), version)
+        find_failure(tmp_path, "192.0.2.1", (2379,), version)
 
 
 def raising(error: Exception) -> Callable[[], str]:
@@ -79,21 +79,21 @@ def raising(error: Exception) -> Callable[[], str]:
 
 
 def test_no_etcd_is_an_obstacle_and_one_that_does_not_answer_is_none(tmp_path: Path) -> None:
-    found = obstacle(tmp_path, HERE, (), raising(Refused("there is no etcd")))
+    found = find_failure(tmp_path, HERE, (), raising(Refused("there is no etcd")))
     assert found is not None
     assert (found.kind, found.why) == (StartFailureKind.BINARY, "there is no etcd")
     with pytest.raises(Unavailable):
-        obstacle(tmp_path, HERE, (), raising(Unavailable(UnknownReason.TIMEOUT, "it did not end in time")))
+        find_failure(tmp_path, HERE, (), raising(Unavailable(UnknownReason.TIMEOUT, "it did not end in time")))
 
 
 def test_a_folder_that_is_not_there_says_nothing(tmp_path: Path) -> None:
     with pytest.raises(Refused):
-        obstacle(tmp_path / "nowhere", HERE, (), version)
+        find_failure(tmp_path / "nowhere", HERE, (), version)
 
 
 def test_a_disk_with_too_little_room_for_another_segment_is_full(tmp_path: Path) -> None:
     with mounted(tmp_path / "disk", f"size={LEAST_FREE_BYTES // 2}"):
-        found = obstacle(tmp_path / "disk", HERE, (), version)
+        found = find_failure(tmp_path / "disk", HERE, (), version)
         assert found is not None
         assert found.kind is StartFailureKind.FULL
 
@@ -101,13 +101,13 @@ def test_a_disk_with_too_little_room_for_another_segment_is_full(tmp_path: Path)
 def test_so_is_one_without_any(tmp_path: Path) -> None:
     with mounted(tmp_path / "disk", "size=4096"):
         (tmp_path / "disk" / "all of it").write_bytes(bytes(4096))
-        found = obstacle(tmp_path / "disk", HERE, (), version)
+        found = find_failure(tmp_path / "disk", HERE, (), version)
         assert found is not None
         assert (found.kind, "full" in found.why) == (StartFailureKind.FULL, True)
 
 
 def test_a_disk_that_is_read_only_fails(tmp_path: Path) -> None:
     with mounted(tmp_path / "disk", "ro"):
-        found = obstacle(tmp_path / "disk", HERE, (), version)
+        found = find_failure(tmp_path / "disk", HERE, (), version)
         assert found is not None
         assert (found.kind, "read-only" in found.why) == (StartFailureKind.DISK, True)

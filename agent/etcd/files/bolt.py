@@ -1,11 +1,11 @@
-"""Reads etcd's database without etcd: the few facts in member/snap/db that a survey needs. Never writes.
+"""Reads a few facts from etcd's database, member/snap/db, without etcd. Never writes.
 
-The format is bbolt's (go.etcd.io/bbolt: page.go, db.go): pages of one size; two of them, the meta pages, are written
-in turn and carry a checksum; the valid one with the higher transaction is the root of a tree of copied pages.
+The format is bbolt's (go.etcd.io/bbolt: page.go, db.go): a copy-on-write tree of fixed-size pages. Two meta pages with
+checksums are written alternately. The valid one with the higher transaction ID points to the root.
 
-May be read while etcd writes. A transaction writes into pages that its predecessor let go of, so the pages of the
-newest transaction stay whole until it has a successor: what was read counts if the newest one is still the same
-afterwards. With `pread`, not a map: a map of a file that somebody cuts short kills the process.
+Reading is safe while etcd writes. A transaction reuses only pages that its predecessor freed, so a read is valid if the
+newest transaction is still the same afterwards. The file is read with `pread` and not mapped, because truncating a
+mapped file kills the reader.
 """
 
 from __future__ import annotations
@@ -27,22 +27,22 @@ from agent.model.members import MemberEntry
 
 MAGIC, VERSION = 0xED0CDAED, 2
 META = struct.Struct("<IIIIQQQQQQ")  # magic, version, page size, flags, root, sequence, freelist, pages, txid, checksum
-PAGE = struct.Struct("<QHHI")  # number, flags, elements, overflow: pages that follow it and belong to it
-BRANCH = struct.Struct("<IIQ")  # offset of the key, its length, page
-LEAF = struct.Struct("<IIII")  # flags, offset of the key, its length, the value's, which follows it
-BUCKET = struct.Struct("<QQ")  # root page, sequence; a root of 0: the page itself follows, inline
+PAGE = struct.Struct("<QHHI")  # number, flags, elements, overflow (the number of continuation pages)
+BRANCH = struct.Struct("<IIQ")  # key offset, key length, child page
+LEAF = struct.Struct("<IIII")  # flags, key offset, key length, value length; the value follows the key
+BUCKET = struct.Struct("<QQ")  # root page, sequence; root 0 means that the page follows inline
 
 IS_BRANCH, IS_LEAF, IS_BUCKET = 0x01, 0x02, 0x01
-SIZES = tuple(512 << power for power in range(8))  # of a page: the operating system's, on whatever machine made it
+PAGE_SIZES = tuple(512 << power for power in range(8))  # bbolt uses the page size of the host that created the file
 MAX_DEPTH = 32
-MAX_PAGE_BYTES = 64 << 20  # a page with its overflow: etcd's largest value is below 2 MiB, a huge request's below this
+MAX_PAGE_BYTES = 64 << 20  # including overflow; values are below 2 MiB, and even a huge request is below this
 ATTEMPTS = 50
-PIECE_BYTES = 1 << 20
+CHUNK_BYTES = 1 << 20
 
 
 @dataclass(frozen=True, slots=True)
 class Meta:
-    """The newest transaction: where its tree begins."""
+    """The meta page of the newest transaction."""
 
     txid: int
     page_size: int
@@ -52,74 +52,73 @@ class Meta:
 
 @dataclass(frozen=True, slots=True)
 class Contents:
-    """What the database says of itself, all as of one transaction."""
+    """The facts in the database, all from one transaction."""
 
-    consistent_index: int  # the last raft entry whose effect is in here for certain
-    term: int  # of that entry; 0 below etcd 3.5
+    consistent_index: int  # the last raft entry that is certainly applied
+    term: int  # the term of that entry; 0 before etcd 3.5
     revision: int
     members: tuple[MemberEntry, ...]
     removed: frozenset[MemberId]
-    cluster_version: str | None = None  # as etcd's leader determined it, `3.5.0`; None while it has not yet
+    cluster_version: str | None = None  # e.g. `3.5.0`; None until the leader has determined it
 
 
 NOTHING = Contents(consistent_index=0, term=0, revision=1, members=(), removed=frozenset())
 
 
 def read(path: Path) -> Contents:
-    """Raises Damage; OSError where it cannot be read; Unavailable where etcd wrote faster than we read."""
+    """Read the database. Raises Damage, OSError, or Unavailable if etcd wrote during every attempt."""
     for _ in range(ATTEMPTS):
         with path.open("rb", buffering=0) as file:
             database = _Database(file.fileno())
-            found = _attempt(database)
-            if database.unchanged() and _same(path, file.fileno()):
+            found = _contents_or_damage(database)
+            if database.unchanged() and _is_same_file(path, file.fileno()):
                 if isinstance(found, Damage):
                     raise found
                 return found
-    raise Unavailable(UnknownReason.FAILED, f"{path} changed under every one of {ATTEMPTS} looks")
+    raise Unavailable(UnknownReason.FAILED, f"{path} changed during each of {ATTEMPTS} reads")
 
 
 def users(path: Path) -> tuple[str, ...] | None:
-    """The users in a database that no etcd writes to; None where authentication is off. Raises Damage, and OSError."""
-    with path.open("rb", buffering=0) as file, _making_sense():
+    """Return the users in an idle database, or None if authentication is off. Raises Damage or OSError."""
+    with path.open("rb", buffering=0) as file, _errors_as_damage():
         return _Database(file.fileno()).users()
 
 
 def as_snapshot(path: Path) -> Iterator[bytes]:
-    """The database of a *stopped* etcd as etcd itself would stream it: what is in use, and its SHA-256.
+    """Yield the database of a *stopped* etcd in snapshot format: the pages in use, then their SHA-256.
 
-    For where etcd's own snapshot cannot be had, because its authentication is on and knows nobody on loopback.
-    Raises Damage, and OSError.
+    Unlike etcd's Snapshot call, this works when authentication rejects the loopback client. Raises Damage or OSError.
     """
     with path.open("rb", buffering=0) as file:
         meta = _Database(file.fileno()).meta
         if meta is None:
-            raise Damage("database: neither of its two meta pages is whole")
+            raise Damage("database: neither of its two meta pages is valid")
         digest, left = sha256(), meta.pages * meta.page_size
         while left > 0:
-            piece = file.read(min(left, PIECE_BYTES))
-            if not piece:
+            chunk = file.read(min(left, CHUNK_BYTES))
+            if not chunk:
                 raise Damage(f"database: it ends {left} bytes before its last page in use")
-            digest.update(piece)
-            left -= len(piece)
-            yield piece
+            digest.update(chunk)
+            left -= len(chunk)
+            yield chunk
         yield digest.digest()
 
 
-def _attempt(database: _Database) -> Contents | Damage:
+def _contents_or_damage(database: _Database) -> Contents | Damage:
     try:
         return database.contents()
     except Damage as damage:
-        return damage  # counts only if nobody wrote meanwhile
+        return damage  # counts only if etcd did not write meanwhile
 
 
-def _same(path: Path, descriptor: int) -> bool:
-    """etcd replaces the file when it defragments, or takes a snapshot over from its leader."""
+def _is_same_file(path: Path, descriptor: int) -> bool:
+    """Return whether the path is still the open file. etcd replaces it to defragment or to install a snapshot."""
     now, then = path.stat(), os.fstat(descriptor)
     return (now.st_dev, now.st_ino) == (then.st_dev, then.st_ino)
 
 
 class _Database:
-    """One look at the tree of the transaction that was the newest when it began."""
+    """A view of the transaction that was the newest when the object was created."""
 
     def __init__(self, descriptor: int) -> None:
         self._file = descriptor
@@ -129,8 +128,8 @@ class _Database:
         return self._newest() == self.meta
 
     def _newest(self) -> Meta | None:
-        head = os.pread(self._file, 2 * SIZES[-1], 0)
-        metas = (_meta_at(head, 0), *(_meta_at(head, size) for size in SIZES))
+        head = os.pread(self._file, 2 * PAGE_SIZES[-1], 0)
+        metas = (_meta_at(head, 0), *(_meta_at(head, size) for size in PAGE_SIZES))
         return max((meta for meta in metas if meta is not None), key=lambda meta: meta.txid, default=None)
 
     def users(self) -> tuple[str, ...] | None:
@@ -141,14 +140,14 @@ class _Database:
 
     def _buckets(self) -> dict[bytes, bytes]:
         if self.meta is None:
-            raise Damage("database: neither of its two meta pages is whole")
+            raise Damage("database: neither of its two meta pages is valid")
         size, used = os.fstat(self._file).st_size, self.meta.pages * self.meta.page_size
         if size < used:
             raise Damage(f"database: {size} bytes long, and {used} are in use")
         return {key: value for flags, key, value in self._elements(self.meta.root) if flags & IS_BUCKET}
 
     def contents(self) -> Contents:
-        with _making_sense():
+        with _errors_as_damage():
             buckets = self._buckets()
             meta = dict(self._pairs(buckets.get(b"meta")))
             return Contents(
@@ -161,13 +160,13 @@ class _Database:
             )
 
     def _revision(self, bucket: bytes | None, meta: dict[bytes, bytes]) -> int:
-        """As etcd finds it at its start: the newest key's, or that of a compaction which left no key (mvcc/kvstore)."""
+        """Return the revision as etcd's mvcc/kvstore does: the newest key's, or that of a later compaction."""
         last = self._last_key(bucket)
         known = (last, meta.get(b"scheduledCompactRev", b""), meta.get(b"finishedCompactRev", b""))
         return max(1, *(int.from_bytes(each[:8], "big") for each in known))
 
     def _pairs(self, bucket: bytes | None) -> Iterator[tuple[bytes, bytes]]:
-        """Everything in a bucket. Only for small ones."""
+        """Yield all keys and values of a bucket. Only for small buckets."""
         if bucket is not None:
             root, _ = BUCKET.unpack_from(bucket)
             elements = _leaf(bucket[BUCKET.size :]) if root == 0 else self._elements(root)
@@ -182,7 +181,7 @@ class _Database:
             yield from self._elements(child, depth + 1)
 
     def _last_key(self, bucket: bytes | None) -> bytes:
-        """By one path down the right edge of the tree, whatever the tree's size."""
+        """Return the bucket's last key, reading only the right edge of the tree."""
         if bucket is None:
             return b""
         number, _ = BUCKET.unpack_from(bucket)
@@ -195,40 +194,40 @@ class _Database:
         return _leaf_key(page, count - 1) if count else b""
 
     def _page(self, number: int, depth: int = 0) -> bytes:
-        """The page with its overflow."""
+        """Read a page and its overflow."""
         assert self.meta is not None
         size = self.meta.page_size
         if depth > MAX_DEPTH or not 2 <= number < self.meta.pages:
-            raise Damage(f"database: page {number} cannot be where the tree points to it")
+            raise Damage(f"database: page {number} is out of range, or too deep in the tree")
         head = os.pread(self._file, size, number * size)
-        itself, flags, _, overflow = PAGE.unpack_from(head)
-        if itself != number or flags not in (IS_BRANCH, IS_LEAF) or overflow * size > MAX_PAGE_BYTES:
+        own_number, flags, _, overflow = PAGE.unpack_from(head)
+        if own_number != number or flags not in (IS_BRANCH, IS_LEAF) or overflow * size > MAX_PAGE_BYTES:
             raise Damage(f"database: page {number} is not a page of the tree")
         return head + os.pread(self._file, overflow * size, (number + 1) * size) if overflow else head
 
 
 @contextmanager
-def _making_sense() -> Iterator[None]:
-    """What Python says of offsets that point nowhere and texts that are none."""
+def _errors_as_damage() -> Iterator[None]:
+    """Translate the errors that invalid offsets and encodings cause into Damage."""
     try:
         yield
     except (struct.error, ValueError, KeyError, TypeError, IndexError) as error:
-        raise Damage(f"database: its content makes no sense ({type(error).__name__}: {error})") from error
+        raise Damage(f"database: its content is invalid ({type(error).__name__}: {error})") from error
 
 
 def _meta_at(head: bytes, offset: int) -> Meta | None:
-    """The meta page at this offset, if it is one and whole."""
+    """Return the meta page at this offset, or None if there is no valid one."""
     begin = offset + PAGE.size
     if len(head) < begin + META.size:
         return None
     magic, version, size, _, root, _, _, pages, txid, checksum = META.unpack_from(head, begin)
-    if (magic, version) != (MAGIC, VERSION) or size not in SIZES or offset not in (0, size):
+    if (magic, version) != (MAGIC, VERSION) or size not in PAGE_SIZES or offset not in (0, size):
         return None
     return Meta(txid, size, root, pages) if _fnv(head[begin : begin + META.size - 8]) == checksum else None
 
 
 def _fnv(content: bytes) -> int:
-    """FNV-1a with 64 bits."""
+    """Return the 64-bit FNV-1a hash."""
     digest = 0xCBF29CE484222325
     for byte in content:
         digest = ((digest ^ byte) * 0x100000001B3) & 0xFFFFFFFFFFFFFFFF
@@ -251,7 +250,7 @@ def _children(page: bytes) -> list[int]:
 
 
 def _leaf(page: bytes) -> Iterator[tuple[int, bytes, bytes]]:
-    """Flags, key and value of every element."""
+    """Yield the flags, key and value of each element."""
     for index in range(_count(page)):
         at = PAGE.size + index * LEAF.size
         flags, _, _, length = LEAF.unpack_from(page, at)
@@ -289,7 +288,7 @@ def _member(key: bytes, value: bytes) -> MemberEntry:
 
 
 def member_from(member: MemberId, text: bytes) -> MemberEntry:
-    """etcd's membership.Member in JSON, in the database and in membership changes alike. Raises ValueError and kin."""
-    said = load(text)
-    urls = tuple(PeerUrl(str(url)) for url in said.get("peerURLs") or ())
-    return MemberEntry(member, str(said.get("name") or ""), urls, bool(said.get("isLearner", False)))
+    """Parse etcd's membership.Member from JSON. Raises ValueError, TypeError or AttributeError if it is invalid."""
+    document = load(text)
+    urls = tuple(PeerUrl(str(url)) for url in document.get("peerURLs") or ())
+    return MemberEntry(member, str(document.get("name") or ""), urls, bool(document.get("isLearner", False)))

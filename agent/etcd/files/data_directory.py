@@ -1,10 +1,11 @@
-"""Whether a member lives in a data directory: what etcd leaves on disk before it has spoken to anybody, and after.
+"""Determines whether a data directory holds a member's data.
 
-etcd creates `member/snap/db` first and then its write-ahead log, in a folder of another name that is renamed to
-`member/wal` when it is whole; only then does it open a port to its peers. A joiner whose member list is refused ends
-before the log, and leaves the database behind. So no log means that it never spoke, but only if nothing else says that
-it did: a database that holds members has lost its log, and would, started again, skip what it believes to have.
-(Seen with 3.4.23 and 3.5.30: a database without a log has 4 to 5 pages in use, and no member in it.)
+etcd creates `member/snap/db` first. It then builds its raft log in a temporary directory, renames that to `member/wal`,
+and only then opens its peer port. A joining member that is rejected exits earlier and leaves the database.
+
+A directory without a log therefore counts as empty, unless its database lists members. Such a database has lost its
+log, and etcd would skip the entries that it believes it has applied. (Measured with 3.4.23 and 3.5.30: before the log
+exists, the database uses 4 to 5 pages and lists no member.)
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from pathlib import Path
 from agent.model.disk import Data
 
 BEFORE_THE_LOG = frozenset({".touch", "member", "member/.touch", "member/snap", "member/snap/.touch", "member/snap/db"})
-"""What may be there before the log; etcd tries with `.touch` whether it can write."""
+"""The paths that may exist before the log does. etcd creates `.touch` to test that it can write."""
 
 UNFINISHED_LOG = "member/wal.tmp"
 FRESH_PAGES = 16
@@ -24,7 +25,7 @@ BOLT_MAGIC = 0xED0CDAED
 
 
 def state_of(data: Path) -> Data:
-    """Raises OSError where the directory cannot be read: that it is empty is then not known."""
+    """Return whether the directory is absent, empty or holds data. Raises OSError if it cannot be read."""
     if not data.exists() and not data.is_symlink():
         return Data.ABSENT
     for path in _walk(data):
@@ -37,7 +38,7 @@ def state_of(data: Path) -> Data:
 
 
 def _walk(folder: Path) -> list[Path]:
-    """Everything below the folder, down to the depth at which a log lies. Links are not followed."""
+    """List everything below the directory, except the contents of `wal`. Links are not followed."""
     found = []
     for path in sorted(folder.iterdir()):
         found.append(path)
@@ -47,7 +48,7 @@ def _walk(folder: Path) -> list[Path]:
 
 
 def _is_fresh(database: Path) -> bool:
-    """Few pages in use, and no member in any of them."""
+    """Return whether the database uses only a few pages and lists no member."""
     with database.open("rb") as file:
         head = file.read(2 * 65536)
         if not head:
@@ -65,7 +66,7 @@ def _page_size(head: bytes) -> int:
 
 
 def _used_bytes(head: bytes, offset: int) -> int:
-    """By the meta page at this offset; 0 where there is none."""
+    """Return the bytes in use according to the meta page at this offset, or 0 if there is none."""
     if len(head) < offset + 16 + META.size:
         return 0
     magic, _, size, _, _, _, _, pages, _, _ = META.unpack_from(head, offset + 16)

@@ -1,18 +1,18 @@
-"""What etcd's files say by themselves, whether or not etcd runs on them: the log to its end, and the database.
+"""Inspects etcd's raft log and database, whether or not etcd is running.
 
-The database has the members' names and addresses. Where raft gets its voters at a start depends on the line
+Member names and peer URLs come from the database. Where raft gets its voters at startup depends on the version
 (etcdserver/bootstrap.go):
 
 - Up to 3.6: from the newest .snap file and the changes in the log after it. The database may differ: old releases of
   3.5 do not write a promotion to it, or leave a removed member in it.
 - From 3.7 on: from the database and the changes in the log after its index. No .snap file is read.
 
-The cluster version in the database selects the rule. Both lines start on data of 3.6, so there both lists count.
+The cluster version in the database selects the rule. Both 3.6 and 3.7 start on data of 3.6, so there both lists count.
 
-How far is a log committed? Raft's own note (HardState) comes late to the disk: the database may be ahead of it, and
-the database may be behind (etcd writes it every 100 ms, and in 3.4 its index only with a key). So the list is the one
-at the highest index that either of them knows. Where raft, started again from its note alone, would have other
-voters, that list is told, too: both are possible then.
+Neither file alone gives the commit index. Raft's HardState reaches the disk late, so the database may be ahead of it.
+The database may also be behind: etcd writes it every 100 ms, and 3.4 writes its index only with a key. The member list
+is taken at the higher of the two. If a restart from the HardState alone would give other voters, both lists are
+possible and both are reported.
 """
 
 from __future__ import annotations
@@ -33,51 +33,51 @@ from agent.model.known import UnknownReason
 from agent.model.members import Damaged, DataInspection, LogEnd, LogPosition, MemberEntry
 from agent.system import durable
 
-SENT_NAME: Final = "{:016x}.snap.db"
+RECEIVED_NAME: Final = "{:016x}.snap.db"
 ATTEMPTS: Final = 20
-KEPT_SEGMENTS: Final = 64  # 4 GiB of log
+CACHED_SEGMENTS: Final = 64  # 4 GiB of log
 STARTS_FROM_DATABASE: Final = (3, 7)
 STARTS_EITHER_WAY: Final = (3, 6)
 
 
 class SegmentMemory:
-    """Sealed segments, read once: etcd writes only to the last one. A file that changed all the same is read anew."""
+    """A cache of sealed segments. etcd writes only to the last segment. A file that changes anyway is read again."""
 
     def __init__(self) -> None:
-        self._kept: OrderedDict[tuple[object, ...], Segment] = OrderedDict()
+        self._segments: OrderedDict[tuple[object, ...], Segment] = OrderedDict()
 
     def __call__(self, path: Path, make: Callable[[], Segment]) -> Segment:
-        mark = _mark(path)
-        found = self._kept.get(mark)
+        key = _file_stamp(path)
+        found = self._segments.get(key)
         if found is None:
-            found = self._kept[mark] = make()
-        self._kept.move_to_end(mark)
-        if len(self._kept) > KEPT_SEGMENTS:
-            self._kept.popitem(last=False)
+            found = self._segments[key] = make()
+        self._segments.move_to_end(key)
+        if len(self._segments) > CACHED_SEGMENTS:
+            self._segments.popitem(last=False)
         return found
 
 
 def survey(data_dir: Path, keep: wal.Keep = lambda _, make: make()) -> DataInspection | Damaged:
-    """Reads only. Damage is what two looks in a row find, with not one file written in between.
+    """Inspect a data directory, read-only. Damage counts only if two reads find it with no write in between.
 
-    Unavailable: a file cannot be read (that says nothing about its content), or etcd wrote under every look.
+    Raises Unavailable if a file cannot be read, or if etcd wrote during every attempt.
     """
-    seen: tuple[object, Damaged] | None = None
+    previous: tuple[object, Damaged] | None = None
     for _ in range(ATTEMPTS):
-        before = _marks(data_dir)
-        found = _look(data_dir, keep)
+        before = _file_stamps(data_dir)
+        found = _inspect_once(data_dir, keep)
         if isinstance(found, DataInspection):
             return found
-        if found is not None and seen == (before, found) and before == _marks(data_dir):
+        if found is not None and previous == (before, found) and before == _file_stamps(data_dir):
             return found
-        seen = None if found is None else (before, found)
-    raise Unavailable(UnknownReason.FAILED, f"{data_dir} changed under every one of {ATTEMPTS} looks")
+        previous = None if found is None else (before, found)
+    raise Unavailable(UnknownReason.FAILED, f"{data_dir} changed during each of {ATTEMPTS} reads")
 
 
-def _look(data_dir: Path, keep: wal.Keep) -> DataInspection | Damaged | None:
-    """None: etcd took a file away while we looked."""
+def _inspect_once(data_dir: Path, keep: wal.Keep) -> DataInspection | Damaged | None:
+    """Inspect once. Returns None if etcd deleted a file meanwhile."""
     try:
-        return _told(*read_files(data_dir, keep))
+        return _build_inspection(*read_files(data_dir, keep))
     except Damage as damage:
         return Damaged(str(damage))
     except FileNotFoundError as error:
@@ -89,89 +89,89 @@ def _look(data_dir: Path, keep: wal.Keep) -> DataInspection | Damaged | None:
 
 
 def read_files(data_dir: Path, keep: wal.Keep) -> tuple[wal.Log, bolt.Contents]:
-    """The log and the database that etcd would start from. Raises what `wal.read` raises.
+    """Return the raft log and the database that etcd would start from. Raises like `wal.read`.
 
-    The database is read first: what it has applied by then is in the log that is read after it.
-    A log that ends before that has lost entries for which this member may have voted. etcd would run on it.
+    The database is read first, so everything that it has applied must be in the log. A shorter log has lost entries
+    that this member may have acknowledged. That is damage, even though etcd would run on it.
     """
-    data_dir.stat()  # a directory that is gone says nothing of its content
+    data_dir.stat()  # a missing directory is an OSError, not damage
     contents = _database(data_dir / "member" / "snap" / "db")
-    snap_files = _line(_newest_database(data_dir, contents)) < STARTS_FROM_DATABASE
+    snap_files = _cluster_minor(_newest_database(data_dir, contents)) < STARTS_FROM_DATABASE
     log = wal.read(data_dir, keep, snap_files=snap_files)
     if log.start.index > contents.consistent_index:
-        contents = _from_the_leader(data_dir, log.start)
+        contents = _received_database(data_dir, log.start)
     if log.last_index < contents.consistent_index:
         raise Damage(f"log: it ends at entry {log.last_index}, and the database has {contents.consistent_index}")
     return log if snap_files else log.on_database(contents), contents
 
 
-def _line(contents: bolt.Contents) -> tuple[int, int]:
-    """The cluster version; 3.0 until the first leader has determined it."""
+def _cluster_minor(contents: bolt.Contents) -> tuple[int, int]:
+    """Return the cluster's minor version, or 3.0 until the first leader has determined it."""
     return minor_of(contents.cluster_version or "") or (3, 0)
 
 
 def _newest_database(data_dir: Path, own: bolt.Contents) -> bolt.Contents:
-    """The member's own database, or a newer one that the leader has sent: a joiner's own has no cluster version."""
+    """Return the member's database, or a newer one from the leader: a joining member's has no cluster version."""
     sent = max(data_dir.glob("member/snap/*.snap.db"), default=None)
-    if sent is not None and sent.name > SENT_NAME.format(own.consistent_index):
-        with suppress(Damage):  # `_from_the_leader` reports it if the log needs this file
+    if sent is not None and sent.name > RECEIVED_NAME.format(own.consistent_index):
+        with suppress(Damage):  # `_received_database` reports it if the log needs this file
             return _database(sent)
     return own
 
 
 def _database(path: Path) -> bolt.Contents:
-    """Where there is none, etcd makes an empty one, and fills it from a log that is whole."""
+    """Read a database. A missing one counts as empty: etcd creates it and replays a complete log into it."""
     return bolt.read(path) if path.exists() and path.stat().st_size else bolt.NOTHING
 
 
-def _from_the_leader(data_dir: Path, start: Mark) -> bolt.Contents:
-    """A member that fell behind was sent a whole database, and did not come to put it in the old one's place.
+def _received_database(data_dir: Path, start: Mark) -> bolt.Contents:
+    """Read the database that the leader sent to a lagging member, which stopped before installing it.
 
-    etcd does that at its next start, and refuses to start where it is missing (recoverSnapshotBackend).
+    etcd installs it at its next start, and refuses to start if it is missing (recoverSnapshotBackend).
     """
-    sent = data_dir / "member" / "snap" / SENT_NAME.format(start.index)
+    sent = data_dir / "member" / "snap" / RECEIVED_NAME.format(start.index)
     if not sent.exists():
         raise Damage(f"database: it ends before the log's snapshot at entry {start.index}, and {sent.name} is missing")
     return _database(sent)
 
 
-def _told(log: wal.Log, contents: bolt.Contents) -> DataInspection:
-    served = [each.id for each in contents.members]
-    applied = (change.index for change in log.valid_changes(served) if _shows(contents, change))
+def _build_inspection(log: wal.Log, contents: bolt.Contents) -> DataInspection:
+    in_database = [each.id for each in contents.members]
+    applied = (change.index for change in log.valid_changes(in_database) if _is_applied(contents, change))
     committed = max(log.state.commit, contents.consistent_index, *applied)
-    listed = log.membership_at(committed, served)
-    at_restart = [log.membership_at(log.state.commit, served)]
-    if _line(contents) == STARTS_EITHER_WAY:
-        at_restart.append(log.on_database(contents).membership_at(committed, served))
-    other = _the_other(listed, at_restart)
+    listed = log.membership_at(committed, in_database)
+    at_restart = [log.membership_at(log.state.commit, in_database)]
+    if _cluster_minor(contents) == STARTS_EITHER_WAY:
+        at_restart.append(log.on_database(contents).membership_at(committed, in_database))
+    other = _alternative_membership(listed, at_restart)
     kept = max(committed, wal.rescuable_end(log))
     return DataInspection(
         log.cluster_id,
         log.member_id,
         _members(log, contents, listed),
-        LogPosition(log.term_at(kept), kept, committed, ends=_ends(log, kept)),
+        LogPosition(log.term_at(kept), kept, committed, ends=_term_ends(log, kept)),
         contents.revision,
         () if other is None else _members(log, contents, other),
     )
 
 
-def _the_other(listed: wal.Membership, at_restart: list[wal.Membership]) -> wal.Membership | None:
-    """The membership with other voters than `listed`, if any. Unavailable if there are two: a report holds only one."""
+def _alternative_membership(listed: wal.Membership, at_restart: list[wal.Membership]) -> wal.Membership | None:
+    """Return the membership whose voters differ from `listed`. Raises Unavailable for two: a report holds only one."""
     others = {each.voters: each for each in at_restart if each.voters != listed.voters}
     if len(others) > 1:
         raise Unavailable(UnknownReason.MALFORMED, "the raft log and the database give three different sets of voters")
     return next(iter(others.values()), None)
 
 
-def _ends(log: wal.Log, kept: int) -> tuple[LogEnd, ...]:
-    """Up to what a rescue keeps. A term may go on over several segments."""
+def _term_ends(log: wal.Log, kept: int) -> tuple[LogEnd, ...]:
+    """Return the last entry of each term, up to the last entry that a rescue keeps. A term may span segments."""
     ends = {each.term: each.index for each in log.ends[1:] if each.index < kept}
     last_of = ends | {log.term_at(kept): kept}
     return (LogEnd(log.start.term, log.start.index), *(LogEnd(*each) for each in last_of.items()))
 
 
-def _shows(contents: bolt.Contents, change: Change) -> bool:
-    """etcd 3.4 writes a change of the membership to the database, and its index only with the next key."""
+def _is_applied(contents: bolt.Contents, change: Change) -> bool:
+    """Return whether the database reflects the change. 3.4 writes a change at once, but its index with the next key."""
     if change.kind is ChangeKind.REMOVE:
         return change.member in contents.removed
     listed = next((each for each in contents.members if each.id == change.member), None)
@@ -181,7 +181,7 @@ def _shows(contents: bolt.Contents, change: Change) -> bool:
 
 
 def _members(log: wal.Log, contents: bolt.Contents, listed: wal.Membership) -> tuple[MemberEntry, ...]:
-    """Raft's list, with the names and addresses of the database, or of the change that added them."""
+    """Return raft's members, with names and peer URLs from the database or from the change that added them."""
     known = {each.id: each for each in contents.members}
     return tuple(
         MemberEntry(entry.id, entry.name, entry.peer_urls, is_learner=member in listed.learners)
@@ -195,15 +195,15 @@ def _as_added(log: wal.Log, member: MemberId) -> MemberEntry:
     return next(described, MemberEntry(member, "", ()))
 
 
-def _marks(data_dir: Path) -> tuple[object, ...]:
-    """Differs after any of the files was written, replaced, made or taken away."""
+def _file_stamps(data_dir: Path) -> tuple[object, ...]:
+    """Return a value that changes when any of the files is written, replaced, created or deleted."""
     found = []
     for folder in (data_dir / "member" / "wal", data_dir / "member" / "snap"):
         with suppress(OSError):
-            found += [_mark(path) for path in sorted(folder.iterdir())]
+            found += [_file_stamp(path) for path in sorted(folder.iterdir())]
     return tuple(found)
 
 
-def _mark(path: Path) -> tuple[object, ...]:
-    seen = path.stat()
-    return (str(path), seen.st_dev, seen.st_ino, seen.st_size, seen.st_mtime_ns)
+def _file_stamp(path: Path) -> tuple[object, ...]:
+    status = path.stat()
+    return (str(path), status.st_dev, status.st_ino, status.st_size, status.st_mtime_ns)

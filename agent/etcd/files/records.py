@@ -1,8 +1,8 @@
-"""One segment of etcd's write-ahead log: its records, each with its checksum, and what raft wrote into them.
+"""Parses one segment of etcd's raft log, and encodes records for it.
 
-The format is etcd's (server/storage/wal: encoder.go, decoder.go; walpb and raftpb). A segment is a row of frames: a
-length of 8 bytes, whose highest byte tells of padding to the next multiple of 8, and a record {type, crc, data}. The
-checksum is CRC-32C, and runs on over all records of all segments; every segment begins with the sum so far.
+The format is etcd's (server/storage/wal: encoder.go, decoder.go; walpb and raftpb). A segment is a sequence of frames.
+Each has an 8-byte length, whose top byte gives the padding to a multiple of 8, and a record {type, crc, data}. The
+CRC-32C runs over all records of all segments. Each segment begins with its value so far.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ from agent.model.limits import RAFT_FILE
 from agent.model.members import MemberEntry
 
 FRAME = struct.Struct("<q")
-UNUSED = bytes(FRAME.size)  # where a frame would begin: the rest is space that etcd has reserved
+UNUSED = bytes(FRAME.size)  # in place of a frame: the rest of the file is preallocated space
 LENGTH_MASK = (1 << 56) - 1
-SECTOR_BYTES = 512  # etcd's minSectorSize: what a disk writes whole or not at all
+SECTOR_BYTES = 512  # etcd's minSectorSize: the unit that a disk writes atomically
 
 METADATA, ENTRY, STATE, CRC, SNAPSHOT = 1, 2, 3, 4, 5  # walpb.Record's types
 
@@ -41,12 +41,12 @@ class ChangeKind(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """An entry that asks for a change of the membership. That it is in the log does not say that etcd made it."""
+    """A log entry that proposes a membership change. etcd may have rejected it."""
 
     index: int
     kind: ChangeKind
-    entry: MemberEntry  # as the change describes it; a removal and a promotion only name the ID
-    promotes: bool  # an addition of a member that is a learner already (etcd's ConfigChangeContext)
+    entry: MemberEntry  # for a removal or a promotion, only the ID is set
+    promotes: bool  # adds a member that is already a learner (etcd's ConfigChangeContext)
 
     @property
     def member(self) -> MemberId:
@@ -55,7 +55,7 @@ class Change:
 
 @dataclass(frozen=True, slots=True)
 class HardState:
-    """What raft must remember: its term, whom it voted for in it, and how far it knows to be committed."""
+    """Raft's persistent state: the term, the vote in that term, and the commit index."""
 
     term: int = 0
     vote: int = 0
@@ -64,7 +64,7 @@ class HardState:
 
 @dataclass(frozen=True, slots=True)
 class Mark:
-    """A snapshot's place in the log; 0, 0 is the log's beginning."""
+    """A position in the raft log. Term 0, index 0 is the beginning."""
 
     term: int = 0
     index: int = 0
@@ -72,7 +72,7 @@ class Mark:
 
 @dataclass(slots=True)
 class Run:
-    """Entries of one term with consecutive indices, in the order in which they were written."""
+    """Consecutive entries of one term, in the order in which they were written."""
 
     first: int
     last: int
@@ -83,12 +83,12 @@ class Run:
 
 @dataclass(frozen=True, slots=True)
 class Segment:
-    """What one file holds, by itself."""
+    """The contents of one segment file."""
 
-    begins_with: int  # the checksum that its predecessor ended with
+    begins_with: int  # the final checksum of the previous segment
     crc: int
-    end: int  # where the next record would be written, in bytes
-    torn: bool  # it breaks off there, within a record
+    end: int  # the byte offset for the next record
+    torn: bool  # the file has a partly written record at `end`
     metadata: tuple[bytes, ...]
     state: HardState | None
     snapshots: tuple[Mark, ...]
@@ -96,7 +96,7 @@ class Segment:
 
 
 class _Builder:
-    """A segment while it is read."""
+    """The state of a segment while it is parsed."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -107,13 +107,13 @@ class _Builder:
         self.snapshots: list[Mark] = []
         self.runs: list[Run] = []
 
-    def take(self, kind: int, crc: int, data: bytes) -> None:
-        """A record whose checksum is right, or one of type CRC."""
+    def add(self, kind: int, crc: int, data: bytes) -> None:
+        """Add a record whose checksum is verified, or one of type CRC."""
         if kind == ENTRY:
             self._entry(data)
         elif kind == STATE:
-            said = numbers(data)
-            self.state = HardState(said.get(1, 0), said.get(2, 0), said.get(3, 0))
+            values = numbers(data)
+            self.state = HardState(values.get(1, 0), values.get(2, 0), values.get(3, 0))
         elif kind == METADATA:
             self.metadata.append(data)
         elif kind == CRC:
@@ -122,8 +122,8 @@ class _Builder:
             self.begins_with = crc if self.begins_with is None else self.begins_with
             self.crc = crc
         elif kind == SNAPSHOT:
-            said = numbers(data)
-            self.snapshots.append(Mark(term=said.get(2, 0), index=said.get(1, 0)))
+            values = numbers(data)
+            self.snapshots.append(Mark(term=values.get(2, 0), index=values.get(1, 0)))
         else:
             raise Damage(f"log: {self.name}: a record of the unknown type {kind}")
 
@@ -139,16 +139,16 @@ class _Builder:
         elif _is_v2_request(data, at):
             run.v2_requests.append(index)
 
-    def built(self, end: int, torn: bool) -> Segment:
+    def build(self, end: int, torn: bool) -> Segment:
         begins_with = self.begins_with or 0
         marks, runs = tuple(self.snapshots), tuple(self.runs)
         return Segment(begins_with, self.crc, end, torn, tuple(self.metadata), self.state, marks, runs)
 
 
 def _entry_header(entry: bytes) -> tuple[int, int, int, int]:
-    """Type, term and index of a raftpb.Entry, and the offset of its field Data.
+    """Return the type, term and index of a raftpb.Entry, and the offset of its Data field.
 
-    etcd writes the fields in this order. 3.7 omits the type of a normal entry; raft always sets term and index.
+    etcd writes the fields in this order. 3.7 omits the type of a normal entry. Raft always sets term and index.
     """
     entry_type, at = (entry[1], 2) if entry[0] == 0x08 else (0, 0)
     if entry[at] != 0x10:
@@ -161,10 +161,7 @@ def _entry_header(entry: bytes) -> tuple[int, int, int, int]:
 
 
 def _is_v2_request(entry: bytes, at: int) -> bool:
-    """Whether the field Data at this offset holds an etcdserverpb.Request {ID, Method, ...}.
-
-    A v3 request has no field 2.
-    """
+    """Return whether the Data field at this offset is an etcdserverpb.Request. A v3 request has no field 2."""
     if at == len(entry):
         return False
     length, at = varint(entry, at + 1)
@@ -172,44 +169,44 @@ def _is_v2_request(entry: bytes, at: int) -> bool:
 
 
 def parsed(data: bytes, name: str, last: bool) -> Segment:
-    """The records of one segment. Only the last one may break off."""
+    """Parse one segment. Only the last segment of a log may end in a torn record."""
     builder, at, size = _Builder(name), 0, len(data)
     while at < size:
         begin = at + FRAME.size
         if begin > size:
-            return _broken_off(builder, at, last, b"\0" * SECTOR_BYTES)
+            return _end_at_bad_record(builder, at, last, b"\0" * SECTOR_BYTES)
         if data.startswith(UNUSED, at):
             break
-        end, behind = _frame(data, at)
+        end, padded_end = _frame(data, at)
         if end - begin > RAFT_FILE.most:  # far above --max-request-bytes: a flipped bit in the length
-            raise Damage(f"log: {name}: the record at byte {at} is longer than any")
-        if behind > size:
-            return _broken_off(builder, at, last, b"\0" * SECTOR_BYTES)
-        if not _took(builder, data, begin, end):
-            return _broken_off(builder, at, last, data[begin:behind], begin)
-        at = behind
-    return builder.built(at, torn=False)
+            raise Damage(f"log: {name}: the record at byte {at} is too long")
+        if padded_end > size:
+            return _end_at_bad_record(builder, at, last, b"\0" * SECTOR_BYTES)
+        if not _add_if_intact(builder, data, begin, end):
+            return _end_at_bad_record(builder, at, last, data[begin:padded_end], begin)
+        at = padded_end
+    return builder.build(at, torn=False)
 
 
 def records(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """Type and data of each record of a segment that `parsed` has found whole."""
+    """Yield the type and data of each record of a segment that `parsed` has verified."""
     at = 0
     while at < len(data) and not data.startswith(UNUSED, at):
-        end, behind = _frame(data, at)
+        end, padded_end = _frame(data, at)
         kind, _, payload = _record(data, at + FRAME.size, end)
         yield kind, payload
-        at = behind
+        at = padded_end
 
 
 def _frame(data: bytes, at: int) -> tuple[int, int]:
-    """Where the record of the frame at this offset ends, and where its padding ends."""
+    """Return the end offsets of the record and of the padding, for the frame at this offset."""
     (frame,) = FRAME.unpack_from(data, at)
     end = at + FRAME.size + (frame & LENGTH_MASK)
     return end, end + ((frame >> 56) & 7 if frame < 0 else 0)
 
 
-def _took(builder: _Builder, data: bytes, begin: int, end: int) -> bool:
-    """Whether the record is whole; it is counted then."""
+def _add_if_intact(builder: _Builder, data: bytes, begin: int, end: int) -> bool:
+    """Add the record to the builder if it is intact, and return whether it was."""
     try:
         kind, crc, payload = _record(data, begin, end)
     except (IndexError, ValueError):
@@ -220,36 +217,36 @@ def _took(builder: _Builder, data: bytes, begin: int, end: int) -> bool:
             return False
         builder.crc = running
     try:
-        builder.take(kind, crc, payload)
+        builder.add(kind, crc, payload)
     except (IndexError, ValueError, TypeError, AttributeError) as error:
-        raise Damage(f"log: {builder.name}: a record at byte {begin} makes no sense: {error}") from error
+        raise Damage(f"log: {builder.name}: a record at byte {begin} is invalid: {error}") from error
     return True
 
 
 def _record(data: bytes, begin: int, end: int) -> tuple[int, int, bytes]:
-    """walpb.Record {type, crc, data}; etcd writes its fields always, and in this order."""
+    """Decode a walpb.Record {type, crc, data}. etcd always writes the fields in this order."""
     if data[begin] != 0x08 or data[begin + 2] != 0x10:
-        raise ValueError("no record")
+        raise ValueError("not a record")
     crc, at = varint(data, begin + 3)
     if at == end:
         return data[begin + 1], crc, b""
     if data[at] != 0x1A:
-        raise ValueError("no record")
+        raise ValueError("not a record")
     length, at = varint(data, at + 1)
     if at + length != end:
-        raise ValueError("no record")
+        raise ValueError("not a record")
     return data[begin + 1], crc, data[at:end]
 
 
-def _broken_off(builder: _Builder, at: int, last: bool, record: bytes, offset: int = 0) -> Segment:
-    """A record that is not whole ends the log where etcd would cut it off; anywhere else it is damage."""
+def _end_at_bad_record(builder: _Builder, at: int, last: bool, record: bytes, offset: int = 0) -> Segment:
+    """End the segment at an invalid record if etcd would truncate the log there. Otherwise raise Damage."""
     if last and _is_torn(record, offset):
-        return builder.built(at, torn=True)
-    raise Damage(f"log: {builder.name}: the record at byte {at} is not what was written")
+        return builder.build(at, torn=True)
+    raise Damage(f"log: {builder.name}: the record at byte {at} is corrupt")
 
 
 def _is_torn(record: bytes, offset: int) -> bool:
-    """Whether a sector of it was never written (decoder.isTornEntry)."""
+    """Return whether a sector of the record was never written (decoder.isTornEntry)."""
     at = 0
     while at < len(record):
         length = SECTOR_BYTES - (offset + at) % SECTOR_BYTES
@@ -260,30 +257,30 @@ def _is_torn(record: bytes, offset: int) -> bool:
 
 
 def _change(index: int, entry_type: int, data: bytes) -> Change:
-    """raftpb.ConfChange {ID, Type, NodeID, Context}; etcd up to 3.7 writes no other kind. The context is JSON."""
+    """Decode a raftpb.ConfChange {ID, Type, NodeID, Context as JSON}. etcd up to 3.7 writes no other kind."""
     if entry_type != 1:
         raise ValueError(f"a membership change of the unknown kind {entry_type}")
-    said = numbers(data)
+    values = numbers(data)
     context = texts(data).get(4, b"{}")
-    entry = member_from(MemberId(said.get(3, 0)), context)
-    return Change(index, ChangeKind(said.get(2, 0)), entry, promotes=load(context).get("isPromote") is True)
+    entry = member_from(MemberId(values.get(3, 0)), context)
+    return Change(index, ChangeKind(values.get(2, 0)), entry, promotes=load(context).get("isPromote") is True)
 
 
 def promotion(index: int, term: int, learner: MemberId) -> bytes:
-    """An entry that gives this learner its vote, as etcd's MemberPromote writes it."""
+    """Encode an entry that promotes this learner, as etcd's MemberPromote does."""
     context = f'{{"id":{int(learner)},"isPromote":true}}'.encode()
     change = encoded(0, ChangeKind.ADD, learner) + b"\x22" + as_varint(len(context)) + context
     return encoded(1, term, index) + b"\x22" + as_varint(len(change)) + change
 
 
 def without_v2_request(entry: bytes) -> bytes:
-    """The entry as it is, or, if it holds a v2 request, without data: etcd skips such an entry."""
+    """Return the entry, without its data if that is a v2 request. etcd skips an entry without data."""
     entry_type, _, _, at = _entry_header(entry)
     return entry[:at] if not entry_type and _is_v2_request(entry, at) else entry
 
 
 def framed(kind: int, data: bytes, crc: int) -> bytes:
-    """A record as etcd writes it behind others whose checksum is this."""
+    """Encode a record and its frame, continuing from the checksum `crc`."""
     record = encoded(kind, google_crc32c.extend(crc, data)) + b"\x1a" + as_varint(len(data)) + data
     padding = -len(record) % 8
     frame = len(record) | ((0x80 | padding) << 56 if padding else 0)

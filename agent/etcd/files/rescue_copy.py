@@ -1,6 +1,6 @@
-"""Edits the raft log of a copy, so that `etcd --force-new-cluster` replays all of it, cut off from its cluster.
+"""Edits the raft log of a copy so that `etcd --force-new-cluster` replays all of it, isolated from its cluster.
 
-Never for a member's own directory. Every function raises Damage, and OSError.
+Never use it on a member's own directory. Every function may raise Damage or OSError.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ def prepare(copy: Path, etcd_version: str) -> None:
     """Mark the log as committed, give it a new cluster ID, and for etcd 3.6 or later empty its v2 requests.
 
     `--force-new-cluster` keeps the cluster ID, and etcd connects to the other members before it has removed them.
-    Running members would take the copy for the member itself. They reject the raft traffic of another cluster ID.
+    Running members would mistake the copy for the member itself. They reject raft traffic from another cluster ID.
 
-    A v2 request changes no key of a snapshot, and those lines may panic at it (see `etcd_v2_requests`). Older lines
-    read the cluster version from it, and so refuse data that is too new for them.
+    A v2 request changes no key of a snapshot, and 3.6 and later may panic on it (see `agent.etcd.files.v2_requests`).
+    Older versions need it: they read the cluster version from it, and refuse data that is too new.
     """
     log = mark_committed(copy)
     for path in segments_before(copy, log.start):
@@ -44,11 +44,11 @@ def mark_committed(copy: Path) -> Log:
     - The member's own removal stays uncommitted: etcd would stop at it.
     - A learner gets one more entry, its promotion: without a voter etcd ends with `removed all voters`.
     """
-    keep = SegmentMemory()
-    log, _ = read_files(copy, keep)
+    cache = SegmentMemory()
+    log, _ = read_files(copy, cache)
     if log.member_id in log.membership_at(rescuable_end(log)).learners:
         _append(log.end, ENTRY, promotion(rescuable_end(log) + 1, log.last_term, log.member_id))
-        log, _ = read_files(copy, keep)
+        log, _ = read_files(copy, cache)
     state = HardState(max(log.state.term, log.last_term), _vote(log), max(log.state.commit, rescuable_end(log)))
     if state != log.state or log.torn:
         _append(log.end, STATE, encoded(state.term, state.vote, state.commit))
@@ -56,12 +56,12 @@ def mark_committed(copy: Path) -> Log:
 
 
 def _vote(log: Log) -> int:
-    """A vote is of one term."""
+    """Return the vote to keep. A vote is valid only in its own term."""
     return log.state.vote if log.last_term <= log.state.term else 0
 
 
 def _append(end: End, kind: int, data: bytes) -> None:
-    """One record; what a torn write left behind it becomes zeros, as etcd has it (fileutil.ZeroToEnd)."""
+    """Append one record, and zero the remains of a torn write after it, as etcd does (fileutil.ZeroToEnd)."""
     written = framed(kind, data, end.crc)
     with end.path.open("r+b") as file:
         size = max(os.fstat(file.fileno()).st_size, end.offset + len(written))

@@ -16,8 +16,8 @@ from agent.etcd.files import wal
 
 
 def v2_requests_to_replay(data_dir: Path) -> int:
-    """The number of v2 requests after the last disk snapshot, committed or not. May be called while etcd runs.
+    """Count the v2 requests after the last disk snapshot, committed or not. Raises like `wal.read`.
 
-    Raises what `wal.read` raises.
+    Safe to call while etcd runs.
     """
     return len(wal.read(data_dir, snap_files=False).v2_requests)
