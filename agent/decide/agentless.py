@@ -1,11 +1,11 @@
 """Finds Auto Scaling groups that carry the cluster's tags and run no agent, such as web servers tagged by mistake.
 
-Their desired capacity does not count. That is decided once, where the first cluster cannot form otherwise, and noted in
-each generation's record. As soon as one noted group shows an agent all count again: they were only late.
+The desired capacity of such a group does not count. This is decided once, if the first cluster cannot form otherwise,
+and stored in every generation record. As soon as one recorded group shows an agent, all count again: they were late.
 
-A group whose agents use another bucket or prefix files no report here either, and both sides could form a cluster. So
-the agent's port is tried on every instance, and a silent group gets the time to form its own cluster first. The search
-for a running etcd and the proof of a loss still cover every instance.
+A group whose agents use another bucket or prefix files no reports here either, and both sides could form a cluster. So
+the agent's port is probed on every instance, and a group without reports gets time to form its own cluster first. The
+search for a running etcd and the proof of a loss still cover every instance.
 """
 
 from __future__ import annotations
@@ -22,41 +22,41 @@ from agent.model.policy import Policy
 
 
 def noted_in(record: GenerationRecord | Unknown | None) -> list[str]:
-    """The groups that did not count when the first cluster formed."""
+    """Return the groups that did not count when the first cluster formed."""
     note = record.cause.evidence.get(AGENTLESS) if isinstance(record, GenerationRecord) else None
     return [str(each) for each in note] if isinstance(note, list) else []
 
 
 def with_agentless_groups(o: Observation, memory: Memory, policy: Policy) -> Observation:
-    """The same observation, with those groups marked in its fleet."""
+    """Return the observation with the agentless groups marked in its fleet."""
     fleet = o.fleet
     if not isinstance(fleet, Fleet) or len(fleet.groups) < 2:
         return o
     agents = _instances_with_an_agent(o, memory)
     heard = frozenset() if isinstance(o.agent_ports, Unknown) else o.agent_ports
-    ours = {each.group for each in fleet.instances if each.id in agents | heard}
-    silent = _long_running(fleet, o, policy) - ours
+    with_agent = {each.group for each in fleet.instances if each.id in agents | heard}
+    silent = _long_running_groups(fleet, o, policy) - with_agent
     if o.head is None:
         found = silent if _cannot_form(fleet, agents, o, memory, policy) else set()
     else:
         noted = noted_in(memory.head if isinstance(o.head, Unknown) else o.head)
-        found = silent.intersection(noted) if ours.isdisjoint(noted) else set()
+        found = silent.intersection(noted) if with_agent.isdisjoint(noted) else set()
     groups = tuple(replace(each, agentless=each.name in found) for each in fleet.groups)
     return replace(o, fleet=replace(fleet, groups=groups))
 
 
 def _instances_with_an_agent(o: Observation, memory: Memory) -> set[str]:
-    """This one, the members, and those that have filed a report, however long ago."""
+    """Return this instance, the members, and every instance that has filed a report, however old."""
     membership = o.membership if isinstance(o.membership, Membership) else memory.membership
     members = () if membership is None else membership.members
     reports = () if isinstance(o.reports, Unknown) else o.reports
     return {o.me.instance, *(each.name for each in members), *(each.report.instance for each in reports)}
 
 
-def _long_running(fleet: Fleet, o: Observation, policy: Policy) -> set[str | None]:
-    """The groups with an instance on which an agent would have started an etcd by now.
+def _long_running_groups(fleet: Fleet, o: Observation, policy: Policy) -> set[str | None]:
+    """Return the groups with an instance on which an agent would have started etcd by now.
 
-    Groups take turns by name, so that two which were launched together do not give each other up at the same moment.
+    The wait is staggered by group name, so that two groups launched together do not discount each other at once.
     """
     here = fleet.find(o.me.instance)
     turn = sum(each.name < ((here and here.group) or "") for each in fleet.groups) if o.head is None else 0
@@ -65,7 +65,7 @@ def _long_running(fleet: Fleet, o: Observation, policy: Policy) -> set[str | Non
 
 
 def _cannot_form(fleet: Fleet, agents: set[str], o: Observation, memory: Memory, policy: Policy) -> bool:
-    """The grace is over, and the instances with an agent are no majority of what all groups want."""
+    """Return whether `founding_grace` is over and the instances with an agent are no majority of the total capacity."""
     since = memory.assembling_since
     if isinstance(o.reports, Unknown) or since is None or o.now - since < policy.founding_grace:
         return False

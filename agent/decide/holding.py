@@ -1,15 +1,18 @@
-"""While an operator holds the cluster: what is held back, and what goes on all the same.
+"""Decides which actions are suspended while the operator has put the cluster on hold.
 
-Held back is everything that changes who is a member, whose lineage it is, or what an operator may be looking at:
-founding and starting as a founder, joining, voting, removing, moving, recovering, leaving, arriving, disarming.
-What goes on is what keeps the data plane as it is: a running etcd serves; an etcd that ended is started again on its
-own data, because an operator does not expect a hold to turn a crash into an outage; snapshots, drills, reports and
-heartbeats. Fencing goes on, too: what a newer generation has replaced must not serve, held or not.
+Suspended: everything that changes the membership, the generation, or what the operator may be inspecting. That covers
+forming a cluster, the first start of a member, joins, promotions, removals, address changes, recovery, completing
+lifecycle hooks and disarming alarms.
 
-Ignorance. A hold that was read stays until an answer says otherwise, and "not held" likewise: whoever cannot reach the
-bucket acts upon its last answer. Who never had one (an agent that was just started, and S3 or EC2 is out) waits as if
-held, for etcd runs on meanwhile. Right before it does what a hold would hold back, an agent reads `hold.json` anew
-(`agent.loop.rounds`): after `hold on` has returned, nothing of it is begun by any agent that reaches the bucket.
+Not suspended:
+- Restarting a stopped etcd on its own data. A hold must not turn a crash into an outage.
+- Snapshots, restore tests, reports and heartbeats.
+- Fencing. A member that a newer generation has replaced must never serve.
+
+An agent that cannot reach the bucket acts on its last answer, "held" or "not held". An agent that never had an answer
+(it has just started, and S3 or EC2 is down) waits as if held; etcd keeps running meanwhile. `agent.loop.rounds` reads
+`hold.json` again right before each action that a hold suspends. So once `hold on` has returned, no agent that reaches
+the bucket starts such an action.
 """
 
 from __future__ import annotations
@@ -67,31 +70,31 @@ from agent.model.observation import Observation
 from agent.model.work import RestoreTest, TakeSnapshot
 
 HOLD = "hold"
-"""The rule's name where something is held back and nothing else is to be done."""
+"""The rule name reported when an action is suspended and nothing else is to be done."""
 
 TAGS_UNREAD = Unknown(UnknownReason.FAILED, "EC2 does not describe this instance, so its tags are unknown")
 
 
 def hold_on(o: Observation, memory: Memory) -> Hold | Unknown | None:
-    """By the bucket, the group's tag or this instance's own; each as last known."""
-    told = memory.hold if isinstance(o.hold, Unknown) else o.hold
-    if isinstance(told, Hold):
-        return told
+    """Return the last known hold from the bucket, a group's tag or this instance's tag."""
+    in_bucket = memory.hold if isinstance(o.hold, Unknown) else o.hold
+    if isinstance(in_bucket, Hold):
+        return in_bucket
     fleet = memory.all_told if isinstance(o.fleet, Unknown) else o.fleet
-    tagged = None if fleet is None else _tagged(fleet, o)
-    return told if tagged is None else tagged
+    tagged = None if fleet is None else _hold_from_tags(fleet, o)
+    return in_bucket if tagged is None else tagged
 
 
 def reason_to_pause(o: Observation, memory: Memory) -> Hold | Unknown | None:
-    """The hold, or Unknown if EC2 has never told the tags.
+    """Return the hold, or Unknown if the tags have never been read from EC2.
 
-    An instance that ends does not wait for EC2: its member could take the quorum along.
+    A terminating instance does not wait for EC2: if it ends as a voter, the quorum may be lost.
     """
     hold, never_read = hold_on(o, memory), isinstance(o.fleet, Unknown) and memory.all_told is None
     return TAGS_UNREAD if hold is None and never_read and memory.going_since is None else hold
 
 
-def _tagged(fleet: Described, o: Observation) -> Hold | Unknown | None:
+def _hold_from_tags(fleet: Described, o: Observation) -> Hold | Unknown | None:
     here = fleet.find(o.me.instance)
     holds = [each.hold for each in fleet.groups] + ([] if here is None else [here.hold])
     unread = here is None and fleet.tells_of(o.me.instance)
@@ -99,23 +102,23 @@ def _tagged(fleet: Described, o: Observation) -> Hold | Unknown | None:
 
 
 def in_spite_of(hold: Hold | Unknown, decisions: Iterator[Decision], disk: Disk) -> Decision:
-    """The first decision that goes on; where that is to do nothing, a wait that says what is held back.
+    """Return the first decision that the hold allows. If it does nothing, return a wait that names what is suspended.
 
-    The last rule always speaks, and nobody holds back a rest.
+    There is always an allowed decision: the last rule always applies, and is never suspended.
     """
     first = next(decisions)
     if not is_held_back(first.action, disk):
         return first
-    going_on = next(each for each in decisions if not is_held_back(each.action, disk))
-    if not isinstance(going_on.action, NoAction | Wait):
-        return going_on
-    reason = f"whether the operator holds this cluster was never read ({hold})" if isinstance(hold, Unknown) else hold
-    undone = f"{external_name(first.action)} (rule {first.rule}: {first.because})"
-    return Decision(Wait(Blocker.HOLD), f"{reason}; held back: {undone}", rule=HOLD)
+    allowed = next(each for each in decisions if not is_held_back(each.action, disk))
+    if not isinstance(allowed.action, NoAction | Wait):
+        return allowed
+    reason = f"the cluster may be on hold: that could not be read yet ({hold})" if isinstance(hold, Unknown) else hold
+    suspended = f"{external_name(first.action)} (rule {first.rule}: {first.because})"
+    return Decision(Wait(Blocker.HOLD), f"{reason}; held back: {suspended}", rule=HOLD)
 
 
 def is_held_back(action: Action, disk: Disk) -> bool:
-    """Whether this is nothing to do while held."""
+    """Return whether a hold suspends this action."""
     match action:
         case AddLearner() | PromoteMember() | RemoveMember() | UpdatePeerUrl() | MoveLeader() | Disarm() | Compact():
             return True
@@ -124,9 +127,9 @@ def is_held_back(action: Action, disk: Disk) -> bool:
         case CreateAuthority() | ReloadEtcd() | LetRootBeReplaced() | EndDowngrade():
             return True
         case StampIdentity(identity=identity, ends=ends):
-            return ends or identity.stage not in (Stage.MEMBER, Stage.FENCED)  # a step of founding, joining or leaving
+            return ends or identity.stage not in (Stage.MEMBER, Stage.FENCED)  # a step of forming, joining or leaving
         case StartEtcd():
-            return disk.data is not Data.PRESENT  # as a founder, or as a learner: for the first time
+            return disk.data is not Data.PRESENT  # the first start of an initial member or a learner
         case StopEtcd(why=why):
             return why != "fenced"
         case BeginTask(task=TakeSnapshot(rescued=None) | RestoreTest()):

@@ -1,8 +1,8 @@
-"""Keeps the requests of a large fleet within the account's quotas.
+"""Keeps the AWS requests of a large fleet within the account's quotas.
 
-At most eight instances have a member. All others wait for the same thing, and one of them is enough to form or recover
-a cluster. So they queue by instance ID, and the n-th reads the fleet n times as seldom as the first. Each still files
-its reports, and joins when there is room. Where the first agents are down, the next ones act a little later.
+At most eight instances have a member. The others all wait for the same event, and one of them is enough to form or
+recover a cluster. So they queue by instance ID, and the n-th reads the fleet n times less often than the first. Each
+still files reports and joins when there is room. If the first agents are down, the next ones act a little later.
 """
 
 from __future__ import annotations
@@ -15,24 +15,24 @@ from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 
-SMALL = 10
-"""Instances of a fleet in which no agent is slowed down."""
+SMALL_FLEET = 10
+"""The largest fleet, in instances, in which no agent is slowed down."""
 
-FRONT = 3
-"""So many of a queue keep the pace of their rounds, and read the reports in each."""
+QUEUE_FRONT = 3
+"""The number of agents at the front of a queue that run rounds at the normal rate and read the reports in each."""
 
 SKIPPED = Unknown(UnknownReason.NOT_ASKED, "in a large fleet other agents read them")
-"""In place of the reports. Unlike `NOT_ASKED` it lets this agent file its own."""
+"""Stands for reports that were skipped. Unlike `NOT_ASKED`, it lets this agent file its own report."""
 
 
 def place_in_the_queue(o: Observation, memory: Memory) -> int | None:
-    """From 0, which is also the place of an instance that has or starts a member. None: the fleet is small.
+    """Return this instance's position in its queue, counted from 0, or None if the fleet is small.
 
-    Each group has its own queue, because another may run no agent. So has each lifecycle state: launching hooks are
-    completed one at a time, in the same order.
+    An instance that has or is starting a member gets 0. Each group has its own queue, because another group may run no
+    agent. So does each lifecycle state, because launching hooks are completed one at a time in the same order.
     """
     fleet = memory.all_told
-    if fleet is None or len(fleet.instances) <= SMALL or len(up := fleet.own_up) <= SMALL:
+    if fleet is None or len(fleet.instances) <= SMALL_FLEET or len(up := fleet.own_up) <= SMALL_FLEET:
         return None
     here = fleet.find(o.me.instance)
     if here is None or not isinstance(o.disk, Disk) or o.disk.data is Data.PRESENT:
@@ -45,7 +45,7 @@ def place_in_the_queue(o: Observation, memory: Memory) -> int | None:
 
 
 def least_fleet_interval(o: Observation, memory: Memory, policy: Policy) -> timedelta:
-    """The shortest time between two reads of the fleet, whatever is under way."""
+    """Return the minimum time between two reads of the fleet, whatever is in progress."""
     place = place_in_the_queue(o, memory)
     if place is None:
         return timedelta(0)
@@ -53,5 +53,5 @@ def least_fleet_interval(o: Observation, memory: Memory, policy: Policy) -> time
 
 
 def is_far_back(o: Observation, memory: Memory) -> bool:
-    """Whether this agent plays slow rounds, and reads what concerns every instance only along with the fleet."""
-    return (place_in_the_queue(o, memory) or 0) >= FRONT
+    """Return whether this agent runs slow rounds, and makes per-instance requests only when it reads the fleet."""
+    return (place_in_the_queue(o, memory) or 0) >= QUEUE_FRONT

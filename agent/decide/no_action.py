@@ -1,4 +1,4 @@
-"""Nothing to do. Always speaks, so that every observation gets a decision with a reason."""
+"""The fallback rules. `rest` always applies, so every observation gets a decision with a reason."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ from agent.model.known import Unknown
 
 
 def recall_a_garbled_record(s: Situation) -> Decision | None:
-    """Keep the alert on between two reads of the record. Healing and snapshots come first."""
+    """Keep alerting on an invalid generation record between two reads of it. Healing and snapshots come first."""
     return alert_if_garbled(s.memory.head_unread)
 
 
 def rest(s: Situation) -> Decision:
-    """Nothing is to be done, or too little is known to do it."""
+    """Do nothing: no action is needed, or too little is known to act."""
     if not isinstance(s.process, EtcdRunning) or isinstance(s.o.membership, Unknown):
-        return Decision(Wait(Blocker.IGNORANCE), "nothing here is known well enough to act on")
+        return Decision(Wait(Blocker.IGNORANCE), "too little is known to act: etcd is down, or no quorum answers")
     voters = len(s.o.membership.voters)
     listens_at = s.process.peer_urls or (s.me.peer_url,)
-    later = "" if s.me.peer_url in listens_at else f"; etcd is to be restarted: it listens at {listens_at[0]}"
-    return do(NoAction(), f"a quorum of {quorum_of(voters)} of {voters} voters answers{later}")
+    later = "" if s.me.peer_url in listens_at else f"; etcd needs a restart: it still listens at {listens_at[0]}"
+    return do(NoAction(), f"a quorum answers ({quorum_of(voters)} of {voters} voters needed){later}")

@@ -1,8 +1,10 @@
-"""What is worth asking for in this round, so that a steady state costs next to nothing.
+"""The polling schedule: which facts a round reads, so that a steady state costs almost no requests.
 
-Own disk, process and etcd are read in every round; beside the leader, the others' status too. What lies
-behind AWS is read when something is under way, or when it is due. A decision that needs a fact which was
-not asked for stays silent, so a mistake here costs time and never safety.
+Every round reads the local disk, process and etcd. The leader's agent also reads the other members' status. AWS is read
+while something is in progress, or when an interval has passed. A rule does not apply if a fact that it needs was not
+read, so a mistake here costs time and never safety.
+
+`o` holds only the local facts here. A `_…_every` function returns the interval of one read, or None for no read.
 """
 
 from __future__ import annotations
@@ -38,24 +40,23 @@ from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.work import Ended, Working, in_the_way
 
-STILL_THERE = timedelta(days=1)
-"""Where nothing is written no snapshot is taken; whether the last one still lies there is looked at once a day."""
+IDLE_CHECK_EVERY = timedelta(days=1)
+"""An idle cluster takes no snapshots. This often the agent checks that the last one still exists."""
 
-HOLD_LOOKS = 3
-"""Whether the cluster is held is read anew before each action that a hold would hold back; in between only to be
-shown, in every so many looks at the head."""
+HOLD_HEAD_INTERVALS = 3
+"""Head intervals between reads of the hold for display. It is also read before each action that a hold suspends."""
 
 SHARE_OF_THE_WAIT = 1 / 50
-"""Who has waited for a minute looks every 1.2 s, who has waited for ten looks every 12 s: bounded by the policy."""
+"""The polling interval as a share of the wait so far: 1.2 s after a minute, 12 s after ten, within policy limits."""
 
 REBALANCE_EVERY = timedelta(seconds=30)
-"""It steers nothing, and a metric is scraped about as often."""
+"""A rebalance recommendation affects no decision, and metrics are scraped about this often."""
 
-GARBLED_EVERY = timedelta(seconds=45)
+INVALID_RECORD_EVERY = timedelta(seconds=45)
 """An invalid record is read again this often, so that its alert ends soon after the repair."""
 
 TRUST_EVERY = timedelta(seconds=30)
-"""What our etcd trusts changes only with its start."""
+"""The authorities that the local etcd trusts change only when it starts."""
 
 
 class Reads(StrEnum):
@@ -64,11 +65,11 @@ class Reads(StrEnum):
     HEAD = "head"
     BUCKET = "bucket"
     FLEET = "fleet"
-    LIFECYCLE = "lifecycle_target"  # and with it whether EC2 takes a spot instance back
+    LIFECYCLE = "lifecycle_target"  # also the spot interruption notice
     REBALANCE = "rebalance"
     LISTENING = "listening"  # a connection to every instance's client port
     OTHERS = "others"  # the other members, for the member list
-    ASSEMBLY = "reports"  # what the others report, and everything that the proof of a loss needs
+    ASSEMBLY = "reports"  # the other agents' reports, and everything that the proof of a loss needs
     SNAPSHOTS = "snapshots"
     DRILL = "last_drill"
     ALARMS = "alarms"
@@ -80,93 +81,94 @@ class Reads(StrEnum):
     FOREIGN = "foreign_reports"
 
 
-def facts_to_read(near: Observation, memory: Memory, policy: Policy) -> frozenset[Reads]:
-    """From what is known without asking anybody else: which other doors to open in this round."""
-    fleet_every = _fleet_every(near, memory, policy)
+def facts_to_read(o: Observation, memory: Memory, policy: Policy) -> frozenset[Reads]:
+    """Return the remote facts that are due in this round."""
+    fleet_every = _fleet_every(o, memory, policy)
     wanted = {
-        Reads.HEAD: _head_every(near, memory, policy),
+        Reads.HEAD: _head_every(o, memory, policy),
         Reads.BUCKET: None if memory.bucket is not None else policy.patient_interval,
-        Reads.FLEET: None if fleet_every is None else max(fleet_every, least_fleet_interval(near, memory, policy)),
-        Reads.LIFECYCLE: policy.loop_interval if _has_data(near) and not memory.going_since else policy.busy_interval,
+        Reads.FLEET: None if fleet_every is None else max(fleet_every, least_fleet_interval(o, memory, policy)),
+        Reads.LIFECYCLE: policy.loop_interval if _has_data(o) and not memory.going_since else policy.busy_interval,
         Reads.REBALANCE: REBALANCE_EVERY,
-        Reads.LISTENING: timedelta(0) if _may_found(near, memory) else None,
-        Reads.OTHERS: timedelta(0) if _needs_others(near) or memory.going_since else None,
-        Reads.ASSEMBLY: timedelta(0) if without_a_cluster(near, memory, policy) else None,
-        Reads.SNAPSHOTS: _snapshots_every(near, memory, policy),
-        Reads.DRILL: _drill_every(near, memory, policy),
-        Reads.DNS: _dns_every(near, memory, policy),
-        Reads.TARGETS: _targets_every(near, memory, policy),
-        Reads.ALARMS: policy.patient_interval if _told_of_alarms(near) else None,
-        Reads.FOREIGN: _foreign_every(memory, policy) if near.beside_the_leader else None,
+        Reads.LISTENING: timedelta(0) if _may_form(o, memory) else None,
+        Reads.OTHERS: timedelta(0) if _needs_others(o) or memory.going_since else None,
+        Reads.ASSEMBLY: timedelta(0) if without_a_cluster(o, memory, policy) else None,
+        Reads.SNAPSHOTS: _snapshots_every(o, memory, policy),
+        Reads.DRILL: _restore_test_every(o, memory, policy),
+        Reads.DNS: _dns_every(o, memory, policy),
+        Reads.TARGETS: _targets_every(o, memory, policy),
+        Reads.ALARMS: policy.patient_interval if _reports_nospace(o) else None,
+        Reads.FOREIGN: _foreign_every(memory, policy) if o.beside_the_leader else None,
         Reads.HOLD: _hold_every(memory, policy),
-        Reads.AUTHORITIES: _authorities_every(near, memory, policy),
-        Reads.TRUSTING: _trusting_every(near, memory, policy),
+        Reads.AUTHORITIES: _authorities_every(o, memory, policy),
+        Reads.TRUSTING: _trusting_every(o, memory, policy),
     }
-    due = frozenset(ask for ask, every in wanted.items() if every is not None and _due(ask, every, near, memory))
-    if fleet_every is not None and _count_is_at_risk(near, memory, policy):
+    due = frozenset(read for read, every in wanted.items() if every is not None and _due(read, every, o, memory))
+    if fleet_every is not None and _absence_timer_at_risk(o, memory, policy):
         due |= {Reads.FLEET}
-    if Reads.LISTENING in due and Reads.FLEET not in due and is_far_back(near, memory):
+    if Reads.LISTENING in due and Reads.FLEET not in due and is_far_back(o, memory):
         due -= {Reads.LISTENING}
-    may_expire = Reads.SNAPSHOTS in due and turn_of(near.membership, near.local) == 0
-    return due | {Reads.HEAD} if may_expire else due  # nothing is let go of by the head of some time ago
+    may_expire = Reads.SNAPSHOTS in due and turn_of(o.membership, o.local) == 0
+    return due | {Reads.HEAD} if may_expire else due  # never expire snapshots by a cached generation record
 
 
-def _count_is_at_risk(near: Observation, memory: Memory, policy: Policy) -> bool:
-    """EC2 does not know an instance, and without an answer soon that count restarts: ask in spite of any backoff."""
-    if not memory.listed_at or is_far_back(near, memory):
+def _absence_timer_at_risk(o: Observation, memory: Memory, policy: Policy) -> bool:
+    """Return whether to read the fleet despite a backoff: a longer gap would reset the timer of a missing instance."""
+    if not memory.listed_at or is_far_back(o, memory):
         return False
     tried_at = memory.asked_at.get(Reads.FLEET)  # None after a round that filed a report
-    paused = tried_at is None or near.now - tried_at >= min(policy.trouble_interval, policy.loop_interval)
-    return paused and LONGEST_GAP / 4 < near.now - memory.listed_at[-1] <= LONGEST_GAP
+    paused = tried_at is None or o.now - tried_at >= min(policy.trouble_interval, policy.loop_interval)
+    return paused and LONGEST_GAP / 4 < o.now - memory.listed_at[-1] <= LONGEST_GAP
 
 
-def _due(ask: Reads, every: timedelta, near: Observation, memory: Memory) -> bool:
-    last, backoff = memory.asked_at.get(ask), memory.backoffs.get(ask)
-    if backoff is not None and near.now < backoff.until:
+def _due(read: Reads, every: timedelta, o: Observation, memory: Memory) -> bool:
+    last, backoff = memory.asked_at.get(read), memory.backoffs.get(read)
+    if backoff is not None and o.now < backoff.until:
         return False
-    return last is None or near.now - last >= every
+    return last is None or o.now - last >= every
 
 
-def _head_every(near: Observation, memory: Memory, policy: Policy) -> timedelta:
-    if _long_without_a_leader(near, memory, policy):
-        return timedelta(0)  # it may be proven lost in any round, or replaced already
-    told = memory.head is not None and memory.formed is not None  # else somebody waits for us to write formed.json
-    if told and (is_settled(near) or is_spare(near, memory)):
-        garbled = memory.head_unread is not None and memory.head_unread.why is UnknownReason.MALFORMED
-        return min(GARBLED_EVERY, policy.head_interval) if garbled else policy.head_interval
-    if isinstance(near.process, EtcdRunning) and not _never_stamped(near):
-        return policy.patient_interval  # serving or trying to: a newer head would fence us
-    return timedelta(0)  # in every round: the rounds themselves come ever less often
+def _head_every(o: Observation, memory: Memory, policy: Policy) -> timedelta:
+    if _long_without_a_leader(o, memory, policy):
+        return timedelta(0)  # the generation may be proven lost in any round, or be replaced already
+    formed = memory.head is not None and memory.formed is not None  # else joining instances wait for formed.json
+    if formed and (is_settled(o) or is_spare(o, memory)):
+        invalid = memory.head_unread is not None and memory.head_unread.why is UnknownReason.MALFORMED
+        return min(INVALID_RECORD_EVERY, policy.head_interval) if invalid else policy.head_interval
+    if isinstance(o.process, EtcdRunning) and not _is_not_yet_a_member(o):
+        return policy.patient_interval  # serving or trying to: a newer generation would fence this member
+    return timedelta(0)  # in every round: the rounds themselves slow down
 
 
-def without_a_cluster(near: Observation, memory: Memory, policy: Policy) -> bool:
-    """No quorum for longer than an election takes: time to tell the others, and to hear them."""
+def without_a_cluster(o: Observation, memory: Memory, policy: Policy) -> bool:
+    """Return whether no quorum has answered for longer than an election takes. Agents then exchange reports."""
     since = memory.no_quorum_since
-    if since is None or isinstance(near.membership, Membership):
+    if since is None or isinstance(o.membership, Membership):
         return False
-    return near.now - since >= policy.report_interval
+    return o.now - since >= policy.report_interval
 
 
-def _recovering(near: Observation, memory: Memory) -> bool:
-    """Proven lost a moment ago: every fact of the proof is wanted again in every round, however long rounds take."""
+def _recovering(o: Observation, memory: Memory) -> bool:
+    """Return whether the generation was just proven lost. Every round must then read all facts of the proof again."""
     at, head = memory.proven_lost_at, memory.head
     if at is None or head is None or head.generation != memory.proven_lost:
         return False
-    return near.now - at <= STAY_DOWN
+    return o.now - at <= STAY_DOWN
 
 
-def _snapshots_every(near: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-    """A settled voter lists them when, by the last listing and the clock, it may be its turn to take one.
+def _snapshots_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+    """Return the interval for listing snapshots.
 
-    Whoever is without a cluster, or may have to leave as the last one, lists them in every round. An initial member
-    that is to restore one lists them now and then: S3 may have archived it.
+    - A settled voter lists them when the last listing suggests that it is its turn to take one.
+    - An agent without a cluster, or on a terminating instance that may hold the last voter, lists them in every round.
+    - An initial member that must restore a snapshot lists them periodically, because S3 may have archived it.
     """
-    if not is_settled(near):
-        if without_a_cluster(near, memory, policy) or may_be_the_last(near, memory):
+    if not is_settled(o):
+        if without_a_cluster(o, memory, policy) or may_be_the_last(o, memory):
             return timedelta(0)
-        return policy.patient_interval if _restores_a_seed(near, memory) else None
-    turn = turn_of(near.membership, near.local)
-    if turn is None or in_the_way(near.work) is not None:
+        return policy.patient_interval if _restores_a_snapshot(o, memory) else None
+    turn = turn_of(o.membership, o.local)
+    if turn is None or in_the_way(o.work) is not None:
         return None
     head, listed = memory.head, memory.snapshots
     if head is None or listed is None or memory.snapshots_read_at is None:
@@ -174,82 +176,82 @@ def _snapshots_every(near: Observation, memory: Memory, policy: Policy) -> timed
     newest, age = newest_of(head, listed), age_of_the_last(head, listed)
     if newest is None or age is None:
         return policy.patient_interval
-    if policy.nospace and _told_of_alarms(near):
-        return policy.patient_interval  # what is in a snapshot may be compacted away
-    if isinstance(near.work, Ended) and memory.snapshots_read_at < near.work.at <= near.now:
-        return timedelta(0)  # what it made is to be seen, and what it made superfluous
-    if looks_put_back(near, memory, memory.manifest, head, listed):
+    if policy.nospace and _reports_nospace(o):
+        return policy.patient_interval  # compaction may go up to the newest snapshot
+    if isinstance(o.work, Ended) and memory.snapshots_read_at < o.work.at <= o.now:
+        return timedelta(0)  # to see the task's snapshot, and the older ones that can now expire
+    if looks_put_back(o, memory, memory.manifest, head, listed):
         return policy.patient_interval
-    if is_too_new(memory.manifest, [near.local]):
+    if is_too_new(memory.manifest, [o.local]):
         return policy.patient_trouble_interval  # `status` warns of it until an older version has taken one
-    age += near.now - memory.snapshots_read_at
-    if not is_turn(near, memory, policy, age, turn) or is_up_to_date(near.local, memory.manifest, newest, listed):
-        return STILL_THERE if turn == 0 else None
+    age += o.now - memory.snapshots_read_at
+    if not is_turn(o, memory, policy, age, turn) or is_up_to_date(o.local, memory.manifest, newest, listed):
+        return IDLE_CHECK_EVERY if turn == 0 else None
     return policy.patient_interval
 
 
-def _restores_a_seed(near: Observation, memory: Memory) -> bool:
-    identity = near.disk.identity if isinstance(near.disk, Disk) else None
-    starts = identity is not None and identity.stage is Stage.STARTING and not _has_data(near)
+def _restores_a_snapshot(o: Observation, memory: Memory) -> bool:
+    identity = o.disk.identity if isinstance(o.disk, Disk) else None
+    starts = identity is not None and identity.stage is Stage.STARTING and not _has_data(o)
     return starts and memory.head is not None and memory.head.seed is not None
 
 
-def _drill_every(near: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-    """Whoever is first to take snapshots asks when the last drill was where one is due, as far as it knows.
+def _restore_test_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+    """Return the interval for reading the record of the last restore test.
 
-    And whoever told of one that did not pass asks until there is a better one, which may be an operator's: it keeps an
-    alert on, whether or not it is still the first.
+    The first voter in the snapshot order reads it when a test seems due. An agent that last read a test that did
+    not pass keeps reading, first or not: its alert lasts until it sees a passed test, which the operator may have run.
     """
     every = policy.drill_interval
-    if not every or not memory.snapshots or isinstance(near.work, Working):
+    if not every or not memory.snapshots or isinstance(o.work, Working):
         return None
     if memory.drill_in_doubt:
         return policy.head_interval
-    if not is_settled(near) or turn_of(near.membership, near.local) != 0:
+    if not is_settled(o) or turn_of(o.membership, o.local) != 0:
         return None
     last, failed_at = memory.last_drill_at, memory.drill_failed_at
-    if failed_at is not None and near.now - failed_at < DRILL_AGAIN:
+    if failed_at is not None and o.now - failed_at < DRILL_AGAIN:
         return None
-    return policy.patient_interval if last is None or near.now - last >= every else None
+    return policy.patient_interval if last is None or o.now - last >= every else None
 
 
-def _dns_every(near: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-    """Beside the leader now and then. Beside a follower after a membership change, with pauses that double."""
-    if policy.dns is None or not is_settled(near):
+def _dns_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+    """The leader's agent reads periodically. A follower's reads after a membership change, with exponential backoff."""
+    if policy.dns is None or not is_settled(o):
         return None
-    if not near.beside_the_leader:
-        waited = unchecked_for(near, memory)
+    if not o.beside_the_leader:
+        waited = unchecked_for(o, memory)
         return None if waited is None else min(waited / 2, policy.groups_interval)
-    unsure = memory.published is None or memory.silent_since  # a silent voter's own agent may publish it again
+    unsure = memory.published is None or memory.silent_since  # an unreachable voter's agent may publish it again
     return policy.patient_trouble_interval if unsure else policy.groups_interval
 
 
-def _authorities_every(near: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-    """Whose certificates are wanted: seldom while ours are fresh, for whoever changes it can wait."""
+def _authorities_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+    """The authorities are read rarely while the local certificates are fresh, because a rotation can wait."""
     if not policy.issues_certificates:
         return None
-    fresh = isinstance(near.issued, Issued) and not near.issued.is_worn(near.wall)
-    wanted = (near.me.private_ip, policy.certificate_names)
-    fresh = fresh and isinstance(near.issued, Issued) and (near.issued.address, near.issued.names) == wanted
+    fresh = isinstance(o.issued, Issued) and not o.issued.is_worn(o.wall)
+    wanted = (o.me.private_ip, policy.certificate_names)
+    fresh = fresh and isinstance(o.issued, Issued) and (o.issued.address, o.issued.names) == wanted
     if not fresh:
         return policy.patient_interval
     return policy.patient_trouble_interval if memory.must_reload else policy.head_interval
 
 
-def _trusting_every(near: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-    """A few milliseconds of handshakes: in every round while a reload is due here, and now and then to find out."""
-    if not policy.issues_certificates or not isinstance(near.local, MemberStatus):
+def _trusting_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+    """The handshakes take a few milliseconds. They run in every round while a reload is due, else periodically."""
+    if not policy.issues_certificates or not isinstance(o.local, MemberStatus):
         return None
     return timedelta(0) if memory.must_reload else TRUST_EVERY
 
 
-def _targets_every(near: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-    """For itself alone: at once where it begins to serve or to leave, else whether somebody else has changed it."""
-    waits = memory.membership is not None and not _has_data(near)
-    if not policy.target_groups or not (is_settled(near) or is_spare(near, memory) or waits):
+def _targets_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+    """Target groups are read at once when this member starts to serve or to leave, else to detect outside changes."""
+    waits = memory.membership is not None and not _has_data(o)
+    if not policy.target_groups or not (is_settled(o) or is_spare(o, memory) or waits):
         return None
     ending = memory.spot if memory.spot is not None and memory.spot.takes_the_disk else None
-    if ending is not None and ending.at - near.wall < SHORT:
+    if ending is not None and ending.at - o.wall < SHORT:
         return None
     last, turned = memory.asked_at.get(Reads.TARGETS), (memory.serving_since, memory.going_since)
     if last is not None and any(each is not None and last < each for each in turned):
@@ -258,10 +260,10 @@ def _targets_every(near: Observation, memory: Memory, policy: Policy) -> timedel
     return policy.groups_interval if steady else policy.patient_trouble_interval
 
 
-def _told_of_alarms(near: Observation) -> bool:
-    """Beside the leader, and etcd's own Status speaks of a full database."""
-    status = near.local
-    return near.beside_the_leader and isinstance(status, MemberStatus) and any("NOSPACE" in e for e in status.errors)
+def _reports_nospace(o: Observation) -> bool:
+    """Return whether the local etcd is the leader and its status reports a full database."""
+    status = o.local
+    return o.beside_the_leader and isinstance(status, MemberStatus) and any("NOSPACE" in e for e in status.errors)
 
 
 def _foreign_every(memory: Memory, policy: Policy) -> timedelta:
@@ -272,11 +274,11 @@ def _foreign_every(memory: Memory, policy: Policy) -> timedelta:
 def _hold_every(memory: Memory, policy: Policy) -> timedelta:
     if isinstance(memory.hold, Unknown):
         return policy.patient_interval
-    return HOLD_LOOKS * policy.head_interval if memory.hold is None else policy.patient_trouble_interval
+    return HOLD_HEAD_INTERVALS * policy.head_interval if memory.hold is None else policy.patient_trouble_interval
 
 
 def waiting_interval(o: Observation, memory: Memory, policy: Policy) -> timedelta:
-    """Between rounds while something is under way: often at first, and ever less often the longer it takes."""
+    """Return the time between rounds while something is in progress. It grows with the duration of the wait."""
     if is_far_back(o, memory):
         return policy.patient_interval
     since = memory.unsettled_since or memory.going_since
@@ -284,102 +286,102 @@ def waiting_interval(o: Observation, memory: Memory, policy: Policy) -> timedelt
 
 
 def growing(since: datetime | None, now: datetime, least: timedelta, most: timedelta) -> timedelta:
-    """A share of the time that it has taken so far, within bounds."""
+    """Return a fixed share of the time elapsed since `since`, clamped to `least` and `most`."""
     waited = timedelta(0) if since is None else now - since
     return max(least, min(most, waited * SHARE_OF_THE_WAIT))
 
 
-def _long_without_a_leader(near: Observation, memory: Memory, policy: Policy) -> bool:
+def _long_without_a_leader(o: Observation, memory: Memory, policy: Policy) -> bool:
     since = memory.leaderless_since
-    long = since is not None and near.now - since >= policy.leaderless_grace
-    return long and not isinstance(near.membership, Membership)
+    long = since is not None and o.now - since >= policy.leaderless_grace
+    return long and not isinstance(o.membership, Membership)
 
 
-def _fleet_every(near: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-    if _recovering(near, memory):
+def _fleet_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+    if _recovering(o, memory):
         return timedelta(0)
     if memory.going_since is not None:
-        return _trouble_interval(memory.going_since, near, policy)
-    if is_settled(near):
+        return _trouble_interval(memory.going_since, o, policy)
+    if is_settled(o):
         if memory.fleet is None or memory.arriving_since is not None:  # a launching hook may wait
             return policy.patient_trouble_interval
-        if not near.beside_the_leader and misses_a_member(near, memory):
+        if not o.beside_the_leader and misses_a_member(o, memory):
             return policy.patient_trouble_interval
-        if not near.beside_the_leader:
-            return policy.fleet_interval if _may_need_protection(near, memory, policy) else None
-        return _troubled(memory, near, policy) or policy.fleet_interval
-    if is_spare(near, memory):
+        if not o.beside_the_leader:
+            return policy.fleet_interval if _may_need_protection(o, memory, policy) else None
+        return _interval_if_unresponsive(memory, o, policy) or policy.fleet_interval
+    if is_spare(o, memory):
         return policy.fleet_interval
-    if _restarts_in_place(near) and memory.etcd_short_lives == 0 and not without_a_cluster(near, memory, policy):
-        return None  # an etcd that keeps ending may have been removed: those who can tell are where EC2 says
-    return _trouble_interval(memory.unsettled_since, near, policy)
+    if _restarts_in_place(o) and memory.etcd_short_lives == 0 and not without_a_cluster(o, memory, policy):
+        return None  # a crash-looping member may have been removed, and only EC2 knows where to ask
+    return _trouble_interval(memory.unsettled_since, o, policy)
 
 
-def _may_need_protection(near: Observation, memory: Memory, policy: Policy) -> bool:
-    """Or needs it no longer: how many are wanted is to be known, and who is leaving."""
-    voters = near.membership.voters if isinstance(near.membership, Membership) else ()
-    silent = any(not near.answers.answered(each.id) for each in voters)
+def _may_need_protection(o: Observation, memory: Memory, policy: Policy) -> bool:
+    """Return whether scale-in protection may have to change. That depends on desired capacity and lifecycle states."""
+    voters = o.membership.voters if isinstance(o.membership, Membership) else ()
+    silent = any(not o.answers.answered(each.id) for each in voters)
     return policy.protect_voters and bool(is_unsure(memory) or silent or len(voters) - quorum_of(len(voters)) < 1)
 
 
-def _troubled(memory: Memory, near: Observation, policy: Policy) -> timedelta | None:
-    """Beside the leader: somebody does not answer in this very round, so EC2 may know something by now."""
-    silent = [memory.silent_since.get(each, near.now) for each in near.answers.of if not near.answers.answered(each)]
-    return _trouble_interval(min(silent), near, policy) if silent else None
+def _interval_if_unresponsive(memory: Memory, o: Observation, policy: Policy) -> timedelta | None:
+    """Return the leader's interval for fleet reads while a member does not answer: EC2 may know why by now."""
+    silent = [memory.silent_since.get(each, o.now) for each in o.answers.of if not o.answers.answered(each)]
+    return _trouble_interval(min(silent), o, policy) if silent else None
 
 
-def _trouble_interval(since: datetime | None, near: Observation, policy: Policy) -> timedelta:
-    return growing(since, near.now, policy.trouble_interval, policy.patient_trouble_interval)
+def _trouble_interval(since: datetime | None, o: Observation, policy: Policy) -> timedelta:
+    return growing(since, o.now, policy.trouble_interval, policy.patient_trouble_interval)
 
 
-def is_spare(near: Observation, memory: Memory) -> bool:
-    """A learner in a cluster that has all the voters it wants, and that answered the last time it was asked."""
-    if not isinstance(near.local, MemberStatus) or not near.local.is_learner or near.local.leader is None:
+def is_spare(o: Observation, memory: Memory) -> bool:
+    """Return whether the local etcd is a learner in a cluster that last had a quorum and all the voters it needs."""
+    if not isinstance(o.local, MemberStatus) or not o.local.is_learner or o.local.leader is None:
         return False
     if memory.membership is None or memory.fleet is None or memory.no_quorum_since is not None:
         return False
     return len(memory.membership.voters) >= voters_wanted(memory.membership, memory.fleet)
 
 
-def _restarts_in_place(near: Observation) -> bool:
-    """Needs nothing of EC2: its data, its address and its generation are its own.
+def _restarts_in_place(o: Observation) -> bool:
+    """Return whether etcd can restart without EC2: on its own data, at the same address, with the same version.
 
-    Another etcd version is checked against the other members, and after a reboot only EC2 says where they are.
+    Another etcd version is checked against the other members, and after a reboot only EC2 knows their addresses.
     """
-    if not isinstance(near.disk, Disk) or near.disk.identity is None:
+    if not isinstance(o.disk, Disk) or o.disk.identity is None:
         return False
-    moved = (near.disk.identity.instance, near.disk.identity.peer_url) != (near.me.instance, near.me.peer_url)
-    learner = isinstance(near.local, MemberStatus) and near.local.is_learner
-    return near.disk.data is Data.PRESENT and not moved and not learner and not changes_the_version(near)
+    moved = (o.disk.identity.instance, o.disk.identity.peer_url) != (o.me.instance, o.me.peer_url)
+    learner = isinstance(o.local, MemberStatus) and o.local.is_learner
+    return o.disk.data is Data.PRESENT and not moved and not learner and not changes_the_version(o)
 
 
-def _has_data(near: Observation) -> bool:
-    return isinstance(near.disk, Disk) and near.disk.data is Data.PRESENT
+def _has_data(o: Observation) -> bool:
+    return isinstance(o.disk, Disk) and o.disk.data is Data.PRESENT
 
 
-def _may_found(near: Observation, memory: Memory) -> bool:
-    """There was no generation at the last look, and nothing here speaks against writing the first."""
-    return memory.assembling_since is not None and not _has_data(near)
+def _may_form(o: Observation, memory: Memory) -> bool:
+    """Return whether this instance may create the first generation: the bucket had none, and the disk has no data."""
+    return memory.assembling_since is not None and not _has_data(o)
 
 
-def _never_stamped(near: Observation) -> bool:
-    stage = near.disk.identity and near.disk.identity.stage if isinstance(near.disk, Disk) else None
+def _is_not_yet_a_member(o: Observation) -> bool:
+    stage = o.disk.identity and o.disk.identity.stage if isinstance(o.disk, Disk) else None
     return stage is not Stage.MEMBER
 
 
-def ails(near: Observation, memory: Memory) -> bool:
-    """etcd does not run, and it is time to look for the reason, in its files and around them."""
-    if not isinstance(near.process, EtcdStopped) or not _has_data(near):
+def ails(o: Observation, memory: Memory) -> bool:
+    """Return whether etcd keeps failing to start, so that the round inspects its data files and the host."""
+    if not isinstance(o.process, EtcdStopped) or not _has_data(o):
         return False
     return memory.etcd_short_lives >= CRASHES or memory.etcd_refused
 
 
-def may_be_the_last(near: Observation, memory: Memory) -> bool:
-    """This instance ends, its etcd has stopped, and no quorum answers: its log is to be saved without delay."""
-    stopped = isinstance(near.process, EtcdStopped) and _has_data(near)
-    return stopped and memory.going_since is not None and isinstance(near.membership, Unknown)
+def may_be_the_last(o: Observation, memory: Memory) -> bool:
+    """Return whether this terminating instance has a stopped etcd and no quorum. Its raft log must be saved at once."""
+    stopped = isinstance(o.process, EtcdStopped) and _has_data(o)
+    return stopped and memory.going_since is not None and isinstance(o.membership, Unknown)
 
 
-def _needs_others(near: Observation) -> bool:
-    """Who cannot read the member list from its own etcd asks the others for it."""
-    return not isinstance(near.membership, Membership)
+def _needs_others(o: Observation) -> bool:
+    """Return whether the member list must be read from other members, because the local etcd did not provide it."""
+    return not isinstance(o.membership, Membership)

@@ -1,7 +1,7 @@
-"""One round's facts as the rules ask for them: observation, memory and policy, with disk and process known.
+"""The input of every rule: one round's observation, the agent's memory and the policy.
 
-House rules of this package: a rule is a function of one `Situation`. It returns a Decision, or None to let
-the next rule speak. It reads no clock and changes nothing. Guards first, then the point.
+A rule is a function of one `Situation`. It returns a Decision, or None if it does not apply. It reads no clock and has
+no side effects. Its guards come first.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from agent.model.work import Ended, Task, in_the_way
 
 RETRY = timedelta(seconds=2)
 RETRY_AT_MOST = timedelta(minutes=1)
-"""Between tries of a task that keeps failing: a store that is out for an hour is asked often, and not hammered."""
+"""The longest backoff for a failing task: a store that is down for an hour is retried often, but not flooded."""
 
 
 @dataclass(frozen=True, slots=True)
 class Situation:
-    """What a rule is given. `disk` and `process` are known: without them no rule is asked."""
+    """The facts that a rule decides on. `disk` and `process` are always known."""
 
     o: Observation
     memory: Memory
@@ -56,49 +56,49 @@ class Situation:
 
     @property
     def record(self) -> GenerationRecord | None:
-        """The newest record we know, whether or not it was asked for in this round; records never change."""
+        """The newest known generation record, even if it was not read in this round. Records never change."""
         return self.memory.head if isinstance(self.o.head, Unknown) else self.o.head
 
     @property
     def fleet_lately(self) -> Fleet | None:
-        """A whole listing of the last seconds: good for counting who to expect, never for removing anybody.
+        """A complete fleet listing from the last few seconds, or None if there is none or EC2 has refused one since.
 
-        None, too, where EC2 has refused one since.
+        Use it to count instances, never to remove a member.
         """
-        lately = self.described_lately
-        return lately if isinstance(lately, Fleet) else None
+        recent = self.described_lately
+        return recent if isinstance(recent, Fleet) else None
 
     @property
     def described_lately(self) -> Described | None:
-        """What EC2 said in the last seconds, be it about some instances only. Of all others nothing is known."""
+        """EC2's answer from the last few seconds. It may be partial, and says nothing about instances that it omits."""
         now = described(self.o.fleet)
         if now is not None:
             return now
-        (told, read_at), window = self.memory.last_told, 3 * self.policy.patient_trouble_interval
-        return told if read_at and self.o.now - read_at <= window else None
+        (listing, read_at), window = self.memory.last_told, 3 * self.policy.patient_trouble_interval
+        return listing if read_at and self.o.now - read_at <= window else None
 
     @property
     def leaving(self) -> bool:
-        """This instance comes to its end, and its disk with it: Auto Scaling terminates it, or EC2 takes it back."""
-        return self.let_go or (self.spot is not None and self.spot.takes_the_disk)
+        """Whether Auto Scaling is terminating this instance, or AWS is reclaiming it together with its disk."""
+        return self.group_terminates or (self.spot is not None and self.spot.takes_the_disk)
 
     @property
     def hears_of_its_end(self) -> bool:
-        """IMDS says so in this very round: the member is changed on that alone."""
+        """Like `leaving`, but IMDS says so in this round. A remembered answer must not change the membership."""
         taken = isinstance(self.o.spot, SpotNotice) and self.o.spot.takes_the_disk
         return self.o.leaving or taken
 
     @property
     def spot(self) -> SpotNotice | None:
-        """EC2 takes this instance back. What it said before holds while IMDS is silent."""
+        """The spot interruption notice, if any. The last answer counts while IMDS does not respond."""
         return self.memory.spot if isinstance(self.o.spot, Unknown) else self.o.spot
 
     @property
     def time_left(self) -> timedelta | None:
-        """Until EC2 takes this instance, with its disk. None: nobody has set a time.
+        """The time until AWS reclaims this instance and its disk, or None if there is no such deadline.
 
-        By EC2's clock and ours; and never more than the longest notice there is after we heard of it, because ours
-        may be wrong. Less than there is costs a wait for others, and nothing that matters.
+        The local clock may be wrong, so the deadline is at most the longest notice period after the notice was first
+        seen. An underestimate is harmless: it only shortens the wait for other members.
         """
         if self.spot is None or not self.spot.takes_the_disk:
             return None
@@ -106,20 +106,23 @@ class Situation:
         return min(self.spot.at - self.o.wall, heard + NOTICE - self.o.now)
 
     @property
-    def let_go(self) -> bool:
-        """Auto Scaling ends this instance, or pools it, and never takes that back: what it said before still holds."""
+    def group_terminates(self) -> bool:
+        """Whether Auto Scaling is terminating this instance or returning it to the warm pool.
+
+        Auto Scaling never reverses that, so the last answer counts while IMDS does not respond.
+        """
         if isinstance(self.o.lifecycle_target, Unknown):
             return self.memory.leaving_since is not None
         return self.o.leaving
 
     @property
     def pooled(self) -> bool:
-        """This instance is in a warm pool, or on its way there, by what IMDS last said."""
+        """Whether this instance is in the warm pool or moving there, according to the last answer of IMDS."""
         return self.memory.pooled if isinstance(self.o.lifecycle_target, Unknown) else self.o.pooled
 
     @property
     def without_a_cluster(self) -> bool:
-        """No quorum has answered for longer than an election takes."""
+        """Whether no quorum has answered for longer than an election takes."""
         since = self.memory.no_quorum_since
         if since is None or not isinstance(self.o.membership, Unknown):
             return False
@@ -127,7 +130,7 @@ class Situation:
 
     @property
     def task_is_due(self) -> bool:
-        """Whether the next task may begin: none is in its way, and the last one's failure is long enough ago."""
+        """Whether a task may start: no other task blocks it, and the backoff after the last failure is over."""
         work = self.o.work
         if in_the_way(work) is not None:
             return False
@@ -137,14 +140,14 @@ class Situation:
         return self.o.now - work.at >= min(RETRY * 2.0**doublings, RETRY_AT_MOST)
 
     def refused(self, task: Task) -> str | None:
-        """Why this very task can never be done, if that is how it ended just now."""
+        """Return the reason if this task was the last to run and failed permanently, else None."""
         work = self.o.work
         if not isinstance(work, Ended) or work.task != task or not work.final:
             return None
         return None if work.trouble is None else work.trouble.detail
 
     def own_entry(self, membership: Membership) -> Member | None:
-        """Our line in the member list: by ID, or by the name under which we were founded."""
+        """Return this instance's entry in the member list: by member ID, or by name while the ID is not recorded."""
         identity = self.identity
         if identity is None:
             return None
@@ -153,21 +156,23 @@ class Situation:
         return next(iter(membership.named(identity.instance)), None)
 
     def proof_of_end(self, member: Member) -> str | None:
-        """Why this member's instance can never come back, or None: everything short of proof is None.
+        """Return the proof that this member's instance can never come back, or None if there is no proof.
 
-        Read from EC2 in this very round. The instance is shutting down or terminated; or its group reports
-        that it terminated it; or EC2 has not known it in any look for minutes, although the member is older
-        than the time for which EC2 could not yet, or still, know it (AWS: "usually less than an hour").
+        Only EC2's answer of this round counts. Each of these is a proof:
+        - The instance is shutting down or terminated.
+        - Its Auto Scaling group reports that it terminated the instance.
+        - EC2 has not known the instance for `UNKNOWN_FOR`, and the member is older than `OLD_ENOUGH`. That excludes an
+          instance too new to be listed (AWS lists a terminated one for "usually less than an hour").
 
-        What answers lives, whatever EC2 says of the instance it is named after: its volume may have moved.
-        An EC2 that does not know this very instance is asked in the wrong account or region. Where EC2 lists nothing,
-        because a zone is impaired, what it says of the instance itself is the only proof.
+        Unless the instance is shutting down, a member that answers is alive: its volume may have moved. A listing that
+        lacks this instance comes from the wrong account or region. Without a listing, because a zone is impaired, only
+        the instance's own state is a proof.
         """
-        told, fleet = described(self.o.fleet), self.o.fleet
+        listing, fleet = described(self.o.fleet), self.o.fleet
         name = instance_of(member, self.record, self.memory.formed)
-        if told is None or name in ("", self.me.instance):
+        if listing is None or name in ("", self.me.instance):
             return None
-        instance = told.find(name)
+        instance = listing.find(name)
         if instance is not None and instance.state is InstanceState.SHUTTING_DOWN:
             return f"EC2 says that {instance.id} is {instance.state}"
         if self.o.answers.answered(member.id):

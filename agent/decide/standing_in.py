@@ -1,4 +1,4 @@
-"""When an agent does the work of another one that is stopped or cut off from AWS.
+"""Decides when an agent does the work of another agent that is stopped or cut off from AWS.
 
 The leader's agent removes dead members, and a learner's agent promotes its learner. If that has not happened after
 `STAND_IN_AFTER`, other agents do it on the same evidence. No lock is needed: both changes name a member ID, and etcd
@@ -17,24 +17,26 @@ from agent.model.observation import Observation
 STAND_IN_AFTER = timedelta(seconds=20)
 
 CHECK_SECONDS = 15
-"""A follower's agent asks the other members for their status this often, and in every round while one is in trouble."""
+"""How often a follower's agent polls the other members' status. While one is unhealthy, it polls in every round."""
 
 FAR_BEHIND = 1000
 """Raft entries. A healthy learner of a busy cluster often has a few left to apply."""
 
 
 def _is_overdue(since: datetime | None, o: Observation) -> bool:
-    """Whether the responsible agent has had its time to act."""
     return since is not None and o.now - since >= STAND_IN_AFTER
 
 
 def may_stand_in(since: datetime | None, o: Observation) -> bool:
-    """The responsible agent may know of a hold. So an old "not held" will not do: the read before the action counts."""
+    """Return whether the responsible agent is overdue and this agent may act in its place.
+
+    That agent may know of a hold, so a cached "not held" is not enough: the read right before the action must succeed.
+    """
     return _is_overdue(since, o) and (o.hold == NOT_ASKED or not isinstance(o.hold, Unknown))
 
 
 def checks_the_others(o: Observation, memory: Memory) -> bool:
-    """Whether a follower's agent asks the other members in this round."""
+    """Return whether a follower's agent polls the other members in this round."""
     last = memory.as_of or o.now
     stalls = any(each.since < last for each in memory.learners.values())
     return (
@@ -43,7 +45,7 @@ def checks_the_others(o: Observation, memory: Memory) -> bool:
 
 
 def show_trouble(answers: Answers) -> bool:
-    """Whether a member is silent, or a learner knows no leader or is far behind."""
+    """Return whether a member does not answer, or a learner has no leader or is far behind."""
     return any(
         isinstance(each, Unknown)
         or (each.is_learner and (each.leader is None or each.committed_index - each.applied_index >= FAR_BEHIND))
@@ -52,5 +54,5 @@ def show_trouble(answers: Answers) -> bool:
 
 
 def misses_a_member(o: Observation, memory: Memory) -> bool:
-    """Whether a member has been silent for so long that a follower's agent asks EC2 about it."""
+    """Return whether a member has been unresponsive for so long that a follower's agent asks EC2 about it."""
     return _is_overdue(min(memory.silent_since.values(), default=None), o)

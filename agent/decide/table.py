@@ -1,4 +1,4 @@
-"""The ordered table of rules: the first that speaks wins. `docs/how-it-decides.md` renders it from here."""
+"""The ordered table of rules: the first one that applies decides. `docs/how-it-decides.md` is rendered from it."""
 
 from __future__ import annotations
 
@@ -23,15 +23,15 @@ from agent.model.memory import COPYING, PROVEN_LOST, Memory
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 
-Judge = Callable[[Situation], Decision | None]
+RuleFunction = Callable[[Situation], Decision | None]
 
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """A name for logs, metrics and the docs, and the function that speaks or stays silent."""
+    """A rule's name in logs, metrics and docs, and its function, which returns None if the rule does not apply."""
 
     name: str
-    judge: Judge
+    judge: RuleFunction
 
 
 RULES: tuple[Rule, ...] = (
@@ -108,27 +108,27 @@ RULES: tuple[Rule, ...] = (
 )
 
 UNSEEN = "unseen"
-"""The rule's name where the agent does not know its own disk or process: no rule can be asked."""
+"""The rule name reported while the local disk or etcd process is unknown. No rule is evaluated then."""
 
 
 def situate(o: Observation, memory: Memory, policy: Policy) -> Situation | None:
-    """The situation to judge, or None while our own disk or process is unknown."""
+    """Return the input of the rules, or None while the local disk or etcd process is unknown."""
     disk, process = o.disk, o.process
     if isinstance(disk, Unknown) or isinstance(process, Unknown):
         return None
     if only_reboots(o, memory, disk):
-        o = replace(o, lifecycle_target="InService")  # a member that comes back with its data leaves nothing
+        o = replace(o, lifecycle_target="InService")  # the member returns with its data, so it does not leave
     return Situation(o, memory, policy, disk, process)
 
 
 def decide(o: Observation, memory: Memory, policy: Policy) -> Decision:
-    """What to do in this round. Pure, total, and the same for the same values."""
+    """Return the decision for this round. Pure, total and deterministic."""
     situation = situate(o, memory, policy)
     if situation is None:
         unread = {name: each for name, each in (("disk", o.disk), ("process", o.process)) if isinstance(each, Unknown)}
-        because = f"our own {' and '.join(f'{name} is {each}' for name, each in unread.items())}"
+        because = f"the local {' and '.join(f'{name} is {each}' for name, each in unread.items())}"
         return replace(wait(Blocker.IGNORANCE, because), rule=UNSEEN)
-    judged = ((rule, rule.judge(situation)) for rule in RULES)  # one after another, until one speaks
-    spoken = (replace(decision, rule=rule.name) for rule, decision in judged if decision is not None)
+    evaluated = ((rule, rule.judge(situation)) for rule in RULES)  # lazily, until one applies
+    decisions = (replace(decision, rule=rule.name) for rule, decision in evaluated if decision is not None)
     hold = reason_to_pause(o, memory)
-    return next(spoken) if hold is None else in_spite_of(hold, spoken, situation.disk)
+    return next(decisions) if hold is None else in_spite_of(hold, decisions, situation.disk)

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from agent.decide import Reads, facts_to_read
-from agent.decide.upkeep.certificates import WHOLE_FOR
+from agent.decide.upkeep.certificates import HEALTHY_FOR
 from agent.model.actions import (
     Action,
     AlertOperator,
@@ -237,7 +237,7 @@ def test_a_member_that_moved_gets_its_certificates_first() -> None:
 def rotating(name: InstanceId, **trusting: int | tuple[int, ...]) -> Example:
     """Authority 2 is trusted, too, and every agent has been issued that; these are what the etcds trust."""
     example = certified(a_healthy_three(name), issued=issued(name, BOTH), authorities=BOTH, trusting=trusts(**trusting))
-    return example.remembering(whole_since=NOW - WHOLE_FOR, must_reload=True)
+    return example.remembering(whole_since=NOW - HEALTHY_FOR, must_reload=True)
 
 
 def reloads(example: Example) -> bool:
@@ -289,7 +289,7 @@ def test_a_hot_spare_has_its_turn_too() -> None:
         answers=answers(*names),
         trusting={MEMBERS[each]: frozenset((1,) if each == D else (1, 2)) for each in names},
     )
-    assert reloads(spare.remembering(whole_since=NOW - WHOLE_FOR, must_reload=True))
+    assert reloads(spare.remembering(whole_since=NOW - HEALTHY_FOR, must_reload=True))
 
 
 def test_nobody_reloads_beside_a_member_that_is_behind_or_leaderless() -> None:
@@ -299,7 +299,7 @@ def test_nobody_reloads_beside_a_member_that_is_behind_or_leaderless() -> None:
 
 
 def test_all_is_well_for_a_while_before_the_next_one_goes() -> None:
-    for since in (None, NOW, NOW - WHOLE_FOR + timedelta(seconds=1)):
+    for since in (None, NOW, NOW - HEALTHY_FOR + timedelta(seconds=1)):
         assert not reloads(rotating(B, a=1, b=1, c=1).remembering(whole_since=since))
 
 

@@ -127,7 +127,7 @@ def test_whom_the_alarm_accuses_is_named_as_people_know_it(member: str, accused:
     for example in (a_healthy_three(), a_healthy_three().seeing(membership=TIMEOUT)):
         assert accused in example.seeing(local=alarmed).carried_out.because
     unlisted = a_healthy_three().seeing(local=alarmed, membership=TIMEOUT).remembering(membership=None)
-    assert "it accuses" in unlisted.carried_out.because
+    assert "it names" in unlisted.carried_out.because
 
 
 def test_another_alarm_is_not_corruption() -> None:

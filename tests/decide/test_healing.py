@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from agent.decide.lifecycle.terminating import COMPLETE_EVERY
-from agent.decide.membership.healing import ASK_AGAIN, HEALED_LATELY, LOOP
+from agent.decide.membership.healing import ASK_AGAIN, LOOP, RECENT_HEALING
 from agent.decide.polling import ails
 from agent.model.actions import (
     AlertOperator,
@@ -174,7 +174,7 @@ class TestOnceAnHour:
         example = lately(a_broken_member())
         assert isinstance(example.action, AlertOperator)
         assert "last hour" in example.carried_out.because
-        later = lately(a_broken_member(), minutes_ago=HEALED_LATELY / timedelta(minutes=1) + 1)
+        later = lately(a_broken_member(), minutes_ago=RECENT_HEALING / timedelta(minutes=1) + 1)
         assert later.action == REMOVE_B
 
     def test_a_clock_that_was_set_back_does_not_matter_for_long(self) -> None:

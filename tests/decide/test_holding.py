@@ -221,7 +221,7 @@ class TestIgnorance:
         example, _ = CASES["removing"]
         never = example.seeing(hold=answer).remembering(hold=TIMEOUT)
         assert never.action == Wait(Blocker.HOLD)
-        assert "never read" in never.carried_out.because
+        assert "could not be read yet" in never.carried_out.because
         assert any("is known is not so" in each for each in never.objections_to(example.action))
 
     def test_and_starts_its_etcd_all_the_same(self) -> None:

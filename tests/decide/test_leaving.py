@@ -11,13 +11,13 @@ from agent.decide.lifecycle.draining import SHORT
 from agent.decide.lifecycle.terminating import (
     A_LOOK,
     COMPLETE_EVERY,
-    CONFIRMATION,
+    CONFIRMATION_TIMEOUT,
     HEARTBEAT_EVERY,
     LAST_SAVE,
-    LONG_RECOVERY,
-    REPLACEMENT_PATIENCE,
-    SPARE_NEEDS,
-    SPARE_PATIENCE,
+    LAUNCH_TIMEOUT,
+    PROMOTION_TIME,
+    PROMOTION_TIMEOUT,
+    REPLACEMENT_TIMEOUT,
 )
 from agent.model.actions import (
     BeginTask,
@@ -167,7 +167,7 @@ class TestAVoter:
         assert with_a_spare(leaving(B), **changes).action == RemoveMember(MEMBERS[B])
 
     def test_nor_is_one_for_ever(self) -> None:
-        late = with_a_spare(told(leaving(B), SPARE_PATIENCE.total_seconds()))
+        late = with_a_spare(told(leaving(B), PROMOTION_TIMEOUT.total_seconds()))
         assert late.remembering(heartbeat_at=NOW).action == RemoveMember(MEMBERS[B])
         just_restarted = with_a_spare(leaving(B)).remembering(leaving_since=None)
         assert just_restarted.action == RemoveMember(MEMBERS[B])
@@ -210,7 +210,7 @@ class TestSeveralAtOnce:
         assert three.action == RemoveMember(MEMBERS[B])
 
     def test_but_not_for_ever(self) -> None:
-        patience = REPLACEMENT_PATIENCE.total_seconds()
+        patience = REPLACEMENT_TIMEOUT.total_seconds()
         assert told(self.second, patience - 1).remembering(heartbeat_at=NOW).action == Wait(Blocker.LEAVING)
         assert told(self.second, patience).remembering(heartbeat_at=NOW).action == RemoveMember(MEMBERS[B])
 
@@ -227,7 +227,7 @@ class TestSeveralAtOnce:
     def test_while_ec2_is_silent_the_last_word_counts(self) -> None:
         unread = self.second.seeing(fleet=THROTTLED).remembering(fleet_read_at=LONG_AGO)
         assert unread.action == Wait(Blocker.LEAVING)
-        unheard = told(unread, CONFIRMATION.total_seconds()).remembering(fleet=None, heartbeat_at=NOW)
+        unheard = told(unread, CONFIRMATION_TIMEOUT.total_seconds()).remembering(fleet=None, heartbeat_at=NOW)
         assert unheard.action == RemoveMember(MEMBERS[B])
 
 
@@ -247,7 +247,7 @@ class TestTheGroupsWord:
         assert by_id.remembering(described=Described((instance(A),), ())).action == Wait(Blocker.IGNORANCE)
 
     def test_where_aws_is_silent_for_long_imds_is_believed(self) -> None:
-        patience = CONFIRMATION.total_seconds()
+        patience = CONFIRMATION_TIMEOUT.total_seconds()
         kept = told(self.unread, patience - 1).remembering(heartbeat_at=NOW)
         assert kept.action == Wait(Blocker.IGNORANCE)
         assert told(self.unread, patience).remembering(heartbeat_at=NOW).action == RemoveMember(MEMBERS[B])
@@ -624,8 +624,8 @@ class TestTheLaunchingHook:
     def test_while_no_quorum_answers(self) -> None:
         unanswered = self.arriving(a_newcomer()).seeing(membership=TIMEOUT)
         assert unanswered.remembering(unsettled_since=None).action == self.KEPT
-        assert unanswered.remembering(unsettled_since=NOW - LONG_RECOVERY + SECOND).action == self.KEPT
-        assert unanswered.remembering(unsettled_since=NOW - LONG_RECOVERY).action != self.KEPT, (
+        assert unanswered.remembering(unsettled_since=NOW - LAUNCH_TIMEOUT + SECOND).action == self.KEPT
+        assert unanswered.remembering(unsettled_since=NOW - LAUNCH_TIMEOUT).action != self.KEPT, (
             "it may be cut off alone"
         )
 
@@ -638,7 +638,7 @@ class TestTheLaunchingHook:
     def test_nor_where_another_instance_may_do_better(self) -> None:
         assert self.arriving(a_newcomer()).action != self.KEPT
         assert self.arriving(a_learner()).remembering(etcd_short_lives=1).action != self.KEPT
-        hangs = self.arriving(a_learner()).remembering(arriving_since=NOW - LONG_RECOVERY)
+        hangs = self.arriving(a_learner()).remembering(arriving_since=NOW - LAUNCH_TIMEOUT)
         assert hangs.action != self.KEPT, "whatever it is that it catches up with"
 
 
@@ -689,14 +689,14 @@ class TestASpotNotice:
         goes = fleet(instance(A), instance(B), instance(C), instance(D, lifecycle="Terminating:Wait"))
         assert with_a_spare(interrupted(B)).seeing(fleet=goes).action == RemoveMember(MEMBERS[B])
 
-    @pytest.mark.parametrize("left", [SPARE_NEEDS.total_seconds(), 5, -1])
+    @pytest.mark.parametrize("left", [PROMOTION_TIME.total_seconds(), 5, -1])
     def test_with_little_time_left_no_spare_is_waited_for(self, left: float) -> None:
         assert with_a_spare(interrupted(B, left)).action == RemoveMember(MEMBERS[B])
         assert with_a_spare(told(interrupted(B, left))).action == RemoveMember(MEMBERS[B])
 
     def test_a_clock_that_is_wrong_makes_it_hurry_at_the_latest_after_two_minutes(self) -> None:
         hours = 3600
-        late = interrupted(B, left=hours, ago=NOTICE.total_seconds() - SPARE_NEEDS.total_seconds())
+        late = interrupted(B, left=hours, ago=NOTICE.total_seconds() - PROMOTION_TIME.total_seconds())
         assert with_a_spare(late).action == RemoveMember(MEMBERS[B])
         assert with_a_spare(interrupted(B, left=-hours)).action == RemoveMember(MEMBERS[B])
         just_restarted = with_a_spare(interrupted(B)).remembering(spot_since=None)
@@ -722,7 +722,7 @@ class TestTheOnlyVoterOfASpotFleet:
         assert self.alone(100).objections_to(StopEtcd("leave"))
 
     @pytest.mark.parametrize(
-        "left", [LAST_SAVE.total_seconds() + 1, LAST_SAVE.total_seconds(), SPARE_NEEDS.total_seconds(), 1]
+        "left", [LAST_SAVE.total_seconds() + 1, LAST_SAVE.total_seconds(), PROMOTION_TIME.total_seconds(), 1]
     )
     def test_a_spare_in_sync_takes_its_vote_however_little_time_is_left(self, left: float) -> None:
         """Who may be a spare by its own agent's account. Nobody has to wait for another generation then."""

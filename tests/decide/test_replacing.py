@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide.lifecycle.terminating import A_LOOK, COMPLETE_EVERY, HEARTBEAT_EVERY, REPLACEMENT_PATIENCE
+from agent.decide.lifecycle.terminating import A_LOOK, COMPLETE_EVERY, HEARTBEAT_EVERY, REPLACEMENT_TIMEOUT
 from agent.model.actions import (
     BeginTask,
     Blocker,
@@ -152,7 +152,7 @@ class TestWithItsDataOnAnotherVolume:
         two = membership(voter(A), voter(B), via=B)
         example = of(B).seeing(membership=two, answers=answers(A, B))
         assert example.action == WAIT
-        patience = REPLACEMENT_PATIENCE.total_seconds()
+        patience = REPLACEMENT_TIMEOUT.total_seconds()
         late = of(B, seconds_ago=patience).seeing(membership=two, answers=answers(A, B))
         assert late.action == LET_GO
 

@@ -29,10 +29,10 @@ def test_a_voter_that_served_in_this_round_is_ready() -> None:
     [
         ({"local": TIMEOUT}, "status is"),
         ({"membership": TIMEOUT}, "no quorum answered"),
-        ({"membership": membership(voter(A), voter(B), via=B)}, "not through our etcd"),
-        ({"membership": membership(voter(B), voter(C))}, "no voter by the list"),
+        ({"membership": membership(voter(A), voter(B), via=B)}, "not through the local etcd"),
+        ({"membership": membership(voter(B), voter(C))}, "not a voter in the current member list"),
         ({"local": replace(status(A), errors=("memberID:12 alarm:CORRUPT",))}, "may be wrong"),
-        ({"leaving_since": LONG_AGO}, "is leaving"),
+        ({"leaving_since": LONG_AGO}, "is terminating"),
     ],
 )
 def test_else_it_says_why_not(changes: dict[str, Any], why: str) -> None:

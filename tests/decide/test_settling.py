@@ -139,7 +139,7 @@ class TestCorrectingTheAddress:
         """Only the agent was restarted: nobody listens there yet."""
         before_its_start = self.moved(process=EtcdRunning(42, (peer(A),)))
         assert before_its_start.action == NoAction()
-        assert "etcd is to be restarted" in before_its_start.decided.because
+        assert "etcd needs a restart" in before_its_start.decided.because
         assert before_its_start.objections_to(UpdatePeerUrl(MEMBERS[A], peer(D)))
 
     def test_a_list_that_was_told_too_early_is_put_right(self) -> None:
@@ -166,7 +166,7 @@ class TestPromoting:
         members = membership(voter(A), voter(B), voter(C), learner(D))
         example = a_learner().seeing(membership=members, fleet=fleet(*map(instance, (A, B, C, D)), desired=4))
         assert example.action == NoAction()
-        assert "hot spare" in example.carried_out.because
+        assert "standby learner" in example.carried_out.because
 
     def test_a_voter_has_nothing_to_ask_for_however_many_are_wanted(self) -> None:
         example = a_healthy_three().seeing(fleet=fleet(*map(instance, (A, B, C)), desired=5))

@@ -1,16 +1,16 @@
-"""Data that another instance wrote: a volume that has moved, or a copy of a disk that is still in use.
+"""Checks data that another instance wrote: a volume that was moved, or a copy of a disk that is still in use.
 
-Two etcds with one member ID ruin that member, so such data starts only once the original cannot run any more.
+Two etcd processes with one member ID corrupt that member. So such data starts only once the original cannot run again.
 
-    the original                                    this disk is   action
-    answers as that member                          a copy         fence it; the instance joins as a new member
-    has ended, or reports that it has no data       moved          restart the member here
-    is silent, and its instance runs or is stopped  unknown        alert the operator
-    has ended, but ran while this disk was here     unknown        alert the operator: it may have written on
-    is silent, and EC2 does not tell yet            unknown        wait
+    the original instance                                this disk   action
+    answers as that member                               a copy      fence it; this instance joins as a new member
+    is terminated, or reports that it has no data        moved       restart the member here
+    does not answer, and is running or stopped           unknown     alert the operator
+    is terminated, but ran while this disk was here      unknown     alert the operator: it may have written more
+    does not answer, and EC2 has no state for it yet     unknown     wait
 
-An instance that reports data of the same member counts as an original, too. Without a quorum only the reports show
-such an instance, so the start waits for them while any other instance runs.
+An instance that reports data of the same member also counts as an original. Without a quorum only the reports reveal
+such an instance, so the start waits for them while any other instance is running.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from agent.model.observation import Observation
 
 
 def check_a_disk_from_elsewhere(s: Situation) -> Decision | None:
-    """Another instance wrote this data: fence a copy, and hold back the start until the original has ended."""
+    """When another instance wrote this data, fence a copy, or delay the start until the original is terminated."""
     identity, membership = s.identity, s.o.membership
     if identity is None or identity.instance == s.me.instance or not s.holds_data or s.running:
         return None
@@ -45,14 +45,14 @@ def check_a_disk_from_elsewhere(s: Situation) -> Decision | None:
         return do(StampIdentity(replace(identity, maybe_copy_of=identity.instance)), why)
     twins = {each.instance for each in _fresh(s) if each.member_id is not None and each.member_id == identity.member_id}
     owners = {identity.instance, InstanceId(entry.name if entry else ""), *twins} - {"", s.me.instance}
-    doubt = next(filter(None, (_await_the_end_of(each, s) for each in sorted(owners))), None)
+    doubt = next(filter(None, (_wait_for_termination(each, s) for each in sorted(owners))), None)
     if doubt is not None and isinstance(doubt.action, AlertOperator) and entry is not None and s.hears_of_its_end:
-        why = "this instance is leaving, and a quorum answers without this disk, which may be a copy"
+        why = "this instance is terminating, and a quorum answers without this disk, which may be a copy"
         return do(StampIdentity(replace(identity, stage=Stage.FENCED)), why)
-    return doubt or _await_the_reports(s, set(running) - owners - {s.me.instance})
+    return doubt or _wait_for_reports(s, set(running) - owners - {s.me.instance})
 
 
-def _await_the_reports(s: Situation, others: set[InstanceId]) -> Decision | None:
+def _wait_for_reports(s: Situation, others: set[InstanceId]) -> Decision | None:
     if not others or not isinstance(s.o.membership, Unknown) or not isinstance(s.o.reports, Unknown):
         return None
     why = s.o.head if isinstance(s.o.head, Unknown) else s.o.reports
@@ -60,22 +60,22 @@ def _await_the_reports(s: Situation, others: set[InstanceId]) -> Decision | None
     return alert_if_garbled(s.o.reports) or unread
 
 
-def _await_the_end_of(owner: InstanceId, s: Situation) -> Decision | None:
-    told, ran = s.described_lately, s.identity is not None and s.identity.maybe_copy_of == owner
-    instance = None if told is None else told.find(owner)
+def _wait_for_termination(owner: InstanceId, s: Situation) -> Decision | None:
+    listing, ran = s.described_lately, s.identity is not None and s.identity.maybe_copy_of == owner
+    instance = None if listing is None else listing.find(owner)
     emptied = any(each.instance == owner and each.data is Holding.NONE for each in _fresh(s))
-    if emptied or (_has_ended(owner, s) and not ran):
+    if emptied or (_is_terminated(owner, s) and not ran):
         return None
     if not ran and (instance is None or not instance.live):
-        return wait(Blocker.IGNORANCE, f"this disk was written on {owner}, and EC2 has not confirmed its end yet")
+        return wait(Blocker.IGNORANCE, f"this disk was written on {owner}, whose termination EC2 has not confirmed yet")
     hint = "if it is a copy, terminate this instance; the runbook has the steps for a volume that was moved"
     why = f"this disk may be a copy: {owner} has or had the same member, and does not answer"
     return do(AlertOperator(hint, Reason.COPIED_DISK), why)
 
 
-def _has_ended(owner: InstanceId, s: Situation) -> bool:
-    told, fleet = s.described_lately, s.o.fleet
-    instance = None if told is None else told.find(owner)
+def _is_terminated(owner: InstanceId, s: Situation) -> bool:
+    listing, fleet = s.described_lately, s.o.fleet
+    instance = None if listing is None else listing.find(owner)
     if instance is not None:
         return instance.state is InstanceState.TERMINATED
     if not isinstance(fleet, Fleet) or s.identity is None:
@@ -86,7 +86,7 @@ def _has_ended(owner: InstanceId, s: Situation) -> bool:
 
 
 def _may_run_elsewhere(o: Observation, fleet: Fleet, generation: GenerationNumber) -> bool:
-    """Whether the cluster may belong to another account or region, whose instances this EC2 never knew."""
+    """Return whether the cluster may run in another account or region, whose instances this EC2 never knew."""
     if isinstance(o.membership, Unknown):
         return bool(sign_of_life(o, fleet, generation))
     return not ec2_knows_a_member(fleet, o.membership)

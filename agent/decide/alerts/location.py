@@ -1,7 +1,7 @@
-"""Settings that were copied to another account or region name the same bucket, but not the same cluster.
+"""Detects settings that were copied to another account or region: they name the same bucket, but not the same cluster.
 
-The EC2 of the copy has never known the cluster's instances, so it proves nothing about them. The copy's agents start
-nothing and alert the operator. They also leave a report, apart from the cluster's own, so that it alerts too.
+EC2 in that location has never known the cluster's instances, so it proves nothing about them. The agents there start
+nothing and alert the operator. They also file a report under a separate prefix, so that the real cluster alerts too.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from agent.model.generation import FOREIGN, Holding, Report
 from agent.model.memory import Memory, is_settled
 
 REPORT_EVERY = timedelta(minutes=1)
-STILL_THERE_SECONDS = 5 * REPORT_EVERY.total_seconds()
+RECENT_REPORT_SECONDS = 5 * REPORT_EVERY.total_seconds()
 
 
 def refuse_a_foreign_bucket(s: Situation) -> Decision | None:
-    """The newest generation belongs to another account or region: say so, here and in the bucket."""
+    """File a report and alert when the newest generation belongs to another account or region."""
     if not s.o.is_foreign or (s.leaving and not s.holds_data):
         return None
     why = f"the cluster in this bucket belongs to {s.o.location}, and this instance runs in {s.me.location}"
@@ -33,21 +33,21 @@ def refuse_a_foreign_bucket(s: Situation) -> Decision | None:
 
 
 def ec2_knows_a_member(fleet: Described | None, membership: Membership) -> bool:
-    """Whether the cluster runs in this account and region, whatever the bucket says."""
+    """Return whether EC2 knows a member. The cluster then runs in this account and region, whatever the bucket says."""
     return fleet is not None and any(fleet.tells_of(each.name) for each in membership.members)
 
 
 def write_location(s: Situation) -> Decision | None:
-    """This member serves a generation whose account and region the bucket does not name: record them."""
+    """Record the account and region of this member's generation when the bucket does not name them."""
     if s.o.location is not None or s.me.location is None or s.identity is None or not is_settled(s.o):
         return None
     return do(WriteLocation(s.identity.generation, s.me.location), f"this generation serves in {s.me.location}")
 
 
 def warn_of_a_shared_bucket(s: Situation) -> Decision | None:
-    """Agents of another account or region have reported lately. Every other rule comes first, so healing goes on."""
-    lately = foreign_agents(s.memory)
-    foreign = [f"{each.instance} ({each.location})" for each in lately if each.location != s.me.location]
+    """Alert when agents in another account or region have reported recently. Other rules go first, so healing runs."""
+    recent = foreign_agents(s.memory)
+    foreign = [f"{each.instance} ({each.location})" for each in recent if each.location != s.me.location]
     if not foreign:
         return None
     hint = "give that group its own storage.prefix, and take this one out of its IAM policy"
@@ -56,5 +56,5 @@ def warn_of_a_shared_bucket(s: Situation) -> Decision | None:
 
 
 def foreign_agents(memory: Memory) -> list[Report]:
-    """The reports from other locations that were recent when they were last read."""
-    return [each.report for each in memory.foreign_reports if each.age_seconds <= STILL_THERE_SECONDS]
+    """Return the reports from other locations that were recent when they were last read."""
+    return [each.report for each in memory.foreign_reports if each.age_seconds <= RECENT_REPORT_SECONDS]

@@ -1,8 +1,8 @@
-"""Alerts where this instance's settings keep it from becoming a member.
+"""Alerts the operator when this instance's settings keep it from becoming a member.
 
-Such an instance adds no member and does not complete its launching hook, so its group ends no member in exchange.
-Settings are compared only while no quorum answers this agent: an answer proves that they fit. A recovery comes first in
-the table, so a fleet that was replaced as a whole comes back with its new settings.
+Such an instance adds no member and does not complete its launching hook, so its group terminates no member in exchange.
+Settings are compared only while no quorum answers this agent, because an answer proves that they match. Recovery comes
+earlier in the table, so a fleet that was replaced as a whole recovers with its new settings.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ REFUSED_FLAG = AlertOperator(
 
 
 def check_the_settings(s: Situation) -> Decision | None:
-    """etcd refuses this instance's flags, or the cluster has another name, TLS mode or client port: do not join."""
+    """Alert instead of joining when etcd refuses the flags, or the cluster's name, TLS mode or client port differs."""
     if s.pooled:
         return None
     if refuses_its_flags(s):
@@ -31,14 +31,14 @@ def check_the_settings(s: Situation) -> Decision | None:
 
 
 def refuses_its_flags(s: Situation) -> bool:
-    """Whether etcd is stopped, and a trial has shown that it does not start with these settings."""
+    """Return whether etcd is stopped, and a trial run has shown that it does not start with these settings."""
     return not s.running and isinstance(s.o.obstacle, StartFailure) and s.o.obstacle.kind is StartFailureKind.FLAGS
 
 
 def alert_on_a_difference(s: Situation) -> Decision | None:
-    """The alert with both values, if this instance agrees with no member whose settings are known."""
-    ours = SharedSettings.of(s.policy)
-    compared = {where: ours.differences(theirs) for where, theirs in _of_the_cluster(s).items()}
+    """Return an alert that shows both values if this instance's settings match those of no known member."""
+    local = SharedSettings.of(s.policy)
+    compared = {where: local.differences(theirs) for where, theirs in _cluster_settings(s).items()}
     if not isinstance(s.o.membership, Unknown) or not compared or not all(compared.values()):
         return None
     where, found = min(compared.items())
@@ -51,8 +51,8 @@ def alert_on_a_difference(s: Situation) -> Decision | None:
     return do(AlertOperator(hint, Reason.SETTINGS_DIFFER), f"this instance cannot reach its cluster: {both}")
 
 
-def _of_the_cluster(s: Situation) -> dict[str, SharedSettings]:
-    """By the agents of serving members. If none answers, the record's peer URLs still show whether TLS is on."""
+def _cluster_settings(s: Situation) -> dict[str, SharedSettings]:
+    """Return the settings of serving members, by source. If none answers, the record's peer URLs imply TLS modes."""
     if not isinstance(s.o.serving, Unknown) and s.o.serving:
         return {f"on {each.instance}": each.settings for each in s.o.serving}
     record = s.record

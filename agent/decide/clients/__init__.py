@@ -1,1 +1,1 @@
-"""Rules that lead clients to serving members: DNS records, target groups and readiness."""
+"""Rules that direct clients to serving members: DNS records, target groups and readiness."""

@@ -1,19 +1,17 @@
-"""The leader's agent keeps the names under which clients find the cluster: only voters that serve, never nobody.
+"""Keeps the cluster's DNS records pointed at the serving voters. The leader's agent does this, and never empties them.
 
-    the voters that serve      what is published    step
-    are known, at least one    is not known         read it (seldom: see `attention`)
-    are known, at least one    the same             none
-    are known, at least one    something else       write all of it, in one change
-    none, or not known         -                    none: an old name is better than no name
+    serving voters     published records   action
+    at least one       unknown             read them (rarely: see `polling`)
+    at least one       the same            none
+    at least one       different           write all records in one change
+    none, or unknown   -                   none: an outdated record is better than none
 
-A voter's address is in an A record, or in an AAAA record where it is IPv6.
+A voter's address goes into an A record, or an AAAA record for IPv6. A voter is added once it answers. It is dropped
+when it has been unresponsive for `SILENT_FOR`, has no leader, or is terminating. No record is ever deleted, and other
+records in the zone are neither read nor changed.
 
-A voter that is named counts until it has been silent for a while, and no longer once it knows of no leader or its
-instance is on its way out; one that is not named counts once it answers. Nothing is ever deleted; what somebody else
-keeps in the zone is neither read nor touched.
-
-The leader's agent may be stopped or cut off. So after each membership change every follower's agent checks the names,
-until one read finds them right. It adds its own address and drops those of former voters. It does not judge whether
+The leader's agent may be stopped or cut off. So after each membership change every follower's agent checks the records
+until one read finds them correct. It adds its own address and drops those of former voters. It does not judge whether
 another voter serves, so agents with different views of the network do not keep overwriting each other.
 """
 
@@ -33,7 +31,7 @@ from agent.model.memory import Memory
 from agent.model.observation import Observation
 
 SILENT_FOR = timedelta(seconds=10)
-"""A voter that misses an answer or two is not taken out, and put back in, for all clients."""
+"""A voter that misses one or two answers should not flap in and out of DNS."""
 
 TRY_AGAIN = timedelta(minutes=1)
 
@@ -42,12 +40,12 @@ BETWEEN_FOLLOWERS = timedelta(seconds=10)
 
 
 def publish_names(s: Situation) -> Decision | None:
-    """The published names are not those of the voters that serve. Followers stand in after a membership change."""
-    return _keep_the_names(s) if s.o.beside_the_leader else _stand_in(s)
+    """Update the DNS records when they do not match the serving voters. Followers stand in after membership changes."""
+    return _publish_as_leader(s) if s.o.beside_the_leader else _publish_as_follower(s)
 
 
 def unchecked_for(o: Observation, memory: Memory) -> timedelta | None:
-    """The time since the last membership change, if this follower's agent is due to check the names."""
+    """Return the time since the last membership change if this follower's agent is due to check the records."""
     changed, checked, turn = memory.members_since, memory.names_checked_at, turn_of(o.membership, o.local)
     if changed is None or turn is None or memory.going_since is not None or (checked is not None and checked > changed):
         return None
@@ -55,8 +53,8 @@ def unchecked_for(o: Observation, memory: Memory) -> timedelta | None:
     return waited if waited >= STAND_IN_AFTER + turn * BETWEEN_FOLLOWERS else None
 
 
-def _stand_in(s: Situation) -> Decision | None:
-    """Correct the names by a read of this round: other agents write them, too."""
+def _publish_as_follower(s: Situation) -> Decision | None:
+    """Correct the records, but only from a read of this round: other agents write them too."""
     names, membership, local, published = s.policy.dns, s.o.membership, s.o.local, s.o.dns
     if names is None or isinstance(membership, Unknown) or isinstance(local, Unknown) or isinstance(published, Unknown):
         return None
@@ -66,7 +64,7 @@ def _stand_in(s: Situation) -> Decision | None:
     return do(PublishRecords(wanted), f"the members have changed, and the leader's agent has not updated {names.name}")
 
 
-def _keep_the_names(s: Situation) -> Decision | None:
+def _publish_as_leader(s: Situation) -> Decision | None:
     names, membership, published = s.policy.dns, s.o.membership, s.memory.published
     if names is None or isinstance(membership, Unknown) or published is None:
         return None
@@ -84,7 +82,7 @@ def _keep_the_names(s: Situation) -> Decision | None:
 
 
 def _addresses(published: frozenset[RecordSet], names: DnsNames) -> frozenset[str]:
-    """Those under the cluster's own name."""
+    """Return the addresses published under the cluster's own name."""
     return frozenset(value for each in published if each.name == names.name for value in each.values)
 
 

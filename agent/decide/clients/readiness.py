@@ -1,4 +1,4 @@
-"""Whether clients should come to this member: what `/readyz` answers, and what target groups are kept by."""
+"""Decides whether clients should use this member. `/readyz` and the target group rules both rely on it."""
 
 from __future__ import annotations
 
@@ -10,19 +10,19 @@ from agent.model.policy import Policy
 
 
 def unready(o: Observation, memory: Memory, policy: Policy) -> str | None:
-    """Why clients should go elsewhere. None: this member, a voter, served a linearizable read in this round."""
+    """Return why clients should go elsewhere, or None if this voter served a linearizable read in this round."""
     if not isinstance(o.local, MemberStatus):
-        return f"our etcd's status is {o.local}"
+        return f"the local etcd's status is {o.local}"
     if o.local.is_learner:
-        return "our etcd is a learner: it serves no linearizable reads"
+        return "the local etcd is a learner: it serves no linearizable reads"
     if isinstance(o.membership, Unknown):
-        return f"no quorum answered through our etcd: {o.membership}"
+        return f"no quorum answered through the local etcd: {o.membership}"
     if o.membership.via != policy.client_url(o.me.private_ip):
-        return f"a quorum answered, but not through our etcd: only through {o.membership.via}"
+        return f"a quorum answered, but not through the local etcd: only through {o.membership.via}"
     if not any(each.id == o.local.member_id for each in o.membership.voters):
-        return "our member is no voter by the list that a quorum has just given"
+        return "this member is not a voter in the current member list"
     if any("CORRUPT" in each for each in o.local.errors):
         return "etcd raised a CORRUPT alarm: what this member serves may be wrong"
     if memory.going_since is not None:
-        return "this instance is leaving: clients go elsewhere before its member does"
+        return "this instance is terminating: clients are drained before its member leaves"
     return None

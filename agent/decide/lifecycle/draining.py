@@ -1,9 +1,9 @@
-"""Clients go before their member does: one that leaves, or reboots, is not ready any more, and serves on for a while.
+"""Drains clients before a member leaves or reboots: it reports not ready, and keeps serving for a while.
 
-Load balancers look at `/readyz`, which says no from the first round in which this instance is leaving. That round must
-end before the first step out, or the member would be gone before anybody is told. `timing.drain` is for as long as a
-target group takes to see it and to drop the target. A spot notice leaves two minutes for all:
-when the time gets short, clients are let down first.
+Load balancers poll `/readyz`, which fails from the first round in which this instance is terminating. That round must
+end before the member starts to leave, or it would be gone before any load balancer noticed. `timing.drain` should cover
+the time that a target group needs to drop the target. A spot notice allows two minutes for everything, so draining is
+the first step to be skipped when time runs short.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from agent.model.actions import Blocker, Decision
 from agent.model.known import Unknown
 
 SHORT = timedelta(seconds=60)
-"""With less time left than this, the member steps out at once: that may take a spare, a hand-over and a removal."""
+"""With less time left, the member starts to leave at once: it may need a promotion, a leader transfer and a removal."""
 
 
 def let_clients_go_first(s: Situation) -> Decision | None:
-    """This instance is leaving or about to reboot, and clients may still be coming to its member."""
+    """Keep a voter serving for `timing.drain` when its instance is terminating or about to reboot."""
     since = s.memory.going_since
     goes = s.leaving or only_reboots(s.o, s.memory, s.disk)
     if not goes or since is None or not s.running or isinstance(s.o.membership, Unknown):
@@ -30,9 +30,9 @@ def let_clients_go_first(s: Situation) -> Decision | None:
         return None
     if s.time_left is not None and s.time_left < SHORT:
         return None
-    told_for = s.o.now - since
-    if told_for and told_for >= s.policy.drain:
+    draining_for = s.o.now - since
+    if draining_for and draining_for >= s.policy.drain:
         return None
     return wait(
-        Blocker.LEAVING, f"this member is not ready any more, and serves on for {s.policy.drain.total_seconds():g} s"
+        Blocker.LEAVING, f"draining: this member reports not ready, and serves for {s.policy.drain.total_seconds():g} s"
     )

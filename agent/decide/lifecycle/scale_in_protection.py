@@ -1,18 +1,18 @@
-"""While the cluster can spare nobody, its voters are protected from scale-in; each by its own agent, and no longer.
+"""Protects voters from scale-in while the cluster cannot lose another one. Each agent sets its own instance's flag.
 
-    of the voters, those that serve    more are wanted than serve    wanted
-    are a quorum and no more           yes                           protected
-    are a quorum and no more           no (the whole cluster is one  not: scaling it in is what the operator wants, and
-                                       or two, or is being scaled)   leaving goes in good order
-    are more than a quorum             -                             not
-    cannot be told                     -                             as it is
+    serving voters       fewer than wanted   protection
+    just a quorum        yes                 on
+    just a quorum        no                  off: the cluster has one or two voters, or the operator is scaling it in,
+                                             and members leave in an orderly way
+    more than a quorum   -                   off
+    unknown              -                   unchanged
 
-Protection keeps Auto Scaling from *choosing* an instance: when a group shrinks, when it rebalances its zones, and in
-an instance refresh, which then waits. It stops no spot interruption, no replacement of an unhealthy instance, and
-nobody who terminates by hand; and it is never a reason to stay for one that was chosen.
+Protection keeps Auto Scaling from *choosing* an instance: on scale-in, on zone rebalancing, and in an instance refresh,
+which then waits. It does not prevent a spot interruption, the replacement of an unhealthy instance or a manual
+termination. It never delays an instance that was already chosen.
 
-What is protected is read from the listing of the group that is made anyway, and written only where it is to change.
-With `autoscaling.protect_voters` the flag is the agent's: what an operator set is released when the cluster is whole.
+The flag is read from the regular group listing, and written only when it must change. With `autoscaling.protect_voters`
+the agent owns the flag: it also clears protection that the operator set, once the cluster is healthy.
 """
 
 from __future__ import annotations
@@ -28,34 +28,34 @@ from agent.model.known import Unknown
 from agent.model.memory import Memory
 
 SILENT_FOR = timedelta(seconds=10)
-"""One answer that was late is no loss, and no reason to call AWS."""
+"""A single late answer is no failure, and no reason to call AWS."""
 
 TRY_AGAIN = timedelta(minutes=1)
 
 
 def protect_while_it_is_needed(s: Situation) -> Decision | None:
-    """Set or release this instance's protection, where it is not what it is to be."""
-    fleet, held, tried_at = s.memory.fleet, s.memory.protected, s.memory.protection_tried_at
-    if not s.policy.protect_voters or s.leaving or fleet is None or held is None:
+    """Turn this instance's scale-in protection on while one more loss would cost the quorum, and off afterwards."""
+    fleet, protected, tried_at = s.memory.fleet, s.memory.protected, s.memory.protection_tried_at
+    if not s.policy.protect_voters or s.leaving or fleet is None or protected is None:
         return None
     here = fleet.find(s.me.instance)
     if here is None or here.lifecycle != "InService":
-        return None  # AWS protects nobody else
-    wanted = _wanted(s, fleet)
-    if wanted is None or wanted == held or (tried_at is not None and s.o.now - tried_at < TRY_AGAIN):
+        return None  # AWS protects only instances that are in service
+    wanted = _should_protect(s, fleet)
+    if wanted is None or wanted == protected or (tried_at is not None and s.o.now - tried_at < TRY_AGAIN):
         return None
-    why = "one more loss would cost the quorum" if wanted else "the cluster can spare this instance again"
+    why = "one more loss would cost the quorum" if wanted else "the cluster can tolerate losing this instance again"
     return do(ProtectFromScaleIn(wanted), why)
 
 
 def is_unsure(memory: Memory) -> bool:
-    """This instance is protected, or may be: what came of a try without an answer only its group can tell."""
+    """Return whether this instance is or may be protected. After a request without a reply, only a listing can tell."""
     tried_at, read_at = memory.protection_tried_at, memory.fleet_read_at
     return bool(memory.protected) or (tried_at is not None and read_at is not None and read_at <= tried_at)
 
 
-def _wanted(s: Situation, fleet: Fleet) -> bool | None:
-    """None: it cannot be told."""
+def _should_protect(s: Situation, fleet: Fleet) -> bool | None:
+    """Return whether this instance should be protected, or None if that is unknown."""
     membership = s.o.membership
     if isinstance(membership, Unknown):
         return None
@@ -64,11 +64,11 @@ def _wanted(s: Situation, fleet: Fleet) -> bool | None:
         return None
     if any(each.id not in s.o.answers.of for each in membership.voters):
         return None
-    serving = _serving(s, membership, fleet)
+    serving = _count_serving(s, membership, fleet)
     return serving <= quorum_of(len(membership.voters)) and serving < voters_wanted(membership, fleet)
 
 
-def _serving(s: Situation, membership: Membership, fleet: Fleet) -> int:
-    """The voters that answer, or did a moment ago, and whose instances are not on their way out."""
+def _count_serving(s: Situation, membership: Membership, fleet: Fleet) -> int:
+    """Count the remaining voters that answer, or have been unresponsive for less than `SILENT_FOR`."""
     silent = {each for each, since in s.memory.silent_since.items() if s.o.now - since >= SILENT_FOR}
     return sum(each.id not in silent for each in staying(membership, fleet))

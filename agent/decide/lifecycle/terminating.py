@@ -1,51 +1,50 @@
-"""This instance is being terminated: its member steps out while the others serve, and nothing is lost with it.
+"""Takes the member of a terminating instance out of the cluster without losing data, and handles lifecycle hooks.
 
-Auto Scaling says so in IMDS (`autoscaling/target-lifecycle-state` is `Terminated`), and a terminating hook makes it
-wait. Or it takes a member back into a warm pool (`Warmed:Stopped`, say), with the same hook: the same steps, and its
-data is put aside before the instance is stopped there. Or EC2 says there that it takes a spot instance back
-(`spot/instance-action`: `terminate`), and nothing makes it wait. A stopped agent or a reboot is no leaving: only those
-words are.
+An instance counts as terminating in three cases. A stopped agent or a reboot is not one of them.
+- Auto Scaling terminates it: `autoscaling/target-lifecycle-state` in IMDS is `Terminated`, and a hook delays the end.
+- Auto Scaling returns it to the warm pool (`Warmed:Stopped`, for example), with the same hook. Its data is quarantined
+  before the instance stops.
+- AWS reclaims a spot instance: `spot/instance-action` is `terminate`. The steps are the same, but there is no hook.
 
-    our member                    the others                 step
-    a learner                     a quorum answers           remove it
-    leads                         a quorum, and one stays    hand the lead to the one that has applied most
-    leads                         all of them leave, too     wait until they have left
-    a voter                       a spare in sync            give it the vote, if fewer would stay than are wanted
-    a voter                       two fewer than are wanted  wait for another voter, for REPLACEMENT_PATIENCE at most
-    a voter                       a quorum without us        remove it
-    a voter                       no quorum without us       wait: while we live, they have one
-    the only voter                a spare in sync            give it the vote
-    the only voter                somebody is wanted         wait for another; LAST_SAVE before EC2 takes us: as with 0
-    the only voter                nobody is wanted (0)       stop etcd, put its whole log into the bucket
-    its log is in the bucket      no quorum                  fence its disk: whoever comes next restores the snapshot
-    known to be removed           nobody is wanted (0)       fence its disk, also where the last voter has stopped
-    less than a snapshot has      its loss is proven         complete the hook, where nobody stays who could found
-    gone (fenced, never joined)   -                          complete the hook
+    this member             condition                         action
+    learner                 a quorum answers                  remove it
+    leader                  a quorum, and a voter remains     transfer leadership to the one with the highest index
+    leader                  all other voters terminate too    wait until they have left
+    voter                   a standby learner is in sync      promote it, if fewer voters would remain than wanted
+    voter                   two fewer voters than wanted      wait for another voter, up to REPLACEMENT_TIMEOUT
+    voter                   a quorum without it               remove it
+    voter                   no quorum without it              wait: the quorum lasts as long as this member does
+    only voter              a standby learner is in sync      promote it
+    only voter              desired capacity above 0          wait for another voter; with LAST_SAVE left, as for 0
+    only voter              desired capacity 0                stop etcd, save its whole raft log as a snapshot
+    raft log is saved       no quorum                         fence the disk: the next instance restores the snapshot
+    known to be removed     desired capacity 0                fence the disk, even if the last voter has stopped
+    behind a snapshot       the generation is proven lost     complete the hook, if no instance remains to recover
+    fenced, never joined    -                                 complete the hook
 
-One voter may always be away: a group that terminates first launches another one only when this one is gone. The next
-waits until there are as many again, or the only copy of what is acknowledged meanwhile would be on one disk. It does so
-only while a hook keeps it: ended as a voter, it would take the quorum along.
+One voter may always be missing, because a group that terminates first launches the replacement only afterwards. The
+next voter waits until the count is restored; otherwise new writes could exist on a single disk. It waits only while a
+hook delays its termination, because a voter that is terminated without being removed may take the quorum with it.
 
-While that takes time the hook is kept from timing out, and snapshots are taken as ever. An instance that holds data
-which others need, or may need, never completes its hook: that is given up last, by AWS, when the hook's own limits end
-(48 h, or 100 times its timeout if that is less); and not even then where the group retains it (docs/terraform.md).
-Where only EC2 takes the instance there is no hook: nothing is heartbeated or completed, and the same steps are taken.
+During a wait the agent sends heartbeats for the hook and keeps taking snapshots. It never completes the hook while its
+disk holds data that the cluster may need. AWS terminates the instance at the hook's limit (48 h, or 100 times its
+timeout if that is less), unless the group retains it (docs/terraform.md).
 
-EC2's notice sets a time. As it runs out this is given up, in this order; what is left is done at once:
+A spot notice sets a deadline. As it approaches, the agent stops waiting for one thing after another:
 
-    time left                     given up
-    60 s (SHORT)                  that another voter comes before we go
-    10 s (SPARE_NEEDS)            that a spare has the vote before we go: it takes it afterwards, from the other voters
-    10 s (SPARE_NEEDS)            that the lead goes to one that stays: it goes to one that leaves later than we do
-    45 s (LAST_SAVE)              that the only voter serves: without a spare in sync it puts its log into the bucket
-    0                             our own removal, if it was not done: the leader's agent does it, once EC2 says so
-    never                         the quorum of the others: where they have none without us, we serve until the end
+    time left                 no longer waits for
+    60 s (`SHORT`)  a replacement voter
+    45 s (LAST_SAVE)          a second voter: without a standby learner in sync, the only voter saves its raft log
+    10 s (PROMOTION_TIME)     the promotion of a standby learner: the other voters promote it later
+    10 s (PROMOTION_TIME)     a remaining voter to take the leadership: a terminating one will do
+    0                         its own removal: the leader's agent removes it once EC2 reports the termination
+    never                     a quorum of the others: if they have none without it, this member serves until the end
 
-With 5 s left a leader first hands its lead over (0.3 s; an election would take 1 to 2 s), and then removes itself.
+Even with 5 s left, a leader transfers leadership (0.3 s; an election takes 1 to 2 s) before it removes itself.
 
-An instance that is stopped or hibernated by EC2 keeps its disk. It stays a member, and only does not lead meanwhile. A
-rebalance recommendation changes nothing: a group with capacity rebalancing launches another instance, and terminates
-this one by its hook; without it the instance may well live for days. It is a metric, and shown by `status`.
+A spot instance that EC2 stops or hibernates keeps its disk. It stays a member, and only gives up the leadership. A
+rebalance recommendation is only shown as a metric and by `status`. With capacity rebalancing, the group launches
+another instance and terminates this one through its hook; without it, the instance may run for days.
 """
 
 from __future__ import annotations
@@ -86,244 +85,243 @@ from agent.model.spot import NOTICE, SpotNotice
 from agent.model.work import Ended, RescueLog
 
 HEARTBEAT_EVERY = timedelta(seconds=15)
-"""Auto Scaling's shortest heartbeat timeout is 30 s (PutLifecycleHook), and one may be lost."""
+"""Auto Scaling's shortest heartbeat timeout is 30 s (PutLifecycleHook), and one heartbeat may be lost."""
 
 FIRST_HEARTBEAT = timedelta(seconds=1)
-"""An agent that has just started cannot know when the one before it sent the last one, nor how long it will live."""
+"""A restarted agent does not know when the last heartbeat was sent, nor how long it will run itself."""
 
 TRY_AGAIN = timedelta(seconds=5)
-"""After a heartbeat without a reply; what else there is to do is done in between."""
+"""The delay after a heartbeat without a reply. Other rules act in between."""
 
-LONG_RECOVERY = timedelta(hours=1)
-"""Without a step towards a member of its own. Whom nobody answers for longer may be cut off alone: it is replaced."""
+LAUNCH_TIMEOUT = timedelta(hours=1)
+"""How long a launching hook is kept alive without progress. After that the instance is suspect, and is replaced."""
 
-SPARE_PATIENCE = timedelta(seconds=30)
-"""etcd may refuse the promotion for as long; a spot notice leaves two minutes."""
+PROMOTION_TIMEOUT = timedelta(seconds=30)
+"""How long to retry a standby learner's promotion, which etcd may refuse. A spot notice allows two minutes in all."""
 
-REPLACEMENT_PATIENCE = timedelta(minutes=15)
-"""An instance boots and joins in a few minutes, and a group may launch none: then this one goes all the same. A hook
-lasts for 50 minutes at least, if it is kept (100 times its timeout, which is 30 s or more)."""
+REPLACEMENT_TIMEOUT = timedelta(minutes=15)
+"""How long a voter waits for a replacement. One joins within minutes, but the group may launch none. With heartbeats a
+hook lasts at least 50 minutes (100 times its timeout, which is 30 s or more)."""
 
-SPARE_NEEDS = timedelta(seconds=10)
-"""A promotion, and another round for what comes after it. With less time left than that, nobody waits for others."""
+PROMOTION_TIME = timedelta(seconds=10)
+"""Time for a promotion and one more round. With less time left, the agent no longer waits for other members."""
 
 LAST_SAVE = timedelta(seconds=45)
-"""To stop etcd, make its log a snapshot and upload it. etcd alone takes 11 to 14 s to start with a gigabyte; earlier
-means more time without a cluster for a small database, later that a large one is not saved."""
+"""Time to stop etcd, turn its raft log into a snapshot and upload it. etcd alone takes 11 to 14 s to start with 1 GB. A
+higher value prolongs the outage for a small database; a lower one risks not saving a large one."""
 
-READY = 0.9
+READY_SHARE = 0.9
 """etcd's `readyPercent`: below this share of the leader's index it refuses to promote."""
 
 A_LOOK = timedelta(seconds=5)
-"""For the fleet to be read: who else leaves is not known in the round in which we hear that we do."""
+"""Time to read the fleet: the round that learns of this termination does not yet know of the other ones."""
 
-CONFIRMATION = timedelta(minutes=1)
-"""For the group's listing to be read. Where AWS does not answer for longer IMDS is believed: a hook may run out, and an
-instance that ends as a voter costs the others more than a member that joins anew."""
+CONFIRMATION_TIMEOUT = timedelta(minutes=1)
+"""How long to wait for the group to confirm a termination. After that IMDS is trusted: the hook may time out, and a
+voter that is terminated without being removed harms the cluster more than a member that has to rejoin."""
 
 COMPLETE_EVERY = timedelta(seconds=20)
-"""IMDS tells of the end before the hook begins to wait, and a hook that does not wait yet cannot be completed. Below
-Auto Scaling's shortest timeout, as the heartbeats are."""
+"""How often a hook is completed again. IMDS reports a termination before the hook waits, and until then it cannot be
+completed. Like the heartbeat interval, this is below Auto Scaling's shortest timeout."""
 
-LET_IN = frozenset({"InService", "Pending:Proceed"})
-"""Lifecycle states of those whose group may end another one in exchange."""
+LAUNCHED = frozenset({"InService", "Pending:Proceed"})
+"""Lifecycle states past the launching hook. For each such instance the group may terminate another one."""
 
 
 def keep_the_hook(s: Situation) -> Decision | None:
-    """Leaving takes longer than a moment: tell Auto Scaling that it goes on."""
-    since, beaten = s.memory.leaving_since, s.memory.heartbeat_at
+    """Send a heartbeat for the lifecycle hook while this instance is still terminating or launching."""
+    since, sent_at = s.memory.leaving_since, s.memory.heartbeat_at
     if since is None:
-        return _keep_the_launching_hook(s)
+        return _heartbeat_launching_hook(s)
     hook = its_hook(s)
     if s.memory.completed.get(hook, since) > since:
         return None
-    due = since + FIRST_HEARTBEAT if beaten is None or beaten < since else beaten + HEARTBEAT_EVERY
+    due = since + FIRST_HEARTBEAT if sent_at is None or sent_at < since else sent_at + HEARTBEAT_EVERY
     if s.o.now < due or _was_just_tried(s):
         return None
-    return do(HeartbeatHook(hook), f"this instance has been leaving since {since:%X}, and is not done")
+    return do(HeartbeatHook(hook), f"this instance has been terminating since {since:%X}, and is not done")
 
 
-def _keep_the_launching_hook(s: Situation) -> Decision | None:
-    """An instance whose launching hook times out is terminated, and the next one would get no further."""
-    beaten = s.memory.heartbeat_at
+def _heartbeat_launching_hook(s: Situation) -> Decision | None:
+    """Keep the launching hook alive during a delay that a replacement instance would run into as well."""
+    sent_at = s.memory.heartbeat_at
     if s.memory.arriving_since is None or was_just_completed(s, Transition.LAUNCHING) or _was_just_tried(s):
         return None
-    why = _why_it_is_not_in(s)
-    if why is None or (beaten is not None and s.o.now - beaten < HEARTBEAT_EVERY):
+    why = _why_launch_is_delayed(s)
+    if why is None or (sent_at is not None and s.o.now - sent_at < HEARTBEAT_EVERY):
         return None
-    return do(HeartbeatHook(Transition.LAUNCHING), f"this instance is not let in yet: {why}")
+    return do(HeartbeatHook(Transition.LAUNCHING), f"this instance is still launching: {why}")
 
 
-def _why_it_is_not_in(s: Situation) -> str | None:
-    """None: it is about to be, or this instance is at fault, and another one may do better."""
+def _why_launch_is_delayed(s: Situation) -> str | None:
+    """Return why the launch is delayed. None: it is about to complete, or another instance may do better."""
     hold, since = hold_on(s.o, s.memory), s.memory.unsettled_since
     if hold is not None:
         return f"{hold}"
     if check_the_settings(s) is not None:
         return "its settings do not fit"  # a hook that times out with CONTINUE would have a member terminated
     if isinstance(s.o.membership, Unknown):
-        return "no quorum answers" if since is None or s.o.now - since < LONG_RECOVERY else None
-    if not s.running and _learners_before(s, s.o.membership) and arrive(s) is None:
+        return "no quorum answers" if since is None or s.o.now - since < LAUNCH_TIMEOUT else None
+    if not s.running and _blocking_learners(s, s.o.membership) and arrive(s) is None:
         return "another instance joins first"
     arriving_since = s.memory.arriving_since
-    hangs = s.memory.etcd_short_lives or (arriving_since is not None and s.o.now - arriving_since >= LONG_RECOVERY)
-    return "its member catches up" if s.running and not hangs and arrive(s) is None else None
+    hangs = s.memory.etcd_short_lives or (arriving_since is not None and s.o.now - arriving_since >= LAUNCH_TIMEOUT)
+    return "its member is catching up" if s.running and not hangs and arrive(s) is None else None
 
 
 def _was_just_tried(s: Situation) -> bool:
-    """A heartbeat without a reply may not have arrived: it is sent again soon."""
+    """Return whether a heartbeat just went unanswered. It may have been lost, and is repeated after `TRY_AGAIN`."""
     tried_at = s.memory.heartbeat_tried_at
     return tried_at is not None and s.o.now - tried_at < TRY_AGAIN
 
 
 def leave_once_removed(s: Situation) -> Decision | None:
-    """The fleet goes to zero, and our member is known to be removed: fence its disk, though no quorum answers any more.
+    """Fence the disk of a removed member when the fleet scales to zero, even if no quorum answers any more.
 
-    The last voter may stop before a removed member's etcd has ended. In a fleet that stays, the data is kept instead:
-    a recovery may want it.
+    The last voter may stop before a removed member's etcd has exited. If the fleet does not scale to zero, the data is
+    kept instead, because a recovery may need it.
     """
     identity = s.identity
     if identity is None or identity.member_id not in s.memory.removed or s.running:
         return None
-    if not s.hears_of_its_end or not _goes_to_zero(s):
+    if not s.hears_of_its_end or not _scales_to_zero(s):
         return None
-    because = f"member {identity.member_id} was removed, and the fleet goes to zero"
+    because = f"member {identity.member_id} was removed, and the fleet scales to zero"
     return do(StampIdentity(replace(identity, stage=Stage.FENCED)), because)
 
 
 def leave_what_is_saved(s: Situation) -> Decision | None:
-    """All that this disk holds is a verified snapshot in the bucket: fence it, so that nothing is written here again.
+    """Fence the disk of a terminating instance once all its data is in a verified snapshot, to prevent further writes.
 
-    That comes before the hook is completed, which cannot be taken back: the instance may live on for as long as
-    somebody else's hook waits, and who is wanted again meanwhile begins with the snapshot. While an operator holds the
-    cluster this is held back, and its etcd serves.
+    This precedes completing the hook, which cannot be undone. The instance may keep running while another hook waits,
+    and an instance launched meanwhile starts from the snapshot. A hold suspends this rule, and etcd keeps serving.
     """
-    if s.identity is None or not s.leaving or s.running or not isinstance(s.o.membership, Unknown) or not _is_made(s):
+    if s.identity is None or not s.leaving or s.running or not isinstance(s.o.membership, Unknown) or not _is_saved(s):
         return None
-    because = "all that this disk holds is in the bucket, and this instance ends"
+    because = "this disk's data is all in the bucket, and this instance is terminating"
     if not s.hears_of_its_end:
-        return wait(Blocker.IGNORANCE, f"{because}: so IMDS last said, and it does not answer now")
+        return wait(Blocker.IGNORANCE, f"{because}, but IMDS does not answer now to confirm that")
     return do(StampIdentity(replace(s.identity, stage=Stage.FENCED), ends=True), because)
 
 
 def save_the_last_log(s: Situation) -> Decision | None:
-    """The only voter of a fleet that goes to zero, or that EC2 takes, was stopped: its whole log becomes a snapshot."""
-    identity, survey = s.identity, s.o.survey
+    """Save the stopped last voter's raft log as a snapshot when the fleet scales to zero or its disk is about to go."""
+    identity, inspection = s.identity, s.o.survey
     if not s.leaving or identity is None or identity.stage is Stage.FENCED or not s.holds_data or s.running:
         return None
-    last = _goes_to_zero(s) or _ends_soon(s) or _comes_back_alone(s)
+    last = _scales_to_zero(s) or _must_save_now(s) or _only_disk_is_replaced(s)
     if not last or not isinstance(s.o.membership, Unknown):
         return None
-    if not isinstance(survey, DataInspection):
-        return wait(Blocker.RESCUE, f"the last voter, and this instance ends; its log is {survey}")
-    if [each.id for each in survey.members if not each.is_learner] != [survey.member_id]:
+    if not isinstance(inspection, DataInspection):
+        return wait(Blocker.RESCUE, f"the last voter is terminating, and its raft log is {inspection}")
+    if [each.id for each in inspection.members if not each.is_learner] != [inspection.member_id]:
         return None
     if not s.task_is_due:
         trouble = s.o.work.trouble if isinstance(s.o.work, Ended) else "another task is not over"
         return alert_if_stuck(s.o.work) or wait(
             Blocker.RESCUE, f"the last voter's log could not be saved yet: {trouble}"
         )
-    rescued = Rescued(s.me.instance, survey.member_id, survey.position)
-    return do(BeginTask(RescueLog(identity.generation, rescued)), "the last voter, and this instance ends")
+    rescued = Rescued(s.me.instance, inspection.member_id, inspection.position)
+    return do(BeginTask(RescueLog(identity.generation, rescued)), "the last voter is terminating")
 
 
 def leave(s: Situation) -> Decision | None:
-    """Step out of a cluster that serves, and let the instance go once nothing depends on it."""
+    """Take a terminating instance's member out of the cluster, then complete the hook once nothing depends on it."""
     if not s.leaving:
         return None
     if not s.running and not s.holds_data:
-        return _give_back_an_entry(s) or _complete(s, "no member lives here (any more)")
+        return _remove_unstarted_learner(s) or _complete(s, "this instance has no member")
     membership = s.o.membership
     if isinstance(membership, Unknown):
         return None
     entry = s.own_entry(membership)
     if entry is None:
-        return wait(Blocker.LEAVING, "our member is removed, and its etcd is about to end")
+        return wait(Blocker.LEAVING, "this member is removed, and its etcd is about to exit")
     if not s.hears_of_its_end:
-        unheard = "this instance was leaving when IMDS last answered, and it does not answer now"
-        return backed_up_meanwhile(s, wait(Blocker.IGNORANCE, unheard))
-    return backed_up_meanwhile(s, _step_out(s, entry, membership))
+        why = "IMDS does not answer; its last answer was that this instance is terminating"
+        return backed_up_meanwhile(s, wait(Blocker.IGNORANCE, why))
+    return backed_up_meanwhile(s, _next_leave_step(s, entry, membership))
 
 
 def backed_up_meanwhile(s: Situation, decision: Decision) -> Decision:
-    """A wait may last for days, and what is acknowledged meanwhile ends with the instance: snapshots go on."""
+    """Take a due snapshot instead of waiting. The wait may last days, and its writes could end with the instance."""
     waits = isinstance(decision.action, Wait) and s.time_left is None
     return (take_snapshot(s) if waits else None) or decision
 
 
-def _give_back_an_entry(s: Situation) -> Decision | None:
-    """Asked for, and never used: while it stands, nobody else can join."""
+def _remove_unstarted_learner(s: Situation) -> Decision | None:
+    """Remove this instance's unstarted learner, which would block all other joins."""
     entries = () if isinstance(s.o.membership, Unknown) else s.o.membership.at(s.me.peer_url)
     unused = next((each for each in entries if each.is_learner and not each.started), None)
-    return None if unused is None else do(RemoveMember(unused.id), f"{unused} is ours, and this instance is leaving")
+    return None if unused is None else do(RemoveMember(unused.id), f"terminating, and {unused} never started")
 
 
 def step_aside(s: Situation) -> Decision | None:
-    """EC2 stops or hibernates this spot instance: its member comes back, and need not lead until then.
+    """Transfer leadership when EC2 is about to stop or hibernate this spot instance. The member stays in the cluster.
 
-    Once a notice: of two that are told the same, each would give the lead back to the other.
+    This happens once per notice: two members that both have a notice would pass the leadership back and forth.
     """
-    notice, lately = s.o.spot, s.memory.handed_over_at
+    notice, transferred_at = s.o.spot, s.memory.handed_over_at
     if not isinstance(notice, SpotNotice) or s.leaving:
         return None
     if not s.o.beside_the_leader or isinstance(s.o.membership, Unknown):
         return None
-    if lately is not None and s.o.now - lately < NOTICE:
+    if transferred_at is not None and s.o.now - transferred_at < NOTICE:
         return None
     others = [each for each in s.o.membership.voters if each != s.own_entry(s.o.membership)]
     best = best_to_lead(s, others)
     if best is None:
         return None
-    return do(MoveLeader(best.id), f"EC2 is about to {notice.action} this instance, and it leads: {best} is to")
+    return do(MoveLeader(best.id), f"EC2 is about to {notice.action} this instance: leadership goes to {best}")
 
 
 def arrive(s: Situation) -> Decision | None:
-    """A launching hook ends once this instance is a voter, or a spare in sync: a refresh cannot outrun the quorum.
+    """Complete the launching hook once this instance is a voter or a standby learner in sync.
 
-    Or once it can come no further, because a spare has etcd's only place for a learner. On the way into a warm pool it
-    is to be no member, and its hook ends at once.
+    This keeps an instance refresh from outrunning the quorum. The hook is also completed if another standby learner
+    occupies etcd's only learner slot, and at once for an instance that is moving to the warm pool.
     """
     (fleet, _), membership = s.memory.last_told, s.o.membership
     state = None if fleet is None else fleet.lifecycle_of(s.me.instance)
     if state is None or was_just_completed(s, Transition.LAUNCHING):
         return None
     if course_of(state) in IN_THE_POOL and awaits_a_hook(state) and not s.holds_data:
-        return _let_into_or_out_of_the_pool(s, state)
+        return _complete_warm_pool_hook(s, state)
     if state != "Pending:Wait" or isinstance(membership, Unknown):
         return None
     if not s.running:
-        spare = _spare_without_end(s, membership)
-        why = f"the voters are complete, and {spare} is their spare: this instance joins when one of them goes"
-        return None if spare is None else check_a_newcomer(s) or do(CompleteHook(Transition.LAUNCHING), why)
+        standby = _blocking_standby(s, membership)
+        why = f"the cluster has all its voters and the standby learner {standby}: this instance joins when one leaves"
+        return None if standby is None else check_a_newcomer(s) or do(CompleteHook(Transition.LAUNCHING), why)
     entry = s.own_entry(membership)
     if entry is None or not isinstance(s.o.local, MemberStatus) or s.o.local.leader is None:
         return None
-    if entry.is_learner and not (_is_in_sync(s.o.local) and _is_a_spare(s, membership)):
+    if entry.is_learner and not (_is_in_sync(s.o.local) and _is_known_standby(s, membership)):
         return None
     return do(CompleteHook(Transition.LAUNCHING), f"{entry} serves")
 
 
-def _let_into_or_out_of_the_pool(s: Situation, state: str) -> Decision | None:
-    """It has nothing that anybody needs."""
+def _complete_warm_pool_hook(s: Situation, state: str) -> Decision | None:
+    """Complete the hook of a warm pool instance at once: it has no data."""
     if course_of(state) is Course.POOLED:
-        return do(CompleteHook(its_hook(s)), "this instance goes to a warm pool: it joins nothing yet")
+        return do(CompleteHook(its_hook(s)), "this instance is moving to the warm pool, and does not join yet")
     if was_just_completed(s, Transition.TERMINATING):
         return None
-    return do(CompleteHook(Transition.TERMINATING), "this instance ends in its warm pool, and was no member")
+    return do(CompleteHook(Transition.TERMINATING), "this instance is terminating in the warm pool, and has no member")
 
 
-def _learners_before(s: Situation, membership: Membership) -> list[Member]:
-    """etcd takes one at a time, and this instance has no data yet."""
+def _blocking_learners(s: Situation, membership: Membership) -> list[Member]:
+    """Return the learners that keep this instance from joining. etcd allows one learner at a time."""
     return [] if s.holds_data else [each for each in membership.learners if s.me.peer_url not in each.peer_urls]
 
 
-def _spare_without_end(s: Situation, membership: Membership) -> Member | None:
-    """The learner that keeps us from joining and is to stay one, in a cluster that can spare any of its members.
+def _blocking_standby(s: Situation, membership: Membership) -> Member | None:
+    """Return the standby learner that blocks this instance indefinitely, if the launch may complete regardless.
 
-    For each that is let in a group may end one that votes. So it is one at a time: the first of those that wait, and
-    nobody while more are in service than are wanted.
+    That needs a cluster that can lose any member, because the group may terminate a voter for each completed launch.
+    So launches complete one at a time, by instance ID, and none while more instances are in service than desired.
     """
-    fleet, before = s.o.fleet, _learners_before(s, membership)
+    fleet, before = s.o.fleet, _blocking_learners(s, membership)
     if isinstance(fleet, Unknown) or not before or not has_its_voters(membership, fleet):
         return None
     said = [s.o.answers.of.get(each.id) for each in membership.members]
@@ -331,34 +329,35 @@ def _spare_without_end(s: Situation, membership: Membership) -> Member | None:
         return None
     up = fleet.own_up
     waiting = [each.id for each in up if each.lifecycle == "Pending:Wait" and not membership.named(each.id)]
-    in_service = [each for each in up if each.lifecycle in LET_IN]
+    in_service = [each for each in up if each.lifecycle in LAUNCHED]
     wanted = fleet.desired_capacity if fleet.uncounted is None else len(membership.members)
     first = waiting[:1] == [s.me.instance] and len(in_service) <= wanted
     return before[0] if first else None
 
 
-def _is_a_spare(s: Situation, membership: Membership) -> bool:
-    """Known to be one: a learner that is wanted as a voter is let in when it votes."""
+def _is_known_standby(s: Situation, membership: Membership) -> bool:
+    """Return whether the cluster is known to have enough voters. Otherwise the hook waits for the promotion."""
     return s.described_lately is not None and has_its_voters(membership, s.described_lately)
 
 
 def _complete(s: Situation, because: str) -> Decision:
     if the_hook_is_due(s):
         return do(CompleteHook(its_hook(s)), because)
-    return wait(Blocker.LEAVING, f"{because}: {'Auto Scaling may end' if s.let_go else 'EC2 may take'} this instance")
+    next_step = "Auto Scaling may terminate" if s.group_terminates else "AWS may reclaim"
+    return wait(Blocker.LEAVING, f"{because}: {next_step} it")
 
 
 def the_hook_is_due(s: Situation) -> bool:
-    """Auto Scaling waits for our word, or may not have begun to: it is said again while the instance lives."""
-    return s.let_go and not was_just_completed(s, its_hook(s))
+    """Return whether to complete the hook now. It may not be waiting yet, so this repeats while the instance runs."""
+    return s.group_terminates and not was_just_completed(s, its_hook(s))
 
 
 def its_hook(s: Situation) -> Transition:
-    """What Auto Scaling waits for.
+    """Return the lifecycle hook that Auto Scaling is waiting for.
 
-    On the way into a warm pool that is the terminating hook of an instance that comes from its group, and the launching
-    one of a new instance (user guide, "Warm pool example events"). They are answered in turn: one that does not wait
-    takes no harm.
+    On the way to the warm pool, that is the terminating hook for an instance that was in service, and the launching
+    hook for a new one (user guide, "Warm pool example events"). The agent completes both in turn, which is harmless for
+    a hook that is not waiting.
     """
     launched = s.pooled and was_just_completed(s, Transition.TERMINATING)
     return Transition.LAUNCHING if launched else Transition.TERMINATING
@@ -369,29 +368,29 @@ def was_just_completed(s: Situation, transition: Transition) -> bool:
     return at is not None and s.o.now - at < COMPLETE_EVERY
 
 
-def _step_out(s: Situation, entry: Member, membership: Membership) -> Decision:
+def _next_leave_step(s: Situation, entry: Member, membership: Membership) -> Decision:
     if entry.is_learner:
-        return _remove(s, entry, "this instance is leaving, and its member has no vote")
+        return _remove(s, entry, "this instance is terminating, and its member is a learner")
     others = [each for each in membership.voters if each.id != entry.id]
     if not others:
-        return _alone(s, membership)
+        return _leave_as_only_voter(s, membership)
     if not quorum_survives_without(entry, membership, s.o.answers):
-        return wait(Blocker.LEAVING, f"without us no quorum of the other {len(others)} voters answers")
+        return wait(Blocker.LEAVING, f"cannot leave: no quorum of the other {len(others)} voters answers")
     if s.o.beside_the_leader:
-        return _hand_over(s, others)
+        return _transfer_leadership(s, others)
     wanted = voters_to_keep(s, membership)
-    spare = _spare_in_sync(s, membership) if _count_staying(s, others) < wanted and _has_time_for_a_spare(s) else None
-    if spare is not None:
-        return _give_the_vote_to(spare)
+    standby = _standby_in_sync(s, membership) if _count_staying(s, others) < wanted and _can_promote(s) else None
+    if standby is not None:
+        return _promote_standby(standby)
     if len(others) - _count_going_first(s, entry, others) < wanted - 1 and has_time_for_a_replacement(s):
-        return wait(Blocker.LEAVING, f"{len(others)} others vote, and {wanted} are wanted: another voter comes first")
-    return _remove(s, entry, "this instance is leaving, and the others have a quorum without it")
+        return wait(Blocker.LEAVING, f"waiting for a new voter: {len(others)} others vote, and {wanted} are wanted")
+    return _remove(s, entry, "this instance is terminating, and the others have a quorum without it")
 
 
 def _remove(s: Situation, entry: Member, because: str) -> Decision:
-    """Not on IMDS's word alone, while its group may still say that only the root volume is replaced."""
+    """Remove this member, but not on IMDS alone: the group may still report a mere root volume replacement."""
     if _is_unconfirmed(s) and s.time_left is None:
-        return wait(Blocker.IGNORANCE, "this instance is to end by IMDS's word, and its group has not confirmed that")
+        return wait(Blocker.IGNORANCE, "IMDS reports a termination, but the Auto Scaling group has not confirmed it")
     return do(RemoveMember(entry.id), because)
 
 
@@ -399,58 +398,58 @@ def _is_unconfirmed(s: Situation) -> bool:
     since = s.memory.leaving_since
     if since is None or s.memory.lifecycle_was_read(s.me.instance, since):
         return False
-    return s.o.now - since < CONFIRMATION and _is_kept(s, since)
+    return s.o.now - since < CONFIRMATION_TIMEOUT and _hook_is_waiting(s, since)
 
 
-def _give_the_vote_to(spare: Member) -> Decision:
-    return do(PromoteMember(spare.id), f"{spare} is in sync, and takes the vote of this instance, which is leaving")
+def _promote_standby(standby: Member) -> Decision:
+    return do(PromoteMember(standby.id), f"{standby} is in sync, and replaces this terminating instance as a voter")
 
 
-def _alone(s: Situation, membership: Membership) -> Decision:
-    spare = None if _goes_to_zero(s) or _was_refused_for_long(s) else _spare_in_sync(s, membership)
-    if spare is not None:
-        return _give_the_vote_to(spare)  # however little time is left: that takes less than to save the log
-    if _ends_soon(s):
-        return do(StopEtcd("leave"), f"the only voter, and EC2 takes this instance in {s.time_left}: its log is saved")
-    if s.let_go and _comes_back_alone(s):
-        return do(StopEtcd("leave"), "the only voter that is wanted, and its disk is replaced: its log is saved")
-    if not s.let_go or not _goes_to_zero(s):
-        return wait(Blocker.LEAVING, "the only voter: it leaves when there is another")
+def _leave_as_only_voter(s: Situation, membership: Membership) -> Decision:
+    standby = None if _scales_to_zero(s) or _was_refused_for_long(s) else _standby_in_sync(s, membership)
+    if standby is not None:
+        return _promote_standby(standby)  # however little time is left: this is faster than saving the raft log
+    if _must_save_now(s):
+        return do(StopEtcd("leave"), f"AWS reclaims the only voter in {s.time_left}: stopping to save its raft log")
+    if s.group_terminates and _only_disk_is_replaced(s):
+        return do(StopEtcd("leave"), "the only voter's disk is being replaced: stopping to save its raft log")
+    if not s.group_terminates or not _scales_to_zero(s):
+        return wait(Blocker.LEAVING, "cannot leave: this is the only voter, and it waits for another")
     if membership.learners:
-        return wait(Blocker.LEAVING, "the only voter of a fleet that goes to zero: its learners leave first")
-    return do(StopEtcd("leave"), "the last voter of a fleet that goes to zero: nothing is written after its snapshot")
+        return wait(Blocker.LEAVING, "the fleet scales to zero: the only voter waits for the learners to leave first")
+    return do(StopEtcd("leave"), "the fleet scales to zero: stopping the last voter for its final snapshot")
 
 
 def _was_refused_for_long(s: Situation) -> bool:
-    """The spare would have had the vote by now, if its leader found it in sync, too: the log must be saved in time."""
+    """Return whether etcd has refused the promotion for so long that the remaining time must go to saving the log."""
     since = s.memory.going_since
     if s.time_left is None or since is None:
         return False
-    return min(s.o.now - since, LAST_SAVE - s.time_left) >= SPARE_NEEDS
+    return min(s.o.now - since, LAST_SAVE - s.time_left) >= PROMOTION_TIME
 
 
-def _hand_over(s: Situation, others: list[Member]) -> Decision:
-    """The lead goes to one that stays. Two who leave would hand it to each other for ever."""
-    if _has_just_heard(s) and not _in_a_hurry(s):
-        return wait(Blocker.IGNORANCE, "this instance leads, and who else leaves is not known yet")
+def _transfer_leadership(s: Situation, others: list[Member]) -> Decision:
+    """Transfer leadership to a remaining voter. Two terminating voters would pass it back and forth forever."""
+    if _awaits_fleet_read(s) and not _deadline_is_near(s):
+        return wait(Blocker.IGNORANCE, "cannot transfer leadership yet: other voters may be terminating too")
     best = best_to_lead(s, others)
     if best is None:
-        return wait(Blocker.LEAVING, "this instance leads, and leaves after the others that are leaving, too")
-    return do(MoveLeader(best.id), f"this instance is leaving, and leads: {best} is to")
+        return wait(Blocker.LEAVING, "the leader leaves last: the other voters are terminating too")
+    return do(MoveLeader(best.id), f"this instance is terminating: leadership goes to {best}")
 
 
 def best_to_lead(s: Situation, others: list[Member]) -> Member | None:
-    """Of those that answer and stay, who has applied most; in a hurry, of those that leave, too."""
-    fleet, hurried = s.described_lately, _in_a_hurry(s)
+    """Return the answering, remaining voter with the highest applied index. Near a deadline, terminating ones count."""
+    fleet, urgent = s.described_lately, _deadline_is_near(s)
     applied = {
         each: said.applied_index for each in others if isinstance(said := s.o.answers.of.get(each.id), MemberStatus)
     }
-    stay = [each for each in applied if hurried or fleet is None or not (_leaves(fleet, each) or _reboots(fleet, each))]
+    stay = [each for each in applied if urgent or fleet is None or not (_leaves(fleet, each) or _reboots(fleet, each))]
     return max(stay, key=lambda each: (applied[each], -each.id), default=None)
 
 
 def voters_to_keep(s: Situation, membership: Membership) -> int:
-    """By the last listing, however old: a wait that is too long, or a vote too many, harms nobody."""
+    """Return the voters wanted by the last listing, however old: a needless wait or an extra voter does no harm."""
     fleet = s.described_lately or s.memory.fleet
     return 0 if fleet is None else voters_wanted(membership, fleet)
 
@@ -461,10 +460,10 @@ def _count_staying(s: Situation, others: list[Member]) -> int:
 
 
 def _count_going_first(s: Situation, entry: Member, others: list[Member]) -> int:
-    """Who are told in the same moment go one after the other: each would count on the next.
+    """Count the voters that go down before this one. Without an order, each would rely on the others staying.
 
-    Those whose root volumes are replaced, which are back soon, go before those that end; of either kind the lowest ID
-    first. A leader is the last.
+    Voters whose root volume is replaced are back soon, and go before terminating ones. Within each kind the lowest
+    member ID goes first. The leader goes last.
     """
     fleet, leader = s.described_lately, None if isinstance(s.o.local, Unknown) else s.o.local.leader
     if fleet is None:
@@ -480,25 +479,25 @@ def _count_going_first(s: Situation, entry: Member, others: list[Member]) -> int
     return sum(goes_first(each) for each in others if each.id != leader)
 
 
-def _has_time_for_a_spare(s: Situation) -> bool:
+def _can_promote(s: Situation) -> bool:
     since = s.memory.going_since
-    return since is not None and s.o.now - since < SPARE_PATIENCE and not _in_a_hurry(s)
+    return since is not None and s.o.now - since < PROMOTION_TIMEOUT and not _deadline_is_near(s)
 
 
 def has_time_for_a_replacement(s: Situation) -> bool:
     since = s.memory.going_since
     if since is None or (s.time_left is not None and s.time_left < SHORT):
         return False
-    return s.o.now - since < (REPLACEMENT_PATIENCE if s.time_left is not None or _is_kept(s, since) else A_LOOK)
+    return s.o.now - since < (REPLACEMENT_TIMEOUT if s.time_left is not None or _hook_is_waiting(s, since) else A_LOOK)
 
 
-def _is_kept(s: Situation, since: datetime) -> bool:
-    """As long as nobody says otherwise. Whoever is ended as a voter takes the quorum along.
+def _hook_is_waiting(s: Situation, since: datetime) -> bool:
+    """Return whether a hook is assumed to delay the termination: no heartbeat has been refused since it began.
 
-    A silent AWS is no refusal, and one of the launching hook, long ago, says nothing of this one.
+    A heartbeat without a reply is no refusal. An earlier refusal for the launching hook says nothing about this hook.
     """
-    beaten = s.memory.heartbeat_at
-    return not s.memory.heartbeat_refused or beaten is None or beaten < since
+    sent_at = s.memory.heartbeat_at
+    return not s.memory.heartbeat_refused or sent_at is None or sent_at < since
 
 
 def _leaves(fleet: Described, member: Member) -> bool:
@@ -510,30 +509,30 @@ def _reboots(fleet: Described, member: Member) -> bool:
 
 
 def is_about_to_reboot(fleet: Described, member: Member) -> bool:
-    """Its hook is completed, and its root volume is replaced at any moment."""
+    """Return whether the member's hook is completed, so that its root volume may be replaced at any moment."""
     return fleet.lifecycle_of(member.name) == "ReplacingRootVolume:Proceed"
 
 
-def _spare_in_sync(s: Situation, membership: Membership) -> Member | None:
+def _standby_in_sync(s: Situation, membership: Membership) -> Member | None:
     fleet = s.described_lately
     stay = [each for each in membership.learners if fleet is None or not _leaves(fleet, each)]
     statuses = ((each, s.o.answers.of.get(each.id)) for each in stay)
     return next((each for each, said in statuses if isinstance(said, MemberStatus) and is_promotable(s, said)), None)
 
 
-def _has_just_heard(s: Situation) -> bool:
-    """And has not read the fleet since then: whoever leaves with us may have been told in the same moment."""
+def _awaits_fleet_read(s: Situation) -> bool:
+    """Return whether the termination is new and the fleet has not been read since. Others may be terminating too."""
     since, read_at = s.memory.going_since, s.memory.fleet_read_at
     looked = since is None or (read_at is not None and read_at >= since)
     return not looked and since is not None and s.o.now - since < A_LOOK
 
 
-def _in_a_hurry(s: Situation) -> bool:
-    return s.time_left is not None and s.time_left <= SPARE_NEEDS
+def _deadline_is_near(s: Situation) -> bool:
+    return s.time_left is not None and s.time_left <= PROMOTION_TIME
 
 
-def _ends_soon(s: Situation) -> bool:
-    """EC2 takes this instance, and what it holds must be in the bucket by then."""
+def _must_save_now(s: Situation) -> bool:
+    """Return whether AWS reclaims this instance so soon that its data must be saved now."""
     return s.time_left is not None and s.time_left <= LAST_SAVE
 
 
@@ -542,32 +541,32 @@ def _is_in_sync(status: MemberStatus) -> bool:
 
 
 def is_promotable(s: Situation, status: MemberStatus) -> bool:
-    """By etcd's own measure. Under load a spare is always some entries behind: in sync to the last is luck.
+    """Return whether a member is in sync by etcd's own measure. Under load a learner always lags by a few entries.
 
-    One that is cut off from its leader knows less of what is committed than our own etcd.
+    A member cut off from the leader has an outdated commit index, so the local etcd's index counts too.
     """
-    ours = s.o.local.committed_index if isinstance(s.o.local, MemberStatus) else 0
-    return status.leader is not None and status.applied_index >= READY * max(status.committed_index, ours)
+    local = s.o.local.committed_index if isinstance(s.o.local, MemberStatus) else 0
+    return status.leader is not None and status.applied_index >= READY_SHARE * max(status.committed_index, local)
 
 
-def _goes_to_zero(s: Situation) -> bool:
+def _scales_to_zero(s: Situation) -> bool:
     fleet = s.fleet_lately
     return fleet is not None and bool(fleet.groups) and fleet.desired_capacity == 0
 
 
-def _comes_back_alone(s: Situation) -> bool:
-    """Its root volume is replaced, with the data on it, and no other instance is wanted that could take over."""
+def _only_disk_is_replaced(s: Situation) -> bool:
+    """Return whether the root volume that holds the data is being replaced, and the desired capacity is 1."""
     fleet = s.fleet_lately
     here = None if fleet is None else fleet.find(s.me.instance)
     replaced = here is not None and course_of(here.lifecycle) is Course.REPLACING
     return replaced and fleet is not None and fleet.desired_capacity == 1
 
 
-def _is_made(s: Situation) -> bool:
-    """A snapshot of the very log that this disk holds: the newest, or what was uploaded just now."""
-    survey, work = s.o.survey, s.o.work
-    if not isinstance(survey, DataInspection):
+def _is_saved(s: Situation) -> bool:
+    """Return whether the newest snapshot, or the one just uploaded, holds exactly this disk's raft log."""
+    inspection, work = s.o.survey, s.o.work
+    if not isinstance(inspection, DataInspection):
         return False
-    ours = Rescued(s.me.instance, survey.member_id, survey.position)
+    local = Rescued(s.me.instance, inspection.member_id, inspection.position)
     uploaded = work.manifest if isinstance(work, Ended) and work.trouble is None else None
-    return any(isinstance(each, Manifest) and each.rescued == ours for each in (s.o.manifest, uploaded))
+    return any(isinstance(each, Manifest) and each.rescued == local for each in (s.o.manifest, uploaded))

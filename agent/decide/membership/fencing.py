@@ -1,11 +1,11 @@
-"""An instance that must not serve what it holds: stamp it fenced, stop its etcd, move its data aside.
+"""Fences a member that must not serve its data: mark the identity file, stop etcd, move the data to quarantine.
 
-Fencing is three effects. The stamp comes first and is what counts: an identity that is `fenced` never
-starts again, whatever happens between the steps. It needs proof: a newer record that was read, or a member
-list with a quorum behind it that does not hold us. An unreadable bucket fences nobody.
+The mark comes first and is decisive: a `fenced` identity never starts again, whatever happens between the steps.
+Fencing needs proof, either a newer generation record or a quorum's member list without this member. An unreadable
+bucket never causes it.
 
-An etcd that runs ends by itself when its member is removed, if a peer that it knows can tell it. Where all of them
-have been replaced since, nobody can: it waits for a leader for ever, and is stopped.
+A running etcd exits by itself when a peer that it knows reports its removal. If all those peers have been replaced, it
+would wait for a leader forever, so the agent stops it.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ from agent.model.generation import GenerationRecord
 from agent.model.known import Unknown
 from agent.model.memory import CRASHES
 
-UNTOLD = timedelta(seconds=30)
-"""etcd ends within a second of its removal; a leader that removed itself stays for one, to tell the others."""
+EXIT_GRACE = timedelta(seconds=30)
+"""etcd exits within a second of its removal. A leader that removed itself stays one second to inform the others."""
 
 
 def fence_an_older_generation(s: Situation) -> Decision | None:
-    """The bucket holds a newer generation than this disk."""
+    """Fence this disk when the bucket holds a newer generation."""
     identity, head = s.identity, s.o.head
     if identity is None or identity.stage is Stage.FENCED or not isinstance(head, GenerationRecord):
         return None
@@ -37,48 +37,48 @@ def fence_an_older_generation(s: Situation) -> Decision | None:
 
 
 def fence_a_removed_member(s: Situation) -> Decision | None:
-    """A quorum of our own cluster answered, and its list does not hold us: etcd ends, or waits in vain."""
+    """Fence this disk when a quorum of its cluster no longer lists its member, and etcd is stopped or has no leader."""
     identity, membership = s.identity, s.o.membership
     if identity is None or identity.stage is Stage.FENCED or not s.holds_data:
         return None
-    if s.running and not _is_never_told(s):
+    if s.running and not _missed_its_removal(s):
         return None
-    ours = identity.cluster_id or (s.memory.formed and s.memory.formed.cluster_id)
-    if isinstance(membership, Unknown) or membership.cluster_id != ours:
+    cluster_id = identity.cluster_id or (s.memory.formed and s.memory.formed.cluster_id)
+    if isinstance(membership, Unknown) or membership.cluster_id != cluster_id:
         return None
-    if s.own_entry(membership) is not None or _keeps_a_seat(identity, membership):
+    if s.own_entry(membership) is not None or _has_unstarted_slot(identity, membership):
         return None
     why = f"member {identity.member_id or identity.instance} was removed from the cluster while it was away"
     return do(StampIdentity(replace(identity, stage=Stage.FENCED)), why)
 
 
-def _is_never_told(s: Situation) -> bool:
-    """Our etcd runs and follows nobody, and for a while the list has been as it is."""
+def _missed_its_removal(s: Situation) -> bool:
+    """Return whether the local etcd has no leader, and the member list has been unchanged for `EXIT_GRACE`."""
     since, local = s.memory.members_since, s.o.local
     follows = isinstance(local, MemberStatus) and local.sees_a_leader
-    return not follows and since is not None and s.o.now - since >= UNTOLD
+    return not follows and since is not None and s.o.now - since >= EXIT_GRACE
 
 
-def _keeps_a_seat(identity: Identity, membership: Membership) -> bool:
-    """A founder with restored data that comes late: the others learn its name only when it starts for the first time.
+def _has_unstarted_slot(identity: Identity, membership: Membership) -> bool:
+    """Return whether this is a late initial member with restored data. It is listed without a name until it starts.
 
-    An unstarted voter at its address is nobody else's: who joins is added as a learner.
+    An unstarted voter at this address can only be this member, because joining members are added as learners.
     """
     waiting = (each for each in membership.at(identity.peer_url) if not each.started and not each.is_learner)
     return identity.member_id is None and any(waiting)
 
 
 def stop_what_is_fenced(s: Situation) -> Decision | None:
-    """The disk is fenced and its etcd still runs: stop it."""
+    """Stop etcd when its disk is fenced."""
     if s.identity is None or s.identity.stage is not Stage.FENCED or not s.running:
         return None
     return do(StopEtcd("fenced"), "this disk is fenced and its etcd still runs")
 
 
 def quarantine_what_is_fenced(s: Situation) -> Decision | None:
-    """The disk is fenced and nothing runs: move data and identity aside, deleting nothing."""
+    """Move the data and identity file of a fenced disk to quarantine once etcd has stopped. Nothing is deleted."""
     if s.identity is None or s.identity.stage is not Stage.FENCED:
         return None
     why = f"fenced: member {s.identity.member_id or 'unknown'} of generation {s.identity.generation}"
-    ailing = s.memory.etcd_short_lives >= CRASHES
-    return do(Quarantine(f"generation-{s.identity.generation}-{BROKEN if ailing else 'fenced'}"), why)
+    crashing = s.memory.etcd_short_lives >= CRASHES
+    return do(Quarantine(f"generation-{s.identity.generation}-{BROKEN if crashing else 'fenced'}"), why)

@@ -1,31 +1,28 @@
-"""An instance whose etcd cannot run: it makes a new member of itself while the others hold quorum, and only then is
-it a case for Auto Scaling or for a human.
+"""Handles an etcd that keeps crashing: rejoin as a new member, else ask for a new instance or alert the operator.
 
-    etcd ended soon        what keeps it from running (looked for     the others           step
-    after its start        while it is down)
-    once                   -                                          -                    back off, start again
-    twice or more          the disk is full, a port is taken, no      -                    name it to a human, and start
-                           etcd, an older etcd than the data's,                            again now and then
-                           flags that etcd refuses
-    twice or more          the disk fails or is read-only             a quorum without us  ask to be replaced
-    twice or more          none; its files are damaged                a quorum without us  remove our own member
-    twice or more          none; raft says that its log lost entries  a quorum without us  remove our own member
-    LOOP times or more     none; its files look sound                 a quorum without us  remove our own member
-    as either of these     and HEALED_LATELY here already             a quorum without us  ask to be replaced
-    twice or more          any of these, and we are leaving           a quorum without us  remove our own member
-    as either of these     none; it never told which member it is     a quorum             name it to a human
-    as any of these        -                                          no such quorum, or   back off, start again: what
-                                                                      not known            is here may be needed
+    early exits in a row   cause found while etcd is down          other members       action
+    1                      -                                       -                   back off, restart
+    2 or more              full disk, port in use, refused flags,  -                   alert, and keep restarting
+                           etcd missing or older than the data
+    2 or more              failing or read-only disk               quorum without it   ask for a new instance
+    2 or more              damaged data files                      quorum without it   remove this member
+    2 or more              raft reports lost log entries           quorum without it   remove this member
+    `LOOP` or more   none, and the data files look intact    quorum without it   remove this member
+    as the 3 rows above    and healed within RECENT_HEALING        quorum without it   ask for a new instance
+    2 or more              any, and the instance is terminating    quorum without it   remove this member
+    2 or more              bad data, and no member ID is recorded  quorum              alert
+    any                    -                                       no such quorum, or  back off, restart: the data
+                                                                   unknown             may be needed
 
-The removal is all there is to healing: the fences do the rest, as for any member that was removed while it was away
-(stamp, move the data to quarantine, join as a new learner). A member ID whose data is gone, or is not what it was,
-must never come back with an empty log; so the old ID goes first, by the quorum that it is not a part of. Nothing is
-lost: whatever was acknowledged is with that quorum, and the data stays in quarantine.
+Healing only removes the member. The fencing and joining rules do the rest, as for any member that was removed while
+down. A member ID must never return with an empty or older raft log, so the other members' quorum removes the old ID
+first. No data is lost: that quorum has every acknowledged write, and the old data stays in quarantine.
 
-Only lives count that nothing found beside the data explains: what was mended is given its tries. A cause that any
-other member here would meet as well is no reason to change the membership: a full disk or a wrong binary on every
-instance would otherwise take one member after another out. What cannot be looked for is not absent.
-To be replaced is asked for only where the operator wants it (`autoscaling.replace_unhealthy`), else a human is called.
+- Only unexplained exits count against the data, so etcd gets new attempts after a cause is fixed.
+- A cause that a new member on this instance would also hit does not justify a removal. Otherwise a full disk or a wrong
+  binary on every instance would remove one member after another.
+- A cause that cannot be checked is not assumed to be absent.
+- A new instance is requested only with `autoscaling.replace_unhealthy`. Otherwise the agent alerts the operator.
 """
 
 from __future__ import annotations
@@ -46,48 +43,43 @@ from agent.model.members import Damaged
 from agent.model.memory import CRASHES
 
 LOOP = 8
-"""Lives in a row that were too short before sound-looking files are held to blame: a minute and a half of back-off."""
+"""Early exits in a row before data files that look intact are blamed. That takes about 90 s of backoff."""
 
-HEALED_LATELY = timedelta(hours=1)
-"""A second member that does not live here either within this time has not been let down by its data alone."""
+RECENT_HEALING = timedelta(hours=1)
+"""If a second member fails on the same instance within this time, the data was not the only cause."""
 
 ASK_AGAIN = timedelta(minutes=10)
-"""Auto Scaling acts on an unhealthy instance within minutes; a call that was lost, or undone, is repeated."""
+"""Auto Scaling acts on an unhealthy instance within minutes. A request that was lost or reverted is repeated."""
 
 
 def let_a_failed_disk_go(s: Situation) -> Decision | None:
-    """This instance is leaving, its member is out of the list, and its disk takes no fence: nothing here is needed."""
-    obstacle, membership = s.o.obstacle, s.o.membership
-    if (
-        not s.leaving
-        or s.running
-        or not isinstance(obstacle, StartFailure)
-        or obstacle.kind is not StartFailureKind.DISK
-    ):
+    """Complete the terminating hook when the member is removed and its disk has failed, so that it cannot be fenced."""
+    failure, membership = s.o.obstacle, s.o.membership
+    if not s.leaving or s.running or not isinstance(failure, StartFailure) or failure.kind is not StartFailureKind.DISK:
         return None
-    if isinstance(membership, Unknown) or not _is_ours(s, membership) or s.own_entry(membership) is not None:
+    if isinstance(membership, Unknown) or not _is_own_cluster(s, membership) or s.own_entry(membership) is not None:
         return None
     if not the_hook_is_due(s):
         return None
-    return do(CompleteHook(its_hook(s)), f"our member is removed, and its disk cannot be used: {obstacle}")
+    return do(CompleteHook(its_hook(s)), f"this member is removed, and its disk cannot be used: {failure}")
 
 
 def remove_own_broken_member(s: Situation) -> Decision | None:
-    """This member's data does not carry an etcd any more, and the others have a quorum without it."""
-    broken, entry = _broken(s), _superfluous_entry(s)
+    """Remove this member when etcd cannot run on its data and the other voters have a quorum without it."""
+    broken, entry = _why_data_is_broken(s), _removable_entry(s)
     if s.hears_of_its_end and broken is None:
-        broken = _down(s)  # whatever the reason is: it will not come up here any more
+        broken = _crash_loop(s)  # whatever the cause, etcd will not come up on this instance again
     if broken is None or entry is None:
         return None
     if not s.hears_of_its_end and (healed_lately(s) or what_keeps_etcd_down(s) is not None):
         return None
-    return do(RemoveMember(entry.id), f"{broken}; the others have a quorum, and {entry} comes back as a new member")
+    return do(RemoveMember(entry.id), f"{broken}; the others have a quorum, and {entry} rejoins as a new member")
 
 
 def ask_to_be_replaced(s: Situation) -> Decision | None:
-    """This instance is no place for a member: another instance is, and the others do not need what is here."""
-    why = _unfit(s)
-    if why is None or s.leaving or _superfluous_entry(s) is None:
+    """Ask for a new instance when this one cannot run a member and the other voters have a quorum without it."""
+    why = _why_instance_is_unfit(s)
+    if why is None or s.leaving or _removable_entry(s) is None:
         return None
     if s.policy.replace_unhealthy:
         asked_at = s.memory.replacement_asked_at
@@ -95,26 +87,26 @@ def ask_to_be_replaced(s: Situation) -> Decision | None:
             return None
         return do(AskToBeReplaced(), why)
     hint = "replace this instance (terminate it: its group launches another)"
-    return _call(s, AlertOperator(hint, Reason.UNFIT_INSTANCE), why)
+    return _alert_during_backoff(s, AlertOperator(hint, Reason.UNFIT_INSTANCE), why)
 
 
 def name_what_keeps_etcd_down(s: Situation) -> Decision | None:
-    """What a human can mend and no change of membership can: a new member would meet it, too, or none can be told."""
-    obstacle, broken = what_keeps_etcd_down(s), _broken(s)
+    """Alert the operator when etcd keeps failing and a new member would fail too, or the member ID is unknown."""
+    failure, broken = what_keeps_etcd_down(s), _why_data_is_broken(s)
     unnamed = s.identity is not None and s.identity.member_id is None
-    if obstacle is None and broken is not None and unnamed and not isinstance(s.o.membership, Unknown):
-        return _call(s, UNNAMED, f"{broken}; and it ended before it told which member it is")
-    if obstacle is None or _down(s) is None:
+    if failure is None and broken is not None and unnamed and not isinstance(s.o.membership, Unknown):
+        return _alert_during_backoff(s, NO_MEMBER_ID_ALERT, f"{broken}; it exited before it reported its member ID")
+    if failure is None or _crash_loop(s) is None:
         return None
-    return _call(s, CALLS[obstacle.kind], str(obstacle))
+    return _alert_during_backoff(s, ALERTS[failure.kind], str(failure))
 
 
-UNNAMED = AlertOperator(
+NO_MEMBER_ID_ALERT = AlertOperator(
     "move data/ and identity.json away from etcd.data_root: this instance then joins as a new member",
     Reason.UNNAMED_DATA,
 )
 
-CALLS = {
+ALERTS = {
     StartFailureKind.FLAGS: REFUSED_FLAG,
     StartFailureKind.DISK: AlertOperator(
         "look at the kernel's log, and replace the instance or its volume", Reason.DISK_FAILS
@@ -131,69 +123,69 @@ CALLS = {
 }
 
 
-def _call(s: Situation, call: AlertOperator, why: str) -> Decision | None:
-    """Instead of a mere pause between two starts: etcd is still started when it is due."""
+def _alert_during_backoff(s: Situation, alert: AlertOperator, why: str) -> Decision | None:
+    """Return the alert during the backoff only, so that etcd is still restarted when the backoff ends."""
     due = etcd_start_due_in(s)
-    return do(call, why) if due is not None and due > timedelta(0) else None
+    return do(alert, why) if due is not None and due > timedelta(0) else None
 
 
-def _down(s: Situation) -> str | None:
-    lives = s.memory.etcd_short_lives
-    if s.running or not s.holds_data or lives < CRASHES:
+def _crash_loop(s: Situation) -> str | None:
+    exits = s.memory.etcd_short_lives
+    if s.running or not s.holds_data or exits < CRASHES:
         return None
-    return f"etcd ended {lives} times soon after its start"
+    return f"etcd exited {exits} times soon after its start"
 
 
-def _broken(s: Situation) -> str | None:
-    """Why the data is held to blame for an etcd that keeps ending."""
-    down, lives = _down(s), s.memory.etcd_unexplained
-    if down is None or lives < CRASHES or isinstance(s.o.obstacle, Unknown):
+def _why_data_is_broken(s: Situation) -> str | None:
+    """Return why the data is blamed for a crash loop, or None if it is not."""
+    down, exits = _crash_loop(s), s.memory.etcd_unexplained
+    if down is None or exits < CRASHES or isinstance(s.o.obstacle, Unknown):
         return None
     if isinstance(s.o.survey, Damaged):
         return f"{down}, and its data is damaged ({s.o.survey.why})"
     if isinstance(s.process, EtcdStopped) and s.process.lost_entries:
-        return f"{down}, and its disk was put back to an older copy (etcd: {s.process.message})"
-    return f"{down}, and nothing else keeps it" if lives >= LOOP else None
+        return f"{down}, and its disk was rolled back to an older copy (etcd: {s.process.message})"
+    return f"{down}, and no other cause was found" if exits >= LOOP else None
 
 
-def _unfit(s: Situation) -> str | None:
-    """Why this instance, and not only its data, is held to blame."""
-    obstacle = s.o.obstacle
+def _why_instance_is_unfit(s: Situation) -> str | None:
+    """Return why the instance, and not only its data, is blamed for a crash loop, or None if it is not."""
+    failure = s.o.obstacle
     if s.running or not s.holds_data:
         return None
-    if isinstance(obstacle, StartFailure) and obstacle.kind is StartFailureKind.DISK:
-        return str(obstacle)
-    broken = _broken(s)
+    if isinstance(failure, StartFailure) and failure.kind is StartFailureKind.DISK:
+        return str(failure)
+    broken = _why_data_is_broken(s)
     if broken is None or what_keeps_etcd_down(s) is not None or not healed_lately(s):
         return None
-    return f"{broken}; it was given up for a new one within the last hour already"
+    return f"{broken}; this instance already rejoined as a new member within the last hour"
 
 
 def healed_lately(s: Situation) -> bool:
-    """A clock that was set back or forward meanwhile must not keep an instance from healing for long."""
-    return any(abs(s.o.wall - at) < HEALED_LATELY for at in s.disk.broken_at)
+    """Return whether broken data was quarantined recently. `abs` keeps a clock step from blocking healing for long."""
+    return any(abs(s.o.wall - at) < RECENT_HEALING for at in s.disk.broken_at)
 
 
 def what_keeps_etcd_down(s: Situation) -> StartFailure | None:
-    """What was found by looking at this instance, and an etcd that is too old for data of the others' version."""
+    """Return the start failure found on this host, or one for an installed etcd too old for the others' data format."""
     if isinstance(s.o.obstacle, StartFailure):
         return s.o.obstacle
     installed = s.o.etcd_version
     theirs = [each for each in s.o.answers.of.values() if isinstance(each, MemberStatus)]
     newer = [each.version for each in theirs if is_newer_minor(each.storage_version or each.version, str(installed))]
     if not newer or len(newer) < len(theirs):
-        return None  # during an upgrade or a downgrade, one of the older version is as good as before
+        return None  # during an upgrade or downgrade, the older version still works
     return StartFailure(
         StartFailureKind.BINARY, f"etcd {installed} is installed, and the other members run {max(newer)}"
     )
 
 
-def _superfluous_entry(s: Situation) -> Member | None:
-    """Our own line in the list of a quorum that answered just now, and is one without us."""
+def _removable_entry(s: Situation) -> Member | None:
+    """Return this member's entry if it is down and the voters that answered in this round are a quorum without it."""
     identity, membership = s.identity, s.o.membership
     if identity is None or identity.member_id is None or identity.stage is Stage.FENCED:
         return None
-    if isinstance(membership, Unknown) or not _is_ours(s, membership) or not _is_of_the_head(s):
+    if isinstance(membership, Unknown) or not _is_own_cluster(s, membership) or not _is_newest_generation(s):
         return None
     entry = membership.find(identity.member_id)
     if entry is None or s.o.answers.answered(entry.id):
@@ -201,11 +193,11 @@ def _superfluous_entry(s: Situation) -> Member | None:
     return entry if quorum_survives_without(entry, membership, s.o.answers) else None
 
 
-def _is_ours(s: Situation, membership: Membership) -> bool:
+def _is_own_cluster(s: Situation, membership: Membership) -> bool:
     return s.identity is not None and membership.cluster_id == s.identity.cluster_id
 
 
-def _is_of_the_head(s: Situation) -> bool:
-    """An older generation's data is fenced, whatever its state is."""
+def _is_newest_generation(s: Situation) -> bool:
+    """Return whether the disk belongs to the newest generation. Older data is fenced, whatever its state."""
     head, identity = s.record, s.identity
     return isinstance(head, GenerationRecord) and identity is not None and head.generation == identity.generation

@@ -1,7 +1,7 @@
-"""Dead members are taken out of the member list: one at a time, on proof, if the quorum survives it.
+"""Removes dead members: one at a time, only on proof, and only if the quorum survives the removal.
 
-Unreachable, stopped, missing from a listing or throttled is no proof. The leader's agent acts at once, the other
-agents after a delay (see `standing_in`).
+An instance that is unreachable, stopped or missing from a listing is no proof, nor is a throttled request. The leader's
+agent acts at once, the other agents after a delay (see `standing_in`).
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from agent.model.memory import Progress, is_settled
 from agent.model.unlisted import described
 
 SLOWEST_TRANSFER_BYTES_PER_SECOND = 10_000_000
-"""A learner that receives the database answers nobody meanwhile; at this speed it is still not stalled."""
+"""A learner does not answer while it receives the database. At this rate it does not yet count as stalled."""
 
 
 def remove_a_departed_member(s: Situation) -> Decision | None:
-    """A member whose instance is proven gone."""
+    """Remove a member whose instance is proven to be terminated."""
     membership = s.o.membership
     if isinstance(membership, Unknown):
         return None
@@ -35,7 +35,7 @@ def remove_a_departed_member(s: Situation) -> Decision | None:
 
 
 def remove_a_stalled_learner(s: Situation) -> Decision | None:
-    """A learner that never started or stopped catching up keeps everybody else from joining."""
+    """Remove a learner that never started or has stopped catching up, because it blocks all other joins."""
     membership = s.o.membership
     if isinstance(membership, Unknown):
         return None
@@ -49,37 +49,37 @@ def remove_a_stalled_learner(s: Situation) -> Decision | None:
 
 
 def _may_judge(s: Situation, learner: Member, membership: Membership, progress: Progress) -> bool:
-    """Whether an agent other than the leader's may call this learner stalled.
+    """Return whether an agent other than the leader's may treat this learner as stalled.
 
-    Silence of a learner that has started is not enough: this agent may be the one that is cut off from it.
+    That a started learner does not answer is not enough: this agent may be the one that is partitioned.
     """
     if not learner.started:
         return s.running and _stands_in(s, learner, membership)
-    told = described(s.o.fleet)
-    instance = None if told is None else told.find(InstanceId(learner.name))
+    listing = described(s.o.fleet)
+    instance = None if listing is None else listing.find(InstanceId(learner.name))
     stopped = instance is not None and instance.state is InstanceState.STOPPED
     overdue = may_stand_in(progress.since + patience_with_learners(s), s.o)
     return is_settled(s.o) and overdue and (stopped or s.o.answers.answered(learner.id))
 
 
 def _stands_in(s: Situation, member: Member, membership: Membership) -> bool:
-    """Whether the leader's agent has left this silent member of our cluster in the list for too long."""
-    ours = s.memory.formed is not None and s.memory.formed.cluster_id == membership.cluster_id
-    return ours and member != s.own_entry(membership) and may_stand_in(s.memory.silent_since.get(member.id), s.o)
+    """Return whether the leader's agent has left this unresponsive member in the member list for too long."""
+    same = s.memory.formed is not None and s.memory.formed.cluster_id == membership.cluster_id
+    return same and member != s.own_entry(membership) and may_stand_in(s.memory.silent_since.get(member.id), s.o)
 
 
 def patience_with_learners(s: Situation) -> timedelta:
-    """`join_timeout`, and the time that the database itself takes on a slow network."""
+    """Return `join_timeout` plus the time to transfer the database over a slow network."""
     size = 0 if isinstance(s.o.local, Unknown) else s.o.local.db_size_bytes
     return s.policy.join_timeout + timedelta(seconds=size / SLOWEST_TRANSFER_BYTES_PER_SECOND)
 
 
 def quorum_survives_without(gone: Member, membership: Membership, answers: Answers) -> bool:
-    """Whether the voters that answered just now are a quorum of the list without this member."""
+    """Return whether the voters that answered in this round are a quorum of the member list without `gone`."""
     if gone.is_learner:
         return True
-    rest = [voter.id for voter in membership.voters if voter.id != gone.id]
-    return bool(rest) and count_answering(rest, answers) >= quorum_of(len(rest))
+    others = [voter.id for voter in membership.voters if voter.id != gone.id]
+    return bool(others) and count_answering(others, answers) >= quorum_of(len(others))
 
 
 def count_answering(members: list[MemberId], answers: Answers) -> int:

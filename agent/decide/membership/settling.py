@@ -1,4 +1,4 @@
-"""An etcd that runs: write down what it has become, here and in the bucket, and keep its address true."""
+"""Rules for a running etcd: record its IDs on disk and in the bucket, correct its peer URL, clear inherited alarms."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from agent.model.known import Unknown
 
 
 def stamp_membership(s: Situation) -> Decision | None:
-    """Our etcd answered for the first time: the identity learns its member ID and cluster ID."""
+    """Write the member ID and cluster ID to the identity file when the local etcd answers for the first time."""
     identity, local = s.identity, s.o.local
     if identity is None or identity.stage not in (Stage.STARTING, Stage.JOINING) or not s.running:
         return None
     if isinstance(local, Unknown):
         return None
     if identity.member_id not in (None, local.member_id):
-        why = f"we joined as member {identity.member_id}, but our etcd runs as {local.member_id}"
+        why = f"this instance joined as member {identity.member_id}, but the local etcd runs as {local.member_id}"
         return do(AlertOperator("another etcd runs at this address: stop it", Reason.STRANGE_MEMBER_ID), why)
     settled = replace(
         identity,
@@ -30,14 +30,14 @@ def stamp_membership(s: Situation) -> Decision | None:
         cluster_id=local.cluster_id,
         instance=s.me.instance,
     )
-    return do(StampIdentity(settled), f"our etcd answers as member {local.member_id}")
+    return do(StampIdentity(settled), f"the local etcd answers as member {local.member_id}")
 
 
 def write_formed(s: Situation) -> Decision | None:
-    """A quorum of this generation answers: record its cluster ID, which nobody may differ from later.
+    """Write `formed.json` when a quorum of this generation first answers. This fixes the generation's cluster ID.
 
-    Before it is written nobody joins, so whoever has a member of this generation has a founder's data; under another
-    name, too, where the volume moved.
+    No instance joins before that. So any member of this generation has an initial member's data, even if its volume has
+    moved to another instance.
     """
     record, identity, local, membership = s.record, s.identity, s.o.local, s.o.membership
     if s.o.formed is not None or record is None or identity is None or isinstance(membership, Unknown):
@@ -52,9 +52,10 @@ def write_formed(s: Situation) -> Decision | None:
 
 
 def correct_own_address(s: Situation) -> Decision | None:
-    """The member list has us where our etcd does not listen: it had to start before the quorum could be told.
+    """Correct this member's peer URL when the member list has an address at which the local etcd does not listen.
 
-    What our settings say is no matter here. A new port counts from etcd's next start, and is told of right before it.
+    This happens when etcd had to start before a quorum answered. The configured port does not matter here: a new port
+    takes effect at etcd's next start, and the member list is updated right before that.
     """
     identity, membership = s.identity, s.o.membership
     if identity is None or identity.stage is not Stage.MEMBER or isinstance(membership, Unknown):
@@ -65,18 +66,19 @@ def correct_own_address(s: Situation) -> Decision | None:
         return None
     there = s.me.peer_url if s.me.peer_url in listens_at else listens_at[0]
     if there not in entry.peer_urls:
-        because = f"the member list has us at {', '.join(entry.peer_urls)}, our etcd listens at {there}"
+        because = f"this member is listed at {', '.join(entry.peer_urls)}, but etcd listens at {there}"
         return do(UpdatePeerUrl(entry.id, there), because)
     if (identity.peer_url, identity.instance) != (there, s.me.instance):
         settled = replace(identity, peer_url=there, instance=s.me.instance)
-        return do(StampIdentity(settled), "the cluster knows our new address")
+        return do(StampIdentity(settled), "the member list has this member's new address")
     return None
 
 
 def clear_an_inherited_alarm(s: Situation) -> Decision | None:
-    """A restored cluster still has the alarms of the members it was made of: a full database refuses writes for ever.
+    """On the leader, disarm a NOSPACE alarm raised by a member that is no longer in the cluster.
 
-    What is still true is raised again by the next write. A CORRUPT alarm is a human's, whoever raised it.
+    A restored cluster inherits the alarms in its snapshot, and would refuse writes forever. If the database is still
+    full, the next write raises the alarm again. A CORRUPT alarm is always left to the operator.
     """
     membership = s.o.membership
     if not s.o.beside_the_leader or isinstance(membership, Unknown) or isinstance(s.o.alarms, Unknown):

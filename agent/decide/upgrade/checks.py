@@ -1,4 +1,4 @@
-"""What stands in the way of another etcd version. The agents' rules and `upgrade plan` both use these checks."""
+"""Checks for a change of etcd's version, used by both the rules and `upgrade plan`. A "line" is a minor version."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ from agent.model.versions import (
 Statuses = Mapping[str, MemberStatus | None]
 """By member name. None: the member did not answer."""
 
-FRESH = 2
-"""Snapshot intervals. If the first member in turn takes no snapshot, the next one does within one and a half."""
+FRESH_INTERVALS = 2
+"""A fresh snapshot's maximum age, in snapshot intervals. If the first voter takes none, the next does within 1.5."""
 
 COMPACTED_AFTER = 200
 """Applied entries. After 100, etcd 3.6 drops the start of its log from memory and sends a new member a snapshot."""
@@ -39,7 +39,7 @@ COMPACTED_AFTER = 200
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """One thing in the way. A `Reason` needs the operator; a `Blocker` may pass by itself."""
+    """A failed check. A `Reason` needs the operator; a `Blocker` may clear by itself."""
 
     kind: Reason | Blocker
     fact: str
@@ -51,7 +51,7 @@ def answering(members: Statuses) -> list[MemberStatus]:
 
 
 def lines_of(members: Statuses) -> set[Minor]:
-    """The minor versions that the answering members run."""
+    """Return the minor versions that the answering members run."""
     return {line for each in answering(members) if (line := minor_of(each.version)) is not None}
 
 
@@ -61,7 +61,7 @@ def bad_version(version: str) -> Iterator[Problem]:
 
 
 def old_patch(version: str) -> Iterator[Problem]:
-    """A step in either direction goes to the minimum patch or a later one."""
+    """Require the target of an upgrade or downgrade to be at least the minimum patch of its line."""
     if is_below_minimum(version) and not never_use(version):
         yield Problem(
             Reason.UPGRADE_PATH, f"etcd {version} is below its line's minimum patch", what_to_install(version)
@@ -69,7 +69,7 @@ def old_patch(version: str) -> Iterator[Problem]:
 
 
 def old_members(version: str, old: Minor, members: Statuses) -> Iterator[Problem]:
-    """A step forward needs the minimum patch on every member."""
+    """Require the minimum patch of the old line on every member before an upgrade."""
     if behind := below_minimum(old, members):
         fact = f"etcd {version} needs a newer patch on {', '.join(behind)}"
         yield Problem(
@@ -78,28 +78,28 @@ def old_members(version: str, old: Minor, members: Statuses) -> Iterator[Problem
 
 
 def below_minimum(line: Minor, members: Statuses) -> list[str]:
-    """The members that run this line below its minimum patch."""
+    """Return the members that run this line below its minimum patch."""
     running = {name: each.version for name, each in members.items() if each is not None}
     return [name for name, version in running.items() if minor_of(version) == line and is_below_minimum(version)]
 
 
 def refused_flags(line: Minor, policy: Policy) -> Iterator[Problem]:
-    return (_about(each) for each in unfit_flags(dict(policy.etcd_extra), line) if each.refused)
+    return (_problem(each) for each in unfit_flags(dict(policy.etcd_extra), line) if each.refused)
 
 
 def lost_flags(old: Minor, new: Minor, policy: Policy) -> Iterator[Problem]:
-    """Flags that have an effect on the old line and none on the new one."""
+    """Report the flags that have an effect on the old line and none on the new one."""
     extra = dict(policy.etcd_extra)
     without_effect = {each.flag for each in unfit_flags(extra, old)}
-    return (_about(each) for each in unfit_flags(extra, new) if not each.refused and each.flag not in without_effect)
+    return (_problem(each) for each in unfit_flags(extra, new) if not each.refused and each.flag not in without_effect)
 
 
-def _about(flag: UnfitFlag) -> Problem:
+def _problem(flag: UnfitFlag) -> Problem:
     return Problem(Reason.UNFIT_FLAG, f"the settings do not fit: {flag}", f"in the settings, {flag.fix}")
 
 
 def v2_requests_in_the_log(version: str, count: int | Unknown) -> Iterator[Problem]:
-    """For a member that restarts on its data. `count`: the v2 requests after its last disk snapshot."""
+    """Check a member that restarts on its data. `count` is the number of v2 requests after its last disk snapshot."""
     if panics_on_v2_requests(version) and count != 0:
         found = f"is unknown ({count.detail})" if isinstance(count, Unknown) else f"holds {count}"
         fact = f"etcd {version} panics on requests of 3.5, and this instance's raft log {found}"
@@ -108,7 +108,7 @@ def v2_requests_in_the_log(version: str, count: int | Unknown) -> Iterator[Probl
 
 
 def v2_requests_for_a_new_member(version: str, members: Statuses) -> Iterator[Problem]:
-    """A new member replays a short log from its first entry, and cannot read beforehand what that log holds."""
+    """Check a new member: it replays a short raft log from the start, and cannot inspect that log beforehand."""
     if panics_on_v2_requests(version) and any(each.applied_index < COMPACTED_AFTER for each in answering(members)):
         fact = f"etcd {version} panics on requests of 3.5, and a new member would replay the whole raft log"
         fix = f"use etcd 3.7.4 or later, or wait until the cluster has applied {COMPACTED_AFTER} writes"
@@ -130,7 +130,7 @@ def alarms(members: Statuses) -> Iterator[Problem]:
 def missing_snapshot(
     line: Minor, members: Statuses, record: GenerationRecord | None, o: Observation, policy: Policy
 ) -> Iterator[Problem]:
-    """A step begins only with a fresh snapshot by the line that runs: recent, or with no write after it."""
+    """Require a snapshot that was taken by the running line, and is recent or has no later write."""
     fix = "the version changes only after a fresh snapshot: `etcd-asg-agent snapshot take` makes one"
     listed, manifest = o.snapshots, o.manifest
     newest = None if record is None or isinstance(listed, Unknown) else newest_of(record, listed)
@@ -139,7 +139,7 @@ def missing_snapshot(
         return
     age = timedelta(seconds=round(newest.age_seconds))
     written_since = any(not is_current(manifest, each) for each in answering(members))
-    if age > FRESH * policy.snapshot_interval and written_since:
+    if age > FRESH_INTERVALS * policy.snapshot_interval and written_since:
         yield Problem(Blocker.UPGRADE, f"the newest snapshot is {age} old", fix)
     elif minor_of(manifest.etcd_version) != line:
         yield Problem(
@@ -148,6 +148,6 @@ def missing_snapshot(
 
 
 def is_ready_for(older: Minor, status: MemberStatus) -> bool:
-    """Whether this member runs the older line, or runs the next one and keeps its data in the older line's format."""
+    """Return whether this member runs the older line, or runs the next one with its data in the older line's format."""
     line = minor_of(status.version)
     return line == older or (line == next_minor(older) and minor_of(status.storage_version) == older)

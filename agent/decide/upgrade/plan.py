@@ -1,4 +1,4 @@
-"""The steps from the running etcd version to another one, and how far a downgrade has come."""
+"""Plans the steps from the running etcd version to another one, and determines the stage of a downgrade."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from agent.model.versions import LINES, READS_V2_REQUESTS, Minor, dotted, minimu
 
 @dataclass(frozen=True, slots=True)
 class Running:
-    """A cluster with a quorum, as a command found it. At least one member has told its version."""
+    """A cluster with a quorum, as a command observed it. At least one member has reported its version."""
 
     members: Statuses
     head: GenerationRecord
@@ -32,7 +32,7 @@ class Running:
 
     @property
     def downgrade_to(self) -> Minor | None:
-        """The target of the downgrade that is enabled in etcd, if one is."""
+        """The target of the downgrade that is enabled in etcd, if any."""
         return next((minor_of(each.downgrade_to) for each in checks.answering(self.members) if each.downgrade_to), None)
 
 
@@ -48,13 +48,13 @@ class Step:
 
 
 def plan(cluster: Running, target: str) -> tuple[Step, ...]:
-    """The steps to `target`, a line (`3.7`) or a release (`3.7.5`). Empty if every member runs it."""
+    """Return the steps to `target`, a line (`3.7`) or a release (`3.7.5`). Empty if every member runs it."""
     steps: list[Step] = []
     old = max(cluster.lines) if is_newer_minor(dotted(max(cluster.lines)), target) else min(cluster.lines)
     for line in _route(cluster, target):
         exact = number_of(target) is not None and minor_of(target) == line
         version = target if exact else dotted(_advised_patch(line))
-        problems = (*_against(cluster, old, line, version), *(() if steps else _not_ready(cluster, old, line)))
+        problems = (*_problems(cluster, old, line, version), *(() if steps else _not_ready(cluster, old, line)))
         lost = tuple(checks.lost_flags(old, line, cluster.policy)) if line < old else ()
         steps.append(Step(version, or_later=not exact, back=line < old, problems=problems, warnings=lost))
         old = line
@@ -62,7 +62,7 @@ def plan(cluster: Running, target: str) -> tuple[Step, ...]:
 
 
 def _route(cluster: Running, target: str) -> list[Minor]:
-    """The line of each step. The line that runs comes first where it needs another patch."""
+    """Return the line of each step. The running line comes first if it needs another patch."""
     goal, (major, lowest), highest = minor_of(target), min(cluster.lines), max(cluster.lines)
     assert goal is not None
     if goal < highest:
@@ -80,13 +80,13 @@ def _advised_patch(line: Minor) -> tuple[int, int, int]:
 
 
 def against_the_target(version: str, line: Minor, policy: Policy) -> Iterator[Problem]:
-    """What speaks against this version, whatever the cluster runs."""
+    """Yield the problems of this version that do not depend on what the cluster runs."""
     yield from checks.bad_version(version)
     yield from checks.old_patch(version)
     yield from checks.refused_flags(line, policy)
 
 
-def _against(cluster: Running, old: Minor, line: Minor, version: str) -> Iterator[Problem]:
+def _problems(cluster: Running, old: Minor, line: Minor, version: str) -> Iterator[Problem]:
     yield from against_the_target(version, line, cluster.policy)
     if line > old:
         yield from checks.old_members(version, old, cluster.members)
@@ -96,7 +96,7 @@ def _against(cluster: Running, old: Minor, line: Minor, version: str) -> Iterato
 
 
 def _not_ready(cluster: Running, old: Minor, line: Minor) -> Iterator[Problem]:
-    """What the first step needs of the cluster as it is now."""
+    """Yield the problems in the cluster's current state that block the first step."""
     yield from checks.unwell_members(cluster.members)
     yield from checks.alarms(cluster.members)
     if len(cluster.lines) == 1:
@@ -107,24 +107,24 @@ def _not_ready(cluster: Running, old: Minor, line: Minor) -> Iterator[Problem]:
 
 
 class Downgrade(Enum):
-    """The stages of a step back, in their order."""
+    """The stages of a downgrade, in order."""
 
     NOT_BEGUN = auto()
     CONVERTING = auto()  # enabled in etcd; some member's data still has the newer format
     REPLACING = auto()  # the older etcd may start and join
-    SNAPSHOT_DUE = auto()  # every member runs it; etcd has yet to end the downgrade, or to give a snapshot
+    SNAPSHOT_DUE = auto()  # every member runs the older etcd; the downgrade is still enabled, or no snapshot yet
     DONE = auto()
 
 
 def downgrade_stage(cluster: Running, older: Minor) -> Downgrade:
-    """Read from the cluster alone, so the command can be interrupted and run again anywhere."""
-    said = checks.answering(cluster.members)
-    all_answer = len(said) == len(cluster.members)
+    """Return the stage from the cluster's state alone, so that the command can be interrupted and resumed anywhere."""
+    statuses = checks.answering(cluster.members)
+    all_answer = len(statuses) == len(cluster.members)
     if all_answer and cluster.lines == {older}:
         manifest = cluster.o.manifest
         saved = isinstance(manifest, Manifest) and minor_of(manifest.etcd_version) == older
         return Downgrade.DONE if saved and cluster.downgrade_to is None else Downgrade.SNAPSHOT_DUE
-    converted = all(checks.is_ready_for(older, each) for each in said)
+    converted = all(checks.is_ready_for(older, each) for each in statuses)
     if cluster.downgrade_to == older:
         return Downgrade.REPLACING if converted and (all_answer or older in cluster.lines) else Downgrade.CONVERTING
     # etcd's downgrade ends at the first join; from then on an older or a silent member keeps the version down
@@ -132,6 +132,6 @@ def downgrade_stage(cluster: Running, older: Minor) -> Downgrade:
 
 
 def is_one_step_back(cluster: Running, older: Minor) -> bool:
-    """Whether every answering member runs that line or the next one, and there is a next one."""
+    """Return whether every answering member runs `older` or the next line, and such a next line exists."""
     newer = next_minor(older)
     return cluster.lines <= {older, newer} and (newer in cluster.lines or older < LINES[-1].minor)

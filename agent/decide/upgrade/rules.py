@@ -1,20 +1,20 @@
 """Rules that check the installed etcd before it joins the cluster or starts on this instance's data.
 
-    installed etcd, against the cluster    a new member                      a restart on own data
-    the one that last ran on this data     -                                 starts
-    never to be used, or refuses a flag    alert                             alert, while a quorum answers
-    the same minor version                 joins                             starts
-    one minor version newer                the checks of a step forward      the same, while a quorum answers
-    further ahead                          alert                             alert
-    older                                  alert, except in a downgrade      alert
-    unknown                                joins: etcd checks by itself      starts, unless a newer line ran last
+    installed etcd                      new member                      restart on its own data
+    same as last ran on this data       -                               starts
+    unsafe version, or refuses a flag   alert                           alert, while a quorum answers
+    the cluster's minor version         joins                           starts
+    one minor version newer             upgrade checks                  upgrade checks, while a quorum answers
+    more than one newer                 alert                           alert
+    older                               alert, except in a downgrade    alert
+    unknown                             joins: etcd checks it itself    starts, unless a newer line ran last
 
 The cluster's version is etcd's own: the lowest that the members run, or the target of a downgrade. A member with data
-reads it in its database, because it cannot change while that member is down. An older etcd is not even started on
-newer data: 3.4 writes to the database before it exits.
+reads it from its database, because it cannot change while that member is down. An older etcd is never started on newer
+data: 3.4 writes to the database before it exits.
 
 A restart does not wait for other members that are down: two that are upgraded together would wait for each other.
-Without a quorum only an etcd that cannot run on the data is refused, because the quorum may need this member.
+Without a quorum, only an etcd that cannot run on the data is refused, because the quorum may need this member.
 """
 
 from __future__ import annotations
@@ -36,20 +36,20 @@ UNDETERMINED: Minor = (3, 0)
 
 
 def check_a_restart(s: Situation) -> Decision | None:
-    """Another etcd is about to start on this data: forward, one minor version at a time, after a fresh snapshot.
+    """Check another etcd version before it starts on this data: one minor version up at most, after a fresh snapshot.
 
-    A terminating instance tries anyway: if its etcd fails, the member is removed.
+    A terminating instance starts etcd anyway: if it fails, the member is removed.
     """
-    return None if s.running or not s.holds_data or s.leaving else _first(_against_a_restart(s))
+    return None if s.running or not s.holds_data or s.leaving else _first(_restart_problems(s))
 
 
 def check_a_newcomer(s: Situation) -> Decision | None:
-    """The same before a member is added: one that cannot start would stay in the member list."""
-    return None if s.running or s.holds_data or isinstance(s.o.membership, Unknown) else _first(_against_joining(s))
+    """Check the installed etcd before adding a member: one that cannot start would stay in the member list."""
+    return None if s.running or s.holds_data or isinstance(s.o.membership, Unknown) else _first(_join_problems(s))
 
 
 def check_the_first_cluster(s: Situation) -> Decision | None:
-    """No first cluster is formed with a version that must not be used: it could never replace a member."""
+    """Alert instead of forming the first cluster with an unsafe etcd version, which could never replace a member."""
     return _first(checks.bad_version(str(s.o.etcd_version))) if s.o.head is None else None
 
 
@@ -62,12 +62,12 @@ def _first(problems: Iterator[Problem]) -> Decision | None:
     return do(AlertOperator(problem.fix, problem.kind), problem.fact)
 
 
-def _against_a_restart(s: Situation) -> Iterator[Problem]:
+def _restart_problems(s: Situation) -> Iterator[Problem]:
     version, line, cluster = str(s.o.etcd_version), _installed(s.o), cluster_version(s.o)
     yield from _unchecked_downgrade(s.o)
     if line is None or cluster is None:
         return
-    if line < cluster and _of_the_data(s.o) is not None:
+    if line < cluster and _data_version(s.o) is not None:
         yield _too_old(version, cluster, "; this data stays as it is")
     yield from _too_new(version, line, cluster)
     unreadable = "v2_requests" in s.o.ignorance()
@@ -79,35 +79,35 @@ def _against_a_restart(s: Situation) -> Iterator[Problem]:
     yield from checks.bad_version(version)
     yield from checks.refused_flags(line, s.policy)
     if line > cluster and minor_of(str(s.o.last_run)) != line:
-        yield from _against_a_step(s, version, cluster)
+        yield from _upgrade_problems(s, version, cluster)
 
 
 def _unchecked_downgrade(o: Observation) -> Iterator[Problem]:
-    """Damaged data is tried all the same: the member heals only after its etcd has failed."""
+    """Block an older etcd while the data's version is unreadable. Damaged data starts anyway: healing needs a crash."""
     unread = isinstance(o.data_version, Unknown) and o.data_version.why is not UnknownReason.MALFORMED
     if unread and is_newer_minor(str(o.last_run), str(o.etcd_version)):
         fact = f"etcd {o.etcd_version} is installed, {o.last_run} ran last, and the data's version is {o.data_version}"
         yield Problem(Blocker.UPGRADE, fact, "make the database file readable, or install the version that ran last")
 
 
-def _against_joining(s: Situation) -> Iterator[Problem]:
+def _join_problems(s: Situation) -> Iterator[Problem]:
     version, line, cluster = str(s.o.etcd_version), _installed(s.o), cluster_version(s.o)
     yield from checks.bad_version(version)
     if line is None or cluster is None:
         return
     voters = _others(s, learners_too=False)
-    yield from _too_new(version, line, _lowered(cluster, voters))
+    yield from _too_new(version, line, _effective_version(cluster, voters))
     yield from checks.refused_flags(line, s.policy)
     if line < cluster:
-        yield from _against_an_older_member(version, line, cluster, voters)
+        yield from _older_member_problems(version, line, cluster, voters)
     if line > cluster:
         yield from checks.unwell_members(voters)
         yield from checks.v2_requests_for_a_new_member(version, voters)
-        yield from _against_a_step(s, version, cluster)
+        yield from _upgrade_problems(s, version, cluster)
 
 
-def _lowered(running: Minor, voters: Statuses) -> Minor:
-    """The cluster's version, which in a downgrade is one below the line that the members run."""
+def _effective_version(running: Minor, voters: Statuses) -> Minor:
+    """Return the cluster's version, which during a downgrade is one below the line that the members run."""
     older = (running[0], running[1] - 1)
     goes_back = (
         minor_of(each.downgrade_to) == older or checks.is_ready_for(older, each) for each in checks.answering(voters)
@@ -115,8 +115,8 @@ def _lowered(running: Minor, voters: Statuses) -> Minor:
     return older if any(goes_back) else running
 
 
-def _against_a_step(s: Situation, version: str, cluster: Minor) -> Iterator[Problem]:
-    """Only the first member of the newer line waits for a snapshot. A cluster of one has no member to take it."""
+def _upgrade_problems(s: Situation, version: str, cluster: Minor) -> Iterator[Problem]:
+    """Check an upgrade. Only the first member on the newer line waits for a snapshot, if another member can take it."""
     others = _others(s, learners_too=True)
     yield from checks.old_patch(version)
     yield from checks.old_members(version, cluster, others)
@@ -127,13 +127,13 @@ def _against_a_step(s: Situation, version: str, cluster: Minor) -> Iterator[Prob
         yield from checks.missing_snapshot(cluster, others, s.record, s.o, s.policy)
 
 
-def _against_an_older_member(version: str, line: Minor, cluster: Minor, voters: Statuses) -> Iterator[Problem]:
-    """It joins once a downgrade has converted the data of every voter. A silent voter may run the older line."""
+def _older_member_problems(version: str, line: Minor, cluster: Minor, voters: Statuses) -> Iterator[Problem]:
+    """Allow the join once a downgrade has converted every voter's data. An unreachable voter may run the older line."""
     yield from checks.unwell_members(voters)
-    said = checks.answering(voters)
-    if all(checks.is_ready_for(line, each) for each in said):
+    replies = checks.answering(voters)
+    if all(checks.is_ready_for(line, each) for each in replies):
         yield from checks.old_patch(version)
-    elif any(minor_of(each.downgrade_to) == line for each in said):
+    elif any(minor_of(each.downgrade_to) == line for each in replies):
         yield Problem(Blocker.UPGRADE, f"the members convert their data for etcd {version}", "this takes seconds")
     else:
         yield _too_old(version, cluster, "")
@@ -147,38 +147,38 @@ def _too_old(version: str, cluster: Minor, data: str) -> Problem:
 
 def _too_new(version: str, line: Minor, cluster: Minor) -> Iterator[Problem]:
     if line > next_minor(cluster):
-        fact = f"etcd {version} is here, and the cluster's version is {dotted(cluster)}"
+        fact = f"etcd {version} is installed, and the cluster's version is {dotted(cluster)}"
         fix = f"install etcd {dotted(next_minor(cluster))} first: etcd is upgraded one minor version at a time"
         yield Problem(Reason.UPGRADE_PATH, fact, fix)
 
 
 def cluster_version(o: Observation) -> Minor | None:
-    """The cluster's version by this member's data; without one, the lowest that the members run. None: unknown."""
+    """Return the cluster's version from this member's data, else the lowest that the members run. None: unknown."""
     if isinstance(o.data_version, Unknown):
         return None
-    said = o.answers.of.values() if isinstance(o.membership, Membership) else ()
-    minors = [minor_of(each.version) for each in said if isinstance(each, MemberStatus)]
-    return _of_the_data(o) or min((each for each in minors if each is not None), default=None)
+    replies = o.answers.of.values() if isinstance(o.membership, Membership) else ()
+    minors = [minor_of(each.version) for each in replies if isinstance(each, MemberStatus)]
+    return _data_version(o) or min((each for each in minors if each is not None), default=None)
 
 
-def _of_the_data(o: Observation) -> Minor | None:
+def _data_version(o: Observation) -> Minor | None:
     minor = minor_of(o.data_version) if isinstance(o.data_version, str) else None
     return None if minor == UNDETERMINED else minor
 
 
 def changes_the_version(o: Observation) -> bool:
-    """Whether the next start on this instance's data is by another etcd than the last."""
-    data = _of_the_data(o)
+    """Return whether the next start on this instance's data uses another etcd version than the last one."""
+    data = _data_version(o)
     return data is not None and _is_another_etcd(o, data)
 
 
 def _is_another_etcd(o: Observation, cluster: Minor) -> bool:
-    """Without a note of the last version, only another minor version can be told."""
+    """Compare with the version that ran last. If that was not recorded, only another minor version can be detected."""
     return o.last_run != o.etcd_version if isinstance(o.last_run, str) else _installed(o) != cluster
 
 
 def wants_a_snapshot_first(o: Observation) -> bool:
-    """Whether this round has to know which snapshots there are, for a step forward."""
+    """Return whether this round must list the snapshots, because an upgrade needs a fresh one."""
     installed, cluster = _installed(o), cluster_version(o)
     newer = installed is not None and cluster is not None and installed > cluster
     return newer and isinstance(o.membership, Membership)
@@ -189,9 +189,9 @@ def _installed(o: Observation) -> Minor | None:
 
 
 def _others(s: Situation, *, learners_too: bool) -> Statuses:
-    """An entry under this instance's name is left out: after a lost disk it never answers again."""
+    """Return the other members' statuses. An entry with this instance's name is left out: its disk may be lost."""
     assert isinstance(s.o.membership, Membership)
-    ours = s.own_entry(s.o.membership)
+    own = s.own_entry(s.o.membership)
     members = s.o.membership.members if learners_too else s.o.membership.voters
-    said = {str(each): s.o.answers.of.get(each.id) for each in members if each != ours and each.name != s.me.instance}
-    return {name: each if isinstance(each, MemberStatus) else None for name, each in said.items()}
+    replies = {str(each): s.o.answers.of.get(each.id) for each in members if each != own and each.name != s.me.instance}
+    return {name: each if isinstance(each, MemberStatus) else None for name, each in replies.items()}

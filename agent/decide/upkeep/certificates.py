@@ -1,20 +1,18 @@
-"""`tls.mode = "ca"`: this instance's own certificates, and an etcd that trusts whom it should.
+"""For `tls.mode = "ca"`: issues this instance's certificates, and makes etcd trust the current authorities.
 
-    in Parameter Store     on this disk                 step
-    not known              anything                     none: what there is stays; unknown is not absent
-    no authority           -                            make the first, if nothing was ever founded; else call a human
-    authorities            none, or for another         issue
-                           instance, address or set,
-                           or for other names
-    the same               two thirds worn              issue anew
-    the same               fresh                        none; an etcd that trusts others than these reloads
+    Parameter Store   certificates on this disk           action
+    unknown           any                                 none: unknown is not absent
+    no authority      -                                   create one if no cluster was ever formed, else alert
+    authorities       none, or for another instance,      issue
+                      address, authority set or names
+    authorities       two thirds of their lifetime over   issue
+    authorities       fresh                               none; restart an etcd that trusts other authorities
 
-etcd reads its certificate for each handshake, and the authorities that it trusts only when it starts (seen with 3.4.23
-and 3.5.30): a change of those takes a restart. They go one at a time, the leader last, in an order that every agent
-finds by itself: whoever comes later waits until it sees, in the handshakes of those before, that they have reloaded.
-And only while every member answers and knows a leader, and has done so for `WHOLE_FOR`. Two agents may disagree on who
-comes first only in the moment in which the lead moves; two restarts at once then cost a second without a quorum, and
-no data.
+etcd reads its certificate for each handshake, but its trusted authorities only when it starts (seen with 3.4.23 and
+3.5.30). So a change of authorities needs a restart. Members restart one at a time, by member ID, the leader last. Each
+agent waits until the handshakes of the members before it show that they have reloaded, and until every member has
+answered and had a leader for `HEALTHY_FOR`. Two agents can disagree on the order only while the leadership moves. Two
+simultaneous restarts then cost a second without a quorum, and no data.
 """
 
 from __future__ import annotations
@@ -30,64 +28,64 @@ from agent.model.cluster import Member, Membership, MemberStatus
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.work import Working
 
-WHOLE_FOR = timedelta(seconds=10)
-"""etcd itself counts a peer that connected less than 5 s ago as not there for a change of members."""
+HEALTHY_FOR = timedelta(seconds=10)
+"""For membership changes, etcd itself treats a peer that connected less than 5 s ago as unavailable."""
 
 CAUGHT_UP = 1000
-"""Entries: who is further behind than this is still catching up."""
+"""Raft entries. A member that lags by more is still catching up."""
 
-GONE = (
-    "the certificate authority is not in Parameter Store (tls.parameters), but the cluster was founded: restore it, or "
-    "make the next one, on an instance that has certificates of the last, with an operator's credentials: "
+HINT = (
+    "the certificate authority is not in Parameter Store (tls.parameters), but the cluster exists: restore it, or "
+    "create a new one, on an instance that has certificates from the old one, with an operator's credentials: "
     "etcd-asg-agent tls init"
 )
 
 
 def issue_certificates(s: Situation) -> Decision | None:
-    """Have certificates that are ours, fresh, and from whom Parameter Store says: without them no etcd is heard."""
+    """Issue certificates when they are missing, due for renewal, or do not match this instance or the authorities."""
     authorities, issued = s.o.authorities, s.o.issued
     if not s.policy.issues_certificates or isinstance(issued, Unknown) or isinstance(authorities, Unknown):
         return None
     if authorities is None:
         return _without_an_authority(s, issued)
     why = _why_issue(s, authorities, issued)
-    if why is None or _tried_lately(s, issued):
+    if why is None or _failed_recently(s, issued):
         return None
     return do(IssueCertificates(authorities), why)
 
 
 def _without_an_authority(s: Situation, issued: Issued | None) -> Decision | None:
-    """Only before there is any generation may an agent take "none" for "not yet"."""
-    if isinstance(s.o.head, Unknown) or s.o.is_foreign:  # its authority lies in that other account or region
+    """Create the first authority, or alert. A missing authority means "not yet" only before the first generation."""
+    if isinstance(s.o.head, Unknown) or s.o.is_foreign:  # its authority is in that other account or region
         return None
     if s.o.head is None and issued is None and not s.holds_data:
-        return None if _tried_lately(s, issued) else do(CreateAuthority(), "no generation and no authority: the first")
+        return None if _failed_recently(s, issued) else do(CreateAuthority(), "a new cluster needs its first authority")
     if issued is not None:
-        return None  # there is something to do yet: see `miss_the_authority`
-    if _only_leaves(s) or file_report(s) is not None:
+        return None  # the existing certificates still work: see `miss_the_authority`
+    if _terminates_without_data(s) or file_report(s) is not None:
         return None  # a recovery waits for the report of every instance
-    gone = do(AlertOperator(GONE, Reason.NO_AUTHORITY), "there is no certificate authority in Parameter Store")
+    gone = do(AlertOperator(HINT, Reason.NO_AUTHORITY), "there is no certificate authority in Parameter Store")
     return alert_on_a_difference(s) or gone
 
 
-def _only_leaves(s: Situation) -> bool:
+def _terminates_without_data(s: Situation) -> bool:
     """A terminating instance without data needs no certificates to complete its hook."""
     return s.leaving and not s.holds_data
 
 
 def miss_the_authority(s: Situation) -> Decision | None:
-    """Our certificates are nearly over, and nobody could issue others: say so where nothing else is to be done."""
+    """Alert when this instance's certificates are about to expire and there is no authority to renew them."""
     issued = s.o.issued
     if not s.policy.issues_certificates or not isinstance(issued, Issued) or s.o.authorities is not None:
         return None
     if not issued.is_nearly_over(s.o.wall):
         return None
-    why = f"our certificates end at {issued.expires_at:%FT%XZ}, and there is no authority in Parameter Store"
-    return do(AlertOperator(GONE, Reason.NO_AUTHORITY), why)
+    why = f"this instance's certificates expire at {issued.expires_at:%FT%XZ}, and Parameter Store has no authority"
+    return do(AlertOperator(HINT, Reason.NO_AUTHORITY), why)
 
 
 def miss_it_where_nobody_answers(s: Situation) -> Decision | None:
-    """Once they have ended our own etcd refuses us, and no later rule is reached: the call must not end with them."""
+    """Raise the same alert while no quorum answers: with expired certificates, the later rule is never reached."""
     return miss_the_authority(s) if s.running and isinstance(s.o.membership, Unknown) else None
 
 
@@ -98,37 +96,37 @@ def _why_issue(s: Situation, authorities: Authorities, issued: Issued | None) ->
         return f"its certificates are for {issued.instance} at {issued.address}"
     late = authorities.are_older_than(issued.authorities)
     if issued.names != s.policy.certificate_names and not late:
-        return f"its certificates are to carry these names: {', '.join(s.policy.certificate_names) or 'none'}"
+        return f"its certificates must carry these names: {', '.join(s.policy.certificate_names) or 'none'}"
     if issued.authorities != authorities and not late:
-        return f"its certificates are of another time: now {authorities}"
+        return f"the authorities have changed: now {authorities}"
     if issued.is_worn(s.o.wall):
         return f"its certificates expire at {issued.expires_at:%Y-%m-%dT%H:%M:%SZ}"
     return None
 
 
-def _tried_lately(s: Situation, issued: Issued | None) -> bool:
-    """So that a store that refuses does not keep an agent from everything else."""
+def _failed_recently(s: Situation, issued: Issued | None) -> bool:
+    """Return whether issuing failed recently. The pause keeps a failing store from starving all other rules."""
     failed_at = s.memory.issuing_failed_at
     pause = s.policy.patient_interval if issued is None else TRY_AGAIN
     return failed_at is not None and s.o.now - failed_at < pause
 
 
 def await_certificates(s: Situation) -> Decision | None:
-    """An etcd without certificates would end at once: none is started before there are some.
+    """Wait to start etcd until this instance has certificates, without which it would exit at once.
 
-    Old ones will do for a start: whoever refuses them does so whether or not it runs.
+    Old certificates are enough to start: a peer that rejects them does so whether or not etcd runs.
     """
     if not s.policy.issues_certificates or s.running or isinstance(s.o.issued, Issued):
         return None
-    if _only_leaves(s):
+    if _terminates_without_data(s):
         return None
     trouble = next((each for each in (s.o.issued, s.o.authorities) if isinstance(each, Unknown)), None)
-    said = "none were issued" if trouble is None or trouble == NOT_ASKED else str(trouble)
-    return alert_on_a_difference(s) or wait(Blocker.CERTIFICATES, f"this instance has no certificates yet: {said}")
+    why = "none were issued" if trouble is None or trouble == NOT_ASKED else str(trouble)
+    return alert_on_a_difference(s) or wait(Blocker.CERTIFICATES, f"this instance has no certificates yet: {why}")
 
 
 def reload_authorities(s: Situation) -> Decision | None:
-    """Restart our etcd where it trusts others than it should, and it is our turn."""
+    """Restart the local etcd when it trusts outdated authorities and it is this member's turn."""
     membership, issued = s.o.membership, s.o.issued
     if not s.policy.issues_certificates or not s.running or not isinstance(issued, Issued):
         return None
@@ -140,29 +138,29 @@ def reload_authorities(s: Situation) -> Decision | None:
     own = s.o.trusting.get(s.o.local.member_id)
     if own is None or isinstance(own, Unknown) or own == wanted:
         return None
-    if _not_now(s, membership) or not all(s.o.trusting.get(each.id) == wanted for each in _before_us(s, membership)):
+    if _not_now(s, membership) or not all(s.o.trusting.get(each.id) == wanted for each in _predecessors(s, membership)):
         return None
-    numbers = [" and ".join(map(str, sorted(each))) or "nobody of ours" for each in (own, wanted)]
-    return do(ReloadEtcd(), f"etcd trusts authority {numbers[0]} and is to trust {numbers[1]}")
+    numbers = [" and ".join(map(str, sorted(each))) or "none of this cluster's" for each in (own, wanted)]
+    return do(ReloadEtcd(), f"etcd trusts authority {numbers[0]} and should trust {numbers[1]}")
 
 
-def _before_us(s: Situation, membership: Membership) -> list[Member]:
-    """Followers by their IDs, the leader last: everybody before our own member."""
+def _predecessors(s: Situation, membership: Membership) -> list[Member]:
+    """Return the members that restart before this one. The order is by member ID, with the leader last."""
     assert isinstance(s.o.local, MemberStatus)
     own, leader = s.o.local.member_id, s.o.local.leader
-    ours = (own == leader, own)
-    return [each for each in membership.members if (each.id == leader, each.id) < ours]
+    own_rank = (own == leader, own)
+    return [each for each in membership.members if (each.id == leader, each.id) < own_rank]
 
 
 def _not_now(s: Situation, membership: Membership) -> bool:
-    """Somebody is not well, or was not a moment ago; or this instance has something else to do."""
+    """Return whether a member is or recently was unhealthy, or this instance is terminating or running a task."""
     since = s.memory.whole_since
-    if since is None or s.o.now - since < WHOLE_FOR or s.leaving or isinstance(s.o.work, Working):
+    if since is None or s.o.now - since < HEALTHY_FOR or s.leaving or isinstance(s.o.work, Working):
         return True
-    return not all(_is_well(s.o.answers.of.get(each.id)) for each in membership.members)
+    return not all(_is_healthy(s.o.answers.of.get(each.id)) for each in membership.members)
 
 
-def _is_well(status: MemberStatus | Unknown | None) -> bool:
+def _is_healthy(status: MemberStatus | Unknown | None) -> bool:
     if not isinstance(status, MemberStatus):
         return False
     return status.leader is not None and status.committed_index - status.applied_index < CAUGHT_UP

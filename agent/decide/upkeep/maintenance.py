@@ -1,22 +1,22 @@
-"""Upkeep of a cluster that serves: room in its databases. By the agent beside the leader, one member at a time.
+"""Frees space in the databases of a serving cluster. The leader's agent does this, one member at a time.
 
-etcd keeps what was compacted or deleted for its own reuse, and never gives it back to the disk; defragmenting
-rewrites the database to what is in use. It blocks its member as long as that takes (1.2 GB: 3 s on a fast disk):
-its reads, Status and health checks wait, while the others serve. So only where every member answers and has caught
-up, nobody comes or goes, and nothing has changed for `maintenance.after`; then followers first, and the leader
-last.
+etcd reuses the space of compacted or deleted keys, but never returns it to the disk. Defragmenting rewrites the
+database and blocks the member's reads, status and health checks meanwhile (1.2 GB: 3 s on a fast disk). So it runs on
+followers first and on the leader last, and only if:
+- every member answers and has caught up;
+- no instance is joining or terminating;
+- the membership has not changed for `maintenance.after`.
 
-The lead is not moved away first. A leader that is being defragmented still beats, proposes and commits, for raft
-and the write-ahead log go on without the database: there is no election, and only clients that are connected to it
-wait. Handing the lead over would fail what is under way everywhere.
+Leadership is not transferred first. Raft and the write-ahead log work without the database, so the leader keeps sending
+heartbeats and committing, and only its own clients wait. A transfer would fail requests in flight on every member.
+A standby learner is skipped: etcd answers "rpc not supported for learner" (seen with 3.5.30).
 
-A spare is left as it is: etcd serves no Defragment on a learner ("rpc not supported for learner"; seen with 3.5.30).
-
-A full database (the alarm NOSPACE) refuses writes until somebody makes room. By default that is a person: what may
-be compacted away, and whether the quota is the mistake, the agent cannot know. With `maintenance.nospace` it
-compacts up to the newest sound snapshot, so whatever history goes is in the bucket; defragments each member once;
-and takes the alarm back if that made room. (etcd's own order: compact, defragment, disarm; "Space quota" in its
-maintenance guide.)
+A full database (alarm NOSPACE) refuses writes. By default the agent only alerts, because it cannot know which history
+may be dropped or whether the quota is too low. With `maintenance.nospace` it follows "Space quota" in etcd's
+maintenance guide:
+1. Compact up to the newest usable snapshot, so that the dropped history is in the bucket.
+2. Defragment each voter once.
+3. Disarm the alarm if that freed enough space.
 """
 
 from __future__ import annotations
@@ -32,78 +32,78 @@ from agent.model.memory import DEFRAGMENTED_LATELY
 from agent.model.work import Defragment, Working
 
 CAUGHT_UP = 1000
-"""So many entries behind is as good as none; etcd sends a snapshot to who is 5,000 behind, and one that is defragmented
-while it applies a snapshot may be corrupted (before 3.4.38, 3.5.23, 3.6.5)."""
+"""Raft entries. A smaller lag is negligible. etcd sends a snapshot to a member that lags by 5,000, and defragmenting a
+member while it applies a snapshot may corrupt it (before 3.4.38, 3.5.23, 3.6.5)."""
 
 ROOM = 0.9
-"""A database below this share of its quota is worth taking the alarm back for: else the next writes raise it again."""
+"""The alarm is disarmed only below this share of the quota. Otherwise the next writes would raise it again."""
 
 UNSAFE_BEFORE = {(3, 4): 22, (3, 5): 6}
-"""An etcd that ends while it is defragmented may come back inconsistent (etcd issue 14685; fixed in these)."""
+"""Before these patches, an etcd that exits during defragmentation may come back inconsistent (etcd issue 14685)."""
 
 HINT = (
     "delete keys, or raise etcd.quota_backend_bytes on every instance; then `etcdctl compact`, `etcdctl defrag` member "
     "by member, `etcdctl alarm disarm`. maintenance.nospace = true lets the agent do the latter three"
 )
 
-HINT_SPARE = "terminate the spare's instance: another one takes its place, with a database as small as the voters'"
+HINT_STANDBY = "terminate the standby learner's instance: its replacement gets a database as small as the voters'"
 
 
 def make_room(s: Situation) -> Decision | None:
-    """A member's database is full, and etcd refuses writes: say so or, where that is wanted, make room."""
+    """On the leader, alert when a member's database is full, or free space if `maintenance.nospace` is set."""
     membership = s.o.membership
     if not s.o.beside_the_leader or isinstance(membership, Unknown) or isinstance(s.o.alarms, Unknown):
         return None
     full = [each for each in s.o.alarms if each.kind is AlarmKind.NOSPACE and membership.find(each.member)]
     if not full:
         return None
-    said = f"{membership.find(full[0].member)} raised NOSPACE: its database is full, and etcd refuses writes"
+    why = f"{membership.find(full[0].member)} raised NOSPACE: its database is full, and etcd refuses writes"
     if not s.policy.nospace:
-        return do(AlertOperator(HINT, Reason.DATABASE_FULL), said)
-    reason = _not_now(s, membership)
+        return do(AlertOperator(HINT, Reason.DATABASE_FULL), why)
+    reason = _reason_to_wait(s, membership)
     if reason is not None:
-        return wait(Blocker.MAINTENANCE, f"{said}; room is made once all is well: {reason}")
-    return _make_room(s, membership, full, said)
+        return wait(Blocker.MAINTENANCE, f"{why}; space is freed once the cluster is stable: {reason}")
+    return _make_room(s, membership, full, why)
 
 
-def _make_room(s: Situation, membership: Membership, full: list[Alarm], said: str) -> Decision:
-    """Every member answers."""
+def _make_room(s: Situation, membership: Membership, full: list[Alarm], why: str) -> Decision:
+    """Return the next step: compact, defragment or disarm. The caller has checked that every member answers."""
     statuses = _statuses(s, membership)
     newest = None if s.record is None else newest_of(s.record, s.memory.snapshots or ())
     if newest is None or newest.name.revision > max(each.revision for each in statuses.values()):  # or it was undone
-        return wait(Blocker.MAINTENANCE, f"{said}; nothing is compacted before there is a snapshot")
+        return wait(Blocker.MAINTENANCE, f"{why}; nothing is compacted before there is a snapshot")
     safe = min(newest.name.revision, *(each.revision for each in statuses.values()))
     if s.memory.compacted is None or s.memory.compacted < safe:
-        return do(Compact(safe), f"{said}; what came before revision {safe} is in {newest.name}")
-    for member in _in_turn(membership, statuses):
+        return do(Compact(safe), f"{why}; what came before revision {safe} is in {newest.name}")
+    for member in _leader_last(membership, statuses):
         if member.id not in s.memory.defragmented:
-            return _defragment(member, statuses[member.id], said)
-    stuffed = [each for each in membership.members if statuses[each.id].db_size_bytes >= ROOM * s.policy.quota_bytes]
-    if not stuffed:
-        return do(Disarm(full[0]), f"{said}; there is room again")
-    if all(each.is_learner for each in stuffed):
-        call = AlertOperator(HINT_SPARE, Reason.DATABASE_FULL)
-        return do(call, f"{said}; the voters have room, and the spare {stuffed[0]} has none")
+            return _defragment(member, statuses[member.id], why)
+    too_big = [each for each in membership.members if statuses[each.id].db_size_bytes >= ROOM * s.policy.quota_bytes]
+    if not too_big:
+        return do(Disarm(full[0]), f"{why}; there is room again")
+    if all(each.is_learner for each in too_big):
+        alert = AlertOperator(HINT_STANDBY, Reason.DATABASE_FULL)
+        return do(alert, f"{why}; the voters have room, and the standby learner {too_big[0]} has none")
     return do(
         AlertOperator(HINT, Reason.DATABASE_FULL),
-        f"{said}, compacted and defragmented as it is: what it holds is too much",
+        f"{why}; it is still too large after compaction and defragmentation",
     )
 
 
 def defragment(s: Situation) -> Decision | None:
-    """Give back to the disk what a member's database does not use any more: one at a time, the leader last."""
+    """On the leader, defragment voters whose databases have much unused space: one at a time, the leader last."""
     membership = s.o.membership
     if not s.policy.defragment or not s.o.beside_the_leader or isinstance(membership, Unknown):
         return None
-    if _not_now(s, membership) is not None:
+    if _reason_to_wait(s, membership) is not None:
         return None
     statuses = _statuses(s, membership)
     if any(each.errors for each in statuses.values()):
         return None
-    for member in _in_turn(membership, statuses):
+    for member in _leader_last(membership, statuses):
         status, last = statuses[member.id], s.memory.defragmented.get(member.id)
-        lately = last is not None and s.o.now - last < DEFRAGMENTED_LATELY
-        if not lately and _is_fragmented(s, status):
+        recently = last is not None and s.o.now - last < DEFRAGMENTED_LATELY
+        if not recently and _is_fragmented(s, status):
             return _defragment(member, status, "it is fragmented")
     return None
 
@@ -126,12 +126,12 @@ def _statuses(s: Situation, membership: Membership) -> dict[int, MemberStatus]:
     return {member: status for member, status in found.items() if isinstance(status, MemberStatus)}
 
 
-def _in_turn(membership: Membership, statuses: dict[int, MemberStatus]) -> list[Member]:
+def _leader_last(membership: Membership, statuses: dict[int, MemberStatus]) -> list[Member]:
     return sorted(membership.voters, key=lambda each: (statuses[each.id].leads, each.id))
 
 
-def _not_now(s: Situation, membership: Membership) -> str | None:
-    """Why no member may be blocked at this moment; None: all is well, and has been for a while."""
+def _reason_to_wait(s: Situation, membership: Membership) -> str | None:
+    """Return why no member may be blocked now, or None if the cluster has been healthy and stable long enough."""
     statuses = _statuses(s, membership)
     away = [str(each) for each in membership.members if each.id not in statuses or not each.client_urls]
     if away:
@@ -141,24 +141,24 @@ def _not_now(s: Situation, membership: Membership) -> str | None:
         return f"{', '.join(behind)} has not caught up, or knows no leader"
     unsafe = {each.version for each in statuses.values() if not is_safe_to_defragment(each.version)}
     if unsafe:
-        return f"etcd {', '.join(sorted(unsafe))} may be corrupted by it"
+        return f"etcd {', '.join(sorted(unsafe))} may be corrupted by defragmentation"
     for since in (s.memory.serving_since, s.memory.members_since):
         if since is None or s.o.now - since < s.policy.maintenance_after:
-            return "this instance does not serve for long, or the members have just changed"
+            return "this member has only just begun to serve, or the membership has just changed"
     if s.leaving:
-        return "this instance is leaving"
+        return "this instance is terminating"
     if isinstance(s.o.work, Working) or not s.task_is_due:
         return "another task is not over"
-    return _who_comes_or_goes(s.memory.fleet, membership)
+    return _fleet_change(s.memory.fleet, membership)
 
 
-def _who_comes_or_goes(fleet: Fleet | None, membership: Membership) -> str | None:
+def _fleet_change(fleet: Fleet | None, membership: Membership) -> str | None:
     if fleet is None:
         return "the fleet is not known"
     names = {each.name for each in membership.members}
-    full = bool(membership.learners) and has_its_voters(membership, fleet)  # whoever is left waits for a place
+    full = bool(membership.learners) and has_its_voters(membership, fleet)  # other instances then only wait for a slot
     moving = [each.id for each in fleet.own_up if each.leaving or (each.id not in names and not full)]
-    return f"{', '.join(moving)} comes or goes" if moving else None
+    return f"{', '.join(moving)} is joining or terminating" if moving else None
 
 
 def _has_caught_up(status: MemberStatus) -> bool:
@@ -166,7 +166,7 @@ def _has_caught_up(status: MemberStatus) -> bool:
 
 
 def is_safe_to_defragment(version: str) -> bool:
-    """Of a version that makes no sense nothing is known."""
+    """Return whether this version has the fix (see `UNSAFE_BEFORE`). An unparsable version counts as unsafe."""
     parts = version.split("-", maxsplit=1)[0].split(".")
     if len(parts) != 3 or not all(each.isdecimal() for each in parts):
         return False

@@ -1,10 +1,11 @@
-"""Snapshots in a healthy cluster: who takes them and when, which ones may go, and which is put to the test.
+"""Schedules snapshots, their expiry and restore tests in a healthy cluster.
 
-Whose turn it is follows from the member list alone: the voters in the order of their IDs, the leader last. The first
-takes one when the newest is an interval old. Each further one waits half an interval longer, so that whoever is first
-and does not do it (dead, cut off, without room) is followed by the next within an interval, and nobody needs to know
-why. Nothing is taken where nothing was written: raft's applied index says so. What is written after such a rest is
-waited for in the same order, however old the newest is by then, or all would stream the same database at once.
+The member list alone gives the order: voters by member ID, the leader last. The first takes a snapshot when the last
+one is an interval old, and each further voter waits half an interval longer. So if a voter fails to take one (dead, cut
+off, disk full), the next does within an interval, without knowing why.
+
+No snapshot is taken while raft's applied index has not moved. After such an idle period the same delays count from the
+first new write. Otherwise all voters would stream the same database at once.
 
 A voter that is behind the newest snapshot takes one out of turn: see `agent.model.rollback`.
 """
@@ -32,42 +33,42 @@ from agent.model.snapshot import Listed, Manifest, Origin
 from agent.model.work import RestoreTest, TakeSnapshot, Working
 
 MOST_AT_ONCE = 5
-"""So many go in one round, each in four calls, and nothing else happens meanwhile. The next ones after a listing."""
+"""Snapshots deleted per round. Each takes four requests and blocks the round; the rest follow the next listing."""
 
 TRIES_OUT_OF_TURN = 3
-"""Each try to mark undone snapshots uploads the database. After so many failures in a row it waits for its turn."""
+"""Marking undone snapshots uploads the database. After this many failures in a row, a voter waits for its turn."""
 
 DRILL_AGAIN = timedelta(hours=6)
-"""After one that could not be carried out: each try fetches the whole database onto etcd's disk."""
+"""The delay after a restore test that could not run. Each attempt downloads the whole database to etcd's disk."""
 
 
 def take_snapshot(s: Situation) -> Decision | None:
-    """Stream one into the bucket: the newest is old, or this generation has none yet, and it is this member's turn."""
+    """Take a snapshot when the last one is old, or this generation has none, and it is this member's turn."""
     record, listed = s.record, s.o.snapshots
-    if record is None or isinstance(listed, Unknown) or not _may(s, record) or not s.task_is_due:
+    if record is None or isinstance(listed, Unknown) or not _is_eligible(s, record) or not s.task_is_due:
         return None
     turn = turn_of(s.o.membership, s.o.local)
     if turn is None or not _is_due(s, record, listed, turn):
         return None
     age = age_of_the_last(record, listed)
     why = (
-        f"generation {record.generation} has none yet"
+        f"generation {record.generation} has no snapshot yet"
         if age is None
-        else f"the last is {age.total_seconds():.0f} s old"
+        else f"the last snapshot is {age.total_seconds():.0f} s old"
     )
     if looks_put_back(s.o, s.memory, s.o.manifest, record, listed):
-        why = "etcd is behind the newest snapshot: the disks may have been put back to an older copy"
+        why = "etcd is behind the newest snapshot: the disks may have been rolled back to an older copy"
     return do(BeginTask(TakeSnapshot(record.generation, Origin.SCHEDULE)), why)
 
 
-def _may(s: Situation, record: GenerationRecord) -> bool:
-    """A settled voter of the head, as far as this agent knows it."""
+def _is_eligible(s: Situation, record: GenerationRecord) -> bool:
+    """Return whether this is a settled voter of the newest known generation."""
     identity, formed = s.identity, s.memory.formed
     return identity is not None and identity.generation == record.generation and formed is not None and is_settled(s.o)
 
 
 def turn_of(membership: Membership | Unknown, local: MemberStatus | Unknown) -> int | None:
-    """0 for whoever is first to take a snapshot, 1 for the next; None for who takes none."""
+    """Return this member's position in the snapshot order, counted from 0, or None if it takes no snapshots."""
     if isinstance(membership, Unknown) or isinstance(local, Unknown) or local.is_learner:
         return None
 
@@ -79,20 +80,20 @@ def turn_of(membership: Membership | Unknown, local: MemberStatus | Unknown) -> 
 
 
 def newest_of(record: GenerationRecord, listed: tuple[Listed, ...]) -> Listed | None:
-    """The newest sound one of this generation: what another generation holds protects nothing of this one."""
-    return max(_sound(record, listed), key=in_history, default=None)
+    """Return this generation's newest usable snapshot. Snapshots of other generations do not protect its writes."""
+    return max(_usable(record, listed), key=in_history, default=None)
 
 
 def age_of_the_last(record: GenerationRecord, listed: tuple[Listed, ...]) -> timedelta | None:
-    """How long ago the last sound one of this generation was stored, by the bucket's clock; None: there is none.
+    """Return the age of this generation's last stored usable snapshot by the bucket's clock, or None if there is none.
 
-    It need not be the newest: its taker may have been behind. Were the newest's age what counts, the next would be due
-    as soon as one is taken.
+    The last one stored need not be the newest, because a lagging voter may have taken it. If the age of the newest
+    counted, another snapshot would be due right away.
     """
-    return min((timedelta(seconds=each.age_seconds) for each in _sound(record, listed)), default=None)
+    return min((timedelta(seconds=each.age_seconds) for each in _usable(record, listed)), default=None)
 
 
-def _sound(record: GenerationRecord, listed: tuple[Listed, ...]) -> list[Listed]:
+def _usable(record: GenerationRecord, listed: tuple[Listed, ...]) -> list[Listed]:
     return [each for each in standing(listed) if each.name.generation == record.generation]
 
 
@@ -115,9 +116,9 @@ def looks_put_back(
     record: GenerationRecord,
     listed: tuple[Listed, ...],
 ) -> bool:
-    """Whether our etcd is behind a sound snapshot. No proof: its status may be older than the listing.
+    """Return whether the local etcd is behind a usable snapshot. That is no proof: its status may predate the listing.
 
-    A rollback restarts every member. From then on the leader's agent goes first, and the followers' agents in turn.
+    A rollback restarts every member. The leader's agent then acts first, and the followers' agents follow in turn.
     """
     if not isinstance(o.local, MemberStatus) or not isinstance(manifest, Manifest):
         return False
@@ -129,7 +130,7 @@ def looks_put_back(
 
 
 def is_too_new(manifest: Manifest | Unknown | None, members: Collection[MemberStatus | Unknown]) -> bool:
-    """Whether all these members answer, and run an older minor version than the one that took this snapshot."""
+    """Return whether all these members answer, and run an older minor version than the one that took this snapshot."""
     if not isinstance(manifest, Manifest) or not members:
         return False
     return all(
@@ -138,23 +139,23 @@ def is_too_new(manifest: Manifest | Unknown | None, members: Collection[MemberSt
 
 
 def patience_of(turn: int, policy: Policy) -> timedelta:
-    """How long whoever is not the first waits for those before it."""
+    """Return how long the voter at this position waits for the voters before it."""
     return policy.snapshot_interval * (turn / 2)
 
 
 def is_turn(o: Observation, memory: Memory, policy: Policy, age: timedelta, turn: int) -> bool:
-    """Whether those before this one have had their time: since the newest grew old, and since there is more to take."""
-    patience, since = patience_of(turn, policy), memory.behind_since
+    """Return whether the earlier voters have had their time, both since the snapshot got old and since new writes."""
+    delay, since = patience_of(turn, policy), memory.behind_since
     waited = timedelta(0) if since is None else o.now - since
-    return age >= policy.snapshot_interval + patience and waited >= patience
+    return age >= policy.snapshot_interval + delay and waited >= delay
 
 
 def is_up_to_date(
     local: MemberStatus | Unknown, manifest: Manifest | Unknown | None, newest: Listed, listed: tuple[Listed, ...]
 ) -> bool:
-    """Nothing was written since: not a key, not a lease, not a member. In doubt something was.
+    """Return whether no key, lease or member has changed since the newest snapshot. If in doubt, return False.
 
-    One that S3 has archived is followed by a new one at once: a recovery from it would wait for hours.
+    An archived snapshot is never up to date, because a recovery from it would wait for hours.
     """
     if newest.archived:
         return False
@@ -166,39 +167,39 @@ def is_up_to_date(
 
 
 def expire_snapshots(s: Situation) -> Decision | None:
-    """Whoever's turn it is lets go of what the newer ones made superfluous.
+    """On the first voter in the snapshot order, delete the snapshots that newer ones have made obsolete.
 
-    By the head as it was read in this very round: a newer one may have begun with one of these. And not while one is
-    due that could not be taken: where uploads fail, what is there may be all that there will be.
+    The generation record must come from this round, because a newer generation may start from one of these snapshots.
+    Nothing is deleted while a snapshot is due: if uploads fail, the existing ones may be the last.
     """
     record, listed = s.o.head, s.o.snapshots
-    if not isinstance(record, GenerationRecord) or isinstance(listed, Unknown) or not _may(s, record):
+    if not isinstance(record, GenerationRecord) or isinstance(listed, Unknown) or not _is_eligible(s, record):
         return None
     if turn_of(s.o.membership, s.o.local) != 0 or isinstance(s.o.work, Working):
         return None
     if _is_due(s, record, listed, turn=0):
         return None
     names = expired(listed, record, s.policy)
-    because = f"{len(names)} snapshots are behind newer ones"
+    because = f"{len(names)} snapshots are superseded by newer ones"
     return do(ExpireSnapshots(names[:MOST_AT_ONCE]), because) if names else None
 
 
 def drill(s: Situation) -> Decision | None:
-    """Put the newest snapshot to the test: whether it restores, and to what its manifest says.
+    """Run a restore test when one is due: check that the newest snapshot restores and matches its manifest.
 
-    The newest as last listed: with a drill there is no hurry, and a listing less.
+    The cached listing is used. The test is not urgent, and this saves a request.
     """
     record, listed, every = s.record, s.memory.snapshots, s.policy.drill_interval
-    if record is None or listed is None or not every or not _may(s, record) or not s.task_is_due:
+    if record is None or listed is None or not every or not _is_eligible(s, record) or not s.task_is_due:
         return None
     failed_at = s.memory.drill_failed_at
     if isinstance(s.o.work, Working) or (failed_at is not None and s.o.now - failed_at < DRILL_AGAIN):
         return None
-    # an invalid record counts as none: only the next drill replaces it
+    # An invalid record counts as none: only the next restore test replaces it.
     unread = isinstance(s.o.last_drill, Unknown) and s.o.last_drill.why is not UnknownReason.MALFORMED
     if turn_of(s.o.membership, s.o.local) != 0 or unread:
         return None
-    last = s.memory.last_drill_at  # by what was read in this round, or a later try that failed here for good
+    last = s.memory.last_drill_at  # from the record read in this round, or a later permanent failure here
     if last is not None and s.o.now - last < every:
         return None
     name = best_snapshot(record, listed)
