@@ -7,7 +7,11 @@ import sys
 import tomllib
 from pathlib import Path
 
-from agent.settings.schema import DECLARED, DEFAULT_PATH, Problem, Settings, SettingsError, example, reserved_names
+from agent.settings.loading import DEFAULT_PATH
+from agent.settings.printing import example
+from agent.settings.problems import Problem, SettingsError
+from agent.settings.schema import DECLARED, Settings
+from agent.settings.validation import reserved_names
 
 EXIT_BAD_SETTINGS = 2
 
@@ -109,9 +113,7 @@ def config_show(args: argparse.Namespace) -> int:
         settings = load_settings(args)
     except SettingsError as error:
         return print_problems(error, as_json=args.json)
-    shown = {
-        each.key: (each.kind.toml(settings.value(each.key)), settings.origins[each.key]) for each in DECLARED.values()
-    }
+    shown = {key: (settings.toml(key), settings.origins[key]) for key in DECLARED}
     if args.json:
         values = {key: tomllib.loads(f"value = {toml}")["value"] for key, (toml, _) in shown.items()}
         print(json.dumps({k: {"value": values[k], "source": source} for k, (_, source) in shown.items()}, indent=2))

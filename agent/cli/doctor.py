@@ -8,7 +8,8 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from agent.cli.config import add_settings_arguments, load_settings
-from agent.settings.schema import DECLARED, Problem, Settings, SettingsError
+from agent.settings.problems import Problem, SettingsError
+from agent.settings.schema import DECLARED, Settings
 
 if TYPE_CHECKING:
     Commands = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - what add_subparsers returns

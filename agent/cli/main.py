@@ -24,7 +24,7 @@ from agent.cli.config import (
     print_problems,
 )
 from agent.model.faults import Trouble
-from agent.settings.schema import SettingsError
+from agent.settings.problems import SettingsError
 from agent.system.terminal import escaping, one_line
 
 if TYPE_CHECKING:

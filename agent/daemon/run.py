@@ -21,7 +21,7 @@ from agent.aws.imds import NoAddress
 from agent.aws.retries import RETRY_WITHIN
 from agent.daemon import disk_watch
 from agent.daemon.hazard_watch import HazardWatch, hazard_check
-from agent.daemon.wiring import Wired, policy, server_tls_of, wire
+from agent.daemon.wiring import Wired, server_tls_of, wire
 from agent.decide import RULES
 from agent.decide.holding import HOLD
 from agent.host import version_note
@@ -35,6 +35,7 @@ from agent.model.faults import Refused, Trouble, Unavailable
 from agent.model.memory import Memory
 from agent.model.observation import BucketUnsound, BucketVerdict
 from agent.model.round import Round
+from agent.settings.policy import policy
 from agent.settings.schema import Settings, Timing
 from agent.system import heap
 from agent.system.clock import SystemClock

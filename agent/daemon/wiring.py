@@ -1,4 +1,4 @@
-"""Builds the clients and the `Policy` from the settings. The loop and the rules see only `Clients` and `Policy`."""
+"""Builds the clients from the settings. The loop and the rules see only `Clients` and `Policy`."""
 
 from __future__ import annotations
 
@@ -36,7 +36,6 @@ from agent.host.supervisor_systemd import SystemdSupervisor
 from agent.interfaces import Clients
 from agent.model.addresses import Family, family_of, in_url, wanted
 from agent.model.disk import Data, EtcdRunning
-from agent.model.dns import DnsNames
 from agent.model.faults import Refused, Trouble
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.known import UnknownReason
@@ -44,6 +43,7 @@ from agent.model.observation import Me
 from agent.model.policy import Policy
 from agent.peers.addressed_cloud import AddressedCloud, EtcdAtAnyAddress
 from agent.peers.other_agents import HttpAgents
+from agent.settings.policy import policy
 from agent.settings.schema import Settings
 from agent.system.clock import SystemClock
 from agent.system.root_volume import is_on_root_volume
@@ -120,7 +120,7 @@ def metadata(settings: Settings, counter: CallCounter) -> Imds:
     """Return the IMDS client, which identifies this instance and its region."""
     return Imds(
         endpoint_from(os.environ),
-        _scheme(settings),
+        settings.scheme,
         settings.etcd.peer_port,
         on_call=counter.aws_call,
         wanted=lambda: wanted(
@@ -195,7 +195,7 @@ def operator_clients(settings: Settings) -> OperatorClients:
         hint = "set discovery.tags, or run this on an instance of the cluster"
         raise Refused(f"cannot tell which instances belong to the cluster: {hint}", UnknownReason.OURS)
     bucket, store = _bucket(settings, aws)
-    agent_policy, scheme = policy(settings), _scheme(settings)
+    agent_policy, scheme = policy(settings), settings.scheme
     cloud, etcd = cloud_of(settings, aws, OPERATOR if tags else me), _etcd(settings, Silence())
     etcd.others = lambda: cloud.others
     return OperatorClients(
@@ -262,10 +262,6 @@ def _bucket(settings: Settings, aws: Aws) -> tuple[S3Bucket, SnapshotStore]:
     return S3Bucket(aws, *where), SnapshotStore(aws, *where)
 
 
-def _scheme(settings: Settings) -> str:
-    return "http" if settings.tls.mode == "off" else "https"
-
-
 def authority_store(settings: Settings, aws: Aws) -> AuthorityStore:
     """Return the store for `tls.mode = "ca"`. It is imported late, because the signing library costs memory."""
     from agent.tls.authorities import AuthorityStore
@@ -295,13 +291,6 @@ def _certificates(settings: Settings, aws: Aws, me: Me, names: tuple[str, ...]) 
         clock.nonce,
         settings.timing.etcd_status_timeout,
     )
-
-
-def _certificate_names(settings: Settings) -> tuple[str, ...]:
-    """Return `tls.names` and then the cluster's DNS names, without duplicates."""
-    dns = settings.dns.name
-    names = [each.strip() for each in settings.tls.names.split(",") if each.strip()]
-    return tuple(dict.fromkeys([*names, *([dns, f"*.{dns}"] if dns else [])]))
 
 
 def _etcd(settings: Settings, counter: CallCounter) -> EtcdAtAnyAddress:
@@ -360,60 +349,6 @@ def _host(settings: Settings, me: Me, disk: DataRoot, clock: SystemClock) -> Ins
     )
     return InstanceHost(
         disk, supervisor(settings, clock), etcd.binary, etcd_settings, settings.timing.etcd_stop_timeout
-    )
-
-
-def _dns_names(settings: Settings) -> DnsNames | None:
-    if not settings.dns.name:
-        return None
-    service = "_etcd-client-ssl._tcp" if settings.tls.mode != "off" else "_etcd-client._tcp"
-    return DnsNames(f"{settings.dns.name}.", settings.dns.ttl, service)
-
-
-def policy(settings: Settings) -> Policy:
-    """Return the settings that decisions depend on."""
-    timing, snapshots = settings.timing, settings.snapshots
-    return Policy(
-        cluster=settings.cluster.name,
-        agent_version=__version__,
-        client_scheme=_scheme(settings),
-        client_port=settings.etcd.client_port,
-        loop_interval=timing.loop_interval,
-        busy_interval=timing.busy_interval,
-        patient_interval=timing.patient_interval,
-        fleet_interval=timing.fleet_interval,
-        groups_interval=timing.groups_interval,
-        trouble_interval=timing.trouble_fleet_interval,
-        patient_trouble_interval=timing.patient_trouble_fleet_interval,
-        head_interval=timing.head_interval,
-        founding_grace=timing.founding_grace,
-        report_interval=timing.report_interval,
-        report_max_age=timing.report_max_age,
-        leaderless_grace=timing.leaderless_grace,
-        join_timeout=timing.join_timeout,
-        address_grace=timing.address_grace,
-        restart_backoff_max=timing.etcd_restart_backoff_max,
-        snapshot_interval=snapshots.interval,
-        keep_newest=snapshots.keep_newest,
-        keep_hourly=snapshots.keep_hourly,
-        keep_daily=snapshots.keep_daily,
-        drill_interval=snapshots.drill_interval,
-        bump_revision=snapshots.bump_revision,
-        metrics_port=settings.etcd.metrics_port,
-        quota_bytes=settings.etcd.quota_backend_bytes,
-        etcd_extra=settings.etcd.extra,
-        defragment=settings.maintenance.defragment,
-        defragment_size=settings.maintenance.defragment_size,
-        defragment_share=settings.maintenance.defragment_percent / 100,
-        maintenance_after=settings.maintenance.after,
-        nospace=settings.maintenance.nospace,
-        drain=timing.drain,
-        dns=_dns_names(settings),
-        target_groups=settings.load_balancer.target_groups,
-        protect_voters=settings.autoscaling.protect_voters,
-        replace_unhealthy=settings.autoscaling.replace_unhealthy,
-        issues_certificates=settings.tls.mode == "ca",
-        certificate_names=_certificate_names(settings),
     )
 
 

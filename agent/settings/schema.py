@@ -1,24 +1,21 @@
-"""Declares every setting, and loads the values from a TOML file, the environment and flags. Later sources win.
+"""Declares every setting, with its kind, its default and a one-line description.
 
-- Each setting is declared once, with its kind, its default and a one-line description. `config show`, `config check`,
-  the example file, the table in the documentation and all error messages are derived from the declarations.
+- `config show`, `config check`, the example file, the table in the documentation and all error messages are derived
+  from these declarations.
+- To add a setting, add a field to its section. If a rule reads it, also add a field of the same name to
+  `agent.model.policy.Policy`.
 - `Settings.load` returns valid settings or raises `SettingsError` with all problems. It raises nothing else.
 - No setting is a secret: AWS credentials come from the instance role or the SDK's usual sources.
-- Only the standard library is used.
 """
 
-import dataclasses
-import difflib
-import re
-import reprlib
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, Self
 
-from agent.settings import toml as settings_toml
+from agent.settings.declaration import Declaration, declarations, required, setting
 from agent.settings.kinds import (
     PORT,
     AbsolutePath,
@@ -27,56 +24,17 @@ from agent.settings.kinds import (
     Choice,
     Duration,
     Integer,
-    InvalidValue,
-    Kind,
     ListenAddress,
     Size,
     Table,
     Text,
     TextList,
 )
+from agent.settings.loading import DEFAULT_PATH, Loader
+from agent.settings.problems import Problem, SettingsError
+from agent.settings.validation import conflicts
 
-DEFAULT_PATH = Path("/etc/etcd-asg-agent/config.toml")
-ENVIRONMENT_PREFIX = "ETCD_ASG_AGENT__"
-
-
-# ---- problems ------------------------------------------------------------------------------------------------------
-
-
-@dataclass(frozen=True, slots=True, order=True)
-class Problem:
-    """One mistake in the settings: its key and source, the value found, and what was expected."""
-
-    key: str
-    source: str
-    got: str
-    expected: str
-
-    def __str__(self) -> str:
-        where = " ".join(filter(None, (self.key, f"({self.source})")))
-        return f"{where}: got {self.got}; expected {self.expected}"
-
-
-class SettingsError(Exception):
-    """All problems with the settings. The command line prints them and exits with code 2."""
-
-    def __init__(self, problems: tuple[Problem, ...]) -> None:
-        assert problems
-        super().__init__("\n".join(map(str, problems)))
-        self.problems = problems
-
-
-# ---- declarations --------------------------------------------------------------------------------------------------
-
-
-def setting(kind: Kind, default: object, doc: str) -> Any:
-    """Declare an optional setting. Returns `Any`, so that the annotation of the field gives the type."""
-    return field(default=default, metadata={"kind": kind, "doc": doc})
-
-
-def required(kind: Kind, example: object, doc: str) -> Any:
-    """Declare a required setting. `example` is its value in the example file."""
-    return field(metadata={"kind": kind, "doc": doc, "example": example})
+__all__ = ["DECLARED", "SECTIONS", "Problem", "Settings", "SettingsError", "Timing"]
 
 
 def _duration(minimum: str, maximum: str) -> Duration:
@@ -563,18 +521,23 @@ class Settings:
 
         Only the file at the default path may be missing. Raises SettingsError with all problems.
         """
-        loader = _Loader()
+        loader = Loader(DECLARED)
         if path is not None:
             loader.file(path)
         loader.environment(env)
         loader.flags(flags)
         loader.missing()
-        sections: dict[str, Any] = {name: _build(kind, name, loader.values) for name, kind in SECTIONS.items()}
+        sections: dict[str, Any] = {name: kind(**loader.section(name)) for name, kind in SECTIONS.items()}
         settings = cls(**sections, origins=MappingProxyType(loader.origins()))
-        problems = [*loader.problems, *(p for p in _conflicts(settings) if p.key not in loader.failed_keys)]
+        problems = [*loader.problems, *(p for p in conflicts(settings) if p.key not in loader.failed_keys)]
         if problems:
             raise SettingsError(tuple(dict.fromkeys(problems)))
         return settings
+
+    @property
+    def scheme(self) -> str:
+        """The scheme of etcd's client and peer URLs."""
+        return "http" if self.tls.mode == "off" else "https"
 
     @property
     def authority_path(self) -> str:
@@ -587,6 +550,10 @@ class Settings:
         """Return the value of a dotted key."""
         section, name = key.split(".")
         return getattr(getattr(self, section), name)
+
+    def toml(self, key: str) -> str:
+        """Return the value of a dotted key as it is written in a config file."""
+        return DECLARED[key].kind.toml(self.value(key))
 
 
 SECTIONS: Mapping[str, type] = MappingProxyType(
@@ -609,311 +576,4 @@ SECTIONS: Mapping[str, type] = MappingProxyType(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class Declaration:
-    """The declaration of one setting."""
-
-    key: str
-    kind: Kind
-    doc: str
-    required: bool
-    default: object
-    """The default, or the example value of a required setting."""
-
-    @property
-    def section(self) -> str:
-        return self.key.partition(".")[0]
-
-    @property
-    def name(self) -> str:
-        return self.key.partition(".")[2]
-
-    @property
-    def variable(self) -> str:
-        """The name of the environment variable for this setting."""
-        return ENVIRONMENT_PREFIX + self.key.replace(".", "__").upper()
-
-
-def _declarations() -> Iterator[Declaration]:
-    for section, kind in SECTIONS.items():
-        for each in dataclasses.fields(kind):
-            is_required = "example" in each.metadata
-            default = each.metadata["example"] if is_required else each.default
-            yield Declaration(
-                f"{section}.{each.name}", each.metadata["kind"], each.metadata["doc"], is_required, default
-            )
-
-
-DECLARED: Mapping[str, Declaration] = MappingProxyType({each.key: each for each in _declarations()})
-_VARIABLES: Mapping[str, Declaration] = MappingProxyType({each.variable: each for each in DECLARED.values()})
-
-
-# ---- reading -------------------------------------------------------------------------------------------------------
-
-
-@dataclass(slots=True)
-class _Loader:
-    """The state of one load: the last valid value of each key, and all problems so far."""
-
-    values: dict[str, object] = field(default_factory=dict)
-    sources: dict[str, str] = field(default_factory=dict)
-    problems: list[Problem] = field(default_factory=list)
-    failed_keys: set[str] = field(default_factory=set)
-    """Keys that already have a problem. No second problem is reported for them."""
-    unreadable: bool = False
-    """Whether the file could not be read. Required keys may be in it, so they are not reported as missing."""
-
-    def origins(self) -> dict[str, str]:
-        return {key: self.sources.get(key, "default") for key in DECLARED}
-
-    def file(self, path: Path) -> None:
-        source = _printable(str(path))
-        try:
-            tables = settings_toml.read(path)
-        except FileNotFoundError:
-            if path != DEFAULT_PATH:
-                self._unreadable(source, "no such file", "a TOML file that can be read")
-            return
-        except OSError as error:
-            self._unreadable(source, error.strerror or type(error).__name__, "a TOML file that can be read")
-            return
-        except UnicodeDecodeError:
-            self._unreadable(source, "bytes that are not UTF-8", "a TOML file in UTF-8")
-            return
-        except ValueError as error:  # TOMLDecodeError, OverLimit, a path with a NUL, a number with too many digits
-            self._unreadable(source, _printable(f"{error}"), "valid TOML")
-            return
-        for section, content in tables.items():
-            self._section(source, section, content)
-
-    def _unreadable(self, source: str, got: str, expected: str) -> None:
-        self.unreadable = True
-        self.problems.append(Problem("", source, got, expected))
-
-    def _section(self, source: str, section: str, content: object) -> None:
-        if section not in SECTIONS:
-            self._unknown(section, source, content, suggestion(section, SECTIONS))
-        elif not isinstance(content, dict):
-            self.problems.append(Problem(section, source, _short_repr(content), f"a table: [{section}]"))
-            self.failed_keys |= {key for key in DECLARED if key.startswith(f"{section}.")}
-        else:
-            for name, raw in content.items():
-                declared = DECLARED.get(f"{section}.{name}") if "." not in name else None
-                if declared:
-                    self._store(declared, source, raw, declared.kind.read)
-                else:
-                    self._unknown(f"{section}.{name}", source, raw, suggestion(f"{section}.{name}", DECLARED))
-
-    def environment(self, env: Mapping[str, str]) -> None:
-        for variable, text in sorted(env.items()):
-            if not variable.startswith(ENVIRONMENT_PREFIX):
-                continue
-            declared = _VARIABLES.get(variable)
-            if declared:
-                self._store(declared, f"environment {variable}", text, declared.kind.read_text)
-            else:
-                self._unknown(variable, "environment", text, suggestion(variable, _VARIABLES))
-
-    def flags(self, flags: Mapping[str, str]) -> None:
-        for key, text in flags.items():
-            declared = DECLARED.get(key)
-            if declared:
-                self._store(declared, "flag", text, declared.kind.read_text)
-            else:
-                self._unknown(key, "flag", text, suggestion(key, DECLARED))
-
-    def missing(self) -> None:
-        for each in DECLARED.values():
-            if (
-                each.required
-                and each.key not in self.values
-                and each.key not in self.failed_keys
-                and not self.unreadable
-            ):
-                self.problems.append(Problem(each.key, "required", "nothing", each.kind.expected))
-
-    def _store(self, declared: Declaration, source: str, raw: Any, read: Callable[[Any], object]) -> None:
-        try:
-            self.values[declared.key] = read(raw)
-            self.sources[declared.key] = source
-        except InvalidValue as error:
-            self.problems.append(Problem(declared.key, source, _short_repr(raw), str(error)))
-            self.failed_keys.add(declared.key)
-
-    def _unknown(self, key: str, source: str, raw: object, expected: str) -> None:
-        self.problems.append(Problem(_printable(key), source, _short_repr(raw), expected))
-        # A misspelled key is one problem: do not also report the intended key as missing.
-        dotted = key.removeprefix(ENVIRONMENT_PREFIX).replace("__", ".").lower()
-        intended = difflib.get_close_matches(dotted, DECLARED, n=1, cutoff=0.85)
-        self.failed_keys.update(intended)
-
-
-def _build(kind: type, section: str, values: Mapping[str, object]) -> object:
-    """Return a section with the values that were read.
-
-    A missing required setting gets its example value, so that the other settings can still be checked against each
-    other. The load fails in that case, so the example value is never used.
-    """
-    names = [each.name for each in dataclasses.fields(kind)]
-    return kind(**{name: values.get(f"{section}.{name}", DECLARED[f"{section}.{name}"].default) for name in names})
-
-
-def suggestion(key: str, known: Mapping[str, object]) -> str:
-    """Return the `expected` text for an unknown key: the most similar known key, or the keys of its section."""
-    close = difflib.get_close_matches(key, known, n=1, cutoff=0.75)
-    if not close:  # the right name in the wrong section
-        close = [each for each in known if "." in key and each.endswith("." + key.rpartition(".")[2])]
-    if close:
-        return f"a known setting: did you mean {close[0]}?"
-    siblings = [
-        each.rpartition(".")[2] for each in known if "." in key and each.startswith(key.partition(".")[0] + ".")
-    ]
-    return (
-        f"a known setting: one of {', '.join(siblings or known)}" if len(siblings or known) < 20 else "a known setting"
-    )
-
-
-class _ShortRepr(reprlib.Repr):
-    def repr_int(self, x: int, level: int) -> str:
-        return super().repr_int(x, level) if abs(x) < 10**40 else "a huge number"
-
-
-_SHORT_REPR = _ShortRepr()
-_SHORT_REPR.maxstring = _SHORT_REPR.maxother = 80
-
-
-def _short_repr(raw: object) -> str:
-    return _SHORT_REPR.repr(raw)
-
-
-def _printable(text: str) -> str:
-    text = text if len(text) <= 200 else text[:200] + "…"
-    return text if text.isprintable() else ascii(text)
-
-
-# ---- checks across settings ----------------------------------------------------------------------------------------
-
-
-def _conflicts(s: Settings) -> Iterator[Problem]:
-    for key, got, expected in (*_ports(s), *_timings(s), *_tls_files(s), *_dns(s), *_encryption(s), *_login(s)):
-        yield Problem(key, s.origins[key], got, expected)
-
-
-def _dns(s: Settings) -> Iterator[tuple[str, str, str]]:
-    if bool(s.dns.zone_id) != bool(s.dns.name):
-        missing, other = ("dns.name", "dns.zone_id") if s.dns.zone_id else ("dns.zone_id", "dns.name")
-        yield missing, "nothing", f"a value, because {other} is set"
-
-
-def _encryption(s: Settings) -> Iterator[tuple[str, str, str]]:
-    if s.storage.kms_key_id and s.storage.encryption == "AES256":
-        yield "storage.encryption", '"AES256"', '"auto", or no storage.kms_key_id: AES256 uses no KMS key'
-
-
-def _login(s: Settings) -> Iterator[tuple[str, str, str]]:
-    if bool(s.auth.user) != bool(s.auth.password_file):
-        missing, other = ("password_file", "user") if s.auth.user else ("user", "password_file")
-        yield f"auth.{missing}", "nothing", f"a value, because auth.{other} is set"
-
-
-def _ports(s: Settings) -> Iterator[tuple[str, str, str]]:
-    taken: dict[int, str] = {}
-    ports = {f"etcd.{name}": s.value(f"etcd.{name}") for name in ("client_port", "peer_port", "metrics_port")}
-    for key, port in {**ports, "http.listen": s.http.listen.port}.items():
-        assert isinstance(port, int)
-        if port in taken:
-            yield key, f"port {port}", f"a port that {taken[port]} does not use"
-        taken.setdefault(port, key)
-
-
-def _timings(s: Settings) -> Iterator[tuple[str, str, str]]:
-    t, etcd = s.timing, s.etcd
-    election = timedelta(milliseconds=etcd.election_ms)
-    rules = (
-        (
-            "etcd.election_ms",
-            etcd.election_ms >= 5 * etcd.heartbeat_ms,
-            "at least 5 × etcd.heartbeat_ms (etcd's own rule)",
-        ),
-        ("timing.report_max_age", t.report_max_age > 2 * t.report_interval, "more than 2 × timing.report_interval"),
-        ("timing.busy_interval", t.busy_interval <= t.loop_interval, "at most timing.loop_interval"),
-        (
-            "timing.trouble_fleet_interval",
-            t.trouble_fleet_interval <= t.fleet_interval,
-            "at most timing.fleet_interval",
-        ),
-        (
-            "timing.leaderless_grace",
-            t.leaderless_grace >= 5 * election,
-            "at least 5 × etcd.election_ms: an election must not look like a lost cluster",
-        ),
-        (
-            "timing.report_max_age",
-            t.report_max_age <= t.leaderless_grace,
-            "at most timing.leaderless_grace: an agent that saw a leader must have reported it by then",
-        ),
-        (
-            "timing.etcd_membership_timeout",
-            t.etcd_membership_timeout > _seconds(5) + 2 * election,
-            "more than 5s + 2 × etcd.election_ms, which is etcd's own timeout",
-        ),
-    )
-    for key, holds, expected in rules:
-        if not holds:
-            yield key, DECLARED[key].kind.toml(s.value(key)), expected
-
-
-def _tls_files(s: Settings) -> Iterator[tuple[str, str, str]]:
-    if s.http.tls and s.tls.mode == "off":
-        yield "http.tls", "true", 'false, or tls.mode = "files" or "ca": with "off" there is no certificate'
-    for name in ("ca", "cert", "key", "peer_ca", "peer_cert", "peer_key"):
-        path = getattr(s.tls, name)
-        if s.tls.mode == "files" and path is None:
-            yield f"tls.{name}", "nothing", 'an absolute path, since tls.mode is "files"'
-        if s.tls.mode != "files" and path is not None:
-            yield f"tls.{name}", str(path), f'nothing, or tls.mode = "files": with "{s.tls.mode}" it is not used'
-
-
-RESERVED_LATER = re.compile(r"^amzn-s3-demo-|(--x-s3|--table-s3|\.mrap)$")
-
-
-def reserved_names(s: Settings) -> tuple[Problem, ...]:
-    """Return a problem if S3 now reserves the bucket's name.
-
-    An older bucket can still have such a name, so only `config check` reports it and the agent starts anyway.
-    """
-    key, bucket = "storage.bucket", s.storage.bucket
-    if RESERVED_LATER.search(bucket) is None:
-        return ()
-    return (Problem(key, s.origins[key], f'"{bucket}"', "a bucket name that S3 does not reserve"),)
-
-
-# ---- printing ------------------------------------------------------------------------------------------------------
-
-
-def example() -> str:
-    """Return an example config file. Optional settings are commented out and show their defaults."""
-    lines = [
-        "# etcd-asg-agent: every setting, with its default and meaning.",
-        f"# Put this at {DEFAULT_PATH} and check it with: etcd-asg-agent config check",
-        f"# Environment variables override this file, for example {_VARIABLES_EXAMPLE}=debug",
-    ]
-    section = ""
-    for each in DECLARED.values():
-        if each.section != section:
-            section = each.section
-            lines += ["", f"[{section}] # {SECTIONS[section].__doc__}"]
-        lines += [f"# {each.doc}", f"{'' if each.required else '#'}{each.name} = {each.kind.toml(each.default)}"]
-    return "\n".join(lines) + "\n"
-
-
-_VARIABLES_EXAMPLE = DECLARED["log.level"].variable
-
-
-def markdown_table() -> str:
-    """Return the table of settings for the documentation."""
-    rows = ["| setting | default | meaning | allowed |", "| --- | --- | --- | --- |"]
-    for each in DECLARED.values():
-        default = "*required*" if each.required else f"`{each.kind.toml(each.default)}`"
-        rows.append(f"| `{each.key}` | {default} | {each.doc} | {each.kind.expected} |")
-    return "\n".join(rows) + "\n"
+DECLARED: Mapping[str, Declaration] = MappingProxyType({each.key: each for each in declarations(SECTIONS)})

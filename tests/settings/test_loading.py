@@ -11,16 +11,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.model.policy import Policy
+from agent.settings.declaration import ENVIRONMENT_PREFIX
 from agent.settings.kinds import Address, Duration, duration_text
-from agent.settings.schema import (
-    DECLARED,
-    ENVIRONMENT_PREFIX,
-    SECTIONS,
-    Settings,
-    SettingsError,
-    example,
-    markdown_table,
-)
+from agent.settings.policy import policy
+from agent.settings.printing import example, markdown_table
+from agent.settings.problems import SettingsError
+from agent.settings.schema import DECLARED, SECTIONS, Settings
 
 MINIMUM = {"cluster.name": "prod", "storage.bucket": "acme-etcd"}
 
@@ -140,6 +136,12 @@ def test_defaults_are_the_policys_own() -> None:
         name = renamed.get(theirs.name, theirs.name)
         if isinstance(theirs.default, timedelta | int):
             assert ours[name] == theirs.default, theirs.name
+
+
+def test_a_setting_reaches_the_policy_field_of_the_same_name() -> None:
+    flags = {"timing.drain": "7s", "snapshots.keep_daily": "3", "maintenance.nospace": "true", "etcd.client_port": "99"}
+    found = policy(Settings.load(None, flags={**MINIMUM, **flags}))
+    assert (found.drain, found.keep_daily, found.nospace, found.client_port) == (timedelta(seconds=7), 3, True, 99)
 
 
 # ---- whatever it is, it never raises anything but SettingsError ---------------------------------------------------

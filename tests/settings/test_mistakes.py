@@ -4,7 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.settings.schema import ENVIRONMENT_PREFIX, Problem, Settings, SettingsError
+from agent.settings.declaration import ENVIRONMENT_PREFIX
+from agent.settings.problems import Problem, SettingsError
+from agent.settings.schema import Settings
 
 GOOD = """
 [cluster]

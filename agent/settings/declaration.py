@@ -1,0 +1,53 @@
+"""How a setting is declared: a dataclass field that carries its kind, default and description."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, fields
+from typing import Any
+
+from agent.settings.kinds import Kind
+
+ENVIRONMENT_PREFIX = "ETCD_ASG_AGENT__"
+
+
+def setting(kind: Kind, default: object, doc: str) -> Any:
+    """Declare an optional setting. Returns `Any`, so that the annotation of the field gives the type."""
+    return field(default=default, metadata={"kind": kind, "doc": doc})
+
+
+def required(kind: Kind, example: object, doc: str) -> Any:
+    """Declare a required setting. `example` is its value in the example file."""
+    return field(metadata={"kind": kind, "doc": doc, "example": example})
+
+
+@dataclass(frozen=True, slots=True)
+class Declaration:
+    """The declaration of one setting."""
+
+    key: str
+    kind: Kind
+    doc: str
+    required: bool
+    default: object
+    """The default, or the example value of a required setting."""
+
+    @property
+    def section(self) -> str:
+        return self.key.partition(".")[0]
+
+    @property
+    def name(self) -> str:
+        return self.key.partition(".")[2]
+
+    @property
+    def variable(self) -> str:
+        """The name of the environment variable for this setting."""
+        return ENVIRONMENT_PREFIX + self.key.replace(".", "__").upper()
+
+
+def declarations(sections: Mapping[str, type]) -> Iterator[Declaration]:
+    """Yield the declaration of each field of these section classes, in order."""
+    for section, kind in sections.items():
+        for each in fields(kind):
+            metadata, is_required = each.metadata, "example" in each.metadata
+            default = metadata["example"] if is_required else each.default
+            yield Declaration(f"{section}.{each.name}", metadata["kind"], metadata["doc"], is_required, default)

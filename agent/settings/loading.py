@@ -1,0 +1,150 @@
+"""Reads values from a TOML file, the environment and flags, and collects every problem on the way."""
+
+import difflib
+import reprlib
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from agent.settings import toml as settings_toml
+from agent.settings.declaration import ENVIRONMENT_PREFIX, Declaration
+from agent.settings.kinds import InvalidValue
+from agent.settings.problems import Problem
+
+DEFAULT_PATH = Path("/etc/etcd-asg-agent/config.toml")
+
+
+@dataclass(slots=True)
+class Loader:
+    """The state of one load: the last valid value of each key, and all problems so far."""
+
+    declared: Mapping[str, Declaration]
+    values: dict[str, object] = field(default_factory=dict)
+    sources: dict[str, str] = field(default_factory=dict)
+    problems: list[Problem] = field(default_factory=list)
+    failed_keys: set[str] = field(default_factory=set)
+    """Keys that already have a problem. No second problem is reported for them."""
+    unreadable: bool = False
+    """Whether the file could not be read. Required keys may be in it, so they are not reported as missing."""
+
+    def section(self, section: str) -> dict[str, object]:
+        """Return the values of a section by name, with defaults for those that were not given.
+
+        A missing required setting gets its example value, so that the other settings can still be checked against each
+        other. The load fails in that case, so the example value is never used.
+        """
+        in_section = (each for each in self.declared.values() if each.section == section)
+        return {each.name: self.values.get(each.key, each.default) for each in in_section}
+
+    def origins(self) -> dict[str, str]:
+        return {key: self.sources.get(key, "default") for key in self.declared}
+
+    def file(self, path: Path) -> None:
+        source = _printable(str(path))
+        try:
+            tables = settings_toml.read(path)
+        except FileNotFoundError:
+            if path != DEFAULT_PATH:
+                self._unreadable(source, "no such file", "a TOML file that can be read")
+            return
+        except OSError as error:
+            self._unreadable(source, error.strerror or type(error).__name__, "a TOML file that can be read")
+            return
+        except UnicodeDecodeError:
+            self._unreadable(source, "bytes that are not UTF-8", "a TOML file in UTF-8")
+            return
+        except ValueError as error:  # TOMLDecodeError, OverLimit, a path with a NUL, a number with too many digits
+            self._unreadable(source, _printable(f"{error}"), "valid TOML")
+            return
+        for section, content in tables.items():
+            self._table(source, section, content)
+
+    def _unreadable(self, source: str, got: str, expected: str) -> None:
+        self.unreadable = True
+        self.problems.append(Problem("", source, got, expected))
+
+    def _table(self, source: str, section: str, content: object) -> None:
+        sections = dict.fromkeys(each.section for each in self.declared.values())
+        if section not in sections:
+            self._unknown(section, source, content, _suggestion(section, sections))
+        elif not isinstance(content, dict):
+            self.problems.append(Problem(section, source, _short_repr(content), f"a table: [{section}]"))
+            self.failed_keys |= {key for key in self.declared if key.startswith(f"{section}.")}
+        else:
+            for name, raw in content.items():
+                declared = self.declared.get(f"{section}.{name}") if "." not in name else None
+                if declared:
+                    self._store(declared, source, raw, declared.kind.read)
+                else:
+                    self._unknown(f"{section}.{name}", source, raw, _suggestion(f"{section}.{name}", self.declared))
+
+    def environment(self, env: Mapping[str, str]) -> None:
+        variables = {each.variable: each for each in self.declared.values()}
+        for variable, text in sorted(env.items()):
+            if not variable.startswith(ENVIRONMENT_PREFIX):
+                continue
+            declared = variables.get(variable)
+            if declared:
+                self._store(declared, f"environment {variable}", text, declared.kind.read_text)
+            else:
+                self._unknown(variable, "environment", text, _suggestion(variable, variables))
+
+    def flags(self, flags: Mapping[str, str]) -> None:
+        for key, text in flags.items():
+            declared = self.declared.get(key)
+            if declared:
+                self._store(declared, "flag", text, declared.kind.read_text)
+            else:
+                self._unknown(key, "flag", text, _suggestion(key, self.declared))
+
+    def missing(self) -> None:
+        for key, each in self.declared.items():
+            if each.required and key not in self.values and key not in self.failed_keys and not self.unreadable:
+                self.problems.append(Problem(key, "required", "nothing", each.kind.expected))
+
+    def _store(self, declared: Declaration, source: str, raw: Any, read: Callable[[Any], object]) -> None:
+        try:
+            self.values[declared.key] = read(raw)
+            self.sources[declared.key] = source
+        except InvalidValue as error:
+            self.problems.append(Problem(declared.key, source, _short_repr(raw), str(error)))
+            self.failed_keys.add(declared.key)
+
+    def _unknown(self, key: str, source: str, raw: object, expected: str) -> None:
+        self.problems.append(Problem(_printable(key), source, _short_repr(raw), expected))
+        # A misspelled key is one problem: do not also report the intended key as missing.
+        dotted = key.removeprefix(ENVIRONMENT_PREFIX).replace("__", ".").lower()
+        intended = difflib.get_close_matches(dotted, self.declared, n=1, cutoff=0.85)
+        self.failed_keys.update(intended)
+
+
+def _suggestion(key: str, known: Mapping[str, object]) -> str:
+    """Return the `expected` text for an unknown key: the most similar known key, or the keys of its section."""
+    close = difflib.get_close_matches(key, known, n=1, cutoff=0.75)
+    if not close:  # the right name in the wrong section
+        close = [each for each in known if "." in key and each.endswith("." + key.rpartition(".")[2])]
+    if close:
+        return f"a known setting: did you mean {close[0]}?"
+    section = key.partition(".")[0] + "."
+    siblings = [each.rpartition(".")[2] for each in known if "." in key and each.startswith(section)]
+    choices = siblings or list(known)
+    return f"a known setting: one of {', '.join(choices)}" if len(choices) < 20 else "a known setting"
+
+
+class _ShortRepr(reprlib.Repr):
+    def repr_int(self, x: int, level: int) -> str:
+        return super().repr_int(x, level) if abs(x) < 10**40 else "a huge number"
+
+
+_SHORT_REPR = _ShortRepr()
+_SHORT_REPR.maxstring = _SHORT_REPR.maxother = 80
+
+
+def _short_repr(raw: object) -> str:
+    return _SHORT_REPR.repr(raw)
+
+
+def _printable(text: str) -> str:
+    text = text if len(text) <= 200 else text[:200] + "…"
+    return text if text.isprintable() else ascii(text)

@@ -1,0 +1,56 @@
+"""Builds the `Policy`: the settings that rules read.
+
+A field of `Policy` that is named like a setting gets that setting's value, with no change here. Only the fields with
+another name or a derived value are listed.
+"""
+
+from dataclasses import fields
+from typing import Any
+
+from agent import __version__
+from agent.model.dns import DnsNames
+from agent.model.policy import Policy
+from agent.settings.schema import DECLARED, Settings
+
+
+def policy(settings: Settings) -> Policy:
+    """Return the settings that decisions depend on."""
+    return Policy(
+        cluster=settings.cluster.name,
+        agent_version=__version__,
+        client_scheme=settings.scheme,
+        trouble_interval=settings.timing.trouble_fleet_interval,
+        patient_trouble_interval=settings.timing.patient_trouble_fleet_interval,
+        restart_backoff_max=settings.timing.etcd_restart_backoff_max,
+        snapshot_interval=settings.snapshots.interval,
+        quota_bytes=settings.etcd.quota_backend_bytes,
+        etcd_extra=settings.etcd.extra,
+        defragment_share=settings.maintenance.defragment_percent / 100,
+        maintenance_after=settings.maintenance.after,
+        dns=_dns_names(settings),
+        issues_certificates=settings.tls.mode == "ca",
+        certificate_names=_certificate_names(settings),
+        **_with_same_name(settings),
+    )
+
+
+def _with_same_name(settings: Settings) -> dict[str, Any]:
+    names = {each.name for each in fields(Policy)}
+    matching = [each for each in DECLARED.values() if each.name in names]
+    values = {each.name: settings.value(each.key) for each in matching}
+    assert len(values) == len(matching), "a field of Policy is named like settings in two sections"
+    return values
+
+
+def _dns_names(settings: Settings) -> DnsNames | None:
+    if not settings.dns.name:
+        return None
+    service = "_etcd-client-ssl._tcp" if settings.tls.mode != "off" else "_etcd-client._tcp"
+    return DnsNames(f"{settings.dns.name}.", settings.dns.ttl, service)
+
+
+def _certificate_names(settings: Settings) -> tuple[str, ...]:
+    """Return `tls.names` and then the cluster's DNS names, without duplicates."""
+    dns = settings.dns.name
+    names = [each.strip() for each in settings.tls.names.split(",") if each.strip()]
+    return tuple(dict.fromkeys([*names, *([dns, f"*.{dns}"] if dns else [])]))

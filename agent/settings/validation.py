@@ -1,0 +1,108 @@
+"""Checks that the settings agree with each other. Each value on its own is checked by its kind."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from datetime import timedelta
+from typing import TYPE_CHECKING
+
+from agent.settings.problems import Problem
+
+if TYPE_CHECKING:
+    from agent.settings.schema import Settings
+
+
+def conflicts(s: Settings) -> Iterator[Problem]:
+    """Yield a problem for each setting that conflicts with another."""
+    for key, got, expected in (*_ports(s), *_timings(s), *_tls_files(s), *_dns(s), *_encryption(s), *_login(s)):
+        yield Problem(key, s.origins[key], got, expected)
+
+
+def _dns(s: Settings) -> Iterator[tuple[str, str, str]]:
+    if bool(s.dns.zone_id) != bool(s.dns.name):
+        missing, other = ("dns.name", "dns.zone_id") if s.dns.zone_id else ("dns.zone_id", "dns.name")
+        yield missing, "nothing", f"a value, because {other} is set"
+
+
+def _encryption(s: Settings) -> Iterator[tuple[str, str, str]]:
+    if s.storage.kms_key_id and s.storage.encryption == "AES256":
+        yield "storage.encryption", '"AES256"', '"auto", or no storage.kms_key_id: AES256 uses no KMS key'
+
+
+def _login(s: Settings) -> Iterator[tuple[str, str, str]]:
+    if bool(s.auth.user) != bool(s.auth.password_file):
+        missing, other = ("password_file", "user") if s.auth.user else ("user", "password_file")
+        yield f"auth.{missing}", "nothing", f"a value, because auth.{other} is set"
+
+
+def _ports(s: Settings) -> Iterator[tuple[str, str, str]]:
+    taken: dict[int, str] = {}
+    ports = {f"etcd.{name}": s.value(f"etcd.{name}") for name in ("client_port", "peer_port", "metrics_port")}
+    for key, port in {**ports, "http.listen": s.http.listen.port}.items():
+        assert isinstance(port, int)
+        if port in taken:
+            yield key, f"port {port}", f"a port that {taken[port]} does not use"
+        taken.setdefault(port, key)
+
+
+def _timings(s: Settings) -> Iterator[tuple[str, str, str]]:
+    t, etcd = s.timing, s.etcd
+    election = timedelta(milliseconds=etcd.election_ms)
+    rules = (
+        (
+            "etcd.election_ms",
+            etcd.election_ms >= 5 * etcd.heartbeat_ms,
+            "at least 5 × etcd.heartbeat_ms (etcd's own rule)",
+        ),
+        ("timing.report_max_age", t.report_max_age > 2 * t.report_interval, "more than 2 × timing.report_interval"),
+        ("timing.busy_interval", t.busy_interval <= t.loop_interval, "at most timing.loop_interval"),
+        (
+            "timing.trouble_fleet_interval",
+            t.trouble_fleet_interval <= t.fleet_interval,
+            "at most timing.fleet_interval",
+        ),
+        (
+            "timing.leaderless_grace",
+            t.leaderless_grace >= 5 * election,
+            "at least 5 × etcd.election_ms: an election must not look like a lost cluster",
+        ),
+        (
+            "timing.report_max_age",
+            t.report_max_age <= t.leaderless_grace,
+            "at most timing.leaderless_grace: an agent that saw a leader must have reported it by then",
+        ),
+        (
+            "timing.etcd_membership_timeout",
+            t.etcd_membership_timeout > timedelta(seconds=5) + 2 * election,
+            "more than 5s + 2 × etcd.election_ms, which is etcd's own timeout",
+        ),
+    )
+    for key, holds, expected in rules:
+        if not holds:
+            yield key, s.toml(key), expected
+
+
+def _tls_files(s: Settings) -> Iterator[tuple[str, str, str]]:
+    if s.http.tls and s.tls.mode == "off":
+        yield "http.tls", "true", 'false, or tls.mode = "files" or "ca": with "off" there is no certificate'
+    for name in ("ca", "cert", "key", "peer_ca", "peer_cert", "peer_key"):
+        path = getattr(s.tls, name)
+        if s.tls.mode == "files" and path is None:
+            yield f"tls.{name}", "nothing", 'an absolute path, since tls.mode is "files"'
+        if s.tls.mode != "files" and path is not None:
+            yield f"tls.{name}", str(path), f'nothing, or tls.mode = "files": with "{s.tls.mode}" it is not used'
+
+
+RESERVED_LATER = re.compile(r"^amzn-s3-demo-|(--x-s3|--table-s3|\.mrap)$")
+
+
+def reserved_names(s: Settings) -> tuple[Problem, ...]:
+    """Return a problem if S3 now reserves the bucket's name.
+
+    An older bucket can still have such a name, so only `config check` reports it and the agent starts anyway.
+    """
+    key, bucket = "storage.bucket", s.storage.bucket
+    if RESERVED_LATER.search(bucket) is None:
+        return ()
+    return (Problem(key, s.origins[key], f'"{bucket}"', "a bucket name that S3 does not reserve"),)
