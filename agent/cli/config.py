@@ -59,6 +59,20 @@ def print_problems(error: SettingsError, *, as_json: bool = False) -> int:
     return EXIT_BAD_SETTINGS
 
 
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    verbs = parser.add_subparsers(metavar="VERB", required=True)
+    for name, command, text in (
+        ("check", config_check, "report all problems with the settings; exit code 2 if there are any"),
+        ("show", config_show, "print every setting with its value and source"),
+    ):
+        verb = verbs.add_parser(name, help=text, description=text)
+        add_settings_arguments(verb)
+        verb.add_argument("--json", action="store_true", help="print JSON")
+        verb.set_defaults(command=command)
+    text = "print a settings file with every setting explained"
+    verbs.add_parser("example", help=text, description=text).set_defaults(command=config_example)
+
+
 def config_check(args: argparse.Namespace) -> int:
     """Report all problems with the settings, or confirm that there are none."""
     try:

@@ -5,24 +5,18 @@ from __future__ import annotations
 import argparse
 import json
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from agent.cli.config import add_settings_arguments, load_settings
 from agent.settings.problems import Problem, SettingsError
 from agent.settings.schema import DECLARED, Settings
-
-if TYPE_CHECKING:
-    Commands = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - what add_subparsers returns
 
 DESCRIPTION = """Checks this machine and changes nothing. Each finding says what was found, what it means and how to fix
 it. Exit code 0: no check failed (warnings and unknown results are not failures); 1: a check failed; 2: the settings
 are invalid."""
 
 
-def add_parser(commands: Commands) -> None:
-    parser = commands.add_parser(
-        "doctor", help="check this machine for problems that would affect the agent", description=DESCRIPTION
-    )
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.description = DESCRIPTION
     add_settings_arguments(parser)
     parser.add_argument("--json", action="store_true", help="print JSON")
     parser.add_argument(

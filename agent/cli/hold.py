@@ -9,16 +9,13 @@ import argparse
 import json
 import sys
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from agent.cli.config import add_settings_arguments, load_settings
 from agent.cli.whoami import whoami
 from agent.model.hold import TAG, Hold
 from agent.system.terminal import one_line
 from agent.telemetry.plain import plain
-
-if TYPE_CHECKING:
-    Commands = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - what add_subparsers returns
 
 EXIT_USAGE = 2
 
@@ -46,11 +43,9 @@ class HoldStore(Protocol):
     def release(self, who: str, why: str, when: datetime) -> None: ...
 
 
-def add_parser(commands: Commands) -> None:
-    text = "pause or resume changes to the cluster; etcd and snapshots continue"
-    parser = commands.add_parser(
-        "hold", help=text, description=DESCRIPTION, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.description = DESCRIPTION
+    parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("state", nargs="?", choices=("on", "off"), help="omit it to show the current hold")
     parser.add_argument("--why", default="", metavar="TEXT", help="the reason, shown with the hold; required for `on`")
     parser.add_argument("--who", default="", metavar="NAME", help="the operator's name to record (default: user@host)")

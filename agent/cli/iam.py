@@ -4,14 +4,10 @@ from __future__ import annotations
 
 import argparse
 import json
-from typing import TYPE_CHECKING
 
 from agent.aws.permissions import policy
 from agent.cli.config import add_settings_arguments, load_settings
 from agent.daemon.wiring import scope_of
-
-if TYPE_CHECKING:
-    Commands = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - what add_subparsers returns
 
 DESCRIPTION = """\
 Prints JSON for `aws iam put-role-policy --policy-document`, with one statement for each kind of call that the agent
@@ -19,10 +15,8 @@ makes with these settings. The policy allows completing lifecycle hooks in group
 groups lack these tags, name them with --group. When AWS denies a call, the agent's log names the statement."""
 
 
-def add_parser(commands: Commands) -> None:
-    parser = commands.add_parser(
-        "iam-policy", help="print the IAM policy that the instance role needs", description=DESCRIPTION
-    )
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.description = DESCRIPTION
     add_settings_arguments(parser)
     parser.add_argument(
         "--group", action="append", default=[], metavar="NAME", help="an Auto Scaling group; repeatable"

@@ -10,7 +10,6 @@ import stat
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from agent.cli.config import add_settings_arguments, load_settings
 from agent.host import quarantine
@@ -19,19 +18,14 @@ from agent.model.faults import Refused
 from agent.system import durable
 from agent.system.terminal import one_line
 
-if TYPE_CHECKING:
-    Commands = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - what add_subparsers returns
-
 DESCRIPTION = """The agent moves data that must not serve again to quarantine/ below etcd.data_root, and never deletes
 it. The name of each folder gives the time of the move, the generation and the reason."""
 
 WARNING = "Data of an older generation may be the only copy of writes that a recovery did not restore."
 
 
-def add_parser(commands: Commands) -> None:
-    parser = commands.add_parser(
-        "quarantine", help="list or delete quarantined data directories", description=DESCRIPTION
-    )
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.description = DESCRIPTION
     verbs = parser.add_subparsers(metavar="VERB", required=True)
     listing = verbs.add_parser("list", help="show each folder with its size", description=DESCRIPTION)
     deleting = verbs.add_parser("delete", help="delete folders permanently", description=WARNING)

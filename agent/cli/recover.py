@@ -49,7 +49,6 @@ if TYPE_CHECKING:
     from agent.bucket.snapshot_stream import Uploaded
     from agent.cli.read_recovery_report import RecoveryBucket
 
-    Commands = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - what add_subparsers returns
 
 EXIT_FAILED = 1
 MAX_LISTED = 5
@@ -127,14 +126,10 @@ class Request:
 # ---- the command line -----------------------------------------------------------------------------------------------
 
 
-def add_parser(commands: Commands) -> None:
-    parser = commands.add_parser(
-        "recover",
-        help="recover manually: exclude lost instances, or start the next generation",
-        description=DESCRIPTION,
-        epilog=EPILOG,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-    )
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.description = DESCRIPTION
+    parser.epilog = EPILOG
+    parser.formatter_class = argparse.RawDescriptionHelpFormatter
     add_settings_arguments(parser)
     parser.add_argument(
         "--from", dest="source", metavar="SOURCE", help="survivor, latest, MANIFEST, s3://BUCKET/KEY, empty"

@@ -43,7 +43,6 @@ from agent.system.terminal import one_line
 if TYPE_CHECKING:
     from agent.daemon.wiring import Wired
 
-    Commands = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - what add_subparsers returns
 
 EXIT_FAILED = 1
 
@@ -103,14 +102,10 @@ count and hash with the manifest. It needs free space below etcd.data_root. The 
 the agents' own restore tests. Exit code 1 unless the test passes."""
 
 
-def add_parser(commands: Commands) -> None:
-    snapshot = commands.add_parser(
-        "snapshot",
-        help="take, list, verify, prune or test snapshots",
-        description=DESCRIPTION,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-    )
-    verbs = snapshot.add_subparsers(metavar="VERB", required=True)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.description = DESCRIPTION
+    parser.formatter_class = argparse.RawDescriptionHelpFormatter
+    verbs = parser.add_subparsers(metavar="VERB", required=True)
     for name, command, text, description in (
         ("take", _take, "take a snapshot of this instance's etcd now", _TAKE),
         ("list", _list, "list the snapshots in the bucket", _LIST),

@@ -29,7 +29,6 @@ if TYPE_CHECKING:
     from agent.settings.schema import Settings
     from agent.tls.authorities import AuthorityStore, Keys
 
-    Commands = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - what add_subparsers returns
 
 EXIT_USAGE = 2
 LIFETIME = Duration(timedelta(minutes=1), timedelta(days=366))
@@ -53,18 +52,17 @@ NO_HISTORY = (
 )
 
 
-def add_parser(commands: Commands) -> None:
-    text = "show or rotate the certificate authority, or issue client certificates"
-    tls = commands.add_parser("tls", help=text, description=DESCRIPTION)
-    verbs = tls.add_subparsers(metavar="VERB", required=True)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.description = DESCRIPTION
+    verbs = parser.add_subparsers(metavar="VERB", required=True)
 
     def verb(name: str, command: Callable[[argparse.Namespace], int], text: str, description: str = "") -> Any:
-        parser = verbs.add_parser(
+        added = verbs.add_parser(
             name, help=text, description=description or text, formatter_class=argparse.RawDescriptionHelpFormatter
         )
-        add_settings_arguments(parser)
-        parser.set_defaults(command=command)
-        return parser
+        add_settings_arguments(added)
+        added.set_defaults(command=command)
+        return added
 
     status = verb("status", _status, "show the trusted authorities, and what each member trusts and presents")
     status.add_argument("--json", action="store_true", help="print JSON")

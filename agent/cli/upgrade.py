@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from agent.cli.config import add_settings_arguments, load_settings
 from agent.cli.read_recovery_report import RecoveryClients, read_recovery_report
@@ -35,9 +35,6 @@ from agent.model.snapshot import Manifest
 from agent.model.versions import LINES, Minor, dotted, minimum_of, never_use, next_minor, panics_on_v2_requests
 from agent.telemetry.plain import plain
 
-if TYPE_CHECKING:
-    Commands = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - what add_subparsers returns
-
 EXIT_FAILED = 1
 
 _PLAN = """Shows the steps from the running etcd version to another one, what blocks them, and what to do first.
@@ -48,9 +45,8 @@ downgrade, and waits while you roll out the older etcd, by an instance refresh o
 a snapshot from the older version. You can interrupt it and run it again, on any instance."""
 
 
-def add_parser(commands: Commands) -> None:
-    upgrade = commands.add_parser("upgrade", help="plan an etcd upgrade, or downgrade by one minor version")
-    verbs = upgrade.add_subparsers(metavar="VERB", required=True)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    verbs = parser.add_subparsers(metavar="VERB", required=True)
     ahead = verbs.add_parser("plan", help="show the steps and what blocks them", description=_PLAN)
     text = "a line such as 3.6, or a release such as 3.6.18 (default: %(default)s)"
     ahead.add_argument("--to", type=_version, default=dotted(LINES[-1].minor), metavar="VERSION", help=text)

@@ -10,10 +10,6 @@ import math
 import re
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    Commands = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - what add_subparsers returns
 
 RETRY_SECONDS = 5.0
 
@@ -23,9 +19,8 @@ because it was created for this launch without a snapshot and this is the first 
 the check failed."""
 
 
-def add_parser(commands: Commands) -> None:
-    text = "check whether EC2 created a volume for this launch of the instance"
-    parser = commands.add_parser("new-volume", help=text, description=DESCRIPTION)
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.description = DESCRIPTION
     parser.add_argument("volume", type=_volume, metavar="VOLUME", help="a volume ID, such as vol-0123456789abcdef0")
     parser.add_argument(
         "--wait", type=_seconds, default=0, metavar="SECONDS", help="how long to retry if AWS fails or denies the call"

@@ -8,7 +8,6 @@ from typing import Any
 
 import urllib3
 
-from agent.daemon.wiring import server_tls_of
 from agent.model.documents import Document, load
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
@@ -24,7 +23,11 @@ def ask_the_agent(settings: Settings) -> dict[str, Any]:
     """Return the agent's `/status` document. Raises Unavailable if there is no valid response."""
     listen = settings.http.listen
     host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(listen.host, listen.host)
-    files = server_tls_of(settings) if settings.http.tls else None
+    files = None
+    if settings.http.tls:
+        from agent.daemon.wiring import server_tls_of  # late, because it loads every client
+
+        files = server_tls_of(settings)
     url = f"{'http' if files is None else 'https'}://{f'[{host}]' if ':' in host else host}:{listen.port}/status"
     # Verify only the CA: an operator's certificate need not name the loopback address.
     trust: dict[str, Any] = {} if files is None else {"ca_certs": str(files.ca), "assert_hostname": False}

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import subprocess
 import sys
+import threading
 from collections.abc import Callable
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import NamedTuple
 
 import pytest
 
-from agent.cli.main import main
+from agent.cli.main import COMMANDS, main
 
 
 class Said(NamedTuple):
@@ -107,7 +110,7 @@ def test_every_command_refuses_wrong_settings_alike(command: str, typed: Typed, 
 
 
 def test_help_is_there_for_every_command(typed: Typed) -> None:
-    for command in ("", "run", "plan", "status", "members", "config", "config check", "lab", "lab up", "lab demo"):
+    for command in ("", *(name for name, _, _ in COMMANDS), "config check", "lab up", "lab demo"):
         done = typed(*command.split(), "--help")
         assert done.code == 0
         assert done.out.startswith("usage: etcd-asg-agent")
@@ -116,15 +119,55 @@ def test_help_is_there_for_every_command(typed: Typed) -> None:
     assert re.fullmatch(r"etcd-asg-agent \d+\.\d+\.\d+\S*\n", typed("--version").out)
 
 
+def loaded_by(code: str) -> tuple[set[str], str]:
+    """Run `code` in a new interpreter. Return the modules that it loaded, and its output."""
+    setup = "import atexit, sys; atexit.register(lambda: print('loaded:', *sys.modules))"
+    script = f"{setup}; from agent.cli.main import main; {code}"
+    done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
+    output, _, modules = done.stdout.partition("loaded: ")
+    return set(modules.split()), output
+
+
 def test_an_agent_starts_without_what_only_others_need() -> None:
     """Each costs as much CPU as a tenth of its start, or more."""
-    needless = ("agent.lab", "agent.doctor", "agent.cli.recover", "cryptography", "grpc", "google.protobuf")
-    started = "import sys; from agent.cli.main import main; import agent.daemon.run; main(['run', '--help'])"
-    listed = f"import atexit, sys; atexit.register(lambda: print('loaded:', *sys.modules)); {started}"
-    done = subprocess.run([sys.executable, "-c", listed], capture_output=True, text=True, check=True)
-    loaded = done.stdout.partition("loaded: ")[2].split()
+    needless = {"agent.lab", "agent.doctor", "agent.cli.recover", "cryptography", "grpc", "google.protobuf"}
+    loaded, _ = loaded_by("import agent.daemon.run; main(['run', '--help'])")
     assert "agent.loop.rounds" in loaded
-    assert [each for each in needless if each in loaded] == []
+    assert not loaded & needless
+
+
+SLOW_LIBRARIES = {"boto3", "botocore", "cryptography", "grpc", "prometheus_client", "tenacity"}
+FAST_PACKAGES = {"cli", "model", "settings", "system"}
+
+
+def packages(loaded: set[str]) -> set[str]:
+    return {each.split(".")[1] for each in loaded if each.startswith("agent.")}
+
+
+def test_help_loads_no_command() -> None:
+    loaded, output = loaded_by("main(['--help'])")
+    assert all(name in output for name, _, _ in COMMANDS)
+    assert not loaded & {module for _, _, module in COMMANDS}
+    assert packages(loaded) <= FAST_PACKAGES
+    assert not loaded & SLOW_LIBRARIES
+
+
+class StatusPage(BaseHTTPRequestHandler):
+    def do_GET(self) -> None:
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(b'{"instance": "i-0abc"}')
+
+
+def test_status_loads_no_rules_and_no_clients() -> None:
+    with HTTPServer(("127.0.0.1", 0), StatusPage) as server:
+        threading.Thread(target=server.handle_request, daemon=True).start()
+        sets = ["cluster.name=prod", "storage.bucket=acme", f"http.listen=127.0.0.1:{server.server_port}"]
+        words = ["status", "--config", os.devnull, *(f"--set={each}" for each in sets)]
+        loaded, output = loaded_by(f"sys.exit(main({words}))")
+    assert "i-0abc" in output
+    assert packages(loaded) <= {*FAST_PACKAGES, "daemon"}
+    assert not loaded & {*SLOW_LIBRARIES, "agent.daemon.wiring", "agent.model.actions", "agent.model.observation"}
 
 
 @pytest.mark.parametrize("words", [[""], ["i-0123456789abcdef0"], ["vol-1\n"], ["vol-012345678", "--wait", "nan"]])

@@ -7,7 +7,8 @@ from datetime import timedelta
 
 import pytest
 
-from agent.cli.status import plan_lines, status_lines, with_reported_leader_loss
+from agent.cli.plan import plan_lines, with_reported_leader_loss
+from agent.cli.status import status_lines
 from agent.daemon.status_client import refuse_if_busy
 from agent.model.actions import Outcome, Result, Wait
 from agent.model.faults import Refused

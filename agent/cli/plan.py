@@ -1,0 +1,129 @@
+"""`etcd-asg-agent plan`: observes and decides as the agent would, and changes nothing."""
+
+from __future__ import annotations
+
+import argparse
+import json
+from collections.abc import Iterator
+from dataclasses import replace
+from datetime import datetime, timedelta
+from typing import Any
+
+from agent.cli.config import add_settings_arguments, load_settings
+from agent.cli.layout import labelled
+from agent.cli.status import reason_lines
+from agent.daemon.wiring import Wired, wire
+from agent.decide import Reads, decide
+from agent.decide.holding import hold_on
+from agent.loop.rounds import plan
+from agent.model.actions import Action, AlertOperator
+from agent.model.generation import GenerationRecord
+from agent.model.hold import Hold
+from agent.model.known import Unknown
+from agent.model.memory import Memory, remember
+from agent.model.names import external_name
+from agent.model.observation import Observation
+from agent.model.policy import Policy
+from agent.model.round import Round
+from agent.safety.checks import failed_checks, rejected
+from agent.telemetry import describe
+from agent.telemetry.recovery import judge, report_line, verdict
+
+A_DAY = timedelta(days=1)
+
+DESCRIPTION = """\
+Reads the same state and applies the same rules as the running agent. Prints what it read, the rule that
+applies, the reason, and any failed safety checks. It changes nothing, so it is safe while the agent runs."""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.description = DESCRIPTION
+    add_settings_arguments(parser)
+    parser.add_argument("--json", action="store_true", help="print JSON")
+    parser.set_defaults(command=show_plan)
+
+
+def show_plan(args: argparse.Namespace) -> int:
+    wired = wire(load_settings(args))
+    planned = plan_round(wired)
+    if args.json:
+        print(json.dumps(describe.whole_round(planned, judge(planned, wired.policy)), indent=2))
+        return 0
+    for line in plan_lines(planned, wired.policy):
+        print(line)
+    return 0
+
+
+def plan_lines(planned: Round, policy: Policy) -> Iterator[str]:
+    """Yield the observation, the decision and its reason, with one line for each blocker of a recovery."""
+    for name, value in describe.evidence(planned.observation).items():
+        yield from labelled(name, _evidence_lines(planned.observation, name, value))
+    yield ""
+    hold = hold_on(planned.observation, planned.memory)
+    yield from labelled("HELD", [str(hold)] if isinstance(hold, Hold) else [])
+    yield from labelled("decision", [f"{external_name(planned.decided.action)} (rule {planned.decided.rule})"])
+    judged = judge(planned, policy)
+    recovery = None if judged is None else verdict(judged)
+    yield from reason_lines(planned.decided.because, recovery)
+    yield from _what_to_do(planned.decided.action)
+    for objection in planned.objections:
+        yield from labelled("rejected", [objection])
+
+
+def _what_to_do(action: Action) -> Iterator[str]:
+    entry = describe.runbook(action)
+    yield from labelled("what to do", [action.hint] if isinstance(action, AlertOperator) else [])
+    yield from labelled("runbook", [] if entry is None else [entry])
+
+
+def _evidence_lines(o: Observation, name: str, value: Any) -> list[str]:
+    """Return the lines for one observed fact. Reports get one line each, and snapshots are summarized."""
+    if name == "reports" and not isinstance(o.reports, Unknown) and o.reports:
+        return [report_line(each) for each in o.reports]
+    if name == "snapshots" and not isinstance(o.snapshots, Unknown) and o.snapshots:
+        sound = [each for each in o.snapshots if each.usable]
+        newest = f"; the newest is {sound[-1].name}, {sound[-1].age_seconds:.0f} s old" if sound else ""
+        return [f"{len(sound)} of {len(o.snapshots)} are sound{newest}"]
+    return [value if isinstance(value, str) else json.dumps(value)]
+
+
+def plan_round(wired: Wired) -> Round:
+    """Plan a round. Without a quorum, plan again as if it had been lost long ago, so that recovery is evaluated."""
+    now = wired.clients.clock.now()
+    asked_at: dict[str, datetime] = {Reads.BUCKET: now + A_DAY}  # skip the bucket check, which writes a probe
+    first = plan(wired.clients, wired.me, Memory(asked_at=asked_at), wired.policy)
+    o = first.observation
+    if not isinstance(o.membership, Unknown) or not isinstance(o.head, GenerationRecord):
+        return first
+    long_ago = now - A_DAY  # the running agents have known these facts for a while, so skip the grace periods
+    backdated = replace(
+        first.memory,
+        asked_at=asked_at,
+        no_quorum_since=long_ago,
+        leaderless_since=None,
+        ended_since=dict.fromkeys(first.memory.ended_since, long_ago),
+        listed_at=tuple(now - timedelta(seconds=ago) for ago in range(300, 0, -30)),
+    )
+    second = plan(wired.clients, wired.me, backdated, wired.policy)
+    return with_reported_leader_loss(second, backdated, wired.policy)
+
+
+def with_reported_leader_loss(second: Round, backdated: Memory, policy: Policy) -> Round:
+    """Decide the round again, with the time without a leader taken from the reports."""
+    o = second.observation
+    if not isinstance(o.membership, Unknown):
+        return second
+    since = _leaderless_since(o)
+    known = remember(replace(backdated, no_quorum_since=since, leaderless_since=since), o, policy)
+    decided = decide(o, known, policy)
+    objections = failed_checks(decided, o, known)
+    decision = rejected(decided, objections) if objections else decided
+    return replace(second, memory=known, decided=decided, objections=objections, decision=decision)
+
+
+def _leaderless_since(o: Observation) -> datetime:
+    """Return when the leader was lost: by this instance's report, else by the earliest report, else now."""
+    reports = [] if isinstance(o.reports, Unknown) else [each.report for each in o.reports]
+    local = [each for each in reports if each.instance == o.me.instance]
+    times = [each.leaderless_since for each in local or reports if each.leaderless_since is not None]
+    return min(times, default=o.now)
