@@ -7,12 +7,12 @@ import json
 from typing import Any
 
 from agent.cli.config import add_settings_arguments, load_settings
+from agent.cli.layout import table
 from agent.cli.plan import plan_round
 from agent.daemon.wiring import wire
-from agent.model.cluster import Member, Membership, MemberStatus
+from agent.model.cluster import Member, MemberStatus
 from agent.model.faults import Unavailable
 from agent.model.known import Unknown
-from agent.system.terminal import one_line
 
 DESCRIPTION = """Reads the member list through a quorum and asks each member for its status. A member that does not
 answer is shown as silent, which does not mean that it is dead."""
@@ -37,7 +37,9 @@ def show_members(args: argparse.Namespace) -> int:
     if args.json:
         print(json.dumps({"cluster_id": str(membership.cluster_id), "members": rows}, indent=2))
         return 0
-    _print_table(membership, rows)
+    print(f"cluster {membership.cluster_id}, read through {membership.via}")
+    for line in table([rows[0].keys(), *(row.values() for row in rows)]):
+        print(line)
     return 0
 
 
@@ -57,11 +59,3 @@ def _row(member: Member, status: MemberStatus | Unknown | None) -> dict[str, Any
         "applied": status.applied_index,
         "db_mb": round(status.db_size_bytes / 1e6, 1),
     }
-
-
-def _print_table(membership: Membership, rows: list[dict[str, Any]]) -> None:
-    print(f"cluster {membership.cluster_id}, read through {membership.via}")
-    shown = [{key: "-" if value is None else one_line(str(value)) for key, value in row.items()} for row in rows]
-    widths = {key: max(len(key), *(len(row[key]) for row in shown)) for key in shown[0]}
-    for row in [{key: key for key in widths}, *shown]:
-        print("  ".join(f"{row[key]:<{width}}" for key, width in widths.items()).rstrip())

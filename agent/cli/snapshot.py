@@ -16,6 +16,7 @@ from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Protocol
 
 from agent.cli.config import add_settings_arguments, load_settings
+from agent.cli.layout import table
 from agent.cli.progress import OnBytes, progress
 from agent.decide.recovery import archiving
 from agent.decide.recovery.source import best_snapshot, seed_of
@@ -198,9 +199,8 @@ def show_list(bucket: SnapshotBucket, installed: str = "", *, as_json: bool) -> 
         print("There are no snapshots in the bucket.")
         return 0
     print(f"the newest generation is {head.generation if head else 'none'}; newest snapshots first")
-    columns = ("name", "age", "size", "state", "note")
-    shown = [dict(zip(columns, _cells(row), strict=True)) for row in rows]
-    _print_table(columns, shown)
+    for line in table([("name", "age", "size", "state", "note"), *map(_cells, rows)]):
+        print(line)
     if (awaited := archiving.find(best, listed)) is not None:
         print(f"\nA recovery would wait for the newest: {archiving.what_to_do(awaited)}")
     return 0
@@ -434,9 +434,3 @@ def age(seconds: float) -> str:
 
 def _print_json(**fields: Any) -> None:
     print(json.dumps(fields, indent=2))
-
-
-def _print_table(columns: Sequence[str], rows: Sequence[dict[str, str]]) -> None:
-    widths = {key: max(len(key), *(len(row[key]) for row in rows)) for key in columns}
-    for row in [{key: key for key in columns}, *rows]:
-        print("  ".join(f"{one_line(row[key]):<{widths[key]}}" for key in columns).rstrip())
