@@ -1,12 +1,12 @@
-"""Which of a bucket's lifecycle rules could make a generation's record or the newest snapshot unreadable. Pure.
+"""Finds the bucket lifecycle rules that could make a generation record or the newest snapshot unreadable. Pure.
 
-A record that expires looks like a cluster that never was. So this errs on the side of refusing: a rule that could
-match is one that does. Tags and sizes do not excuse a rule, because both can be changed by others; expiring noncurrent
-versions counts, because a version is what a deleted record is restored from. Moving records to an archive class
-counts, too: an agent that starts could not read the newest generation, and would neither join nor recover anything.
+If a record expires, the cluster appears never to have existed. The check for records is therefore conservative:
+- A rule that could match counts as matching. Tag and size filters are ignored, because both can change.
+- Expiry of noncurrent versions counts, because a deleted record is restored from a version.
+- Archiving counts: a starting agent could not read the newest generation, so it could neither join nor recover.
 
-Snapshots may be archived or expire where the operator wants it, so a rule for them is a warning. The agents keep the
-newest however old it is; S3 does not, and where nothing is written, or the group is at zero, it is the only copy.
+Operators may archive or expire snapshots, so such a rule only causes a warning. Agents keep the newest snapshot at any
+age, but S3 does not. If the cluster receives no writes or the group is at zero, it is the only copy.
 """
 
 from __future__ import annotations
@@ -19,22 +19,22 @@ from agent.model.archived import ARCHIVE_CLASSES
 
 
 class Harm(StrEnum):
-    """What a rule does to snapshots that are current, in the words of a message."""
+    """The effect of a rule on current snapshots, as a verb for messages."""
 
     ARCHIVES = "archives"
     DELETES = "deletes"
 
 
 def expiring_rule(rules: Iterable[Mapping[str, Any]], prefix: str) -> str | None:
-    """The ID of the first rule that could take away an object below `prefix`."""
+    """Return the ID of the first rule that could expire or archive an object below `prefix`."""
     for rule in rules:
-        if rule.get("Status") == "Enabled" and _overlaps(_prefix_of(rule), prefix) and _takes_away(rule):
+        if rule.get("Status") == "Enabled" and _overlaps(_prefix_of(rule), prefix) and _expires_or_archives(rule):
             return str(rule.get("ID") or "without an ID")
     return None
 
 
 def rule_for_snapshots(rules: Iterable[Mapping[str, Any]], prefix: str) -> tuple[str, Harm] | None:
-    """The first rule that deletes current objects below `prefix`, else the first that archives them."""
+    """Return the first rule that deletes current objects below `prefix`, or else the first that archives them."""
     matching = [rule for rule in rules if rule.get("Status") == "Enabled" and _overlaps(_prefix_of(rule), prefix)]
     harmful = [(rule, Harm.DELETES) for rule in matching if _expires(rule)]
     harmful += [(rule, Harm.ARCHIVES) for rule in matching if _archives(rule.get("Transitions", ()))]
@@ -46,13 +46,13 @@ def _overlaps(one: str, other: str) -> bool:
 
 
 def _prefix_of(rule: Mapping[str, Any]) -> str:
-    """In its old place, its new one, or beside other conditions; none at all means the whole bucket."""
+    """Return the prefix from `Filter`, `Filter.And` or the legacy field. Empty means the whole bucket."""
     conditions = rule.get("Filter") or {}
-    both = conditions.get("And") or {}
-    return str(conditions.get("Prefix") or both.get("Prefix") or rule.get("Prefix") or "")
+    combined = conditions.get("And") or {}
+    return str(conditions.get("Prefix") or combined.get("Prefix") or rule.get("Prefix") or "")
 
 
-def _takes_away(rule: Mapping[str, Any]) -> bool:
+def _expires_or_archives(rule: Mapping[str, Any]) -> bool:
     if _expires(rule) or rule.get("NoncurrentVersionExpiration"):
         return True
     return _archives([*rule.get("Transitions", ()), *rule.get("NoncurrentVersionTransitions", ())])
@@ -63,5 +63,5 @@ def _expires(rule: Mapping[str, Any]) -> bool:
     return "Days" in expiration or "Date" in expiration
 
 
-def _archives(moves: Iterable[Mapping[str, Any]]) -> bool:
-    return any(move.get("StorageClass") in ARCHIVE_CLASSES for move in moves)
+def _archives(transitions: Iterable[Mapping[str, Any]]) -> bool:
+    return any(move.get("StorageClass") in ARCHIVE_CLASSES for move in transitions)

@@ -1,10 +1,11 @@
-"""The door to EC2 and Auto Scaling: who is in the fleet, and who can never come back.
+"""The EC2 and Auto Scaling client: lists the fleet's instances and finds those that are terminated for good.
 
-House rules. An answer is every page of it, or none. A listing without this very instance is no answer: EC2 lists what
-it knows by now, and we exist; nor is a listing of groups without the one that this instance belongs to. (Elsewhere,
-on an operator's machine, there is nothing to check an answer with: a person reads what comes of it.) While nothing
-changes, one look is one DescribeInstances. "EC2 does not know it" is only ever said of an ID that was asked for by ID;
-of other names (a member that somebody added by hand) nothing is said.
+- A listing is used with all of its pages or not at all.
+- EC2 is eventually consistent, so a listing that lacks this instance is rejected. So is a listing of groups that lacks
+  this instance's group. On an operator's machine neither check is possible; the operator reviews the result.
+- While nothing changes, reading the fleet takes one DescribeInstances call.
+- An instance is reported as unknown to EC2 only after a query for its ID. Nothing is reported about names that are not
+  instance IDs, such as that of a manually added member.
 """
 
 from __future__ import annotations
@@ -29,18 +30,18 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.unlisted import NoListing
 
 INSTANCE_ID = re.compile(r"i-[0-9a-f]{8,17}")
-ENDED = re.compile(r"Terminating EC2 instance: (i-[0-9a-f]+)\b")
-TAG_FILTERS = 10
-"""EC2 answers that there is nothing where more filters by tags are sent. The other tags are compared here."""
-WHILE_IMPAIRED = (UnknownReason.FAILED, UnknownReason.TIMEOUT)
-"""How EC2 may refuse a listing while a zone is impaired; its documents do not say."""
-ACTIVITIES = 1000
-"""Activities come newest first, for six weeks; what is further back has been forgotten by EC2 anyway."""
+TERMINATION_ACTIVITY = re.compile(r"Terminating EC2 instance: (i-[0-9a-f]+)\b")
+MAX_TAG_FILTERS = 10
+"""The most tag filters in one request. With more, EC2 returns nothing, so further tags are compared locally."""
+IMPAIRED_ZONE_FAILURES = (UnknownReason.FAILED, UnknownReason.TIMEOUT)
+"""The ways in which a listing may fail while a zone is impaired. AWS does not document the error."""
+MAX_ACTIVITIES = 1000
+"""The most scaling activities to read per group. AWS lists them newest first and keeps them for six weeks."""
 
 
 @dataclass(frozen=True, slots=True)
 class Groups:
-    """The groups as last read, for which live instances, and what they say of each instance."""
+    """The groups as last read, with their data on each instance. `read_for` is the live instances at that time."""
 
     groups: tuple[Group, ...]
     lifecycle: Mapping[InstanceId, str]
@@ -48,29 +49,29 @@ class Groups:
     protected: Mapping[InstanceId, bool]
     zones: Mapping[InstanceId, str | None]
 
-    def placed(self, found: Mapping[InstanceId, Instance]) -> tuple[Instance, ...]:
-        """These instances in the order of their IDs, with what their groups say of them."""
+    def annotate(self, found: Mapping[InstanceId, Instance]) -> tuple[Instance, ...]:
+        """Return the instances sorted by ID, with lifecycle state and scale-in protection from their groups."""
         return tuple(
             replace(each, lifecycle=self.lifecycle.get(each.id), protected=self.protected.get(each.id))
             for _, each in sorted(found.items())
         )
 
     def undescribed(self, found: Collection[InstanceId]) -> tuple[tuple[InstanceId, str], ...]:
-        """The groups' other instances, with their lifecycle states."""
+        """Return the groups' instances that are not in `found`, with their lifecycle states."""
         return tuple((name, state) for name, state in sorted(self.lifecycle.items()) if name not in found)
 
 
 class Ec2Cloud:
-    """`agent.interfaces.Cloud` on AWS. Without tags, the fleet is this instance's own Auto Scaling group.
+    """`agent.interfaces.Cloud` on AWS. Without tags, the fleet is this instance's Auto Scaling group.
 
-    `me` None: asked from elsewhere than an instance of the fleet. `hooks`: which of its group's are the agent's to
-    answer, others wait for somebody else; without any, all are.
+    `me` is None if the caller does not run on an instance of the fleet. `hooks` names the lifecycle hooks that the
+    agent handles; if it is empty, the agent handles all hooks of its group.
     """
 
     def __init__(
         self, aws: Aws, me: InstanceId | None, tags: Sequence[tuple[str, str]] = (), hooks: Collection[str] = ()
     ) -> None:
-        assert me is not None or tags, "there must be something to find the fleet by"
+        assert me is not None or tags, "discovery needs an instance or tags"
         self._aws = aws
         self._me = me
         self._tags = tuple(tags)
@@ -78,22 +79,22 @@ class Ec2Cloud:
         self._own_group: str | None = None
         self._groups: Groups | None = None
         self._instances = Instances(aws)
-        self._beating = dict[Transition, list[dict[str, str]]]()  # the hooks that took the last heartbeat
-        self._known_ended = frozenset[InstanceId]()
-        self._seen = dict[InstanceId, Instance]()  # by the last whole listing, and later by ID
-        self._listed_last = frozenset[InstanceId]()  # whose groups count: others were asked for by ID
+        self._heartbeat_hooks = dict[Transition, list[dict[str, str]]]()  # the hooks that accepted the last heartbeat
+        self._known_terminated = frozenset[InstanceId]()
+        self._seen = dict[InstanceId, Instance]()  # from the last complete listing and later queries by ID
+        self._listed_last = frozenset[InstanceId]()  # only the groups of these instances are read
 
     def fleet(self, also: frozenset[InstanceId], desired_capacity_too: bool) -> Fleet:
-        """Every instance; or `NoListing`, with those that EC2 describes by ID while a zone is impaired."""
+        """Return every instance. While a zone is impaired, raise `NoListing` with those that EC2 describes by ID."""
         try:
             listed = self._listed()
-        except Unavailable as trouble:
-            if trouble.unknown.why not in WHILE_IMPAIRED:
+        except Unavailable as error:
+            if error.unknown.why not in IMPAIRED_ZONE_FAILURES:
                 raise
             described = self._described_by_id(also)
             if described is None:
                 raise
-            raise _no_listing(trouble.unknown, described) from trouble
+            raise _no_listing(error.unknown, described) from error
         if self._me is not None and self._me not in listed:
             self._own_group = None  # it may have changed: look it up again
             raise Unavailable(UnknownReason.MALFORMED, f"EC2's listing does not contain this instance ({self._me})")
@@ -103,24 +104,24 @@ class Ec2Cloud:
         unheard_of = (also & missing) - set(found) - set(groups.lifecycle)
         self._seen, self._listed_last = found, frozenset(listed)
         return Fleet(
-            instances=groups.placed(found),
+            instances=groups.annotate(found),
             groups=groups.groups,
             unheard_of=unheard_of,
-            ended_by_group=self._ended(unheard_of, groups.groups),
+            ended_by_group=self._proven_terminated(unheard_of, groups.groups),
             undescribed=groups.undescribed(found),
         )
 
     def _described_by_id(self, also: frozenset[InstanceId]) -> Described | None:
-        """What is known without a listing; None: nothing.
+        """Return what can be read without a listing, or None if nothing can.
 
-        EC2 is asked for the instances that were seen before, for those that Auto Scaling lists, and for `also`.
+        Queries EC2 by ID for the instances seen earlier, those that Auto Scaling lists, and those in `also`.
         """
         if self._me is None:
             return None
         if self._me not in self._seen:
             self._seen |= self._instances.outside_impaired_zones({self._me: None})
-        mine = self._listed_last | {self._me}
-        listed = {name: each for name, each in self._seen.items() if name in mine}
+        relevant = self._listed_last | {self._me}
+        listed = {name: each for name, each in self._seen.items() if name in relevant}
         try:
             if self._me not in listed and self._own_group_without_ec2() is None:
                 return None
@@ -132,46 +133,48 @@ class Ec2Cloud:
         found = self._instances.outside_impaired_zones(zones)
         self._seen |= found
         undescribed = groups.undescribed(found)
-        return Described(groups.placed(found), groups.groups, undescribed=undescribed) if found or undescribed else None
+        return (
+            Described(groups.annotate(found), groups.groups, undescribed=undescribed) if found or undescribed else None
+        )
 
     def _own_group_without_ec2(self) -> str | None:
-        """The group that lists this instance, for an agent that has started in an impaired zone. Read once."""
+        """Return and cache the group that lists this instance. An agent that starts in an impaired zone needs this."""
         if self._own_group is None:
             for name, group in self._described_groups({}).items():
                 if any(each["InstanceId"] == self._me for each in group.get("Instances", ())):
                     self._own_group = name
         return self._own_group
 
-    # ---- lifecycle hooks -------------------------------------------------------------------------------------------
+    # ---- lifecycle hooks ---------------------------------------------------------------------------------------------
 
     def complete_hook(self, transition: Transition) -> None:
-        self._beating.pop(transition, None)
-        for where in self._hooks(transition):
-            with _unless_over():
+        self._heartbeat_hooks.pop(transition, None)
+        for params in self._hooks(transition):
+            with _ignoring_finished_action():
                 self._aws.call(
-                    Asked("autoscaling", "CompleteLifecycleAction"), **where, LifecycleActionResult="CONTINUE"
+                    Asked("autoscaling", "CompleteLifecycleAction"), **params, LifecycleActionResult="CONTINUE"
                 )
 
     def heartbeat_hook(self, transition: Transition) -> None:
-        """Refused: nothing keeps this instance for its agent."""
-        hooks = self._beating.pop(transition, None) or self._hooks(transition)
+        """Send a heartbeat to each of the agent's hooks. Raise `Refused` if there is none for this transition."""
+        hooks = self._heartbeat_hooks.pop(transition, None) or self._hooks(transition)
         if not hooks:
             raise Refused(
                 f"the group has no {transition.name.lower()} hook that waits for the agent", UnknownReason.OURS
             )
-        taken = []
-        for where in hooks:
-            with _unless_over():
-                self._aws.call(Asked("autoscaling", "RecordLifecycleActionHeartbeat"), **where)
-                taken.append(where)
-        if taken == hooks:  # hundreds of instances may wait in a hook: one call a heartbeat, not three
-            self._beating[transition] = hooks
+        accepted = []
+        for params in hooks:
+            with _ignoring_finished_action():
+                self._aws.call(Asked("autoscaling", "RecordLifecycleActionHeartbeat"), **params)
+                accepted.append(params)
+        if accepted == hooks:  # hundreds of instances may wait in a hook, so make one call per heartbeat, not three
+            self._heartbeat_hooks[transition] = hooks
 
     def protect(self, protected: bool) -> None:
-        group = self._group_now()
+        group = self._current_group()
         if group is None:
             raise Refused(f"this instance ({self._me}) belongs to no Auto Scaling group", UnknownReason.OURS)
-        self._groups = None  # what was read of them is about to be another thing
+        self._groups = None  # this call makes the cached groups stale
         self._aws.call(
             Asked("autoscaling", "SetInstanceProtection", f"group {group}"),
             AutoScalingGroupName=group,
@@ -180,7 +183,7 @@ class Ec2Cloud:
         )
 
     def call_unhealthy(self) -> None:
-        assert self._me is not None, "whoever has no instance has no health"
+        assert self._me is not None, "setting the health needs an instance"
         self._aws.call(
             Asked("autoscaling", "SetInstanceHealth"),
             InstanceId=self._me,
@@ -189,73 +192,71 @@ class Ec2Cloud:
         )
 
     def _hooks(self, transition: Transition) -> list[dict[str, str]]:
-        """Those of our group that hold up this transition for us, as the calls on them name them."""
-        group = self._group_now()
+        """Return the request parameters that identify each of the agent's hooks for this transition."""
+        group = self._current_group()
         if group is None:
             return []
-        asked = Asked("autoscaling", "DescribeLifecycleHooks", f"group {group}")
-        found = self._aws.call(asked, AutoScalingGroupName=group).get("LifecycleHooks")
+        request = Asked("autoscaling", "DescribeLifecycleHooks", f"group {group}")
+        found = self._aws.call(request, AutoScalingGroupName=group).get("LifecycleHooks")
         if not isinstance(found, list):
-            raise Unavailable(UnknownReason.MALFORMED, f"the answer to {asked} has no LifecycleHooks: is this AWS?")
-        where = {"AutoScalingGroupName": group, "InstanceId": str(self._me)}
+            raise Unavailable(UnknownReason.MALFORMED, f"the answer to {request} has no LifecycleHooks: is this AWS?")
+        params = {"AutoScalingGroupName": group, "InstanceId": str(self._me)}
         waiting = {each["LifecycleHookName"] for each in found if each.get("LifecycleTransition") == transition}
-        ours = waiting & self._own_hooks if self._own_hooks else waiting
-        strange = self._own_hooks - {each["LifecycleHookName"] for each in found}
-        if waiting and not ours and strange:  # misspelt: the hook would time out, and nobody would know why
-            said = f"group {group} waits for {', '.join(sorted(waiting))}, and has no {', '.join(sorted(strange))}"
-            raise Refused(f"{said}: correct autoscaling.hooks", UnknownReason.OURS)
-        return [{**where, "LifecycleHookName": each} for each in sorted(ours)]
+        handled = waiting & self._own_hooks if self._own_hooks else waiting
+        absent = self._own_hooks - {each["LifecycleHookName"] for each in found}
+        if waiting and not handled and absent:  # a misspelt name would let the hook time out without explanation
+            message = f"group {group} waits for {', '.join(sorted(waiting))}, and has no {', '.join(sorted(absent))}"
+            raise Refused(f"{message}: correct autoscaling.hooks", UnknownReason.OURS)
+        return [{**params, "LifecycleHookName": each} for each in sorted(handled)]
 
-    def _group_now(self) -> str | None:
-        """This instance's group; as last known while its zone is impaired, because its hook waits all the same."""
-        assert self._me is not None, "whoever has no instance has no hooks, and no place in a group"
+    def _current_group(self) -> str | None:
+        """Return this instance's group. If EC2 fails, return the last known one, because its hook still waits."""
+        assert self._me is not None, "hooks and protection need an instance"
         try:
-            myself = self._instances.one(self._me)
+            instance = self._instances.one(self._me)
         except Unavailable:
             if self._me not in self._seen and self._own_group is None:
                 raise
-            return self._group_by(self._seen)
-        if myself is None:
+            return self._group_from(self._seen)
+        if instance is None:
             raise Unavailable(UnknownReason.MALFORMED, f"EC2 does not know this instance ({self._me})")
-        return myself.group
+        return instance.group
 
-    def _group_by(self, described: Mapping[InstanceId, Instance]) -> str | None:
-        """This instance's group, by its description where there is one."""
-        myself = None if self._me is None else described.get(self._me)
-        return self._own_group if myself is None else myself.group
+    def _group_from(self, described: Mapping[InstanceId, Instance]) -> str | None:
+        instance = None if self._me is None else described.get(self._me)
+        return self._own_group if instance is None else instance.group
 
-    # ---- instances -------------------------------------------------------------------------------------------------
+    # ---- instances ---------------------------------------------------------------------------------------------------
 
     def _listed(self) -> dict[InstanceId, Instance]:
         if self._tags:
             return self._instances.listed(self._tag_filters(), self._has_other_tags)
         if self._own_group is None:
-            self._own_group = self._learned_own_group()
+            self._own_group = self._look_up_own_group()
         return self._instances.listed([{"Name": f"tag:{GROUP_TAG}", "Values": [self._own_group]}])
 
     def _tag_filters(self) -> Filters:
-        return [{"Name": f"tag:{key}", "Values": [value]} for key, value in self._tags[:TAG_FILTERS]]
+        return [{"Name": f"tag:{key}", "Values": [value]} for key, value in self._tags[:MAX_TAG_FILTERS]]
 
     def _has_other_tags(self, described: Mapping[str, Any]) -> bool:
-        """Those that AWS was not asked to filter by."""
-        return dict(self._tags[TAG_FILTERS:]).items() <= tags_of(described).items()
+        return dict(self._tags[MAX_TAG_FILTERS:]).items() <= tags_of(described).items()
 
     def _belongs(self, groups: Groups, described: Mapping[str, Any]) -> bool:
-        """Whether an instance that the listing lacks is one of the fleet all the same."""
+        """Return whether an instance that is missing from the listing still belongs to the fleet."""
         wanted = dict(self._tags) or {GROUP_TAG: str(self._own_group)}
         return described.get("InstanceId") in groups.lifecycle or wanted.items() <= tags_of(described).items()
 
-    def _learned_own_group(self) -> str:
-        assert self._me is not None, "whoever has no tags to go by is an instance"
-        myself = self._instances.one(self._me)
-        if myself is None:
+    def _look_up_own_group(self) -> str:
+        assert self._me is not None, "discovery without tags needs an instance"
+        instance = self._instances.one(self._me)
+        if instance is None:
             raise Unavailable(UnknownReason.MALFORMED, f"EC2 does not know this instance ({self._me}) yet")
-        if myself.group is None:
-            said = f"this instance ({self._me}) belongs to no Auto Scaling group: set discovery.tags"
-            raise Refused(said, UnknownReason.OURS)
-        return myself.group
+        if instance.group is None:
+            message = f"this instance ({self._me}) belongs to no Auto Scaling group: set discovery.tags"
+            raise Refused(message, UnknownReason.OURS)
+        return instance.group
 
-    # ---- groups ----------------------------------------------------------------------------------------------------
+    # ---- groups ------------------------------------------------------------------------------------------------------
 
     def _current_groups(self, listed: Mapping[InstanceId, Instance], read_again: bool) -> Groups:
         live = frozenset(each.id for each in listed.values() if each.live)
@@ -264,20 +265,20 @@ class Ec2Cloud:
         return self._groups
 
     def _read_groups(self, listed: Mapping[InstanceId, Instance], live: frozenset[InstanceId]) -> Groups:
-        """Groups with the tags, and those that an instance names as its own: also one that has just ended."""
+        """Read the groups that have the tags, and the group of each listed instance, even of a terminated one."""
         raw = dict[str, Mapping[str, Any]]()
         if self._tags:
             tagged = self._described_groups({"Filters": self._tag_filters()})
             raw.update((name, group) for name, group in tagged.items() if self._has_other_tags(group))
-        own = self._group_by(listed)
+        own = self._group_from(listed)
         named = {name for name in (own, *(each.group for each in listed.values())) if name} - set(raw)
         if named:
             raw.update(self._described_groups({"AutoScalingGroupNames": sorted(named)}))
-        if own is not None and own not in raw:  # read as "none", it would say that nobody is wanted
-            raise Unavailable(UnknownReason.MALFORMED, f"Auto Scaling's listing does not contain our own group ({own})")
+        if own is not None and own not in raw:  # a missing group would look like a desired capacity of 0
+            raise Unavailable(UnknownReason.MALFORMED, f"Auto Scaling's listing lacks this instance's group ({own})")
         members = [each for group in raw.values() for each in group.get("Instances", ())]
         for name, group in raw.items():
-            if group.get("WarmPoolConfiguration"):  # its instances are in no other list
+            if group.get("WarmPoolConfiguration"):  # the group does not list its warm pool's instances
                 members += self._warm_pool(name)
         groups = tuple(_group(name, group) for name, group in sorted(raw.items()))
         by_id = {InstanceId(each["InstanceId"]): each for each in members}
@@ -294,46 +295,45 @@ class Ec2Cloud:
         )
 
     def _described_groups(self, which: Mapping[str, object]) -> dict[str, Mapping[str, Any]]:
-        asked = Asked("autoscaling", "DescribeAutoScalingGroups")
-        found = items(self._aws, asked, "AutoScalingGroups", **which, MaxRecords=100)
+        request = Asked("autoscaling", "DescribeAutoScalingGroups")
+        found = items(self._aws, request, "AutoScalingGroups", **which, MaxRecords=100)
         return {each["AutoScalingGroupName"]: each for each in found}
 
     def _warm_pool(self, group: str) -> list[Mapping[str, Any]]:
-        asked = Asked("autoscaling", "DescribeWarmPool", f"group {group}")
-        return list(items(self._aws, asked, "Instances", AutoScalingGroupName=group))
+        request = Asked("autoscaling", "DescribeWarmPool", f"group {group}")
+        return list(items(self._aws, request, "Instances", AutoScalingGroupName=group))
 
-    def _ended(self, unheard_of: frozenset[InstanceId], groups: Sequence[Group]) -> frozenset[InstanceId]:
-        """Whom their group terminated with success. Activities that cannot be read just now prove nothing."""
-        ended = unheard_of & self._known_ended  # it stays true, and reading it takes up to ten calls
+    def _proven_terminated(self, unheard_of: frozenset[InstanceId], groups: Sequence[Group]) -> frozenset[InstanceId]:
+        """Return the instances that their group terminated successfully. Unreadable activities prove nothing."""
+        terminated = unheard_of & self._known_terminated  # termination is final, and a read takes up to ten calls
         for group in groups:
-            if ended == unheard_of:
+            if terminated == unheard_of:
                 break
             try:
-                ended |= unheard_of & frozenset(self._terminated_by(group.name))
+                terminated |= unheard_of & frozenset(self._terminated_by(group.name))
             except Unavailable:
                 continue
-        self._known_ended = ended
-        return ended
+        self._known_terminated = terminated
+        return terminated
 
     def _terminated_by(self, group: str) -> Iterator[InstanceId]:
-        asked = Asked("autoscaling", "DescribeScalingActivities", f"group {group}")
-        found = items(self._aws, asked, "Activities", AutoScalingGroupName=group, MaxRecords=100)
-        for activity in islice(found, ACTIVITIES):
-            match = ENDED.match(activity.get("Description") or "")
+        request = Asked("autoscaling", "DescribeScalingActivities", f"group {group}")
+        found = items(self._aws, request, "Activities", AutoScalingGroupName=group, MaxRecords=100)
+        for activity in islice(found, MAX_ACTIVITIES):
+            match = TERMINATION_ACTIVITY.match(activity.get("Description") or "")
             if match is not None and activity.get("StatusCode") == "Successful":
                 yield InstanceId(match[1])
 
 
 def _no_listing(why: Unknown, described: Described) -> NoListing:
-    """In words for an operator: which instances are known all the same."""
     names = ", ".join(each.id for each in described.instances) or "none"
-    said = f"{why.detail}; EC2 lists no instances, as while a zone is impaired: by ID it describes {names}"
-    return NoListing(why.why, said, described)
+    message = f"{why.detail}; EC2 cannot list instances (a zone may be impaired); by ID it describes {names}"
+    return NoListing(why.why, message, described)
 
 
 @contextmanager
-def _unless_over() -> Iterator[None]:
-    """A hook that was completed, by us or by its own time, needs nothing any more."""
+def _ignoring_finished_action() -> Iterator[None]:
+    """Ignore the error for a lifecycle action that has already been completed or has timed out."""
     try:
         yield
     except Refused as refused:

@@ -1,8 +1,8 @@
-"""DescribeInstances: by filter and, while a zone is impaired, by instance ID.
+"""Calls DescribeInstances by filter or, while a zone is impaired, by instance ID.
 
-House rules. An answer is every page of it, or none. While a zone is impaired EC2 refuses each call that names no
-instance IDs, or one in that zone; with the IDs of other zones it works. There is no `MaxResults` with IDs, and one ID
-that EC2 does not know fails the whole call.
+- A listing is used with all of its pages or not at all.
+- While a zone is impaired, EC2 rejects calls without instance IDs and calls with an ID in that zone. Others work.
+- A call with IDs takes no `MaxResults`, and one unknown ID fails the whole call.
 """
 
 from __future__ import annotations
@@ -23,33 +23,33 @@ from agent.model.known import UnknownReason
 
 GROUP_TAG = "aws:autoscaling:groupName"
 IDS_PER_CALL = 200
-"""EC2 takes at most 200 values in a filter."""
-TRIES = 3
-"""Of one call by ID: EC2 names the IDs that it does not know, and the next try is without them."""
-CALLS_BY_ID = 12
-"""For one look at the fleet: one for each zone, and one for each instance whose zone is not known."""
-FAILED_CALLS = 2
-"""After so many in one look no further zone is asked: EC2 itself is out, and each call may take its whole timeout."""
+"""EC2's limit on the values in one filter."""
+MAX_ATTEMPTS = 3
+"""Attempts per query by ID. EC2's error names the unknown IDs, and the next attempt leaves them out."""
+MAX_CALLS_BY_ID = 12
+"""The most queries by ID per read of the fleet: one per zone, and one per instance whose zone is unknown."""
+MAX_FAILED_CALLS = 2
+"""Failures after which the remaining zones are skipped: EC2 itself is down, and each call may run into its timeout."""
 
 Filters = Sequence[Mapping[str, object]]
 Belongs = Callable[[Mapping[str, Any]], bool]
-"""Whether an instance, as EC2 describes it, is one of the fleet."""
-ASKED = Asked("ec2", "DescribeInstances")
+"""A test of whether an instance, as EC2 describes it, belongs to the fleet."""
+DESCRIBE = Asked("ec2", "DescribeInstances")
 
 
 class Instances:
-    """What EC2 says about instances."""
+    """Queries for EC2's descriptions of instances."""
 
     def __init__(self, aws: Aws) -> None:
         self._aws = aws
 
     def listed(self, filters: Filters, belongs: Belongs = lambda _: True) -> dict[InstanceId, Instance]:
-        """Every instance that the filters let through, and that belongs by its description."""
+        """Return the instances that match the filters and satisfy `belongs`."""
         found = self._filtered(filters, belongs)
         return {name: each for name, each in found.items() if not each.outsider}
 
     def known(self, ids: Iterable[InstanceId], belongs: Belongs) -> dict[InstanceId, Instance]:
-        """Those of these IDs that EC2 knows. By filter: unknown ones then simply do not come back."""
+        """Return those of the instances that EC2 knows. Uses a filter, so an unknown ID does not fail the call."""
         wanted, found = sorted(ids), dict[InstanceId, Instance]()
         for start in range(0, len(wanted), IDS_PER_CALL):
             chunk = wanted[start : start + IDS_PER_CALL]
@@ -60,53 +60,53 @@ class Instances:
         return self._read({"Filters": filters, "MaxResults": 1000}, belongs)
 
     def one(self, instance: InstanceId) -> Instance | None:
-        """This instance, whatever other zones do. None: EC2 does not know it."""
+        """Return one instance, or None if EC2 does not know it. Works while other zones are impaired."""
         return self._by_id([instance]).get(instance)
 
     def outside_impaired_zones(self, zones: Mapping[InstanceId, str | None]) -> dict[InstanceId, Instance]:
-        """Those of these instances that EC2 describes by ID. Nothing is known of the others.
+        """Return those of the instances that EC2 describes by ID. The state of the others is unknown.
 
-        `zones` says where each is, None if that is not known.
+        `zones` maps each instance to its zone, or to None if the zone is unknown.
         """
         by_zone = defaultdict[str, list[InstanceId]](list)
         for name in sorted(zones):
             by_zone[zones[name] or name].append(name)  # zones sort before instance IDs of unknown zones
         found, failed = dict[InstanceId, Instance](), 0
-        for zone in sorted(by_zone, key=lambda each: (each.startswith("i-"), each))[:CALLS_BY_ID]:
+        for zone in sorted(by_zone, key=lambda each: (each.startswith("i-"), each))[:MAX_CALLS_BY_ID]:
             try:
                 found.update(self._by_id(by_zone[zone]))
             except Unavailable:
                 failed += 1
-                if failed == FAILED_CALLS:
+                if failed == MAX_FAILED_CALLS:
                     break
         return found
 
     def _by_id(self, ids: Iterable[InstanceId]) -> dict[InstanceId, Instance]:
         wanted = set(ids)
-        for _ in range(TRIES):
+        for _ in range(MAX_ATTEMPTS):
             if not wanted:
                 return {}
             try:
                 return self._read({"InstanceIds": sorted(wanted)})
             except NoSuchInstances as refused:
                 wanted -= refused.ids
-        raise Unavailable(UnknownReason.FAILED, f"{ASKED}: EC2 goes on refusing IDs that it did not name before")
+        raise Unavailable(UnknownReason.FAILED, f"{DESCRIBE}: EC2 rejects further instance IDs on each attempt")
 
     def _read(self, which: Mapping[str, object], belongs: Belongs = lambda _: True) -> dict[InstanceId, Instance]:
         found = dict[InstanceId, Instance]()
-        for reservation in items(self._aws, ASKED, "Reservations", **which):
+        for reservation in items(self._aws, DESCRIBE, "Reservations", **which):
             described = (_instance(each, outsider=not belongs(each)) for each in reservation.get("Instances", ()))
             found.update((each.id, each) for each in described)
         return found
 
 
 def tags_of(raw: Mapping[str, Any]) -> dict[str, str]:
-    """The tags of an instance or of a group, as AWS describes it."""
+    """Return the tags from AWS's description of an instance or a group."""
     return {each["Key"]: each.get("Value", "") for each in raw.get("Tags", ()) if "Key" in each}
 
 
 def weight_of(raw: Mapping[str, Any]) -> str:
-    """What an instance, or an instance type, counts for in its group's capacity. Empty: nothing is said, it is one."""
+    """Return the capacity weight of an instance or instance type. Empty means the default, 1."""
     return str(raw.get("WeightedCapacity") or "")
 
 
@@ -126,5 +126,5 @@ def _instance(raw: Mapping[str, Any], *, outsider: bool) -> Instance:
             outsider=outsider,
         )
     except (KeyError, TypeError, ValueError) as error:
-        said = f"EC2 describes {raw.get('InstanceId', 'an instance')} in a way that makes no sense: {error!r}"
-        raise Unavailable(UnknownReason.MALFORMED, said) from error
+        message = f"EC2 describes {raw.get('InstanceId', 'an instance')} in an unexpected format: {error!r}"
+        raise Unavailable(UnknownReason.MALFORMED, message) from error

@@ -1,8 +1,8 @@
-"""The door to Elastic Load Balancing: this instance in and out of the target groups that the operator names.
+"""The Elastic Load Balancing client: registers this instance in the configured target groups and deregisters it.
 
-Groups of instances only: an ID is one instance's for good, while an address that nobody took out in time may be
-another machine's by then. The port is the group's own: a target is registered without one, so that whoever takes it
-out by hand need not know one.
+Only target groups of type `instance` are supported. An instance ID is never reused, but an IP address that stays
+registered may pass to another machine. Targets are registered without a port, so the group's port applies and an
+operator can deregister a target without knowing it.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ class Elbv2:
     """`agent.interfaces.TargetGroups` on AWS."""
 
     def __init__(self, aws: Aws, me: InstanceId, arns: Sequence[str]) -> None:
-        assert arns, "without a target group there is nothing to ask"
+        assert arns, "at least one target group is required"
         self._aws = aws
         self._me = me
         self._arns = tuple(arns)
@@ -38,23 +38,23 @@ class Elbv2:
         self._change("DeregisterTargets", arn)
 
     def _change(self, operation: str, arn: str) -> None:
-        with _explained(arn):
-            self._aws.call(_asked(operation, arn, arn), TargetGroupArn=arn, Targets=[{"Id": self._me}])
+        with _with_hint(arn):
+            self._aws.call(_request(operation, arn, arn), TargetGroupArn=arn, Targets=[{"Id": self._me}])
 
     def _group(self, arn: str) -> TargetGroup:
-        asked = _asked("DescribeTargetHealth", arn)
-        with _explained(arn):
-            found = self._aws.call(asked, TargetGroupArn=arn).get("TargetHealthDescriptions")
+        request = _request("DescribeTargetHealth", arn)
+        with _with_hint(arn):
+            found = self._aws.call(request, TargetGroupArn=arn).get("TargetHealthDescriptions")
         if not isinstance(found, list):
-            what = f"the answer to {asked} has no TargetHealthDescriptions: is this AWS?"
-            raise Unavailable(UnknownReason.MALFORMED, what)
+            message = f"the answer to {request} has no TargetHealthDescriptions: is this AWS?"
+            raise Unavailable(UnknownReason.MALFORMED, message)
         registered = [each for each in found if _is_registered(each)]
         healthy = [each for each in registered if _health(each).get("State") == "healthy"]
         return TargetGroup(arn, frozenset(map(_target, registered)), frozenset(map(_target, healthy)))
 
 
-def _asked(operation: str, arn: str, resource: str = "*") -> Asked:
-    """AWS allows its descriptions on everything, or not at all."""
+def _request(operation: str, arn: str, resource: str = "*") -> Asked:
+    """Describe a request. The resource defaults to `*`, because IAM cannot restrict Describe calls to a resource."""
     return Asked("elbv2", operation, arn.rpartition(":")[2], resource)
 
 
@@ -73,8 +73,8 @@ def _is_registered(described: Mapping[str, Any]) -> bool:
 
 
 @contextmanager
-def _explained(arn: str) -> Iterator[None]:
-    """A group that is not there, or that takes no instances, is an operator's to correct."""
+def _with_hint(arn: str) -> Iterator[None]:
+    """Add a hint to the error for a target group that does not exist or does not accept instances."""
     try:
         yield
     except Refused as refusal:

@@ -1,10 +1,11 @@
-"""What a failed AWS call means: botocore's errors told apart by what the caller does next.
+"""Translates botocore's errors into the agent's, classified by what the caller should do next.
 
-House rules. A code that says the request had no effect and will be refused again is `Refused`, in one line that an
-operator can act on: the call, the resource, and the policy statement that would allow it. Everything that says nothing
-about the world is `Unavailable`. A fault of our own (credentials, clock, certificate store) is never called a fault of
-the service. What nobody has seen yet is `Unavailable`: only a definite no may be called one.
-Codes: AWS's "Error Responses" of S3, "Error codes" of EC2, "Common errors" of Auto Scaling, "PutParameter" of SSM.
+- `Refused`: the request had no effect and will be rejected again. The message is one line that an operator can act on:
+  the call, the resource, and the policy statement that would allow it.
+- `Unavailable`: the error says nothing about the resource. This is the default for all but a definite rejection.
+- A local fault (credentials, clock, certificate store) is never reported as a fault of the service.
+
+Sources of the codes: S3 "Error Responses", EC2 "Error codes", Auto Scaling "Common errors", SSM "PutParameter".
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ THROTTLED = frozenset(
     }
 )
 
-OURS = frozenset(
+LOCAL_FAULTS = frozenset(
     {
         "AuthFailure",
         "ExpiredToken",
@@ -61,11 +62,11 @@ OURS = frozenset(
         "UnrecognizedClientException",
     }
 )
-"""Our credentials or our clock. They mend themselves when IMDS hands out new ones or the clock is set."""
+"""Codes for bad credentials or a wrong clock. They stop once IMDS issues new credentials or the clock is set."""
 
 DENIED = frozenset(
     {
-        "403",  # the answer to a HEAD has no words
+        "403",  # a response to HEAD has no body, and so no error code
         "AccessDenied",
         "AccessDeniedException",
         "AccountProblem",
@@ -79,11 +80,11 @@ DENIED = frozenset(
 WRONG_REGION = frozenset({"AuthorizationHeaderMalformed", "IllegalLocationConstraintException", "PermanentRedirect"})
 
 DENIED_FOR = re.compile(r"not authorized to perform: ((?:s3|kms):\w+)(?:.*?(arn:aws[\w-]*:(?:s3|kms):[^\s,\"]+))?")
-"""AWS's "Access denied message examples" of S3: `User: … is not authorized to perform: ACTION on resource: "ARN" …`."""
+"""S3's "Access denied message examples": `User: … is not authorized to perform: ACTION on resource: "ARN" …`."""
 
 DENIED_BY = re.compile(r"explicit deny(?: in an? ([\w -]{1,40}? (?:policy|boundary)))?")
 NOT_ALLOWED_BY = re.compile(r"because no (?!identity-based)([\w -]{1,40}? (?:policy|boundary)) allows")
-"""How AWS names the kind of policy at fault. In both cases no statement that is added to the role helps."""
+"""Patterns for the kind of policy that denied a call. In both cases, adding a statement to the role does not help."""
 
 ABSENT = frozenset(
     {
@@ -93,30 +94,30 @@ ABSENT = frozenset(
         "ServerSideEncryptionConfigurationNotFoundError",
     }
 )
-"""S3's own words for "there is none". A 404 in any other words may come from something that is not S3."""
+"""S3's codes for "does not exist". A 404 with any other code may come from a server that is not S3."""
 
 
 class NotFound(Refused):
-    """S3 answered, and holds no such thing."""
+    """S3 confirmed that the object, upload or configuration does not exist."""
 
 
 class AlreadyThere(Refused):
-    """S3 answered that `If-None-Match: *` failed, or SSM that there is such a parameter: there is one.
+    """The S3 object (`If-None-Match: *` failed) or the SSM parameter already exists.
 
-    It may be our own, from an answer we lost.
+    This agent may have written it, in an attempt whose response was lost.
     """
 
 
 class OutOfRange(Refused):
-    """S3 answered that the object ends before the range that was asked for."""
+    """The S3 object ends before the requested range."""
 
 
 class NotSupported(Refused):
-    """The service does not know this feature (501)."""
+    """The service does not implement this feature (501)."""
 
 
 class NoSuchInstances(Refused):
-    """EC2 refused the whole call because of these instance IDs: it knows none of them."""
+    """EC2 rejected the whole call because it does not know the instances in `ids`."""
 
     def __init__(self, detail: str, ids: frozenset[InstanceId]) -> None:
         super().__init__(detail)
@@ -125,18 +126,18 @@ class NoSuchInstances(Refused):
 
 @dataclass(frozen=True, slots=True)
 class Asked:
-    """A call as a person knows it. `arn` is the resource as IAM names it: what the missing statement is about."""
+    """An AWS request as error messages describe it. `arn` is the resource for the IAM statement that allows it."""
 
     service: str
     operation: str
     resource: str = "*"
     arn: str = "*"
     key: str = ""
-    """Of an object of the cluster's, below its root."""
+    """For an object of the cluster, its key relative to the cluster's root."""
 
     @property
     def need(self) -> Need | None:
-        """The statement of the role's policy that allows it. None: no agent is meant to do that."""
+        """The statement of the role's policy that allows the request. None if agents should never make it."""
         return need_of(f"{self.service}:{self.operation}", self.key)
 
     @property
@@ -149,23 +150,23 @@ class Asked:
 
 
 @contextmanager
-def translated(asked: Asked) -> Iterator[None]:
-    """What botocore, boto3 and the transfer manager raise in here leaves as `Trouble`; ours passes as it is."""
+def translated(request: Asked) -> Iterator[None]:
+    """Raise errors of botocore, boto3 and the transfer manager as `Trouble`. Other errors pass unchanged."""
     try:
         yield
     except (aws.BotoCoreError, aws.ClientError, Boto3Error, CancelledError, HTTPError, ResponseParserError) as error:
-        raise trouble(error, asked) from error
+        raise trouble(error, request) from error
 
 
-def trouble(error: Exception, asked: Asked) -> Trouble:
-    """The error of ours that this one of botocore's means."""
+def trouble(error: Exception, request: Asked) -> Trouble:
+    """Return the agent's error for an error of botocore."""
     if isinstance(error, aws.ClientError):
-        return _answered(error, asked)
-    why = next((why for kind, why in _KINDS if isinstance(error, kind)), UnknownReason.FAILED)
-    return Unavailable(why, f"{asked}: {_one_line(error)}")
+        return _by_code(error, request)
+    why = next((why for kind, why in _REASONS_BY_TYPE if isinstance(error, kind)), UnknownReason.FAILED)
+    return Unavailable(why, f"{request}: {_one_line(error)}")
 
 
-_KINDS: tuple[tuple[type[Exception], UnknownReason], ...] = (
+_REASONS_BY_TYPE: tuple[tuple[type[Exception], UnknownReason], ...] = (
     (aws.ConnectTimeoutError, UnknownReason.TIMEOUT),
     (aws.ReadTimeoutError, UnknownReason.TIMEOUT),
     (aws.SSLError, UnknownReason.OURS),
@@ -182,68 +183,67 @@ _KINDS: tuple[tuple[type[Exception], UnknownReason], ...] = (
     (aws.MetadataRetrievalError, UnknownReason.OURS),
     (aws.NoRegionError, UnknownReason.OURS),
     (aws.ParamValidationError, UnknownReason.OURS),
-    (HTTPError, UnknownReason.UNREACHABLE),  # of a body that is read as it comes botocore translates only some
+    (HTTPError, UnknownReason.UNREACHABLE),  # botocore translates only some errors of a streamed body
     (ResponseParserError, UnknownReason.MALFORMED),
     (aws.FlexibleChecksumError, UnknownReason.MALFORMED),
     (aws.ChecksumError, UnknownReason.MALFORMED),
-    (ValueError, UnknownReason.MALFORMED),  # a date or a number in the answer that is none
-    (
-        KeyError,
-        UnknownReason.MALFORMED,
-    ),  # what botocore raises for a page instead of Auto Scaling's or a balancer's answer
+    (ValueError, UnknownReason.MALFORMED),  # an invalid date or number in the response
+    (KeyError, UnknownReason.MALFORMED),  # botocore got a web page instead of an Auto Scaling or ELB response
 )
 
 
-def _answered(error: aws.ClientError, asked: Asked) -> Trouble:
-    """The service answered with a code. Its own family first, then the HTTP status."""
+def _by_code(error: aws.ClientError, request: Asked) -> Trouble:
+    """Classify an error response, first by its code and then by its HTTP status."""
     code, status = _code_of(error)
-    said = f"{asked}: {code} {_one_line(error.response.get('Error', {}).get('Message') or '')}".rstrip()
+    message = f"{request}: {code} {_one_line(error.response.get('Error', {}).get('Message') or '')}".rstrip()
     if code in THROTTLED or status == 429:
-        return Unavailable(UnknownReason.THROTTLED, said)
-    if code in OURS:
+        return Unavailable(UnknownReason.THROTTLED, message)
+    if code in LOCAL_FAULTS:
         hint = "check the instance role and this instance's clock"
-        return Unavailable(UnknownReason.OURS, f"{said} ({hint})")
+        return Unavailable(UnknownReason.OURS, f"{message} ({hint})")
     if code in DENIED:
-        return Refused(f"{asked} was denied: {_remedy(error, asked)} ({_said(error)})")
+        return Refused(f"{request} was denied: {_remedy(error, request)} ({_code_and_message(error)})")
     if code == "InvalidObjectState":
         hint = "S3 has archived it; `aws s3api restore-object` makes it readable again"
-        return Refused(f"{said}: {hint}", UnknownReason.OURS)
+        return Refused(f"{message}: {hint}", UnknownReason.OURS)
     if code.startswith("KMS."):
-        return Refused(f"{said}: S3 cannot use this key; enable it in KMS, or cancel its deletion", UnknownReason.OURS)
+        return Refused(
+            f"{message}: S3 cannot use this key; enable it in KMS, or cancel its deletion", UnknownReason.OURS
+        )
     if code == "NoSuchBucket":
-        return Refused(f"{asked} was refused: there is no such bucket; check storage.bucket", UnknownReason.OURS)
+        return Refused(f"{request} was refused: there is no such bucket; check storage.bucket", UnknownReason.OURS)
     if code == "NoSuchHostedZone":
-        return Refused(f"{said}: check dns.zone_id", UnknownReason.OURS)
+        return Refused(f"{message}: check dns.zone_id", UnknownReason.OURS)
     if code in WRONG_REGION:
         return Refused(
-            f"{said}: the bucket is in another region; check storage.bucket and AWS_REGION", UnknownReason.OURS
+            f"{message}: the bucket is in another region; check storage.bucket and AWS_REGION", UnknownReason.OURS
         )
     if code == "ParameterAlreadyExists":
-        return AlreadyThere(said)
+        return AlreadyThere(message)
     if code.startswith("InvalidInstanceID"):
         named = re.findall(r"\bi-[0-9a-f]+", error.response.get("Error", {}).get("Message") or "")
-        return NoSuchInstances(said, frozenset(map(InstanceId, named)))
-    if code in ABSENT or (asked.operation, code) == ("AbortMultipartUpload", "NoSuchUpload"):
-        return NotFound(said)
-    return _by_status(status, said)
+        return NoSuchInstances(message, frozenset(map(InstanceId, named)))
+    if code in ABSENT or (request.operation, code) == ("AbortMultipartUpload", "NoSuchUpload"):
+        return NotFound(message)
+    return _by_status(status, message)
 
 
-def _by_status(status: int, said: str) -> Trouble:
+def _by_status(status: int, message: str) -> Trouble:
     match status:
         case 404:
-            return Unavailable(UnknownReason.MALFORMED, f"{said}: is this AWS?")
+            return Unavailable(UnknownReason.MALFORMED, f"{message}: is this AWS?")
         case 412:
-            return AlreadyThere(said)
+            return AlreadyThere(message)
         case 416:
-            return OutOfRange(said)
+            return OutOfRange(message)
         case 501:
-            return NotSupported(said)
-        case 408 | 409:  # 409: another conditional write on this key is under way
-            return Unavailable(UnknownReason.FAILED, said)
+            return NotSupported(message)
+        case 408 | 409:  # 409: another conditional write on this key is in progress
+            return Unavailable(UnknownReason.FAILED, message)
         case _ if 400 <= status < 500:
-            return Refused(said, UnknownReason.OURS)
+            return Refused(message, UnknownReason.OURS)
         case _:
-            return Unavailable(UnknownReason.FAILED, said)
+            return Unavailable(UnknownReason.FAILED, message)
 
 
 def _code_of(error: aws.ClientError) -> tuple[str, int]:
@@ -252,34 +252,34 @@ def _code_of(error: aws.ClientError) -> tuple[str, int]:
     return code.removeprefix("Client."), int(response.get("ResponseMetadata", {}).get("HTTPStatusCode") or 0)
 
 
-def _said(error: aws.ClientError) -> str:
+def _code_and_message(error: aws.ClientError) -> str:
     return f"{_code_of(error)[0]}: {_one_line(error.response.get('Error', {}).get('Message') or 'no message')}"
 
 
-def _remedy(error: aws.ClientError, asked: Asked) -> str:
-    """What ends this denial, by the whole message: the policy's kind comes last, after ARNs of any length."""
+def _remedy(error: aws.ClientError, request: Asked) -> str:
+    """Return how to fix a denial. Reads the unclipped message, because the kind of policy follows the long ARNs."""
     message = " ".join((error.response.get("Error", {}).get("Message") or "").split())
     denied, not_allowed = DENIED_BY.search(message), NOT_ALLOWED_BY.search(message)
     if not_allowed is not None:
-        return f"{ROLE_CANNOT_HELP}: the {not_allowed[1]} must allow {_statement(error, asked)}"
+        return f"{ROLE_CANNOT_HELP}: the {not_allowed[1]} must allow {_statement(error, request)}"
     if denied is None:
-        return f"add {_statement(error, asked)} to the instance role"
+        return f"add {_statement(error, request)} to the instance role"
     remedy = f"{ROLE_CANNOT_HELP}: exempt the role from the explicit Deny in the {denied[1] or 'policy that has it'}"
-    if asked.action == "s3:PutObject":
+    if request.action == "s3:PutObject":
         return f"{remedy}; if that demands an encryption header, set storage.encryption or storage.kms_key_id"
     return remedy
 
 
-def _statement(error: aws.ClientError, asked: Asked) -> str:
-    """The IAM statement that would allow this call, under the name that the printed policy gives it.
+def _statement(error: aws.ClientError, request: Asked) -> str:
+    """Return the IAM statement that would allow the request, with its ID in the printed policy.
 
-    Where AWS lacks the permission for something else than what was asked (a key of KMS; whether an object is there),
-    only its message says so.
+    AWS may deny another action than the requested one, such as using a KMS key or listing the bucket for a missing
+    object. Only its message names that action.
     """
-    action, resource, need = asked.action, asked.arn, asked.need
-    said = DENIED_FOR.search(_one_line(error.response.get("Error", {}).get("Message") or ""))
-    if said is not None and said[1] != action:
-        action, resource, need = said[1], said[2] or "*", need_of_action(said[1], asked.service)
+    action, resource, need = request.action, request.arn, request.need
+    match = DENIED_FOR.search(_one_line(error.response.get("Error", {}).get("Message") or ""))
+    if match is not None and match[1] != action:
+        action, resource, need = match[1], match[2] or "*", need_of_action(match[1], request.service)
     sid = {} if need is None else {"Sid": need.sid}
     return json.dumps({**sid, "Effect": "Allow", "Action": action, "Resource": resource}, separators=(",", ":"))
 

@@ -1,4 +1,4 @@
-"""Reads the settings of AWS that `agent.model.hazards` judges. Nothing is changed."""
+"""Reads the AWS settings that `agent.model.hazards` evaluates. Changes nothing."""
 
 from __future__ import annotations
 
@@ -22,24 +22,24 @@ T = TypeVar("T")
 NOT_PERMITTED = Unknown(
     UnknownReason.DENIED, "the instance role needs the statement SeeHazards (`etcd-asg-agent iam-policy` prints it)"
 )
-UNDER_WAY = frozenset({"Pending", "InProgress", "RollbackInProgress"})
-AT_ONCE = 100
-"""Instances that one call asks for."""
+IN_PROGRESS = frozenset({"Pending", "InProgress", "RollbackInProgress"})
+IDS_PER_CALL = 100
+"""The most instance IDs in one call."""
 
 
 def look(aws: Aws, groups: Collection[Group], agent_port: int, *, agent_tls: bool) -> Seen:
-    """The settings of these groups. Raises Unavailable or Refused where even the groups cannot be read."""
+    """Return the settings of the groups. Raise `Unavailable` or `Refused` if the groups themselves cannot be read."""
     known = {each.name: each for each in groups}
-    asked = Asked("autoscaling", "DescribeAutoScalingGroups")
-    raw = _items(aws, asked, "AutoScalingGroups", AutoScalingGroupNames=sorted(known)) if known else ()
+    request = Asked("autoscaling", "DescribeAutoScalingGroups")
+    raw = _items(aws, request, "AutoScalingGroups", AutoScalingGroupNames=sorted(known)) if known else ()
     described = {str(each["AutoScalingGroupName"]): each for each in raw}
     if set(known) - set(described):
         missing = ", ".join(sorted(set(known) - set(described)))
         raise Unavailable(UnknownReason.MALFORMED, f"Auto Scaling does not list group {missing}")
-    checks = _permitted(lambda: _status_checks(aws))
+    checks = _if_permitted(lambda: _status_checks(aws))
     return Seen(
         tuple(_group(aws, known[name], each, checks) for name, each in sorted(described.items())),
-        launches_first=_permitted(lambda: _launches_first(aws)),
+        launches_first=_if_permitted(lambda: _launches_first(aws)),
         agent_port=agent_port,
         agent_tls=agent_tls,
     )
@@ -66,9 +66,9 @@ def _group(
         max_lifetime_s=int(raw.get("MaxInstanceLifetime") or 0),
         replaces_in_a_shifted_zone=bool(zones.get("ZonalShiftEnabled")) and replaces,
         deletion_protection=str(raw.get("DeletionProtection") or "none"),
-        holds_leavers=_known(lambda: _has_terminating_hook(aws, name)),
-        refreshes=_permitted(lambda: _refreshes(aws, name)),
-        checks=checks if isinstance(checks, Unknown) else _permitted(lambda: _checks_of(aws, raw, checks)),
+        holds_leavers=_or_unknown(lambda: _has_terminating_hook(aws, name)),
+        refreshes=_if_permitted(lambda: _refreshes(aws, name)),
+        checks=checks if isinstance(checks, Unknown) else _if_permitted(lambda: _checks_of(aws, raw, checks)),
     )
 
 
@@ -78,19 +78,19 @@ def _unweighted(raw: Mapping[str, Any]) -> str:
         return ""
     kept = [{name: value for name, value in each.items() if name != "WeightedCapacity"} for each in types]
     return json.dumps(
-        _as_sent({**policy, "LaunchTemplate": {**policy["LaunchTemplate"], "Overrides": kept}}), separators=(",", ":")
+        _as_request({**policy, "LaunchTemplate": {**policy["LaunchTemplate"], "Overrides": kept}}),
+        separators=(",", ":"),
     )
 
 
 def _weighted(raw: Mapping[str, Any]) -> tuple[str, ...]:
-    """An instance keeps its weight when its type is taken out of the policy."""
+    """Return the instances that still have a weight after the policy's weighted types were removed."""
     if raw.get("DesiredCapacityType") not in (None, "", "units") or _unweighted(raw):
         return ()
     return tuple(str(each["InstanceId"]) for each in raw.get("Instances", ()) if _has_weight(each))
 
 
 def _types(raw: Mapping[str, Any]) -> Sequence[Mapping[str, Any]]:
-    """The instance types that the group may launch."""
     return ((raw.get("MixedInstancesPolicy") or {}).get("LaunchTemplate") or {}).get("Overrides") or ()
 
 
@@ -98,26 +98,26 @@ def _has_weight(each: Mapping[str, Any]) -> bool:
     return weight_of(each) not in ("", "1")
 
 
-def _as_sent(value: Any) -> Any:
-    """Auto Scaling tells the ID and the name of a launch template, and takes one of them."""
+def _as_request(value: Any) -> Any:
+    """Drop a launch template's name where its ID is given: Auto Scaling returns both but accepts only one."""
     if isinstance(value, list):
-        return [_as_sent(each) for each in value]
+        return [_as_request(each) for each in value]
     if not isinstance(value, dict):
         return value
     both = {"LaunchTemplateId", "LaunchTemplateName"} <= set(value)
-    return {name: _as_sent(each) for name, each in value.items() if not (both and name == "LaunchTemplateName")}
+    return {name: _as_request(each) for name, each in value.items() if not (both and name == "LaunchTemplateName")}
 
 
 def _has_terminating_hook(aws: Aws, group: str) -> bool:
-    asked = Asked("autoscaling", "DescribeLifecycleHooks", f"group {group}")
-    found = listed(aws.call(asked, AutoScalingGroupName=group), asked, "LifecycleHooks")
+    request = Asked("autoscaling", "DescribeLifecycleHooks", f"group {group}")
+    found = listed(aws.call(request, AutoScalingGroupName=group), request, "LifecycleHooks")
     return any(each.get("LifecycleTransition") == "autoscaling:EC2_INSTANCE_TERMINATING" for each in found)
 
 
 def _refreshes(aws: Aws, group: str) -> tuple[Refresh, ...]:
-    """Those under way. They come newest first, and a group has one at a time: the first few are enough."""
-    asked = Asked("autoscaling", "DescribeInstanceRefreshes", f"group {group}")
-    newest = islice(_items(aws, asked, "InstanceRefreshes", AutoScalingGroupName=group), 10)
+    """Return the instance refreshes in progress. A group runs one at a time, so the newest ten are enough to read."""
+    request = Asked("autoscaling", "DescribeInstanceRefreshes", f"group {group}")
+    newest = islice(_items(aws, request, "InstanceRefreshes", AutoScalingGroupName=group), 10)
     return tuple(
         Refresh(
             str(each["InstanceRefreshId"]),
@@ -125,27 +125,27 @@ def _refreshes(aws: Aws, group: str) -> tuple[Refresh, ...]:
             (each.get("Preferences") or {}).get("MaxHealthyPercentage"),
         )
         for each in newest
-        if each.get("Status") in UNDER_WAY
+        if each.get("Status") in IN_PROGRESS
     )
 
 
 def _launches_first(aws: Aws) -> bool:
-    asked = Asked("autoscaling", "DescribeAccountSettings")
-    with_name = {str(each.get("Name")): each.get("Value") for each in _items(aws, asked, "Settings")}
+    request = Asked("autoscaling", "DescribeAccountSettings")
+    with_name = {str(each.get("Name")): each.get("Value") for each in _items(aws, request, "Settings")}
     return with_name.get("launchBeforeTerminate") == "enabled"
 
 
 # ---- application status checks --------------------------------------------------------------------------------------
 
 Tagged = frozenset[tuple[str, str]]
-"""Tags, as key and value; an instance's ID has the key of `BY_ID`."""
+"""Tags as (key, value) pairs. An instance ID is included under the key `BY_ID`."""
 
 BY_ID = ""
 
 
 def _status_checks(aws: Aws) -> Mapping[StatusCheck, Tagged]:
-    """Those that count for an instance's health, with what they are associated with."""
-    asked = Asked("ec2", "DescribeApplicationStatusChecks")
+    """Return the status checks that affect instance health, each with its associated tags and instances."""
+    request = Asked("ec2", "DescribeApplicationStatusChecks")
     counting = [
         StatusCheck(
             str(each["ApplicationStatusCheckId"]),
@@ -153,13 +153,13 @@ def _status_checks(aws: Aws) -> Mapping[StatusCheck, Tagged]:
             int(each.get("Port") or 0),
             str(each.get("Path") or "/"),
         )
-        for each in _items(aws, asked, "ApplicationStatusChecks")
+        for each in _items(aws, request, "ApplicationStatusChecks")
         if each.get("Aggregation") != "excluded"
     ]
     if not counting:
         return {}
-    asked = Asked("ec2", "DescribeApplicationStatusCheckAssociations")
-    associated = list(_items(aws, asked, "Associations"))
+    request = Asked("ec2", "DescribeApplicationStatusCheckAssociations")
+    associated = list(_items(aws, request, "Associations"))
     return {
         check: frozenset(
             (str(each.get("Key") or BY_ID), str(each.get("Value")))
@@ -171,7 +171,7 @@ def _status_checks(aws: Aws) -> Mapping[StatusCheck, Tagged]:
 
 
 def _checks_of(aws: Aws, group: Mapping[str, Any], checks: Mapping[StatusCheck, Tagged]) -> tuple[StatusCheck, ...]:
-    """Those that count for current or future instances of this group, each with these instances and tags."""
+    """Return the checks that apply to the group's current or future instances, each with its instances and tags."""
     if not any(checks.values()):
         return ()
     tagged = _tags(aws, sorted(str(each["InstanceId"]) for each in group.get("Instances", ())))
@@ -192,17 +192,17 @@ def _checks_of(aws: Aws, group: Mapping[str, Any], checks: Mapping[StatusCheck, 
 
 
 def _future_tags(group: Mapping[str, Any], current: Collection[Tagged]) -> Tagged:
-    """The tags to expect on a new instance. The launch template is not read: its tags show on current instances."""
-    passed_on = {(tag["Key"], tag.get("Value", "")) for tag in group.get("Tags", ()) if tag.get("PropagateAtLaunch")}
+    """Return the tags to expect on a new instance. The launch template's tags are taken from current instances."""
+    propagated = {(tag["Key"], tag.get("Value", "")) for tag in group.get("Tags", ()) if tag.get("PropagateAtLaunch")}
     carried = {(key, value) for own in current for key, value in own if key != BY_ID}
-    return frozenset({own_tag(str(group["AutoScalingGroupName"]))} | passed_on | carried)
+    return frozenset({own_tag(str(group["AutoScalingGroupName"]))} | propagated | carried)
 
 
 def _tags(aws: Aws, instances: Sequence[str]) -> Mapping[str, Tagged]:
-    asked, found = Asked("ec2", "DescribeInstances"), {}
-    for some in _batches(instances):
-        which = [{"Name": "instance-id", "Values": some}]
-        for reservation in _items(aws, asked, "Reservations", Filters=which):
+    request, found = Asked("ec2", "DescribeInstances"), {}
+    for batch in _batches(instances):
+        which = [{"Name": "instance-id", "Values": batch}]
+        for reservation in _items(aws, request, "Reservations", Filters=which):
             for each in reservation.get("Instances", ()):
                 name = str(each["InstanceId"])
                 own = {(tag["Key"], tag.get("Value", "")) for tag in each.get("Tags", ())}
@@ -211,41 +211,41 @@ def _tags(aws: Aws, instances: Sequence[str]) -> Mapping[str, Tagged]:
 
 
 def _suppressed(aws: Aws, instances: Sequence[str]) -> frozenset[str]:
-    """Whose status no check counts for at present, because somebody asked for that."""
-    asked = Asked("ec2", "DescribeApplicationStatus")
+    """Return the instances whose application status checks are currently suppressed."""
+    request = Asked("ec2", "DescribeApplicationStatus")
     return frozenset(
         str(each["InstanceId"])
-        for some in _batches(instances)
-        for each in _items(aws, asked, "ApplicationStatuses.Instances", InstanceIds=some)
+        for batch in _batches(instances)
+        for each in _items(aws, request, "ApplicationStatuses.Instances", InstanceIds=batch)
         if each.get("ApplicationStatus", {}).get("Status") == "suppressed"
     )
 
 
 def _batches(instances: Sequence[str]) -> Iterator[list[str]]:
-    return (list(instances[start : start + AT_ONCE]) for start in range(0, len(instances), AT_ONCE))
+    return (list(instances[start : start + IDS_PER_CALL]) for start in range(0, len(instances), IDS_PER_CALL))
 
 
-# ---- answers --------------------------------------------------------------------------------------------------------
+# ---- failed reads ----------------------------------------------------------------------------------------------------
 
 
-def _known(read: Callable[[], T]) -> T | Unknown:
+def _or_unknown(read: Callable[[], T]) -> T | Unknown:
     try:
         return read()
-    except (Unavailable, Refused) as trouble:
-        return trouble.unknown
+    except (Unavailable, Refused) as error:
+        return error.unknown
 
 
-def _permitted(read: Callable[[], T]) -> T | Unknown:
-    """What only the statement SeeHazards allows. A role without it is told so once, not for each call."""
-    found = _known(read)
+def _if_permitted(read: Callable[[], T]) -> T | Unknown:
+    """Run a read that needs the statement SeeHazards. All denials give the same value, so they are reported once."""
+    found = _or_unknown(read)
     lacking = isinstance(found, Unknown) and found.why is UnknownReason.DENIED and ROLE_CANNOT_HELP not in found.detail
     return NOT_PERMITTED if lacking else found
 
 
-def _items(aws: Aws, asked: Asked, answer: str, **parameters: object) -> Iterator[Mapping[str, Any]]:
-    """A region that does not know the call has none of what it lists."""
+def _items(aws: Aws, request: Asked, answer: str, **parameters: object) -> Iterator[Mapping[str, Any]]:
+    """Yield the listed items, or none if the region does not support the call."""
     try:
-        yield from items(aws, asked, answer, **parameters)
+        yield from items(aws, request, answer, **parameters)
     except Refused as refused:
         if not isinstance(refused, NotSupported) and "InvalidAction" not in str(refused):
             raise

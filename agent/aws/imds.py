@@ -1,10 +1,10 @@
-"""The door to IMDS, version 2: what the instance knows of itself.
+"""The IMDSv2 client: reads this instance's metadata, at the paths of AWS's "Instance metadata categories".
 
-House rules. The endpoint is given, never assumed: where `AWS_EC2_METADATA_SERVICE_ENDPOINT` names another, nothing
-here dials the link-local address. IMDS has an IPv6 address, too: `AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE=IPv6` chooses
-it, as for every AWS SDK, and so does a machine on which no IPv4 route leads to the other one. A token is kept until it
-is refused (401), then asked for once more. No proxy, no redirect and no retry: the loop is the retry. Paths: AWS,
-"Instance metadata categories".
+- The caller passes the endpoint. If `AWS_EC2_METADATA_SERVICE_ENDPOINT` is set, the link-local address is never used.
+- The IPv6 endpoint is used if `AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE=IPv6`, as in every AWS SDK, or if only an IPv6
+  route leads to IMDS.
+- A token is reused until IMDS rejects it (401). Then a new one is requested, once.
+- Requests use no proxy, follow no redirect and are not retried. The next round is the retry.
 """
 
 from __future__ import annotations
@@ -33,18 +33,18 @@ from agent.system.routes import IMDS_ENDPOINT, IMDS_MODE, Routes, routes
 
 LINK_LOCAL = "http://169.254.169.254"
 OVER_IPV6 = "http://[fd00:ec2::254]"
-TOKEN_TTL_SECONDS = 21600  # AWS's longest: six hours
+TOKEN_TTL_SECONDS = 21600  # six hours, the most that AWS allows
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 OnCall = Callable[[str, str, str, float], None]
-"""Hears of every request: `imds`, what was asked, the result (`ok`, `not-found`, an `UnknownReason`), its seconds."""
+"""A callback for every request: `imds`, the item, the result (`ok`, `not-found` or an `UnknownReason`), seconds."""
 
 
 def endpoint_from(environ: Mapping[str, str], found: Routes | None = None) -> str:
-    """Where IMDS is, by the variables that every AWS SDK knows; else by where a route leads (None: as of now)."""
+    """Return the IMDS endpoint from the AWS SDK variables, or else from the routes (default: the current ones)."""
     if environ.get("AWS_EC2_METADATA_DISABLED", "").lower() == "true":
         raise Refused(
-            "IMDS is disabled by AWS_EC2_METADATA_DISABLED: the agent cannot learn who it is", UnknownReason.OURS
+            "IMDS is disabled by AWS_EC2_METADATA_DISABLED: the agent cannot identify its instance", UnknownReason.OURS
         )
     mode = environ.get(IMDS_MODE, "")
     if mode.lower() not in ("", "ipv4", "ipv6"):
@@ -54,11 +54,11 @@ def endpoint_from(environ: Mapping[str, str], found: Routes | None = None) -> st
 
 
 class NoAddress(Refused):
-    """IMDS answers, and the instance has no private address of the family that etcd is to use."""
+    """The instance has no private address of the family that etcd must use."""
 
 
 class Imds:
-    """`agent.interfaces.Metadata` over HTTP. IMDS knows only the address; `scheme` and `peer_port` make it a URL."""
+    """`agent.interfaces.Metadata` over HTTP. The peer URL is built from the address, `scheme` and `peer_port`."""
 
     def __init__(
         self,
@@ -93,9 +93,9 @@ class Imds:
         )
 
     def _address(self, document: Mapping[str, Any]) -> str:
-        """The private IPv4 address; IPv6 where there is no other, or where that is wanted. See `agent.model.addresses`.
+        """Return the private IPv4 address, or the IPv6 one if it is wanted or the only one (`agent.model.addresses`).
 
-        An identity document without `privateIp` is an IPv6-only instance's only if `local-ipv4` is missing, too.
+        An instance counts as IPv6-only if both `privateIp` in the identity document and `local-ipv4` are missing.
         """
         wanted = self._wanted()
         if wanted.family is not Family.IPV6:
@@ -103,12 +103,12 @@ class Imds:
             if ipv4:
                 return _ip(ipv4)
             if wanted.family is Family.IPV4:
-                raise _none(Family.IPV4, wanted)
+                raise _no_address(Family.IPV4, wanted)
         ipv6 = self._read("ipv6", "/latest/meta-data/ipv6")
         if ipv6 and ipv6.strip():
             return _ip(ipv6)
         if wanted.family is Family.IPV6:
-            raise _none(Family.IPV6, wanted)
+            raise _no_address(Family.IPV6, wanted)
         raise Unavailable(
             UnknownReason.MALFORMED, "IMDS's identity document has no privateIp, and IMDS knows no IPv6 address"
         )
@@ -117,40 +117,38 @@ class Imds:
         return _text(self._identity(), "region")
 
     def target_lifecycle_state(self) -> str | None:
-        said = self._read("target-lifecycle-state", "/latest/meta-data/autoscaling/target-lifecycle-state")
-        return None if said is None else said.strip()
+        text = self._read("target-lifecycle-state", "/latest/meta-data/autoscaling/target-lifecycle-state")
+        return None if text is None else text.strip()
 
     def spot_notice(self) -> SpotNotice | None:
-        said = self._read("spot-instance-action", "/latest/meta-data/spot/instance-action")
-        if said is None:
+        text = self._read("spot-instance-action", "/latest/meta-data/spot/instance-action")
+        if text is None:
             return None
-        notice = _object("spot notice", said)
+        notice = _object("spot notice", text)
         action = _text(notice, "action", "spot notice")
         if action not in list(SpotAction):
-            raise Unavailable(
-                UnknownReason.MALFORMED, f"IMDS's spot notice has the action {action!r}, which nobody knows"
-            )
+            raise Unavailable(UnknownReason.MALFORMED, f"IMDS's spot notice has the unknown action {action!r}")
         return SpotNotice(SpotAction(action), _time(notice, "time", "spot notice"))
 
     def rebalance_recommended(self) -> datetime | None:
-        said = self._read("rebalance", "/latest/meta-data/events/recommendations/rebalance")
-        if said is None:
+        text = self._read("rebalance", "/latest/meta-data/events/recommendations/rebalance")
+        if text is None:
             return None
-        return _time(_object("rebalance recommendation", said), "noticeTime", "rebalance recommendation")
+        return _time(_object("rebalance recommendation", text), "noticeTime", "rebalance recommendation")
 
     def tags(self) -> tuple[str, ...] | None:
-        """The keys of the instance's tags. None (404): the metadata options do not show them, or there are none."""
-        said = self._read("tags", "/latest/meta-data/tags/instance")
-        return None if said is None else tuple(said.split())
+        """Return the instance's tag keys. None (404) if it has no tags or the metadata options hide them."""
+        text = self._read("tags", "/latest/meta-data/tags/instance")
+        return None if text is None else tuple(text.split())
 
     def needs_token(self) -> bool:
-        """Whether IMDSv1, which asks for none, is off."""
+        """Return whether IMDSv1, which needs no token, is disabled."""
         status, text = self._request("instance-id", "GET", "/latest/meta-data/instance-id", {})
-        return status == 401 or _judged("instance-id", status, text) is None
+        return status == 401 or _body_or_error("instance-id", status, text) is None
 
     def _identity(self) -> Mapping[str, Any]:
-        said = self._read("identity-document", "/latest/dynamic/instance-identity/document")
-        return _object("identity document", said or "")
+        text = self._read("identity-document", "/latest/dynamic/instance-identity/document")
+        return _object("identity document", text or "")
 
     def _read_boot_id(self) -> str:
         try:
@@ -159,12 +157,12 @@ class Imds:
             raise Unavailable(UnknownReason.OURS, f"{self._boot_id} cannot be read: {error}") from error
 
     def _read(self, what: str, path: str) -> str | None:
-        """The text at this path; None for 404. A token that has expired is replaced, once."""
+        """Return the text at `path`, or None for a 404. Renew an expired token once."""
         for fresh in (False, True):
             token = self._renewed_token() if fresh or self._token is None else self._token
             status, text = self._request(what, "GET", path, {"X-aws-ec2-metadata-token": token})
             if status != 401:
-                return _judged(what, status, text)
+                return _body_or_error(what, status, text)
             self._token = None
         raise Refused(f"IMDS refuses its own token for {what} (401)")
 
@@ -176,14 +174,16 @@ class Imds:
             why = UnknownReason.FAILED if status >= 500 else UnknownReason.DENIED
             raise Unavailable(why, f"IMDS gave no token at {self._endpoint} ({status}): {hint}")
         if not (text.isascii() and text.strip().isprintable()):
-            raise Unavailable(UnknownReason.MALFORMED, f"the token from {self._endpoint} fits no header: is this IMDS?")
+            raise Unavailable(
+                UnknownReason.MALFORMED, f"the token from {self._endpoint} is not a valid header: is this IMDS?"
+            )
         self._token = text.strip()
         return self._token
 
     def _request(self, what: str, method: str, path: str, headers: Mapping[str, str]) -> tuple[int, str]:
         started, result = perf_counter(), "ok"
         try:
-            status, text = self._answer(what, method, path, headers)
+            status, text = self._fetch(what, method, path, headers)
             result = {200: "ok", 404: "not-found"}.get(status, str(UnknownReason.FAILED))
         except Unavailable as error:
             result = str(error.unknown.why)
@@ -193,7 +193,7 @@ class Imds:
         finally:
             self._on_call("imds", what, result, perf_counter() - started)
 
-    def _answer(self, what: str, method: str, path: str, headers: Mapping[str, str]) -> tuple[int, str]:
+    def _fetch(self, what: str, method: str, path: str, headers: Mapping[str, str]) -> tuple[int, str]:
         url = self._endpoint + path
         try:
             status, body = fetch(self._http, url, IMDS_ANSWER, self._seconds, method=method, headers=headers)
@@ -201,31 +201,31 @@ class Imds:
         except OverLimit as error:
             raise Unavailable(UnknownReason.MALFORMED, f"IMDS's {what} is {error}") from error
         except (urllib3.exceptions.HTTPError, UnicodeDecodeError) as error:
-            raise _silence(error, f"IMDS did not answer {what} at {self._endpoint}") from error
+            raise _request_failed(error, f"IMDS did not answer {what} at {self._endpoint}") from error
 
 
-def _ip(said: object) -> str:
+def _ip(text: object) -> str:
     try:
-        return str(ip_address(str(said).strip()))
+        return str(ip_address(str(text).strip()))
     except ValueError:
-        raise Unavailable(UnknownReason.MALFORMED, f"IMDS gives {reprlib.repr(said)} as an IP address") from None
+        raise Unavailable(UnknownReason.MALFORMED, f"IMDS gives {reprlib.repr(text)} as an IP address") from None
 
 
-def _none(family: Family, wanted: Wanted) -> NoAddress:
-    said = f"this instance has no private {family.said} address, and etcd is to use one: {wanted.because}"
-    return NoAddress(said, UnknownReason.OURS)
+def _no_address(family: Family, wanted: Wanted) -> NoAddress:
+    message = f"this instance has no private {family.said} address, but etcd needs one: {wanted.because}"
+    return NoAddress(message, UnknownReason.OURS)
 
 
-def _silence(error: Exception, said: str) -> Unavailable:
-    refused = isinstance(error, urllib3.exceptions.NewConnectionError)  # to urllib3 a kind of timeout
+def _request_failed(error: Exception, message: str) -> Unavailable:
+    refused = isinstance(error, urllib3.exceptions.NewConnectionError)  # urllib3 makes this a subclass of timeout
     if isinstance(error, urllib3.exceptions.TimeoutError) and not refused:
-        return Unavailable(UnknownReason.TIMEOUT, f"{said}: no answer in time")
+        return Unavailable(UnknownReason.TIMEOUT, f"{message}: no answer in time")
     if isinstance(error, UnicodeDecodeError):
-        return Unavailable(UnknownReason.MALFORMED, f"{said}: not text")
-    return Unavailable(UnknownReason.UNREACHABLE, f"{said}: {type(error).__name__}")
+        return Unavailable(UnknownReason.MALFORMED, f"{message}: not text")
+    return Unavailable(UnknownReason.UNREACHABLE, f"{message}: {type(error).__name__}")
 
 
-def _judged(what: str, status: int, text: str) -> str | None:
+def _body_or_error(what: str, status: int, text: str) -> str | None:
     match status:
         case 200:
             return text
@@ -238,13 +238,13 @@ def _judged(what: str, status: int, text: str) -> str | None:
             raise Unavailable(why, f"IMDS answered {status} for {what}")
 
 
-def _object(what: str, said: str) -> Mapping[str, Any]:
+def _object(what: str, text: str) -> Mapping[str, Any]:
     try:
-        document = load(said, IMDS_ANSWER)
+        document = load(text, IMDS_ANSWER)
     except ValueError as error:
-        raise Unavailable(UnknownReason.MALFORMED, f"IMDS's {what} is no JSON: {error}") from error
+        raise Unavailable(UnknownReason.MALFORMED, f"IMDS's {what} is not JSON: {error}") from error
     if not isinstance(document, dict):
-        raise Unavailable(UnknownReason.MALFORMED, f"IMDS's {what} is no JSON object")
+        raise Unavailable(UnknownReason.MALFORMED, f"IMDS's {what} is not a JSON object")
     return document
 
 
@@ -256,11 +256,11 @@ def _text(document: Mapping[str, Any], key: str, what: str = "identity document"
 
 
 def _time(document: Mapping[str, Any], key: str, what: str) -> datetime:
-    """AWS gives them in UTC, as in `2026-09-18T08:22:00Z`."""
+    """Parse a timestamp. AWS uses UTC, as in `2026-09-18T08:22:00Z`."""
     try:
         moment = datetime.fromisoformat(_text(document, key, what))
     except ValueError as error:
-        raise Unavailable(UnknownReason.MALFORMED, f"IMDS's {what} has a {key} that is no time: {error}") from error
+        raise Unavailable(UnknownReason.MALFORMED, f"IMDS's {what} has an invalid {key}: {error}") from error
     if moment.year not in YEARS:
         raise Unavailable(UnknownReason.MALFORMED, f"IMDS's {what} has a {key} in the year {moment.year}")
     return moment if moment.tzinfo else moment.replace(tzinfo=UTC)

@@ -1,9 +1,9 @@
-"""One cluster's objects in S3, all below `PREFIX/CLUSTER/`: put, put once, read, list, delete.
+"""Puts, reads, lists and deletes one cluster's objects in S3. Keys are relative to the root `PREFIX/CLUSTER/`.
 
-House rules. Keys are given below that root. A write whose answer was lost, or was 409 or 412, is looked up: our own
-content in it means that it was ours. Every prefix ends in a slash, so that cluster `c1` never sees `c10`. Ages are
-S3's: an object's `Last-Modified` against the `Date` of the same answer. A document that makes no sense is
-`Unavailable`, never absent.
+- After a lost response, a 409 or a 412, `put_once` reads the object back, so the caller can tell whether it wrote it.
+- Every prefix ends in a slash, so cluster `c1` never sees the objects of `c10`.
+- Ages use only S3's clock: the object's `Last-Modified` and the `Date` of the same response.
+- A malformed document raises `Unavailable`. It never counts as absent.
 """
 
 from __future__ import annotations
@@ -25,16 +25,16 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class StoredObject:
-    """An object as a listing shows it."""
+    """An entry in a listing of objects."""
 
-    key: str  # below the cluster's root
+    key: str  # relative to the cluster's root
     size_bytes: int
-    age_seconds: float  # by S3's clock on both ends
+    age_seconds: float  # by S3's clock
     storage_class: str = "STANDARD"
 
 
 class Objects:
-    """The calls, and how they fail. May be used from several threads."""
+    """The S3 calls on one cluster's objects. Thread-safe."""
 
     def __init__(self, aws: Aws, bucket: str, prefix: str, cluster: str, kms_key_id: str = "") -> None:
         assert bucket
@@ -46,19 +46,19 @@ class Objects:
         self.encryption = {"ServerSideEncryption": "aws:kms", "SSEKMSKeyId": kms_key_id} if kms_key_id else {}
 
     def put_once(self, key: str, text: str, parse: Callable[[str], T]) -> T | None:
-        """None: written, and known to be. Otherwise what is there: ours, if the answer was lost, or another's."""
+        """Create the object. Return None if S3 confirms the write, or else the stored document (maybe this one)."""
         self._refuse_unreadable(key, text, parse)
         try:
             self.put(key, text, once=True)
         except AlreadyThere as error:
             found = self.read(key, parse)
             if found is None:
-                raise Unavailable(UnknownReason.FAILED, f"{self.root}{key} exists, and then it does not") from error
+                raise Unavailable(UnknownReason.FAILED, f"{self.root}{key} exists, but was not found") from error
             return found
         except Unavailable:
             found = self.read(key, parse)
             if found is None:
-                raise  # it may still land
+                raise  # the write may still take effect
             return found
         return None
 
@@ -75,16 +75,16 @@ class Objects:
             **self.encryption,
         )
         if not answer.get("ETag"):
-            said = f"the answer to PutObject of {self.root}{key} has no ETag: is this S3?"
-            raise Unavailable(UnknownReason.MALFORMED, said)
+            message = f"the answer to PutObject of {self.root}{key} has no ETag: is this S3?"
+            raise Unavailable(UnknownReason.MALFORMED, message)
 
     def read(self, key: str, parse: Callable[[str], T]) -> T | None:
-        """None: S3 says that there is no such object."""
+        """Return the parsed object, or None if S3 confirms that it does not exist."""
         answer = self.get(key)
         return None if answer is None else self.parsed(key, answer["Body"], parse)
 
     def get(self, key: str) -> Mapping[str, Any] | None:
-        """The whole answer, its body read. None: there is no such object."""
+        """Return the whole response with its body read, or None if the object does not exist."""
         try:
             return self.aws.call(self.asked("GetObject", key), Bucket=self.bucket, Key=self.root + key)
         except NotFound:
@@ -94,27 +94,27 @@ class Objects:
         try:
             DOCUMENT.check(len(body))
             return parse(body.decode())
-        except ValueError as error:  # UnicodeDecodeError and JSONDecodeError are among them
+        except ValueError as error:  # includes UnicodeDecodeError and JSONDecodeError
             raise Unavailable(UnknownReason.MALFORMED, f"s3://{self.bucket}/{self.root}{key}: {error}") from error
 
     def _refuse_unreadable(self, key: str, text: str, parse: Callable[[str], object]) -> None:
         try:
             parse(text)
         except ValueError as error:
-            said = f"{self.root}{key} was not written, because no agent could read it: {error}"
-            raise Refused(said, UnknownReason.OURS) from error
+            message = f"{self.root}{key} was not written, because no agent could read it: {error}"
+            raise Refused(message, UnknownReason.OURS) from error
 
     def delete(self, key: str) -> None:
-        """What is not there is deleted. In a bucket with versions the last one stays, under a delete marker."""
+        """Delete the object, if it exists. A versioned bucket keeps the last version behind a delete marker."""
         self.aws.call(self.asked("DeleteObject", key), Bucket=self.bucket, Key=self.root + key)
 
     def keys(self, under: str) -> Iterator[str]:
-        """Keys right below this prefix, not those in folders of it."""
+        """Yield the keys directly below the prefix, without those in subfolders."""
         for answer in self._pages(under, Delimiter="/"):
             yield from (each["Key"].removeprefix(self.root) for each in answer.get("Contents", ()))
 
     def listed(self, under: str) -> Iterator[StoredObject]:
-        """Everything below this prefix, every page of it."""
+        """Yield every object below the prefix."""
         for answer in self._pages(under):
             for each in answer.get("Contents", ()):
                 key = each["Key"].removeprefix(self.root)
@@ -123,19 +123,19 @@ class Objects:
 
     def _pages(self, under: str, **more: str) -> Iterator[Mapping[str, Any]]:
         assert under.endswith("/")
-        wanted = {"Bucket": self.bucket, "Prefix": self.root + under, "MaxKeys": 1000, **more}
+        params = {"Bucket": self.bucket, "Prefix": self.root + under, "MaxKeys": 1000, **more}
         while True:
-            answer = self.aws.call(self.asked_of_bucket("ListObjectsV2"), **wanted)
-            if "IsTruncated" not in answer or answer.get("Prefix") != wanted["Prefix"]:
-                said = f"the answer to a listing of {self.root}{under} is not about it: is this S3?"
-                raise Unavailable(UnknownReason.MALFORMED, said)
+            answer = self.aws.call(self.asked_of_bucket("ListObjectsV2"), **params)
+            if "IsTruncated" not in answer or answer.get("Prefix") != params["Prefix"]:
+                message = f"the answer to a listing of {self.root}{under} does not match the request: is this S3?"
+                raise Unavailable(UnknownReason.MALFORMED, message)
             yield answer
             if not answer["IsTruncated"]:
                 return
-            wanted["ContinuationToken"] = answer["NextContinuationToken"]
+            params["ContinuationToken"] = answer["NextContinuationToken"]
 
     def age_seconds(self, key: str, answer: Mapping[str, Any], since: Any) -> float:
-        """From `since`, a time in this answer if there is one, to the moment of the answer; never less than 0."""
+        """Return the seconds from `since`, a timestamp in the response, to the response's `Date`; at least 0."""
         try:
             now = parsedate_to_datetime(answer["ResponseMetadata"]["HTTPHeaders"]["date"])
             return max(0.0, float((now - since).total_seconds()))

@@ -1,4 +1,4 @@
-"""What AWS answers in pages."""
+"""Reads paginated AWS responses."""
 
 from __future__ import annotations
 
@@ -11,22 +11,22 @@ from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
 
 
-def items(aws: Aws, asked: Asked, answer: str, **parameters: object) -> Iterator[Mapping[str, Any]]:
-    """Everything that is listed below `answer`, in every page."""
+def items(aws: Aws, request: Asked, answer: str, **parameters: object) -> Iterator[Mapping[str, Any]]:
+    """Yield the items of the list named `answer` from every page."""
     token: str | None = None
     while True:
-        page = aws.call(asked, **parameters, **({"NextToken": token} if token else {}))
-        yield from listed(page, asked, answer)
+        page = aws.call(request, **parameters, **({"NextToken": token} if token else {}))
+        yield from listed(page, request, answer)
         token = page.get("NextToken") or None
         if token is None:
             return
 
 
-def listed(page: Mapping[str, Any], asked: Asked, answer: str) -> list[Mapping[str, Any]]:
-    """The list that each page must have, or it is no answer from AWS. `Outer.Inner` names one within another."""
+def listed(page: Mapping[str, Any], request: Asked, answer: str) -> list[Mapping[str, Any]]:
+    """Return the list named `answer`, or raise `Unavailable` if the page lacks it. `Outer.Inner` is a nested list."""
     found: object = page
     for name in answer.split("."):
         found = found.get(name) if isinstance(found, Mapping) else None
     if not isinstance(found, list):
-        raise Unavailable(UnknownReason.MALFORMED, f"the answer to {asked} has no {answer}: is this AWS?")
+        raise Unavailable(UnknownReason.MALFORMED, f"the answer to {request} has no {answer}: is this AWS?")
     return found

@@ -1,20 +1,18 @@
-"""Which call of the agent needs which permission. Pure: one table, read in two ways.
+"""The table of IAM permissions that the agent's calls need. Pure.
 
-`etcd-asg-agent iam-policy` prints the instance role's policy from it, and the line about a denied call
-(`agent.aws.errors`) names the statement in it that is missing. What a call is allowed on is as narrow as IAM can
-say: objects by prefix, groups by tag or name; EC2's and Auto Scaling's descriptions know no resource (AWS's "Service
-Authorization Reference").
+`etcd-asg-agent iam-policy` prints the instance role's policy from it, and `agent.aws.errors` uses it to name the
+missing statement of a denied call. Resources are as narrow as IAM allows: objects by prefix, groups by tag or name. The
+Describe calls of EC2 and Auto Scaling take no resource (AWS's "Service Authorization Reference").
 
-Three things that are easily taken for carelessness:
- - s3:ListBucket is limited with `StringLikeIfExists`. S3 answers 404 for an object that is not there only to those who
-   may list its bucket, a GET carries no `s3:prefix`, and "there is no such record" is what the agent founds upon. So
-   whoever lists without any prefix sees the names of the whole bucket: give the cluster a bucket of its own.
- - What decides (`generations/`, and the probe) may be written with `If-None-Match` only. The bucket's policy should
-   say the same to everybody else, and let nobody delete it: `terraform-example/` does.
- - An instance may read the certificate authority, keys and all: it issues its own certificates. It may make the first
-   one, and change none: `ssm:Overwrite`. The steps of a rotation are an operator's, with credentials of his own.
- - A key of KMS is used by S3 in the role's name, never by the agent itself: `kms:ViaService`. A multipart upload needs
-   kms:Decrypt, too.
+These choices are deliberate:
+- s3:ListBucket is limited with `StringLikeIfExists`. Forming a cluster relies on a 404 for a missing record. S3 returns
+  that only to a role that may list the bucket, and a GET carries no `s3:prefix`. As a result, a listing without a
+  prefix shows all keys in the bucket, so give the cluster its own bucket.
+- `generations/` and the probe may only be written with `If-None-Match`. The bucket policy should require that of all
+  principals and deny deletion, as the one in `terraform-example/` does.
+- An instance may read the certificate authority and its keys, because it issues its own certificates. It may create the
+  first authority but change none (`ssm:Overwrite`). An operator rotates it with separate credentials.
+- Only S3 and SSM may use a KMS key, on the role's behalf (`kms:ViaService`). A multipart upload also needs kms:Decrypt.
 """
 
 from __future__ import annotations
@@ -38,18 +36,18 @@ ACTIONS = {
     "elbv2:RegisterTargets": "elasticloadbalancing:RegisterTargets",
     "elbv2:DeregisterTargets": "elasticloadbalancing:DeregisterTargets",
 }
-"""IAM's name of an operation, where it is not the operation's own."""
+"""The IAM action for each operation whose action has a different name."""
 
 IMAGE = ("ec2:DescribeVolumes",)
-"""Calls of the image's programs. The agent makes all others."""
+"""Calls made by the machine image's programs. The agent makes all others."""
 
 UPLOADING = ("s3:PutObject", "s3:CreateMultipartUpload", "s3:UploadPart", "s3:CompleteMultipartUpload")
 
 
-class On(StrEnum):
-    """What a statement is about."""
+class Resource(StrEnum):
+    """The kind of resource that a statement applies to."""
 
-    EVERYTHING = "everything"  # IAM knows no narrower resource for these calls
+    EVERYTHING = "everything"  # IAM has no narrower resource for these calls
     GROUPS = "groups"
     BUCKET = "bucket"
     OBJECTS = "objects"
@@ -61,7 +59,7 @@ class On(StrEnum):
 
 
 class Only(StrEnum):
-    """What a statement is needed for, where not every configuration needs it."""
+    """The setting that makes an optional statement necessary."""
 
     WITH_A_KEY = "with storage.kms_key_id"
     WITH_DRILLS = "with snapshots.drill_interval"
@@ -75,48 +73,48 @@ class Only(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Need:
-    """One statement: the calls that need it, as SERVICE:OPERATION, and what for."""
+    """One policy statement: its purpose and the calls that need it, as SERVICE:OPERATION."""
 
     sid: str
     what_for: str
-    on: On
+    on: Resource
     calls: tuple[str, ...]
     under: tuple[str, ...] = ()
-    """Objects: keys and prefixes (ending in a slash) below the cluster's root; none: all of them."""
+    """Keys and prefixes (ending in a slash) relative to the cluster's root. Empty means all of them."""
     once: bool = False
-    """Objects: only with `If-None-Match`."""
+    """Whether only creation is allowed: with `If-None-Match` in S3, without `Overwrite` in SSM."""
     only: Only | None = None
     shown_only: bool = False
-    """What it allows to read is shown to operators and decides nothing: a role without it is no failure."""
+    """Whether the data is only shown to operators. It affects no decision, so a role may lack the statement."""
 
     @property
     def actions(self) -> tuple[str, ...]:
         return tuple(sorted({ACTIONS.get(call, call) for call in self.calls}))
 
     def covers(self, key: str) -> bool:
-        return not self.under or any(_lies_in(each, key) for each in self.under)
+        return not self.under or any(_matches(each, key) for each in self.under)
 
     def place_of(self, key: str) -> str:
-        """Which of its prefixes a key lies in; "/" is everything of the cluster's."""
-        return next((each for each in self.under if _lies_in(each, key)), "/")
+        """Return the entry of `under` that matches the key, or "/" for all of the cluster's objects."""
+        return next((each for each in self.under if _matches(each, key)), "/")
 
 
-def _lies_in(place: str, key: str) -> bool:
+def _matches(place: str, key: str) -> bool:
     return key.startswith(place) if place.endswith("/") else key == place
 
 
 NEEDS = (
-    Need("SeeInstances", "who is in the fleet, and who is gone for good", On.EVERYTHING, ("ec2:DescribeInstances",)),
     Need(
-        "SeeVolumes",
-        "the image formats a data volume only if EC2 says that it is new",
-        On.EVERYTHING,
-        IMAGE,
+        "SeeInstances",
+        "list the fleet's instances and their states",
+        Resource.EVERYTHING,
+        ("ec2:DescribeInstances",),
     ),
+    Need("SeeVolumes", "the image formats a data volume only if EC2 says that it is new", Resource.EVERYTHING, IMAGE),
     Need(
         "SeeGroups",
-        "the desired capacity, lifecycle states and hooks, and whom a group terminated",
-        On.EVERYTHING,
+        "read the desired capacity, lifecycle states, hooks and terminations",
+        Resource.EVERYTHING,
         (
             "autoscaling:DescribeAutoScalingGroups",
             "autoscaling:DescribeLifecycleHooks",
@@ -126,8 +124,8 @@ NEEDS = (
     ),
     Need(
         "SeeHazards",
-        "settings in AWS that could end several members at once",
-        On.EVERYTHING,
+        "read AWS settings that could terminate several members at once",
+        Resource.EVERYTHING,
         (
             "autoscaling:DescribeAccountSettings",
             "autoscaling:DescribeInstanceRefreshes",
@@ -139,83 +137,91 @@ NEEDS = (
     ),
     Need(
         "AnswerHooks",
-        "let instances in and out when the cluster is ready for it",
-        On.GROUPS,
+        "complete lifecycle hooks when the cluster is ready",
+        Resource.GROUPS,
         ("autoscaling:CompleteLifecycleAction", "autoscaling:RecordLifecycleActionHeartbeat"),
     ),
     Need(
         "ReadLifecycleRules",
-        "no rule may expire what decides",
-        On.BUCKET,
+        "check that no lifecycle rule expires generation records",
+        Resource.BUCKET,
         ("s3:GetBucketLifecycleConfiguration",),
     ),
-    Need(
-        "ListObjects", "the head, reports, snapshots; and 404 for what is not there", On.BUCKET, ("s3:ListObjectsV2",)
-    ),
-    Need("ReadObjects", "everything that agents wrote", On.OBJECTS, ("s3:GetObject", "s3:HeadObject")),
+    Need("ListObjects", "list objects, and get a 404 for a missing one", Resource.BUCKET, ("s3:ListObjectsV2",)),
+    Need("ReadObjects", "read the cluster's objects", Resource.OBJECTS, ("s3:GetObject", "s3:HeadObject")),
     Need(
         "WriteOnce",
-        "records, claims, and the probe of the bucket",
-        On.OBJECTS,
+        "write generation records, claims and the bucket probe",
+        Resource.OBJECTS,
         ("s3:PutObject",),
         under=("generations/", "probe.json"),
         once=True,
     ),
     Need(
-        "WriteReports", "what agents without a cluster tell one another", On.OBJECTS, ("s3:PutObject",), ("assembly/",)
+        "WriteReports",
+        "write reports while there is no cluster",
+        Resource.OBJECTS,
+        ("s3:PutObject",),
+        ("assembly/",),
     ),
-    Need("WriteSnapshots", "snapshots and what is said of them", On.OBJECTS, UPLOADING, ("snapshots/",)),
+    Need("WriteSnapshots", "write snapshots, manifests and markers", Resource.OBJECTS, UPLOADING, ("snapshots/",)),
     Need(
         "FileDrills",
-        "what came of trying a snapshot out",
-        On.OBJECTS,
+        "write the results of restore tests",
+        Resource.OBJECTS,
         ("s3:PutObject",),
         ("drills/",),
         only=Only.WITH_DRILLS,
     ),
-    Need("WriteHold", "an operator's `hold` from an instance", On.OBJECTS, ("s3:PutObject",), ("hold.json",)),
-    Need("DeleteSnapshots", "those that retention lets go", On.OBJECTS, ("s3:DeleteObject",), ("snapshots/",)),
-    Need("FindUploads", "uploads that a killed agent left", On.BUCKET, ("s3:ListMultipartUploads",)),
-    Need("EndUploads", "those, and our own that failed", On.OBJECTS, ("s3:AbortMultipartUpload",), ("snapshots/",)),
+    Need("WriteHold", "run `hold` on an instance", Resource.OBJECTS, ("s3:PutObject",), ("hold.json",)),
+    Need("DeleteSnapshots", "delete expired snapshots", Resource.OBJECTS, ("s3:DeleteObject",), ("snapshots/",)),
+    Need("FindUploads", "list uploads that a killed agent left", Resource.BUCKET, ("s3:ListMultipartUploads",)),
+    Need(
+        "EndUploads",
+        "abort stale and failed uploads",
+        Resource.OBJECTS,
+        ("s3:AbortMultipartUpload",),
+        ("snapshots/",),
+    ),
     Need(
         "UseKey",
-        "S3 encrypts and decrypts in the role's name",
-        On.KEY,
+        "let S3 use the KMS key on the role's behalf",
+        Resource.KEY,
         ("kms:Decrypt", "kms:GenerateDataKey"),
         only=Only.WITH_A_KEY,
     ),
     Need(
         "ProtectVoters",
-        "from scale-in, while the cluster can spare nobody",
-        On.GROUPS,
+        "protect voters from scale-in while the cluster cannot lose one",
+        Resource.GROUPS,
         ("autoscaling:SetInstanceProtection",),
         only=Only.WITH_PROTECTION,
     ),
     Need(
         "AskToBeReplaced",
-        "where no member can live on this instance",
-        On.GROUPS,
+        "mark this instance unhealthy if it cannot run a member",
+        Resource.GROUPS,
         ("autoscaling:SetInstanceHealth",),
         only=Only.WITH_REPLACEMENT,
     ),
     Need(
         "PublishNames",
-        "the names of the voters that serve",
-        On.ZONE,
+        "publish DNS records for the serving voters",
+        Resource.ZONE,
         ("route53:ChangeResourceRecordSets", "route53:ListResourceRecordSets"),
         only=Only.WITH_NAMES,
     ),
     Need(
         "ReadAuthority",
-        "whom to trust, and to sign this instance's own certificates",
-        On.PARAMETERS,
+        "read the trusted certificate authorities and sign this instance's certificates",
+        Resource.PARAMETERS,
         ("ssm:GetParametersByPath",),
         only=Only.WITH_AN_AUTHORITY,
     ),
     Need(
         "CreateAuthority",
-        "the first one, once",
-        On.PARAMETERS,
+        "create the first certificate authority",
+        Resource.PARAMETERS,
         ("ssm:PutParameter",),
         under=("000001/authority",),
         once=True,
@@ -223,22 +229,22 @@ NEEDS = (
     ),
     Need(
         "UseAuthorityKey",
-        "SSM encrypts and decrypts in the role's name",
-        On.PARAMETERS_KEY,
+        "let SSM use the KMS key on the role's behalf",
+        Resource.PARAMETERS_KEY,
         ("kms:Decrypt", "kms:Encrypt"),
         only=Only.WITH_ITS_OWN_KEY,
     ),
     Need(
         "SeeTargets",
-        "whether this instance is in its target groups, and who else is",
-        On.EVERYTHING,
+        "read which instances are in the target groups",
+        Resource.EVERYTHING,
         ("elbv2:DescribeTargetHealth",),
         only=Only.WITH_TARGETS,
     ),
     Need(
         "RegisterTargets",
-        "this instance, while its member serves",
-        On.TARGET_GROUPS,
+        "keep this instance in the target groups while its member serves",
+        Resource.TARGET_GROUPS,
         ("elbv2:RegisterTargets", "elbv2:DeregisterTargets"),
         only=Only.WITH_TARGETS,
     ),
@@ -246,13 +252,13 @@ NEEDS = (
 
 
 def need_of(call: str, key: str = "") -> Need | None:
-    """The statement that allows this call, on this object. None: no agent is meant to do that."""
+    """Return the statement that allows the call on this key, or None if agents should never make it."""
     return next((each for each in NEEDS if call in each.calls and each.covers(key)), None)
 
 
 def need_of_action(action: str, service: str = "s3") -> Need | None:
-    """The first statement that allows this action of IAM's somewhere; of KMS's, for that service."""
-    keys = {"s3": On.KEY, "ssm": On.PARAMETERS_KEY}
+    """Return the first statement that allows the IAM action. For a KMS action, `service` selects the key."""
+    keys = {"s3": Resource.KEY, "ssm": Resource.PARAMETERS_KEY}
     other = {on for name, on in keys.items() if name != service}
     return next((each for each in NEEDS if action in each.actions and each.on not in other), None)
 
@@ -262,7 +268,7 @@ def need_of_action(action: str, service: str = "s3") -> Need | None:
 
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """What a configuration says about the policy."""
+    """The settings that determine the policy."""
 
     bucket: str
     root: str
@@ -270,14 +276,14 @@ class Scope:
     tags: tuple[tuple[str, str], ...] = ()
     """The tags of the cluster's groups: `discovery.tags`."""
     groups: tuple[str, ...] = ()
-    """The groups' names; none: any group (with the tags, if there are any)."""
+    """The groups' names. Empty means any group that has `tags`."""
     kms_key_id: str = ""
     drills: bool = True
     protects: bool = False
     replaces: bool = False
     zone_id: str = ""
     parameters: str = ""
-    """The path of the certificate authorities' parameters; empty: there are none."""
+    """The SSM path of the certificate authorities. Empty if none is used."""
     parameters_key_id: str = ""
     target_groups: tuple[str, ...] = ()
     partition: str = "aws"
@@ -305,12 +311,12 @@ class Scope:
 
 
 def policy(scope: Scope) -> dict[str, Any]:
-    """The instance role's policy: every statement that this configuration needs, in the order of the table."""
+    """Return the instance role's policy: the statements that this configuration needs, in the order of `NEEDS`."""
     return {"Version": "2012-10-17", "Statement": [statement(each, scope) for each in NEEDS if scope.has(each.only)]}
 
 
 def statement(need: Need, scope: Scope) -> dict[str, Any]:
-    """One statement. Lists of one are written as they are in any other: nobody has to tell them apart."""
+    """Return one statement. `Action` and `Resource` are always lists, even with one entry."""
     conditions = _conditions(need, scope)
     return {
         "Sid": need.sid,
@@ -323,52 +329,52 @@ def statement(need: Need, scope: Scope) -> dict[str, Any]:
 
 def _resources(need: Need, scope: Scope) -> list[str]:
     match need.on:
-        case On.EVERYTHING:
+        case Resource.EVERYTHING:
             return ["*"]
-        case On.GROUPS:
+        case Resource.GROUPS:
             prefix = f"arn:{scope.partition}:autoscaling:*:*:autoScalingGroup:*:autoScalingGroupName/"
             return [prefix + name for name in scope.groups or ("*",)]
-        case On.BUCKET:
+        case Resource.BUCKET:
             return [f"arn:{scope.partition}:s3:::{scope.bucket}"]
-        case On.OBJECTS:
+        case Resource.OBJECTS:
             return [object_arn(scope.bucket, scope.root, each, scope.partition) for each in need.under or ("/",)]
-        case On.KEY:
+        case Resource.KEY:
             return [_key_arn(scope.kms_key_id, scope.partition)]
-        case On.PARAMETERS_KEY:
+        case Resource.PARAMETERS_KEY:
             return [_key_arn(scope.parameters_key_id, scope.partition)]
-        case On.PARAMETERS:
+        case Resource.PARAMETERS:
             path = f"arn:{scope.partition}:ssm:*:*:parameter{scope.parameters}"
             return [f"{path}/{each}" for each in need.under] or [path, f"{path}/*"]
-        case On.ZONE:
+        case Resource.ZONE:
             return [f"arn:{scope.partition}:route53:::hostedzone/{scope.zone_id}"]
-        case On.TARGET_GROUPS:
+        case Resource.TARGET_GROUPS:
             return list(scope.target_groups)
 
 
 def object_arn(bucket: str, root: str, under: str, partition: str = "aws") -> str:
-    """One object, or everything below a prefix, as IAM names it; "/" is all of the cluster's."""
+    """Return the ARN of one object or of everything below a prefix. "/" means all of the cluster's objects."""
     below = "*" if under == "/" else f"{under}*" if under.endswith("/") else under
     return f"arn:{partition}:s3:::{bucket}/{root}{below}"
 
 
 def _key_arn(key: str, partition: str) -> str:
-    """An alias is a key's by its condition; a bare ID is looked for in every region that the role is used in."""
+    """Return the key's ARN. An alias gives a wildcard, which a condition narrows. A bare ID matches in any region."""
     if key.startswith("arn:") and ":alias/" not in key:
         return key
     return f"arn:{partition}:kms:*:*:key/{'*' if 'alias/' in key else key}"
 
 
 def _conditions(need: Need, scope: Scope) -> Mapping[str, Any]:
-    if need.on is On.GROUPS and scope.tags:
+    if need.on is Resource.GROUPS and scope.tags:
         return {"StringEquals": {f"aws:ResourceTag/{key}": value for key, value in scope.tags}}
     if "s3:ListObjectsV2" in need.calls:
         return {"StringLikeIfExists": {"s3:prefix": f"{scope.root}*"}}
-    if need.once and need.on is On.PARAMETERS:
+    if need.once and need.on is Resource.PARAMETERS:
         return {"StringNotEquals": {"ssm:Overwrite": "true"}}
     if need.once:
         return {"Null": {"s3:if-none-match": "false"}}
-    if need.on in (On.KEY, On.PARAMETERS_KEY):
-        key, service = (scope.kms_key_id, "s3") if need.on is On.KEY else (scope.parameters_key_id, "ssm")
+    if need.on in (Resource.KEY, Resource.PARAMETERS_KEY):
+        key, service = (scope.kms_key_id, "s3") if need.on is Resource.KEY else (scope.parameters_key_id, "ssm")
         domain = "amazonaws.com.cn" if scope.partition == "aws-cn" else "amazonaws.com"
         via = {"StringLike": {"kms:ViaService": f"{service}.*.{domain}"}}
         alias = key[key.find("alias/") :] if "alias/" in key else ""

@@ -1,6 +1,6 @@
-"""Keeps botocore's requests to the instance metadata service away from a proxy that the environment names.
+"""Keeps botocore's IMDS requests from going through a proxy that the environment configures.
 
-A proxy would answer with the credentials of its own instance, or not at all. Calls to AWS's APIs do use it.
+A proxy would return the credentials of its own instance, or nothing. Calls to the AWS APIs still use the proxy.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from agent.system.routes import IMDS_ENDPOINT, IMDS_IPV4, IMDS_IPV6
 
 
 def imds_without_proxy(environ: Mapping[str, str]) -> dict[str, str]:
-    """The variable to set, with the operator's own exceptions kept. Python prefers the lower-case name."""
+    """Return the `no_proxy` to set: the operator's entries plus IMDS. Python prefers the lower-case name."""
     listed = environ.get("no_proxy", environ.get("NO_PROXY", ""))
     if listed == "*" or not any(name.lower() in ("http_proxy", "https_proxy") for name in environ):
         return {}

@@ -1,8 +1,9 @@
-"""An object in S3 as a readable stream: ranges fetched side by side, handed out in order, a few in memory at a time.
+"""Reads an S3 object as a stream. Ranges are fetched in parallel and returned in order; only a few are in memory.
 
-House rules. Every range is of one version of the object (`If-Match`). A range whose body broke off is asked for again,
-twice at most; requests are repeated by botocore's standard rules. No time limit for the whole, only for silence.
-IAM: s3:GetObject (and kms:Decrypt where the bucket encrypts with a key of KMS).
+- All ranges come from the same version of the object (`If-Match`).
+- A range with a truncated body is requested again, at most twice. botocore's standard rules retry failed requests.
+- There is no overall time limit, only an idle timeout.
+- IAM: s3:GetObject, and kms:Decrypt if the bucket uses a KMS key.
 """
 
 from __future__ import annotations
@@ -26,97 +27,97 @@ from agent.model.known import UnknownReason
 CONTENT_RANGE = re.compile(r"bytes \d+-\d+/(\d+)")
 
 
-class BrokenOff(Unavailable):
-    """The answer began, and did not come to its end."""
+class TruncatedBody(Unavailable):
+    """The response body ended early."""
 
 
-THREE_TIMES = Retrying(retry=retry_if_exception_type(BrokenOff), stop=stop_after_attempt(3), reraise=True)
+RETRY_TRUNCATED = Retrying(retry=retry_if_exception_type(TruncatedBody), stop=stop_after_attempt(3), reraise=True)
 
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """One object, and by whom it is asked for."""
+    """An S3 object and the client that reads it."""
 
     client: Any
-    asked: Asked
+    request: Asked
     bucket: str
     key: str
 
-    def whole(self) -> tuple[int, str]:
-        """The object's size in bytes and its ETag. Raises `NotFound` (a `Refused`) where there is none."""
+    def size_and_etag(self) -> tuple[int, str]:
+        """Return the object's size in bytes and its ETag. Raise `NotFound` (a `Refused`) if it does not exist."""
         try:
-            with translated(self.asked):
+            with translated(self.request):
                 answer = self.client.get_object(Bucket=self.bucket, Key=self.key, Range="bytes=0-0")
         except OutOfRange:
             return 0, ""
-        with translated(self.asked):
+        with translated(self.request):
             answer["Body"].read()
         match = CONTENT_RANGE.fullmatch(answer.get("ContentRange", ""))
         if match is None or not answer.get("ETag"):
-            said = f"{self.asked}: the answer has no Content-Range or no ETag: is this S3?"
-            raise Unavailable(UnknownReason.MALFORMED, said)
+            message = f"{self.request}: the answer has no Content-Range or no ETag: is this S3?"
+            raise Unavailable(UnknownReason.MALFORMED, message)
         return int(match[1]), str(answer["ETag"])
 
     def range(self, begin: int, end: int, etag: str) -> bytes:
-        """Bytes `begin` up to and without `end` of that version."""
+        """Return the bytes from `begin` to `end` (exclusive) of the version with this ETag."""
         try:
-            return THREE_TIMES.copy()(self._range, begin, end, etag)
+            return RETRY_TRUNCATED.copy()(self._range, begin, end, etag)
         except (AlreadyThere, OutOfRange) as error:
-            # no word on what it holds: read it anew
+            # this says nothing about the content, so the caller may read it again
             raise Unavailable(
-                UnknownReason.FAILED, f"{self.asked}: the object was replaced while it was read"
+                UnknownReason.FAILED, f"{self.request}: the object was replaced while it was read"
             ) from error
 
     def _range(self, begin: int, end: int, etag: str) -> bytes:
-        wanted = {"Bucket": self.bucket, "Key": self.key, "Range": f"bytes={begin}-{end - 1}", "IfMatch": etag}
-        with translated(self.asked):
-            answer = self.client.get_object(**wanted)
+        params = {"Bucket": self.bucket, "Key": self.key, "Range": f"bytes={begin}-{end - 1}", "IfMatch": etag}
+        with translated(self.request):
+            answer = self.client.get_object(**params)
         try:
             body: bytes = answer["Body"].read()
         except (BotoCoreError, HTTPError) as error:
-            found = trouble(error, self.asked)
+            found = trouble(error, self.request)
             assert isinstance(found, Unavailable)
-            raise BrokenOff(found.unknown.why, str(found)) from error
+            raise TruncatedBody(found.unknown.why, str(found)) from error
         if len(body) != end - begin:
-            raise BrokenOff(UnknownReason.MALFORMED, f"{self.asked}: {len(body)} bytes came of {end - begin}")
+            raise TruncatedBody(UnknownReason.MALFORMED, f"{self.request}: received {len(body)} of {end - begin} bytes")
         return body
 
 
 class ReadAhead:
-    """A file to read from, once and in order, by one thread."""
+    """A file-like object that one thread reads once, in order."""
 
     def __init__(self, pool: ThreadPoolExecutor, fetch: Callable[[int, int], bytes], size: int, step: int, ahead: int):
         self._pool, self._fetch = pool, fetch
         self._size, self._step = size, step
-        self._asked_to = 0
-        self._coming: deque[Future[bytes]] = deque()
-        self._here = memoryview(b"")
+        self._requested_to = 0
+        self._pending: deque[Future[bytes]] = deque()
+        self._current = memoryview(b"")
         for _ in range(ahead):
-            self._ask_for_more()
+            self._request_next()
 
-    def _ask_for_more(self) -> None:
-        if self._asked_to < self._size:
-            begin, self._asked_to = self._asked_to, min(self._asked_to + self._step, self._size)
-            self._coming.append(self._pool.submit(self._fetch, begin, self._asked_to))
+    def _request_next(self) -> None:
+        if self._requested_to < self._size:
+            begin, self._requested_to = self._requested_to, min(self._requested_to + self._step, self._size)
+            self._pending.append(self._pool.submit(self._fetch, begin, self._requested_to))
 
     def peek(self, size: int) -> bytes:
-        """At most so many of the next bytes, which stay where they are; as many as one range has."""
-        if not self._here and self._coming:
-            self._here = memoryview(self._coming.popleft().result())
-            self._ask_for_more()
-        return bytes(self._here[:size])
+        """Return up to `size` bytes of the current range without consuming them."""
+        if not self._current and self._pending:
+            self._current = memoryview(self._pending.popleft().result())
+            self._request_next()
+        return bytes(self._current[:size])
 
     def read(self, size: int = -1) -> bytes:
-        """At least one byte unless the object is at its end, and at most `size` where that is not negative."""
+        """Return up to `size` bytes (negative: the rest of the current range). Empty only at the end of the object."""
         self.peek(0)
-        taken = self._here if size < 0 else self._here[:size]
-        self._here = self._here[len(taken) :]
+        taken = self._current if size < 0 else self._current[:size]
+        self._current = self._current[len(taken) :]
         return bytes(taken)
 
 
 @contextmanager
 def reading(source: Source, size: int, etag: str, step: int, ahead: int) -> Iterator[ReadAhead]:
-    """So many ranges of `step` bytes are fetched or held at any time; nothing is under way after it."""
+    """Open the stream, with `ahead` ranges of `step` bytes in flight or buffered. No request outlives the block."""
     with ThreadPoolExecutor(ahead, "ranges") as pool:
         try:
             yield ReadAhead(pool, lambda begin, end: source.range(begin, end, etag), size, step, ahead)

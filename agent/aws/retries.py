@@ -1,11 +1,11 @@
-"""When a request that S3 has failed is sent again: exponential backoff with jitter, a time limit and a budget.
+"""Retries failed S3 requests with exponential backoff, jitter, a time limit and a budget.
 
-A decision needs a dozen answers of one round. Where half of all requests fail, one round in 4,000 has them all, so
-repeating whole rounds does not help. Writes are repeated, too: each is conditional and read back after a 412, or stores
-the same bytes again.
+A decision needs a dozen responses in one round. If half of all requests fail, only one round in 4,000 gets them all, so
+repeating whole rounds does not help. Writes are retried too: each is either conditional and read back after a 412, or
+stores the same bytes again.
 
-Retries spend the budget and answers refill it. An S3 that is down altogether is therefore asked once per call. A
-timeout is not retried: it has used up the call's time.
+Retries spend the budget and responses refill it, so in a complete S3 outage each call makes one attempt. A timeout is
+not retried, because it has used up the call's time.
 """
 
 from __future__ import annotations
@@ -27,26 +27,26 @@ TRANSIENT = frozenset({UnknownReason.THROTTLED, UnknownReason.FAILED, UnknownRea
 FIRST_PAUSE_SECONDS = 0.01
 LONGEST_PAUSE_SECONDS = 0.5
 GROWTH = 1.5
-"""Less than 2: where half of all requests fail, each doubling would add as much to a round as the first pause."""
+"""The backoff factor. With 2 and half of all requests failing, each step would cost as much on average as the first."""
 
 RETRY_WITHIN = timedelta(seconds=2)
-"""No retry begins later after the first attempt, so this is the most that retries add to the slowest call."""
+"""The latest start of a retry after the first attempt, and so the most that retries add to the slowest call."""
 
 ATTEMPTS = 20
-"""Of one request. Where half fail, a snapshot of 8 GB in 1,600 parts is lost once in 650 uploads."""
+"""The most attempts per request. If half fail, 1 in 650 uploads of an 8 GB snapshot (1,600 parts) fails."""
 
 BUDGET = 30
 REFILL = 3
-"""Retries in store, and those that one answer earns: the budget lasts while fewer than three requests in four fail."""
+"""The budget's size, and the retries that one response adds. It lasts while fewer than 3 in 4 requests fail."""
 
 
 def is_transient(error: BaseException) -> bool:
-    """Whether the same request may succeed a moment later."""
+    """Return whether the same request may succeed a moment later."""
     return isinstance(error, Unavailable) and error.unknown.why in TRANSIENT
 
 
 class Retries:
-    """One process's budget. May be used from several threads. `elapsed` is monotonic seconds, `jitter` 0 to 1."""
+    """One process's retry budget. Thread-safe. `elapsed` returns monotonic seconds, `jitter` a number from 0 to 1."""
 
     def __init__(
         self, sleep: Callable[[timedelta], None], elapsed: Callable[[], float], jitter: Callable[[], float]
@@ -56,7 +56,7 @@ class Retries:
         self._lock = Lock()
 
     def call(self, request: Callable[[], T]) -> T:
-        """The request's answer, or the error of its last attempt."""
+        """Return the request's result, or raise the error of its last attempt."""
         deadline = self._elapsed() + RETRY_WITHIN.total_seconds()
 
         def stop(state: RetryCallState) -> bool:
@@ -71,18 +71,18 @@ class Retries:
         )
         try:
             answer = retrying(request)
-        except Refused:  # "no such key" is an answer
+        except Refused:  # a refusal such as "no such key" shows that S3 works
             self.answered()
             raise
         self.answered()
         return answer
 
     def pause_in_a_transfer(self, attempts: int) -> float | None:
-        """Seconds until the next attempt; None: there is none. No round waits for a transfer: it has no time limit."""
+        """Return the seconds until the next attempt, or None to stop. Transfers block no round, so have no deadline."""
         return self._pause_seconds(attempts) if self._spend(attempts) else None
 
     def answered(self) -> None:
-        """Refills the budget."""
+        """Refill the budget after a response."""
         with self._lock:
             self._left = min(BUDGET, self._left + REFILL)
 

@@ -1,8 +1,8 @@
-"""The door to Route 53: record sets of one hosted zone, read by name and written by UPSERT. Nothing is ever deleted.
+"""The Route 53 client: reads the record sets of one hosted zone by name and writes them with UPSERT. Never deletes.
 
-A record set that is an alias, or one of several under a routing policy, is somebody else's: it is not ours to compare
-with, and Route 53 refuses an UPSERT of a simple one beside it. Such an AAAA record may stay beside a cluster with IPv4:
-it is passed over until an IPv6 address is to be published.
+An alias, or a record set with a routing policy, is managed elsewhere. The agent refuses it, and Route 53 would reject a
+simple record set beside it. Such an AAAA record may coexist with an IPv4 cluster: it is ignored until the agent has to
+publish an IPv6 address.
 """
 
 from __future__ import annotations
@@ -25,36 +25,38 @@ class Route53:
         self._zone = zone_id
 
     def records(self, wanted: Sequence[tuple[str, RecordType]]) -> frozenset[RecordSet]:
-        found = ((kind, self._found(name, kind)) for name, kind in wanted)
+        found = ((kind, self._find(name, kind)) for name, kind in wanted)
         return frozenset(
-            _parsed(raw) for kind, raw in found if raw and not (kind is RecordType.AAAA and _is_somebody_elses(raw))
+            _parsed(raw) for kind, raw in found if raw and not (kind is RecordType.AAAA and _is_managed_elsewhere(raw))
         )
 
     def upsert(self, records: Collection[RecordSet]) -> None:
-        assert records, "an empty change is no change"
+        assert records, "a change needs at least one record set"
         assert all(each.values for each in records), "a record set without a value is a deletion"
         ordered = sorted(records, key=lambda each: (each.name, each.type))
         for each in ordered:
-            if each.type is RecordType.AAAA and (there := self._found(each.name, each.type)):
-                _parsed(there)  # refuses somebody else's
+            if each.type is RecordType.AAAA and (existing := self._find(each.name, each.type)):
+                _parsed(existing)  # raises for a record set that is managed elsewhere
         self._aws.call(
-            self._asked("ChangeResourceRecordSets"),
+            self._request("ChangeResourceRecordSets"),
             HostedZoneId=self._zone,
             ChangeBatch={"Comment": "etcd-asg-agent", "Changes": list(map(_upsert, ordered))},
         )
 
-    def _found(self, name: str, kind: RecordType) -> Mapping[str, Any] | None:
-        """Route 53 lists from a name on, in its own order: the first one is it, or there is none."""
-        asked = self._asked("ListResourceRecordSets")
+    def _find(self, name: str, kind: RecordType) -> Mapping[str, Any] | None:
+        """Return the record set, or None. Route 53 lists from the given name on, so only the first entry can match."""
+        request = self._request("ListResourceRecordSets")
         page = self._aws.call(
-            asked, HostedZoneId=self._zone, StartRecordName=name, StartRecordType=kind.value, MaxItems="1"
+            request, HostedZoneId=self._zone, StartRecordName=name, StartRecordType=kind.value, MaxItems="1"
         )
         listed = page.get("ResourceRecordSets")
         if not isinstance(listed, list):
-            raise Unavailable(UnknownReason.MALFORMED, f"the answer to {asked} has no ResourceRecordSets: is this AWS?")
+            raise Unavailable(
+                UnknownReason.MALFORMED, f"the answer to {request} has no ResourceRecordSets: is this AWS?"
+            )
         return next((each for each in listed if (each["Name"].lower(), each["Type"]) == (name, kind)), None)
 
-    def _asked(self, operation: str) -> Asked:
+    def _request(self, operation: str) -> Asked:
         return Asked("route53", operation, f"zone {self._zone}", f"arn:aws:route53:::hostedzone/{self._zone}")
 
 
@@ -64,14 +66,14 @@ def _upsert(record: RecordSet) -> Mapping[str, object]:
     return {"Action": "UPSERT", "ResourceRecordSet": described}
 
 
-def _is_somebody_elses(raw: Mapping[str, Any]) -> bool:
+def _is_managed_elsewhere(raw: Mapping[str, Any]) -> bool:
     return "SetIdentifier" in raw or "AliasTarget" in raw or "TTL" not in raw
 
 
 def _parsed(raw: Mapping[str, Any]) -> RecordSet:
     name = str(raw["Name"]).lower()
-    if _is_somebody_elses(raw):
-        said = f"{name} is an alias or has a routing policy: somebody else keeps it; choose another dns.name"
-        raise Refused(said, UnknownReason.OURS)
+    if _is_managed_elsewhere(raw):
+        message = f"{name} is an alias or has a routing policy, so it is managed elsewhere: choose another dns.name"
+        raise Refused(message, UnknownReason.OURS)
     values = frozenset(str(each["Value"]) for each in raw.get("ResourceRecords", ()))
     return RecordSet(name, RecordType(raw["Type"]), int(raw["TTL"]), values)

@@ -1,14 +1,13 @@
-"""One session with AWS for all of its services: explicit timeouts, every request counted.
+"""One session for all AWS services, with explicit timeouts and a callback that counts every request.
 
-Requests to S3 are repeated as `agent.aws.retries` says. For other services `agent.loop.rounds` is the retry, but for a
-read
-whose kept-alive connection the other side had closed. Bulk transfers keep botocore's standard retries besides, for
-timeouts and broken connections: a part is idempotent, and an upload is verified afterwards. The region is always
-given: nothing of botocore's may go looking for one. Endpoints and credentials are found by botocore's own rules
-(`AWS_ENDPOINT_URL*`, environment, IMDS at `AWS_EC2_METADATA_SERVICE_ENDPOINT`).
-
-Memory: botocore's description of EC2 takes 18 MB. `service_descriptions` has one of our own that takes 0.2 MB, in
-botocore's format, with only the operations and fields that are read; botocore's loader finds it first.
+- S3 requests are retried by `agent.aws.retries`. For other services the next round is the retry, except that a read is
+  repeated once if the server had closed the keep-alive connection.
+- Bulk transfers also keep botocore's standard retries for timeouts and broken connections. That is safe because parts
+  are idempotent and uploads are verified.
+- The region is always passed in. botocore finds endpoints and credentials by its own rules (`AWS_ENDPOINT_URL*`, the
+  environment, IMDS at `AWS_EC2_METADATA_SERVICE_ENDPOINT`).
+- botocore's service description of EC2 takes 18 MB of memory. The one in `service_descriptions` has only the operations
+  and fields that the agent uses, takes 0.2 MB, and is found first by botocore's loader.
 """
 
 from __future__ import annotations
@@ -44,15 +43,12 @@ from agent.model.limits import DOCUMENT
 from agent.system import bounded
 
 OnCall = Callable[[str, str, str, float], None]
-"""Called after every request with its service, operation, result and seconds.
-
-The result is `ok`, `not-found`, `exists` or an `UnknownReason`.
-"""
+"""A callback for every request: service, operation, result (`ok`, `not-found`, `exists`, `UnknownReason`), seconds."""
 
 DESCRIPTIONS = Path(__file__).with_name("service_descriptions")
 
 API_VERSIONS = {"ec2": "2016-11-15"}
-"""Of the services that `DESCRIPTIONS` describes. A newer version that botocore may bring is not taken instead."""
+"""The API versions in `DESCRIPTIONS`, pinned so that a newer description in botocore does not take precedence."""
 
 METHODS = {
     "AbortMultipartUpload": "abort_multipart_upload",
@@ -86,14 +82,14 @@ METHODS = {
     "SetInstanceHealth": "set_instance_health",
     "SetInstanceProtection": "set_instance_protection",
 }
-"""Every AWS operation that `call` knows, and boto3's name of it."""
+"""The AWS operations that the agent makes through `call`, with their boto3 method names."""
 
 DIAGNOSTICS = {
     "GetBucketEncryption": "get_bucket_encryption",
     "GetBucketVersioning": "get_bucket_versioning",
     "GetPublicAccessBlock": "get_public_access_block",
 }
-"""What the doctor asks besides. No instance role has to allow it: an administrator's may."""
+"""Further operations that only `doctor` uses. The instance role does not need to allow them."""
 
 BULK = (
     "CreateMultipartUpload",
@@ -103,29 +99,31 @@ BULK = (
     "PutObject",
     "GetObject",
 )
-"""What is called through `bulk_s3`. With METHODS this is all that the instance role must allow."""
+"""The operations called through `bulk_s3`. The instance role must allow these and `METHODS`, and nothing else."""
 
 WRITES = ("Put", "Change", "Complete", "Record", "Set", "Register", "Deregister")
-"""How the operations begin whose lost answer is not asked for again."""
+"""Prefixes of the operations that `RETRY_CLOSED_CONNECTION` must not repeat."""
 
-BEGAN = "etcd_asg_agent_began"
-
-
-ONCE_MORE = Retrying(retry=retry_if_exception_type(ConnectionClosedError), stop=stop_after_attempt(2), reraise=True)
-"""Reads only: most often a kept-alive connection that had grown old."""
+STARTED_AT = "etcd_asg_agent_began"
 
 
-class _Descriptions(Loader):
-    """botocore's, which reads the folders of all its 400 services before it takes a file out of one of them."""
+RETRY_CLOSED_CONNECTION = Retrying(
+    retry=retry_if_exception_type(ConnectionClosedError), stop=stop_after_attempt(2), reraise=True
+)
+"""One retry, for reads only. The usual cause is an idle keep-alive connection that the server closed."""
 
-    def list_available_services(self, type_name: str) -> list[str]:  # noqa: ARG002 - each of ours has all types
-        return os.listdir(self.BUILTIN_DATA_PATH)  # noqa: PTH208 - names are what is wanted
+
+class _QuickLoader(Loader):
+    """botocore's loader, without its scan of all 400 service folders before it loads one file."""
+
+    def list_available_services(self, type_name: str) -> list[str]:  # noqa: ARG002 - the services in use have all types
+        return os.listdir(self.BUILTIN_DATA_PATH)  # noqa: PTH208 - returns names
 
 
 class Aws:
-    """Makes clients as they are needed, and calls. May be used from several threads.
+    """Creates boto3 clients on demand and makes calls with them. Thread-safe.
 
-    `s3_encryption` is sent as `x-amz-server-side-encryption` with every upload; empty: only with a KMS key.
+    `s3_encryption` is sent as `x-amz-server-side-encryption` with every upload. If empty, only a KMS key sets it.
     """
 
     def __init__(
@@ -138,12 +136,12 @@ class Aws:
         s3_retries: Retries | None = None,
         s3_encryption: str = "",
     ) -> None:
-        assert region, "a region is always given"
+        assert region, "a region is required"
         core = botocore.session.Session()
         core.set_config_variable("metadata_service_timeout", 2)
-        core.set_config_variable("metadata_service_num_attempts", 1)  # without credentials each call asks anew
-        operators = filter(None, (core.get_config_variable("data_path") or "").split(os.pathsep))
-        core.register_component("data_loader", _Descriptions([str(DESCRIPTIONS), *map(os.path.expanduser, operators)]))
+        core.set_config_variable("metadata_service_num_attempts", 1)  # without credentials, each call tries again
+        extra_paths = filter(None, (core.get_config_variable("data_path") or "").split(os.pathsep))
+        core.register_component("data_loader", _QuickLoader([str(DESCRIPTIONS), *map(os.path.expanduser, extra_paths)]))
         for upload in ("PutObject", "CreateMultipartUpload") if s3_encryption else ():
             core.register(f"before-parameter-build.s3.{upload}", partial(_encrypt, s3_encryption))
         self._s3_retries = s3_retries
@@ -157,50 +155,50 @@ class Aws:
         )
         self._on_call = on_call
         self._clients: dict[str, Any] = {}
-        self._making = Lock()
+        self._clients_lock = Lock()
 
-    def call(self, asked: Asked, **parameters: Any) -> Mapping[str, Any]:
-        """The answer, with `Body` read to its end where there is one. Raises `Trouble`, never botocore's errors."""
-        if asked.service == "s3" and self._s3_retries is not None:
-            return self._s3_retries.call(partial(self._attempt, asked, parameters))
-        return self._attempt(asked, parameters)
+    def call(self, request: Asked, **parameters: Any) -> Mapping[str, Any]:
+        """Return the response, with its `Body`, if any, already read. Raise `Trouble`, never botocore's errors."""
+        if request.service == "s3" and self._s3_retries is not None:
+            return self._s3_retries.call(partial(self._attempt, request, parameters))
+        return self._attempt(request, parameters)
 
-    def _attempt(self, asked: Asked, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
+    def _attempt(self, request: Asked, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
         started, result = perf_counter(), "ok"
         try:
-            return self._answer(asked, parameters)
+            return self._send(request, parameters)
         except (BotoCoreError, ClientError, HTTPError, ResponseParserError, ValueError, KeyError) as error:
-            found = trouble(error, asked)
+            found = trouble(error, request)
             result = _result(found)
             raise found from error
         finally:
-            self._on_call(asked.service, asked.operation, result, perf_counter() - started)
+            self._on_call(request.service, request.operation, result, perf_counter() - started)
 
     def counted_by(self, on_call: OnCall) -> Aws:
-        """The same clients, whose calls another listener hears of."""
+        """Return a copy that shares the clients but reports its calls to `on_call`."""
         other = copy(self)
-        other._on_call = on_call  # noqa: SLF001 - another of us
+        other._on_call = on_call  # noqa: SLF001 - same class
         return other
 
-    def bulk_s3(self, at_once: int, silence: timedelta) -> Any:
-        """A client of S3 of its own for long transfers, to be used from up to `at_once` threads.
+    def bulk_s3(self, threads: int, idle_timeout: timedelta) -> Any:
+        """Return a separate S3 client for long transfers, for up to `threads` threads.
 
-        There is no limit to how long one takes, only to how long the other side may be silent. Every request is
-        counted, the retried ones too; botocore's errors are the caller's to translate (`aws_errors.translated`).
+        A transfer has only an idle timeout, no overall time limit. Every request is counted, including retries. The
+        caller must translate botocore's errors (`agent.aws.errors.translated`).
         """
         bulk = Config(
-            connect_timeout=silence.total_seconds(),  # urllib3 allows as much for each 16 KiB that it sends
-            read_timeout=silence.total_seconds(),
+            connect_timeout=idle_timeout.total_seconds(),  # urllib3 also applies it to each 16 KiB that it sends
+            read_timeout=idle_timeout.total_seconds(),
             retries={"mode": "standard", "total_max_attempts": 3},
-            max_pool_connections=at_once,
-            response_checksum_validation="when_required",  # whoever reads a snapshot compares digests of his own
+            max_pool_connections=threads,
+            response_checksum_validation="when_required",  # snapshot downloads verify their own digests
         )
-        with self._making:
+        with self._clients_lock:
             client = self._new_client("s3", self._config.merge(bulk))
-        client.meta.events.register("request-created.s3", _begin)
+        client.meta.events.register("request-created.s3", _record_start)
         client.meta.events.register("response-received.s3", self._count)
         if self._s3_retries is not None:
-            client.meta.events.register_first("needs-retry.s3", partial(_pause_in_a_transfer, self._s3_retries))
+            client.meta.events.register_first("needs-retry.s3", partial(_transfer_retry_delay, self._s3_retries))
         return client
 
     def _count(
@@ -211,28 +209,28 @@ class Aws:
         exception: Exception | None,
         **_: object,
     ) -> None:
-        """One request of the bulk client came to its end, by botocore's own event."""
+        """Count a finished request of the bulk client. Handles botocore's `response-received` event."""
         operation, error = event_name.rpartition(".")[2], exception
         if error is None and parsed_response["ResponseMetadata"]["HTTPStatusCode"] >= 300:
             error = ClientError(parsed_response, operation)
         result = "ok" if error is None else _result(trouble(error, Asked("s3", operation)))
-        self._on_call("s3", operation, result, perf_counter() - context.get(BEGAN, perf_counter()))
+        self._on_call("s3", operation, result, perf_counter() - context.get(STARTED_AT, perf_counter()))
 
-    def _answer(self, asked: Asked, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
-        method = getattr(self._client(asked.service), (METHODS | DIAGNOSTICS)[asked.operation])
-        if asked.operation.startswith(WRITES):
+    def _send(self, request: Asked, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
+        method = getattr(self._client(request.service), (METHODS | DIAGNOSTICS)[request.operation])
+        if request.operation.startswith(WRITES):
             return _with_body(method(**parameters))
-        return ONCE_MORE.copy()(lambda: _with_body(method(**parameters)))
+        return RETRY_CLOSED_CONNECTION.copy()(lambda: _with_body(method(**parameters)))
 
     def _client(self, service: str) -> Any:
-        with self._making:  # making clients is not safe in several threads; using them is
+        with self._clients_lock:  # creating clients is not thread-safe; using them is
             if service not in self._clients:
                 self._clients[service] = self._new_client(service, self._config)
             return self._clients[service]
 
     def _new_client(self, service: str, config: Config) -> Any:
         if self._session.get_credentials() is None:
-            raise NoCredentialsError  # a client looks for them once, when it is made: this one would never have any
+            raise NoCredentialsError  # a client resolves credentials only when it is created, so it would never get any
         make: Any = self._session.client
         return make(service, api_version=API_VERSIONS.get(service), config=config)
 
@@ -241,8 +239,8 @@ def _encrypt(how: str, params: dict[str, Any], **_: object) -> None:
     params["ServerSideEncryption"] = how
 
 
-def _pause_in_a_transfer(retries: Retries, response: Any, attempts: int, operation: Any, **_: object) -> float | None:
-    """Seconds until botocore sends this request again. None leaves the decision to its standard rules."""
+def _transfer_retry_delay(retries: Retries, response: Any, attempts: int, operation: Any, **_: object) -> float | None:
+    """Return the seconds until botocore retries the request, or None to apply its standard rules."""
     if response is None:
         return None
     http, parsed = response
@@ -254,18 +252,18 @@ def _pause_in_a_transfer(retries: Retries, response: Any, attempts: int, operati
     return None
 
 
-def _begin(request: Any, **_: object) -> None:
-    request.context[BEGAN] = perf_counter()
+def _record_start(request: Any, **_: object) -> None:
+    request.context[STARTED_AT] = perf_counter()
 
 
 def _with_body(answer: dict[str, Any]) -> dict[str, Any]:
-    """A body is read to one byte over the limit at most: `documents.load` then refuses it for its size."""
+    """Read the body up to one byte over the limit, so that the size check of the reader rejects an oversized one."""
     body = answer.get("Body")
     return answer if body is None else {**answer, "Body": bounded.beginning(body, DOCUMENT)}
 
 
 def _result(found: Trouble) -> str:
-    """A bounded label: a 404 or a 412 is an answer, not a failure."""
+    """Return the metric label for an error, from a fixed set. A 404 or a 412 is a result, not a failure."""
     if isinstance(found, NotFound):
         return "not-found"
     if isinstance(found, AlreadyThere):

@@ -1,6 +1,6 @@
-"""Reads from EC2, IMDS and the root disk what `agent.model.volumes` judges a data volume by.
+"""Reads the facts about a data volume that `agent.model.volumes` evaluates, from EC2, IMDS and the root disk.
 
-A fact that is missing from an answer is `Unavailable`: EC2 may list a volume a moment after the kernel does.
+A fact that is missing from a response raises `Unavailable`, because EC2 may list a volume later than the kernel does.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from agent.model.volumes import Launch, Volume
 from agent.system.routes import for_botocore, routes
 
 BOOTS = Path("/var/lib/etcd-data-volume/boots")
-"""One file a boot, named by its boot ID: written by systemd-tmpfiles (packer/image/root/etc/tmpfiles.d)."""
+"""One file per boot, named after the boot ID. Written by systemd-tmpfiles (packer/image/root/etc/tmpfiles.d)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Attached:
-    """The volume that was asked for, the instance's other ones, and the launch that they are held against."""
+    """The requested volume, the instance's other volumes, and the launch to compare their timestamps with."""
 
     volume: Volume
     others: tuple[Volume, ...]
@@ -38,7 +38,7 @@ class Attached:
 
 
 def attached_here(volume_id: str, boots: Path) -> Attached:
-    """`attached` to the instance that this process runs on."""
+    """Return `attached` for this instance."""
     imds = Imds(endpoint_from(os.environ))
     me = imds.me()
     os.environ.update(for_botocore(os.environ, routes(), family_of(me.private_ip)) | imds_without_proxy(os.environ))
@@ -46,7 +46,7 @@ def attached_here(volume_id: str, boots: Path) -> Attached:
 
 
 def attached(aws: Aws, me: Me, volume_id: str, boots: Path) -> Attached:
-    """Raises `Trouble` where anything cannot be read."""
+    """Return the facts about the volume and its instance. Raise `Trouble` if any cannot be read."""
     volumes = {each.id: each for each in _volumes(aws, me.instance)}
     volume = volumes.pop(volume_id, None)
     if volume is None:
@@ -56,39 +56,39 @@ def attached(aws: Aws, me: Me, volume_id: str, boots: Path) -> Attached:
 
 
 def _launched_at(aws: Aws, instance: InstanceId) -> datetime:
-    asked = Asked("ec2", "DescribeInstances")
-    answer = aws.call(asked, InstanceIds=[instance])
+    request = Asked("ec2", "DescribeInstances")
+    answer = aws.call(request, InstanceIds=[instance])
     found = [each for reservation in answer.get("Reservations", ()) for each in reservation.get("Instances", ())]
-    return _time(asked, found[0] if found else {}, "LaunchTime")
+    return _time(request, found[0] if found else {}, "LaunchTime")
 
 
 def _volumes(aws: Aws, instance: InstanceId) -> Iterator[Volume]:
-    """All that are attached to this instance: their number is limited to far less than a page."""
-    asked = Asked("ec2", "DescribeVolumes")
-    answer = aws.call(asked, Filters=[{"Name": "attachment.instance-id", "Values": [instance]}])
+    """Yield the volumes attached to the instance. EC2's attachment limit is far below the size of a page."""
+    request = Asked("ec2", "DescribeVolumes")
+    answer = aws.call(request, Filters=[{"Name": "attachment.instance-id", "Values": [instance]}])
     if answer.get("NextToken"):
-        raise Unavailable(UnknownReason.MALFORMED, f"the answer to {asked} has more than one page")
+        raise Unavailable(UnknownReason.MALFORMED, f"the answer to {request} has more than one page")
     for raw in answer.get("Volumes", ()):
         attachments = {each.get("InstanceId"): each for each in raw.get("Attachments", ())}
-        mine = attachments.pop(instance, {})
+        attachment = attachments.pop(instance, {})
         yield Volume(
             id=str(raw.get("VolumeId")),
-            created_at=_time(asked, raw, "CreateTime"),
-            attached_at=_time(asked, mine, "AttachTime"),
+            created_at=_time(request, raw, "CreateTime"),
+            attached_at=_time(request, attachment, "AttachTime"),
             copy_of=raw.get("SnapshotId") or raw.get("SourceVolumeId") or "",
             shared_with=tuple(InstanceId(str(each)) for each in attachments),
         )
 
 
-def _time(asked: Asked, raw: Mapping[str, Any], name: str) -> datetime:
+def _time(request: Asked, raw: Mapping[str, Any], name: str) -> datetime:
     moment = raw.get(name)
     if not isinstance(moment, datetime):
-        raise Unavailable(UnknownReason.MALFORMED, f"the answer to {asked} has no {name}")
+        raise Unavailable(UnknownReason.MALFORMED, f"the answer to {request} has no {name}")
     return moment.astimezone(UTC)
 
 
 def _other_boots(folder: Path, boot_id: str) -> Iterator[datetime]:
-    """The present boot must be among them: otherwise nothing was recorded, and a first boot is not proven."""
+    """Yield the times of the other boots. Refuse if this boot is not recorded: then an empty record proves nothing."""
     try:
         boots = {each.name: datetime.fromtimestamp(each.stat().st_mtime, UTC) for each in folder.iterdir()}
     except OSError as error:

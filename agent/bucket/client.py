@@ -1,8 +1,8 @@
-"""The door to S3: the generation protocol's objects, all below `PREFIX/CLUSTER/`.
+"""The bucket client: reads and writes the objects of the generation protocol, all below `PREFIX/CLUSTER/`.
 
-House rules. What decides is written once, with `If-None-Match: *`, and never changed or deleted here. Lost answers,
-ages and prefixes: see `agent.aws.objects`. Keys that nobody of ours writes are ignored; a document of ours that
-makes no sense is not.
+- Records, claims and exclusions are written once, with `If-None-Match: *`, and never changed or deleted.
+- Keys that no agent writes are ignored. A malformed document under a known key is an error.
+- See `agent.aws.objects` for lost responses, ages and prefixes.
 """
 
 from __future__ import annotations
@@ -33,8 +33,8 @@ log = logging.getLogger("agent.world.bucket")
 
 RECORD = re.compile(r"(\d{6,})\.json")
 HOLD = "hold.json"
-AT_ONCE = 8
-"""Reports read at the same time; a fleet has rarely more instances."""
+PARALLEL_READS = 8
+"""The most reports to read in parallel. A fleet rarely has more instances."""
 
 
 def numbered(generation: GenerationNumber) -> str:
@@ -42,32 +42,32 @@ def numbered(generation: GenerationNumber) -> str:
 
 
 class S3Bucket:
-    """`agent.interfaces.Bucket` on S3 and what behaves like it. May be used from several threads."""
+    """`agent.interfaces.Bucket` on S3 or a compatible store. Thread-safe."""
 
     def __init__(self, aws: Aws, bucket: str, prefix: str, cluster: str, kms_key_id: str = "") -> None:
         self._objects = Objects(aws, bucket, prefix, cluster, kms_key_id)
         self._root = self._objects.root
 
-    # ---- is it fit? ------------------------------------------------------------------------------------------------
+    # ---- bucket checks -----------------------------------------------------------------------------------------------
 
     def verdict(self) -> BucketVerdict:
         return self._precondition_fault() or self._lifecycle_fault() or BucketSound()
 
     def _precondition_fault(self) -> BucketUnsound | None:
-        """A probe written twice: the second must be refused. One that is there already refuses the first."""
+        """Write a probe twice and expect a rejection. If the probe already exists, the first write is rejected."""
         try:
             self._objects.put("probe.json", '{"probe": "If-None-Match"}\n', once=True)
             self._objects.put("probe.json", '{"probe": "If-None-Match, ignored"}\n', once=True)
         except AlreadyThere:
             return None
         except NotSupported as error:
-            why = f"bucket {self._objects.bucket} does not know conditional writes ({error})"
+            why = f"bucket {self._objects.bucket} does not support conditional writes ({error})"
         else:
             why = f"bucket {self._objects.bucket} overwrote {self._root}probe.json in spite of If-None-Match"
         return BucketUnsound(why, "use a store that honours If-None-Match on PUT; AWS S3 does")
 
     def _lifecycle_fault(self) -> BucketUnsound | None:
-        """A rule that could expire a record would, one day, make a second first generation."""
+        """Check that no lifecycle rule can expire a record, which would let agents form a second cluster."""
         rules, bucket = self._lifecycle_rules(), self._objects.bucket
         found = rule_for_snapshots(rules, self._root + SNAPSHOTS)
         if found is not None:
@@ -79,15 +79,15 @@ class S3Bucket:
         return BucketUnsound(why, f"limit that rule to other prefixes, such as {self._root}assembly/")
 
     def _lifecycle_rules(self) -> list[Mapping[str, Any]]:
-        asked = self._objects.asked_of_bucket("GetBucketLifecycleConfiguration")
+        request = self._objects.asked_of_bucket("GetBucketLifecycleConfiguration")
         try:
-            return list(self._objects.aws.call(asked, Bucket=self._objects.bucket).get("Rules", ()))
+            return list(self._objects.aws.call(request, Bucket=self._objects.bucket).get("Rules", ()))
         except NotFound:
             return []
         except NotSupported:
-            return []  # a store that knows no lifecycle expires nothing
+            return []  # a store without lifecycle support expires nothing
 
-    # ---- generations -----------------------------------------------------------------------------------------------
+    # ---- generations -------------------------------------------------------------------------------------------------
 
     def head(self, after: GenerationRecord | None) -> GenerationRecord | None:
         newest = self._newest_listed() if after is None else after
@@ -104,16 +104,16 @@ class S3Bucket:
             return None
         record = self._record(max(numbers))
         if record is None:
-            said = f"{self._root}generations/{numbered(max(numbers))}.json is listed and not there"
-            raise Unavailable(UnknownReason.MALFORMED, said)
+            message = f"{self._root}generations/{numbered(max(numbers))}.json is listed but does not exist"
+            raise Unavailable(UnknownReason.MALFORMED, message)
         return record
 
     def _record(self, generation: GenerationNumber) -> GenerationRecord | None:
         key = _record_key(generation)
         record = self._objects.read(key, GenerationRecord.from_json)
         if record is not None and (record.generation, record.cluster) != (generation, self._objects.cluster):
-            said = f"{self._root}{key} says it is generation {record.generation} of cluster {record.cluster!r}"
-            raise Unavailable(UnknownReason.MALFORMED, said)
+            message = f"{self._root}{key} says it is generation {record.generation} of cluster {record.cluster!r}"
+            raise Unavailable(UnknownReason.MALFORMED, message)
         return record
 
     def create_generation(self, record: GenerationRecord) -> bool:
@@ -122,7 +122,7 @@ class S3Bucket:
         found = self._objects.put_once(_record_key(record.generation), record.to_json(), GenerationRecord.from_json)
         return found is None or found.nonce == record.nonce
 
-    # ---- claims and formed -----------------------------------------------------------------------------------------
+    # ---- claims and formed -------------------------------------------------------------------------------------------
 
     def claim(self, generation: GenerationNumber, instance: InstanceId) -> Claim | None:
         key = _claim_key(generation, instance)
@@ -149,7 +149,7 @@ class S3Bucket:
         found = self._objects.put_once(_location_key(generation), location.to_json(), Location.from_json)
         return found is None or found == location
 
-    # ---- reports ---------------------------------------------------------------------------------------------------
+    # ---- reports -----------------------------------------------------------------------------------------------------
 
     def reports(self, generation: GenerationNumber) -> tuple[FiledReport, ...]:
         prefix = f"assembly/{numbered(generation)}/"
@@ -157,24 +157,24 @@ class S3Bucket:
         if len(keys) < 2:
             found = [self._report(key) for key in keys]
         else:
-            with ThreadPoolExecutor(min(AT_ONCE, len(keys)), "reports") as pool:
+            with ThreadPoolExecutor(min(PARALLEL_READS, len(keys)), "reports") as pool:
                 found = list(pool.map(self._report, keys))
         return tuple(each for each in found if each is not None)
 
     def _report(self, key: str) -> FiledReport | None:
-        """None where it was deleted since it was listed."""
+        """Return the report, or None if it was deleted after the listing."""
         answer = self._objects.get(key)
         if answer is None:
             return None
         report = self._objects.parsed(key, answer["Body"], Report.from_json)
         if not key.endswith(f"/{report.instance}.json"):
-            raise Unavailable(UnknownReason.MALFORMED, f"{self._root}{key} is signed by {report.instance}")
+            raise Unavailable(UnknownReason.MALFORMED, f"{self._root}{key} is the report of {report.instance}")
         return FiledReport(report, self._objects.age_seconds(key, answer, answer.get("LastModified")))
 
     def file_report(self, generation: GenerationNumber, report: Report) -> None:
         self._objects.put(f"assembly/{numbered(generation)}/{report.instance}.json", report.to_json(), once=False)
 
-    # ---- snapshots -------------------------------------------------------------------------------------------------
+    # ---- snapshots ---------------------------------------------------------------------------------------------------
 
     def snapshots(self) -> tuple[Listed, ...]:
         return snapshot_listing.snapshots(self._objects)
@@ -197,7 +197,7 @@ class S3Bucket:
     def file_drill(self, record: RestoreTestRecord) -> None:
         snapshot_listing.file_drill(self._objects, record)
 
-    # ---- an operator's word ----------------------------------------------------------------------------------------
+    # ---- holds and exclusions ----------------------------------------------------------------------------------------
 
     def hold(self) -> Hold | None:
         answer = self._objects.get(HOLD)
@@ -207,7 +207,7 @@ class S3Bucket:
         self._objects.put(HOLD, hold.to_json(), once=False)
 
     def release(self, who: str, why: str, when: datetime) -> None:
-        """Nothing is deleted: who released it stays on record."""
+        """Overwrite the hold instead of deleting it, to record which operator released it."""
         self._objects.put(HOLD, released(who, why, when), once=False)
 
     def exclusions(self, generation: GenerationNumber) -> tuple[Exclusion, ...]:
@@ -215,7 +215,7 @@ class S3Bucket:
         return tuple(each for each in found if each is not None)
 
     def _exclusion(self, key: str) -> Exclusion | None:
-        """None where it was deleted since it was listed: nobody of ours does that."""
+        """Return the exclusion, or None if it was deleted after the listing. No agent deletes one."""
         exclusion = self._objects.read(key, Exclusion.from_json)
         if exclusion is not None and not key.endswith(f"/{exclusion.key}"):
             raise Unavailable(UnknownReason.MALFORMED, f"{self._root}{key} is about {exclusion.instance}")
@@ -228,7 +228,7 @@ class S3Bucket:
 
 
 def _number_in(key: str) -> GenerationNumber | None:
-    """The generation of a record's key; None for what is none of ours."""
+    """Return the generation number in a record's key, or None for any other key."""
     match = RECORD.fullmatch(key.removeprefix("generations/"))
     if match is None:
         return None

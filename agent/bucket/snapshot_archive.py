@@ -1,7 +1,7 @@
-"""Which objects S3 has archived and not restored, by HeadObject: a listing tells the storage class alone.
+"""Finds the objects that S3 has archived and not restored. Uses HeadObject, as a listing has only the storage class.
 
-An object whose state cannot be read counts as one that can be read: the attempt to read it gives S3's own reason.
-IAM: s3:GetObject, which HeadObject needs as well.
+If an object's state cannot be read, the object counts as readable. An attempt to read it then gives S3's own error.
+IAM: s3:GetObject, which also covers HeadObject.
 """
 
 from __future__ import annotations
@@ -16,21 +16,21 @@ from agent.model.faults import Trouble
 
 TIERED = "INTELLIGENT_TIERING"
 TIERED_AFTER = timedelta(days=90)
-"""Intelligent-Tiering archives nothing that was read or written in this time."""
+"""The minimum time without a read or write before Intelligent-Tiering archives an object."""
 
-AT_ONCE = 8
+PARALLEL_READS = 8
 RESTORING = 'ongoing-request="true"'
 RESTORED = 'ongoing-request="false"'
 
 
 def archived(objects: Objects, listed: Iterable[StoredObject]) -> Mapping[str, Archived]:
-    """By key below the cluster's root. Nothing is asked where nothing is in an archive class."""
-    suspects = [each for each in listed if _may_be_archived(each)]
-    if not suspects:
+    """Return the archived objects by relative key. Makes no request if no object can be archived."""
+    candidates = [each for each in listed if _may_be_archived(each)]
+    if not candidates:
         return {}
-    with ThreadPoolExecutor(min(AT_ONCE, len(suspects)), "archived") as pool:
-        states = pool.map(lambda each: _state(objects, each.key), suspects)
-    return {each.key: state for each, state in zip(suspects, states, strict=True) if state is not None}
+    with ThreadPoolExecutor(min(PARALLEL_READS, len(candidates)), "archived") as pool:
+        states = pool.map(lambda each: _state(objects, each.key), candidates)
+    return {each.key: state for each, state in zip(candidates, states, strict=True) if state is not None}
 
 
 def _may_be_archived(each: StoredObject) -> bool:
@@ -39,9 +39,9 @@ def _may_be_archived(each: StoredObject) -> bool:
 
 
 def _state(objects: Objects, key: str) -> Archived | None:
-    where = {"Bucket": objects.bucket, "Key": objects.root + key}
+    params = {"Bucket": objects.bucket, "Key": objects.root + key}
     try:
-        answer = objects.aws.call(objects.asked("HeadObject", key), **where)
+        answer = objects.aws.call(objects.asked("HeadObject", key), **params)
     except Trouble:
         return None
     storage_class, restore = answer.get("StorageClass", "STANDARD"), answer.get("Restore", "")

@@ -1,9 +1,10 @@
-"""A snapshot out of the bucket and into a file: verified while it comes, and whole, or not there at all.
+"""Downloads a snapshot to a file and verifies it on the way. The file is either complete or absent.
 
-House rules. What is read is compared with the manifest (stored size, size, sha256) and with etcd's own trailer: what
-passes may be restored with `--skip-hash-check`. The file carries its own name only when all of that held; before, it
-is `NAME.partial`, which whoever comes next writes over. It is not synced, and good only until the machine's power
-goes: what is made of it is (`disk.put_in_place`). What never can be right is `Refused` with what to do.
+- The data is checked against the manifest (stored size, size, sha256) and etcd's trailer. A snapshot that passes may be
+  restored with `--skip-hash-check`.
+- The file is named `NAME.partial` until all checks pass. The next download overwrites a leftover one.
+- The file is not synced, so it may not survive a power loss. The data restored from it is (`disk.put_in_place`).
+- A permanently invalid snapshot raises `Refused` with a hint.
 """
 
 from __future__ import annotations
@@ -31,31 +32,34 @@ HINT = "restore an older one (`etcd-asg-agent snapshot list`)"
 
 
 def refused(what: str, why: str, hint: str = HINT) -> Refused:
-    """This object is no good, and never will be."""
+    """Return the error for an object that is permanently invalid."""
     return Refused(f"{what}: {why}; {hint}", UnknownReason.MALFORMED)
 
 
 def unpacked(source: ReadAhead, what: str) -> Iterator[bytes]:
-    """Pieces of at most a MiB of a zstd stream, however much it unpacks to. Refused where it is none."""
+    """Decompress a zstd stream into pieces of at most 1 MiB. Raise `Refused` if it is not valid zstd."""
     unpacker = zstandard.ZstdDecompressor()
-    with refusing_rubbish(what), unpacker.stream_reader(cast(IO[bytes], source), read_across_frames=True) as plain:
+    with (
+        _refusing_corrupt_data(what),
+        unpacker.stream_reader(cast(IO[bytes], source), read_across_frames=True) as plain,
+    ):
         yield from _pieces(plain)
 
 
 def unpacked_by_magic(source: ReadAhead, what: str) -> Iterator[bytes]:
-    """The same of what may be zstd, gzip or not compressed at all: its first bytes tell."""
+    """Decompress a zstd, gzip or uncompressed stream. The first bytes determine the format."""
     first = source.peek(len(ZSTD))
     if first.startswith(ZSTD):
         yield from unpacked(source, what)
     elif first.startswith(GZIP):
-        with refusing_rubbish(what), gzip.GzipFile(fileobj=cast(IO[bytes], source), mode="rb") as plain:
+        with _refusing_corrupt_data(what), gzip.GzipFile(fileobj=cast(IO[bytes], source), mode="rb") as plain:
             yield from _pieces(plain)
     else:
         yield from _pieces(source)
 
 
 @contextmanager
-def refusing_rubbish(what: str) -> Iterator[None]:
+def _refusing_corrupt_data(what: str) -> Iterator[None]:
     try:
         yield
     except (zstandard.ZstdError, gzip.BadGzipFile, zlib.error, EOFError) as error:
@@ -68,32 +72,32 @@ def _pieces(plain: Any) -> Iterator[bytes]:
 
 
 def verified(pieces: Iterator[bytes], wanted: Uploaded, what: str, on_bytes: OnBytes) -> Iterator[bytes]:
-    """The same pieces; comes to its end only if they are what was wanted and etcd's trailer agrees. Else `Refused`."""
-    passed = TrailedDigest()
+    """Yield the pieces. Raise `Refused` unless they match `wanted` and etcd's trailer."""
+    digest = TrailedDigest()
     for piece in pieces:
-        passed.update(piece)
-        if passed.size_bytes > wanted.size_bytes:
+        digest.update(piece)
+        if digest.size_bytes > wanted.size_bytes:
             raise refused(what, f"it unpacks to more than the {wanted.size_bytes} bytes of its manifest")
         yield piece
-        on_bytes(passed.size_bytes)
-    if passed.size_bytes != wanted.size_bytes:
-        raise refused(what, f"it unpacks to {passed.size_bytes} bytes; its manifest says {wanted.size_bytes}")
-    if passed.sha256 != wanted.sha256:
-        raise refused(what, f"its sha256 is {passed.sha256}; its manifest says {wanted.sha256}")
-    if not (passed.trailed and passed.agrees):
-        raise refused(what, "etcd's own trailing sha256 is not that of its database")
+        on_bytes(digest.size_bytes)
+    if digest.size_bytes != wanted.size_bytes:
+        raise refused(what, f"it unpacks to {digest.size_bytes} bytes; its manifest says {wanted.size_bytes}")
+    if digest.sha256 != wanted.sha256:
+        raise refused(what, f"its sha256 is {digest.sha256}; its manifest says {wanted.sha256}")
+    if not (digest.trailed and digest.agrees):
+        raise refused(what, "etcd's trailing sha256 does not match the database")
 
 
-def counted(pieces: Iterator[bytes], passed: TrailedDigest, on_bytes: OnBytes) -> Iterator[bytes]:
-    """The same pieces, hashed as they pass."""
+def counted(pieces: Iterator[bytes], digest: TrailedDigest, on_bytes: OnBytes) -> Iterator[bytes]:
+    """Yield the pieces, adding each to `digest` and reporting progress."""
     for piece in pieces:
-        passed.update(piece)
+        digest.update(piece)
         yield piece
-        on_bytes(passed.size_bytes)
+        on_bytes(digest.size_bytes)
 
 
-def untrailed(what: str) -> Callable[[int], Refused]:
-    """A file that somebody else made does not end as etcd's snapshots do."""
+def no_trailer(what: str) -> Callable[[int], Refused]:
+    """Return a function that builds the error for an imported file without etcd's trailer."""
     hint = "import what `etcdctl snapshot save` wrote; a copy of member/snap/db has no digest to check it by"
     return lambda size: refused(
         what, f"its {size} bytes do not end in etcd's digest (size % {SECTOR} must be {TRAILER_BYTES})", hint
@@ -101,8 +105,8 @@ def untrailed(what: str) -> Callable[[int], Refused]:
 
 
 @contextmanager
-def whole_or_nothing(path: Path) -> Iterator[IO[bytes]]:
-    """A new file that gets its name when all of it is written. One that was there is replaced."""
+def atomic_file(path: Path) -> Iterator[IO[bytes]]:
+    """Open a temporary file, and rename it to `path` if the block succeeds. Replaces an existing file."""
     partial = path.with_name(f"{path.name}.partial")
     flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC | os.O_NOFOLLOW
     try:
@@ -117,7 +121,7 @@ def whole_or_nothing(path: Path) -> Iterator[IO[bytes]]:
 
 
 def write_all(file: IO[bytes], pieces: Iterator[bytes]) -> None:
-    """One piece is written while the next one is unpacked: neither needs Python's lock for long."""
+    """Write each piece while the next one is decompressed. Both steps release the GIL."""
     with ThreadPoolExecutor(1, "writing") as pool:
         writing: Future[None] | None = None
         for piece in pieces:

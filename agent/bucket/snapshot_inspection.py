@@ -1,4 +1,4 @@
-"""Reads a backup into a temporary file, to tell what a cluster would get from it."""
+"""Downloads a snapshot to a temporary file to report what a cluster restored from it would contain."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from agent.system import durable
 
 
 def inspected(what: str, known: Inspection, fetch: Callable[[Path], None]) -> Inspection:
-    """Add what only the whole file tells. That stays unknown where this disk cannot take it; S3's errors are raised."""
+    """Add the facts that need the whole file. They stay unknown if the local disk fails; S3's errors are raised."""
     try:
         with durable.refusing("using TMPDIR"), tempfile.TemporaryDirectory(prefix="etcd-asg-agent-") as folder:
             file = Path(folder) / "snapshot.db"
@@ -24,7 +24,7 @@ def inspected(what: str, known: Inspection, fetch: Callable[[Path], None]) -> In
             revision = bolt.read(file).revision
             return replace(known, size_bytes=file.stat().st_size, revision=revision, users=bolt.users(file))
     except Damage as damage:
-        if known.size_bytes is not None:  # it matches its manifest: etcd's restore tool has the last word
+        if known.size_bytes is not None:  # it matches its manifest, so leave the verdict to etcd's restore tool
             return replace(known, users=Unknown(UnknownReason.MALFORMED, str(damage)))
         raise Refused(f"{what}: {damage}", UnknownReason.MALFORMED) from damage
     except Refused as refused:

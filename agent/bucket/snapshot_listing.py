@@ -1,8 +1,8 @@
-"""Which snapshots the bucket holds, by one listing, and what their manifests say.
+"""Lists the bucket's snapshots, and reads and writes their manifests, markers and restore test records.
 
-House rules. A key that is not exactly one of ours (`agent.model.snapshot`) is nobody's snapshot and is left alone. What
-belongs to a snapshot is listed whether or not the snapshot is whole; whether it counts is for `Listed.usable` to say.
-IAM: s3:ListBucket, s3:GetObject, s3:PutObject, and s3:DeleteObject below `snapshots/`.
+- A key that does not exactly match the naming scheme (`agent.model.snapshot`) is ignored and never deleted.
+- Incomplete snapshots are listed too. `Listed.usable` says whether a snapshot counts.
+- IAM: s3:ListBucket, s3:GetObject, s3:PutObject, and s3:DeleteObject below `snapshots/`.
 """
 
 from __future__ import annotations
@@ -37,18 +37,18 @@ DRILLS = "drills/"
 
 
 def snapshots(objects: Objects) -> tuple[Listed, ...]:
-    """Every snapshot, whole or not, oldest first by name."""
+    """Return every snapshot, complete or not, sorted by name (oldest first)."""
     found: dict[SnapshotName, dict[str, StoredObject]] = {}
     for each in objects.listed(SNAPSHOTS):
-        ours = _taken_apart(each.key)
-        if ours is not None:
-            name, suffix = ours
+        parsed = _parse_key(each.key)
+        if parsed is not None:
+            name, suffix = parsed
             found.setdefault(name, {})[suffix] = each
-    frozen = archived(objects, (each for parts in found.values() for each in parts.values()))
-    return tuple(_listed(name, parts, frozen) for name, parts in sorted(found.items()))
+    in_archive = archived(objects, (each for parts in found.values() for each in parts.values()))
+    return tuple(_listed(name, parts, in_archive) for name, parts in sorted(found.items()))
 
 
-def _taken_apart(key: str) -> tuple[SnapshotName, str] | None:
+def _parse_key(key: str) -> tuple[SnapshotName, str] | None:
     for suffix in SUFFIXES:
         name = SnapshotName.parse(key.removesuffix(suffix)) if key.endswith(suffix) else None
         if name is not None and f"{name}{suffix}" == key:
@@ -56,7 +56,7 @@ def _taken_apart(key: str) -> tuple[SnapshotName, str] | None:
     return None
 
 
-def _listed(name: SnapshotName, parts: Mapping[str, StoredObject], frozen: Mapping[str, Archived]) -> Listed:
+def _listed(name: SnapshotName, parts: Mapping[str, StoredObject], in_archive: Mapping[str, Archived]) -> Listed:
     data = parts.get(DATA)
     return Listed(
         name=name,
@@ -64,57 +64,59 @@ def _listed(name: SnapshotName, parts: Mapping[str, StoredObject], frozen: Mappi
         stored_bytes=None if data is None else data.size_bytes,
         committed=MANIFEST in parts,
         bad=BAD in parts,
-        archived=tuple(frozen[key] for key in (name.data_key, name.manifest_key) if key in frozen),
+        archived=tuple(in_archive[key] for key in (name.data_key, name.manifest_key) if key in in_archive),
         undone=BAD in parts and UNDONE in parts,
     )
 
 
 def manifest(objects: Objects, name: SnapshotName) -> Manifest | None:
-    """None: there is none (any more). Unavailable(MALFORMED) where it makes no sense or is about something else.
+    """Return the manifest, or None if there is none. Raise Unavailable(MALFORMED) if it is invalid or misplaced.
 
-    That is the last word on a snapshot, which is marked for it. So whatever S3 did not say itself is another trouble.
+    MALFORMED gets the snapshot marked as bad, so a response that may not come from S3 raises FAILED instead.
     """
-    answer = _by_s3_itself(objects, name.manifest_key)
+    answer = _get_from_s3(objects, name.manifest_key)
     found = None if answer is None else objects.parsed(name.manifest_key, answer["Body"], Manifest.from_json)
     if found is not None and (found.name, found.cluster) != (name, objects.cluster):
-        said = f"{objects.root}{name.manifest_key} says it is {found.name} of cluster {found.cluster!r}"
-        raise Unavailable(UnknownReason.MALFORMED, said)
+        message = f"{objects.root}{name.manifest_key} says it is {found.name} of cluster {found.cluster!r}"
+        raise Unavailable(UnknownReason.MALFORMED, message)
     return found
 
 
-def _by_s3_itself(objects: Objects, key: str) -> Mapping[str, Any] | None:
-    """S3 numbers its answers. A proxy's page has no such number, or is no answer to this call at all."""
+def _get_from_s3(objects: Objects, key: str) -> Mapping[str, Any] | None:
+    """Get the object, and check that the response has S3's request ID. A proxy's error page has none."""
     try:
         answer = objects.get(key)
-    except Unavailable as trouble:
-        if trouble.unknown.why is not UnknownReason.MALFORMED:
+    except Unavailable as error:
+        if error.unknown.why is not UnknownReason.MALFORMED:
             raise
-        raise Unavailable(UnknownReason.FAILED, str(trouble)) from trouble
+        raise Unavailable(UnknownReason.FAILED, str(error)) from error
     if answer is not None and not answer["ResponseMetadata"].get("RequestId"):
         raise Unavailable(UnknownReason.FAILED, f"{objects.root}{key} came without a request ID: is this S3?")
     return answer
 
 
 def mark_bad(objects: Objects, name: SnapshotName, why: str) -> None:
-    """The first word about a snapshot stays."""
+    """Mark the snapshot as bad. An existing marker is kept."""
     with suppress(AlreadyThere):
         objects.put(name.bad_key, dump(snapshot=str(name), why=clipped(why)), once=True)
 
 
 def mark_undone(objects: Objects, name: SnapshotName, by: SnapshotName) -> None:
-    """Mark a snapshot of an abandoned history. `.bad` is the commit point, because agents of every version obey it."""
+    """Mark a snapshot of an abandoned history. `.bad` is the commit point, because all agent versions honour it."""
     with suppress(AlreadyThere):
         objects.put(name.undone_key, dump(snapshot=str(name), by=str(by)), once=True)
-    mark_bad(objects, name, f"undone: the disks were put back, and the cluster went on from revision {by.revision}")
+    mark_bad(
+        objects, name, f"undone: the disks were rolled back, and the cluster continued from revision {by.revision}"
+    )
 
 
 def why_bad(objects: Objects, name: SnapshotName) -> str | None:
-    """What was said of it; None where nobody left word."""
+    """Return the reason in the snapshot's `.bad` marker, or None if there is no marker."""
     return objects.read(name.bad_key, lambda text: clipped(Document(text).text("why")))
 
 
 def expire(objects: Objects, names: Iterable[SnapshotName]) -> None:
-    """Delete: the manifest first, so that no manifest ever stands without its data. Deleting twice is no error."""
+    """Delete the snapshots, each manifest first, so that no manifest exists without its data. Idempotent."""
     for name in names:
         for key in (f"{name}{suffix}" for suffix in SUFFIXES):
             assert key.startswith(SNAPSHOTS)
@@ -122,7 +124,7 @@ def expire(objects: Objects, names: Iterable[SnapshotName]) -> None:
 
 
 def last_drill(objects: Objects) -> RestoreTestRecord | None:
-    """The one that was written last, with its age."""
+    """Return the most recently written restore test record, with its age."""
     newest = min(objects.listed(DRILLS), key=lambda each: each.age_seconds, default=None)
     if newest is None:
         return None
@@ -133,5 +135,5 @@ def last_drill(objects: Objects) -> RestoreTestRecord | None:
 
 
 def file_drill(objects: Objects, record: RestoreTestRecord) -> None:
-    """The same snapshot drilled again by the same instance is the newer word."""
+    """Write the record of a restore test. Replaces an earlier one for the same snapshot and instance."""
     objects.put(record.key, record.to_json(), once=False)

@@ -1,9 +1,9 @@
-"""An etcd snapshot as it passes through: hashed, compressed, and never more of it in memory than one piece.
+"""Hashes and compresses an etcd snapshot as a stream, without holding it in memory. Makes no network calls.
 
-etcd's snapshot is its bolt file and then 32 bytes, the sha256 of that file (etcd's `snapshot save` writes the same, and
-its `restore` tells such a file by `size % 512 == 32`). The bolt file is a whole number of pages.
-House rules. Nothing here knows the network. Who reads to the end has a snapshot whose trailer agreed: otherwise the
-reading raises, and it does so before it hands out the last bytes.
+A snapshot is the bolt file, a whole number of pages, followed by a trailer: the file's sha256 in 32 bytes. etcd's
+`snapshot save` writes this format, and its `restore` recognises it by `size % 512 == 32`.
+
+A read that reaches the end proves that the trailer matched. Otherwise `read` raises before it returns the last bytes.
 """
 
 from __future__ import annotations
@@ -22,17 +22,17 @@ from agent.model.known import UnknownReason
 
 SECTOR, TRAILER_BYTES = 512, 32
 LEVEL = 1
-"""Of zstd: 0.6 s and 1.8 s for a GB of random and of JSON values; 3 takes half as long again for a few per cent."""
+"""The zstd level. Per GB, 1 takes 0.6 s for random values and 1.8 s for JSON; 3 takes 50% longer and saves a few %."""
 
 REPORTED_EVERY_BYTES = 1 << 20
 
 OnBytes = Callable[[int], None]
-"""Hears how many bytes of the uncompressed snapshot have passed so far, about once a MiB, in whatever thread it is."""
+"""A progress callback with the uncompressed bytes so far. Called about once per MiB, from any thread."""
 
 
 @dataclass(frozen=True, slots=True)
 class Uploaded:
-    """What a manifest says of the data."""
+    """The sizes and the digest that a manifest records."""
 
     size_bytes: int  # with etcd's trailer, uncompressed
     sha256: str  # of the database without it, in hex
@@ -40,7 +40,7 @@ class Uploaded:
 
 
 class TrailedDigest:
-    """The size and sha256 of a database whose last 32 bytes claim to be just that sha256."""
+    """The running size and sha256 of a database stream whose last 32 bytes should be that sha256."""
 
     def __init__(self) -> None:
         self._digest = sha256()
@@ -60,7 +60,7 @@ class TrailedDigest:
 
     @property
     def trailed(self) -> bool:
-        """By its size it ends in a trailer. What was cut off somewhere very rarely does."""
+        """Whether the size implies a trailer. A truncated stream very rarely has such a size."""
         return self.size_bytes % SECTOR == TRAILER_BYTES
 
     @property
@@ -69,15 +69,15 @@ class TrailedDigest:
 
     @property
     def sha256(self) -> str:
-        """Of the database without the trailer, in hex."""
+        """The sha256 of the database without the trailer, in hex."""
         return self._digest.hexdigest()
 
 
 class PartSums:
-    """What S3 says of an object that came in parts of this size: CRC32 of each, and CRC32 over those.
+    """The checksum that S3 computes for an object uploaded in parts of `part_bytes`.
 
-    S3 Developer Guide, "Checking object integrity": a composite checksum is over the concatenated checksums of the
-    parts. An object shorter than one part is put whole, and its checksum is its own.
+    It is the CRC32 of the parts' concatenated CRC32s (S3 Developer Guide, "Checking object integrity"). An object
+    smaller than one part is uploaded in one request and has a plain CRC32.
     """
 
     def __init__(self, part_bytes: int) -> None:
@@ -97,7 +97,7 @@ class PartSums:
 
     @property
     def checksum(self) -> str:
-        """In base64, without the number of parts that S3 adds after a dash."""
+        """The checksum in base64, without the `-N` part count that S3 appends."""
         sums = [each.to_bytes(4, "big") for each in self._parts]
         whole = (
             sums[0] if self.size_bytes < self._part_bytes and sums else zlib.crc32(b"".join(sums)).to_bytes(4, "big")
@@ -105,15 +105,15 @@ class PartSums:
         return base64.b64encode(whole).decode()
 
 
-def torn(size_bytes: int) -> Trouble:
-    """The stream ended where no snapshot ends: it may end elsewhere next time."""
+def _truncated(size_bytes: int) -> Trouble:
+    """Return the error for a truncated stream. Another attempt may succeed."""
     return Unavailable(UnknownReason.FAILED, f"the snapshot's stream broke off after {size_bytes} bytes")
 
 
 class CompressedSnapshot:
-    """A snapshot's pieces as a readable file of zstd. Not seekable; read by one thread.
+    """A snapshot's pieces as a readable zstd file. Not seekable, and read by one thread.
 
-    `given_up` is asked before more is taken from the source: an upload that failed needs no more of it.
+    `cancelled` is checked before each read from the source, so that a failed upload stops consuming it.
     """
 
     def __init__(
@@ -121,7 +121,7 @@ class CompressedSnapshot:
         blobs: Iterable[bytes],
         part_bytes: int,
         on_bytes: OnBytes = lambda _: None,
-        cut_short: Callable[[int], Trouble] = torn,
+        cut_short: Callable[[int], Trouble] = _truncated,
     ) -> None:
         self._blobs = iter(blobs)
         self._on_bytes = on_bytes
@@ -133,42 +133,41 @@ class CompressedSnapshot:
         self._reported = 0
         self.plain = TrailedDigest()
         self.stored = PartSums(part_bytes)
-        self.given_up: Callable[[], bool] = lambda: False
+        self.cancelled: Callable[[], bool] = lambda: False
 
     def read(self, size: int = -1) -> bytes:
-        """Exactly `size` bytes, unless the end comes first; everything that is left if it is negative.
+        """Return exactly `size` bytes, or fewer at the end. A negative `size` reads everything that is left.
 
-        Raises what the source raises; `Unavailable` for a source that broke off; `Refused` where etcd's own digest
-        is not that of what came.
+        Raise the source's error, `Unavailable` if the source is truncated, or `Refused` if etcd's digest is wrong.
         """
         while not self._ended and (size < 0 or self._ready_bytes < size):
-            self._take_one()
-        data = self._give(self._ready_bytes if size < 0 else size)
+            self._compress_next()
+        data = self._take_buffered(self._ready_bytes if size < 0 else size)
         self.stored.update(data)
         return data
 
     @property
     def passed(self) -> Uploaded | None:
-        """What went through; None before the end was read."""
+        """The sizes and digest of the stream, or None until it has been read to the end."""
         if not self._ended or self._ready:
             return None
         return Uploaded(self.plain.size_bytes, self.plain.sha256, self.stored.size_bytes)
 
-    def _take_one(self) -> None:
-        if self.given_up():
+    def _compress_next(self) -> None:
+        if self.cancelled():
             raise Unavailable(UnknownReason.FAILED, "the upload failed")
         blob = next(self._blobs, None)
         if blob is None:
             self._end()
             return
         self.plain.update(blob)
-        self._keep(self._compressor.compress(blob))
+        self._buffer(self._compressor.compress(blob))
         if self.plain.size_bytes - self._reported >= REPORTED_EVERY_BYTES:
             self._report()
 
     def _end(self) -> None:
         check(self.plain, self._cut_short)
-        self._keep(self._compressor.flush())
+        self._buffer(self._compressor.flush())
         self._ended = True
         self._report()
 
@@ -176,12 +175,12 @@ class CompressedSnapshot:
         self._reported = self.plain.size_bytes
         self._on_bytes(self._reported)
 
-    def _keep(self, data: bytes) -> None:
+    def _buffer(self, data: bytes) -> None:
         if data:
             self._ready.append(data)
             self._ready_bytes += len(data)
 
-    def _give(self, size: int) -> bytes:
+    def _take_buffered(self, size: int) -> bytes:
         pieces = []
         while size > 0 and self._ready:
             piece = self._ready.popleft()
@@ -194,11 +193,11 @@ class CompressedSnapshot:
         return b"".join(pieces)
 
 
-def check(passed: TrailedDigest, cut_short: Callable[[int], Trouble]) -> None:
-    """Raise unless what passed is a whole snapshot by etcd's own digest."""
-    if not passed.trailed:
-        raise cut_short(passed.size_bytes)
-    if not passed.agrees:
-        said = f"etcd's own sha256 is not that of the {passed.size_bytes} bytes before it"
-        hint = "the member's database or the way from it is damaged: take the snapshot from another member"
-        raise Refused(f"{said}; {hint}", UnknownReason.MALFORMED)
+def check(digest: TrailedDigest, cut_short: Callable[[int], Trouble]) -> None:
+    """Raise unless the stream had etcd's trailer and the trailer matched."""
+    if not digest.trailed:
+        raise cut_short(digest.size_bytes)
+    if not digest.agrees:
+        message = f"etcd's trailing sha256 does not match the {digest.size_bytes} bytes before it"
+        hint = "the member's database or the transfer is corrupt: take the snapshot from another member"
+        raise Refused(f"{message}; {hint}", UnknownReason.MALFORMED)

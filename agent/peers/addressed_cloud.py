@@ -1,8 +1,8 @@
-"""EC2's listing for agents: each instance with the one address at which its etcd is reached from here.
+"""Adapts EC2's listing so that each instance has the one address at which this agent reaches its etcd.
 
-`Instance.private_ip` is that address for every reader. EC2's own answer has the IPv4 address there, and none where the
-subnet is IPv6-only. Before the first generation the other address of an instance counts, too: an etcd that listens
-there keeps a second cluster from being formed beside it.
+All later code reads that address from `Instance.private_ip`. EC2 itself puts the IPv4 address there, or none in an
+IPv6-only subnet. Before the first generation, the instance's address of the other family is probed too: an etcd that
+listens there prevents a second cluster from being formed.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from agent.model.fleet import Described, Fleet
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.unlisted import NoListing
 
-Told = TypeVar("Told", bound=Described)
+Listing = TypeVar("Listing", bound=Described)
 
 
 class AddressedCloud(Ec2Cloud):
-    """`agent.interfaces.Cloud` for an agent whose own address is of `family`."""
+    """`agent.interfaces.Cloud` for an agent whose own address is in `family`."""
 
     def __init__(
         self,
@@ -37,21 +37,21 @@ class AddressedCloud(Ec2Cloud):
         super().__init__(aws, me, tags, hooks)
         self._family = family
         self.others: Mapping[str, str] = {}
-        """By the address at which an instance is reached: its address of the other family."""
+        """Each instance's address of the other family, keyed by the address at which it is reached."""
 
     def fleet(self, also: frozenset[InstanceId], desired_capacity_too: bool) -> Fleet:
         try:
             found = super().fleet(also, desired_capacity_too)
-        except NoListing as trouble:
-            some = trouble.unknown
-            self.others = {**self.others, **self._others(some.described)}
-            raise NoListing(some.why, some.detail, addressed(some.described, self._family)) from trouble
-        self.others = self._others(found)
+        except NoListing as error:
+            incomplete = error.unknown
+            self.others = {**self.others, **self._other_addresses(incomplete.described)}
+            raise NoListing(incomplete.why, incomplete.detail, addressed(incomplete.described, self._family)) from error
+        self.others = self._other_addresses(found)
         return addressed(found, self._family)
 
-    def _others(self, told: Described) -> dict[str, str]:
+    def _other_addresses(self, listing: Described) -> dict[str, str]:
         other = Family.IPV4 if self._family is Family.IPV6 else Family.IPV6
-        both = zip(addressed(told, self._family).instances, addressed(told, other).instances, strict=True)
+        both = zip(addressed(listing, self._family).instances, addressed(listing, other).instances, strict=True)
         return {
             one.private_ip: two.private_ip
             for one, two in both
@@ -70,14 +70,14 @@ class EtcdAtAnyAddress(EtcdClient):
 
 
 def at_the_other(url: ClientUrl, others: Mapping[str, str]) -> ClientUrl | None:
-    """The URL of the same port at the instance's other address, if it has one."""
+    """Return the same URL with the instance's other address, or None if it has only one."""
     found = endpoint_of(url)
     if found is None or found[0] not in others:
         return None
     return ClientUrl(f"{url.partition('://')[0]}://{in_url(others[found[0]])}:{found[1]}")
 
 
-def addressed(told: Told, family: Family) -> Told:
-    """The same instances, with `private_ip` as said above."""
-    found = ((each, reached_at(each.private_ip, each.ipv6, family)) for each in told.instances)
-    return replace(told, instances=tuple(replace(each, private_ip=address) for each, address in found))
+def addressed(listing: Listing, family: Family) -> Listing:
+    """Return the listing with each `private_ip` set to the address that an agent in `family` uses."""
+    found = ((each, reached_at(each.private_ip, each.ipv6, family)) for each in listing.instances)
+    return replace(listing, instances=tuple(replace(each, private_ip=address) for each, address in found))

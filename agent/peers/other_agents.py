@@ -1,7 +1,7 @@
 """Reads the settings of serving members from their agents' `/status`, for an instance that cannot reach their etcd.
 
-It uses only fields that released agents serve, too. The answer is not authenticated, because an instance with the wrong
-`tls.mode` has nothing to verify it by. Nothing secret is sent, and an answer can only cause an alert and a wait.
+It uses only fields that released agents also serve. The response is not authenticated, because an instance with the
+wrong `tls.mode` cannot verify it. No secret is sent, and a response can only cause an alert and a wait.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from agent.model.ids import ClientUrl, InstanceId
 from agent.model.limits import DOCUMENT
 from agent.model.shared_settings import ServingMember, SharedSettings
 
-MOST_INSTANCES = 8
+MAX_INSTANCES = 8
 DEADLINE = timedelta(seconds=1)
 
 
 class HttpAgents:
-    """`agent.interfaces.OtherAgents` at the port on which this agent listens itself. Asks once an `interval`."""
+    """`agent.interfaces.OtherAgents` on this agent's own port number. Reads `/status` at most once per `interval`."""
 
     def __init__(self, port: int, clock: Clock, interval: timedelta, deadline: timedelta = DEADLINE) -> None:
         self._deadline = deadline
@@ -46,14 +46,14 @@ class HttpAgents:
 
     def serving(self, instances: Sequence[Instance]) -> tuple[ServingMember, ...]:
         if self._last is None or self._clock.now() - self._last[0] >= self._interval:
-            oldest = sorted(instances, key=lambda each: each.launched_at)[:MOST_INSTANCES]
-            with ThreadPoolExecutor(MOST_INSTANCES) as pool:
-                found = tuple(filter(None, pool.map(self._ask, oldest)))
+            oldest = sorted(instances, key=lambda each: each.launched_at)[:MAX_INSTANCES]
+            with ThreadPoolExecutor(MAX_INSTANCES) as pool:
+                found = tuple(filter(None, pool.map(self._query, oldest)))
             self._last = (self._clock.now(), found)
         return self._last[1]
 
-    def _ask(self, instance: Instance) -> ServingMember | None:
-        """`http.tls` may differ with `tls.mode`, so both are tried."""
+    def _query(self, instance: Instance) -> ServingMember | None:
+        """Read one agent's settings. Try HTTP and then HTTPS, because `http.tls` may differ with `tls.mode`."""
         for tls in (False, True) if instance.private_ip else ():
             try:
                 status = Document(_status(str(instance.private_ip), self._port, self._deadline, tls=tls))
@@ -66,7 +66,7 @@ class HttpAgents:
 
 
 def _settings(status: Document) -> SharedSettings:
-    """ValueError unless the agent has a member and has read a quorum's member list in its last round."""
+    """Extract the settings. Raise ValueError unless the agent has a member and its last round read the member list."""
     seen = status.within("observation")
     url = urlsplit(seen.within("membership").text("via"))
     identity = seen.within("disk").within("identity")
@@ -80,7 +80,7 @@ def _status(host: str, port: int, within: timedelta, *, tls: bool) -> str:
         socket.create_connection((host, port), seconds) as raw,
         closing(http.client.HTTPConnection(host, port)) as connection,
     ):
-        deadline = threading.Timer(seconds, _cut, (raw,))  # a socket's timeout does not end an answer that drips in
+        deadline = threading.Timer(seconds, _shut_down, (raw,))  # a socket timeout does not stop a trickling response
         deadline.start()
         try:
             connection.sock = _unverified().wrap_socket(raw.dup()) if tls else raw.dup()
@@ -91,7 +91,7 @@ def _status(host: str, port: int, within: timedelta, *, tls: bool) -> str:
             deadline.cancel()
 
 
-def _cut(connection: socket.socket) -> None:
+def _shut_down(connection: socket.socket) -> None:
     with suppress(OSError):
         connection.shutdown(socket.SHUT_RDWR)
 

@@ -1,11 +1,11 @@
-"""Runs a command that does not outlive the agent: what it works on is of no use to anybody else.
+"""Runs a command that is killed when the agent exits, because only the agent can use its result.
 
-Also a script, which becomes that command: it asks the kernel for SIGKILL at its parent's end (PR_SET_PDEATHSIG), and
-looks whether the parent ended before it could ask. A script, because code between fork and exec in a process of many
-threads may hang, and because `setpriv` and its options are not on every machine.
+The module is also a wrapper script. It requests SIGKILL on its parent's death (PR_SET_PDEATHSIG), checks that the
+parent is still alive, and executes the command. A script is needed because code between fork and exec can hang in a
+multithreaded process, and `setpriv` with its options is not available everywhere.
 
-The kernel means the *thread* that started the command: whoever starts one has to stay until it ended. The command has
-that thread's priority, too.
+For the kernel, the parent is the *thread* that started the command, so that thread must live until the command exits.
+The command also inherits the thread's priority.
 """
 
 from __future__ import annotations
@@ -20,17 +20,17 @@ PR_SET_PDEATHSIG = 1
 
 
 def attached(command: Sequence[str]) -> list[str]:
-    """The command line that runs this one for as long as this process and thread live."""
+    """Return a command line that runs `command` only as long as the calling thread lives."""
     return [sys.executable, "-I", "-S", __file__, str(os.getpid()), *command]
 
 
-def become(parent: int, command: list[str]) -> None:
-    """Does not return."""
+def _exec_attached(parent: int, command: list[str]) -> None:
+    """Replace this process with `command`. Does not return."""
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
     if os.getppid() != parent:
-        sys.exit("the agent ended")
-    os.execvp(command[0], command)  # noqa: S606 - from arguments of our own, without a shell
+        sys.exit("the agent exited")
+    os.execvp(command[0], command)  # noqa: S606 - the agent's own arguments, without a shell
 
 
 if __name__ == "__main__":
-    become(int(sys.argv[1]), sys.argv[2:])
+    _exec_attached(int(sys.argv[1]), sys.argv[2:])

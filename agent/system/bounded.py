@@ -1,4 +1,4 @@
-"""Reads files and streams up to a limit, and no further."""
+"""Reads files and streams up to a size limit."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ PIECE_BYTES = 64 << 10
 
 
 class Stream(Protocol):
-    """An open file, or the body of an answer."""
+    """An open file or a response body."""
 
     def read(self, most: int, /) -> bytes: ...
 
@@ -33,14 +33,14 @@ def beginning(stream: Stream, limit: Limit) -> bytes:
 
 
 def file(path: Path, limit: Limit) -> bytes:
-    """The content of a file, a device or a pipe. Raises OSError or OverLimit."""
+    """Return the content of a file, device or pipe. Raise OSError or OverLimit."""
     content = beginning(path.open("rb", buffering=0), limit)
     limit.check(len(content))
     return content
 
 
 def checked(path: Path, limit: Limit) -> os.stat_result:
-    """The status of a file that is about to be read whole. Raises OSError unless it is regular and within the limit."""
+    """Stat a file that is about to be read whole. Raise OSError unless it is a regular file within the limit."""
     found = path.stat()
     if not stat.S_ISREG(found.st_mode):
         raise OSError(errno.EINVAL, "not a regular file", str(path))

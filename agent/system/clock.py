@@ -1,4 +1,4 @@
-"""The one door to time and chance. Everything else is given moments, durations, nonces and jitter as values."""
+"""The only source of time and randomness. Other code receives times, durations, nonces and jitter as values."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from datetime import UTC, datetime, timedelta
 from agent.model.ids import Nonce
 
 MONOTONIC = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
-"""Linux's CLOCK_BOOTTIME also counts hibernation, so a fact from before it does not look fresh."""
+"""CLOCK_BOOTTIME where available. It includes hibernation, so a fact read before hibernation does not look fresh."""
 
 ZERO = datetime.now(UTC) - timedelta(seconds=time.clock_gettime(MONOTONIC))
-"""Shared by all clocks of this process, so that their moments can be compared."""
+"""The origin of all clocks in this process, shared so that their times can be compared."""
 
 
 class SystemClock:
-    """`agent.interfaces.Clock` on this instance's own clock. Setting `stop` ends a sleep at once."""
+    """`agent.interfaces.Clock` on the system clock. Setting `stop` interrupts a sleep."""
 
     def __init__(self, stop: threading.Event | None = None) -> None:
         self._stop = stop or threading.Event()
@@ -33,7 +33,7 @@ class SystemClock:
         self._stop.wait(max(0.0, duration.total_seconds()))
 
     def elapsed(self) -> float:
-        """Seconds on a clock that only goes forward: for durations within this process."""
+        """Return monotonic seconds, for measuring durations within this process."""
         return time.monotonic()
 
     def nonce(self) -> Nonce:

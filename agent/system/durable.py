@@ -1,7 +1,7 @@
-"""Files that survive a crash: each write or rename is on the disk before it counts, and whole or not at all.
+"""Writes files that survive a crash. A write is atomic, and is synced to disk before it returns.
 
-An operating system's error is translated where it is certain that nothing happened: `Refused`. Where something may
-have happened already (a folder that could not be synced after a rename) it is `Unavailable`: look again.
+An OSError becomes `Refused` if nothing has changed. It becomes `Unavailable` if the change may have taken effect, as
+when syncing the folder fails after a rename. The caller must then read the state again.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from agent.model.known import UnknownReason
 HINTS = {
     errno.ENOSPC: "the disk is full",
     errno.EDQUOT: "the disk quota is used up",
-    errno.EACCES: "the agent may not: check the owner and mode of the folder",
-    errno.EPERM: "the agent may not: check the owner and mode of the folder",
+    errno.EACCES: "check the owner and mode of the folder",
+    errno.EPERM: "check the owner and mode of the folder",
     errno.EROFS: "the filesystem is read-only",
     errno.EIO: "the disk failed: look at the kernel's log, and replace the instance",
     errno.EXDEV: "it is on another filesystem: data/, identity.json and quarantine/ must be on one",
@@ -28,18 +28,18 @@ HINTS = {
 
 
 def refused(doing: str, error: OSError) -> Refused:
-    """Nothing happened, and why."""
+    """Return the error for an operation that had no effect."""
     return Refused(f"{doing}: {explained(error)}", UnknownReason.OURS)
 
 
 def explained(error: OSError) -> str:
-    """The system's words, and ours where an operator can do something about it."""
+    """Return the system's error text, with a hint if an operator can fix the cause."""
     return ": ".join(filter(None, (error.strerror or str(error), HINTS.get(error.errno or 0))))
 
 
 @contextmanager
 def refusing(doing: str) -> Iterator[None]:
-    """An operating system's error in here means that nothing happened."""
+    """Raise an OSError as `Refused`. For operations that have no effect if they fail."""
     try:
         yield
     except OSError as error:
@@ -47,7 +47,7 @@ def refusing(doing: str) -> Iterator[None]:
 
 
 def write(path: Path, text: str, mode: int = 0o644) -> None:
-    """Replace the file's content: in a new file, synced, renamed over the old one, and the folder synced."""
+    """Replace the file atomically: write and sync a new file, rename it over the old one, and sync the folder."""
     new = path.with_name(f".{path.name}.new")
     with refusing(f"writing {path}"):
         try:
@@ -63,7 +63,7 @@ def write(path: Path, text: str, mode: int = 0o644) -> None:
 def _write_new(new: Path, content: bytes, mode: int) -> None:
     descriptor = os.open(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC | os.O_NOFOLLOW, mode)
     try:
-        os.fchmod(descriptor, mode)  # of a file that a crash left, too
+        os.fchmod(descriptor, mode)  # also corrects the mode of a file left by a crash
         with os.fdopen(os.dup(descriptor), "wb") as file:
             file.write(content)
         os.fsync(descriptor)
@@ -72,7 +72,7 @@ def _write_new(new: Path, content: bytes, mode: int) -> None:
 
 
 def sync(folder: Path) -> None:
-    """Make the folder's entries durable. Raises OSError."""
+    """Make the folder's entries durable. Raise OSError on failure."""
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(descriptor)
@@ -81,7 +81,7 @@ def sync(folder: Path) -> None:
 
 
 def sync_any(path: Path) -> None:
-    """Make a file's content, or a folder's entries, durable. A link is not followed. Raises OSError."""
+    """Make a file's content or a folder's entries durable, without following a symlink. Raise OSError on failure."""
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW)
     try:
         os.fsync(descriptor)
@@ -90,7 +90,7 @@ def sync_any(path: Path) -> None:
 
 
 def sync_after(folder: Path, doing: str) -> None:
-    """The same after a change that cannot be taken back any more."""
+    """Sync the folder after a change that cannot be undone. Raise `Unavailable` on failure."""
     try:
         sync(folder)
     except OSError as error:

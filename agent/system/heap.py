@@ -1,15 +1,15 @@
-"""The C library's heap, which keeps what Python has freed: few arenas, and the rest given back after a big job.
+"""Limits how much freed memory glibc's heap keeps. Does nothing with another C library.
 
-An arena that a thread already has stays, so `few_arenas` comes first in the life of a process that lives for long.
-Where it came with the first transfer, an agent that took snapshots of 32 MB and drilled, in turn, went from 84 MB to
-161 with a peak of 192 in four rounds; where it comes first, it is back at 91 after each, with a peak of 143.
+glibc gives each thread its own arena (mallopt(3), M_ARENA_MAX), and other threads cannot reuse the megabytes that a
+transfer frees there. Over six transfers of 200 MB, peak memory grew from 144 to 260 MB by default. With two arenas it
+stayed between 138 and 154 MB, at the same speed.
 
-glibc gives every thread an arena of its own (mallopt(3), M_ARENA_MAX), and what a part or a range of several MiB leaves
-free in one is of no use to the next thread. Measured with six transfers of 200 MB in one process: the most it held
-grew from 144 to 260 MB by itself, and stayed at 138 to 154 MB with two arenas, at the same speed.
-Higher thresholds of trimming and mapping, for the kernel not to zero every piece again, saved a third of the processor
-time of hashing and compressing alone, nothing to speak of in a whole upload, and cost up to 70 MB: left as they are.
-Where the C library is another one, nothing is done.
+Existing arenas are never removed, so a long-lived process calls `few_arenas` first. Over four cycles of a 32 MB
+snapshot and a restore test, an agent that did so returned to 91 MB each time (peak 143 MB). One that called it at the
+first transfer grew from 84 to 161 MB (peak 192 MB).
+
+The trim and mmap thresholds keep their defaults. Raising them saved a third of the CPU time for hashing and
+compression, but almost nothing over a whole upload, and cost up to 70 MB.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ ARENAS = 2
 
 
 def few_arenas() -> None:
-    """No further ones from now on."""
+    """Limit glibc to `ARENAS` arenas from now on."""
     with suppress(AttributeError, OSError):
         ctypes.CDLL(None).mallopt(M_ARENA_MAX, ARENAS)
 
 
 @contextmanager
 def tidy() -> Iterator[None]:
-    """For a job that takes much memory for a while: what it leaves goes back to the system."""
+    """Return freed memory to the operating system after a memory-intensive block."""
     few_arenas()
     try:
         yield

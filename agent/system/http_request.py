@@ -1,4 +1,4 @@
-"""One HTTP request whose answer is limited in size and in time."""
+"""Makes one HTTP request, with limits on the response's size and duration."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ def fetch(
     method: str = "GET",
     headers: Mapping[str, str] | None = None,
 ) -> tuple[int, bytes]:
-    """Status and body, without retry, redirect or decompression. Raises OverLimit or urllib3's HTTPError.
+    """Return the status and body, without retry, redirect or decompression. Raise OverLimit or urllib3's HTTPError.
 
-    `seconds` is the longest silence, and the longest time for which the body may keep arriving.
+    `seconds` is both the idle timeout and the time limit for receiving the body.
     """
     answer = pool.request(
         method, url, headers=headers, timeout=seconds, retries=False, redirect=False, preload_content=False

@@ -1,7 +1,7 @@
-"""journald's own socket: one event with its fields, as the "Native Journal Protocol" document of systemd has it.
+"""Sends structured events to journald's socket, using systemd's "Native Journal Protocol".
 
-House rules. An event either arrives whole or is told to have been lost; nothing waits long for a journald that is slow
-or restarting. This is all of the protocol, so no library is worth its place: those that are kept bind libsystemd.
+An event is either delivered whole or reported as lost. A slow or restarting journald blocks the sender only briefly. No
+library is used, because the protocol is this small and the maintained libraries need libsystemd.
 """
 
 from __future__ import annotations
@@ -18,24 +18,24 @@ from pathlib import Path
 from agent.system.terminal import escaped
 
 SOCKET = Path("/run/systemd/journal/socket")
-PATIENCE_SECONDS = 1.0
-LONGEST_NAME = 64
+TIMEOUT_SECONDS = 1.0
+MAX_NAME_LENGTH = 64
 NOT_IN_NAMES = re.compile(r"[^A-Z0-9_]")
 SEALS = fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_GROW | fcntl.F_SEAL_WRITE | fcntl.F_SEAL_SEAL
 
 
 class Journal:
-    """Where events go. Safe in several threads: each event is one datagram from a socket of its own."""
+    """A sender of events. Thread-safe, because each event is one datagram on its own socket."""
 
     def __init__(self, path: Path = SOCKET) -> None:
         self._path = str(path)
 
     def send(self, fields: Mapping[str, str]) -> bool:
-        """Whether journald was handed the event."""
+        """Send one event. Return whether journald's socket accepted it."""
         event = b"".join(_field(name, value) for name, value in fields.items())
         try:
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as out:
-                out.settimeout(PATIENCE_SECONDS)
+                out.settimeout(TIMEOUT_SECONDS)
                 out.connect(self._path)
                 _send(out, event)
         except OSError:
@@ -44,7 +44,7 @@ class Journal:
 
 
 def _send(out: socket.socket, event: bytes) -> None:
-    """An event that is too long for a datagram goes as a sealed file in memory."""
+    """Send the event as a datagram, or as a sealed memfd if it is too large for one."""
     try:
         out.send(event)
     except OSError as error:
@@ -60,13 +60,13 @@ def _send(out: socket.socket, event: bytes) -> None:
 
 
 def _field(name: str, value: str) -> bytes:
-    """`NAME=value`, or with its length in front where the value has more than one line."""
-    said = escaped(value).encode()  # `journalctl -o cat` and `--all` print control characters as they are
-    if b"\n" not in said:
-        return b"%s=%s\n" % (name.encode(), said)
-    return b"%s\n%s%s\n" % (name.encode(), struct.pack("<Q", len(said)), said)
+    """Encode a field as `NAME=value`, or in the length-prefixed form if the value has several lines."""
+    encoded = escaped(value).encode()  # `journalctl -o cat` and `--all` print control characters as they are
+    if b"\n" not in encoded:
+        return b"%s=%s\n" % (name.encode(), encoded)
+    return b"%s\n%s%s\n" % (name.encode(), struct.pack("<Q", len(encoded)), encoded)
 
 
 def field_name(name: str) -> str:
-    """journald drops a field whose name has other than capitals, digits and underscores, or no capital first."""
-    return NOT_IN_NAMES.sub("_", name.upper()).lstrip("_0123456789")[:LONGEST_NAME] or "FIELD"
+    """Return a name that journald accepts: capitals, digits and underscores, starting with a capital."""
+    return NOT_IN_NAMES.sub("_", name.upper()).lstrip("_0123456789")[:MAX_NAME_LENGTH] or "FIELD"

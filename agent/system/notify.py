@@ -1,7 +1,7 @@
-"""What systemd is told of this process (sd_notify(3)): one datagram an event, and silence where nobody listens.
+"""Reports this process's state to systemd (sd_notify(3)), one datagram per event. Does nothing without systemd.
 
-House rules. Nothing here raises: whether systemd hears is no condition for looking after etcd. Progress is told by
-whoever made it, never by a timer, or the watchdog would watch a timer.
+- Nothing here raises, because managing etcd must not depend on systemd receiving an event.
+- Progress is reported by the code that makes it. If a timer reported it, the watchdog would only monitor the timer.
 """
 
 from __future__ import annotations
@@ -12,23 +12,23 @@ from collections.abc import Mapping
 from contextlib import suppress
 from datetime import timedelta
 
-PATIENCE_SECONDS = 1.0
-"""systemd reads at once; where it does not, the next event says the same."""
+TIMEOUT_SECONDS = 1.0
+"""The send timeout. systemd normally reads at once, and the next event replaces a lost one."""
 
 LONGEST_STATUS = 300
 
 
 class Notifier:
-    """The socket of NOTIFY_SOCKET. A leading @ means the abstract namespace."""
+    """A sender to the socket in NOTIFY_SOCKET. A leading @ means the abstract namespace."""
 
     def __init__(self, environment: Mapping[str, str]) -> None:
         address = environment.get("NOTIFY_SOCKET", "")
         self._address = "\0" + address[1:] if address.startswith("@") else address
         self.watchdog = _watchdog(environment)
-        """Without progress for so long systemd ends this process; None: it never does."""
+        """The time without progress after which systemd kills this process. None if there is no watchdog."""
 
     def ready(self, status: str) -> None:
-        """Started, and from now on there must be progress."""
+        """Report that startup is complete. From now on the watchdog expects progress."""
         self._send("READY=1", _status(status))
 
     def progress(self, status: str) -> None:
@@ -41,18 +41,18 @@ class Notifier:
         if not self._address:
             return
         with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as out:
-            out.settimeout(PATIENCE_SECONDS)
+            out.settimeout(TIMEOUT_SECONDS)
             out.sendto("\n".join(lines).encode(errors="replace"), self._address)
 
 
 def _status(text: str) -> str:
-    """One line: a second one would be another variable."""
+    """Format the status as one line, because systemd would read a second line as another variable."""
     words = " ".join(text.split())
     return f"STATUS={words if len(words) <= LONGEST_STATUS else words[: LONGEST_STATUS - 1] + '…'}"
 
 
 def _watchdog(environment: Mapping[str, str]) -> timedelta | None:
-    """sd_watchdog_enabled(3): only where it is meant for this very process."""
+    """Return the watchdog interval if it applies to this process (sd_watchdog_enabled(3))."""
     microseconds, pid = environment.get("WATCHDOG_USEC", ""), environment.get("WATCHDOG_PID", "")
     if not microseconds.isdecimal() or pid not in ("", str(os.getpid())):
         return None

@@ -1,6 +1,6 @@
-"""Whether a folder lies on the volume that the machine boots from, and is lost when that volume is replaced.
+"""Determines whether a folder is on the root volume, and so is lost when that volume is replaced.
 
-Told by the mounts and by the disks behind them: another partition of the same disk is on the same volume.
+It compares the disks behind the mounts, so another partition of the root disk counts as the root volume.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from pathlib import Path
 MOUNTS = Path("/proc/self/mountinfo")
 SYS = Path("/sys")
 STACKED = frozenset({"overlay", "aufs", "zfs"})
-"""Filesystems that keep what is written in another one, or on disks, which they do not name."""
+"""Filesystems that store their data in another filesystem or on disks that mountinfo does not name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,18 +25,18 @@ class Mount:
 
 
 def is_on_root_volume(folder: Path, mounts: Path = MOUNTS, sys: Path = SYS) -> bool | None:
-    """None: it cannot be told."""
+    """Return whether the folder is on the root volume, or None if that is unknown."""
     try:
         found = [_parsed(line) for line in mounts.read_text().splitlines()]
         root, here = _mount_of(Path("/"), found), _mount_of(folder.resolve(), found)
         if root.device == here.device:
             return True
-        roots, ours = _disks(root, sys), _disks(here, sys)
+        root_disks, folder_disks = _disks(root, sys), _disks(here, sys)
     except (OSError, ValueError, IndexError):
         return None
-    if not roots or (not ours and here.kind in STACKED):
+    if not root_disks or (not folder_disks and here.kind in STACKED):
         return None
-    return bool(roots & ours)
+    return bool(root_disks & folder_disks)
 
 
 def _parsed(line: str) -> Mount:
@@ -47,25 +47,25 @@ def _parsed(line: str) -> Mount:
 
 
 def _mount_of(folder: Path, mounts: list[Mount]) -> Mount:
-    """Of several at the same place the last one is seen."""
+    """Return the mount that contains the folder. Of several at the same mount point, the last one is visible."""
     above = [each for each in mounts if folder.is_relative_to(each.point)]
     return max(reversed(above), key=lambda each: len(each.point.parts))
 
 
 def _disks(mount: Mount, sys: Path) -> frozenset[str]:
-    """The names of the whole disks below; none for a network or memory filesystem."""
+    """Return the names of the whole disks behind a mount. Empty for a network or memory filesystem."""
     if not mount.device.startswith("0:"):
-        return _whole(sys / "dev" / "block" / mount.device)
+        return _whole_disks(sys / "dev" / "block" / mount.device)
     named = mount.source.startswith("/dev/")  # btrfs
-    return _whole(sys / "class" / "block" / Path(mount.source).name) if named else frozenset()
+    return _whole_disks(sys / "class" / "block" / Path(mount.source).name) if named else frozenset()
 
 
-def _whole(entry: Path) -> frozenset[str]:
-    """A partition's disk, and every disk that a logical volume lies on."""
+def _whole_disks(entry: Path) -> frozenset[str]:
+    """Return the whole disks behind a block device: a partition's disk, or all disks of a logical volume."""
     device = entry.resolve(strict=True)
     if (device / "loop").exists():
         raise ValueError(f"{device.name} is a file, and may lie on any disk")
     slaves = list((device / "slaves").iterdir()) if (device / "slaves").is_dir() else []
     if slaves:
-        return frozenset[str]().union(*map(_whole, slaves))
+        return frozenset[str]().union(*map(_whole_disks, slaves))
     return frozenset({device.parent.name if (device / "partition").exists() else device.name})

@@ -1,7 +1,7 @@
-"""Where this machine's routes lead, by the kernel's own tables: nothing is sent to find out.
+"""Reads this machine's routes from the kernel's tables, without sending any packet.
 
-An instance in an IPv6-only subnet has no IPv4 route to AWS, and may have none to the IPv4 address of IMDS. AWS's usual
-endpoints have no IPv6 address; those that botocore calls dual-stack have both.
+An instance in an IPv6-only subnet has no IPv4 route to AWS, and may have none to the IPv4 address of IMDS. AWS's
+default endpoints have no IPv6 address. Its dual-stack endpoints have both families.
 """
 
 from __future__ import annotations
@@ -15,17 +15,17 @@ from agent.model.addresses import Family
 
 NET = Path("/proc/net")
 REJECT = 0x0200
-"""The flag of a route that leads nowhere; every machine has one of them for IPv6."""
+"""The flag of a route that rejects traffic. Every machine has such a route for IPv6."""
 
 IMDS_IPV4, IMDS_IPV6 = IPv4Address("169.254.169.254"), IPv6Address("fd00:ec2::254")
 IMDS_ENDPOINT, IMDS_MODE = "AWS_EC2_METADATA_SERVICE_ENDPOINT", "AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE"
 DUAL_STACK = "AWS_USE_DUALSTACK_ENDPOINT"
-"""What every AWS SDK reads from the environment."""
+"""Environment variables that every AWS SDK reads."""
 
 
 @dataclass(frozen=True, slots=True)
 class Routes:
-    """The networks that a route leads to, by family."""
+    """The destination networks of the routes, by family."""
 
     ipv4: frozenset[IPv4Network]
     ipv6: frozenset[IPv6Network]
@@ -40,17 +40,16 @@ class Routes:
 
 
 def routes(folder: Path = NET) -> Routes:
-    """As of now. What cannot be read has no routes: then nothing is done differently than with IPv4."""
+    """Return the current routes. An unreadable table counts as empty; without any routes, the IPv4 defaults apply."""
     ipv4 = frozenset(filter(None, map(_ipv4, _lines(folder / "route"))))
     return Routes(ipv4, frozenset(filter(None, map(_ipv6, _lines(folder / "ipv6_route")))))
 
 
 def for_botocore(environ: Mapping[str, str], found: Routes, family: Family) -> dict[str, str]:
-    """The variables to add so that botocore finds IMDS and AWS where only IPv6 leads there.
+    """Return the environment variables that botocore needs to reach IMDS and AWS if only IPv6 routes lead there.
 
-    `family` is that of this instance's address: with an IPv4 one, a route that is missing is only late.
-    An operator who set a variable about either has decided. Where an endpoint is named, dual-stack must stay off:
-    botocore refuses the two together.
+    `family` is that of this instance's address. With IPv4, a missing route is only not configured yet. Variables that
+    the operator has set take precedence. Dual-stack stays off if an endpoint is set, because botocore rejects both.
     """
     if family is Family.IPV4:
         return {}
@@ -63,7 +62,7 @@ def for_botocore(environ: Mapping[str, str], found: Routes, family: Family) -> d
 
 
 def listening_at(host: str, found: Routes) -> str:
-    """Where to bind a server that is to listen at `host`: 0.0.0.0 is every address, also where none is an IPv4 one."""
+    """Return the address to bind for `host`. On an IPv6-only machine, 0.0.0.0 becomes `::`."""
     return "::" if host == "0.0.0.0" and found.only_ipv6_leads_out else host  # noqa: S104 - the operator's choice
 
 
@@ -74,16 +73,16 @@ def _lines(path: Path) -> Iterable[list[str]]:
         return []
 
 
-def _ipv4(words: list[str]) -> IPv4Network | None:
-    """`Iface Destination Gateway Flags RefCnt Use Metric Mask …`: numbers in hex, addresses in the machine's order."""
-    if len(words) < 8 or words[1] == "Destination" or int(words[3], 16) & REJECT:
+def _ipv4(fields: list[str]) -> IPv4Network | None:
+    """Parse `Iface Destination Gateway Flags RefCnt Use Metric Mask …`: hex, with addresses in host byte order."""
+    if len(fields) < 8 or fields[1] == "Destination" or int(fields[3], 16) & REJECT:
         return None
-    to, mask = (int.from_bytes(bytes.fromhex(each)[::-1]) for each in (words[1], words[7]))
+    to, mask = (int.from_bytes(bytes.fromhex(each)[::-1]) for each in (fields[1], fields[7]))
     return IPv4Network((to, mask.bit_count()))
 
 
-def _ipv6(words: list[str]) -> IPv6Network | None:
-    """`destination length source length next-hop metric references use flags interface`: all in hex."""
-    if len(words) < 10 or int(words[8], 16) & REJECT:
+def _ipv6(fields: list[str]) -> IPv6Network | None:
+    """Parse `destination length source length next-hop metric references use flags interface`, all in hex."""
+    if len(fields) < 10 or int(fields[8], 16) & REJECT:
         return None
-    return IPv6Network((int(words[0], 16), int(words[1], 16)))
+    return IPv6Network((int(fields[0], 16), int(fields[1], 16)))

@@ -1,7 +1,7 @@
-"""Escapes the characters that a terminal would obey instead of showing them.
+"""Escapes the characters that a terminal would interpret instead of displaying.
 
-Tags, member names, reasons and error messages come from outside. `escaping` filters both output streams, so that no
-command can forget it. A line break passes that filter; `one_line` escapes it where foreign text is part of a line.
+Tags, member names, reasons and error messages are untrusted. `escaping` filters both output streams, so that no command
+can skip it. Line breaks pass the filter; use `one_line` for untrusted text within a line.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ NOT_PLAIN = re.compile(r"[^\n\t -~]")
 
 
 def escaped(text: str) -> str:
-    """The text with control and invisible characters as Python spells them. Line breaks and tabs stay."""
+    """Replace control and invisible characters with Python's escape sequences. Keep line breaks and tabs."""
     return NOT_PLAIN.sub(lambda found: _visible(found[0]), text)
 
 
 def one_line(text: str) -> str:
-    """As `escaped`, with line breaks escaped too."""
+    """Escape the text as `escaped` does, and its line breaks too."""
     return escaped(text).replace("\n", r"\n")
 
 
@@ -50,12 +50,12 @@ class _Escaping:
 
 @contextmanager
 def escaping() -> Iterator[None]:
-    """Filter standard output and standard error. Pipes too: they often end on a terminal."""
+    """Filter standard output and standard error, even if they are pipes: those often end at a terminal."""
     out, err = (stream and cast("TextIO", _Escaping(stream)) for stream in (sys.stdout, sys.stderr))  # None: closed
     with redirect_stdout(out), redirect_stderr(err):
         yield
 
 
 def unfiltered(stream: TextIO | _Escaping) -> TextIO:
-    """The stream behind the filter, for the agent's own control sequences."""
+    """Return the stream behind the filter, for the agent's own control sequences."""
     return stream.stream if isinstance(stream, _Escaping) else stream

@@ -1,15 +1,15 @@
-"""This instance's certificates on its disk: made here, signed by the authority, exchanged all at once.
+"""Issues this instance's certificates, stores them on its disk and replaces them atomically as a set.
 
-    DATA_ROOT/tls/current -> TIME-NONCE      the one rename that counts
+    DATA_ROOT/tls/current -> TIME-NONCE      renaming this link commits a set
     DATA_ROOT/tls/TIME-NONCE/
-        peer.crt, peer.key, peers-ca.crt     between members
-        server.crt, server.key               for clients; clients-ca.crt is whom etcd takes for a client
-        agent.crt, agent.key                 the agent's own, as a client
-        about.json                           what they were made for; written last
+        peer.crt, peer.key, peers-ca.crt     for connections between members
+        server.crt, server.key               etcd's server certificate; clients-ca.crt verifies its clients
+        agent.crt, agent.key                 the agent's client certificate
+        about.json                           the set's metadata; written last
 
-A key is made here, is readable by its owner alone, and never leaves this folder. etcd reads certificate and key anew
-for each handshake: two opens of one link, and who is caught in between dials again. The set before stays until the next
-one, for whoever has just resolved the link.
+Keys are generated locally, are readable only by their owner and never leave this folder. etcd opens the certificate and
+the key separately for each handshake. If the link changes in between, that handshake fails and the client reconnects.
+The previous set is kept until the next replacement, for a process that has just resolved the link.
 """
 
 from __future__ import annotations
@@ -39,21 +39,21 @@ from agent.tls.signing import Pair, Wanted, ends_at, issue, subject_of
 
 LOOPBACK = ("127.0.0.1", "::1")
 AGENT = "root"
-"""The CN of the agent's own certificate: etcd's administrator, where authentication is on."""
+"""The CN of the agent's certificate. If authentication is enabled, this is etcd's administrator."""
 
-ANOTHER_STANDS_THERE = (
-    "another certificate authority stands where {number} stood, and no member would believe the others: restore it; or "
-    "delete it and make one of a number that was never used: etcd-asg-agent tls init --number"
+AUTHORITY_REPLACED = (
+    "certificate authority {number} was replaced by another, so members would reject each other: restore the original, "
+    "or delete the new one and create one with an unused number: etcd-asg-agent tls init --number"
 )
 
 
 @dataclass(frozen=True, slots=True)
 class Here:
-    """Whom the certificates are for."""
+    """The instance that the certificates are issued for."""
 
     instance: str
     address: str
-    names: tuple[str, ...] = ()  # under which clients find this instance
+    names: tuple[str, ...] = ()  # DNS names under which clients reach this instance
 
 
 class InstanceCertificates:
@@ -85,7 +85,7 @@ class InstanceCertificates:
 
     def issue(self, authorities: Authorities) -> None:
         keys = self._store.keys(authorities.trusted)
-        self._refuse_another(keys)
+        self._refuse_replaced_authority(keys)
         issuer = keys[authorities.issuer]
         now = self._now()
         addresses = (self._here.address, *LOOPBACK)
@@ -112,13 +112,13 @@ class InstanceCertificates:
     def _about(self) -> dict[str, dict[str, str]] | None:
         return _about_in(self._folder)
 
-    def _refuse_another(self, keys: Mapping[int, Keys]) -> None:
-        """A number is never given twice: or members would be parted from each other one by one."""
+    def _refuse_replaced_authority(self, keys: Mapping[int, Keys]) -> None:
+        """Refuse an authority that reuses a known number. Accepting it would disconnect the members one by one."""
         about = self._about() or {}
         for number, subject in about.get("subjects", {}).items():
-            there = keys.get(int(number))
-            if there is not None and subject_of(there.clients.certificate).hex() != subject:
-                raise Refused(ANOTHER_STANDS_THERE.format(number=number), UnknownReason.OURS)
+            stored = keys.get(int(number))
+            if stored is not None and subject_of(stored.clients.certificate).hex() != subject:
+                raise Refused(AUTHORITY_REPLACED.format(number=number), UnknownReason.OURS)
 
     def _put_in_place(
         self, pairs: Mapping[str, Pair], keys: Mapping[int, Keys], authorities: Authorities, now: datetime
@@ -151,16 +151,16 @@ class InstanceCertificates:
 
     def _point_to(self, name: str) -> None:
         current, new = self._folder / "current", self._folder / ".current.new"
-        with durable.refusing(f"exchanging {current}"):
+        with durable.refusing(f"replacing {current}"):
             before = str(current.readlink()) if current.is_symlink() else ""
             new.unlink(missing_ok=True)
             new.symlink_to(name)
             new.rename(current)
-        durable.sync_after(self._folder, f"exchanging {current}")
+        durable.sync_after(self._folder, f"replacing {current}")
         self._remove_all_but(name, before)
 
     def _remove_all_but(self, *kept: str) -> None:
-        """Old keys are worth nothing to anybody good."""
+        """Delete the other sets, because unused keys are only a risk."""
         with suppress(OSError):
             for entry in os.scandir(self._folder):
                 if entry.is_dir(follow_symlinks=False) and entry.name not in kept:
@@ -168,13 +168,13 @@ class InstanceCertificates:
 
 
 def issued_below(root: Path) -> Issued | None:
-    """The certificates of the instance with this data root; None where it has none."""
+    """Return the metadata of the certificates below this data root, or None if there are none."""
     about = _about_in(root / "tls")
     return None if about is None else _issued(about)
 
 
 def _about_in(folder: Path) -> dict[str, dict[str, str]] | None:
-    """What was written last; None where there is none, or none that is whole: it can be made anew at any time."""
+    """Return the current `about.json`, or None if it is missing or invalid. A new set can be issued at any time."""
     path = folder / "current" / "about.json"
     with durable.refusing(f"reading {path}"):
         try:
@@ -187,14 +187,14 @@ def _about_in(folder: Path) -> dict[str, dict[str, str]] | None:
 
 
 def server_tls(root: Path) -> ServerTls:
-    """The files that etcd is started with."""
+    """Return the TLS files that etcd is started with."""
     here = root / "tls" / "current"
     clients = (here / "clients-ca.crt", here / "server.crt", here / "server.key")
     return ServerTls(*clients, here / "peers-ca.crt", here / "peer.crt", here / "peer.key")
 
 
 def client_tls(root: Path) -> TlsFiles:
-    """The files that the agent speaks to etcd with."""
+    """Return the TLS files with which the agent connects to etcd."""
     here = root / "tls" / "current"
     return TlsFiles(here / "clients-ca.crt", here / "agent.crt", here / "agent.key")
 
@@ -213,7 +213,7 @@ def _issued(about: Mapping[str, object]) -> Issued:
 
 
 def _subjects(about: Mapping[str, object]) -> dict[bytes, int]:
-    """The number of each authority, by its subject in DER."""
+    """Return the number of each authority, keyed by its subject in DER."""
     doc = Document(about)
     found = doc.table("subjects", Document.text, Document.text) if doc.has("subjects") else {}
     return {bytes.fromhex(subject): int(number) for number, subject in found.items()}

@@ -1,9 +1,9 @@
-"""What an etcd shows to anybody who begins a handshake: its certificate, and whose certificates it takes.
+"""Reads an etcd's certificate and its trusted authorities from the start of a TLS handshake.
 
-etcd reads its certificate anew for every handshake and the authorities that it trusts only when it starts (seen with
-3.4 and 3.5), so neither its files nor its flags say what it trusts by now. The server itself does: in TLS 1.2 it
-lists the names of its authorities in CertificateRequest, in plain sight and before anybody has shown a certificate
-(RFC 5246, 7.4.4; Go sends its whole pool). The handshake is left there. Nothing secret is needed or sent.
+etcd reloads its certificate for every handshake, but loads its trusted authorities only at startup (observed with 3.4
+and 3.5). Its files and flags therefore do not show what it trusts now. In TLS 1.2, the server lists its authorities in
+CertificateRequest, unencrypted and before the client sends a certificate (RFC 5246, 7.4.4; Go sends its whole pool).
+The agent abandons the handshake there. No secret is needed or sent.
 """
 
 from __future__ import annotations
@@ -20,36 +20,36 @@ from agent.model.known import UnknownReason
 
 HANDSHAKE = 22
 CERTIFICATE, CERTIFICATE_REQUEST, SERVER_HELLO_DONE = 11, 13, 14
-MOST = 256 * 1024
-"""No first flight of an etcd is as long; who sends more is something else."""
+MAX_HANDSHAKE_BYTES = 256 * 1024
+"""The limit in bytes on the server's first flight. A server that sends more is not an etcd."""
 
 
 @dataclass(frozen=True, slots=True)
 class Shown:
-    """The server's certificate and the subjects of the authorities that it takes clients from, all of them DER."""
+    """The server's certificate and the subjects of the authorities that it accepts for clients, all in DER."""
 
     certificate: bytes
     authorities: frozenset[bytes]
 
 
 def shown_at(host: str, port: int, within: timedelta) -> Shown:
-    """`Unavailable` where nobody answers there, or not with TLS 1.2."""
+    """Return what the server presents. Raise `Unavailable` if it does not answer or does not support TLS 1.2."""
     try:
         with socket.create_connection((host, port), timeout=within.total_seconds()) as connection:
             connection.sendall(_client_hello())
-            return _shown(connection)
+            return _read_first_flight(connection)
     except TimeoutError as error:
         raise Unavailable(UnknownReason.TIMEOUT, f"{host}:{port} did not show its certificate in time") from error
     except OSError as error:
         raise Unavailable(UnknownReason.UNREACHABLE, f"{host}:{port}: {error.strerror or error}") from error
     except (IndexError, ValueError) as error:
-        raise Unavailable(UnknownReason.MALFORMED, f"{host}:{port} does not speak TLS 1.2: {error}") from error
+        raise Unavailable(UnknownReason.MALFORMED, f"{host}:{port} did not answer with TLS 1.2: {error}") from error
 
 
 def _client_hello() -> bytes:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE  # whoever answers is only asked what it shows
+    context.verify_mode = ssl.CERT_NONE  # the certificate is only read, not trusted
     context.maximum_version = ssl.TLSVersion.TLSv1_2  # in 1.3 all of this is encrypted
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
     with suppress(ssl.SSLWantReadError):
@@ -57,7 +57,7 @@ def _client_hello() -> bytes:
     return outgoing.read()
 
 
-def _shown(connection: socket.socket) -> Shown:
+def _read_first_flight(connection: socket.socket) -> Shown:
     certificate, authorities = b"", frozenset[bytes]()
     for kind, body in _messages(connection):
         if kind == CERTIFICATE:
@@ -72,13 +72,13 @@ def _shown(connection: socket.socket) -> Shown:
 
 
 def _messages(connection: socket.socket) -> Iterator[tuple[int, bytes]]:
-    """Handshake messages: one may span records, and a record may hold several."""
+    """Yield the handshake messages. A message may span records, and a record may hold several messages."""
     pending, total = b"", 0
-    while total < MOST:
-        head = _exactly(connection, 5)
-        if head[0] != HANDSHAKE:
-            raise ValueError(f"a record of type {head[0]}")
-        pending += _exactly(connection, int.from_bytes(head[3:5]))
+    while total < MAX_HANDSHAKE_BYTES:
+        header = _read_exactly(connection, 5)
+        if header[0] != HANDSHAKE:
+            raise ValueError(f"a record of type {header[0]}")
+        pending += _read_exactly(connection, int.from_bytes(header[3:5]))
         while len(pending) >= 4 and len(pending) >= 4 + int.from_bytes(pending[1:4]):
             end = 4 + int.from_bytes(pending[1:4])
             yield pending[0], pending[4:end]
@@ -87,7 +87,7 @@ def _messages(connection: socket.socket) -> Iterator[tuple[int, bytes]]:
 
 
 def _names(request: bytes) -> Iterator[bytes]:
-    """CertificateRequest: certificate types, signature algorithms, then the distinguished names."""
+    """Yield the distinguished names of a CertificateRequest. They follow certificate types and signature algorithms."""
     _types, rest = _vector(request, 1)
     _algorithms, rest = _vector(rest, 2)
     listed, _ = _vector(rest, 2)
@@ -97,14 +97,14 @@ def _names(request: bytes) -> Iterator[bytes]:
 
 
 def _vector(data: bytes, width: int) -> tuple[bytes, bytes]:
-    """What stands behind a length of so many bytes, and the rest."""
+    """Split off a TLS vector with a length prefix of `width` bytes. Return its content and the remaining data."""
     end = width + int.from_bytes(data[:width])
     if len(data) < end:
         raise ValueError("cut short")
     return data[width:end], data[end:]
 
 
-def _exactly(connection: socket.socket, size: int) -> bytes:
+def _read_exactly(connection: socket.socket, size: int) -> bytes:
     found = b""
     while len(found) < size:
         piece = connection.recv(size - len(found))

@@ -1,16 +1,16 @@
-"""Keys and certificates, made in memory: the authorities, and what they sign. Nothing here reads or writes anything.
+"""Creates keys, certificate authorities and certificates in memory. Does no I/O.
 
-ECDSA on P-256, signed with SHA-256: what every etcd, Go and OpenSSL in use verifies, and small enough that both keys
-and both certificates of an authority fit into one standard parameter (4 KB). `cryptography` is imported by whoever
-signs, not by every agent at its start.
+Keys are ECDSA on P-256 and signatures use SHA-256. Every etcd, Go and OpenSSL in use verifies these, and both keys and
+certificates of an authority fit into one standard SSM parameter (4 KB). Only an agent that signs imports
+`cryptography`.
 
-What etcd asks of a certificate (`listener_tls.go` of its client/pkg/transport; `crypto/x509`):
- - a server's is shown by etcd as a client, too (a peer dials others, the gateway its own server): both key usages
- - a peer's that names addresses must name the one that it dials from: the instance's own, and loopback for a lab in
-   which Linux dials from there
- - with RBAC the CN of a client's certificate is the name of its user. The gateway speaks with the server's certificate
-   for whoever it serves (CVE-2018-16886), so a server's CN must be nobody's: it is the instance's ID. The agent's own
-   is `root`, which means nothing until somebody turns authentication on.
+etcd's requirements (`listener_tls.go` in its client/pkg/transport; `crypto/x509`):
+- A server certificate needs both key usages: etcd also presents it as a client, to peers and from its gateway.
+- If a peer certificate lists addresses, it must list the connection's source address. That is the instance's address,
+  or loopback in the lab.
+- With RBAC, a client certificate's CN is the user name. The gateway uses the server certificate for all its clients
+  (CVE-2018-16886), so that CN must not be a user: it is the instance ID. The agent's CN is `root`, which has no effect
+  until authentication is enabled.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 AUTHORITY_LIFE = timedelta(days=3650)
-EARLIER = timedelta(minutes=5)
-"""Certificates are valid from a little before they were made: not all clocks agree."""
+BACKDATE = timedelta(minutes=5)
+"""How far the start of validity is backdated, to allow for clock skew."""
 
 
 @dataclass(frozen=True, slots=True)
 class Pair:
-    """A certificate and its key, in PEM. The key is never shown."""
+    """A certificate and its key, in PEM. `repr` and `str` omit the key."""
 
     certificate: str
     key: str = field(repr=False)
@@ -43,7 +43,7 @@ class Pair:
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """What a certificate is to say. No names: a client's, which may come from anywhere."""
+    """The contents of a certificate to issue. A client certificate has no addresses or names."""
 
     common_name: str
     addresses: tuple[str, ...] = ()
@@ -52,9 +52,9 @@ class Wanted:
 
 
 def new_authority(common_name: str, now: datetime) -> Pair:
-    """A root of its own."""
+    """Create a self-signed root certificate and its key."""
     key = ec.generate_private_key(ec.SECP256R1())
-    subject = _named(common_name)
+    subject = _x509_name(common_name)
     builder = (
         _builder(subject, subject, key.public_key(), now, now + AUTHORITY_LIFE)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
@@ -65,7 +65,7 @@ def new_authority(common_name: str, now: datetime) -> Pair:
 
 
 def authority_from(certificate: str, key: str) -> Pair:
-    """A stored authority. Raises ValueError unless `issue` can sign with it."""
+    """Return a stored authority as a `Pair`. Raise ValueError unless `issue` can sign with it."""
     try:
         public = x509.load_pem_x509_certificate(certificate.encode()).public_key()
         private = serialization.load_pem_private_key(key.encode(), password=None)
@@ -77,7 +77,7 @@ def authority_from(certificate: str, key: str) -> Pair:
 
 
 def issue(wanted: Wanted, authority: Pair, now: datetime, life: timedelta) -> Pair:
-    """A new key and its certificate, which ends with its authority at the latest."""
+    """Create a key and its certificate, which expires no later than its authority."""
     issuer = x509.load_pem_x509_certificate(authority.certificate.encode())
     signing = serialization.load_pem_private_key(authority.key.encode(), password=None)
     assert isinstance(signing, ec.EllipticCurvePrivateKey)
@@ -85,7 +85,7 @@ def issue(wanted: Wanted, authority: Pair, now: datetime, life: timedelta) -> Pa
     until = min(now + life, issuer.not_valid_after_utc)
     usages = [ExtendedKeyUsageOID.CLIENT_AUTH, *([ExtendedKeyUsageOID.SERVER_AUTH] if wanted.server else [])]
     builder = (
-        _builder(_named(wanted.common_name), issuer.subject, key.public_key(), now, until)
+        _builder(_x509_name(wanted.common_name), issuer.subject, key.public_key(), now, until)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_usage(signs_certificates=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
@@ -95,10 +95,10 @@ def issue(wanted: Wanted, authority: Pair, now: datetime, life: timedelta) -> Pa
             critical=False,
         )
     )
-    also = [x509.IPAddress(ipaddress.ip_address(each)) for each in wanted.addresses]
+    ips = [x509.IPAddress(ipaddress.ip_address(each)) for each in wanted.addresses]
     dns = [x509.DNSName(each) for each in wanted.names]
-    if also or dns:
-        builder = builder.add_extension(x509.SubjectAlternativeName([*dns, *also]), critical=False)
+    if ips or dns:
+        builder = builder.add_extension(x509.SubjectAlternativeName([*dns, *ips]), critical=False)
     return _pair(builder.sign(signing, hashes.SHA256()), key)
 
 
@@ -107,17 +107,17 @@ def ends_at(certificate: str) -> datetime:
 
 
 def subject_of(certificate: str) -> bytes:
-    """Its name in DER: as a server lists the authorities that it trusts."""
+    """Return the subject in DER, the form in which a server lists its trusted authorities."""
     return x509.load_pem_x509_certificate(certificate.encode()).subject.public_bytes()
 
 
 def issuer_of(certificate: bytes) -> tuple[bytes, datetime]:
-    """Of a certificate in DER: its issuer's name in DER, and when it ends."""
+    """Return the issuer's name in DER and the expiry time of a DER certificate."""
     found = x509.load_der_x509_certificate(certificate)
     return found.issuer.public_bytes(), found.not_valid_after_utc
 
 
-def _named(common_name: str) -> x509.Name:
+def _x509_name(common_name: str) -> x509.Name:
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
 
 
@@ -130,7 +130,7 @@ def _builder(
         .issuer_name(issuer)
         .public_key(key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(since - EARLIER)
+        .not_valid_before(since - BACKDATE)
         .not_valid_after(until)
     )
 

@@ -204,5 +204,5 @@ def test_an_authority_with_any_invalid_field_is_unknown(store: AuthorityStore, p
         changes += [{one: good[one] | {key: wrong}} for wrong in (7, "no PEM", good[other][key])]
     for text in ("[" * 4000, *(json.dumps(good | change) for change in changes)):
         ssm().put_parameter(Name=name, Type="SecureString", Value=text, Overwrite=True)
-        with pytest.raises(Unavailable, match=r"is no authority of ours$"):
+        with pytest.raises(Unavailable, match=r"is not a valid authority$"):
             store.keys([1])

@@ -73,7 +73,7 @@ def test_so_they_are_for_snapshots(role: Callable[[], None]) -> None:
     with pytest.raises(Unavailable, match=r"s3:PutObject on .*: Unable to locate credentials"):
         store.upload(NEVER_TAKEN.name, iter([b""]))
     role()
-    with pytest.raises(Refused, match="its data is not there"):
+    with pytest.raises(Refused, match="its data is missing"):
         store.verify(NEVER_TAKEN)
 
 
@@ -117,7 +117,7 @@ def test_tls_that_breaks_in_the_middle_of_an_answer_is_an_answer_that_did_not_co
         aws = Aws(REGION)
         objects = Objects(aws, REAL, "etcd", "broken")
         source = Source(aws.bulk_s3(1, timedelta(seconds=5)), objects.asked("GetObject", "x"), REAL, "x")
-        for read in (lambda: objects.get("x"), source.whole, lambda: source.range(0, 1000, "a")):
+        for read in (lambda: objects.get("x"), source.size_and_etag, lambda: source.range(0, 1000, "a")):
             with pytest.raises(Unavailable, match=r"s3:GetObject on .*SSL") as broken:
                 read()
             assert broken.value.unknown.why is UnknownReason.UNREACHABLE

@@ -576,7 +576,7 @@ def test_a_record_of_another_number_or_cluster_is_not_believed(bucket: Bucket, c
 
 def test_a_report_signed_by_another_is_not_believed(bucket: Bucket, cluster: str) -> None:
     s3().put_object(Bucket=REAL, Key=f"etcd/{cluster}/assembly/000001/i-0b.json", Body=report(A).to_json())
-    with pytest.raises(Unavailable, match="signed by i-0a"):
+    with pytest.raises(Unavailable, match="is the report of i-0a"):
         bucket.reports(ONE)
 
 

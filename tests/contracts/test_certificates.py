@@ -162,7 +162,7 @@ def test_another_authority_of_the_same_number_is_refused(made: Made) -> None:
     made.door().issue(FIRST)
     before = (made.root / "tls" / "current").readlink()
     made.shelf = Shelf()
-    with pytest.raises(Refused, match="another certificate authority stands where 1 stood"):
+    with pytest.raises(Refused, match="certificate authority 1 was replaced by another"):
         made.door().issue(FIRST)
     assert (made.root / "tls" / "current").readlink() == before
     made.door().issue(SECOND)

@@ -513,7 +513,7 @@ def test_a_listing_without_this_instances_group_is_no_answer(ground: Ground) -> 
     door = ground.door(found[0])
     ground.gateway.spoil("Action=DescribeAutoScalingGroups", 200, _no_groups())
     ground.gateway.spoil("Action=DescribeAutoScalingGroups", 200, _no_groups())
-    with pytest.raises(Unavailable, match="does not contain our own group") as raised:
+    with pytest.raises(Unavailable, match="lacks this instance's group") as raised:
         door.fleet(NOBODY, True)
     assert raised.value.unknown.why is UnknownReason.MALFORMED
 

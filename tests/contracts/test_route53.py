@@ -91,7 +91,7 @@ def test_another_list_replaces_the_one_before_and_nothing_else_is_touched(door: 
 
 def test_a_record_with_a_routing_policy_is_somebody_elses(door: Dns, zone: str) -> None:
     foreign(zone, NAMES.name, SetIdentifier="theirs", Weight=1)
-    with pytest.raises(Refused, match="somebody else keeps it"):
+    with pytest.raises(Refused, match="it is managed elsewhere"):
         door.records(NAMES.watched)
 
 
@@ -100,7 +100,7 @@ def test_somebody_elses_ipv6_addresses_stay_beside_ours_with_ipv4(door: Dns, zon
     door.upsert(NAMES.of(ENDPOINTS))
     assert {each.type for each in door.records(NAMES.watched)} == {RecordType.A, RecordType.SRV}
     before = listed(zone)
-    with pytest.raises(Refused, match="somebody else keeps it"):
+    with pytest.raises(Refused, match="it is managed elsewhere"):
         door.upsert(NAMES.of(frozenset({("2001:db8::2", 2379)})))
     assert listed(zone) == before
 

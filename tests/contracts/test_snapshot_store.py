@@ -370,7 +370,7 @@ def test_a_store_whose_checksum_differs_is_found_out(store: SnapshotStore, gatew
     size = store.upload(NAME, pieces(trailed(BIG))).stored_bytes
     wrong = base64.b64encode(b"\0\0\0\1").decode()
     head_answers(gateway, size, x_amz_checksum_crc32=f"{wrong}-3")
-    with pytest.raises(Unavailable, match="other bytes than were sent"):
+    with pytest.raises(Unavailable, match="differ from those sent"):
         store.upload(replace(NAME, revision=813), pieces(trailed(BIG)))
 
 
@@ -466,7 +466,7 @@ def packed(snapshot: bytes) -> bytes:
 
 OTHER = trailed(SMALL[:32768] + bytes(32768))
 SPOILT: dict[str, tuple[Callable[[str, Manifest], None], str]] = {
-    "gone": (lambda c, m: s3().delete_object(Bucket=REAL, Key=f"etcd/{c}/{NAME.data_key}"), "data is not there"),
+    "gone": (lambda c, m: s3().delete_object(Bucket=REAL, Key=f"etcd/{c}/{NAME.data_key}"), "data is missing"),
     "empty": (lambda c, m: place(c, NAME.data_key, b""), "has 0 bytes"),
     "truncated": (lambda c, m: place(c, NAME.data_key, stored(c, NAME.data_key)[:-9]), "its manifest says"),
     "longer": (lambda c, m: place(c, NAME.data_key, stored(c, NAME.data_key) + b"\0"), "its manifest says"),
@@ -506,14 +506,14 @@ def test_a_manifest_that_lies_about_a_database_without_its_trailer_is_refused(
     body = SMALL + bytes(32)
     place(cluster, NAME.data_key, packed(body))
     lie = Uploaded(len(body), sha256(SMALL).hexdigest(), len(packed(body)))
-    with pytest.raises(Refused, match="etcd's own trailing sha256"):
+    with pytest.raises(Refused, match="etcd's trailing sha256 does not match the database"):
         store.fetch(manifest(cluster, lie), tmp_path / "seed.db")
     assert list(tmp_path.iterdir()) == []
 
 
 def test_a_manifest_of_another_cluster_is_refused(store: SnapshotStore, cluster: str, tmp_path: Path) -> None:
     wanted = uploaded(store, cluster)
-    with pytest.raises(Refused, match="is of cluster 'another'"):
+    with pytest.raises(Refused, match="belongs to cluster 'another'"):
         store.fetch(replace(wanted, cluster="another"), tmp_path / "seed.db")
 
 
@@ -601,7 +601,7 @@ def test_a_file_of_etcdctls_is_adopted(store: SnapshotStore, cluster: str, tmp_p
 
 UNFIT: dict[str, tuple[bytes, str]] = {
     "a database without a digest": (SMALL, "a copy of member/snap/db has no digest"),
-    "a digest that is another's": (SMALL + sha256(b"").digest(), "etcd's own sha256 is not that of"),
+    "a digest that is another's": (SMALL + sha256(b"").digest(), "etcd's trailing sha256 does not match"),
     "nothing": (b"", "do not end in etcd's digest"),
     "half a gzip": (gzip.compress(trailed(SMALL))[:-5000], "cannot be unpacked"),
     "half a zstd": (packed(trailed(SMALL))[:-5000], "do not end in etcd's digest|cannot be unpacked"),
