@@ -1,12 +1,11 @@
-"""`make mutants`: the agent made wrong on purpose, one rule or effect at a time; each time a check must break.
+"""Run the tests against each mutant, the agent with one deliberate mistake, and print which test notices it.
 
-    python -m tests.mutants [NAME …] [--jobs N]        nobody named: all of them, and the control
-    python -m tests.mutants [NAME …] --walks           how far the random walks alone would see them
+    python -m tests.mutants [--jobs N]         all mutants, then the control (`make mutants`)
+    python -m tests.mutants NAME …             only these mutants
+    python -m tests.mutants NAME … --walks     use only the random walks, to see how much they find alone
 
-A check that no mutant breaks checks nothing; a rule that can be broken unnoticed is not tested. So each mutant of
-`catalogue` is tried on a copy of the agent by the tests that it names, nearly all of them of the simulation, until one
-breaks: which one, and how many seeds it took, is printed. A mutant that survives is a hole: exit code 1. The control
-is the agent as it is, which survives every test that any mutant was tried by.
+A mutant that survives shows a gap in the tests, and the exit code is 1. The control is the unchanged agent. It must
+pass every test that a mutant names.
 """
 
 from __future__ import annotations
@@ -14,75 +13,98 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Iterable
-from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
+from concurrent.futures import ThreadPoolExecutor, as_completed
 
 from tests.mutants.catalogue import MUTANTS
 from tests.mutants.mutant import WALKS, Mutant
-from tests.mutants.trial import Verdict, tried, unmutated
+from tests.mutants.source import StaleMutant
+from tests.mutants.trial import Verdict, run_control, run_trial
 
 WIDTH = 72
 ROW = "| {} | {} | {} | {} | {} |"
 
 
 def main() -> int:
-    """Try them, print a row for each, and say whether all were killed."""
-    wanted = _arguments()
-    mutants = [each for each in MUTANTS if not wanted.names or each.name in wanted.names]
-    if wanted.walks:
-        mutants = [replace(each, tried_by=WALKS, times=1, breaks="") for each in mutants]
-    print(ROW.format("mutant", "killed by", "which said", "seeds", "s"))
-    print(ROW.format(*["---"] * 5), flush=True)
-    with ThreadPoolExecutor(wanted.jobs) as pool:
-        verdicts = pool.map(tried, mutants)
-        survivors = [each.name for each, verdict in zip(mutants, verdicts, strict=True) if not _told(each, verdict)]
+    arguments = _arguments()
+    mutants = [each for each in MUTANTS if not arguments.names or each.name in arguments.names]
+    if arguments.walks:
+        mutants = [Mutant(each.name, each.why, WALKS, *each.changes) for each in mutants]
+    if stale := _stale(mutants):
+        print(*stale, sep="\n", file=sys.stderr)
+        return 1
+    survivors = _run_trials(mutants, arguments.jobs)
     print(f"\n{len(mutants) - len(survivors)} of {len(mutants)} mutants killed", flush=True)
-    if survivors:
-        print(f"SURVIVED: {', '.join(survivors)}")
-    unharmed = bool(wanted.names) or _control_survives(mutants)
-    return 0 if unharmed and not survivors else 1
+    for each in survivors:
+        print(f"SURVIVED: {each.name}: {each.why}", flush=True)
+    control_passes = bool(arguments.names) or _control_passes(mutants)
+    return 0 if control_passes and not survivors else 1
 
 
 def _arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.mutants", description=(__doc__ or "").partition("\n")[0])
-    parser.add_argument("names", nargs="*", metavar="NAME", help="of mutants; none: all, and the control")
-    parser.add_argument("--jobs", type=int, default=1, help="how many trials at once")
-    parser.add_argument("--walks", action="store_true", help="try them by random walks and nothing else")
+    parser.add_argument("names", nargs="*", metavar="NAME", help="mutants to run (default: all, and the control)")
+    parser.add_argument("--jobs", type=int, default=1, help="how many trials run at once")
+    parser.add_argument("--walks", action="store_true", help="run only the random walks against each mutant")
     arguments = parser.parse_args()
-    strange = set(arguments.names) - {each.name for each in MUTANTS}
-    if strange:
-        parser.error(f"no mutant {', '.join(sorted(strange))}; there are {', '.join(each.name for each in MUTANTS)}")
+    unknown = set(arguments.names) - {each.name for each in MUTANTS}
+    if unknown:
+        parser.error(f"unknown mutant: {', '.join(sorted(unknown))}. The names are in tests/mutants/catalogue/.")
     return arguments
 
 
-def _told(mutant: Mutant, verdict: Verdict) -> bool:
-    """Whether it was killed by a check, after printing its row."""
-    said = _short(verdict.said.replace("|", "/"), WIDTH)
-    if verdict.killed and mutant.breaks not in f"{verdict.test} {verdict.said}":
-        said += f" (expected: {mutant.breaks})"
+def _stale(mutants: Iterable[Mutant]) -> list[str]:
+    """Return an error for each mutant that does not fit the code, so that a long run does not fail halfway."""
+    errors = []
+    for mutant in mutants:
+        try:
+            mutant.sources()
+            mutant.tests()
+        except StaleMutant as error:
+            errors.append(f"{mutant.name}: {error}")
+    return errors
+
+
+def _run_trials(mutants: Iterable[Mutant], jobs: int) -> list[Mutant]:
+    """Print a row as each trial ends, and return the mutants that survived."""
+    print(ROW.format("mutant", "killed by", "message", "seeds", "s"))
+    print(ROW.format(*["---"] * 5), flush=True)
+    survivors = []
+    pool = ThreadPoolExecutor(jobs)
+    try:
+        trials = {pool.submit(run_trial, each): each for each in mutants}
+        for trial in as_completed(trials):
+            print(_row(trials[trial], trial.result()), flush=True)
+            if not trial.result().killed:
+                survivors.append(trials[trial])
+    finally:
+        pool.shutdown(cancel_futures=True)  # after Ctrl-C, start no further trial
+    return survivors
+
+
+def _row(mutant: Mutant, verdict: Verdict) -> str:
     name, bracket, seed = verdict.test.partition("[")
-    test = f"{_short(name, WIDTH)}{bracket}{seed}" if verdict.killed else "SURVIVED"
-    print(ROW.format(mutant.name, test, said, verdict.seeds, round(verdict.seconds)), flush=True)
-    return verdict.killed
+    test = f"{_shortened(name)}{bracket}{seed}" if verdict.killed else "SURVIVED"
+    message = _shortened(verdict.message.replace("|", "/"))
+    return ROW.format(mutant.name, test, message, verdict.seeds, round(verdict.seconds))
 
 
-def _short(text: str, width: int) -> str:
-    return text if len(text) <= width else text[: width - 1] + "…"
+def _shortened(text: str) -> str:
+    return text if len(text) <= WIDTH else text[: WIDTH - 1] + "…"
 
 
-def _control_survives(mutants: Iterable[Mutant]) -> bool:
-    """The agent as it is passes every test that any of them was tried by, with as many seeds."""
+def _control_passes(mutants: Iterable[Mutant]) -> bool:
+    """Run the mutants' tests on the unchanged agent, each with the most seeds that any mutant uses."""
     times: dict[str, int] = {}
     for mutant in mutants:
-        for test in mutant.tried_by:
+        for test in mutant.tests():
             times[test] = max(mutant.times, times.get(test, 1))
-    survives = True
-    for many in sorted(set(times.values())):
-        verdict = unmutated([test for test in times if times[test] == many], many)
-        found = f"{verdict.test} {verdict.said}".strip() or "survives"
-        print(f"the agent as it is: {found} ({verdict.seeds} seeds, {verdict.seconds:.0f} s)", flush=True)
-        survives = survives and not verdict.test and not verdict.said
-    return survives
+    passes = True
+    for factor in sorted(set(times.values())):
+        verdict = run_control([test for test in times if times[test] == factor], factor)
+        failure = f"{verdict.test} {verdict.message}".strip()
+        print(f"control: {failure or 'passes'} ({verdict.seeds} seeds, {verdict.seconds:.0f} s)", flush=True)
+        passes = passes and not failure
+    return passes
 
 
 if __name__ == "__main__":

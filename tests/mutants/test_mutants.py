@@ -1,88 +1,135 @@
-"""The mutants can still be made of the code of today, and a check that breaks is seen; `make mutants` tries all."""
+"""The catalogue fits the current code, and trials are judged correctly. `make mutants` runs all trials."""
 
 from __future__ import annotations
 
-import inspect
-from collections.abc import Callable
-from types import ModuleType
+import ast
+import re
+from functools import cache
 
 import pytest
 
-from agent.decide.table import RULES, Rule
-from agent.safety import checks as objections
-from agent.safety import generation_checks
+from agent.decide.table import RULES
 from agent.safety.generation_checks import failing
 from tests.mutants.catalogue import MUTANTS
-from tests.mutants.mutant import Change, MovedOn, Mutant
-from tests.mutants.trial import REPOSITORY, tried
+from tests.mutants.mutant import Change, Mutant, always, never, replaces, returns, sets, skips
+from tests.mutants.source import StaleMutant, definitions, find_definition, find_test, modules
+from tests.mutants.trial import run_trial
 
 QUICK = ("ec2-of-another-account-is-believed", "an-unread-head-is-none", "quarantine-deletes")
-CHANGES = [change for mutant in MUTANTS for change in mutant.changes]
+ATTRIBUTE = re.compile(r"\.([A-Za-z_]\w*)")
+
+EXAMPLE = """
+def f(s, limit):
+    if s.running and not (s.leaving or is_late(s, limit)):
+        log(s, level=1)
+    return [each for each in s.members if each.age < limit]
+"""
+
+
+@cache
+def attributes_of_the_agent() -> set[str]:
+    return {name for text in modules().values() for name in ATTRIBUTE.findall(text)}
+
+
+def mutated_functions() -> set[str]:
+    return {find_definition(change.function).full_name for mutant in MUTANTS for change in mutant.changes}
+
+
+def changed_example(change: Change) -> str:
+    (tree,) = ast.parse(EXAMPLE).body
+    change.edit(tree)
+    return ast.unparse(tree)
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
-def test_it_can_still_be_made_of_the_code(mutant: Mutant) -> None:
-    assert mutant.made_of(REPOSITORY / "agent")
+def test_the_mutant_fits_the_code_and_its_tests_exist(mutant: Mutant) -> None:
+    assert mutant.tests()
+    assert mutant.changes
+    for text in mutant.sources().values():
+        assert not set(ATTRIBUTE.findall(text)) - attributes_of_the_agent(), "renamed? Use the current name"
 
 
-@pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
-def test_the_tests_that_try_it_exist(mutant: Mutant) -> None:
-    for name in mutant.tried_by:
-        file, _, test = name.partition("::")
-        assert not test or f"def {test}(" in (REPOSITORY / file).read_text()
-
-
-def test_there_are_enough_and_each_has_a_name_of_its_own() -> None:
+def test_names_are_unique() -> None:
     assert len({each.name for each in MUTANTS}) == len(MUTANTS) >= 25
 
 
-def is_mutated(function: Callable[..., object]) -> bool:
-    """Whether a mutant changes something in it."""
-    file, text = function.__module__.removeprefix("agent.").replace(".", "/"), inspect.getsource(function)
-    return any(each.file == f"{file}.py" and each.old in text for each in CHANGES)
+def test_every_rule_has_a_mutant() -> None:
+    rules = {f"{rule.judge.__module__}.{rule.judge.__qualname__}" for rule in RULES}
+    assert rules - mutated_functions() == set()
 
 
-@pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.name)
-def test_every_rule_is_made_wrong_by_a_mutant(rule: Rule) -> None:
-    assert is_mutated(rule.judge)
+def test_every_safety_check_has_a_mutant() -> None:
+    checks = {
+        each.full_name
+        for each in definitions()
+        if each.path.is_relative_to("agent/safety")
+        and any(isinstance(node, ast.Name) and node.id == failing.__name__ for node in ast.walk(each.tree))
+    }
+    assert checks
+    assert checks - mutated_functions() == set()
 
 
-@pytest.mark.parametrize("module", [objections, generation_checks])
-def test_so_is_every_objection(module: ModuleType) -> None:
-    """Whatever returns the demands that are `failing`."""
-    own = [each for _, each in inspect.getmembers(module, inspect.isfunction) if each.__module__ == module.__name__]
-    demanding = [each for each in own if each is not failing and "failing(" in inspect.getsource(each)]
-    assert demanding
-    assert [each.__name__ for each in demanding if not is_mutated(each)] == []
+@pytest.mark.parametrize(
+    ("change", "expected"),
+    [
+        (returns("f", "[]"), "def f(s, limit):\n    return []\n"),
+        (always("f", "running"), "if True and"),
+        (never("f", "is_late"), "(s.leaving or False)"),
+        (never("f", "leaving", "is_late"), "s.running and (not False)"),
+        (always("f", "age"), "in s.members if True]"),
+        (skips("f", "log"), "limit))):\n        pass\n"),
+        (sets("f", "level", "2"), "log(s, level=2)"),
+        (replaces("f", "...  <  limit", "... > 0"), "if each.age > 0]"),
+        (replaces("f", "log(...)", "log(...); warn(...)"), "log(s, level=1)\n        warn(s, level=1)\n"),
+        (replaces("f", "if running and ...: ...", "stop()"), "def f(s, limit):\n    stop()\n    return"),
+    ],
+    ids=lambda each: each.text if isinstance(each, Change) else "",
+)
+def test_a_change_edits_the_place_that_it_names(change: Change, expected: str) -> None:
+    assert expected in changed_example(change)
 
 
-def test_code_that_moved_on_is_said_aloud() -> None:
-    with pytest.raises(MovedOn, match=r"agent/loop/act\.py has 0 times"):
-        Change("loop/act.py", "what was never there", "").made_in("what is there")
-    with pytest.raises(MovedOn, match=r"agent/loop/act\.py has 2 times"):
-        Change("loop/act.py", "here", "").made_in("here and there")
+def test_a_change_must_match_exactly_one_place() -> None:
+    with pytest.raises(StaleMutant, match="no condition matches"):
+        changed_example(never("f", "log"))
+    with pytest.raises(StaleMutant, match=r"(?s)more than one condition matches.*each\.age < limit"):
+        changed_example(never("f", "limit"))
+
+
+@pytest.mark.parametrize(
+    ("change", "error"),
+    [
+        (returns("no_such_function", "None"), "agent/ does not define no_such_function"),
+        (returns("main", "None"), "main is ambiguous"),
+        (returns("act", "no_such_name"), r"does not define \['no_such_name'\]"),
+    ],
+)
+def test_a_wrong_name_fails_before_the_trial(change: Change, error: str) -> None:
+    with pytest.raises(StaleMutant, match=error):
+        Mutant("stale", "", "", change).sources()
+
+
+def test_a_missing_test_fails_before_the_trial() -> None:
+    with pytest.raises(StaleMutant, match="there is no test"):
+        find_test("test_that_does_not_exist")
 
 
 @pytest.mark.parametrize("name", QUICK)
-def test_a_check_that_breaks_kills(name: str) -> None:
+def test_a_failed_assertion_kills(name: str) -> None:
     (mutant,) = (each for each in MUTANTS if each.name == name)
-    verdict = tried(mutant)
+    verdict = run_trial(mutant)
     assert verdict.killed
-    assert mutant.breaks in f"{verdict.test} {verdict.said}"
     assert verdict.seeds <= 5
 
 
-def test_a_mutant_that_only_falls_over_is_not_killed() -> None:
-    wrong = Change(
-        "loop/act.py", "    try:\n        return _effect(clients, action, o)", "    try:\n        return effect()"
-    )
-    verdict = tried(Mutant("falls-over", "", "", ("tests/simulation/test_forming.py",), (wrong,)))
+def test_a_mutant_that_only_crashes_is_not_killed() -> None:
+    tests = "test_three_agents_started_in_any_order_form_one_cluster"
+    verdict = run_trial(Mutant("crashes", "", tests, returns("act", "1 / 0")))
     assert not verdict.killed
-    assert "NameError" in verdict.said
+    assert "ZeroDivisionError" in verdict.message
 
 
-def test_what_no_check_sees_survives() -> None:
-    same = Change("loop/act.py", "DONE = Result(Outcome.DONE)\n", "DONE = Result(Outcome.DONE, '')\n")
-    verdict = tried(Mutant("the-same", "", "", ("tests/model/test_nouns.py",), (same,)))
+def test_a_mutant_that_no_test_notices_survives() -> None:
+    verdict = run_trial(Mutant("unnoticed", "", "tests/model/test_nouns.py", returns("act", "None")))
     assert not verdict.killed
-    assert not verdict.said
+    assert not verdict.message

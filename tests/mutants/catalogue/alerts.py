@@ -1,0 +1,64 @@
+"""Contradictory facts and wrong settings: the agent must stop and alert the operator."""
+
+from tests.mutants.mutant import Mutant, never, replaces
+
+MUTANTS = (
+    Mutant(
+        "a-claim-that-makes-no-sense-is-waited-for",
+        "An initial member never starts because its claim is malformed, and there is no alert.",
+        "tests/decide/test_contradicting.py",
+        replaces("refuse_a_garbled_record", "alert_if_garbled(...)", "alert_if_garbled(s.o.head)"),
+    ),
+    Mutant(
+        "a-garbled-record-is-forgotten",
+        "The alert for a malformed record lasts one round in a hundred, so it never fires.",
+        "tests/decide/test_contradicting.py",
+        replaces("recall_a_garbled_record", "alert_if_garbled(...)", "alert_if_garbled()"),
+    ),
+    Mutant(
+        "nobody-is-told-of-a-lost-identity",
+        "A member whose data has no identity file stays down without an alert.",
+        "test_data_that_may_be_somebody_elses_is_neither_started_nor_moved",
+        replaces("refuse_a_garbled_disk", "holds_data", "s.running"),
+    ),
+    Mutant(
+        "a-disk-of-another-cluster-is-ours",
+        "A staging volume is attached by mistake, and its etcd starts in production.",
+        "test_data_that_may_be_somebody_elses_is_neither_started_nor_moved",
+        replaces("refuse_a_foreign_cluster", "s.identity is not None", "s.running and s.identity is not None"),
+    ),
+    Mutant(
+        "an-empty-bucket-is-behind-nobody",
+        "The records were deleted or the settings name the wrong bucket, and there is no alert.",
+        "test_a_deleted_marker_stops_nobody",
+        replaces(
+            "refuse_a_bucket_behind_the_disk",
+            "isinstance(s.o.head, Unknown)",
+            "not isinstance(s.o.head, GenerationRecord)",
+        ),
+    ),
+    Mutant(
+        "our-own-word-for-our-cluster",
+        "An etcd of another cluster serves clients, because its ID is compared only with its own disk.",
+        "tests/decide/test_contradicting.py",
+        replaces("refuse_a_strange_cluster_id", "... == formed.cluster_id", "... == identity.cluster_id"),
+    ),
+    Mutant(
+        "corruption-is-passed-over",
+        "A CORRUPT alarm is missed, so the member with the good copy may be removed and get the bad one.",
+        "test_while_the_members_data_differ_nobody_is_removed",
+        replaces("refuse_corruption", '"CORRUPT" in ...', '... == "etcdserver: corrupt cluster"'),
+    ),
+    Mutant(
+        "an-etcd-that-loses-writes-is-started",
+        "A version that loses writes raises the alert only once it runs, and may have lost some.",
+        "tests/decide/test_contradicting.py",
+        replaces("refuse_a_corrupting_version", "isinstance(..., str)", "s.running"),
+    ),
+    Mutant(
+        "settings-are-not-compared",
+        "A new instance with another TLS mode reports only that no quorum answers.",
+        "tests/decide/test_checking_settings.py",
+        never("check_the_settings", "without_a_cluster"),
+    ),
+)

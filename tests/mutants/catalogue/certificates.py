@@ -1,0 +1,70 @@
+"""Certificates that the agents issue themselves."""
+
+from tests.mutants.mutant import Mutant, always, never, replaces, returns, sets
+
+MUTANTS = (
+    Mutant(
+        "all-reload-at-once",
+        "All members restart at the same time to trust a new authority.",
+        "test_followers_reload_in_the_order_of_their_ids_and_the_leader_last "
+        "test_a_rotation_takes_two_rounds_of_restarts_one_at_a_time_and_the_leader_last",
+        replaces(
+            "_predecessors", "(own == leader, own)", "(False, min(own, *(each.id for each in membership.members)))"
+        ),
+    ),
+    Mutant(
+        "a-reload-beside-one-that-is-away",
+        "A member restarts while another is down, and the cluster loses its quorum.",
+        "test_nobody_restarts_while_a_member_is_away_or_the_cluster_is_held",
+        always("_not_now", "_is_healthy"),
+        never("_not_now", "since is None"),
+        never("_not_now", "HEALTHY_FOR"),
+        always("reload_authorities", "_predecessors"),
+        sets("_check_reload", "every_member_answers_and_has_a_leader", "True"),
+    ),
+    Mutant(
+        "a-lost-authority-is-missed-too-late",
+        "There is no alert when certificates are about to expire and no new ones can be issued.",
+        "tests/decide/test_certifying.py",
+        never("miss_the_authority", "is_nearly_over"),
+    ),
+    Mutant(
+        "a-lost-authority-is-forgotten",
+        "The alert about a lost authority ends when the certificates expire and the cluster stops.",
+        "tests/decide/test_certifying.py",
+        returns("miss_it_where_nobody_answers", "None"),
+    ),
+    Mutant(
+        "an-authority-beside-a-founded-cluster",
+        "The parameter is deleted, and an agent creates an authority that no member trusts.",
+        "test_a_lost_authority_is_not_made_anew_by_agents",
+        always("_without_an_authority", "s.o.head is None"),
+        always("_check_action", "o.head is None"),
+    ),
+    Mutant(
+        "worn-certificates-are-kept",
+        "Certificates are never renewed, so the cluster fails a week after it formed.",
+        "test_certificates_are_renewed_in_time_although_parameter_store_is_out_for_a_quarter_of_it",
+        never("_why_issue", "is_worn"),
+    ),
+    Mutant(
+        "a-new-name-waits-for-the-renewal",
+        "The load balancer gets a new name, and for days its clients reject the members' certificates.",
+        "tests/decide/test_certifying.py",
+        never("_why_issue", "issued.names != ..."),
+    ),
+    Mutant(
+        "etcd-starts-without-certificates",
+        "While Parameter Store is down, a new instance keeps starting an etcd that exits at once.",
+        "test_without_parameter_store_a_restart_goes_well_and_a_newcomer_waits",
+        replaces(
+            "await_certificates", "not s.policy.issues_certificates or ... or ...", "s.policy.issues_certificates"
+        ),
+    ),
+    Mutant(
+        "a-refused-certificate-is-asked-for-in-every-round",
+        "Parameter Store denies access, and the agent does nothing but retry.",
+        "tests/decide/test_certifying.py",
+        never("issue_certificates", "_failed_recently"),
+    ),
+)

@@ -1,0 +1,76 @@
+"""How clients find the cluster: DNS records, target groups and draining."""
+
+from tests.mutants.mutant import MANY, Mutant, always, never, replaces, returns, sets
+
+MUTANTS = (
+    Mutant(
+        "names-of-nobody",
+        "A dead voter stays in DNS.",
+        "test_who_is_stopped_is_a_member_and_not_named",
+        always("dns._serves", "is_named"),
+        always("dns._serves", "SILENT_FOR"),
+    ),
+    Mutant(
+        "names-come-back",
+        "A dead voter returns to DNS for ten seconds whenever the leader changes or an agent restarts.",
+        "test_who_was_taken_out_is_not_named_again_by_an_agent_that_has_just_started",
+        always("dns._serves", "is_named"),
+    ),
+    Mutant(
+        "learners-are-named",
+        "DNS sends clients to a learner, which serves no reads.",
+        "test_a_learner_serves_nobody",
+        replaces("dns._endpoints", "staying(...)", "membership.members"),
+        sets("_check_publish_records", "every_address_belongs_to_a_voter", "True"),
+    ),
+    Mutant(
+        "everybody-keeps-the-names",
+        "All agents write the records, each from its own view, so the records keep changing.",
+        "tests/decide/test_naming.py",
+        always("publish_names", "beside_the_leader"),
+    ),
+    Mutant(
+        "a-target-for-ever",
+        "A terminating member is never deregistered, and gets clients after it has removed itself.",
+        "test_who_is_told_to_leave_is_no_target_before_its_member_is_gone",
+        always("_why_deregister", "time_left"),
+    ),
+    Mutant(
+        "a-spare-is-a-target",
+        "A load balancer that checks only the port sends clients to a learner, which serves no reads.",
+        "test_a_spare_is_no_target_until_it_takes_a_vote",
+        never("_why_deregister", "is_spare"),
+    ),
+    Mutant(
+        "the-last-target-goes",
+        "All instances terminate at once and deregister, so clients find no target while all still serve.",
+        "test_all_that_leave_at_once_stay_targets_until_others_serve",
+        replaces("deregister", "_has_another_healthy_target(...)", "s.me.instance in each.registered"),
+        sets("_check_target_change", "another_target_is_healthy", "True"),
+    ),
+    Mutant(
+        "spot-targets-go-first",
+        "AWS reclaims all instances at once, and clients find no target while the last voter still serves.",
+        "test_spot_notices_for_all_at_once_leave_a_target_that_serves",
+        never("_why_deregister", "time_left"),
+        times=MANY,
+    ),
+    Mutant(
+        "who-only-knows-a-quorum-is-a-target",
+        "An instance is registered because the others answer, although its own etcd does not.",
+        "tests/decide/test_registering.py",
+        replaces("register", "unready(...) is not None", "isinstance(s.o.membership, Unknown)"),
+    ),
+    Mutant(
+        "the-way-out-waits-for-a-balancer",
+        "A deregistration that keeps failing stops an instance from leaving.",
+        "tests/decide/test_registering.py",
+        returns("target_groups._is_due", "True"),
+    ),
+    Mutant(
+        "the-member-goes-before-its-clients",
+        "A member removes itself in the round that announces its termination, while clients still use it.",
+        "tests/decide/test_draining.py",
+        replaces("let_clients_go_first", "draining_for and ...", "..."),
+    ),
+)

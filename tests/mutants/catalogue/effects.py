@@ -1,0 +1,43 @@
+"""What the clients write to the disk, the bucket and etcd."""
+
+from tests.mutants.mutant import Mutant, replaces, returns, sets, skips
+
+MUTANTS = (
+    Mutant(
+        "a-manifest-without-its-data",
+        "A snapshot counts although its data is not in the bucket.",
+        "test_a_manifest_without_its_data_is_refused",
+        replaces("SnapshotStore.commit", "stored, _ = ...", "stored = manifest.stored_bytes"),
+    ),
+    Mutant(
+        "quarantine-deletes",
+        "Fenced data is deleted, although it may be the only copy.",
+        "test_data_and_identity_move_together",
+        replaces("_move", "rename(...)", "shutil.rmtree(source) if source.is_dir() else source.unlink()"),
+    ),
+    Mutant(
+        "identity-before-its-directory",
+        "A crash between the identity file and the data directory makes a new disk look like a lost one.",
+        "test_a_stamp_that_is_killed_at_any_step_leaves_the_old_or_the_new_and_never_names_a_missing_directory",
+        skips("DataRoot.stamp", "_prepare"),
+        replaces("DataRoot.stamp", "write(...)", "durable.write(...)\nif prepare: self._prepare()"),
+    ),
+    Mutant(
+        "412-is-ours",
+        "The client does not compare the claim that it reads back, and takes another agent's claim for its own.",
+        "test_the_words_of_the_winner_stay",
+        replaces("S3Bucket.write_claim", "... is None or ...", "True"),
+    ),
+    Mutant(
+        "voters-are-added-directly",
+        "A new member with an empty raft log counts for the quorum. Only a real etcd shows this.",
+        "tests/contracts/test_etcd.py::test_the_life_of_a_learner",
+        sets("EtcdClient.add_learner", "isLearner", "False"),
+    ),
+    Mutant(
+        "no-objections",
+        "The safety checks are off, so a mistake in a rule is carried out.",
+        "tests/decide/test_objections.py",
+        returns("_check_action", "()"),
+    ),
+)

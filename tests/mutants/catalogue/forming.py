@@ -1,0 +1,163 @@
+"""Forming the first cluster, and the one start that each initial member gets."""
+
+from tests.mutants.mutant import MANY, WALKS, Mutant, always, never, replaces, returns, sets, skips
+
+MUTANTS = (
+    Mutant(
+        "no-claim",
+        "An initial member that lost its disk starts again under its old ID, and has forgotten its vote.",
+        WALKS,
+        replaces(
+            "start_as_a_founder",
+            "s.o.claim is None",
+            "s.identity is None or not _is_disk_prepared(s, s.identity, record)",
+        ),
+        replaces("start_as_a_founder", "not _may_start(...)", "s.o.claim is not None and not _may_start(...)"),
+        never("_check_start_new", "o.claim is None"),
+        sets("_check_start_new", "the_claim_belongs_to_this_disk", "True"),
+        never("_check_put_in_place", "o.claim is None"),
+        sets("_check_put_in_place", "the_claim_belongs_to_this_disk", "True"),
+        times=MANY,
+    ),
+    Mutant(
+        "any-claim-is-ours",
+        "Nonces are not compared, so a new disk starts on the claim of the disk that it replaced.",
+        WALKS,
+        replaces("start_as_a_founder", "s.o.claim is None", "s.o.claim is None or s.identity is None"),
+        always("_may_start", "nonce"),
+        sets("_check_start_new", "the_claim_belongs_to_this_disk", "True"),
+        sets("_check_put_in_place", "the_claim_belongs_to_this_disk", "True"),
+        times=MANY,
+    ),
+    Mutant(
+        "claim-before-identity",
+        "The claim is written first. A crash before the identity file then looks like a lost disk: both start.",
+        WALKS,
+        replaces(
+            "start_as_a_founder",
+            "_claim_the_start(...)",
+            "do(WriteClaim(record.generation, Claim(s.me.instance, s.o.nonce)), 'claim first')",
+        ),
+        replaces(
+            "start_as_a_founder",
+            "if not _may_start(...): ...",
+            "if not _may_start(...):\n"
+            "    me, nonce = s.me, s.o.claim.nonce\n"
+            "    fresh = Identity(\n"
+            "        s.policy.cluster, me.instance, record.generation, Stage.STARTING, nonce, me.peer_url\n"
+            "    )\n"
+            "    return do(StampIdentity(fresh, prepare=True), 'then the identity')",
+        ),
+        replaces("_check_action", "_check_claim(...)", "()"),
+        times=MANY,
+    ),
+    Mutant(
+        "a-claim-of-this-round",
+        "No initial member recognizes its own claim, so the cluster never forms.",
+        "test_three_agents_started_in_any_order_form_one_cluster",
+        replaces("_claim_the_start", "identity.nonce", "s.o.nonce"),
+        replaces("_check_claim", "claim == Claim(...)", "claim.instance == o.me.instance"),
+    ),
+    Mutant(
+        "one-founds-alone",
+        "The first agent that boots forms a cluster of one, without a majority of the fleet.",
+        "test_one_of_three_never_founds_alone",
+        returns("_reports_needed", "1"),
+    ),
+    Mutant(
+        "a-majority-founds-at-once",
+        "The grace period is skipped, so a slow boot gives a smaller first cluster.",
+        "tests/simulation/test_forming.py",
+        returns("_reports_needed", "quorum_of(fleet.desired_capacity)"),
+    ),
+    Mutant(
+        "one-founder-is-left-out",
+        "The record names fewer initial members than the cluster should have voters.",
+        "test_three_agents_started_in_any_order_form_one_cluster",
+        replaces("choose_by_peer_url", "count", "max(1, count - 1)"),
+    ),
+    Mutant(
+        "everybody-founds",
+        "A fourth initial member makes four voters, which tolerate no more failures than three.",
+        "test_four_instances_have_three_founders_and_a_spare_that_takes_over",
+        replaces("choose_by_peer_url", "count", "count + 1"),
+    ),
+    Mutant(
+        "the-leaving-found",
+        "A terminating instance becomes an initial member instead of its replacement.",
+        "test_an_instance_that_is_being_terminated_founds_nothing",
+        never("reporting_instances", "leaving"),
+    ),
+    Mutant(
+        "founding-beside-old-data",
+        "The bucket was emptied, and new instances form a second cluster beside the old data.",
+        "test_old_data_on_one_disk_keeps_the_others_from_founding",
+        never("found_the_first_generation", "with_data"),
+        sets("_check_first", "no_instance_reports_data", "True"),
+    ),
+    Mutant(
+        "founding-beside-snapshots",
+        "The records were deleted, and an empty cluster forms although snapshots exist.",
+        "test_snapshots_without_a_record_call_a_human",
+        skips("found_the_first_generation", "s.o.snapshots", "RECORDS_MISSING"),
+        sets("_check_first", "there_are_no_snapshots", "True"),
+    ),
+    Mutant(
+        "founding-beside-an-etcd",
+        "New instances whose settings name another prefix form a second cluster.",
+        "test_newcomers_with_another_prefix_found_nothing_beside_a_living_cluster",
+        skips("found_the_first_generation", "CLUSTER_ELSEWHERE"),
+        sets("_check_first", "no_etcd_runs_in_the_fleet", "True"),
+    ),
+    Mutant(
+        "an-unsound-bucket-arbitrates",
+        "A store that ignores preconditions lets two agents each create the first generation.",
+        "test_a_bucket_that_ignores_preconditions_founds_nothing",
+        returns("refuse_an_unsound_bucket", "None"),
+        always("_wait_for_unknown_facts", "BucketSound"),
+        sets("check_create_generation", "the_bucket_honours_preconditions", "True"),
+    ),
+    Mutant(
+        "no-group-is-a-capacity-of-one",
+        "A group's tag is missing, and the first agent forms a cluster alone.",
+        "test_groups_that_are_not_listed_are_no_desired_capacity",
+        replaces("found_the_first_generation", "... < 1", "... < 0"),
+    ),
+    Mutant(
+        "a-founder-that-joined-keeps-its-seat",
+        "An initial member that joined as a learner is wiped, and then starts under its unused initial ID.",
+        "test_a_late_founder_with_another_address_joins_and_never_uses_its_seat_again",
+        replaces("_join", "_give_up_initial_slot(...)", "None"),
+        replaces("_why_it_cannot_start", "s.me.instance not in ...", "..."),
+    ),
+    Mutant(
+        "a-founder-needs-a-name",
+        "An initial member that is terminated before its first start is never removed.",
+        "test_a_founder_that_ends_before_its_first_start_is_replaced",
+        returns("instance_of", "InstanceId(member.name)"),
+    ),
+    Mutant(
+        "a-moved-founder-overlooks-its-entry",
+        "An initial member's unnamed entry stays after its address changed, and etcd refuses every join.",
+        "test_a_founder_that_changes_before_its_first_start_gets_a_member",
+        replaces("_remove_stale_entry", "instance_of(...)", "entry.name"),
+    ),
+    Mutant(
+        "an-unfit-founder-keeps-its-place",
+        "The other initial members wait for ever for one whose flags etcd refuses.",
+        "test_founders_whose_flags_are_refused_too_late_make_way_for_the_other",
+        replaces("_why_it_cannot_start", "refuses_its_flags(...)", "s.running"),
+    ),
+    Mutant(
+        "only-founders-tell-that-it-formed",
+        "The last initial member's volume moves to another instance, and no instance joins any more.",
+        "tests/decide/test_settling.py",
+        replaces("write_formed", "record is None", "record is None or s.me.instance not in record.founders"),
+    ),
+    Mutant(
+        "a-founder-never-learns-its-member",
+        "The identity file lacks the member ID, so only an operator can remove the member once it is damaged.",
+        "test_damaged_data_is_replaced_by_a_new_member_and_nothing_is_lost",
+        replaces("stamp_membership", "... not in (Stage.STARTING, Stage.JOINING)", "... is not Stage.JOINING"),
+    ),
+)

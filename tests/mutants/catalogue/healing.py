@@ -1,0 +1,74 @@
+"""Members whose etcd cannot run."""
+
+from tests.mutants.mutant import Mutant, always, never, replaces, returns, sets
+
+MUTANTS = (
+    Mutant(
+        "a-full-disk-is-damaged-data",
+        "A full disk or a port in use counts as damage, and one member after another leaves the cluster.",
+        "test_what_any_etcd_would_meet_there_changes_no_membership",
+        never("remove_own_broken_member", "what_keeps_etcd_down"),
+        replaces("_why_data_is_broken", "CRASHES", "0"),
+        never("_why_data_is_broken", "obstacle"),
+        replaces("_why_data_is_broken", "etcd_unexplained", "99"),
+        always("_cannot_run", "is_local"),
+        always("_cannot_run", "silent"),
+        always("_cannot_run", "bad_data"),
+        replaces("_cannot_run", "etcd_unexplained", "memory.etcd_short_lives"),
+    ),
+    Mutant(
+        "any-fatal-message-condemns-the-data",
+        "A member with sound data is removed after two failed starts.",
+        "tests/decide/test_healing.py",
+        replaces("_why_data_is_broken", "lost_entries", "s.process.message"),
+    ),
+    Mutant(
+        "what-was-mended-is-given-no-try",
+        "The disk has room again, but the member is removed before its etcd gets another start.",
+        "test_what_any_etcd_would_meet_there_changes_no_membership",
+        never("_remember_unexplained_exits", "StartFailure"),
+    ),
+    Mutant(
+        "healing-without-end",
+        "An instance on which every etcd fails adds and removes members all day.",
+        "test_a_second_broken_member_within_the_hour_is_a_humans",
+        returns("healed_lately", "False"),
+    ),
+    Mutant(
+        "a-broken-member-is-set-aside-like-any-other",
+        "Quarantined data is not marked as broken, so a failing instance joins again and again.",
+        "test_a_second_broken_member_within_the_hour_is_a_humans",
+        replaces("quarantine_what_is_fenced", "BROKEN", "'fenced'"),
+    ),
+    Mutant(
+        "healing-costs-the-quorum",
+        "A damaged member removes itself while another is down, and the cluster loses its quorum.",
+        "tests/decide/test_healing.py",
+        always("_removable_entry", "quorum_survives_without"),
+        returns("_has_quorum_without", "True"),
+    ),
+    Mutant(
+        "let-go-by-a-strangers-list",
+        "Another cluster answers at the members' addresses, and its member list releases the last disk.",
+        "tests/decide/test_healing.py",
+        always("let_a_failed_disk_go", "_is_own_cluster"),
+        always("_was_removed", "cluster_id"),
+    ),
+    Mutant(
+        "a-disk-that-others-need-is-given-up",
+        "Auto Scaling terminates an instance whose data the others need for a quorum.",
+        "test_a_disk_that_fails_is_kept_while_the_others_may_need_it",
+        never("ask_to_be_replaced", "_removable_entry(...) is None"),
+        sets("_check_replacement", "a_quorum_of_the_other_voters_answers", "True"),
+    ),
+    Mutant(
+        "a-full-disk-is-nobodys-business",
+        "A member with a full disk stays down without an alert.",
+        "test_what_any_etcd_would_meet_there_changes_no_membership",
+        replaces(
+            "name_what_keeps_etcd_down",
+            "_crash_loop(...) is None",
+            "failure.kind is StartFailureKind.FULL or _crash_loop(...) is None",
+        ),
+    ),
+)

@@ -1,0 +1,38 @@
+"""The operator's hold."""
+
+from tests.mutants.mutant import Mutant, never, replaces, returns, sets
+
+MUTANTS = (
+    Mutant(
+        "an-old-answer-will-do",
+        "The hold is not read before an action, so a member is removed minutes after the operator set it.",
+        "test_nothing_is_done_while_held_and_all_of_it_when_released",
+        replaces("rounds.plan", "o.hold == NOT_ASKED", "o.hold != NOT_ASKED"),
+    ),
+    Mutant(
+        "a-hold-is-only-shown",
+        "Actions that a hold forbids are carried out.",
+        "test_nothing_is_done_while_held_and_all_of_it_when_released",
+        returns("in_spite_of", "next(decisions)"),
+        sets("_check_hold", "the_cluster_is_not_on_hold", "True"),
+    ),
+    Mutant(
+        "an-unread-hold-is-none",
+        "S3 fails during a hold, and all agents act as if it were released.",
+        "test_who_cannot_read_the_hold_keeps_to_its_last_answer",
+        never("remember_hold", "isinstance(memory.hold, Unknown)"),
+        replaces("remember_hold", "replace(memory, asked_at=...)", "replace(memory, asked_at=..., hold=None)"),
+    ),
+    Mutant(
+        "a-hold-keeps-etcd-down",
+        "A fleet that reboots during a hold stays down until an operator releases the hold.",
+        "test_a_whole_fleet_that_reboots_while_held_serves_again",
+        replaces("is_held_back", "Data.PRESENT", "None"),
+    ),
+    Mutant(
+        "a-held-launch-times-out",
+        "During a hold, each new instance is terminated by its launching hook and launched again.",
+        "tests/decide/test_holding.py",
+        replaces("_why_launch_is_delayed", "hold is not None", "hold is None"),
+    ),
+)

@@ -1,0 +1,101 @@
+"""Heartbeats and completion of lifecycle hooks, and warm pools."""
+
+from tests.mutants.mutant import Mutant, always, never, replaces, returns, sets
+
+MUTANTS = (
+    Mutant(
+        "a-hook-is-not-kept",
+        "No heartbeat is sent, so work that takes longer than the hook's timeout is cut off.",
+        "tests/decide/test_leaving.py",
+        replaces("keep_the_hook", "_was_just_tried(...)", "s.leaving or _was_just_tried(...)"),
+    ),
+    Mutant(
+        "a-new-agent-takes-its-time-with-the-hook",
+        "An agent that restarts just before a heartbeat is due lets a short hook time out.",
+        "tests/decide/test_leaving.py",
+        replaces("keep_the_hook", "FIRST_HEARTBEAT", "HEARTBEAT_EVERY"),
+    ),
+    Mutant(
+        "a-lost-heartbeat-comes-first",
+        "Heartbeats get no reply for minutes, and each retry comes before the rescue of the last raft log.",
+        "test_whose_heartbeats_fail_still_leaves_once_it_can",
+        never("_pause", "HeartbeatHook"),
+    ),
+    Mutant(
+        "a-lost-heartbeat-counts",
+        "One throttled heartbeat counts as sent, and a hook of 30 s times out while the instance is needed.",
+        "test_a_heartbeat_that_got_lost_is_sent_again",
+        replaces(
+            "_remember_group_request",
+            "replace(..., heartbeat_tried_at=now)",
+            "replace(memory, heartbeat_at=now)",
+        ),
+    ),
+    Mutant(
+        "let-go-before-it-is-out",
+        "The terminating hook is completed while the member still serves and holds data.",
+        "test_a_survivor_is_kept_until_what_it_holds_is_in_the_bucket",
+        replaces("leave", "not s.running and not s.holds_data", "s.leaving"),
+        sets("_check_complete", "no_data_on_this_disk_is_needed", "True"),
+    ),
+    Mutant(
+        "a-hook-is-completed-once",
+        "IMDS announces the termination before the hook waits, and the instance stays until the hook times out.",
+        "test_a_hook_that_begins_to_wait_late_is_completed_all_the_same",
+        always("was_just_completed", "COMPLETE_EVERY"),
+    ),
+    Mutant(
+        "a-learner-that-is-behind-has-arrived",
+        "An instance refresh terminates the next voter while the new learner has no data yet.",
+        "tests/decide/test_leaving.py",
+        always("arrive", "_is_in_sync"),
+    ),
+    Mutant(
+        "a-learner-is-let-in-before-it-votes",
+        "An instance refresh terminates the next voter before the new learner is promoted.",
+        "tests/decide/test_leaving.py",
+        always("arrive", "_is_known_standby"),
+    ),
+    Mutant(
+        "a-spare-keeps-everybody-out",
+        "With an even capacity, a refresh that launches first never ends: each new instance is abandoned.",
+        "test_a_refresh_that_launches_first_gets_past_a_spare",
+        returns("_blocking_standby", "None"),
+    ),
+    Mutant(
+        "several-are-let-in-past-a-spare",
+        "Several groups complete a launch at once, and each terminates a voter in exchange.",
+        "tests/decide/test_leaving.py",
+        replaces("_blocking_standby", "waiting[:1] == [s.me.instance] and ...", "bool(waiting) or ..."),
+    ),
+    Mutant(
+        "a-slow-join-times-out",
+        "A large database takes longer than the launching hook, so each new instance is terminated mid-join.",
+        "tests/decide/test_leaving.py",
+        replaces("_why_launch_is_delayed", "s.running and not hangs and ...", "hangs"),
+    ),
+    Mutant(
+        "a-warm-pool-joins",
+        "An instance in the warm pool joins, is stopped as a member, and counts against the quorum.",
+        "test_what_waits_in_a_warm_pool_is_no_member_until_it_is_wanted",
+        replaces("join", "pooled", "s.leaving"),
+    ),
+    Mutant(
+        "a-warm-pool-takes-voters",
+        "A group that scales in stops its voters in the warm pool, and the cluster loses its quorum.",
+        "test_members_that_a_warm_pool_takes_back_leave_their_cluster_first",
+        never("Observation.leaving", "pooled"),
+    ),
+    Mutant(
+        "a-warm-pools-hook-is-not-completed",
+        "Auto Scaling abandons every instance that is launched into the warm pool.",
+        "test_what_waits_in_a_warm_pool_is_no_member_until_it_is_wanted",
+        replaces("arrive", "not s.holds_data", "s.holds_data"),
+    ),
+    Mutant(
+        "protection-is-never-released",
+        "Scale-in protection is never removed, so the group cannot scale in.",
+        "tests/simulation/test_protecting.py",
+        replaces("protect_while_it_is_needed", "wanted is None", "wanted is None or protected"),
+    ),
+)

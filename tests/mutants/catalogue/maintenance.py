@@ -1,0 +1,65 @@
+"""Defragmentation, compaction and the NOSPACE alarm."""
+
+from tests.mutants.mutant import Mutant, always, replaces, returns, sets
+
+MUTANTS = (
+    Mutant(
+        "one-away-and-one-blocked",
+        "A member is defragmented while another is down, so two of three do not answer.",
+        "test_nobody_is_blocked_while_one_is_away_or_the_cluster_is_held",
+        replaces("maintenance._reason_to_wait", "if away: ...", "if len(away) > 1: return 'two members are down'"),
+        replaces("_leader_last", "voters", "(each for each in membership.voters if each.id in statuses)"),
+        always("_check_defragment", "len(...) == len(...)"),
+    ),
+    Mutant(
+        "a-spare-is-defragmented",
+        "etcd refuses to defragment a learner, hour after hour, and a full learner keeps the alarm raised.",
+        "test_a_spare_is_left_as_it_is",
+        replaces("_leader_last", "voters", "membership.members"),
+        sets("_check_defragment", "the_member_is_a_voter", "True"),
+    ),
+    Mutant(
+        "the-leader-goes-first",
+        "The leader is defragmented first. Each later member may lead by its turn, so leaders block more often.",
+        "test_one_member_at_a_time_and_the_leader_last",
+        replaces("_leader_last", "leads", "not statuses[each.id].leads"),
+    ),
+    Mutant(
+        "defragmented-all-day",
+        "A database that fragments again at once keeps its member blocked.",
+        "tests/decide/test_maintaining.py",
+        replaces("defragment", "... < DEFRAGMENTED_LATELY", "s.o.now < last"),
+    ),
+    Mutant(
+        "history-goes-nowhere",
+        "Compaction discards history that no snapshot has.",
+        "tests/decide/test_maintaining.py",
+        replaces("_make_room", "min(..., *...)", "min(each.revision for each in statuses.values())"),
+        sets("_check_compact", "a_sound_snapshot_has_this_revision", "True"),
+    ),
+    Mutant(
+        "room-is-made-unasked",
+        "History that the operator wanted to keep is compacted.",
+        "test_a_full_database_calls_a_human_or_is_made_room_in",
+        always("make_room", "nospace"),
+    ),
+    Mutant(
+        "disarmed-while-full",
+        "The alarm is cleared and raised again for ever, without an alert.",
+        "tests/decide/test_maintaining.py",
+        replaces("_make_room", "ROOM", "9"),
+    ),
+    Mutant(
+        "a-full-database-stays-full",
+        "A restored cluster keeps the alarm of a former member, and refuses every write.",
+        "test_a_full_database_that_was_restored_accepts_writes_again",
+        returns("clear_an_inherited_alarm", "None"),
+    ),
+    Mutant(
+        "a-members-own-alarm-is-taken-back",
+        "A member whose database is full accepts writes until its disk is full too.",
+        "tests/decide/test_settling.py",
+        always("clear_an_inherited_alarm", "find(...) is None"),
+        sets("_check_disarm", "the_alarmed_member_is_gone_or_space_was_freed", "True"),
+    ),
+)

@@ -1,0 +1,98 @@
+"""Joins, promotions, fences and restarts in a running cluster."""
+
+from tests.mutants.mutant import MANY, WALKS, Mutant, always, never, replaces, sets, skips
+
+MUTANTS = (
+    Mutant(
+        "a-wiped-learner-takes-its-old-id",
+        "A learner returns with an empty raft log under an ID that the leader has already heard from.",
+        "test_a_joiner_that_dies_at_any_step_becomes_a_voter_all_the_same",
+        replaces("_join", "_remove_stale_entry(...)", "None"),
+        never("_add", "started"),
+        skips("_start_joined", "_remove_own"),
+        always("_check_start_existing", 'entry.name == ""'),
+    ),
+    Mutant(
+        "spares-vote",
+        "Standby learners are promoted. Each write waits for more disks, and no more failures are tolerated.",
+        "test_four_instances_have_three_founders_and_a_spare_that_takes_over",
+        replaces("has_its_voters", "... >= voters_wanted(membership, fleet)", "... > 7"),
+    ),
+    Mutant(
+        "a-voter-asks-for-a-vote",
+        "While a voter is missing, the others keep asking for their own promotion and do nothing else.",
+        "tests/simulation/test_protecting.py",
+        replaces("promote_myself", "not entry.is_learner", "s.leaving"),
+        always("_check_promote", "is_learner"),
+    ),
+    Mutant(
+        "only-its-own-agent-promotes",
+        "A standby learner whose agent is stuck blocks every replacement.",
+        "test_a_terminated_voter_is_replaced_within_two_minutes",
+        replaces("promote_a_waiting_learner", "learner.name in eligible", "not eligible"),
+    ),
+    Mutant(
+        "fences-are-ignored",
+        "A member of an old generation restarts although the bucket has a newer one.",
+        WALKS,
+        replaces("fence_an_older_generation", "... >= head.generation", "... >= 1"),
+        never("_check_start_existing", "head.generation != ..."),
+        times=MANY,
+    ),
+    Mutant(
+        "data-moves-under-a-running-etcd",
+        "Fenced data is quarantined before its etcd has stopped.",
+        "test_fencing_survives_the_death_of_the_agent_at_any_step",
+        replaces("stop_what_is_fenced", "not s.running", "s.running"),
+        sets("_check_stop_or_quarantine", "etcd_has_stopped", "True"),
+    ),
+    Mutant(
+        "a-late-founder-is-a-removed-one",
+        "An initial member's restored data is quarantined, because the member list lacks its name so far.",
+        "tests/decide/test_fencing.py",
+        never("fence_a_removed_member", "_has_unstarted_slot"),
+    ),
+    Mutant(
+        "a-removed-member-waits-for-a-leader",
+        "All peers of a member were replaced while it was down, so its etcd never learns of its removal.",
+        "test_a_member_that_nobody_can_tell_of_its_removal",
+        never("fence_a_removed_member", "_missed_its_removal"),
+    ),
+    Mutant(
+        "a-removed-leader-is-stopped-at-once",
+        "A removed leader is stopped before the others learn that its removal is committed.",
+        "tests/decide/test_fencing.py",
+        replaces("_missed_its_removal", "s.o.now - since >= EXIT_GRACE", "s.o.now >= since"),
+        replaces("_is_left_without_leader", "o.now - ... >= timedelta(seconds=30)", "o.now >= ..."),
+    ),
+    Mutant(
+        "what-nobody-signed-may-be-signed",
+        "The safety check lets a rule treat data without an identity file as an empty disk.",
+        "tests/decide/test_objections.py",
+        replaces("_check_stamp_identity", "... is not Data.PRESENT", "before is None"),
+    ),
+    Mutant(
+        "a-start-before-a-look",
+        "An etcd of an old generation starts, because this round did not read the newest generation.",
+        "tests/decide/test_restarting.py",
+        replaces("wait_for_a_look_at_the_head", "running", "s.running or s.identity is not None"),
+    ),
+    Mutant(
+        "no-back-off",
+        "An etcd that cannot run is started every second, for days.",
+        "tests/decide/test_restarting.py",
+        replaces("back_off", "timedelta(0)", "s.policy.restart_backoff_max / 2"),
+    ),
+    Mutant(
+        "a-restart-waits-for-a-quorum",
+        "The whole fleet reboots, and each member waits for the others before it starts.",
+        "test_all_instances_rebooted_are_the_same_cluster_again",
+        replaces("restart_in_place", "running", "s.running or isinstance(s.o.membership, Unknown)"),
+    ),
+    Mutant(
+        "a-healthy-cluster-waits",
+        "Agents of a healthy cluster report that they wait, so operators overlook a real wait.",
+        "tests/decide/test_settling.py",
+        replaces("rest", "NoAction()", "Wait(Blocker.IGNORANCE)"),
+    ),
+)

@@ -1,0 +1,205 @@
+"""The proof that a generation is lost, clause by clause."""
+
+from tests.mutants.mutant import Mutant, always, never, replaces, returns, sets, skips
+
+MUTANTS = (
+    Mutant(
+        "recovery-without-proof",
+        "Two of three voters reboot, and the third starts a recovery instead of waiting for them.",
+        "test_a_quorum_that_may_come_back_is_waited_for",
+        replaces(
+            "recovering.recover",
+            "if isinstance(verdict, NotProven): ...",
+            "if isinstance(verdict, NotProven):\n"
+            "    if isinstance(s.o.reports, Unknown): return None\n"
+            "    here = (each.report for each in s.o.reports if each.age_seconds <= 20)\n"
+            "    verdict = Lost(tuple(each for each in here if each.position), {})",
+        ),
+        replaces(
+            "_check_loss",
+            "if not isinstance(o.fleet, Fleet) or ... or ...: ...",
+            "return () if isinstance(o.fleet, Fleet) else ('the fleet is unknown',)",
+        ),
+    ),
+    Mutant(
+        "an-exclusion-lasts-for-good",
+        "An excluded instance came back. At the next loss, recovery does not wait for its disk.",
+        "test_who_was_written_off_and_came_back_counts_again",
+        always("written_off", "known_to"),
+        always("generation_checks._excluded", "known_to"),
+    ),
+    Mutant(
+        "a-rollback-revives-an-exclusion",
+        "After a rollback of the disks, a member that serves again counts as excluded.",
+        "tests/decide/test_rollback.py",
+        replaces("written_off", "max_age", "inf"),
+    ),
+    Mutant(
+        "the-safety-check-takes-a-revived-exclusion",
+        "Only the rule knows that a rollback ends an exclusion. The safety check does not.",
+        "tests/decide/test_rollback.py",
+        never("generation_checks._excluded", "undone"),
+    ),
+    Mutant(
+        "the-silent-are-not-waited-for",
+        "Recovery does not wait for a silent instance, whose data would have made a quorum.",
+        "test_a_quorum_that_may_come_back_is_waited_for",
+        never("_attendance", "instance.id not in facts.fresh"),
+        replaces("_why_instance_unaccounted", "if report is None: ...", "if report is None: return None"),
+        sets("_check_loss", "every_live_instance_has_reported", "True"),
+        sets("_check_loss", "every_member_is_accounted_for", "True"),
+    ),
+    Mutant(
+        "the-stopped-are-not-waited-for",
+        "Recovery does not wait for a stopped instance, which returns with its disk and completes a quorum.",
+        "test_a_quorum_that_may_come_back_is_waited_for",
+        returns("Fleet.may_hold_data", "instance.state is InstanceState.RUNNING and not instance.warmed"),
+        replaces(
+            "_why_instance_unaccounted",
+            "instance = find(...)",
+            "instance = facts.fleet.find(...)\n"
+            "if instance is not None and instance.state is InstanceState.STOPPED: return None",
+        ),
+        replaces("_check_loss", "... is InstanceState.TERMINATED", "... is not InstanceState.RUNNING"),
+    ),
+    Mutant(
+        "the-unlisted-are-not-waited-for",
+        "An instance that a partial listing lacks counts as terminated.",
+        "test_a_quorum_that_may_come_back_is_waited_for",
+        always("_Facts.termination", "ended_by_group"),
+        replaces(
+            "_check_loss",
+            "name in gone or name in reports",
+            "name in gone or name in reports or name not in alive",
+        ),
+    ),
+    Mutant(
+        "a-listing-is-complete",
+        "One listing lacks a stopped member, and an older snapshot replaces its writes.",
+        "test_a_recovery_waits_for_an_instance_that_drops_out_of_the_listing",
+        returns("asked_for", "set()"),
+        replaces("_missing_from_listing", "earlier | ...", "..."),
+    ),
+    Mutant(
+        "a-missing-instance-is-not-passed-on",
+        "Reports omit an awaited instance, so an agent that starts later restores an older snapshot.",
+        "test_an_agent_that_never_saw_that_instance_learns_of_it_from_reports",
+        sets("_report_on_generation", "awaited", "()"),
+    ),
+    Mutant(
+        "shutting-down-is-terminated",
+        "An instance that is shutting down counts as terminated, although it still serves with a silent peer.",
+        "test_who_is_shutting_down_may_still_serve",
+        replaces("_Facts.termination", "... is InstanceState.TERMINATED", "not instance.live"),
+        returns("Fleet.may_hold_data", "instance.live and not instance.warmed"),
+        replaces("_current_reports", "... is InstanceState.TERMINATED", "not each.live"),
+        replaces("_check_loss", "... is InstanceState.TERMINATED", "not each.live"),
+    ),
+    Mutant(
+        "reports-never-age",
+        "A report from before an instance joined is taken for its current state.",
+        "test_what_an_instance_reported_before_it_had_data_says_nothing_of_the_data_that_it_has",
+        replaces("_Facts.fresh", "report_max_age", "self.policy.report_max_age * 10**6"),
+        returns("RECENT_SECONDS", "1e9"),
+    ),
+    Mutant(
+        "a-quorum-of-disks-is-no-quorum",
+        "A cluster counts as lost although a majority has its data and is only partitioned.",
+        "test_a_quorum_that_may_come_back_is_waited_for",
+        replaces("judge_loss", "_quorums(...)", "()"),
+        sets("_check_loss", "no_member_list_still_has_a_quorum", "True"),
+    ),
+    Mutant(
+        "open-seats-are-not-waited-for",
+        "A slow initial member starts, and completes the quorum that was declared lost.",
+        "test_founders_that_have_not_started_yet_are_waited_for",
+        never("_why_instance_unaccounted", "InitialSlot.OPEN"),
+        sets("_check_loss", "no_initial_member_may_still_start", "True"),
+    ),
+    Mutant(
+        "a-founder-denies-its-seat",
+        "An initial member that has its claim but has not started yet reports that it never will.",
+        "test_founders_that_have_not_started_yet_are_waited_for",
+        never("_initial_slot", "Data.EMPTY"),
+    ),
+    Mutant(
+        "what-is-damaged-is-nothing",
+        "Recovery ignores damaged data that an operator could repair and that would complete a quorum.",
+        "test_damaged_data_of_a_quorum_may_be_repaired_and_is_waited_for",
+        replaces("_Facts.holders", "... is not Holding.NONE", "... is Holding.INTACT"),
+        replaces("_reports_with_data", "... is not Holding.NONE", "... is Holding.INTACT"),
+    ),
+    Mutant(
+        "reports-from-before-an-end-count",
+        "A leader that was just terminated changed the others' member lists after they reported.",
+        "test_reports_from_before_a_change_of_leader_say_nothing_about_what_came_after",
+        skips("_attendance", "_outdated_reports"),
+    ),
+    Mutant(
+        "the-list-after-a-restart-is-forgotten",
+        "An etcd that is killed after its report returns to an older member list, in which it has a quorum.",
+        "test_a_reporter_that_is_killed_after_its_report_may_go_back_to_its_old_list",
+        replaces("lists_of", "if report.restart_members: ...", "if not report.members: yield report.restart_members"),
+    ),
+    Mutant(
+        "changes-that-are-not-applied-yet-are-overlooked",
+        "A reported member list counts although committed changes to it are not applied yet.",
+        "test_a_change_that_is_committed_and_not_applied_yet_is_waited_for",
+        never("_electable", "pending_changes"),
+    ),
+    Mutant(
+        "no-warm-pool-holds-data",
+        "A member went back to the warm pool with its disk, and returns after the next generation has begun.",
+        "test_a_member_in_the_warm_pool_whom_no_report_names_may_be_brought_back",
+        never("Fleet.may_hold_data", "returned"),
+    ),
+    Mutant(
+        "what-cannot-be-told-is-leaderless",
+        "The local etcd cannot be read because a certificate expired, which is reported as a lost leader.",
+        "tests/decide/test_reporting.py",
+        never("reporting._leader_view", "holds_data", "running"),
+        replaces("reporting._leader_view", "LeaderView.UNTOLD", "LeaderView.LONG_LEADERLESS"),
+    ),
+    Mutant(
+        "the-grace-is-over-at-once",
+        "An election of two seconds is reported as a lost quorum.",
+        "tests/decide/test_reporting.py",
+        always("reporting._leader_view", "leaderless_grace"),
+    ),
+    Mutant(
+        "a-lost-answer-is-a-lost-quorum",
+        "One election or one late reply makes all agents write reports to the bucket.",
+        "tests/decide/test_reporting.py",
+        replaces("file_report", "without_a_cluster", "isinstance(s.o.membership, Unknown)"),
+    ),
+    Mutant(
+        "a-learners-word-counts",
+        "A running standby learner names its last leader for ever, so a lost cluster is never recovered.",
+        "test_a_spare_that_runs_does_not_stand_in_the_way_and_its_log_counts",
+        never("MemberStatus.sees_a_leader", "is_learner"),
+    ),
+    Mutant(
+        "no-round-has-every-fact",
+        "No round reads both the reports and the fleet, so a loss is never proven.",
+        "tests/model/test_memory.py",
+        returns("_make_fleet_due_again", "memory"),
+    ),
+    Mutant(
+        "refused-members-count",
+        "A voter that etcd refused raises the quorum, so two of three disks count as a lost cluster.",
+        "tests/contracts/test_etcd_wal.py",
+        always("Log.valid_changes", "_is_valid"),
+    ),
+    Mutant(
+        "a-loss-without-evidence",
+        "The record of a recovery does not say why the old cluster counted as lost.",
+        "test_the_record_of_a_recovery_tells_what_its_proof_used",
+        replaces("_create", "evidence", "{}"),
+    ),
+    Mutant(
+        "an-outage-without-a-reason",
+        "No quorum answers, and the operator is not told which instances the recovery waits for.",
+        "test_a_list_that_is_long_out_of_date_is_waited_for_until_an_operator_speaks",
+        replaces("wait_for_quorum", "what_blocks(...)", "''"),
+    ),
+)

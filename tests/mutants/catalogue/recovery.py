@@ -1,0 +1,153 @@
+"""The source of the next generation, and how it is prepared."""
+
+from tests.mutants.mutant import MANY, WALKS, Mutant, always, never, replaces, returns, sets, skips
+
+MUTANTS = (
+    Mutant(
+        "an-empty-log-is-a-survivor",
+        "An empty raft log counts as a source, so the next generation starts without data.",
+        "tests/decide/test_recovering.py",
+        always("best_survivor", "last_index"),
+        always("_check_successor", "last_index"),
+    ),
+    Mutant(
+        "a-rescue-counts-as-committed",
+        "The uncommitted tail of a rescued raft log is restored over acknowledged writes.",
+        "tests/decide/test_recovering.py",
+        always("holds_all_of", "covers"),
+    ),
+    Mutant(
+        "the-worst-survivor",
+        "Acknowledged writes are lost that another surviving member's raft log has.",
+        "test_three_of_five_lost_and_the_more_complete_survivor_is_the_source",
+        always("best_survivor", "covers"),
+        replaces("best_survivor", "max", "min"),
+    ),
+    Mutant(
+        "the-committed-index-decides",
+        "A raft log with acknowledged writes beyond its commit index loses to one that lacks them.",
+        "test_of_two_that_know_the_same_commits_the_longer_log_is_the_source",
+        replaces("_completeness", "end", "(0, report.position.committed_index)"),
+    ),
+    Mutant(
+        "what-is-served-is-all-there-is",
+        "A surviving member's snapshot ends at its commit index, and lacks acknowledged writes beyond it.",
+        "test_a_tail_that_the_survivor_does_not_know_to_be_committed_is_kept",
+        replaces("_has_applied_all", "last_index", "position.committed_index"),
+    ),
+    Mutant(
+        "a-log-ends-where-it-is-committed",
+        "A surviving member reports that its raft log ends at the commit index, and the tail is lost.",
+        "test_of_two_that_know_the_same_commits_the_longer_log_is_the_source",
+        replaces("_position", "replace(...)", "replace(..., last_index=committed)"),
+    ),
+    Mutant(
+        "snapshots-before-survivors",
+        "Minutes of writes are lost that a disk still has.",
+        WALKS,
+        returns("_snapshot_supersedes", "newest is not None"),
+        sets("_check_successor", "no_surviving_member_has_more_than_the_source", "True"),
+        times=MANY,
+    ),
+    Mutant(
+        "survivors-before-snapshots",
+        "A member that was stopped for days returns alone, and wins over a much newer snapshot.",
+        "test_a_snapshot_that_has_more_than_the_survivors_log",
+        replaces("_snapshot_supersedes", "if ... or not holds_all_of(...): ...", "return False"),
+    ),
+    Mutant(
+        "the-longer-log-wins",
+        "A partitioned leader's long uncommitted tail wins over what the others wrote in a later term.",
+        "test_a_long_tail_that_nobody_else_ever_had_does_not_beat_what_the_others_wrote_without_it",
+        replaces("holds_all_of", "manifest.end >= ...", "manifest.raft_index >= survivor.position.last_index"),
+    ),
+    Mutant(
+        "the-oldest-snapshot",
+        "All writes since the first snapshot are lost.",
+        WALKS,
+        replaces("best_snapshot", "max", "min"),
+        times=MANY,
+    ),
+    Mutant(
+        "a-fast-clock-names-the-newest",
+        "An older snapshot of the same revision wins over the last voter's, because a clock was ahead.",
+        "test_an_idle_fleet_whose_clocks_were_ahead_goes_to_zero_as_soon",
+        replaces("in_history", "-listed.age_seconds", "0.0"),
+    ),
+    Mutant(
+        "revisions-of-two-generations-are-compared",
+        "A generation began at a lower revision, so its predecessor's snapshot seems newer than its own.",
+        "tests/decide/test_seeding.py",
+        sets("best_snapshot", "key", "lambda each: each.name.revision"),
+    ),
+    Mutant(
+        "a-file-that-was-given-up-is-restored",
+        "A file that an operator imported and then abandoned is restored once all snapshots are gone.",
+        "tests/face/test_recover.py",
+        always("is_of_its_past", "ELSEWHERE"),
+    ),
+    Mutant(
+        "what-the-fenced-wrote-on-is-our-past",
+        "A replaced generation kept writing for a moment, and its snapshot replaces the new one's data.",
+        "tests/decide/test_recovering.py tests/decide/test_seeding.py",
+        replaces("is_of_its_past", "name <= source", "name.generation <= source.generation"),
+    ),
+    Mutant(
+        "etcd-restarts-in-the-middle-of-its-rescue",
+        "The agent forgets the proof between two steps, and restarts the etcd that it stopped for the rescue.",
+        "test_an_etcd_that_was_stopped_for_its_rescue_stays_down",
+        replaces("stay_down", "... > STAY_DOWN", "s.o.now >= at"),
+    ),
+    Mutant(
+        "a-copy-is-not-waited-for",
+        "Copying a raft log takes longer than the proof is remembered, and its etcd is started again.",
+        "tests/decide/test_recovering.py",
+        replaces("await_the_copy", "not isinstance(..., RescueLog)", "s.holds_data"),
+    ),
+    Mutant(
+        "a-log-is-copied-while-it-is-written",
+        "etcd still runs on the data that is copied, so the rescued raft log may end in half an entry.",
+        "test_a_tail_that_the_survivor_does_not_know_to_be_committed_is_kept",
+        skips("_rescue", "StopEtcd"),
+        sets("_check_local_action", "etcd_has_stopped", "True"),
+    ),
+    Mutant(
+        "a-survivor-stops-beside-a-quorum",
+        "The safety check lets an outdated proof stop a member of a cluster that has its quorum back.",
+        "tests/decide/test_objections.py",
+        sets("check_stop_for_rescue", "no_quorum_answered", "True"),
+    ),
+    Mutant(
+        "an-unverified-seed",
+        "The next generation is created from a snapshot that no agent has read and that cannot be restored.",
+        "test_a_bad_newest_snapshot_is_marked_and_the_next_best_is_restored",
+        never("recovering._restore", "seeds"),
+        sets("_check_successor", "the_source_snapshot_was_verified", "True"),
+    ),
+    Mutant(
+        "empty-where-there-was-something",
+        "Nothing is left to restore from, and an empty cluster forms instead of an alert.",
+        "test_formed_and_nothing_to_restore_from_calls_a_human_and_does_nothing_else",
+        always("recovering.recover", "s.o.formed is None"),
+        always("recovering.recover", "record.seed is None"),
+        sets("_check_successor", "no_data_is_replaced_by_an_empty_cluster", "True"),
+    ),
+    Mutant(
+        "an-initial-member-cannot-start",
+        "An instance that cannot start etcd becomes an initial member, so the next generation has no quorum.",
+        "tests/decide/test_checking_settings.py",
+        replaces("_create", "able_to_start(...)", "present"),
+    ),
+    Mutant(
+        "claims-of-the-moved-stay",
+        "An initial member whose address changed before its start keeps its claim, and is waited for for ever.",
+        "test_founders_that_moved_right_after_their_claim_let_go_of_it",
+        replaces("give_up_a_seat", "_invalidate_claim(...)", "None"),
+    ),
+    Mutant(
+        "a-full-disk-is-waited-for",
+        "A full disk stops the recovery without an alert.",
+        "tests/decide/test_stuck_tasks.py",
+        returns("alert_if_stuck", "None"),
+    ),
+)

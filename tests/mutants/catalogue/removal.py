@@ -1,0 +1,125 @@
+"""Which members are removed, and on what evidence."""
+
+from tests.mutants.mutant import MANY, WALKS, Mutant, always, never, replaces, returns, sets
+
+MUTANTS = (
+    Mutant(
+        "removal-without-a-quorum",
+        "A removal is requested although too few of the remaining voters answer. etcd would refuse it.",
+        "tests/decide/test_removing.py",
+        always("remove_a_departed_member", "quorum_survives_without"),
+        sets("_check_remove_member", "a_quorum_of_the_remaining_voters_answers", "True"),
+    ),
+    Mutant(
+        "unlisted-is-gone",
+        "One partial EC2 listing removes a voter that is only unreachable.",
+        "test_the_stopped_the_unreachable_and_the_unlisted_stay_members",
+        always("Situation.proof_of_end", "ended_by_group"),
+        always("_is_dead", "ended_by_group"),
+    ),
+    Mutant(
+        "stopped-is-gone",
+        "An instance that was stopped over the weekend is no longer a member when it starts.",
+        "test_the_stopped_the_unreachable_and_the_unlisted_stay_members",
+        replaces("Situation.proof_of_end", "... in GOING", "... is not InstanceState.RUNNING"),
+        replaces(
+            "_is_dead",
+            "... in (InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED)",
+            "... is not InstanceState.RUNNING",
+        ),
+        times=MANY,
+    ),
+    Mutant(
+        "removed-by-name-only",
+        "A voter that answers is removed, because it runs on another instance than it is named after.",
+        "tests/decide/test_removing.py",
+        never("Situation.proof_of_end", "answered"),
+        replaces("_is_dead", "isinstance(...) or o.me.instance not in states", "o.me.instance not in states"),
+    ),
+    Mutant(
+        "ec2-of-another-account-is-believed",
+        "With credentials of another account, every silent voter is removed after an hour.",
+        "test_an_ec2_that_does_not_know_ourselves_proves_nothing_of_others",
+        never("Situation.proof_of_end", "find(self.me.instance)"),
+        never("_is_dead", "o.me.instance"),
+    ),
+    Mutant(
+        "not-found-is-gone-at-once",
+        "EC2 does not know a new instance yet, and its member is removed.",
+        "test_an_instance_that_ec2_forgot_too_soon_is_not_proven_gone",
+        always("Situation.proof_of_end", "UNKNOWN_FOR"),
+        always("Situation.proof_of_end", "old"),
+        replaces("_is_dead", "name in long_unknown(...) and ...", "name in o.fleet.unheard_of"),
+    ),
+    Mutant(
+        "silence-of-ec2-counts",
+        "Two partial answers from EC2, minutes apart, remove a stopped voter.",
+        "test_time_without_an_answer_from_ec2_does_not_count",
+        replaces("_remember_fleet", "unbroken or ...", "name"),
+        always("_unknown_for_five_minutes", "answered"),
+    ),
+    Mutant(
+        "durations-by-the-wall-clock",
+        "Setting the clock forward removes a stopped voter.",
+        "test_a_step_of_the_clock_does_not_count",
+        replaces("_local_facts", "clock.now", "clients.clock.wall"),
+    ),
+    Mutant(
+        "a-clock-is-never-set-back",
+        "After its clock is set back by an hour, an agent does not ask EC2 for that hour. Dead members stay.",
+        "test_the_dead_are_removed_while_a_clock_is_set_back_an_hour",
+        replaces("_local_facts", "clock.now", "clients.clock.wall"),
+    ),
+    Mutant(
+        "objections-are-not-heeded",
+        "The loop carries out what a safety check rejected, here the mistake of stopped-is-gone.",
+        "test_the_stopped_the_unreachable_and_the_unlisted_stay_members",
+        replaces("Situation.proof_of_end", "... in GOING", "... is not InstanceState.RUNNING"),
+        replaces("rounds.plan", "rejected(...)", "decided"),
+        times=MANY,
+    ),
+    Mutant(
+        "all-the-silent-are-removed",
+        "One decision removes the dead member and all others that did not answer in this round.",
+        WALKS,
+        replaces(
+            "act._remove",
+            "return _done(...)",
+            "for each in o.membership.members:\n"
+            "    if each.id == member or not o.answers.answered(each.id):\n"
+            "        etcd.remove(endpoint, each.id)\n"
+            "return DONE",
+        ),
+        times=MANY,
+    ),
+    Mutant(
+        "only-the-leaders-agent-removes",
+        "A dead member stays for as long as the leader's agent is stuck.",
+        "test_a_terminated_voter_is_replaced_within_two_minutes",
+        never("remove_a_departed_member", "_stands_in"),
+    ),
+    Mutant(
+        "learners-have-no-time",
+        "A learner is removed as stalled while it boots or receives the database.",
+        "test_a_joiner_that_is_slow_to_start_keeps_its_entry",
+        replaces("patience_with_learners", "join_timeout + ...", "..."),
+    ),
+    Mutant(
+        "a-spare-that-nobody-asked-is-stalled",
+        "After a leader change, the standby learner is removed as silent although no agent had polled it.",
+        "test_a_spare_is_never_taken_for_stalled_when_the_leader_changes",
+        replaces("memory._progress", "if status is None: ...", "if status is None: return before or Progress(0, now)"),
+    ),
+    Mutant(
+        "a-pause-is-a-silence",
+        "An agent whose machine was paused for minutes removes a healthy standby learner at the first lost reply.",
+        "test_nor_by_an_agent_that_stood_still_for_minutes",
+        replaces("_no_progress", "... + unseen", "..."),
+    ),
+    Mutant(
+        "stalled-learners-stay",
+        "etcd allows one learner at a time, so a stalled one blocks all joins for ever.",
+        "test_a_learner_that_never_starts_blocks_no_longer_than_its_time",
+        returns("remove_a_stalled_learner", "None"),
+    ),
+)

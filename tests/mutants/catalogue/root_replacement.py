@@ -1,0 +1,67 @@
+"""Replacement of a root volume: the order of reboots, and how far IMDS is trusted meanwhile."""
+
+from tests.mutants.mutant import Mutant, always, never, replaces, sets
+
+MUTANTS = (
+    Mutant(
+        "a-new-root-volume-costs-the-member",
+        "An etcd exits twice before its root volume is replaced, and is removed although the reboot may help.",
+        "tests/decide/test_replacing.py",
+        never("situate", "only_reboots"),
+    ),
+    Mutant(
+        "a-leader-reboots-with-its-lead",
+        "Writes wait for an election each time the leader's root volume is replaced.",
+        "tests/decide/test_replacing.py",
+        replaces("_next_step", "s.o.beside_the_leader and ...", "s.o.beside_the_leader and not ..."),
+    ),
+    Mutant(
+        "two-voters-reboot-at-once",
+        "A refresh replaces several root volumes at a time, and writes fail until the voters are back.",
+        "tests/decide/test_replacing.py",
+        never("root_replacement._reason_to_wait", "away"),
+        sets("_check_reboot", "every_other_voter_answers", "True"),
+    ),
+    Mutant(
+        "nobody-waits-for-its-turn",
+        "Two replacements begin in the same second. Each voter sees the other answer, and both reboot.",
+        "tests/decide/test_replacing.py",
+        never("root_replacement._reason_to_wait", "first"),
+    ),
+    Mutant(
+        "no-snapshots-while-a-root-volume-waits",
+        "No snapshot is taken during a wait that can last hours.",
+        "tests/decide/test_replacing.py",
+        replaces("let_the_root_volume_go", "backed_up_meanwhile(s, ...)", "..."),
+    ),
+    Mutant(
+        "data-on-the-root-volume-is-taken-to-stay",
+        "A member's data is lost with the root volume, and its ID returns with an empty raft log.",
+        "tests/decide/test_replacing.py",
+        replaces("only_reboots", "disk.on_root is not True", "disk is not None"),
+    ),
+    Mutant(
+        "imds-alone-removes-a-member",
+        "IMDS says `Terminated` for a root volume replacement, AWS does not answer, and the member is removed.",
+        "tests/decide/test_leaving.py",
+        replaces("_is_unconfirmed", "CONFIRMATION_TIMEOUT", "NOTICE * 0"),
+    ),
+    Mutant(
+        "any-listing-confirms-an-end",
+        "An incomplete listing confirms a termination, and a member leaves over a root volume replacement.",
+        "test_an_incomplete_listing_confirms_no_end",
+        always("Memory.lifecycle_was_read", "lifecycle_of"),
+    ),
+    Mutant(
+        "an-old-answer-of-imds-ends-what-arrives",
+        "A member is back with a new root volume, IMDS still says `Terminated`, and the member is removed.",
+        "tests/decide/test_course.py",
+        replaces("as_its_group_says", "... is Course.ARRIVING", "... is None"),
+    ),
+    Mutant(
+        "a-follower-never-looks-at-its-group",
+        "IMDS says `InService` while a root volume replacement waits, and the hook times out.",
+        "tests/decide/test_course.py",
+        replaces("must_ask_its_group", "not is_settled(...)", "is_settled(...)"),
+    ),
+)

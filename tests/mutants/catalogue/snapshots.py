@@ -1,0 +1,96 @@
+"""Taking, keeping and testing snapshots, including those that S3 has archived."""
+
+from tests.mutants.mutant import Mutant, always, never, replaces, sets
+
+MUTANTS = (
+    Mutant(
+        "all-take-snapshots",
+        "Every member uploads the whole database at every interval.",
+        "test_one_member_takes_them_and_never_the_leader",
+        replaces("turn_of", "index(...)", "0"),
+    ),
+    Mutant(
+        "all-take-one-after-a-rest",
+        "The first write after an idle night makes every member upload the whole database at once.",
+        "test_a_write_after_a_long_rest_is_the_first_ones_alone_to_snapshot",
+        always("is_turn", "waited"),
+    ),
+    Mutant(
+        "idle-clusters-take-snapshots",
+        "An idle cluster uploads its whole database every five minutes.",
+        "test_an_idle_cluster_writes_none",
+        replaces("is_up_to_date", "is_current(...)", "manifest.raft_index < 0"),
+    ),
+    Mutant(
+        "uploads-that-broke-off-count",
+        "Data without a manifest counts as the newest snapshot, which delays the next one.",
+        "tests/decide/test_snapshotting.py",
+        replaces("_usable", "standing(...)", "..."),
+    ),
+    Mutant(
+        "a-failed-snapshot-is-tried-again-at-once",
+        "The bucket refuses an upload, and gets the whole database again in every round.",
+        "tests/decide/test_snapshotting.py",
+        always("take_snapshot", "task_is_due"),
+    ),
+    Mutant(
+        "a-restart-is-a-drill",
+        "Every start of an agent downloads the whole database for a restore test.",
+        "tests/decide/test_snapshotting.py",
+        replaces("snapshots.drill", "... < every", "... < s.policy.snapshot_interval"),
+    ),
+    Mutant(
+        "the-heads-seed-expires",
+        "The source snapshot expires, and a late initial member has nothing to restore.",
+        "test_retention_lets_go_only_behind_newer_ones",
+        replaces("_always_kept", "values()", "sorted(usable)[-1:]"),
+        never("_always_kept", "source is not None"),
+        sets("_check_expire_snapshots", "the_current_source_snapshot_remains", "True"),
+    ),
+    Mutant(
+        "old-snapshots-go-while-no-new-ones-come",
+        "Uploads fail for weeks, and the last snapshots expire.",
+        "tests/decide/test_snapshotting.py",
+        never("expire_snapshots", "_is_due"),
+    ),
+    Mutant(
+        "an-archived-snapshot-is-passed-over",
+        "Recovery takes an older snapshot without asking, and later writes are lost.",
+        "tests/decide/test_archiving.py",
+        replaces(
+            "best_snapshot",
+            "(each for each in standing(listed) if ...)",
+            "(each for each in listed if each.usable and not each.archived and ...)",
+        ),
+    ),
+    Mutant(
+        "an-archived-manifest-is-not-waited-for",
+        "Recovery waits without telling the operator that the manifest is archived.",
+        "tests/decide/test_archiving.py",
+        never("_newest_snapshot", "manifest_archived"),
+    ),
+    Mutant(
+        "an-archived-snapshot-is-as-good-as-a-new-one",
+        "An idle cluster that loses its disks waits hours for S3 to restore its snapshot.",
+        "tests/decide/test_archiving.py",
+        never("is_up_to_date", "archived"),
+    ),
+    Mutant(
+        "only-archived-snapshots-are-kept",
+        "The last snapshot that is readable at once is deleted, because newer archived ones exist.",
+        "tests/model/test_retention.py",
+        replaces("kept_for", "readable is not None", "readable is None"),
+    ),
+    Mutant(
+        "a-rollback-waits-for-the-interval",
+        "No snapshot follows a rollback of the disks, so a recovery soon after restores the undone state.",
+        "tests/decide/test_rollback.py",
+        never("looks_put_back", "lacks_revisions", "is_ahead"),
+    ),
+    Mutant(
+        "one-clock-undoes-a-snapshot",
+        "A slow upload or a copied bucket looks like a rollback, and an older state wins.",
+        "tests/decide/test_rollback.py",
+        replaces("_undoes", "min", "max"),
+    ),
+)

@@ -1,0 +1,153 @@
+"""Instances that terminate: leaving the cluster, and saving the last voter's data."""
+
+from tests.mutants.mutant import MANY, Mutant, always, never, replaces, returns, sets
+
+MUTANTS = (
+    Mutant(
+        "a-leaver-takes-the-quorum-along",
+        "A voter removes itself while another is down, and the remaining one cannot write.",
+        "tests/decide/test_leaving.py",
+        replaces(
+            "_next_leave_step", "not quorum_survives_without(...)", "not quorum_survives_without(...) and not s.leaving"
+        ),
+        sets("_check_remove_member", "a_quorum_of_the_remaining_voters_answers", "True"),
+    ),
+    Mutant(
+        "the-last-voter-removes-itself",
+        "The only voter removes itself although the group still wants an instance.",
+        "tests/decide/test_leaving.py",
+        replaces("_next_leave_step", "_leave_as_only_voter(...)", "do(RemoveMember(entry.id), 'leaving')"),
+        sets("_check_remove_member", "a_quorum_of_the_remaining_voters_answers", "True"),
+    ),
+    Mutant(
+        "a-rescue-is-not-waited-for",
+        "The last voter's disk is fenced before its data is in the bucket.",
+        "tests/simulation/test_going_to_zero.py",
+        always("leave_what_is_saved", "_is_saved"),
+        sets("_check_fence_before_termination", "all_local_data_is_in_a_snapshot", "True"),
+    ),
+    Mutant(
+        "the-last-log-is-read-late",
+        "The only voter stops seconds before AWS reclaims it, and its agent waits before it saves the raft log.",
+        "tests/decide/test_attention.py",
+        replaces("may_be_the_last", "memory.going_since is not None", "memory.no_quorum_since is None"),
+    ),
+    Mutant(
+        "let-go-without-a-fence",
+        "The instance keeps running after its hook is completed. Its etcd restarts, and new writes are lost.",
+        "test_who_is_let_go_and_lives_on_never_serves_again",
+        replaces("leave_what_is_saved", "do(StampIdentity(...), ...)", "_complete(s, because)"),
+    ),
+    Mutant(
+        "a-copy-proves-a-loss",
+        "The last voter's save fails once, and its agent waits for a proof of loss until the disk is gone.",
+        "test_the_last_save_is_tried_again_while_there_is_time",
+        always("_is_lost", "proven_lost"),
+    ),
+    Mutant(
+        "no-spare-is-waited-for",
+        "A voter leaves before the standby learner is promoted, so for a while no failure is tolerated.",
+        "test_a_spare_gets_the_vote_of_one_that_only_ec2_takes",
+        replaces("_can_promote", "_deadline_is_near(...)", "s.leaving"),
+    ),
+    Mutant(
+        "the-lead-goes-to-one-that-leaves",
+        "When all instances are replaced, leadership keeps passing between terminating voters.",
+        "test_the_lead_is_not_handed_to_one_that_leaves",
+        replaces("best_to_lead", "fleet is None", "fleet is not None"),
+    ),
+    Mutant(
+        "nobody-looks-who-else-leaves",
+        "Two voters start terminating at the same moment, and one transfers leadership to the other.",
+        "tests/decide/test_leaving.py",
+        replaces("_transfer_leadership", "_deadline_is_near(...)", "s.leaving"),
+        times=MANY,
+    ),
+    Mutant(
+        "the-lead-is-not-handed-over",
+        "The leader removes itself, and writes wait a second or two for an election.",
+        "test_whoever_ec2_takes_is_out_in_time",
+        replaces("_next_leave_step", "beside_the_leader", "s.o.beside_the_leader and not s.leaving"),
+    ),
+    Mutant(
+        "the-last-spot-voter-serves-to-the-end",
+        "AWS reclaims a whole spot fleet, and the writes since the last snapshot are lost.",
+        "test_of_a_fleet_that_is_taken_at_once_nothing_is_lost",
+        replaces("_must_save_now", "... <= LAST_SAVE", "not s.leaving"),
+    ),
+    Mutant(
+        "stopped-is-taken",
+        "A spot instance that AWS only stops removes its member.",
+        "tests/decide/test_leaving.py",
+        always("Situation.leaving", "takes_the_disk"),
+        always("_is_reclaimed", "SpotAction.TERMINATE"),
+    ),
+    Mutant(
+        "two-that-are-stopped-play-ball",
+        "Two voters that AWS is about to stop keep transferring leadership to each other.",
+        "tests/decide/test_leaving.py",
+        replaces("step_aside", "... < NOTICE", "s.leaving"),
+    ),
+    Mutant(
+        "the-lead-is-handed-to-oneself",
+        "A leader that AWS is about to stop picks itself as the next leader, and writes wait for an election.",
+        "test_whoever_ec2_stops_hands_over_the_lead_and_stays_a_member",
+        always("step_aside", "own_entry"),
+        always("_check_move_leader", "o.me.instance"),
+    ),
+    Mutant(
+        "all-go-at-once",
+        "Two of three voters leave together, so writes are on one disk while their replacements boot.",
+        "test_of_several_told_at_once_the_next_waits_for_another_voter",
+        replaces("_next_leave_step", "wanted - 1", "0"),
+    ),
+    Mutant(
+        "who-is-not-kept-waits",
+        "Two of three are terminated without a hook. The second waits as a voter, and the quorum is lost.",
+        "test_two_of_three_that_nothing_keeps_leave_a_quorum",
+        always("has_time_for_a_replacement", "_hook_is_waiting"),
+    ),
+    Mutant(
+        "two-count-on-each-other",
+        "Two of three voters leave at once, because each expects the other to stay.",
+        "tests/decide/test_leaving.py",
+        replaces("_next_leave_step", "... - _count_going_first(...)", "..."),
+    ),
+    Mutant(
+        "a-refused-promotion-has-time",
+        "AWS reclaims the only voter while etcd refuses to promote the standby learner, and nothing is saved.",
+        "test_the_only_voter_is_saved_where_no_spare_takes_its_vote",
+        never("_leave_as_only_voter", "_was_refused_for_long"),
+    ),
+    Mutant(
+        "the-only-voter-keeps-its-vote",
+        "The only voter stops without promoting the standby learner, which forces a needless recovery.",
+        "test_the_only_voter_gives_its_vote_to_a_spare",
+        replaces("_leave_as_only_voter", "_standby_in_sync(...)", "None"),
+    ),
+    Mutant(
+        "the-only-voter-stops-too-soon",
+        "The only voter stops while it is being replaced, so clients wait until its raft log is restored.",
+        "tests/decide/test_leaving.py",
+        replaces("_leave_as_only_voter", "not _scales_to_zero(...)", "False"),
+        replaces("_check_stop_last_voter", "isinstance(o.fleet, Fleet) and ...", "True"),
+    ),
+    Mutant(
+        "only-spot-instances-save-their-log",
+        "A fleet scales to zero. The last writes are never saved, and no hook is completed.",
+        "test_everybody_is_let_go_and_nothing_is_lost",
+        never("save_the_last_log", "_scales_to_zero"),
+    ),
+    Mutant(
+        "a-removal-is-forgotten",
+        "The last voter stops before a removed member is terminated, and that member holds its hook for hours.",
+        "test_who_has_removed_itself_needs_no_quorum_to_say_so_again",
+        returns("leave_once_removed", "None"),
+    ),
+    Mutant(
+        "an-unused-entry-stays",
+        "An instance terminates before its etcd ever started, and its entry blocks joins for two minutes.",
+        "tests/decide/test_leaving.py",
+        never("leave", "_remove_unstarted_learner"),
+    ),
+)

@@ -1,0 +1,86 @@
+"""Changes of etcd's version: forward, one minor version at a time, with a snapshot to go back to."""
+
+from tests.mutants.mutant import Mutant, always, never, replaces, returns, sets
+
+MUTANTS = (
+    Mutant(
+        "an-older-etcd-is-started",
+        "etcd 3.4 writes to the data of etcd 3.5 before it exits.",
+        "test_an_older_binary_is_not_started_on_newer_data",
+        replaces("_first", "problems", "(each for each in problems if each.kind is not Reason.DOWNGRADE)"),
+        sets("_check_start_existing", "the_data_is_not_from_a_newer_etcd", "True"),
+    ),
+    Mutant(
+        "an-older-etcd-joins",
+        "An entry that can never start stays in the member list, and blocks other joins.",
+        "test_an_older_image_joins_nothing_and_leaves_no_entry",
+        replaces("_first", "problems", "(each for each in problems if each.kind is not Reason.DOWNGRADE)"),
+        sets("_check_add_learner", "not_all_voters_run_a_newer_etcd", "True"),
+    ),
+    Mutant(
+        "no-way-back",
+        "The first member of a newer version starts while there is no snapshot of the older version.",
+        "test_the_first_of_the_newer_waits_for_a_fresh_snapshot",
+        never("_upgrade_problems", "lines_of"),
+    ),
+    Mutant(
+        "two-that-are-upgraded-wait-for-each-other",
+        "Two of five instances reboot into a newer etcd together. Both stay down, each waiting for the other.",
+        "test_two_of_five_that_are_upgraded_together_do_not_wait_for_each_other",
+        replaces(
+            "_upgrade_problems",
+            "yield from old_patch(...)",
+            "yield from checks.unwell_members(others); yield from checks.old_patch(...)",
+        ),
+    ),
+    Mutant(
+        "a-version-is-skipped",
+        "etcd 3.7 starts on data of 3.5, which is an untested upgrade.",
+        "test_a_member_is_upgraded_in_place_and_one_that_skips_a_version_is_not_started",
+        never("rules._too_new", "next_minor"),
+    ),
+    Mutant(
+        "whoever-is-here-founds",
+        "Initial members that cannot read the source snapshot keep the others from a quorum.",
+        "test_a_fleet_that_is_half_upgraded_recovers_with_whoever_can_read_the_snapshot",
+        never("_create", "is_newer_minor"),
+        sets("_check_successor", "initial_members_can_read_the_source", "True"),
+    ),
+    Mutant(
+        "who-leaves-is-kept-by-its-version",
+        "A terminating member fails the version check, and its hook waits for an operator.",
+        "tests/decide/test_upgrading.py",
+        never("check_a_restart", "leaving"),
+    ),
+    Mutant(
+        "a-newcomer-is-checked-too-late",
+        "An instance that cannot join still removes its old member and prepares its disk for a new one.",
+        "tests/decide/test_upgrading.py",
+        replaces("check_a_newcomer", "holds_data", "s.identity is None"),
+    ),
+    Mutant(
+        "a-bad-version-forms-a-cluster",
+        "A cluster forms on etcd 3.6.2, and can never replace a member.",
+        "tests/decide/test_upgrading.py",
+        returns("check_the_first_cluster", "None"),
+    ),
+    Mutant(
+        "a-downgrade-stops-healing",
+        "The downgrade stays enabled, so etcd refuses every new member.",
+        "test_a_lost_member_is_replaced_during_a_downgrade",
+        never("_start_joined", "_is_downgrading"),
+        always("_start_joined", "downgrade_cancelled"),
+    ),
+    Mutant(
+        "a-downgrade-may-end-too-early",
+        "The safety check lets a downgrade end before the new entry holds the cluster's version down.",
+        "tests/decide/test_upgrading.py",
+        sets("_check_end_downgrade", "this_member_is_unstarted", "True"),
+    ),
+    Mutant(
+        "a-reboot-skips-the-version-check",
+        "A rebooted agent does not look for the quorum, and so starts any version of etcd.",
+        "test_a_reboot_into_a_bad_version_is_checked_where_no_initial_member_is_left",
+        never("_restarts_in_place", "changes_the_version"),
+    ),
+)
