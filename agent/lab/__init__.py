@@ -1,7 +1,7 @@
-"""The cloud in a box: an emulated AWS, instances that are processes on loopback, real etcd, and the agent unmodified.
+"""The lab: an emulated AWS whose instances are local processes that run real etcd and the unmodified agent.
 
-House rules. Everything stays on 127.0.0.0/8 and nothing here ever dials 169.254.169.254. The agent under test must not
-be able to tell: what it sees is what AWS would show it, and only endpoints differ. One daemon (`cloud`) owns every
-process, address and file of a lab; when it goes, all of them go. One lock guards the emulated EC2 and Auto Scaling, so
-that no caller ever sees a state that was half walked.
+- All traffic stays on loopback. Nothing connects to 169.254.169.254.
+- The agent sees what AWS would show it. Only the endpoints differ.
+- One daemon (`cloud`) owns every process and address of a lab. They all go away when it exits.
+- One lock guards the emulated EC2 and Auto Scaling, so no caller sees a half-finished state change.
 """

@@ -1,9 +1,9 @@
-"""Loopback addresses: every lab owns one 127.X.0.0/16, every zone a /24 in it, every instance one address.
+"""Loopback addresses: each lab owns one 127.X.0.0/16, each zone a /24 in it, and each instance one address.
 
-In a network with IPv6 the instance at 127.X.Z.N is at 2001:db8::127.X.Z.N, too: the last 32 bits are the same. Linux
-has no such addresses on loopback, so such a lab needs a network namespace with a route for them.
+With IPv6, the instance at 127.X.Z.N also has 2001:db8::127.X.Z.N: the last 32 bits are the same. Linux has no such
+addresses on loopback, so an IPv6 lab needs a network namespace with a route for them.
 
-House rule: owning a block is having bound its first address. The kernel arbitrates, and a dead lab's block is free.
+A lab owns a block by listening on its first address. The kernel arbitrates, and frees the block when the lab dies.
 """
 
 from __future__ import annotations
@@ -16,22 +16,22 @@ from dataclasses import dataclass
 
 from agent.lab.spec import CLOUD_PORT, ZONES, LabError
 
-FAVOURITE = 77
+PREFERRED_BLOCK = 77
 FIRST_HOST, LAST_HOST = 11, 250
 GID_BASE = 0x4000_0000
-"""Machines run under a group of their own (root only), so that the firewall can tell them apart."""
+"""Under root, each machine runs with its own group ID, so that the firewall can tell machines apart."""
 PROBED_PORTS = (2379, 2380, 9379)
 
 
 @dataclass(frozen=True)
 class Block:
-    """127.X.0.0/16, for one lab."""
+    """The 127.X.0.0/16 of one lab."""
 
     x: int
 
     @property
     def cidr(self) -> str:
-        """The whole block: the emulated VPC."""
+        """The whole block, which is the emulated VPC."""
         return f"127.{self.x}.0.0/16"
 
     @property
@@ -40,34 +40,33 @@ class Block:
         return f"127.{self.x}.0.1"
 
     def subnet(self, zone: str) -> str:
-        """The /24 of one availability zone."""
         return f"127.{self.x}.{ZONES.index(zone) + 1}.0/24"
 
-    def holds(self, address: str | None) -> bool:
-        """Whether an address is one of ours; instances elsewhere get no machine."""
+    def contains(self, address: str | None) -> bool:
+        """Return whether an address is in this block. An instance outside it gets no machine."""
         if address is None:
             return False
         return ipaddress.ip_address(on_loopback(address)) in ipaddress.ip_network(self.cidr)
 
 
 IPV6_NETWORK = ipaddress.IPv6Network("2001:db8::/96")
-"""For documentation: no such address is anybody's."""
+"""A range reserved for documentation, so no real host has such an address."""
 
 
 def in_ipv6(address: str) -> str:
-    """The IPv6 address of the machine that has this loopback address."""
+    """Return the IPv6 address of the machine with this loopback address."""
     return str(IPV6_NETWORK[int(ipaddress.IPv4Address(address))])
 
 
 def on_loopback(address: str) -> str:
-    """The inverse; what is no IPv6 address of a lab stays as it is."""
+    """Return the loopback address for a lab's IPv6 address, and any other address unchanged."""
     found = ipaddress.ip_address(address)
     return str(ipaddress.IPv4Address(int(found) & 0xFFFF_FFFF)) if found in IPV6_NETWORK else address
 
 
 def claim_block(candidates: Iterable[int] | None = None) -> tuple[Block, socket.socket]:
-    """A free block and the listening socket that makes it ours. Raises LabError if every block is taken."""
-    for x in candidates or (FAVOURITE, *random.sample(range(1, 255), 254)):
+    """Return a free block and the listening socket that holds it. Raise LabError if every block is taken."""
+    for x in candidates or (PREFERRED_BLOCK, *random.sample(range(1, 255), 254)):
         block = Block(x)
         listener = _listen(block.cloud, CLOUD_PORT)
         if listener is not None:
@@ -88,19 +87,19 @@ def _listen(address: str, port: int) -> socket.socket | None:
 
 
 def free_address(subnet: str, used: frozenset[str], after: int) -> str:
-    """The next address of a subnet that nobody has had since `after` wrapped; raises LabError if none is left."""
+    """Return the subnet's next free address after host number `after`, wrapping around. Raise LabError if none is."""
     base = subnet.rsplit(".", 1)[0]
     span = LAST_HOST - FIRST_HOST + 1
     for step in range(1, span + 1):
         host = FIRST_HOST + (after - FIRST_HOST + step) % span
         address = f"{base}.{host}"
-        if address not in used and _nobody_listens(address):
+        if address not in used and _ports_are_free(address):
             return address
     raise LabError(f"no free address in {subnet}")
 
 
-def _nobody_listens(address: str) -> bool:
-    """A leftover of a lab that was killed hard may still sit on an address."""
+def _ports_are_free(address: str) -> bool:
+    """Return whether the ports of etcd and the agent can be bound. A killed lab may have left a process there."""
     for port in PROBED_PORTS:
         with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -112,5 +111,5 @@ def _nobody_listens(address: str) -> bool:
 
 
 def group_id_of(address: str) -> int:
-    """The numeric group under which the machine at a loopback address runs, unique on this computer."""
+    """Return the group ID of the machine at a loopback address. It is unique on this computer."""
     return GID_BASE + (int(ipaddress.ip_address(address)) & 0xFF_FFFF)

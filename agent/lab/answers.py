@@ -1,6 +1,6 @@
-"""Answers bent on purpose: error bodies in each service's dialect, listings emptied or with entries missing.
+"""Builds and alters AWS responses: errors in each service's format, and empty or incomplete listings.
 
-House rule: what comes out parses like the real thing, or the agent would be tested against our XML and not AWS's.
+Every result must parse like a real AWS response. Otherwise the agent would be tested against the lab's own format.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ THROTTLED = {"ec2": "RequestLimitExceeded", "s3": "SlowDown"}
 
 
 def error_body(service: str, status: int, code: str, message: str = "injected by the lab") -> bytes:
-    """An error as this service words it; without a code, the one that usually goes with the status."""
+    """Return an error body in the service's format. An empty `code` selects the usual one for the status."""
     code = code or _usual_code(service, status)
     if service == "ssm":
         return json.dumps({"__type": code, "message": message}).encode()
@@ -54,7 +54,7 @@ def _usual_code(service: str, status: int) -> str:
 
 
 def emptied(body: bytes) -> bytes:
-    """The same listing with nothing in it and no next page."""
+    """Return the listing with no entries and no next page."""
     root = _parse(body)
     for element in root.iter():
         if _local(element) in LISTS:
@@ -68,48 +68,48 @@ def emptied(body: bytes) -> bytes:
 
 
 def without(body: bytes, names: frozenset[str]) -> bytes:
-    """The same listing without the instances (or objects) of these names."""
+    """Return the listing without the named instances or objects."""
     root = _parse(body)
     _prune(root, lambda child: _local(child) in ENTRIES and _name(child) in names)
     _prune(root, _is_empty_reservation)
     return _unparse(root)
 
 
-def begun_upload(body: bytes) -> str:
-    """The ID that S3 gave to a new multipart upload."""
+def upload_id_of(body: bytes) -> str:
+    """Return the upload ID in a CreateMultipartUpload response."""
     return next(each.text or "" for each in _parse(body).iter() if _local(each) == "UploadId")
 
 
-def dated(body: bytes, begun: Mapping[str, datetime]) -> bytes:
-    """The same listing of unfinished uploads with the true times: moto says of each that it was begun in 2010."""
+def with_upload_times(body: bytes, begun: Mapping[str, datetime]) -> bytes:
+    """Return the listing of unfinished uploads with their real start times. moto dates every upload to 2010."""
     root = _parse(body)
     for upload in (each for each in root.iter() if _local(each) == "Upload"):
-        said = {_local(each): each for each in upload}
-        at = begun.get(said["UploadId"].text or "")
+        fields = {_local(each): each for each in upload}
+        at = begun.get(fields["UploadId"].text or "")
         if at is not None:
-            said["Initiated"].text = _written(at)
+            fields["Initiated"].text = _timestamp(at)
     return _unparse(root)
 
 
 def aged(body: bytes, by: timedelta) -> bytes:
-    """The same listing of unfinished uploads as if each had been begun so much earlier."""
+    """Return the listing of unfinished uploads with every start time moved back by `by`."""
     root = _parse(body)
     for element in root.iter():
         if _local(element) == "Initiated":
-            element.text = _written(datetime.fromisoformat(element.text or "") - by)
+            element.text = _timestamp(datetime.fromisoformat(element.text or "") - by)
     return _unparse(root)
 
 
-def _written(at: datetime) -> str:
+def _timestamp(at: datetime) -> str:
     return at.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%S.000Z")
 
 
-def _prune(element: ElementTree.Element, doomed: Callable[[ElementTree.Element], bool]) -> None:
+def _prune(element: ElementTree.Element, matches: Callable[[ElementTree.Element], bool]) -> None:
     for child in list(element):
-        if doomed(child):
+        if matches(child):
             element.remove(child)
         else:
-            _prune(child, doomed)
+            _prune(child, matches)
 
 
 def _name(entry: ElementTree.Element) -> str | None:
@@ -128,7 +128,7 @@ def _parse(body: bytes) -> ElementTree.Element:
     namespace = re.search(rb'xmlns="([^"]+)"', body)
     if namespace:
         ElementTree.register_namespace("", namespace.group(1).decode())
-    return ElementTree.fromstring(body)  # noqa: S314 - the emulator's own answer, not a stranger's
+    return ElementTree.fromstring(body)  # noqa: S314 - the emulator's own response, so it is trusted
 
 
 def _unparse(root: ElementTree.Element) -> bytes:

@@ -1,4 +1,4 @@
-"""Choose the etcd binary of a lab that was given no `--etcd`."""
+"""Chooses the etcd binary for a lab that was given no `--etcd`."""
 
 from __future__ import annotations
 

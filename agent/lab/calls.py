@@ -1,6 +1,6 @@
-"""What was asked of the emulated AWS: one request as service, operation, resource and caller; and the log of them.
+"""Parses requests to the emulated AWS into service, operation, resource and caller, and keeps a log of them.
 
-House rule: reading a request never consumes it.
+Parsing never consumes the request body.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import parse_qs, parse_qsl, unquote
 
-KEPT = 50_000
+MAX_ENTRIES = 50_000
 S3_PLAIN = {
     ("GET", True): "GetObject",
     ("HEAD", True): "HeadObject",
@@ -45,46 +45,46 @@ S3_VERBS = {"GET": "Get", "PUT": "Put", "DELETE": "Delete"}
 
 @dataclass(frozen=True)
 class Call:
-    """One request: `caller` is an instance ID, "operator", or the access key of a stranger."""
+    """One request. `caller` is an instance ID, "operator", or an unknown access key ID."""
 
     service: str
     operation: str
     resource: str
-    """S3: /bucket/key. Elsewhere: the parameters as they were sent, but for a value that is secret."""
+    """For S3, /bucket/key. For other services, the request's parameters without secret values."""
     caller: str
 
     @property
-    def question(self) -> str:
-        """Equal for two requests that ask the same thing, whoever asks."""
+    def request_key(self) -> str:
+        """A key that is equal for identical requests, regardless of the caller."""
         return f"{self.service} {self.operation} {self.resource}"
 
     @property
     def is_listing(self) -> bool:
-        """Whether the answer may be empty, partial or old on a bad day."""
+        """Whether the response is a listing, which a fault can make empty, partial or stale."""
         return self.operation.startswith(("Describe", "List"))
 
 
-def read_call(environ: dict[str, Any], who: Callable[[str], str]) -> Call:
-    """What a WSGI request asks. `who` turns an access key ID into a name."""
+def read_call(environ: dict[str, Any], caller_of: Callable[[str], str]) -> Call:
+    """Parse a WSGI request. `caller_of` turns an access key ID into a caller's name."""
     key, service = _credential(environ)
     if "HTTP_X_AMZ_TARGET" in environ:  # the JSON protocol, such as SSM's
         operation = str(environ["HTTP_X_AMZ_TARGET"]).rpartition(".")[2]
-        return Call(service, operation, _named_in(_peek(environ)), who(key))
+        return Call(service, operation, _redacted_parameters(_peek(environ)), caller_of(key))
     if service == "s3" or not _is_form(environ):
         operation, resource = _s3_operation(environ)
-        return Call(service or "s3", operation, resource, who(key))
+        return Call(service or "s3", operation, resource, caller_of(key))
     body = _peek(environ)
     form = parse_qs(body)
-    return Call(service, form.get("Action", ["?"])[0], unquote(body), who(key))
+    return Call(service, form.get("Action", ["?"])[0], unquote(body), caller_of(key))
 
 
-def sent_by_form(environ: dict[str, Any]) -> dict[str, str]:
-    """The parameters of a request in the query protocol, which EC2 and Auto Scaling speak."""
+def form_parameters(environ: dict[str, Any]) -> dict[str, str]:
+    """Return the parameters of a request in the query protocol, which EC2 and Auto Scaling use."""
     return dict(parse_qsl(_peek(environ))) if _is_form(environ) else {}
 
 
-def _named_in(body: str) -> str:
-    """The parameters, without their values: those may be keys."""
+def _redacted_parameters(body: str) -> str:
+    """Return the JSON parameters without `Value`, which may hold a private key."""
     try:
         found = json.loads(body)
     except ValueError:
@@ -93,7 +93,7 @@ def _named_in(body: str) -> str:
 
 
 def _credential(environ: dict[str, Any]) -> tuple[str, str]:
-    """Access key ID and signing name out of a SigV4 header or a presigned URL."""
+    """Return the access key ID and the signing name from a SigV4 header or a presigned URL."""
     signed = str(environ.get("HTTP_AUTHORIZATION", "")).partition("Credential=")[2].split(",")[0]
     if not signed:
         signed = parse_qs(str(environ.get("QUERY_STRING", ""))).get("X-Amz-Credential", [""])[0]
@@ -142,13 +142,13 @@ def _s3_name(environ: dict[str, Any], method: str, has_key: bool, query: dict[st
 
 
 def path_is_root(environ: dict[str, Any]) -> bool:
-    """S3 without a bucket."""
+    """Return whether an S3 request names no bucket."""
     return not str(environ["PATH_INFO"]).strip("/")
 
 
 @dataclass(frozen=True)
 class Entry:
-    """One line of the log. `fault` is the ID of the fault that met the call, if any did."""
+    """One entry of the call log. `fault` is the ID of the fault that matched the call, or empty."""
 
     seq: int
     at: str
@@ -161,16 +161,16 @@ class Entry:
 
 
 class CallLog:
-    """Every call in order, the newest `KEPT` of them in full and all of them as counts."""
+    """The newest `MAX_ENTRIES` calls in order, and counts of all calls."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._seq = 0
-        self._entries: deque[Entry] = deque(maxlen=KEPT)
+        self._entries: deque[Entry] = deque(maxlen=MAX_ENTRIES)
         self._counts: Counter[tuple[str, str, str, int]] = Counter()
 
     def add(self, call: Call, status: int, fault: str = "") -> None:
-        """Record one answered call; status 0 means that it got no answer."""
+        """Record a finished call. Status 0 means that it got no response."""
         with self._lock:
             self._seq += 1
             at = datetime.now(UTC).isoformat(timespec="milliseconds")
@@ -180,12 +180,12 @@ class CallLog:
             self._counts[call.service, call.operation, call.caller, status] += 1
 
     def since(self, seq: int) -> list[dict[str, Any]]:
-        """Entries after `seq`, oldest first."""
+        """Return the entries after `seq`, oldest first."""
         with self._lock:
             return [asdict(entry) for entry in self._entries if entry.seq > seq]
 
     def counters(self) -> list[dict[str, Any]]:
-        """How often each (service, operation, caller, status) was seen since the lab came up."""
+        """Return the number of calls per (service, operation, caller, status) since the lab started."""
         with self._lock:
             return [
                 {"service": service, "operation": operation, "caller": caller, "status": status, "count": count}

@@ -1,7 +1,7 @@
-"""`etcd-asg-agent lab …`: a cloud in a box for people at a terminal.
+"""`etcd-asg-agent lab …`: the lab's command line.
 
-House rules: nothing heavy is imported until a verb needs it; one line an error, never a traceback; exit codes are the
-command line's: 0 done, 1 it could not be done, 130 interrupted.
+Heavy modules are imported only by the verbs that need them. An error is one line, never a traceback.
+Exit codes are those of the other commands: 0 done, 1 failed, 130 interrupted.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from agent.lab.refusals import described
+from agent.lab.refusals import help_text
 from agent.lab.spec import LabError, LabSpec, Pace
 
 if TYPE_CHECKING:
@@ -25,27 +25,27 @@ if TYPE_CHECKING:
     Verbs = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - what add_subparsers returns
 
 DESCRIPTION = """\
-An AWS in a box: emulated EC2, Auto Scaling, S3 and IMDS, real etcd, and this very agent on every instance, all on
+Emulates EC2, Auto Scaling, S3 and IMDS, and runs real etcd and the unmodified agent on every instance, all on
 loopback. Nothing leaves this computer. `lab up` starts it, `lab down` leaves nothing behind."""
 
 EPILOG = """\
-Instance IDs may be abbreviated: `lab terminate 0f3`. A lab lives in one folder (--state-dir), so several can run."""
+Instance IDs may be abbreviated: `lab terminate 0f3`. Each lab has its own --state-dir, so several can run."""
 
 VERBS = {
-    "terminate": ("EC2 TerminateInstances: the power goes at once; the group launches a replacement", "terminate"),
-    "stop": ("EC2 StopInstances: without power until `start`; the group does not replace it", "stop"),
+    "terminate": ("EC2 TerminateInstances: power off at once; the group launches a replacement", "terminate"),
+    "stop": ("EC2 StopInstances: powered off until `start`; the group does not replace it", "stop"),
     "start": ("EC2 StartInstances", "start_again"),
     "kill-etcd": ("kill -9 etcd", "kill_etcd"),
-    "kill-agent": ("kill -9 the agent; it comes back after a second, as under systemd", "kill_agent"),
-    "stop-agent": ("stop the agent politely; it stays stopped", "stop_agent"),
+    "kill-agent": ("kill -9 the agent; it restarts after a second, as under systemd", "kill_agent"),
+    "stop-agent": ("stop the agent with SIGTERM; it stays stopped", "stop_agent"),
     "start-agent": ("start a stopped agent", "start_agent"),
-    "wipe": ("power off, lose the disk, power on", "wipe"),
-    "isolate": ("cut it off from the others and from AWS (needs root and nft)", "isolate"),
+    "wipe": ("power off, erase the disk, power on", "wipe"),
+    "isolate": ("cut an instance off from the others and from AWS (needs root and nft)", "isolate"),
     "heal": ("undo `isolate`", "heal"),
-    "freeze": ("stop time for it (SIGSTOP to everything on it)", "freeze"),
+    "freeze": ("suspend every process of an instance (SIGSTOP)", "freeze"),
     "thaw": ("undo `freeze`", "thaw"),
 }
-PAST = {
+PAST_TENSE = {
     "terminate": "terminated",
     "stop": "stopped",
     "start": "started",
@@ -62,7 +62,7 @@ PAST = {
 
 
 def default_folder() -> Path:
-    """Where a person's lab lives: $XDG_STATE_HOME/etcd-asg-agent-lab, which `down` removes."""
+    """Return the default state directory, $XDG_STATE_HOME/etcd-asg-agent-lab. `down` removes it."""
     base = os.environ.get("XDG_STATE_HOME") or str(Path.home() / ".local" / "state")
     return Path(base) / "etcd-asg-agent-lab"
 
@@ -71,7 +71,7 @@ def default_folder() -> Path:
 
 
 def add_parser(subparsers: Verbs) -> argparse.ArgumentParser:
-    """Add `lab` and its verbs; `main` runs what was parsed."""
+    """Add the `lab` command and its verbs. Pass the parsed arguments to `main`."""
     lab = subparsers.add_parser(
         "lab",
         help="run a whole cluster on this computer, on an emulated AWS",
@@ -81,24 +81,24 @@ def add_parser(subparsers: Verbs) -> argparse.ArgumentParser:
     )
     verbs = lab.add_subparsers(metavar="VERB", required=True)
     _add_up(verbs)
-    _add_looking(verbs)
+    _add_inspection_verbs(verbs)
     for name, (text, method) in VERBS.items():
         verb = _verb(verbs, name, text, _change)
         verb.add_argument("id", metavar="ID")
         verb.set_defaults(verb=name, method=method)
-    reboot = _verb(verbs, "reboot", "power off and on; the disk stays", _reboot)
+    reboot = _verb(verbs, "reboot", "power off and on; the disk is kept", _reboot)
     reboot.add_argument("id", metavar="ID")
-    reboot.add_argument("--address-changed", action="store_true", help="come back under another private address")
-    spot = _verb(verbs, "interrupt", "EC2 takes it back as a spot instance: a notice now, then it goes", _interrupt)
+    reboot.add_argument("--address-changed", action="store_true", help="boot with another private address")
+    spot = _verb(verbs, "interrupt", "spot interruption: EC2 gives notice, then reclaims the instance", _interrupt)
     spot.add_argument("id", metavar="ID")
-    spot.add_argument("--seconds", type=float, default=120.0, metavar="N", help="from notice to end (default: 120)")
+    spot.add_argument("--seconds", type=float, default=120.0, metavar="N", help="notice period (default: 120)")
     spot.add_argument("--action", choices=("terminate", "stop", "hibernate"), default="terminate")
-    root = _verb(verbs, "replace-root", "its group replaces its root volume, as in an instance refresh", _replace_root)
+    root = _verb(verbs, "replace-root", "replace the root volume, as an instance refresh does", _replace_root)
     root.add_argument("id", metavar="ID")
-    root.add_argument("--data-too", action="store_true", help="etcd's data is on the root volume, and lost with it")
+    root.add_argument("--data-too", action="store_true", help="also erase etcd's data, as if it were on that volume")
     scale = _verb(verbs, "scale", "set the desired number of instances", _scale)
     scale.add_argument("instances", type=int, metavar="N")
-    _verb(verbs, "down", "end every process and remove every file of the lab", _down)
+    _verb(verbs, "down", "stop every process and remove every file of the lab", _down)
     _add_demo(verbs)
     return lab
 
@@ -113,56 +113,57 @@ def _verb(verbs: Verbs, name: str, text: str, handler: Callable[[argparse.Namesp
 def _add_up(verbs: Verbs) -> None:
     up = _verb(verbs, "up", "start the emulated AWS and a group of instances with the agent on them", _up)
     up.add_argument("--instances", type=int, default=3, metavar="N", help="desired capacity (default: 3)")
-    up.add_argument("--asgs", type=int, default=1, metavar="K", help="spread over K groups, one a zone (default: 1)")
+    up.add_argument("--asgs", type=int, default=1, metavar="K", help="use K groups, one per zone (default: 1)")
     up.add_argument("--etcd", default=None, metavar="PATH", help="the etcd binary (default: on PATH, or fetched)")
-    up.add_argument("--network", choices=("ipv4", "dual", "ipv6"), default="ipv4", help="of subnets (default: ipv4)")
-    up.add_argument("--boot", type=float, default=Pace.boot_s, metavar="S", help="seconds from power on to agent")
+    up.add_argument("--network", choices=("ipv4", "dual", "ipv6"), default="ipv4", help="IP version (default: ipv4)")
+    up.add_argument("--boot", type=float, default=Pace.boot_s, metavar="S", help="seconds from boot to agent start")
     up.add_argument("--launch-hook", type=int, default=0, metavar="S", help="add a launching hook with this timeout")
-    up.add_argument("--terminate-hook", type=int, default=0, metavar="S", help="add a terminating hook likewise")
+    up.add_argument("--terminate-hook", type=int, default=0, metavar="S", help="the same for a terminating hook")
     up.add_argument(
-        "--refuse", action="append", default=[], metavar="NAME", help="a refusal of the real AWS, see below; repeatable"
+        "--refuse", action="append", default=[], metavar="NAME", help="enable a refusal listed below; repeatable"
     )
-    up.epilog = f"refusals of the real AWS, all off by default (`--refuse all`: what AWS always does):\n{described()}"
+    up.epilog = (
+        f"refusals of the real AWS, all off by default (`--refuse all`: those that always apply):\n{help_text()}"
+    )
     up.formatter_class = argparse.RawDescriptionHelpFormatter
     up.add_argument(
-        "--set", action="append", default=[], metavar="KEY=VALUE", help="an agent setting, as timing.loop_interval=2s"
+        "--set", action="append", default=[], metavar="KEY=VALUE", help="agent setting, e.g. timing.loop_interval=2s"
     )
 
 
-def _add_looking(verbs: Verbs) -> None:
+def _add_inspection_verbs(verbs: Verbs) -> None:
     status = _verb(verbs, "status", "show instances, agents and etcd members", _status)
     status.add_argument("--json", action="store_true", help="for scripts")
     etcdctl = _verb(verbs, "etcdctl", "run etcdctl against every member", _etcdctl)
     etcdctl.add_argument("arguments", nargs=argparse.REMAINDER, metavar="...")
     logs = _verb(verbs, "logs", "show the log of an instance's agent", _logs)
     logs.add_argument("id", metavar="ID")
-    logs.add_argument("--etcd", action="store_true", help="etcd's log instead")
+    logs.add_argument("--etcd", action="store_true", help="show etcd's log instead")
     logs.add_argument("-n", "--lines", type=_count, default=50, metavar="N", help="the last N lines (default: 50)")
-    logs.add_argument("-f", "--follow", action="store_true", help="go on until interrupted")
+    logs.add_argument("-f", "--follow", action="store_true", help="print new lines until interrupted")
 
 
 def _count(text: str) -> int:
-    """A number of things, for argparse."""
     count = int(text)
     if count < 0:
-        raise argparse.ArgumentTypeError(f"{text} is less than nothing")
+        raise argparse.ArgumentTypeError(f"{text} is negative")
     return count
 
 
 def _add_demo(verbs: Verbs) -> None:
     from agent.lab import demo
 
-    text = "tell the agent's story in a lab of its own: form, lose, replace, grow"
+    text = "run a demo in a temporary lab: form a cluster, replace the leader, grow, recover"
     demo.add_arguments(_verb(verbs, "demo", text, demo.main))
 
 
 def main(args: argparse.Namespace) -> int:
-    """Run one verb; returns its exit code."""
+    """Run the parsed verb and return its exit code."""
     try:
         code: int = args.handler(args)
     except BrokenPipeError:
-        raise  # whoever read has seen enough
-    except (LabError, OSError) as error:  # a folder that cannot be made, a file that cannot be read: theirs to mend
+        raise  # the reader closed the pipe, which is not an error of the lab
+    except (LabError, OSError) as error:  # OSError: a folder or file that the user has to fix
         print(f"lab: {error}", file=sys.stderr)
         return 1
     return code
@@ -197,10 +198,10 @@ def _up(args: argparse.Namespace) -> int:
         lab.wait_agents(within_s=args.boot + 60)
     except KeyboardInterrupt:
         lab.down()
-        print("lab: interrupted, and down again", file=sys.stderr)
+        print("lab: interrupted; the lab is down", file=sys.stderr)
         return 130
     print(_table(lab))
-    print(f"\nAWS is at {lab.endpoint}; everything is in {lab.folder}; `lab status` shows how it goes on.")
+    print(f"\nAWS is at {lab.endpoint}; the files are in {lab.folder}; `lab status` shows the current state.")
     return 0
 
 
@@ -210,7 +211,7 @@ def _overrides(pairs: list[str]) -> dict[str, dict[str, str]]:
         key, equals, value = pair.partition("=")
         section, dot, name = key.partition(".")
         if not (equals and dot and name):
-            raise LabError(f"--set wants SECTION.KEY=VALUE, not {pair!r}")
+            raise LabError(f"--set expects SECTION.KEY=VALUE, not {pair!r}")
         sections.setdefault(section, {})[name] = value
     return sections
 
@@ -250,12 +251,12 @@ def _row(instance: Instance) -> tuple[str, ...]:
         instance.address,
         instance.state,
         instance.lifecycle,
-        _agent_word(instance),
-        _etcd_word(instance),
+        _agent_state(instance),
+        _etcd_state(instance),
     )
 
 
-def _agent_word(instance: Instance) -> str:
+def _agent_state(instance: Instance) -> str:
     marks = [word for word, true in (("frozen", instance.frozen), ("isolated", instance.isolated)) if true]
     if not instance.powered:
         return "no power"
@@ -264,7 +265,7 @@ def _agent_word(instance: Instance) -> str:
     return ", ".join(marks) or f"up ({instance.agent_pid})"
 
 
-def _etcd_word(instance: Instance) -> str:
+def _etcd_state(instance: Instance) -> str:
     from agent.lab.members import status
 
     if not instance.etcd_pids:
@@ -274,7 +275,7 @@ def _etcd_word(instance: Instance) -> str:
 
 
 def _change(args: argparse.Namespace) -> int:
-    print(f"{PAST[args.verb]} {getattr(_attach(args), args.method)(args.id)}")
+    print(f"{PAST_TENSE[args.verb]} {getattr(_attach(args), args.method)(args.id)}")
     return 0
 
 
@@ -287,13 +288,13 @@ def _reboot(args: argparse.Namespace) -> int:
 
 def _interrupt(args: argparse.Namespace) -> int:
     instance = _attach(args).interrupt(args.id, args.seconds, args.action)
-    print(f"EC2 is to {args.action} {instance} in {args.seconds:g} s, and has told it")
+    print(f"EC2 will {args.action} {instance} in {args.seconds:g} s; the notice is in IMDS")
     return 0
 
 
 def _replace_root(args: argparse.Namespace) -> int:
     instance = _attach(args).replace_root_volume(args.id, data_too=args.data_too)
-    print(f"Auto Scaling is to replace the root volume of {instance}")
+    print(f"Auto Scaling will replace the root volume of {instance}")
     return 0
 
 

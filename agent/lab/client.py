@@ -1,7 +1,7 @@
-"""Lab: what tests, the demo and the command line do to a cloud in a box.
+"""The client that tests, the demo and the command line use to control a lab.
 
-House rules: every method either did what its name says or raises LabError with one line for a person; instance IDs may
-be abbreviated as long as they stay unambiguous; nothing here remembers what the daemon knows.
+- A method that fails raises LabError with a one-line message.
+- Instance IDs may be abbreviated as long as they stay unambiguous. The daemon's state is never cached.
 """
 
 from __future__ import annotations
@@ -31,21 +31,21 @@ from agent.model.addresses import in_url
 
 READY_WITHIN_S = 60.0
 DOWN_WITHIN_S = 20.0
-CONTROL_PATIENCE_S = 30.0
+CONTROL_TIMEOUT_S = 30.0
 
 
 @dataclass(frozen=True)
 class Instance:
-    """One instance as the lab sees it from outside."""
+    """The state of one instance, as the daemon reports it."""
 
     id: str
     group: str
     zone: str
     address: str
     state: str
-    """EC2's word: pending, running, shutting-down, terminated, stopping, stopped."""
+    """The EC2 state: pending, running, shutting-down, terminated, stopping or stopped."""
     lifecycle: str
-    """Auto Scaling's word: Pending, Pending:Wait, ..., InService, ..., or empty outside any group."""
+    """The Auto Scaling lifecycle state, such as Pending:Wait or InService. Empty outside a group."""
     health: str
     powered: bool
     frozen: bool
@@ -53,23 +53,23 @@ class Instance:
     agent_pid: int | None
     agent_starts: int
     agent_exit: int | None
-    """How the agent last ended: its exit code, negative for a signal."""
+    """The agent's last exit code, negative for a signal."""
     etcd_pids: tuple[int, ...]
     folder: Path
 
     @property
     def log(self) -> Path:
-        """What the agent wrote to its standard output and error."""
+        """The agent's standard output and standard error."""
         return self.folder / "agent.log"
 
     @property
     def disk(self) -> Path:
-        """The agent's data root; it outlives the instance until the lab goes down."""
+        """The agent's data root. It is kept after termination, until the lab goes down."""
         return self.folder / "disk"
 
     @property
     def living(self) -> bool:
-        """Whether EC2 would still start or run it."""
+        """Whether the instance is neither shutting down nor terminated."""
         return self.state not in ("shutting-down", "terminated")
 
 
@@ -82,17 +82,17 @@ class Lab:
         self.region: str = state["region"]
         self.pid: int = state["pid"]
         self._daemon = daemon
-        if daemon is not None:  # whoever ends it and whenever: somebody must collect what is left of a child
+        if daemon is not None:  # reap the daemon as soon as it exits, whatever stops it
             threading.Thread(target=daemon.wait, name="lab-daemon", daemon=True).start()
         self.tls: ClientTls | None = None
-        """By which its members are asked; None: they speak no TLS."""
+        """The TLS files for connecting to members. None: the members do not use TLS."""
         self._clients: dict[str, Any] = {}
 
-    # ---- coming and going ----
+    # ---- starting and stopping ----
 
     @classmethod
     def start(cls, spec: LabSpec, folder: Path, *, lifeline: bool = False) -> Lab:
-        """Bring a lab up in a folder. With `lifeline` it ends by itself when this process does, however it dies."""
+        """Start a lab in a folder. With `lifeline`, the lab stops when this process exits, even by SIGKILL."""
         folder = folder.resolve()
         _refuse_if_up(folder)
         _require_tools(spec)
@@ -102,14 +102,14 @@ class Lab:
         try:
             return cls(folder, _wait_ready(folder, daemon), daemon)
         except BaseException:
-            _end(daemon)
+            _stop_daemon(daemon)
             sweep.end_processes(folder)
             sweep.remove_files(folder)
             raise
 
     @classmethod
     def attach(cls, folder: Path) -> Lab:
-        """The lab that runs in a folder. Raises LabError if none does."""
+        """Return the lab that runs in a folder. Raise LabError if none does."""
         folder = folder.resolve()
         state = sweep.read_state(folder)
         if state is None:
@@ -119,13 +119,13 @@ class Lab:
         return cls(folder, state)
 
     def down(self, *, keep_files: bool = False) -> None:
-        """End every process of the lab and, unless told otherwise, remove every file."""
+        """Stop every process of the lab, and remove its files unless `keep_files` is set."""
         try:
             self._call("POST", "/lab/down")
         except LabError:
             processes.send(self.pid, signal.SIGTERM)
         self._await_end()
-        _clear_away(self.folder, keep_files=keep_files)
+        _remove_leftovers(self.folder, keep_files=keep_files)
 
     def _await_end(self) -> None:
         deadline = time.monotonic() + DOWN_WITHIN_S
@@ -141,48 +141,48 @@ class Lab:
     def _is_alive(self) -> bool:
         return self._daemon.poll() is None if self._daemon is not None else processes.alive(self.pid)
 
-    # ---- looking ----
+    # ---- reading the state ----
 
     def status(self) -> dict[str, Any]:
-        """Everything the daemon knows, as JSON."""
+        """Return the daemon's status document."""
         found: dict[str, Any] = self._call("GET", "/lab/status")
         return found
 
-    def instances(self, *, all: bool = False) -> tuple[Instance, ...]:  # noqa: A002 - reads as what it means
-        """The living instances in order of launch; with `all`, also those that EC2 still shows as terminated."""
+    def instances(self, *, all: bool = False) -> tuple[Instance, ...]:  # noqa: A002 - `all=True` reads well
+        """Return the instances in launch order. `all` includes those that are shutting down or terminated."""
         found = [_instance(raw) for raw in self.status()["instances"]]
         return tuple(instance for instance in found if all or instance.living)
 
     def instance(self, instance_id: str) -> Instance:
-        """One instance, living or not, by its ID or an unambiguous part of it."""
+        """Return the instance, in any state, with this ID or this unambiguous part of an ID."""
         found = self.instances(all=True)
         exact = [instance for instance in found if instance.id == instance_id]
         matching = exact or [instance for instance in found if instance_id in instance.id]
         if len(matching) != 1:
-            raise LabError(_which(instance_id, matching or found, known=bool(matching)))
+            raise LabError(_no_match_message(instance_id, matching or found, known=bool(matching)))
         return matching[0]
 
     def addresses(self) -> tuple[str, ...]:
-        """The addresses of the machines that have power."""
+        """Return the addresses of the machines that are powered on."""
         return tuple(instance.address for instance in self.instances() if instance.powered)
 
     def calls(self, since: int = 0) -> list[dict[str, Any]]:
-        """The AWS calls after a sequence number: seq, at, service, operation, caller, status, resource, fault."""
+        """Return the AWS calls after a sequence number, each with the fields of `calls.Entry`."""
         found: list[dict[str, Any]] = self._call("GET", f"/lab/calls?since={since}")
         return found
 
     def last_call(self) -> int:
-        """The sequence number of the newest call, to count from."""
+        """Return the sequence number of the newest call, to pass to `calls`."""
         calls = self.calls()
         return int(calls[-1]["seq"]) if calls else 0
 
     def counters(self) -> list[dict[str, Any]]:
-        """How often each (service, operation, caller, status) was called."""
+        """Return the number of calls per (service, operation, caller, status)."""
         found: list[dict[str, Any]] = self._call("GET", "/lab/counters")
         return found
 
     def aws(self, service: str) -> Any:
-        """A boto3 client of the emulated AWS, as its operator."""
+        """Return a boto3 client for the emulated AWS, with the operator's credentials."""
         if service not in self._clients:
             from agent.lab.foundation import client
 
@@ -192,11 +192,11 @@ class Lab:
     # ---- instances ----
 
     def terminate(self, instance_id: str) -> str:
-        """EC2 TerminateInstances: power off, for ever. Returns the full ID, as every verb does."""
+        """Call EC2 TerminateInstances. Return the full instance ID, as every verb does."""
         return self._ec2(instance_id, "terminate_instances")
 
     def stop(self, instance_id: str) -> str:
-        """EC2 StopInstances, with the group told not to replace it, as an operator would."""
+        """Call EC2 StopInstances, after suspending the group's processes that would replace the instance."""
         found = self.instance(instance_id)
         if found.group:
             self.aws("autoscaling").suspend_processes(
@@ -205,7 +205,7 @@ class Lab:
         return self._ec2(found.id, "stop_instances")
 
     def start_again(self, instance_id: str) -> str:
-        """EC2 StartInstances; when nothing in its group is stopped any more, the group looks after it again."""
+        """Call EC2 StartInstances. Resume the group's health checks once none of its instances is stopped."""
         found = self.instance(instance_id)
         self._ec2(found.id, "start_instances")
         stopped = [other for other in self.instances() if other.group == found.group and other.state == "stopped"]
@@ -223,37 +223,36 @@ class Lab:
         return found.id
 
     def act(self, instance_id: str, verb: str) -> str:
-        """One verb of the control API: kill-agent, kill-etcd, reboot, wipe, freeze, thaw, ..."""
+        """Apply a verb of the control API: kill-agent, kill-etcd, reboot, wipe, freeze, thaw, ..."""
         found = self.instance(instance_id).id
         self._call("POST", f"/lab/instances/{found}/{verb}")
         return found
 
     def kill_agent(self, instance_id: str) -> str:
-        """SIGKILL to the agent alone; it is started again after the backoff."""
+        """Send SIGKILL to the agent only. It restarts after the backoff."""
         return self.act(instance_id, "kill-agent")
 
     def stop_agent(self, instance_id: str) -> str:
-        """SIGTERM to the agent, which stays stopped."""
+        """Send SIGTERM to the agent and keep it stopped."""
         return self.act(instance_id, "stop-agent")
 
     def start_agent(self, instance_id: str) -> str:
-        """Start a stopped agent."""
         return self.act(instance_id, "start-agent")
 
     def kill_etcd(self, instance_id: str) -> str:
-        """SIGKILL to etcd alone."""
+        """Send SIGKILL to etcd only."""
         return self.act(instance_id, "kill-etcd")
 
     def reboot(self, instance_id: str, *, address_changed: bool = False) -> str:
-        """Power off and on, with the disk; under another address if wanted."""
+        """Power off and on, keeping the disk. `address_changed` assigns a new private address."""
         return self.act(instance_id, "move" if address_changed else "reboot")
 
     def wipe(self, instance_id: str) -> str:
-        """Power off, lose the disk, power on."""
+        """Power off, erase the disk, and power on."""
         return self.act(instance_id, "wipe")
 
     def isolate(self, instance_id: str) -> str:
-        """Cut it off from the others and from AWS. LabError if this computer cannot do that (root and nft)."""
+        """Cut the instance off from the others and from AWS. Raise LabError without root and nft."""
         return self.act(instance_id, "isolate")
 
     def heal(self, instance_id: str) -> str:
@@ -261,7 +260,7 @@ class Lab:
         return self.act(instance_id, "heal")
 
     def freeze(self, instance_id: str) -> str:
-        """SIGSTOP to everything on it."""
+        """Send SIGSTOP to every process of the instance."""
         return self.act(instance_id, "freeze")
 
     def thaw(self, instance_id: str) -> str:
@@ -283,19 +282,19 @@ class Lab:
         except ClientError as error:
             raise LabError(error.response["Error"].get("Message", str(error))) from None
 
-    # ---- weather and pace ----
+    # ---- faults and pace ----
 
     def fault(self, **fault: Any) -> str:
-        """Begin a fault (the fields of `weather.Fault`); returns its ID."""
+        """Inject a fault and return its ID. The keywords are the fields of `faults.Fault`."""
         return str(self._call("POST", "/lab/faults", fault)["id"])
 
     def clear_faults(self, fault_id: str | None = None) -> int:
-        """End one fault, or all; returns how many ended."""
+        """Clear one fault, or all. Return how many were cleared."""
         return int(self._call("DELETE", f"/lab/faults/{fault_id}" if fault_id else "/lab/faults")["ended"])
 
     @contextmanager
     def weather(self, **fault: Any) -> Iterator[str]:
-        """A fault for the length of a `with` block."""
+        """Inject a fault for the duration of a `with` block."""
         fault_id = self.fault(**fault)
         try:
             yield fault_id
@@ -303,15 +302,15 @@ class Lab:
             self.clear_faults(fault_id)
 
     def imds(self, instance_id: str, path: str, value: str | None) -> None:
-        """Let an instance's IMDS say `value` (None: 404) at a path below /latest/."""
+        """Make an instance's IMDS return `value` (None: 404) at a path below /latest/."""
         self._imds(instance_id, {"path": path, "value": value})
 
     def imds_restore(self, instance_id: str, path: str) -> None:
-        """Let the cloud speak again at that path."""
+        """Undo `imds` for this path."""
         self._imds(instance_id, {"path": path, "restore": True})
 
     def imds_fault(self, instance_id: str, fault: str | None) -> None:
-        """Break an instance's IMDS: "error" (500), "hang", "refuse", or None to mend it."""
+        """Break an instance's IMDS with "error" (500), "hang" or "refuse". None repairs it."""
         self._imds(instance_id, {"fault": fault})
 
     def spot_notice(self, instance_id: str, action: str = "terminate", at: str = "2030-01-01T00:00:00Z") -> None:
@@ -319,23 +318,23 @@ class Lab:
         self.imds(instance_id, "meta-data/spot/instance-action", json.dumps({"action": action, "time": at}))
 
     def interrupt(self, instance_id: str, seconds: float = 120.0, action: str = "terminate") -> str:
-        """EC2 takes a spot instance back: a notice now, and so many seconds later it is terminated (or stopped)."""
+        """Reclaim a spot instance: publish the notice now, and terminate or stop the instance after `seconds`."""
         found = self.instance(instance_id).id
         self._call("POST", f"/lab/instances/{found}/interrupt", {"action": action, "seconds": seconds})
         return found
 
     def replace_root_volume(self, instance_id: str, target: str = "InService", *, data_too: bool = False) -> str:
-        """Auto Scaling replaces its root volume, as in a refresh with the strategy ReplaceRootVolume.
+        """Replace the root volume, as an instance refresh with the strategy ReplaceRootVolume does.
 
-        `target`: what IMDS says as `target-lifecycle-state` until it is replaced, which no document of AWS tells.
-        `data_too`: etcd's data is on the root volume, and lost with it.
+        `target`: the `target-lifecycle-state` in IMDS during the replacement. AWS does not document it.
+        `data_too`: also erase etcd's data, as if it were on the root volume.
         """
         found = self.instance(instance_id).id
         self._call("POST", f"/lab/instances/{found}/root-volume", {"target": target, "data_too": data_too})
         return found
 
     def recommend_rebalance(self, instance_id: str) -> str:
-        """EC2 recommends to replace a spot instance; nothing follows from it."""
+        """Publish a rebalance recommendation in IMDS. No interruption follows."""
         found = self.instance(instance_id).id
         self._call("POST", f"/lab/instances/{found}/interrupt", {"action": "rebalance"})
         return found
@@ -344,15 +343,15 @@ class Lab:
         self._call("POST", f"/lab/instances/{self.instance(instance_id).id}/imds", body)
 
     def change(self, **wanted: Any) -> None:
-        """`pace={...}`, `settings={...}`, `environment={...}`, `agent_command=[...]`, `honours_preconditions=bool`.
+        """Change the lab's `pace`, `settings`, `environment`, `agent_command`, `honours_preconditions` or `refusals`.
 
-        `refusals=[...]`: exactly these are on from now on (see `agent.lab.refusals`).
+        `refusals` replaces the list of enabled refusals (see `agent.lab.refusals`).
         """
         self._call("POST", "/lab/change", wanted)
 
     @contextmanager
     def refusing(self, *refusals: str) -> Iterator[None]:
-        """These refusals, besides those that are on already, for the length of a `with` block."""
+        """Enable more refusals for the duration of a `with` block."""
         before: list[str] = self.status()["refusals"]
         self.change(refusals=[*before, *refusals])
         try:
@@ -365,12 +364,12 @@ class Lab:
     def etcdctl(
         self, *arguments: str, timeout_s: float = 30.0, capture: bool = True
     ) -> subprocess.CompletedProcess[str]:
-        """Run etcdctl against every machine that has power."""
+        """Run etcdctl against every machine that is powered on."""
         status = self.status()
         scheme = "http" if self.tls is None else "https"
         endpoints = ",".join(f"{scheme}://{in_url(address)}:2379" for address in self.addresses())
         if not endpoints:
-            raise LabError("no machine has power: there is nobody to ask")
+            raise LabError("no machine is powered on, so etcdctl has no endpoint")
         command = [_etcdctl_beside(status["etcd"]), f"--endpoints={endpoints}", *_flags(self.tls), *arguments]
         try:
             return subprocess.run(
@@ -384,12 +383,12 @@ class Lab:
         except FileNotFoundError:
             raise LabError(f"there is no {command[0]}: install etcd's client, or pass --etcd") from None
         except subprocess.TimeoutExpired:
-            raise LabError(f"etcdctl did not end within {timeout_s:g} s") from None
+            raise LabError(f"etcdctl did not finish within {timeout_s:g} s") from None
 
     # ---- waiting ----
 
     def wait_for(self, what: str, done: Callable[[Lab], bool], within_s: float = 30.0) -> float:
-        """Wait until something holds; returns the seconds it took. LabError names what did not come about."""
+        """Wait until `done` is true and return the seconds it took. On timeout, raise LabError naming `what`."""
         began = time.monotonic()
         while not done(self):
             if time.monotonic() - began > within_s:
@@ -398,7 +397,7 @@ class Lab:
         return time.monotonic() - began
 
     def wait_agents(self, count: int | None = None, within_s: float = 30.0) -> float:
-        """Wait until `count` agents (default: as many as fulfil the desired capacity) were started."""
+        """Wait until `count` agents have started. The default is as many as the desired capacity needs."""
         wanted = self._instances_wanted() if count is None else count
         return self.wait_for(
             f"{wanted} agents started",
@@ -411,40 +410,40 @@ class Lab:
         counted = capacity.unit(refusals.read(status["refusals"]))
         return sum(map(counted.instances, status["groups"].values()))
 
-    # ---- the wire ----
+    # ---- the control API ----
 
     def _call(self, method: str, path: str, body: Mapping[str, Any] | None = None) -> Any:
         where = urlsplit(self.endpoint)
         assert where.hostname is not None
-        connection = http.client.HTTPConnection(where.hostname, where.port, timeout=CONTROL_PATIENCE_S)
+        connection = http.client.HTTPConnection(where.hostname, where.port, timeout=CONTROL_TIMEOUT_S)
         try:
             connection.request(method, path, json.dumps(body) if body is not None else None)
             answer = connection.getresponse()
-            said = json.loads(answer.read())
+            reply = json.loads(answer.read())
         except (OSError, http.client.HTTPException, ValueError) as error:
             raise LabError(f"the lab's daemon does not answer ({error}): see {self.folder / sweep.LOG}") from None
         finally:
             connection.close()
         if answer.status != http.client.OK:
-            raise LabError(said["error"])
-        return said
+            raise LabError(reply["error"])
+        return reply
 
 
 def clean_up(folder: Path) -> bool:
-    """Take down whatever is in a folder, dead or alive; whether there was anything."""
+    """Stop and remove the lab in a folder, whether its daemon runs or not. Return whether there was one."""
     folder = folder.resolve()
     state = sweep.read_state(folder)
     if state is not None and processes.alive(state["pid"]):
         Lab(folder, state).down()
         return True
-    existed = any((folder / name).exists() for name in sweep.OURS)
-    _clear_away(folder, keep_files=False)
+    existed = any((folder / name).exists() for name in sweep.LAB_FILES)
+    _remove_leftovers(folder, keep_files=False)
     return existed
 
 
-def _clear_away(folder: Path, *, keep_files: bool) -> None:
+def _remove_leftovers(folder: Path, *, keep_files: bool) -> None:
     if not sweep.end_processes(folder):
-        raise LabError(f"some processes of the lab in {folder} would not die")
+        raise LabError(f"some processes of the lab in {folder} did not exit after SIGKILL")
     if keep_files:
         (folder / sweep.STATE).unlink(missing_ok=True)
     else:
@@ -456,7 +455,7 @@ def _refuse_if_up(folder: Path) -> None:
     if state is None:
         return
     if processes.alive(state["pid"]):
-        raise LabError(f"a lab is already up in {folder} ({state['endpoint']}): `lab down` ends it")
+        raise LabError(f"a lab is already up in {folder} ({state['endpoint']}): `lab down` stops it")
     raise LabError(f"a lab died in {folder}: `lab down` cleans up after it")
 
 
@@ -489,7 +488,7 @@ def _spawn(folder: Path, *, lifeline: bool) -> subprocess.Popen[bytes]:
 
 
 def _daemon_environment() -> dict[str, str]:
-    """Ours, without anything that could lead an AWS client or a proxy off loopback."""
+    """Return this process's environment without the variables that could send AWS calls off loopback."""
     kept = {
         name: value
         for name, value in os.environ.items()
@@ -505,13 +504,13 @@ def _wait_ready(folder: Path, daemon: subprocess.Popen[bytes]) -> dict[str, Any]
         if state is not None:
             return state
         if daemon.poll() is not None:
-            lines = (folder / sweep.LOG).read_text().strip().splitlines() or ["it said nothing"]
+            lines = (folder / sweep.LOG).read_text().strip().splitlines() or ["its log is empty"]
             raise LabError(f"the lab did not come up: {lines[-1].removeprefix('lab: ')}")
         time.sleep(0.02)
     raise LabError(f"the lab did not come up within {READY_WITHIN_S:g} s")
 
 
-def _end(daemon: subprocess.Popen[bytes]) -> None:
+def _stop_daemon(daemon: subprocess.Popen[bytes]) -> None:
     daemon.terminate()
     try:
         daemon.wait(DOWN_WITHIN_S)
@@ -527,7 +526,7 @@ def _instance(raw: Mapping[str, Any]) -> Instance:
     return Instance(**{**values, "etcd_pids": tuple(raw["etcd_pids"]), "folder": Path(raw["folder"])})
 
 
-def _which(instance_id: str, candidates: list[Instance] | tuple[Instance, ...], *, known: bool) -> str:
+def _no_match_message(instance_id: str, candidates: list[Instance] | tuple[Instance, ...], *, known: bool) -> str:
     names = ", ".join(instance.id for instance in candidates) or "none"
     return f"{instance_id} could be {names}" if known else f"no instance {instance_id}; there are: {names}"
 

@@ -2,11 +2,11 @@
 
     python -m agent.lab.cloud STATE_DIR [--lifeline]
 
-reads STATE_DIR/spec.json, writes STATE_DIR/lab.json when everything is up, and runs until SIGTERM, `POST /lab/down`, or
-(with --lifeline) the end of its standard input. `agent.lab.client` starts it; nobody else needs to.
+`agent.lab.client` starts it. It reads STATE_DIR/spec.json and writes STATE_DIR/lab.json when it is ready. It runs until
+SIGTERM, `POST /lab/down`, or (with --lifeline) the end of its standard input.
 
-House rules: one lock for everything that EC2 and Auto Scaling know; the ticker settles the cloud ten times a second and
-never dies of an exception.
+One lock guards all EC2 and Auto Scaling state. A ticker thread calls `Cloud.settle` ten times a second and survives
+every exception.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ from agent.lab.enforcement import Backends, Enforcement, role_in
 from agent.lab.fleet import Fleet
 from agent.lab.gateway import Gateway
 from agent.lab.imds import ImdsFault, Leaves
-from agent.lab.power import StateWalk
+from agent.lab.power import StateTransitions
 from agent.lab.refusals import archives, capacity, targets
 from agent.lab.refusals import ec2 as ec2_refusals
 from agent.lab.spec import ACCOUNT, CLOUD_PORT, REGION, ROLE, LabError, LabSpec, Pace
@@ -73,10 +73,10 @@ TARGET = "meta-data/autoscaling/target-lifecycle-state"
 
 
 class QuietHandler(MotoRequestHandler):
-    """Serves without a line a request."""
+    """A request handler that does not log requests."""
 
-    def log(self, type: str, message: str, *args: Any) -> None:  # noqa: A002 - the parent's name for it
-        """The call log has it."""
+    def log(self, type: str, message: str, *args: Any) -> None:  # noqa: A002 - the base class's parameter name
+        """Do nothing: the call log records every request."""
 
 
 class Dispatcher(DomainDispatcherApplication):
@@ -92,7 +92,7 @@ class Dispatcher(DomainDispatcherApplication):
 
 
 class Cloud:
-    """A lab, running."""
+    """A running lab, inside the daemon."""
 
     def __init__(
         self, folder: Path, spec: LabSpec, block: Block, listener: socket.socket, down: threading.Event
@@ -110,14 +110,14 @@ class Cloud:
         self.ec2: Any = ec2_backends[ACCOUNT][REGION]
         self.groups = cast("groups.Backend", autoscaling_backends[ACCOUNT][REGION])
         self.keys = metadata.RoleKeys(sts_backends[ACCOUNT]["aws"])
-        self.walk = StateWalk()
+        self.transitions = StateTransitions()
         self.iam: Any = iam_backends[ACCOUNT]["aws"]
         self._enforcement = Enforcement(Backends(self.iam, s3_backends[ACCOUNT]["aws"], self.groups))
         self.interruptions = interruptions.Interruptions()
-        control = Control(self, lambda: self.gateway.weather, lambda: self.gateway.calls)
+        control = Control(self, lambda: self.gateway.faults, lambda: self.gateway.calls)
         moto = Dispatcher()
         self.gateway = Gateway(
-            moto, control, self.lock, self.settle, self._who, self._objection, self._in_place_of_moto
+            moto, control, self.lock, self.settle, self._caller_of, self._denial, self._in_place_of_moto
         )
         self.gateway.honours_preconditions = spec.honours_preconditions
         self._server = make_server(
@@ -129,12 +129,12 @@ class Cloud:
             fd=listener.fileno(),
         )
 
-    # ---- life ----
+    # ---- starting and stopping ----
 
     def start(self) -> None:
-        """Serve, build the foundation, and say that all is ready."""
+        """Start serving, create the AWS resources, and write the state file that signals readiness."""
         threading.Thread(target=self._server.serve_forever, name="aws", daemon=True).start()
-        foundation.lay(self.endpoint, self.block, self.spec)
+        foundation.create_resources(self.endpoint, self.block, self.spec)
         threading.Thread(target=self._tick, name="ticker", daemon=True).start()
         state = {"pid": os.getpid(), "block": self.block.x, "endpoint": self.endpoint, "region": REGION}
         temporary = self.folder / f"{sweep.STATE}.new"
@@ -147,49 +147,48 @@ class Cloud:
                 with self.lock:
                     self.settle()
                     self.fleet.tick(time.monotonic())
-            except Exception:  # the cloud goes on; the log says what it could not do
+            except Exception:  # one failed tick must not stop the lab
                 log.exception("tick failed")
 
     def close(self) -> None:
-        """End every process of every machine; nothing is launched any more."""
+        """Kill every process of every machine, and launch no more."""
         self.down.set()
         with self.lock:
             self.fleet.close()
-        self.gateway.weather.clear()
+        self.gateway.faults.clear()
 
-    # ---- the laws of this cloud ----
+    # ---- emulated behaviour ----
 
     @property
     def pace(self) -> Pace:
-        """How long things take at the moment."""
         return self.spec.pace
 
     def settle(self) -> None:
-        """Let time act on EC2, the groups and the machines. The caller holds the lock.
+        """Advance EC2, the groups and the machines to the current time. The caller holds the lock.
 
-        Not once the lab is going down: a tick or a request that waited for the lock would boot machines after the
-        cleanup.
+        Do nothing once the lab is going down. Otherwise a tick or request that was waiting for the lock would boot
+        machines after the cleanup.
         """
         if self.down.is_set():
             return
         now = time.monotonic()
         self.interruptions.settle(self.ec2, now)
-        self.walk.settle(self.ec2, now, self.pace)
+        self.transitions.settle(self.ec2, now, self.pace)
         for group in self.groups.groups:
             group.unit = capacity.unit(refusals.read(self.spec.refusals))
-            groups.settle(group, now, self.pace, self._allot)
-        self.walk.settle(self.ec2, now, self.pace)
+            groups.settle(group, now, self.pace, self._assign_address)
+        self.transitions.settle(self.ec2, now, self.pace)
         volumes.settle(self.ec2, self.pace.attaching_s)
         before = set(self.fleet.machines)
         self.fleet.follow(self.ec2.all_instances(), self._leaves, now)
         terminated = before - set(self.fleet.machines)
-        if terminated:  # moto drops a target at a call of TerminateInstances only, not at a scale-in or an interruption
+        if terminated:  # moto drops a target only on TerminateInstances, not on a scale-in or an interruption
             elbv2_backends[ACCOUNT][REGION].notify_terminate_instances(sorted(terminated))
 
-    def _allot(self, subnet_id: str) -> str | None:
+    def _assign_address(self, subnet_id: str) -> str | None:
         subnet = self.ec2.get_subnet(subnet_id)
         cidr = str(subnet.cidr_block)
-        return self.fleet.address_in(cidr) if self.block.holds(cidr.partition("/")[0]) else None
+        return self.fleet.address_in(cidr) if self.block.contains(cidr.partition("/")[0]) else None
 
     def _leaves(self, instance_id: str) -> Leaves:
         def read() -> Mapping[str, str]:
@@ -197,22 +196,22 @@ class Cloud:
                 instance = self.ec2.get_instance(instance_id)
                 found = self.groups.find(instance_id)
                 member = found[1] if found else None
-                said = metadata.leaves(instance, member, _tags(instance), self.keys, self._role_of(instance_id))
-                return {**said, TARGET: member.target} if member and member.target else said
+                paths = metadata.leaves(instance, member, _tags(instance), self.keys, self._role_of(instance_id))
+                return {**paths, TARGET: member.target} if member and member.target else paths
 
         return read
 
     def _role_of(self, instance_id: str) -> str:
-        """The role in the instance profile of its group's launch template; the lab's own, if that names none."""
+        """Return the role from the launch template of the instance's group, or the lab's role if it has none."""
         found = self.groups.find(instance_id)
         return (role_in(found[0].ec2_launch_template, self.iam) if found else None) or ROLE
 
-    def _objection(self, environ: Mapping[str, Any], call: Call) -> str | None:
+    def _denial(self, environ: Mapping[str, Any], call: Call) -> str | None:
         if not self.spec.enforces_iam:
             return None
         with self.lock:
             role = self._role_of(call.caller) if call.caller.startswith("i-") else ""
-            return self._enforcement.objection(environ, call, None if call.caller == "operator" else role)
+            return self._enforcement.denial(environ, call, None if call.caller == "operator" else role)
 
     def _in_place_of_moto(self, call: Call, sent: Mapping[str, str]) -> ec2_refusals.Reply | None:
         on = refusals.read(self.spec.refusals)
@@ -222,18 +221,18 @@ class Cloud:
         instance = self.ec2.get_instance_by_id(instance_id)
         return str(instance.placement.zone) if instance else ""
 
-    def _who(self, access_key_id: str) -> str:
+    def _caller_of(self, access_key_id: str) -> str:
         if access_key_id == foundation.OPERATOR_KEY:
             return "operator"
         return self.keys.owner(access_key_id) or access_key_id
 
-    # ---- what the control API asks ----
+    # ---- the control API ----
 
     def status(self) -> dict[str, Any]:
-        """Everything there is, for people and tests."""
+        """Return the lab's settings and the state of every group and instance."""
         with self.lock:
             machines = tuple(self.fleet.machines)
-        running = processes.marked(machines)  # reads all of /proc: no call to EC2 or IMDS should wait for that
+        running = processes.marked(machines)  # scans /proc: EC2 and IMDS calls must not wait for that
         with self.lock:
             instances = [self._describe(instance, running) for instance in self.ec2.all_instances()]
             desired = {group.name: group.desired_capacity for group in self.groups.groups}
@@ -266,7 +265,7 @@ class Cloud:
             "health": found[1].health_status if found else "",
             "powered": bool(machine and machine.powered),
             "frozen": bool(machine and machine.frozen),
-            "isolated": bool(machine and self.fleet.firewall.is_cut(machine.address)),
+            "isolated": bool(machine and self.fleet.firewall.is_isolated(machine.address)),
             "agent_pid": agent,
             "agent_starts": machine.starts if machine else 0,
             "agent_exit": machine.last_exit if machine else None,
@@ -275,7 +274,7 @@ class Cloud:
         }
 
     def change(self, wanted: dict[str, Any]) -> None:
-        """Another pace, agent settings (from the next boot on), a store that ignores preconditions, other refusals."""
+        """Apply `Lab.change`. New agent settings take effect at each machine's next boot."""
         with self.lock:
             pace = replace(self.spec.pace, **wanted.get("pace", {}))
             named = ("settings", "environment", "agent_command", "refusals")
@@ -288,17 +287,17 @@ class Cloud:
         self.gateway.honours_preconditions = wanted.get("honours_preconditions", self.gateway.honours_preconditions)
 
     def act(self, instance_id: str, verb: str) -> dict[str, Any]:
-        """One verb on one machine."""
+        """Apply a verb to one machine."""
         with self.lock:
             if verb == "move":
                 return {"address": self._move(instance_id)}
             return self.fleet.act(instance_id, verb, time.monotonic())
 
     def _move(self, instance_id: str) -> str:
-        """A new private address in the same subnet, in EC2, IMDS and under the machine."""
+        """Give the instance a new private address in the same subnet, reboot its machine, and return the address."""
         self.fleet.machine(instance_id)
         instance = self.ec2.get_instance(instance_id)
-        address = self._allot(instance.subnet_id)
+        address = self._assign_address(instance.subnet_id)
         assert address is not None
         interface = instance.nics[0]
         interface.private_ip_address = address
@@ -306,19 +305,19 @@ class Cloud:
         self.fleet.move(instance_id, address, time.monotonic())
         return address
 
-    def spoil_imds(self, instance_id: str, wanted: dict[str, Any]) -> None:
-        """Lay a value over a path, take it off again, or break the whole service."""
+    def override_imds(self, instance_id: str, wanted: dict[str, Any]) -> None:
+        """Override an IMDS path, remove an override, or set the fault of the whole service."""
         with self.lock:
             machine = self.fleet.machine(instance_id)
             if "fault" in wanted:
-                self.fleet.spoil_metadata(instance_id, ImdsFault(wanted["fault"] or ""))
+                self.fleet.set_imds_fault(instance_id, ImdsFault(wanted["fault"] or ""))
             elif wanted.get("restore"):
                 machine.metadata.overrides.pop(wanted["path"], None)
             else:
                 machine.metadata.overrides[wanted["path"]] = wanted["value"]
 
     def interrupt(self, instance_id: str, wanted: dict[str, Any]) -> None:
-        """A spot notice after which the instance really goes, or a mere recommendation."""
+        """Schedule a spot interruption, or only publish a rebalance recommendation."""
         with self.lock:
             where = self.fleet.machine(instance_id).metadata
             if wanted["action"] == "rebalance":
@@ -327,7 +326,7 @@ class Cloud:
             self.interruptions.announce(instance_id, where, wanted["action"], wanted["seconds"], time.monotonic())
 
     def replace_root_volume(self, instance_id: str, target: str, data_too: bool) -> None:
-        """As an instance refresh does: hooks, a reboot from the new volume, and the way back into service."""
+        """Replace the root volume as an instance refresh does: run the hooks, reboot, and return to service."""
         with self.lock:
             found = self.groups.find(instance_id)
             if found is None or found[1].lifecycle_state != "InService":
@@ -340,12 +339,12 @@ class Cloud:
             groups.begin_replacing_root(*found, target, replace_it)
 
     def go_down(self) -> None:
-        """End soon: after this request is answered."""
+        """Ask the daemon to exit."""
         self.down.set()
 
 
 def _tags(instance: Any) -> dict[str, str]:
-    """IMDS shows no tag whose key it could not put in a path."""
+    """Return the tags that IMDS shows. A key with a slash cannot be part of a path, so it is left out."""
     return {tag["key"]: tag["value"] for tag in instance.get_tags() if "/" not in tag["key"]}
 
 
@@ -353,7 +352,7 @@ def _tags(instance: Any) -> dict[str, str]:
 
 
 def main() -> None:
-    """Run a lab until it is told to end."""
+    """Run a lab until it is asked to stop."""
     parser = argparse.ArgumentParser()
     parser.add_argument("folder", type=Path)
     parser.add_argument("--lifeline", action="store_true")
@@ -369,10 +368,10 @@ def main() -> None:
         sys.exit(f"lab: {error}")
     if args.lifeline:
         threading.Thread(target=_watch_lifeline, args=(down,), daemon=True).start()
-    with _last_will(args.folder, block):
+    with _start_sweeper(args.folder, block):
         _run(args.folder, spec, block, listener, down)
     logging.shutdown()
-    os._exit(0)  # no thread of ours has anything left to say, and taking moto apart politely takes a second
+    os._exit(0)  # no thread has work left, and an orderly shutdown of moto takes a second
 
 
 def _run(folder: Path, spec: LabSpec, block: Block, listener: socket.socket, down: threading.Event) -> None:
@@ -385,10 +384,10 @@ def _run(folder: Path, spec: LabSpec, block: Block, listener: socket.socket, dow
         cloud.close()
 
 
-def _last_will(folder: Path, block: Block) -> subprocess.Popen[bytes]:
-    """A helper that cleans up if we are killed, made before there is anything to clean up.
+def _start_sweeper(folder: Path, block: Block) -> subprocess.Popen[bytes]:
+    """Start the process that cleans up if the daemon is killed. Call this before there is anything to clean up.
 
-    Our end of its pipe is closed by our death.
+    It waits for the end of its standard input, a pipe that closes when the daemon exits.
     """
     command = [sys.executable, "-m", "agent.lab.sweep", str(folder), str(block.x)]
     return subprocess.Popen(command, stdin=subprocess.PIPE, start_new_session=True)

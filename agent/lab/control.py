@@ -1,19 +1,19 @@
-"""The lab's own API, beside the emulated AWS on the same address: JSON over HTTP below /lab/.
+"""The lab's control API: JSON over HTTP below /lab/, at the same address as the emulated AWS.
 
-    GET    /lab/status                    everything there is
-    POST   /lab/down                      end every process and exit
+    GET    /lab/status                    the state of the whole lab
+    POST   /lab/down                      kill every process and exit
     POST   /lab/change                    {"pace": {...}, "settings": {...}, "honours_preconditions": false,
-                                          "refusals": [...]}; those refusals are on then, and no others
+                                          "refusals": [...]}; the list replaces the enabled refusals
     POST   /lab/instances/ID/VERB         kill-agent, kill-etcd, reboot, wipe, freeze, thaw, isolate, heal, ...
-    POST   /lab/instances/ID/move         reboot under another address
+    POST   /lab/instances/ID/move         reboot with another address
     POST   /lab/instances/ID/interrupt    {"action": A, "seconds": 120}; A: terminate, stop, hibernate, rebalance
-    POST   /lab/instances/ID/root-volume  {"target": T, "data_too": false}: replace it; IMDS says T meanwhile
+    POST   /lab/instances/ID/root-volume  {"target": T, "data_too": false}: replace it; IMDS shows T meanwhile
     POST   /lab/instances/ID/imds         {"path": P, "value": V}, {"path": P, "restore": true} or {"fault": F}
-    GET    /lab/faults                    the faults of the moment
-    POST   /lab/faults                    begin one (the fields of `weather.Fault`); answers {"id": ...}
-    DELETE /lab/faults[/ID]               end one, or all
+    GET    /lab/faults                    the active faults
+    POST   /lab/faults                    inject one (the fields of `faults.Fault`); returns {"id": ...}
+    DELETE /lab/faults[/ID]               clear one, or all
     GET    /lab/calls?since=SEQ           the log of API calls
-    GET    /lab/counters                  the same as counts
+    GET    /lab/counters                  counts of API calls
 
 Errors are {"error": "one sentence"} with status 400.
 """
@@ -27,40 +27,40 @@ from typing import Any, Protocol
 from urllib.parse import parse_qs
 
 from agent.lab.calls import CallLog
+from agent.lab.faults import Fault, FaultInjector
 from agent.lab.spec import LabError
-from agent.lab.weather import Fault, Weather
 
 Reply = dict[str, Any] | list[dict[str, Any]]
 
 
 class Controlled(Protocol):
-    """What the control API needs of the cloud."""
+    """The methods of the cloud that the control API calls."""
 
     def status(self) -> dict[str, Any]:
-        """Everything there is."""
+        """Return the state of the whole lab."""
 
     def change(self, wanted: dict[str, Any]) -> None:
-        """Another pace, other settings, another kind of store."""
+        """Change the pace, the agent settings, the behaviour of S3 or the refusals."""
 
     def act(self, instance_id: str, verb: str) -> dict[str, Any]:
-        """One verb on one machine."""
+        """Apply a verb to one machine."""
 
-    def spoil_imds(self, instance_id: str, wanted: dict[str, Any]) -> None:
+    def override_imds(self, instance_id: str, wanted: dict[str, Any]) -> None:
         """Override or break an instance's metadata."""
 
     def interrupt(self, instance_id: str, wanted: dict[str, Any]) -> None:
-        """Take a spot instance back, after a notice."""
+        """Reclaim a spot instance after a notice."""
 
     def replace_root_volume(self, instance_id: str, target: str, data_too: bool) -> None:
         """Replace the root volume of an instance, as an instance refresh does."""
 
     def go_down(self) -> None:
-        """End soon."""
+        """Ask the daemon to exit."""
 
 
 @dataclass(frozen=True)
 class Request:
-    """A control request, taken apart."""
+    """A parsed control request."""
 
     method: str
     path: tuple[str, ...]
@@ -69,10 +69,10 @@ class Request:
 
 
 class Control:
-    """A WSGI application; `weather` and `calls` are the gateway's."""
+    """The control API as a WSGI application. `faults` and `calls` return the gateway's objects."""
 
-    def __init__(self, cloud: Controlled, weather: Callable[[], Weather], calls: Callable[[], CallLog]) -> None:
-        self._cloud, self._weather, self._calls = cloud, weather, calls
+    def __init__(self, cloud: Controlled, faults: Callable[[], FaultInjector], calls: Callable[[], CallLog]) -> None:
+        self._cloud, self._faults, self._calls = cloud, faults, calls
 
     def __call__(self, environ: dict[str, Any], start: Callable[..., Any]) -> Iterable[bytes]:
         """Answer one request in JSON."""
@@ -93,7 +93,7 @@ class Control:
             case "POST", ("change",):
                 self._cloud.change(request.body)
             case "POST", ("instances", instance_id, "imds"):
-                self._cloud.spoil_imds(instance_id, request.body)
+                self._cloud.override_imds(instance_id, request.body)
             case "POST", ("instances", instance_id, "interrupt"):
                 self._cloud.interrupt(instance_id, request.body)
             case "POST", ("instances", instance_id, "root-volume"):
@@ -107,11 +107,11 @@ class Control:
     def _answer_about_calls(self, request: Request) -> Reply:
         match request.method, request.path:
             case "GET", ("faults",):
-                return self._weather().listing()
+                return self._faults().listing()
             case "POST", ("faults",):
-                return {"id": self._weather().add(Fault.from_json(request.body))}
+                return {"id": self._faults().add(Fault.from_json(request.body))}
             case "DELETE", ("faults", *rest):
-                return {"ended": self._weather().clear(rest[0] if rest else None)}
+                return {"ended": self._faults().clear(rest[0] if rest else None)}
             case "GET", ("calls",):
                 return self._calls().since(int(request.query.get("since", ["0"])[0]))
             case "GET", ("counters",):

@@ -1,15 +1,15 @@
-"""The emulated AWS with IAM in force: what an instance asks for must be allowed by its role, and by the bucket.
+"""IAM enforcement for the emulated AWS: an instance's call must be allowed by its role and not denied by the bucket.
 
-moto knows actions only, and of resources and conditions next to nothing; so each call of an instance is put to
-`agent.lab.iam` before moto sees it, with the resource and the condition keys that AWS would give it. The operator may
-do everything, as an administrator may, but for what the bucket's policy denies to everybody.
+moto checks actions, but hardly any resources or conditions. So `agent.lab.iam` evaluates each call before moto sees it,
+with the resource and condition keys that AWS would use. The operator may do all that the bucket policy does not deny.
 
-Stands for AWS's behaviour in three ways that matter to an agent: an object that is not there is 404 only to who may
-list the bucket; S3 asks KMS in the caller's name; and the message names the action and the resource that were wanting.
+Three behaviours of AWS matter to the agent and are reproduced:
+- A missing object is a 404 only for a caller that may list the bucket.
+- S3 calls KMS on behalf of the caller.
+- A denial names the action and the resource.
 
-House rules: IAM's names of actions are written down here once more, from AWS's "Service Authorization Reference", and
-not taken from the agent, whose table is what is being tried. `aws:SecureTransport` is always true: loopback stands for
-TLS here.
+The action names come from AWS's "Service Authorization Reference", not from the agent's table, which is under test.
+`aws:SecureTransport` is always true: loopback stands in for TLS.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ S3_ACTIONS = {
     "GetBucketEncryption": "GetEncryptionConfiguration",
 }
 CREATING = frozenset({"PutObject", "CompleteMultipartUpload", "CopyObject"})
-"""What makes an object: the value of s3:ObjectCreationOperation is true for these, and false for the steps before."""
+"""The operations that create an object. s3:ObjectCreationOperation is false for the earlier steps of an upload."""
 KMS = {
     "PutObject": ("GenerateDataKey",),
     "CreateMultipartUpload": ("GenerateDataKey",),
@@ -58,7 +58,7 @@ KMS = {
 
 @dataclass(frozen=True, slots=True)
 class Backends:
-    """moto's own state: where roles, buckets and groups are written down."""
+    """The moto backends that hold roles, buckets and groups."""
 
     iam: Any
     s3: Any
@@ -66,32 +66,34 @@ class Backends:
 
 
 class Enforcement:
-    """Judges calls. `role_of` says which role an instance has; None: no role, so nothing is allowed."""
+    """Decides whether IAM allows a call."""
 
     def __init__(self, backends: Backends) -> None:
-        self._of = backends
+        self._backends = backends
 
-    def objection(self, environ: Mapping[str, Any], call: Call, role: str | None) -> str | None:
-        """Why AWS would refuse this; None where it would not. `role` None: the operator."""
+    def denial(self, environ: Mapping[str, Any], call: Call, role: str | None) -> str | None:
+        """Return AWS's message if it would deny the call, else None. A `role` of None means the operator."""
         if (call.service, call.operation) == ("sts", "GetCallerIdentity"):
             return None  # it needs no permission (AWS, "GetCallerIdentity")
         granted = None if role is None else self._granted(role)
-        who = f"arn:aws:iam::{ACCOUNT}:user/operator" if role is None else f"arn:aws:sts::{ACCOUNT}:assumed-role/{role}"
+        principal = (
+            f"arn:aws:iam::{ACCOUNT}:user/operator" if role is None else f"arn:aws:sts::{ACCOUNT}:assumed-role/{role}"
+        )
         if call.service == "ssm":
-            requests: Iterable[Request] = _of_parameters(call)
+            requests: Iterable[Request] = _ssm_requests(call)
         else:
-            requests = self._of_s3(environ, call) if call.service == "s3" else [self._elsewhere(call)]
+            requests = self._s3_requests(environ, call) if call.service == "s3" else [self._other_request(call)]
         for request in requests:
             if denied(request, self._bucket_policy(call)):
-                return f"User: {who} {_wanting(request)} with an explicit deny in a resource-based policy"
+                return f"User: {principal} {_not_authorized(request)} with an explicit deny in a resource-based policy"
             if granted is not None and not allowed(request, granted):
                 because = f"because no identity-based policy allows the {request.action} action"
-                return f"User: {who}/{call.caller} {_wanting(request)} {because}"
+                return f"User: {principal}/{call.caller} {_not_authorized(request)} {because}"
         return None
 
-    # ---- what is asked ---------------------------------------------------------------------------------------------
+    # ---- what a call needs -------------------------------------------------------------------------------------------
 
-    def _of_s3(self, environ: Mapping[str, Any], call: Call) -> Iterator[Request]:
+    def _s3_requests(self, environ: Mapping[str, Any], call: Call) -> Iterator[Request]:
         bucket, _, key = call.resource.partition("?")[0].strip("/").partition("/")
         yield Request(
             f"s3:{S3_ACTIONS.get(call.operation, call.operation)}",
@@ -102,41 +104,41 @@ class Enforcement:
             return
         stored = self._stored(bucket, key)
         if call.operation in ("GetObject", "HeadObject") and stored is None:
-            yield Request("s3:ListBucket", f"arn:aws:s3:::{bucket}", _everywhere())
-        for action, arn in _of_kms(environ, call, stored, self._upload(bucket, environ)):
-            yield Request(f"kms:{action}", arn, {**_everywhere(), "kms:viaservice": [f"s3.{REGION}.amazonaws.com"]})
+            yield Request("s3:ListBucket", f"arn:aws:s3:::{bucket}", _common_context())
+        for action, arn in _kms_requests(environ, call, stored, self._upload(bucket, environ)):
+            yield Request(f"kms:{action}", arn, {**_common_context(), "kms:viaservice": [f"s3.{REGION}.amazonaws.com"]})
 
     def _stored(self, bucket: str, key: str) -> Any:
-        found = self._of.s3.buckets.get(bucket)
+        found = self._backends.s3.buckets.get(bucket)
         newest = None if found is None else found.keys.get(key)
         return None if isinstance(newest, FakeDeleteMarker) else newest
 
     def _upload(self, bucket: str, environ: Mapping[str, Any]) -> Any:
         upload = parse_qs(str(environ.get("QUERY_STRING", ""))).get("uploadId", [""])[0]
-        found = self._of.s3.buckets.get(bucket)
+        found = self._backends.s3.buckets.get(bucket)
         return None if found is None else found.multiparts.get(upload)
 
-    def _elsewhere(self, call: Call) -> Request:
-        """Descriptions know no resource; an action on an Auto Scaling group carries the group's tags."""
+    def _other_request(self, call: Call) -> Request:
+        """Return the request for a service other than S3 and SSM. An action on a group carries the group's tags."""
         action = f"{call.service}:{call.operation}"
         balanced = re.search(r"TargetGroupArn=([^&]+)", call.resource)
         if balanced and not call.operation.startswith("Describe"):
-            return Request(action, balanced[1], _everywhere())
+            return Request(action, balanced[1], _common_context())
         named = re.search(r"AutoScalingGroupName=([^&]+)", call.resource)
-        group = self._of.groups.autoscaling_groups.get(named[1]) if named else None
+        group = self._backends.groups.autoscaling_groups.get(named[1]) if named else None
         if group is None or call.operation.startswith("Describe"):
-            return Request(action, "*", _everywhere())
+            return Request(action, "*", _common_context())
         tags = {
             f"{prefix}:resourcetag/{tag['Key']}".lower(): [tag["Value"]]
             for tag in group.tags
             for prefix in ("aws", "autoscaling")
         }
-        return Request(action, group.arn, {**_everywhere(), **tags})
+        return Request(action, group.arn, {**_common_context(), **tags})
 
-    # ---- what is granted -------------------------------------------------------------------------------------------
+    # ---- what the policies grant -------------------------------------------------------------------------------------
 
     def _granted(self, role: str) -> list[Statement]:
-        found = next((each for each in self._of.iam.roles.values() if each.name == role), None)
+        found = next((each for each in self._backends.iam.roles.values() if each.name == role), None)
         if found is None:
             return []
         documents = [*found.policies.values(), *(each.document for each in found.managed_policies.values())]
@@ -145,40 +147,40 @@ class Enforcement:
     def _bucket_policy(self, call: Call) -> Sequence[Statement]:
         if call.service != "s3":
             return ()
-        bucket = self._of.s3.buckets.get(call.resource.strip("/").partition("/")[0].partition("?")[0])
+        bucket = self._backends.s3.buckets.get(call.resource.strip("/").partition("/")[0].partition("?")[0])
         return () if bucket is None or bucket.policy is None else _statements(bucket.policy)
 
 
-def _of_parameters(call: Call) -> Iterator[Request]:
-    """A path is a resource like a parameter's name; `ssm:Overwrite` goes with each PutParameter."""
-    asked = json.loads(call.resource)
-    name = asked.get("Name") or asked.get("Path", "")
-    overwrite = {"ssm:overwrite": [str(asked.get("Overwrite", False)).lower()]}
-    context = {**_everywhere(), **(overwrite if call.operation == "PutParameter" else {})}
+def _ssm_requests(call: Call) -> Iterator[Request]:
+    """Yield the requests of an SSM call. A path is a resource like a name. PutParameter carries `ssm:Overwrite`."""
+    parameters = json.loads(call.resource)
+    name = parameters.get("Name") or parameters.get("Path", "")
+    overwrite = {"ssm:overwrite": [str(parameters.get("Overwrite", False)).lower()]}
+    context = {**_common_context(), **(overwrite if call.operation == "PutParameter" else {})}
     yield Request(f"ssm:{call.operation}", f"arn:aws:ssm:{REGION}:{ACCOUNT}:parameter{name}", context)
-    key = asked.get("KeyId", "")
+    key = parameters.get("KeyId", "")
     if key.startswith("arn:"):
-        yield Request("kms:Encrypt", key, {**_everywhere(), "kms:viaservice": [f"ssm.{REGION}.amazonaws.com"]})
+        yield Request("kms:Encrypt", key, {**_common_context(), "kms:viaservice": [f"ssm.{REGION}.amazonaws.com"]})
 
 
 def install() -> None:
-    """Keep moto from judging by a bucket's policy: it looks at no condition, and would deny everything to everybody."""
-    FakeBucket.get_permission = _undecided  # type: ignore[assignment, method-assign]
+    """Disable moto's check of bucket policies. It ignores conditions, so it would deny every call."""
+    FakeBucket.get_permission = _neutral  # type: ignore[assignment, method-assign]
 
 
-def _undecided(_bucket: FakeBucket, _action: str, _resource: str) -> PermissionResult:
+def _neutral(_bucket: FakeBucket, _action: str, _resource: str) -> PermissionResult:
     return PermissionResult.NEUTRAL
 
 
 def role_in(template: Any, iam: Any) -> str | None:
-    """The role that a launch template's newest version gives its instances; None: it gives none."""
+    """Return the role that the newest version of a launch template gives its instances, or None."""
     named = {} if template is None else template.latest_version().data.get("IamInstanceProfile") or {}
     name = named.get("Name") or str(named.get("Arn", "")).rpartition("/")[2]
     found = next((each for each in iam.instance_profiles.values() if each.name == name), None)
     return None if found is None or not found.roles else str(found.roles[0].name)
 
 
-def _wanting(request: Request) -> str:
+def _not_authorized(request: Request) -> str:
     return f'is not authorized to perform: {request.action} on resource: "{request.resource}"'
 
 
@@ -187,13 +189,13 @@ def _statements(document: str | bytes) -> list[Statement]:
     return [found] if isinstance(found, dict) else list(found)
 
 
-def _everywhere() -> dict[str, Sequence[str]]:
-    """The keys that every request carries."""
+def _common_context() -> dict[str, Sequence[str]]:
+    """Return the condition keys that every request carries."""
     return {"aws:securetransport": ["true"], "aws:requestedregion": [REGION]}
 
 
 def _s3_context(environ: Mapping[str, Any], call: Call) -> dict[str, Sequence[str]]:
-    found = _everywhere()
+    found = _common_context()
     query = parse_qs(str(environ.get("QUERY_STRING", "")))
     if S3_ACTIONS.get(call.operation) == "ListBucket" and "prefix" in query:
         found["s3:prefix"] = query["prefix"]
@@ -209,11 +211,11 @@ def _s3_context(environ: Mapping[str, Any], call: Call) -> dict[str, Sequence[st
     return found
 
 
-def _of_kms(environ: Mapping[str, Any], call: Call, stored: Any, upload: Any) -> Iterator[tuple[str, str]]:
-    """Which keys S3 uses for this call in the caller's name."""
+def _kms_requests(environ: Mapping[str, Any], call: Call, stored: Any, upload: Any) -> Iterator[tuple[str, str]]:
+    """Yield the KMS action and key ARN of each request that S3 makes on behalf of the caller."""
     given = environ.get("HTTP_X_AMZ_SERVER_SIDE_ENCRYPTION_AWS_KMS_KEY_ID")
-    holder = upload if upload is not None else stored if call.operation in ("GetObject", "HeadObject") else None
-    key = given or (getattr(holder, "kms_key_id", None) if holder is not None else None)
+    encrypted = upload if upload is not None else stored if call.operation in ("GetObject", "HeadObject") else None
+    key = given or (getattr(encrypted, "kms_key_id", None) if encrypted is not None else None)
     if key:
         arn = str(key) if str(key).startswith("arn:") else f"arn:aws:kms:{REGION}:{ACCOUNT}:key/{key}"
         for action in KMS.get(call.operation, ()):

@@ -1,7 +1,7 @@
-"""IPv6 in a lab: what EC2 shows of an instance's addresses, and at which of them its machine is.
+"""IPv6 in a lab: which addresses EC2 shows for an instance, and which of them its machine uses.
 
-moto allots IPv4 addresses. That one remains the lab's own name of a machine's place; what EC2, IMDS and the agents see
-follows from the network that was asked for. In an IPv6-only network AWS is reached over IPv6, too.
+moto assigns IPv4 addresses, and the lab keeps using them internally. What EC2, IMDS and the agents see depends on
+`LabSpec.network`. In an IPv6-only network, machines also reach AWS over IPv6.
 """
 
 from __future__ import annotations
@@ -20,26 +20,26 @@ from agent.lab.addresses import in_ipv6
 from agent.lab.spec import LabError, LabSpec
 
 NO_IPV6 = (
-    "this computer has no IPv6 address for the lab ({error}): run it where `ip -6 route add local 2001:db8::/96 dev lo`"
-    " and `sysctl net.ipv6.ip_nonlocal_bind=1` have been said, such as in `unshare --net`"
+    "this computer has no IPv6 address for the lab ({error}): run it after `ip -6 route add local 2001:db8::/96 dev lo`"
+    " and `sysctl net.ipv6.ip_nonlocal_bind=1`, for example inside `unshare --net`"
 )
 
 
 @dataclass(frozen=True)
 class Families:
-    """Which addresses instances have, and which of them is their machine's."""
+    """The address families that instances have, and the one that their machines use."""
 
     ipv4: bool
     ipv6: bool
     at_ipv6: bool
-    """Where etcd and the agent listen, as their settings want it."""
+    """Whether etcd and the agent listen on the IPv6 address."""
 
     def of_machine(self, address: str) -> str:
-        """Where the machine is that moto put at this address."""
+        """Return the address of the machine that moto gave this IPv4 address."""
         return in_ipv6(address) if self.at_ipv6 else address
 
     def endpoint(self, endpoint: str) -> str:
-        """AWS as the machines reach it."""
+        """Return the AWS endpoint for machines. In an IPv6-only network, start a relay for it."""
         if self.ipv4:
             return endpoint
         url = urlsplit(endpoint)
@@ -55,18 +55,18 @@ class Families:
 
 
 def install(spec: LabSpec) -> Families:
-    """Have moto's instances show the addresses of this lab's network; the process serves one lab."""
+    """Patch moto's instances to show the addresses of this lab's network. The process serves only one lab."""
     family = spec.settings.get("etcd", {}).get("address_family")
     ipv4, ipv6 = spec.network != "ipv6", spec.network != "ipv4"
     found = Families(ipv4, ipv6, at_ipv6=not ipv4 or (ipv6 and family == "ipv6"))
 
-    def allotted(instance: Any) -> str:
+    def assigned(instance: Any) -> str:
         return str(instance.nics[0].private_ip_address)
 
     shown = {
-        "private_ip": lambda instance: found.of_machine(allotted(instance)),
-        "private_ip_address": lambda instance: allotted(instance) if ipv4 else None,
-        "ipv6_address": lambda instance: in_ipv6(allotted(instance)) if ipv6 else None,
+        "private_ip": lambda instance: found.of_machine(assigned(instance)),
+        "private_ip_address": lambda instance: assigned(instance) if ipv4 else None,
+        "ipv6_address": lambda instance: in_ipv6(assigned(instance)) if ipv6 else None,
     }
     for name, read in shown.items():
         setattr(Instance, name, property(read))
@@ -74,7 +74,7 @@ def install(spec: LabSpec) -> Families:
 
 
 class _Relay(ThreadingTCPServer):
-    """Passes connections on to AWS's one address."""
+    """Forwards IPv6 connections to the IPv4 address of the emulated AWS."""
 
     address_family = socket.AF_INET6
     allow_reuse_address = True
@@ -84,25 +84,25 @@ class _Relay(ThreadingTCPServer):
 
     def __init__(self, at: tuple[str, int], to: tuple[str, int]) -> None:
         self.to = to
-        super().__init__(at, _Passing)
+        super().__init__(at, _RelayHandler)
 
     def handle_error(self, request: object, client_address: object) -> None:
-        """A client that went away is its own business."""
+        """Ignore errors, such as a client that disconnects."""
 
 
-class _Passing(BaseRequestHandler):
+class _RelayHandler(BaseRequestHandler):
     server: _Relay
 
     def handle(self) -> None:
-        """Both ways, until both sides have said all."""
-        with socket.create_connection(self.server.to) as there:
-            back = threading.Thread(target=_pass, args=(there, self.request), daemon=True)
+        """Copy data in both directions until both sides have closed."""
+        with socket.create_connection(self.server.to) as upstream:
+            back = threading.Thread(target=_copy, args=(upstream, self.request), daemon=True)
             back.start()
-            _pass(self.request, there)
+            _copy(self.request, upstream)
             back.join()
 
 
-def _pass(source: socket.socket, target: socket.socket) -> None:
+def _copy(source: socket.socket, target: socket.socket) -> None:
     with suppress(OSError):
         while sent := source.recv(65536):
             target.sendall(sent)

@@ -1,7 +1,7 @@
-"""Settings of AWS that moto does not know: what ends or replaces instances by itself. They are kept and told, no more.
+"""AWS settings that moto lacks and that terminate or replace instances. They are stored and listed, but have no effect.
 
-The state lies on moto's own backend, and ends with it. Groups' settings become attributes of moto's groups, which moto
-then lists as it does its own.
+The state is kept on moto's backend and is reset with it. Group settings become attributes of moto's groups, which moto
+then lists like its own.
 """
 
 from __future__ import annotations
@@ -23,22 +23,22 @@ Sent = Mapping[str, str]
 
 @dataclass
 class State:
-    """What was set since the lab came up."""
+    """The settings made since the lab started."""
 
     groups: dict[str, dict[str, Any]] = field(default_factory=dict)
-    """By group and by moto's names of the attributes."""
+    """By group, then by moto's attribute name."""
     refreshes: dict[str, list[dict[str, Any]]] = field(default_factory=dict)
-    """By group, the newest first. No instance is replaced for them."""
+    """Instance refreshes by group, newest first. They replace no instance."""
     account: dict[str, str] = field(default_factory=lambda: {"launchBeforeTerminate": "disabled"})
     checks: dict[str, dict[str, Any]] = field(default_factory=dict)
     associations: list[dict[str, str]] = field(default_factory=list)
     suppressed: set[str] = field(default_factory=set)
-    """Instances whose status no check counts for. No instance is asked."""
+    """The instances whose application status checks are suppressed. The lab never runs a check."""
     numbers: count[int] = field(default_factory=lambda: count(1))
 
 
 def answer(call: Call, sent: Sent) -> Reply | None:
-    """The answer to a call that moto lacks. None: it is moto's to answer, and what it overlooks has been noted."""
+    """Return the response to a call that moto lacks. For any other call, record what moto drops and return None."""
     if call.service not in ("ec2", "autoscaling"):
         return None
     backend = autoscaling_backends[ACCOUNT][REGION]
@@ -52,14 +52,14 @@ def answer(call: Call, sent: Sent) -> Reply | None:
     if answered is None:
         return None
     members = "item" if call.service == "ec2" else "member"
-    found = _written(f"{call.operation}Response", answered(state, sent), members)
+    found = _to_xml(f"{call.operation}Response", answered(state, sent), members)
     if call.service == "autoscaling":
         found = f"<{call.operation}Response>{found.replace('Response>', 'Result>')}</{call.operation}Response>"
     return 200, found.encode()
 
 
 def _settings(sent: Sent) -> dict[str, Any]:
-    """Those of a group that moto drops."""
+    """Return the group settings in the request that moto drops."""
     found: dict[str, Any] = {}
     policy = _below("InstanceMaintenancePolicy", sent)
     if policy:
@@ -157,8 +157,8 @@ def _suppress(state: State, sent: Sent) -> Mapping[str, Any]:
 
 
 def _statuses(state: State, sent: Sent) -> Mapping[str, Any]:
-    told = {each: "suppressed" if each in state.suppressed else "ok" for each in _instances(sent)}
-    found = [{"instanceId": each, "applicationStatus": {"status": status}} for each, status in told.items()]
+    statuses = {each: "suppressed" if each in state.suppressed else "ok" for each in _instances(sent)}
+    found = [{"instanceId": each, "applicationStatus": {"status": status}} for each, status in statuses.items()]
     return {"applicationStatusesResponseType": {"instanceSet": found}}
 
 
@@ -182,7 +182,7 @@ ANSWERS: Mapping[str, Callable[[State, Sent], Mapping[str, Any]]] = {
 }
 
 
-def _written(name: str, value: object, members: str) -> str:
+def _to_xml(name: str, value: object, members: str) -> str:
     return ElementTree.tostring(_element(name, value, members), encoding="unicode", short_empty_elements=False)
 
 

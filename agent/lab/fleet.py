@@ -1,6 +1,6 @@
-"""The machines of a lab and their instances: powers them on and off as EC2 says, and does to them what people ask.
+"""The machines of a lab: powers them on and off to match EC2, and applies the control API's verbs to them.
 
-House rule: the caller holds the cloud's lock; an instance never shows `shutting-down` while its machine has power.
+The caller holds the cloud's lock. An instance never shows `shutting-down` while its machine is powered on.
 """
 
 from __future__ import annotations
@@ -12,19 +12,19 @@ from typing import Any
 
 from agent.lab import families, processes
 from agent.lab.addresses import Block, free_address, on_loopback
-from agent.lab.imds import ImdsFault, Leaves, Metadata, Switchboard
+from agent.lab.imds import ImdsFault, ImdsListener, Leaves, Metadata
 from agent.lab.machine import Machine
 from agent.lab.network import Firewall
 from agent.lab.spec import LabError, LabSpec
 from agent.lab.user_data import settings_in
 
 POWERED = frozenset({"pending", "running"})
-KEPT = frozenset({"stopping", "stopped"})
-"""Without power, but it may come back."""
+STOPPED = frozenset({"stopping", "stopped"})
+"""The EC2 states in which a machine is powered off but can start again."""
 
 
 class Fleet:
-    """Every machine that exists, by instance ID."""
+    """All machines of a lab, by instance ID."""
 
     def __init__(self, block: Block, spec: LabSpec, folder: Path, endpoint: str) -> None:
         self.machines: dict[str, Machine] = {}
@@ -33,26 +33,26 @@ class Fleet:
         self._block, self._folder = block, folder
         self._families = families.install(spec)
         self._endpoint = self._families.endpoint(endpoint)
-        self._switchboard = Switchboard()
+        self._imds_listener = ImdsListener()
         self._last_host: dict[str, int] = {}
-        self._promised: set[str] = set()
+        self._reserved: set[str] = set()
 
-    # ---- as EC2 says ----
+    # ---- following EC2 ----
 
     def address_in(self, subnet: str) -> str:
-        """An address for the next instance in a /24, used by nobody alive."""
-        used = frozenset(on_loopback(machine.address) for machine in self.machines.values()) | self._promised
+        """Reserve and return an unused address in a /24 for the next instance."""
+        used = frozenset(on_loopback(machine.address) for machine in self.machines.values()) | self._reserved
         address = free_address(subnet, used, self._last_host.get(subnet, 10))
         self._last_host[subnet] = int(address.rpartition(".")[2])
-        self._promised.add(address)
+        self._reserved.add(address)
         return address
 
     def follow(self, instances: Iterable[Any], leaves_of: Callable[[str], Leaves], now: float) -> None:
-        """Make the machines be what EC2 says of their instances."""
+        """Create, power on, power off and remove machines to match the EC2 states of their instances."""
         present = set()
         for instance in instances:
             present.add(instance.id)
-            if self._block.holds(instance.private_ip):
+            if self._block.contains(instance.private_ip):
                 self._follow_one(instance, leaves_of, now)
         for instance_id in set(self.machines) - present:
             self._retire(self.machines[instance_id])
@@ -66,56 +66,56 @@ class Fleet:
             return
         if state in POWERED and not machine.powered:
             self._power_on(machine, now)
-        elif state in KEPT and machine.powered:
+        elif state in STOPPED and machine.powered:
             self._power_off(machine)
-        elif state not in POWERED | KEPT:
+        elif state not in POWERED | STOPPED:
             self._retire(machine)
 
     def _install(self, instance: Any, leaves: Leaves) -> Machine:
         address = str(instance.private_ip)
-        self._promised.discard(on_loopback(address))
+        self._reserved.discard(on_loopback(address))
         folder = self._folder / "machines" / instance.id
         folder.mkdir(parents=True, exist_ok=True)
         zone = str(instance.placement.zone)
         metadata = Metadata(address, leaves)
-        told = settings_in(instance.user_data)
+        user_settings = settings_in(instance.user_data)
         etcd = self.spec.images.get(str(instance.image_id), self.spec.etcd)
-        machine = Machine(instance.id, address, zone, folder, self._endpoint, self.spec, metadata, told, etcd)
+        machine = Machine(instance.id, address, zone, folder, self._endpoint, self.spec, metadata, user_settings, etcd)
         self.machines[instance.id] = machine
         return machine
 
     def _power_on(self, machine: Machine, now: float) -> None:
         self.firewall.admit(machine.address)
         if machine.metadata.fault is not ImdsFault.REFUSE:
-            self._switchboard.open(machine.metadata)
+            self._imds_listener.open(machine.metadata)
         machine.power_on(now)
 
     def _power_off(self, machine: Machine) -> None:
         machine.power_off()
-        self._switchboard.close(machine.address)
+        self._imds_listener.close(machine.address)
 
     def _retire(self, machine: Machine) -> None:
-        """Terminated: its power and its address go; its folder stays until the lab goes."""
+        """Power off a terminated machine and release its address. Its folder stays until the lab goes down."""
         self._power_off(machine)
         self.firewall.forget(machine.address)
         del self.machines[machine.instance]
 
     def tick(self, now: float) -> None:
-        """Start what is due, notice what ended."""
+        """Notice agents that exited, and start those that are due."""
         for machine in self.machines.values():
             machine.tick(now)
 
-    # ---- as people ask ----
+    # ---- the control API ----
 
     def machine(self, instance_id: str) -> Machine:
-        """The machine of an instance; LabError if it has none."""
+        """Return the machine of an instance. Raise LabError if it has none."""
         try:
             return self.machines[instance_id]
         except KeyError:
             raise LabError(f"{instance_id} is not a machine of this lab, or not any more") from None
 
     def act(self, instance_id: str, verb: str, now: float) -> dict[str, Any]:
-        """Carry out one verb on one machine; returns what there is to tell."""
+        """Apply a verb to one machine and return the control API's response."""
         machine = self.machine(instance_id)
         actions: dict[str, Callable[[], object]] = {
             "kill-agent": lambda: machine.kill_agent(signal.SIGKILL),
@@ -145,34 +145,34 @@ class Fleet:
         self._power_on(machine, now)
 
     def move(self, instance_id: str, address: str, now: float) -> None:
-        """Reboot a machine under another address, with its disk: a volume that moved."""
+        """Reboot a machine with another address and the same disk, as if its volume had moved."""
         machine = self.machine(instance_id)
         self._power_off(machine)
         self.firewall.forget(machine.address)
-        self._promised.discard(address)
+        self._reserved.discard(address)
         machine.address = machine.metadata.address = self._families.of_machine(address)
         self._power_on(machine, now)
 
-    def spoil_metadata(self, instance_id: str, fault: ImdsFault) -> None:
-        """Break or mend an instance's IMDS."""
+    def set_imds_fault(self, instance_id: str, fault: ImdsFault) -> None:
+        """Break or repair an instance's IMDS."""
         machine = self.machine(instance_id)
         machine.metadata.fault = fault
         if fault is ImdsFault.REFUSE:
-            self._switchboard.close(machine.address)
+            self._imds_listener.close(machine.address)
         elif machine.powered:
-            self._switchboard.open(machine.metadata)
+            self._imds_listener.open(machine.metadata)
 
     def change(self, spec: LabSpec) -> None:
-        """Another pace, or other settings from the next boot on."""
+        """Use a new spec. Its agent settings take effect at each machine's next boot."""
         self.spec = spec
         for machine in self.machines.values():
             machine.spec = spec
 
     def close(self) -> None:
-        """End every process and rule. The files stay."""
+        """Kill every process and remove the firewall rules. The files stay."""
         processes.kill_all(self.machines)
         for machine in self.machines.values():
             machine.power_off()
-            self._switchboard.close(machine.address)
+            self._imds_listener.close(machine.address)
         self.machines.clear()
         self.firewall.close()

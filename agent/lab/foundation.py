@@ -1,6 +1,6 @@
-"""What every lab stands on: network, bucket, launch template and groups, made through the AWS APIs like anybody's.
+"""Creates a lab's network, bucket, launch template and groups through the ordinary AWS APIs.
 
-House rule: no client here may look for credentials or a region by itself; both are given, so that nothing leaves
+Every client is given its credentials and region. A client that looked them up could connect to an address outside
 loopback.
 """
 
@@ -31,7 +31,7 @@ OPERATOR = {"aws_access_key_id": OPERATOR_KEY, "aws_secret_access_key": "lab"}
 
 
 def client(service: str, endpoint: str, keys: Mapping[str, str] | None = None) -> Any:
-    """A boto3 client of the emulated AWS: the operator's, unless other `keys` are given. It never retries."""
+    """Return a boto3 client for the emulated AWS that never retries. `keys` defaults to the operator's."""
     return _session().client(  # type: ignore[call-overload]
         service,
         endpoint_url=endpoint,
@@ -43,12 +43,12 @@ def client(service: str, endpoint: str, keys: Mapping[str, str] | None = None) -
 
 @cache
 def _session() -> boto3.session.Session:
-    """One for all: it reads botocore's large tables once."""
+    """Return the shared session, so that botocore loads its large data files only once."""
     return boto3.session.Session()
 
 
-def lay(endpoint: str, block: Block, spec: LabSpec) -> None:
-    """Build everything up to and including the groups at their wanted size."""
+def create_resources(endpoint: str, block: Block, spec: LabSpec) -> None:
+    """Create all resources, ending with the groups at their desired capacity."""
     ec2 = client("ec2", endpoint)
     subnets = _network(ec2, block)
     if spec.enforces_iam:
@@ -74,7 +74,7 @@ def lay(endpoint: str, block: Block, spec: LabSpec) -> None:
 
 
 def grant(endpoint: str, spec: LabSpec) -> None:
-    """Give the instances' role the policy that `iam-policy` prints for the settings they will have."""
+    """Give the instances' role the policy that `iam-policy` prints for their settings."""
     storage = {"bucket": spec.bucket, "prefix": spec.prefix, **spec.settings.get("storage", {})}
     cluster = spec.settings.get("cluster", {}).get("name", spec.cluster)
     tls, autoscaling = spec.settings.get("tls", {}), spec.settings.get("autoscaling", {})
@@ -105,7 +105,7 @@ def _network(ec2: Any, block: Block) -> dict[str, str]:
 
 
 def _zones(spec: LabSpec) -> tuple[tuple[str, ...], ...]:
-    """The zones of each group: one group spans all, several take one each."""
+    """Return the zones of each group. A single group spans all zones; several groups get one each."""
     return (ZONES,) if spec.asgs == 1 else tuple((zone,) for zone in ZONES[: spec.asgs])
 
 

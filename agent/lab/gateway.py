@@ -1,9 +1,9 @@
-"""The front door of the emulated AWS: every API call passes here, is named, meets its weather, and is logged.
+"""The entry point of the emulated AWS: parses every API call, applies injected faults, and logs the call.
 
-House rules: EC2 and Auto Scaling calls run one at a time under the cloud's lock, and the cloud settles before the lock
-is released. S3 calls on one object run one at a time: conditional writes because S3's do, all others because moto
-closes the file of an object that is overwritten, under whoever reads it. What moto cannot answer becomes a well-formed
-error, never a page of HTML.
+- EC2 and Auto Scaling calls run one at a time under the cloud's lock. The cloud settles before the lock is released.
+- S3 calls on one object run one at a time. Conditional writes must be atomic, and moto closes the file of an
+  overwritten object even while it is being read.
+- A failure in moto becomes a well-formed AWS error, never an HTML page.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from agent.lab.answers import aged, begun_upload, dated, emptied, error_body, without
-from agent.lab.calls import Call, CallLog, read_call, sent_by_form
+from agent.lab.answers import aged, emptied, error_body, upload_id_of, with_upload_times, without
+from agent.lab.calls import Call, CallLog, form_parameters, read_call
+from agent.lab.faults import HANG_LIMIT_S, Fault, FaultInjector, FaultMatch
 from agent.lab.refusals.ec2 import Reply
-from agent.lab.weather import HANG_LIMIT_S, Fault, Meeting, Weather
 
 log = logging.getLogger(__name__)
 
@@ -36,14 +36,14 @@ LISTINGS_REMEMBERED = 500
 
 @dataclass(frozen=True)
 class Answer:
-    """A finished HTTP answer."""
+    """A complete HTTP response."""
 
     status: int
     headers: tuple[tuple[str, str], ...]
     body: bytes
 
     def with_body(self, body: bytes) -> Answer:
-        """The same answer saying something else."""
+        """Return this response with another body."""
         kept = tuple(
             (name, value) for name, value in self.headers if name.lower() not in ("content-length", "x-amz-crc32")
         )
@@ -51,12 +51,12 @@ class Answer:
 
 
 def xml(status: int, body: bytes) -> Answer:
-    """An XML answer of our own."""
+    """Return an XML response."""
     return Answer(status, (("Content-Type", "text/xml"), ("Content-Length", str(len(body)))), body)
 
 
 class Gateway:
-    """A WSGI application around moto's."""
+    """A WSGI application that wraps moto's."""
 
     def __init__(
         self,
@@ -64,89 +64,89 @@ class Gateway:
         control: App,
         lock: AbstractContextManager[Any],
         settle: Callable[[], None],
-        who: Callable[[str], str],
-        objection: Callable[[Environ, Call], str | None] = lambda _environ, _call: None,
+        caller_of: Callable[[str], str],
+        denial: Callable[[Environ, Call], str | None] = lambda _environ, _call: None,
         in_place_of_moto: Callable[[Call, dict[str, str]], Reply | None] = lambda _call, _sent: None,
     ) -> None:
-        """`objection` says why a call is denied, if it is.
+        """`denial` returns the reason why a call is denied, or None.
 
-        `in_place_of_moto` answers what moto lacks, and what AWS refuses and moto does not; it is asked under the lock.
+        `in_place_of_moto` answers calls that moto lacks, or accepts although AWS refuses them. It runs under the lock.
         """
-        self._moto, self._control, self._lock, self._settle, self._who = moto, control, lock, settle, who
-        self._objection, self._in_place_of_moto = objection, in_place_of_moto
-        self.weather = Weather()
+        self._moto, self._control, self._lock, self._settle, self._caller_of = moto, control, lock, settle, caller_of
+        self._denial, self._in_place_of_moto = denial, in_place_of_moto
+        self.faults = FaultInjector()
         self.calls = CallLog()
         self.honours_preconditions = True
-        self._keys: dict[str, threading.Lock] = {}
-        self._memory = threading.Lock()
-        self._last: OrderedDict[str, Answer] = OrderedDict()
-        self._begun: dict[str, datetime] = {}
-        """When each multipart upload was, by its ID."""
+        self._object_locks: dict[str, threading.Lock] = {}
+        self._state_lock = threading.Lock()
+        self._last_listings: OrderedDict[str, Answer] = OrderedDict()
+        self._upload_times: dict[str, datetime] = {}
+        """The start time of each multipart upload, by upload ID."""
 
     def __call__(self, environ: Environ, start: StartResponse) -> Iterable[bytes]:
         """Serve the control API or an AWS call."""
         if str(environ["PATH_INFO"]).startswith("/lab/"):
             return self._control(environ, start)
-        call = read_call(environ, self._who)
-        meeting = self.weather.meet(call)
-        answer = self._serve(environ, call, meeting)
-        self.calls.add(call, answer.status, meeting.id if meeting else "")
+        call = read_call(environ, self._caller_of)
+        matched = self.faults.match_call(call)
+        answer = self._serve(environ, call, matched)
+        self.calls.add(call, answer.status, matched.id if matched else "")
         start(f"{answer.status} Lab", list(answer.headers))
         return [answer.body]
 
-    def _serve(self, environ: Environ, call: Call, meeting: Meeting | None) -> Answer:
-        if meeting is None:
-            return self._remember(call, self._ask(environ, call))
-        fault = meeting.fault
+    def _serve(self, environ: Environ, call: Call, matched: FaultMatch | None) -> Answer:
+        if matched is None:
+            return self._remember(call, self._execute(environ, call))
+        fault = matched.fault
         time.sleep(fault.delay_s)
         if fault.hang or fault.status:
-            return self._fail(environ, call, meeting)
-        if fault.stale and call.question in self._last:
-            return self._last[call.question]
-        answer = self._remember(call, self._ask(environ, call))
-        return _bend(answer, fault) if answer.status == 200 else answer
+            return self._fail(environ, call, matched)
+        if fault.stale and call.request_key in self._last_listings:
+            return self._last_listings[call.request_key]
+        answer = self._remember(call, self._execute(environ, call))
+        return _alter_listing(answer, fault) if answer.status == 200 else answer
 
-    def _fail(self, environ: Environ, call: Call, meeting: Meeting) -> Answer:
-        if meeting.fault.after:
-            self._ask(environ, call)
+    def _fail(self, environ: Environ, call: Call, matched: FaultMatch) -> Answer:
+        if matched.fault.after:
+            self._execute(environ, call)
         else:
             _drain(environ)
-        if meeting.fault.hang:
-            meeting.cleared.wait(HANG_LIMIT_S)
-        status = meeting.fault.status or 504
-        return xml(status, error_body(call.service, status, meeting.fault.code))
+        if matched.fault.hang:
+            matched.cleared.wait(HANG_LIMIT_S)
+        status = matched.fault.status or 504
+        return xml(status, error_body(call.service, status, matched.fault.code))
 
-    def _ask(self, environ: Environ, call: Call) -> Answer:
-        denied = self._objection(environ, call)  # as it was sent: a turn may take its preconditions off
+    def _execute(self, environ: Environ, call: Call) -> Answer:
+        denied = self._denial(environ, call)  # first, because `_lock_for` may strip the preconditions
         if denied is not None:
             return _refusal(environ, call, denied)
-        with self._turn(environ, call):
-            ours = self._in_place_of_moto(call, sent_by_form(environ)) if call.service in SERIALISED else None
-            answer = xml(*ours) if ours else self._with_its_time(call, self._ask_moto(environ, call))
+        with self._lock_for(environ, call):
+            reply = self._in_place_of_moto(call, form_parameters(environ)) if call.service in SERIALISED else None
+            answer = xml(*reply) if reply else self._track_upload_times(call, self._call_moto(environ, call))
             if call.service in SERIALISED:
-                self._let_settle()
+                self._try_settle()
             return answer
 
-    def _let_settle(self) -> None:
-        """What the cloud cannot do is no answer to this call: a client would send it again for hours."""
+    def _try_settle(self) -> None:
+        """Settle the cloud and only log a failure. As an error response, it would make the client retry for hours."""
         try:
             self._settle()
         except Exception:
             log.exception("the cloud cannot settle")
 
-    def _turn(self, environ: Environ, call: Call) -> AbstractContextManager[Any]:
-        """Whatever this call must hold while it runs."""
+    def _lock_for(self, environ: Environ, call: Call) -> AbstractContextManager[Any]:
+        """Return the lock that this call must hold. Strip its preconditions if the store is to ignore them."""
         if call.service in SERIALISED:
             return self._lock
         if call.service == "s3" and not call.is_listing:
             if not self.honours_preconditions:
                 environ.pop("HTTP_IF_NONE_MATCH", None)
                 environ.pop("HTTP_IF_MATCH", None)
-            with self._memory:
-                return self._keys.setdefault(call.resource, threading.Lock())
+            with self._state_lock:
+                return self._object_locks.setdefault(call.resource, threading.Lock())
         return nullcontext()
 
-    def _ask_moto(self, environ: Environ, call: Call) -> Answer:
+    def _call_moto(self, environ: Environ, call: Call) -> Answer:
         started: list[tuple[str, Headers]] = []
 
         def start(status: str, headers: Headers, _error: object = None) -> None:
@@ -158,7 +158,7 @@ class Gateway:
         except NotImplementedError as error:
             log.warning("%s %s: %s", call.service, call.operation, error)
             return xml(*_not_implemented(call, str(error)))
-        except Exception as error:  # whatever moto cannot do, the caller gets an answer
+        except Exception as error:  # the caller gets a well-formed response whatever moto raises
             if call.operation in MULTIPART and isinstance(error, KeyError):
                 return xml(404, error_body(call.service, 404, "NoSuchUpload"))  # it was aborted meanwhile
             log.exception("%s %s failed", call.service, call.operation)
@@ -166,36 +166,36 @@ class Gateway:
         status, headers = started[-1]
         return Answer(int(status.split()[0]), tuple(headers), content)
 
-    def _with_its_time(self, call: Call, answer: Answer) -> Answer:
-        """An unfinished upload is as old as it is, or whoever sweeps old ones would end those under way."""
+    def _track_upload_times(self, call: Call, answer: Answer) -> Answer:
+        """Record and list the real start times of uploads. Otherwise agents would abort running uploads as old."""
         if call.service != "s3" or answer.status != 200:
             return answer
         if call.operation == "CreateMultipartUpload":
-            with self._memory:
-                self._begun[begun_upload(answer.body)] = datetime.now(UTC)
+            with self._state_lock:
+                self._upload_times[upload_id_of(answer.body)] = datetime.now(UTC)
         if call.operation == "ListMultipartUploads":
-            with self._memory:
-                return answer.with_body(dated(answer.body, self._begun))
+            with self._state_lock:
+                return answer.with_body(with_upload_times(answer.body, self._upload_times))
         return answer
 
     def _remember(self, call: Call, answer: Answer) -> Answer:
-        """Keep the newest listing of every kind, for the day when an old one is wanted."""
+        """Keep the newest response to each listing request, for `Fault.stale`."""
         if call.is_listing and answer.status == 200:
-            with self._memory:
-                self._last[call.question] = answer
-                self._last.move_to_end(call.question)
-                while len(self._last) > LISTINGS_REMEMBERED:
-                    self._last.popitem(last=False)
+            with self._state_lock:
+                self._last_listings[call.request_key] = answer
+                self._last_listings.move_to_end(call.request_key)
+                while len(self._last_listings) > LISTINGS_REMEMBERED:
+                    self._last_listings.popitem(last=False)
         return answer
 
 
 def _refusal(environ: Environ, call: Call, why: str) -> Answer:
-    """A HEAD is refused without a word, as by S3."""
+    """Return a 403 response. As in S3, the response to a HEAD request has no body."""
     _drain(environ)
     return xml(403, b"" if environ["REQUEST_METHOD"] == "HEAD" else error_body(call.service, 403, "", why))
 
 
-def _bend(answer: Answer, fault: Fault) -> Answer:
+def _alter_listing(answer: Answer, fault: Fault) -> Answer:
     if fault.empty:
         return answer.with_body(emptied(answer.body))
     if fault.drop:
@@ -206,14 +206,14 @@ def _bend(answer: Answer, fault: Fault) -> Answer:
 
 
 def _not_implemented(call: Call, why: str) -> tuple[int, bytes]:
-    """moto raises the same for a filter nobody has heard of, which AWS refuses, and for what moto itself lacks."""
+    """Translate moto's NotImplementedError. It stands for an unknown filter (400 on AWS) or for a gap in moto."""
     if "filter" in why.lower():
         return 400, error_body(call.service, 400, "InvalidParameterValue")
     return 501, error_body(call.service, 501, "NotImplemented", f"the lab cannot do this: {why}")
 
 
 def _drain(environ: Environ) -> None:
-    """Read what was sent, or the client would see a broken pipe where we mean an error."""
+    """Read the request body. Otherwise the client would see a broken pipe instead of the error."""
     left = int(environ.get("CONTENT_LENGTH") or 0)
     while left > 0:
         chunk = environ["wsgi.input"].read(min(left, 1 << 16))

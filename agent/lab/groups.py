@@ -1,10 +1,10 @@
-"""Auto Scaling as moto stores it and AWS behaves: groups whose members walk lifecycle states and wait for hooks.
+"""Auto Scaling groups whose instances pass through lifecycle states and wait for hooks, as on AWS.
 
-moto keeps the definitions (launch template, tags, hooks, sizes) and speaks the protocol; its own launching and
-terminating is replaced. `settle` is called after every API call and ten times a second, and moves each member at most
-one state, so that every state can be seen.
+moto stores the definitions (launch template, tags, hooks, sizes) and implements the protocol. This module replaces its
+launching and terminating. `settle` runs after every API call and ten times a second. It advances each instance by at
+most one state, so that every state can be observed.
 
-House rules: the caller holds the cloud's lock; `now` is monotonic seconds; no call here blocks.
+The caller holds the cloud's lock. `now` is in monotonic seconds. No function here blocks.
 """
 
 from __future__ import annotations
@@ -40,14 +40,14 @@ HOOKS_OF = {
     "Warmed:Pending": "LAUNCHING",
     "Warmed:Terminating": "TERMINATING",
 }
-"""The states in which hooks are waited for (`:Wait` follows, then `:Proceed`), and which hooks."""
-Allot = Callable[[str], str | None]
-"""Subnet ID to the private address its next instance gets, or None to let moto choose."""
+"""The states that wait for hooks (as `:Wait`, followed by `:Proceed`), and the transition of those hooks."""
+AssignAddress = Callable[[str], str | None]
+"""Maps a subnet ID to the private address of its next instance, or to None to let moto choose."""
 
 
 @dataclass(eq=False)
 class Activity:
-    """One line of DescribeScalingActivities."""
+    """One entry of DescribeScalingActivities."""
 
     description: str
     cause: str
@@ -60,49 +60,48 @@ class Activity:
     activity_id: str = field(default_factory=lambda: str(uuid4()))
 
     def end(self, status: str = "Successful") -> None:
-        """The activity is over."""
         self.status_code, self.progress, self.end_time = status, 100, datetime.now(UTC)
 
 
 class Member(models.InstanceState):
-    """One instance of a group, or of its warm pool, and where it is in its life."""
+    """An instance in a group or its warm pool, with its lifecycle state."""
 
     def __init__(self, group: Group, instance: Any, activity: Activity, state: str) -> None:
         super().__init__(instance, state, "Healthy", group.new_instances_protected_from_scale_in, group)
         self.hooks: dict[str, float] = {}
-        """Open lifecycle actions: hook name to deadline."""
+        """The deadlines of open lifecycle actions, by hook name."""
         self.activity = activity
         self.version = _template_version(group)
         self.target = ""
-        """What IMDS says as `target-lifecycle-state`; empty: what follows from the state."""
+        """The `target-lifecycle-state` in IMDS. Empty: derived from the lifecycle state."""
         self.replace_root: Callable[[], object] = lambda: None
-        """What happens to the machine when its root volume is replaced."""
+        """The callback that replaces the machine's root volume."""
 
     @property
     def launch_template(self) -> dict[str, Any] | None:
-        """The version this instance was launched from, not the group's present one."""
+        """The launch template at the version that this instance was launched from, not the group's current one."""
         template = super().launch_template
         return template and {**template, "Version": self.version}
 
     @property
     def weighted_capacity(self) -> str | None:
-        """For DescribeAutoScalingGroups."""
+        """The instance's weight, for DescribeAutoScalingGroups."""
         weight: str | None = self.auto_scaling_group.unit.weighted_capacity
         return weight
 
     @property
-    def leaving(self) -> bool:
-        """On its way out: no longer counted towards the desired capacity."""
+    def terminating(self) -> bool:
+        """Whether the instance is terminating. It then no longer counts towards the desired capacity."""
         return self.lifecycle_state.removeprefix("Warmed:").startswith("Terminating")
 
     @property
     def pooled(self) -> bool:
-        """In the warm pool: in no list of the group's instances, and not counted there."""
+        """Whether the instance is in the warm pool. The group then neither lists nor counts it."""
         return self.lifecycle_state.startswith("Warmed:")
 
     @property
     def power(self) -> str:
-        """What EC2 says about it."""
+        """The EC2 state."""
         return str(self.instance.state)
 
 
@@ -113,20 +112,20 @@ def _template_version(group: Group) -> str:
 
 
 class Group(models.FakeAutoScalingGroup):
-    """A group that only remembers what is desired; `settle` brings it about."""
+    """A group that only stores its desired capacity. `settle` launches and terminates the instances."""
 
     launch_after: float = 0.0
     unit: Unit = INSTANCES
-    """What its capacity counts."""
+    """The unit of the desired capacity."""
 
     @property
     def desired_capacity_type(self) -> str | None:
-        """For DescribeAutoScalingGroups."""
+        """The unit's name, for DescribeAutoScalingGroups."""
         return self.unit.desired_capacity_type
 
     @property
     def user_data(self) -> Base64EncodedString | None:
-        """By the launch template's present version, of which moto reads the first alone."""
+        """The user data of the launch template's current version. moto reads only the first version."""
         if self.ec2_launch_template is None:
             return super().user_data
         sent = self.ec2_launch_template.get_version(self.launch_template_version).data.get("UserData")
@@ -134,11 +133,11 @@ class Group(models.FakeAutoScalingGroup):
 
     @property
     def wanted(self) -> int:
-        """How many instances fulfil the desired capacity."""
+        """The number of instances that the desired capacity needs."""
         return self.unit.instances(self.desired_capacity or 0)
 
     def set_desired_capacity(self, new_capacity: int | None) -> None:
-        """Remember; refuse, as AWS does, what is outside the group's bounds."""
+        """Store the desired capacity. Like AWS, refuse a value outside the group's minimum and maximum."""
         wanted = (self.min_size or 0) if new_capacity is None else new_capacity
         if self.max_size is not None and wanted > self.max_size:
             raise ValidationError(
@@ -151,64 +150,63 @@ class Group(models.FakeAutoScalingGroup):
         self.desired_capacity = wanted
 
     def replace_autoscaling_group_instances(self, count_needed: int, propagated_tags: dict[str, str]) -> None:
-        """moto would launch here and now; we launch in `settle`."""
+        """Do nothing. moto would launch instances here; the lab launches them in `settle`."""
 
     @property
     def members(self) -> list[Member]:
-        """The instances of the group, oldest first."""
+        """The instances of the group and its warm pool, oldest first."""
         return [state for state in self.instance_states if isinstance(state, Member)]
 
     @property
     def pooled(self) -> list[Member]:
-        """Those of its warm pool."""
+        """The instances in the warm pool."""
         return [member for member in self.members if member.pooled]
 
     @property
     def instances(self) -> list[models.InstanceState]:
-        """What DescribeAutoScalingGroups lists."""
+        """The instances that DescribeAutoScalingGroups lists."""
         return [member for member in self.members if not member.pooled]
 
     @property
     def activities(self) -> list[Activity]:
-        """Newest first, as AWS lists them."""
+        """The scaling activities, newest first as AWS lists them."""
         kept: list[Activity] = self.__dict__.setdefault("_activities", [])
         return kept
 
     def suspended(self, process: str) -> bool:
-        """Whether the operator paused one of the group's processes."""
         return any(entry["ProcessName"] == process for entry in self.suspended_processes)
 
     def hooks(self, transition: str) -> list[models.LifecycleHook]:
-        """The hooks on EC2_INSTANCE_LAUNCHING or EC2_INSTANCE_TERMINATING."""
+        """Return the hooks on EC2_INSTANCE_LAUNCHING or EC2_INSTANCE_TERMINATING."""
         every = self.autoscaling_backend.describe_lifecycle_hooks(self.name)
         return [hook for hook in every if (hook.lifecycle_transition or "").endswith(transition)]
 
     def begin(self, description: str, cause: str) -> Activity:
-        """Record that something starts."""
+        """Record and return a new scaling activity."""
         activity = Activity(description, f"At {datetime.now(UTC):%FT%TZ} {cause}", self.name, self.arn)
         self.activities.insert(0, activity)
         del self.activities[ACTIVITIES_KEPT:]
         return activity
 
 
-# ---- the walk -----------------------------------------------------------------------------------------------------
+# ---- lifecycle transitions ----------------------------------------------------------------------------------------
 
 
-def settle(group: Group, now: float, pace: Pace, allot: Allot) -> None:
-    """Move every member one step and the group towards its desired capacity."""
+def settle(group: Group, now: float, pace: Pace, assign_address: AssignAddress) -> None:
+    """Advance every instance by one state, and move the group towards its desired capacity."""
     for member in group.members:
         _step(group, member, now, pace)
-    staying = [member for member in group.members if not member.leaving and not member.pooled]
+    staying = [member for member in group.members if not member.terminating and not member.pooled]
     missing = group.wanted - len(staying)
     if missing > 0 and now >= group.launch_after and not group.suspended("Launch"):
         for _ in range(missing - len(warm_pool.take(group, missing))):
-            _launch(group, allot)
+            _launch(group, assign_address)
     if missing < 0 and not group.suspended("Terminate"):
-        for member in _victims(staying, -missing):
+        for member in _scale_in_candidates(staying, -missing):
             begin_terminating(group, member, "an instance was taken out of service to shrink the capacity.")
     warm_pool.settle(
         group,
-        lambda: _launch(group, allot, "Warmed:Pending"),
+        lambda: _launch(group, assign_address, "Warmed:Pending"),
         lambda member: begin_terminating(group, member, "an instance was taken out of the warm pool to shrink it."),
     )
 
@@ -237,8 +235,8 @@ def _step(group: Group, member: Member, now: float, pace: Pace) -> None:
         case "Terminating:Proceed" | "Warmed:Terminating:Proceed":
             _power_off(group, member)
         case _:
-            pass  # InService, Standby, what waits in the warm pool, and a Pending that has no power yet
-    if not member.leaving and _unfit(group, member):
+            pass  # InService, Standby, ready in the warm pool, or Pending and not yet running
+    if not member.terminating and _is_unhealthy(group, member):
         group.launch_after = now + pace.replacement_s
         begin_terminating(group, member, "an instance was taken out of service in response to a health check.")
 
@@ -253,7 +251,7 @@ def _await_hooks(group: Group, member: Member, now: float) -> None:
 
 def _expire_hooks(group: Group, member: Member, now: float) -> None:
     state = member.lifecycle_state.removesuffix(":Wait")
-    if member.leaving and member.power in GONE:
+    if member.terminating and member.power in GONE:
         member.lifecycle_state = f"{state}:Proceed"
         return
     results = {hook.name: hook.default_result for hook in group.hooks(HOOKS_OF[state])}
@@ -264,7 +262,7 @@ def _expire_hooks(group: Group, member: Member, now: float) -> None:
 
 
 def complete(group: Group, member: Member, hook: str, result: str) -> None:
-    """One lifecycle action is over. ABANDON ends a launch; what a terminating hook held up goes on either way."""
+    """Complete a lifecycle action. ABANDON cancels a launch. A termination proceeds with either result."""
     member.hooks.pop(hook, None)
     if result == "ABANDON" and HOOKS_OF[member.lifecycle_state.removesuffix(":Wait")] == "LAUNCHING":
         member.activity.end("Cancelled")
@@ -288,8 +286,8 @@ def _power_off(group: Group, member: Member) -> None:
         group.instance_states = [state for state in group.instance_states if state is not member]
 
 
-def _unfit(group: Group, member: Member) -> bool:
-    """Dead in EC2, or called unhealthy by somebody. Standby is the operator's business."""
+def _is_unhealthy(group: Group, member: Member) -> bool:
+    """Return whether the instance is down in EC2 or marked unhealthy. An instance in Standby is never replaced."""
     if group.suspended("ReplaceUnhealthy") or member.lifecycle_state == "Standby":
         return False
     if member.pooled:
@@ -299,8 +297,8 @@ def _unfit(group: Group, member: Member) -> bool:
 
 
 def begin_terminating(group: Group, member: Member, cause: str) -> Activity:
-    """The member leaves: its hooks run, then its power goes, then its place in the group."""
-    if not member.leaving:
+    """Start terminating an instance: its hooks run, EC2 terminates it, and then it leaves the group."""
+    if not member.terminating:
         member.hooks.clear()
         pool = "Warmed:" if member.pooled else ""
         member.lifecycle_state, member.target = f"{pool}Terminating", f"{pool}Terminated"
@@ -309,27 +307,27 @@ def begin_terminating(group: Group, member: Member, cause: str) -> Activity:
 
 
 def begin_replacing_root(group: Group, member: Member, target: str, replace: Callable[[], object]) -> None:
-    """As an instance refresh with the strategy ReplaceRootVolume does; the launching hook follows once it is done."""
+    """Start replacing the root volume, as the refresh strategy ReplaceRootVolume does. The launching hook follows."""
     member.lifecycle_state, member.target, member.replace_root = "ReplacingRootVolume", target, replace
     member.activity = group.begin(
         f"Replacing the root volume of EC2 instance: {member.instance.id}", "an instance refresh was started."
     )
 
 
-def _victims(staying: list[Member], count: int) -> list[Member]:
-    """Whom scaling in takes: from the fullest zone, the oldest first, nobody who is protected."""
+def _scale_in_candidates(staying: list[Member], count: int) -> list[Member]:
+    """Return the instances that a scale-in terminates: unprotected ones, from the fullest zone, oldest first."""
     left = [member for member in staying if not member.protected_from_scale_in]
     chosen: list[Member] = []
     while left and len(chosen) < count:
         zones = Counter(member.availability_zone for member in left)
         fullest = max(zones.values())
-        victim = next(member for member in left if zones[member.availability_zone] == fullest)
-        left.remove(victim)
-        chosen.append(victim)
+        candidate = next(member for member in left if zones[member.availability_zone] == fullest)
+        left.remove(candidate)
+        chosen.append(candidate)
     return chosen
 
 
-def _launch(group: Group, allot: Allot, state: str = "Pending") -> None:
+def _launch(group: Group, assign_address: AssignAddress, state: str = "Pending") -> None:
     subnet = _emptiest_subnet(group)
     tags = {**group.get_propagated_tags(), **group.instance_tags, models.ASG_NAME_TAG: group.name}
     template = group.ec2_launch_template
@@ -346,7 +344,7 @@ def _launch(group: Group, allot: Allot, state: str = "Pending") -> None:
         block_device_mappings=volumes.wanted(template and template.get_version(group.launch_template_version)),
         associate_public_ip=False,
         subnet_id=subnet,
-        private_ip=allot(subnet) if subnet else None,
+        private_ip=assign_address(subnet) if subnet else None,
         region_name=group.region,
     )
     instance = reservation.instances[0]
@@ -361,7 +359,7 @@ def _launch(group: Group, allot: Allot, state: str = "Pending") -> None:
 
 def _emptiest_subnet(group: Group) -> str | None:
     subnets = [subnet for subnet in (group.vpc_zone_identifier or "").split(",") if subnet]
-    filled = Counter(member.instance.subnet_id for member in group.members if not member.leaving)
+    filled = Counter(member.instance.subnet_id for member in group.members if not member.terminating)
     return min(subnets, key=lambda subnet: filled[subnet], default=None)
 
 
@@ -369,7 +367,7 @@ def _emptiest_subnet(group: Group) -> str | None:
 
 
 class Backend(models.AutoScalingBackend):
-    """moto's backend with our groups in it."""
+    """moto's backend, extended for `Group`."""
 
     @property
     def _url_module(self) -> Any:
@@ -377,36 +375,36 @@ class Backend(models.AutoScalingBackend):
 
     @property
     def groups(self) -> list[Group]:
-        """Every group, in the order of creation."""
+        """All groups, in order of creation."""
         return [group for group in self.autoscaling_groups.values() if isinstance(group, Group)]
 
     def find(self, instance_id: str) -> tuple[Group, Member] | None:
-        """The group and membership of an instance, if it has one."""
+        """Return an instance's group and its entry there, or None."""
         for group in self.groups:
             for member in group.members:
                 if member.instance.id == instance_id:
                     return group, member
         return None
 
-    def demand(self, instance_id: str) -> tuple[Group, Member]:
-        """Like `find`, but the caller named an instance that must be there."""
+    def require(self, instance_id: str) -> tuple[Group, Member]:
+        """Like `find`, but raise AWS's ValidationError if the instance is in no group."""
         found = self.find(instance_id)
         if found is None:
             raise ValidationError(f"Instance Id not found - No managed instance found for instance ID: {instance_id}")
         return found
 
     def notify_terminate_instances(self, instance_ids: list[str]) -> None:
-        """moto would replace at once; our groups notice by themselves."""
+        """Do nothing. moto would replace the instances at once; `settle` notices them later."""
 
     def terminate_instance(self, instance_id: str, should_decrement: bool) -> Any:
-        """TerminateInstanceInAutoScalingGroup: hooks first, then the power."""
-        group, member = self.demand(instance_id)
+        """Handle TerminateInstanceInAutoScalingGroup. The hooks run before the instance is terminated."""
+        group, member = self.require(instance_id)
         if should_decrement:
             group.set_desired_capacity((group.desired_capacity or 0) - 1)
         return begin_terminating(group, member, "an instance was taken out of service in response to a user request.")
 
     def delete_auto_scaling_group(self, group_name: str) -> None:
-        """Delete a group and whatever it still runs."""
+        """Delete a group and terminate its remaining instances."""
         group = self.autoscaling_groups.get(group_name)
         leftover = [member.instance.id for member in group.members] if isinstance(group, Group) else []
         if isinstance(group, Group):
@@ -416,13 +414,13 @@ class Backend(models.AutoScalingBackend):
             self.ec2_backend.terminate_instances(leftover)
 
     def delete_warm_pool(self, group_name: str) -> None:
-        """Its instances are terminated first, with their hooks."""
+        """Delete a warm pool. Its instances are terminated first, and their hooks run."""
         group = self.autoscaling_groups.get(group_name)
         if isinstance(group, Group):
             warm_pool.delete(group)
 
     def open_action(self, group_name: str, hook: str, instance_id: str) -> tuple[Group, Member]:
-        """The member that waits for this hook; ValidationError, as on AWS, if none does."""
+        """Return the group and instance that wait for this hook. Like AWS, raise ValidationError if none does."""
         found = self.find(instance_id)
         if found is None or found[0].name != group_name or hook not in found[1].hooks:
             raise ValidationError(f"No active Lifecycle Action found with instance ID {instance_id}")
@@ -430,20 +428,20 @@ class Backend(models.AutoScalingBackend):
 
 
 class Response(AutoScalingResponse):
-    """The calls that moto lacks or answers emptily."""
+    """Handlers for the calls that moto lacks or answers with empty data."""
 
     @property
-    def _living(self) -> Backend:
+    def _backend(self) -> Backend:
         backend = self.autoscaling_backend
         assert isinstance(backend, Backend)
         return backend
 
     def create_auto_scaling_group(self) -> ActionResult:
-        """As moto's, with the hooks that were given along."""
+        """Create the group, and also the hooks in the request."""
         result = super().create_auto_scaling_group()
         name = self._get_param("AutoScalingGroupName")
         for hook in self._get_param("LifecycleHookSpecificationList", []):
-            self._living.create_lifecycle_hook(
+            self._backend.create_lifecycle_hook(
                 name=hook["LifecycleHookName"],
                 as_name=name,
                 transition=hook["LifecycleTransition"],
@@ -453,38 +451,38 @@ class Response(AutoScalingResponse):
         return result
 
     def complete_lifecycle_action(self) -> ActionResult:
-        """CONTINUE or ABANDON one open action."""
+        """Complete an open lifecycle action with CONTINUE or ABANDON."""
         hook = self._get_param("LifecycleHookName")
-        group, member = self._living.open_action(
+        group, member = self._backend.open_action(
             self._get_param("AutoScalingGroupName"), hook, self._get_param("InstanceId")
         )
         complete(group, member, hook, self._get_param("LifecycleActionResult"))
         return EmptyResult()
 
     def record_lifecycle_action_heartbeat(self) -> ActionResult:
-        """Give one open action its full timeout again."""
+        """Restart the timeout of an open lifecycle action."""
         name = self._get_param("LifecycleHookName")
-        group, member = self._living.open_action(
+        group, member = self._backend.open_action(
             self._get_param("AutoScalingGroupName"), name, self._get_param("InstanceId")
         )
-        hook = next(hook for hook in self._living.describe_lifecycle_hooks(group.name) if hook.name == name)
+        hook = next(hook for hook in self._backend.describe_lifecycle_hooks(group.name) if hook.name == name)
         member.hooks[name] = time.monotonic() + hook.heartbeat_timeout
         return EmptyResult()
 
     def describe_warm_pool(self) -> ActionResult:
-        """With its instances, which moto does not have."""
+        """Describe the warm pool with its instances, which moto does not track."""
         name = self._get_param("AutoScalingGroupName")
-        pool = self._living.describe_warm_pool(name)
-        pooled = next((group.pooled for group in self._living.groups if group.name == name), [])
+        pool = self._backend.describe_warm_pool(name)
+        pooled = next((group.pooled for group in self._backend.groups if group.name == name), [])
         return ActionResult({"WarmPoolConfiguration": pool, "Instances": pooled})
 
     def describe_scaling_activities(self) -> ActionResult:
-        """The newest first, of one group or of all, with paging."""
+        """List the activities of one group or of all groups, newest first, in pages."""
         name = self._get_param("AutoScalingGroupName")
         wanted = self._get_param("ActivityIds", [])
         listed = [
             activity
-            for group in self._living.groups
+            for group in self._backend.groups
             if not name or group.name == name
             for activity in group.activities
             if not wanted or activity.activity_id in wanted
@@ -496,6 +494,6 @@ class Response(AutoScalingResponse):
 
 
 def install() -> None:
-    """Put our groups in moto's place, before its first request; this process serves nothing else."""
+    """Replace moto's backend and group classes. Call this before the first request; it affects the whole process."""
     models.autoscaling_backends.backend = Backend
     vars(models)["FakeAutoScalingGroup"] = Group

@@ -1,10 +1,10 @@
-"""IAM's decision on one request: is it allowed by these policies? Pure.
+"""IAM policy evaluation as pure functions: do these statements allow this request?
 
-Covers Action, NotAction, Resource, Principal (of a bucket's policy: everybody) and the condition operators below, with
-`IfExists`, `ForAllValues` and `ForAnyValue`. No NotResource, boundaries, session or service control policies. Written
+Supports Action, NotAction, Resource, Principal (only `*`) and the condition operators below, with `IfExists`,
+`ForAllValues` and `ForAnyValue`. No NotResource, permissions boundaries, session or service control policies. Written
 from IAM's "Policy evaluation logic", "Condition operators" and "Multivalued context keys"; never compared with AWS.
 
-House rule: what is not understood raises, because a condition that is skipped is a test that proves nothing.
+An unsupported element raises an exception, because a test that skips a condition proves nothing.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ Operator = Callable[[str, str], bool]
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """What is asked. The keys of `context` are lower-case; one that the request does not carry is absent."""
+    """A request to authorize. The keys of `context` are lower-case. A key that the request lacks is absent."""
 
     action: str
     resource: str
@@ -28,36 +28,36 @@ class Request:
 
 
 def allowed(request: Request, statements: Iterable[Statement]) -> bool:
-    """Some statement allows it, and none denies it."""
+    """Return whether a statement allows the request and none denies it."""
     effects = {str(each["Effect"]) for each in statements if applies(each, request)}
     return effects == {"Allow"}
 
 
 def denied(request: Request, statements: Iterable[Statement]) -> bool:
-    """Some statement denies it, whoever allows it: what a bucket's policy does to its own account."""
+    """Return whether a statement denies the request. Within its own account, a bucket policy need not allow it."""
     return any(each["Effect"] == "Deny" and applies(each, request) for each in statements)
 
 
 def applies(statement: Statement, request: Request) -> bool:
-    """Whether a statement is about this request at all."""
+    """Return whether a statement's action, resource and conditions match the request."""
     assert "NotResource" not in statement
-    assert statement.get("Principal", "*") in ("*", {"AWS": "*"}), "no other principal is known here"
-    named = any(_like(request.action.lower(), each.lower()) for each in _each(statement.get("Action", ())))
+    assert statement.get("Principal", "*") in ("*", {"AWS": "*"}), "only the principal * is supported"
+    named = any(_like(request.action.lower(), each.lower()) for each in _as_list(statement.get("Action", ())))
     if "NotAction" in statement:
-        named = not any(_like(request.action.lower(), each.lower()) for each in _each(statement["NotAction"]))
-    about = any(_like(request.resource, each) for each in _each(statement["Resource"]))
-    return named and about and _hold(statement.get("Condition", {}), request.context)
+        named = not any(_like(request.action.lower(), each.lower()) for each in _as_list(statement["NotAction"]))
+    about = any(_like(request.resource, each) for each in _as_list(statement["Resource"]))
+    return named and about and _all_conditions_hold(statement.get("Condition", {}), request.context)
 
 
-def _hold(conditions: Mapping[str, Mapping[str, Any]], context: Mapping[str, Sequence[str]]) -> bool:
+def _all_conditions_hold(conditions: Mapping[str, Mapping[str, Any]], context: Mapping[str, Sequence[str]]) -> bool:
     return all(
-        _holds(operator, context.get(key.lower()), [str(each) for each in _each(wanted)])
+        _condition_holds(operator, context.get(key.lower()), [str(each) for each in _as_list(wanted)])
         for operator, wants in conditions.items()
         for key, wanted in wants.items()
     )
 
 
-def _holds(operator: str, found: Sequence[str] | None, wanted: Sequence[str]) -> bool:
+def _condition_holds(operator: str, found: Sequence[str] | None, wanted: Sequence[str]) -> bool:
     if operator == "Null":
         return (found is None) == (wanted[0].lower() == "true")
     quantifier, _, name = operator.rpartition(":")
@@ -71,7 +71,7 @@ def _holds(operator: str, found: Sequence[str] | None, wanted: Sequence[str]) ->
 
 
 def _like(value: str, pattern: str) -> bool:
-    """IAM's wildcards: any number of characters, slashes and colons too, or exactly one."""
+    """Match IAM's wildcards: `*` is any number of characters, including slashes and colons, and `?` is one."""
     return re.fullmatch(re.escape(pattern).replace(r"\*", ".*").replace(r"\?", "."), value, re.DOTALL) is not None
 
 
@@ -90,5 +90,5 @@ NEGATED = {
 }
 
 
-def _each(value: Any) -> Sequence[str]:
+def _as_list(value: Any) -> Sequence[str]:
     return [value] if isinstance(value, str) else list(value)

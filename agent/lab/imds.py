@@ -1,7 +1,7 @@
-"""IMDSv2 of every instance, each on its own loopback address; and one switchboard thread that listens for them all.
+"""IMDSv2 for every instance, each on its own loopback address. One thread accepts the connections for all of them.
 
-Strict as on a well-kept instance: a token for every read, none through a proxy. House rule: what an instance may know
-is asked of the cloud at the moment of the request; nothing is cached but its tokens and keys.
+As on a hardened instance, every read needs a token, and no token is issued through a proxy. Metadata is read from the
+cloud for each request. Only tokens and role credentials are cached.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ LONGEST_TTL_S = 21_600
 IDLE_S = 30.0
 HANG_LIMIT_S = 120.0
 Leaves = Callable[[], Mapping[str, str]]
-"""Every path below /latest/ with its content, as of now."""
+"""Returns the current content of every path below /latest/."""
 
 
 class ImdsFault(StrEnum):
-    """What can be wrong with an instance's metadata service."""
+    """A fault of an instance's metadata service."""
 
     NONE = ""
     ERROR = "error"
@@ -39,17 +39,16 @@ class ImdsFault(StrEnum):
 
 @dataclass
 class Metadata:
-    """One instance's metadata: what the cloud says, bent by what a test wants."""
+    """One instance's metadata: the cloud's values, with a test's overrides."""
 
     address: str
     leaves: Leaves
     overrides: dict[str, str | None] = field(default_factory=dict)
-    """Path to content, or to None for 404; laid over what the cloud says."""
+    """Content by path, or None for 404. It takes precedence over the cloud's values."""
     fault: ImdsFault = ImdsFault.NONE
     _tokens: dict[str, float] = field(default_factory=dict)
 
     def new_token(self, ttl_s: int) -> str:
-        """A token that lives for `ttl_s`."""
         now = time.monotonic()
         self._tokens = {token: end for token, end in self._tokens.items() if end > now}
         token = secrets.token_urlsafe(40)
@@ -57,11 +56,11 @@ class Metadata:
         return token
 
     def accepts(self, token: str | None) -> bool:
-        """Whether a token is one of ours and still good."""
+        """Return whether this instance issued the token and it has not expired."""
         return token is not None and self._tokens.get(token, 0.0) > time.monotonic()
 
     def read(self, path: str) -> str | None:
-        """The content of a path below /latest/, the names below a folder, or None."""
+        """Return the content of a path below /latest/, the listing of a folder, or None."""
         path = path.rstrip("/")
         if path in self.overrides:
             return self.overrides[path]
@@ -75,14 +74,14 @@ class Metadata:
 
 
 def _folder(path: str, leaves: Mapping[str, str]) -> str | None:
-    """What a listing shows: names, folders with a slash."""
+    """Return the listing of a folder, in which subfolders end with a slash. Return None if it is empty."""
     stem = f"{path}/"
     below = {name.removeprefix(stem).partition("/") for name in leaves if name.startswith(stem)}
     return "\n".join(sorted({f"{head}{slash}" for head, slash, _ in below})) or None
 
 
 class _Handler(http.server.BaseHTTPRequestHandler):
-    """Speaks IMDSv2 for the metadata its server was given."""
+    """Serves IMDSv2 from its server's metadata."""
 
     protocol_version = "HTTP/1.1"
     server_version = "EC2ws"
@@ -91,9 +90,9 @@ class _Handler(http.server.BaseHTTPRequestHandler):
     server: _Server
 
     def do_PUT(self) -> None:
-        """The token."""
+        """Issue a token."""
         ttl = self.headers.get(TTL_HEADER, "")
-        if self._spoiled():
+        if self._apply_fault():
             return
         if self.path != TOKEN_PATH:
             self._answer(404)
@@ -105,8 +104,8 @@ class _Handler(http.server.BaseHTTPRequestHandler):
             self._answer(200, self.server.metadata.new_token(int(ttl)), {TTL_HEADER: ttl})
 
     def do_GET(self) -> None:
-        """Everything else."""
-        if self._spoiled():
+        """Serve a metadata path."""
+        if self._apply_fault():
             return
         if not self.server.metadata.accepts(self.headers.get(TOKEN_HEADER)):
             self._answer(401)
@@ -115,7 +114,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         content = self.server.metadata.read(path) if self.path.startswith("/latest/") else None
         self._answer(404) if content is None else self._answer(200, content)
 
-    def _spoiled(self) -> bool:
+    def _apply_fault(self) -> bool:
         fault = self.server.metadata.fault
         if fault is ImdsFault.HANG:
             self._hang()
@@ -141,8 +140,8 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
-    def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the parent's name for it
-        """Say nothing: the call log is for AWS's APIs."""
+    def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the base class's parameter name
+        """Do nothing: IMDS requests are not logged."""
 
 
 class _Server(http.server.ThreadingHTTPServer):
@@ -156,11 +155,11 @@ class _Server(http.server.ThreadingHTTPServer):
         super().__init__((metadata.address, IMDS_PORT), _Handler)
 
     def handle_error(self, request: object, client_address: object) -> None:
-        """A client that went away is its own business."""
+        """Ignore errors, such as a client that disconnects."""
 
 
-class Switchboard:
-    """Listens for every instance's metadata service in one thread; opening and closing take effect at once."""
+class ImdsListener:
+    """Accepts connections for every instance's IMDS in one thread. `open` and `close` take effect at once."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -172,7 +171,7 @@ class Switchboard:
         threading.Thread(target=self._run, name="imds", daemon=True).start()
 
     def open(self, metadata: Metadata) -> None:
-        """Begin to answer on an address; again is harmless."""
+        """Start listening on an instance's address. Idempotent."""
         with self._lock:
             if metadata.address not in self._servers:
                 server = _Server(metadata)
@@ -181,7 +180,7 @@ class Switchboard:
         self._wake.send(b"!")
 
     def close(self, address: str) -> None:
-        """Stop answering: from now on, connections are refused."""
+        """Stop listening on an address, so that new connections are refused."""
         with self._lock:
             server = self._servers.pop(address, None)
             if server is not None:

@@ -1,6 +1,6 @@
-"""EC2 takes spot instances back: a notice in IMDS now, and at its time the instance goes, whatever depends on it.
+"""Spot interruptions: a notice appears in IMDS, and at the announced time EC2 reclaims the instance unconditionally.
 
-House rule: the caller holds the cloud's lock; times are monotonic seconds but where AWS writes them.
+The caller holds the cloud's lock. Times are monotonic seconds, except in the documents that IMDS serves.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ ACTIONS = ("terminate", "stop", "hibernate")
 
 @dataclass
 class Interruptions:
-    """Who is to go, when and how."""
+    """The scheduled interruptions: a time and an action for each instance."""
 
     _due: dict[str, tuple[float, str]] = field(default_factory=dict)
 
     def announce(self, instance: str, metadata: Metadata, action: str, seconds: float, now: float) -> None:
-        """Auto Scaling hears nothing of it before the instance is gone; IMDS tells at once."""
+        """Publish the notice in IMDS and schedule the interruption. Auto Scaling gets no advance notice."""
         if action not in ACTIONS:
             raise LabError(f"no spot action {action!r}; there are {', '.join(ACTIONS)}")
         at = datetime.now(UTC) + timedelta(seconds=seconds)
@@ -33,7 +33,7 @@ class Interruptions:
         self._due[instance] = (now + seconds, action)
 
     def settle(self, ec2: Any, now: float) -> None:
-        """Take those whose time has come. Whoever was terminated before by others is left alone."""
+        """Reclaim the instances that are due. Skip those that are already stopped or terminated."""
         for instance, (at, action) in list(self._due.items()):
             if now < at:
                 continue
@@ -43,5 +43,5 @@ class Interruptions:
 
 
 def recommend(metadata: Metadata) -> None:
-    """EC2 thinks that this spot instance may be interrupted before long."""
+    """Publish a rebalance recommendation: EC2's warning that a spot instance may soon be interrupted."""
     metadata.overrides[REBALANCE_PATH] = json.dumps({"noticeTime": f"{datetime.now(UTC):%FT%TZ}"})

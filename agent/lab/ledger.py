@@ -1,6 +1,6 @@
-"""A writer that keeps a ledger: every write it tried, which were acknowledged, and whether those are all there.
+"""A test client that writes continuously, records every attempt, and checks that the acknowledged writes are there.
 
-House rule: a write without an answer is neither lost nor kept; only acknowledged ones are held against the cluster.
+A write without a response may or may not have been applied. Only acknowledged writes can count as lost.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from agent.lab import members
 from agent.lab.spec import LabError
 
 PREFIX = "ledger/"
-PATIENCE_S = 2.0
+WRITE_TIMEOUT_S = 2.0
 
 
 @dataclass(frozen=True)
 class Attempt:
-    """One write: through whom, from when to when (monotonic seconds), and whether it was acknowledged."""
+    """One write: the member's address, its start and end in monotonic seconds, and whether it was acknowledged."""
 
     key: str
     address: str
@@ -32,7 +32,7 @@ class Attempt:
 
 
 class Ledger:
-    """Writes one key after another from a thread of its own, through the members in turn; use it in a `with`."""
+    """A context manager whose thread writes one key after another, through each member in turn."""
 
     def __init__(self, addresses: Callable[[], Sequence[str]], every_s: float = 0.01) -> None:
         self._addresses, self._every_s = addresses, every_s
@@ -48,22 +48,22 @@ class Ledger:
         self.stop()
 
     def stop(self) -> None:
-        """No more writes; those under way end."""
+        """Stop writing, and wait for the current write to finish."""
         self._stop.set()
         self._thread.join()
 
     def _write(self) -> None:
         addresses: Sequence[str] = ()
-        number, looked_at = 0, 0.0
+        number, refreshed_at = 0, 0.0
         while not self._stop.is_set():
-            if time.monotonic() - looked_at > 1 or not addresses:
-                addresses, looked_at = self._look(addresses), time.monotonic()
+            if time.monotonic() - refreshed_at > 1 or not addresses:
+                addresses, refreshed_at = self._refresh_addresses(addresses), time.monotonic()
             if addresses:
                 self._write_one(f"{PREFIX}{number:08d}", addresses[number % len(addresses)])
                 number += 1
             self._stop.wait(self._every_s)
 
-    def _look(self, before: Sequence[str]) -> Sequence[str]:
+    def _refresh_addresses(self, before: Sequence[str]) -> Sequence[str]:
         try:
             return self._addresses()
         except LabError:
@@ -71,25 +71,25 @@ class Ledger:
 
     def _write_one(self, key: str, address: str) -> None:
         began = time.monotonic()
-        revision = members.put(address, key, key, PATIENCE_S)
+        revision = members.put(address, key, key, WRITE_TIMEOUT_S)
         self.attempts.append(Attempt(key, address, began, time.monotonic(), revision is not None))
 
-    # ---- what it says ----
+    # ---- results ----
 
     @property
     def acknowledged(self) -> list[Attempt]:
         return [each for each in tuple(self.attempts) if each.acknowledged]
 
     def missing(self, address: str) -> list[str]:
-        """Acknowledged keys that a linearizable read through this member does not show. LabError if it is silent."""
+        """Return the acknowledged keys that a linearizable read from this member lacks. Raise LabError if it fails."""
         acknowledged = self.acknowledged
-        there = members.get_prefix(address, PREFIX)
-        if there is None:
-            raise LabError(f"the member at {address} does not answer: nobody knows which writes are there")
-        return [each.key for each in acknowledged if there.get(each.key) != each.key]
+        stored = members.get_prefix(address, PREFIX)
+        if stored is None:
+            raise LabError(f"the member at {address} does not answer: cannot check which writes it has")
+        return [each.key for each in acknowledged if stored.get(each.key) != each.key]
 
     def longest_gap_s(self, since: float = 0.0) -> float:
-        """The longest time between two acknowledged writes, from a moment on: how long clients could not write."""
+        """Return the longest time between two acknowledged writes after `since`: how long clients could not write."""
         ends = [since, *(each.ended for each in self.acknowledged if each.ended > since)] if since else []
         ends = ends or [each.ended for each in self.acknowledged]
         return max((later - earlier for earlier, later in pairwise(ends)), default=0.0)

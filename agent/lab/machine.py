@@ -1,7 +1,7 @@
-"""One machine: the folder, the address and the processes that an EC2 instance is, while it has power.
+"""A machine: the folder, address and processes that stand in for one EC2 instance.
 
-House rules: the agent is started exactly as systemd would start it on a real instance and is told nothing more; losing
-power is SIGKILL to everything at once; the disk survives everything but `wipe`.
+The agent is started as systemd would start it on a real instance, with no extra information. Powering off sends SIGKILL
+to all processes at once. Only `wipe` erases the disk.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ from agent.model.addresses import in_url
 
 ETCD_PORT, PEER_PORT, HTTP_PORT = 2379, 2380, 9379
 NO_RESTART = frozenset({0, 2})
-"""Exit codes after which systemd would leave the agent alone: done, and wrong settings."""
+"""The exit codes after which systemd does not restart the agent: a clean exit, and invalid settings."""
 
 
 @dataclass
 class Machine:
-    """What the lab knows of one machine. Times are monotonic seconds."""
+    """The state of one machine. Times are monotonic seconds."""
 
     instance: str
     address: str
@@ -40,14 +40,14 @@ class Machine:
     endpoint: str
     spec: LabSpec
     metadata: Metadata
-    told: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
-    """The agent's settings in the instance's user data, section by section."""
+    user_settings: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
+    """The agent's settings from the instance's user data, by section."""
     etcd: str = "etcd"
-    """The one in the image that it was launched from."""
+    """The etcd binary of the image that the instance was launched from."""
     powered: bool = False
     frozen: bool = False
     agent_held: bool = False
-    """The operator stopped the agent (`systemctl stop`): do not start it again."""
+    """Whether the agent must stay stopped: after `systemctl stop`, or an exit code in NO_RESTART."""
     start_at: float = 0.0
     agent: subprocess.Popen[bytes] | None = None
     starts: int = 0
@@ -67,27 +67,27 @@ class Machine:
     # ---- power ----
 
     def power_on(self, now: float) -> None:
-        """Boot: the agent starts after the boot delay."""
+        """Boot the machine. The agent starts after the boot delay."""
         self.disk.mkdir(parents=True, exist_ok=True)
         self.config.write_text(render(self.configuration()))
         self.powered, self.frozen, self.agent_held = True, False, False
         self.start_at = now + self.spec.pace.boot_s
 
     def power_off(self) -> None:
-        """Everything ends at once, as when the plug is pulled."""
+        """Kill every process at once, as a power failure does."""
         self.powered = self.frozen = False
         processes.kill_all([self.instance])
         self._reap()
 
     def wipe(self) -> None:
-        """A new, empty disk; the machine must have no power."""
+        """Erase the disk. The machine must be powered off."""
         assert not self.powered
         shutil.rmtree(self.disk, ignore_errors=True)
 
     # ---- the agent ----
 
     def tick(self, now: float) -> None:
-        """Notice that the agent ended, and start it when it is time."""
+        """Notice whether the agent exited, and start it when it is due."""
         if self.agent is not None and self.agent.poll() is not None:
             self._note_exit(now)
         if self.powered and self.agent is None and not self.agent_held and now >= self.start_at:
@@ -117,11 +117,11 @@ class Machine:
         self.starts += 1
 
     def kill_agent(self, number: signal.Signals) -> bool:
-        """Signal the agent process alone; whether there was one."""
+        """Send a signal to the agent process only. Return whether it was running."""
         return self.agent is not None and processes.send(self.agent.pid, number)
 
     def hold_agent(self) -> None:
-        """Stop the agent politely and keep it stopped."""
+        """Send SIGTERM to the agent and keep it stopped."""
         self.agent_held = True
         self.kill_agent(signal.SIGTERM)
 
@@ -139,30 +139,30 @@ class Machine:
     # ---- etcd ----
 
     def etcd_pids(self) -> tuple[int, ...]:
-        """The machine's etcd processes, by the name of the binary it was given."""
+        """Return the machine's etcd processes, recognized by the name of its etcd binary."""
         name = Path(self.etcd).name[:15]
         return tuple(process.pid for process in processes.marked([self.instance]) if process.name == name)
 
     def kill_etcd(self, number: signal.Signals) -> int:
-        """Signal etcd alone; to how many processes."""
+        """Send a signal to etcd only. Return how many processes received it."""
         return sum(processes.send(pid, number) for pid in self.etcd_pids())
 
     # ---- the whole machine ----
 
     def freeze(self) -> None:
-        """Stop time for it: connections stay open, nothing moves."""
+        """Suspend every process. Their connections stay open."""
         processes.signal_all([self.instance], signal.SIGSTOP)
         self.frozen = True
 
     def thaw(self) -> None:
-        """Let time go on."""
+        """Resume every process."""
         processes.signal_all([self.instance], signal.SIGCONT)
         self.frozen = False
 
-    # ---- what the agent is told ----
+    # ---- the agent's environment and settings ----
 
     def environment(self) -> dict[str, str]:
-        """What a real instance's unit would have, plus the two endpoints and the mark."""
+        """Return the environment of a real instance's unit, plus the two endpoints and the machine's marker."""
         variables = {
             "PATH": os.environ.get("PATH", os.defpath),
             "HOME": str(self.folder),
@@ -178,7 +178,7 @@ class Machine:
         return variables | dict(self.spec.environment)
 
     def configuration(self) -> dict[str, dict[str, Any]]:
-        """The agent's settings: the lab's, what user data says, and what the test wants, section by section."""
+        """Return the agent's settings: the lab's defaults, overridden by the user data and then by the spec."""
         sections: dict[str, dict[str, Any]] = {
             "cluster": {"name": self.spec.cluster},
             "discovery": {"tags": {"etcd-cluster": self.spec.cluster}},
@@ -192,18 +192,18 @@ class Machine:
             },
             "http": {"listen": f"{in_url(self.address)}:{HTTP_PORT}"},
         }
-        for name, values in (*self.told.items(), *self.spec.settings.items()):
+        for name, values in (*self.user_settings.items(), *self.spec.settings.items()):
             sections[name] = sections.get(name, {}) | dict(values)
         return sections
 
 
 def _own_group(address: str) -> dict[str, Any]:
-    """As root every machine has a group of its own, by which the firewall knows it."""
+    """Return the Popen arguments for the machine's group ID, by which the firewall recognizes it. Needs root."""
     return {"group": group_id_of(address), "extra_groups": []} if os.geteuid() == 0 else {}
 
 
 def _import_path() -> dict[str, str]:
-    """A checkout that is not installed must still be importable by the machine."""
+    """Return the PYTHONPATH that lets a machine import a checkout that is not installed."""
     root = Path(agent.__file__).resolve().parent.parent
     if root.name == "site-packages" or str(root) in (entry for entry in sys.path if "site-packages" in entry):
         return {}

@@ -1,6 +1,6 @@
-"""What etcd's members say of themselves, over etcd's own JSON gateway: for eyes and tests, without gRPC.
+"""A small etcd client for the lab's commands and tests. It uses etcd's JSON gateway, so it needs no gRPC.
 
-House rule: no answer is None, never a guess; a member that does not answer within its deadline says nothing.
+If a member does not answer within the timeout, the result is None, never a guess.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from pathlib import Path
 from typing import Any
 
 CLIENT_PORT = 2379
-PATIENCE_S = 2.0
+TIMEOUT_S = 2.0
 
 
 @dataclass(frozen=True)
 class ClientTls:
-    """What a client shows to members that speak mutual TLS, and which authority it believes. Read once."""
+    """A client's certificate, key and trusted CA, for members that use mutual TLS. The files are read once."""
 
     ca: Path
     cert: Path
@@ -30,43 +30,43 @@ class ClientTls:
 
     @cached_property
     def context(self) -> ssl.SSLContext:
-        """Believes nobody whose certificate has expired, or is for another address."""
+        """A context that rejects a certificate that has expired or is for another address."""
         found = ssl.create_default_context(cafile=str(self.ca))
         found.load_cert_chain(self.cert, self.key)
         return found
 
 
 def connection(address: str, timeout_s: float, tls: ClientTls | None = None) -> http.client.HTTPConnection:
-    """To a member's client port; not opened yet."""
+    """Return an unopened connection to a member's client port."""
     if tls is None:
         return http.client.HTTPConnection(address, CLIENT_PORT, timeout=timeout_s)
     return http.client.HTTPSConnection(address, CLIENT_PORT, timeout=timeout_s, context=tls.context)
 
 
 def ask(
-    address: str, path: str, body: dict[str, Any], timeout_s: float = PATIENCE_S, tls: ClientTls | None = None
+    address: str, path: str, body: dict[str, Any], timeout_s: float = TIMEOUT_S, tls: ClientTls | None = None
 ) -> dict[str, Any] | None:
-    """POST to a member's JSON gateway; None if it did not answer, {"error": ...} if it refused."""
-    answer = _asked(address, path, body, timeout_s, tls)
+    """POST to a member's JSON gateway. Return the response, which may be an error, or None if there is none."""
+    answer = _post(address, path, body, timeout_s, tls)
     if answer is None:
-        _tokens.pop(address, None)  # one of a cluster that was is waited for, until the deadline
+        _tokens.pop(address, None)  # etcd blocks until the timeout on a token from an earlier cluster
     refusal = "" if answer is None else str(answer.get("message", answer.get("error", "")))
-    if _user is not None and refusal.endswith(STRANGER):
-        token = _asked(address, "/v3/auth/authenticate", {"name": _user[0], "password": _user[1]}, timeout_s, tls)
+    if _user is not None and refusal.endswith(UNAUTHENTICATED):
+        token = _post(address, "/v3/auth/authenticate", {"name": _user[0], "password": _user[1]}, timeout_s, tls)
         _tokens[address] = str((token or {}).get("token", ""))
-        answer = _asked(address, path, body, timeout_s, tls)
+        answer = _post(address, path, body, timeout_s, tls)
     return answer
 
 
-STRANGER = ("user name is empty", "invalid auth token")
+UNAUTHENTICATED = ("user name is empty", "invalid auth token")
 _user: tuple[str, str] | None = None
 _tokens: dict[str, str] = {}
 
 
 @contextmanager
 def as_user(name: str, password: str) -> Iterator[None]:
-    """For the length of a block everybody in this process asks as this user, where etcd wants to know."""
-    global _user  # noqa: PLW0603 - writers and watchers in threads of their own ask for whoever began them
+    """Authenticate as this user, where etcd requires it, in every thread for the duration of a `with` block."""
+    global _user  # noqa: PLW0603 - writer and watcher threads must use the same user as their test
     before, _user = _user, (name, password)
     try:
         yield
@@ -75,7 +75,7 @@ def as_user(name: str, password: str) -> Iterator[None]:
         _tokens.clear()
 
 
-def _asked(
+def _post(
     address: str, path: str, body: dict[str, Any], timeout_s: float, tls: ClientTls | None
 ) -> dict[str, Any] | None:
     opened = connection(address, timeout_s, tls)
@@ -93,7 +93,7 @@ def _asked(
 
 @dataclass(frozen=True)
 class Status:
-    """One member's own word. `leader` is 0 if it sees none."""
+    """The status that a member reports. `leader` is 0 if it sees no leader."""
 
     member_id: int
     cluster_id: int
@@ -106,7 +106,7 @@ class Status:
 
     @property
     def role(self) -> str:
-        """leader, voter or learner; "no leader" outranks them."""
+        """One of leader, voter and learner, or "no leader" if the member sees none."""
         if self.leader == 0:
             return "no leader"
         if self.is_learner:
@@ -114,21 +114,21 @@ class Status:
         return "leader" if self.leader == self.member_id else "voter"
 
 
-def status(address: str, timeout_s: float = PATIENCE_S, tls: ClientTls | None = None) -> Status | None:
-    """The member at an address, or None if it does not answer."""
-    said = ask(address, "/v3/maintenance/status", {}, timeout_s, tls)
-    if said is None or "header" not in said:
+def status(address: str, timeout_s: float = TIMEOUT_S, tls: ClientTls | None = None) -> Status | None:
+    """Return the status of the member at an address, or None if it does not answer."""
+    reply = ask(address, "/v3/maintenance/status", {}, timeout_s, tls)
+    if reply is None or "header" not in reply:
         return None
-    header = said["header"]
+    header = reply["header"]
     return Status(
         member_id=int(header.get("member_id", 0)),
         cluster_id=int(header.get("cluster_id", 0)),
-        leader=int(said.get("leader", 0)),
-        is_learner=bool(said.get("isLearner", False)),
+        leader=int(reply.get("leader", 0)),
+        is_learner=bool(reply.get("isLearner", False)),
         revision=int(header.get("revision", 0)),
-        raft_term=int(said.get("raftTerm", 0)),
-        version=str(said.get("version", "")),
-        size_bytes=int(said.get("dbSize", 0)),
+        raft_term=int(reply.get("raftTerm", 0)),
+        version=str(reply.get("version", "")),
+        size_bytes=int(reply.get("dbSize", 0)),
     )
 
 
@@ -144,14 +144,14 @@ class Member:
 
     @property
     def started(self) -> bool:
-        """A member has a name from its first start on."""
+        """Whether the member has ever started. It has no name before that."""
         return bool(self.name)
 
 
-def member_list(address: str, timeout_s: float = PATIENCE_S, tls: ClientTls | None = None) -> tuple[Member, ...] | None:
-    """The members as one of them knows them, ordered by ID; None if it does not answer."""
-    said = ask(address, "/v3/cluster/member/list", {}, timeout_s, tls)
-    if said is None or "members" not in said:
+def member_list(address: str, timeout_s: float = TIMEOUT_S, tls: ClientTls | None = None) -> tuple[Member, ...] | None:
+    """Return one member's view of the member list, ordered by ID, or None if it does not answer."""
+    reply = ask(address, "/v3/cluster/member/list", {}, timeout_s, tls)
+    if reply is None or "members" not in reply:
         return None
     found = [
         Member(
@@ -161,39 +161,39 @@ def member_list(address: str, timeout_s: float = PATIENCE_S, tls: ClientTls | No
             client_urls=tuple(raw.get("clientURLs", ())),
             is_learner=bool(raw.get("isLearner", False)),
         )
-        for raw in said["members"]
+        for raw in reply["members"]
     ]
     return tuple(sorted(found, key=lambda member: member.id))
 
 
-def put(address: str, key: str, value: str, timeout_s: float = PATIENCE_S) -> int | None:
-    """Write through one member; the revision if it was acknowledged, None if nobody knows."""
+def put(address: str, key: str, value: str, timeout_s: float = TIMEOUT_S) -> int | None:
+    """Write a key through one member. Return the revision, or None if the write was not acknowledged."""
     found = acknowledged(address, key, value, timeout_s)
     return None if found is None else found[0]
 
 
-def acknowledged(address: str, key: str, value: str, timeout_s: float = PATIENCE_S) -> tuple[int, int] | None:
-    """As `put`: the revision, and the raft term in which it was acknowledged."""
-    said = ask(address, "/v3/kv/put", {"key": _encoded(key), "value": _encoded(value)}, timeout_s)
-    if said is None or "header" not in said:
+def acknowledged(address: str, key: str, value: str, timeout_s: float = TIMEOUT_S) -> tuple[int, int] | None:
+    """Like `put`, but return the revision and the raft term."""
+    reply = ask(address, "/v3/kv/put", {"key": _encoded(key), "value": _encoded(value)}, timeout_s)
+    if reply is None or "header" not in reply:
         return None
-    return int(said["header"]["revision"]), int(said["header"]["raft_term"])
+    return int(reply["header"]["revision"]), int(reply["header"]["raft_term"])
 
 
-def get(address: str, key: str, timeout_s: float = PATIENCE_S, *, serializable: bool = False) -> str | None:
-    """Read a key through one member (linearizable unless asked otherwise); None if it is absent or nobody answers."""
-    said = ask(address, "/v3/kv/range", {"key": _encoded(key), "serializable": serializable}, timeout_s)
-    found = (said or {}).get("kvs", [])
+def get(address: str, key: str, timeout_s: float = TIMEOUT_S, *, serializable: bool = False) -> str | None:
+    """Return a key's value, or None if it is absent or the member does not answer. Linearizable by default."""
+    reply = ask(address, "/v3/kv/range", {"key": _encoded(key), "serializable": serializable}, timeout_s)
+    found = (reply or {}).get("kvs", [])
     return _decoded(found[0].get("value", "")) if found else None
 
 
 def get_prefix(address: str, prefix: str, timeout_s: float = 10.0) -> dict[str, str] | None:
-    """Every key below a prefix, linearizable; None if the member does not answer or refuses."""
+    """Return all keys and values below a prefix (linearizable), or None if the member does not answer or refuses."""
     end = prefix[:-1] + chr(ord(prefix[-1]) + 1)
-    said = ask(address, "/v3/kv/range", {"key": _encoded(prefix), "range_end": _encoded(end)}, timeout_s)
-    if said is None or "header" not in said:
+    reply = ask(address, "/v3/kv/range", {"key": _encoded(prefix), "range_end": _encoded(end)}, timeout_s)
+    if reply is None or "header" not in reply:
         return None
-    return {_decoded(raw["key"]): _decoded(raw.get("value", "")) for raw in said.get("kvs", [])}
+    return {_decoded(raw["key"]): _decoded(raw.get("value", "")) for raw in reply.get("kvs", [])}
 
 
 def _encoded(text: str) -> str:

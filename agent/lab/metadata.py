@@ -1,6 +1,6 @@
-"""What an instance may learn about itself: the leaves of its IMDS, made from what EC2 and Auto Scaling hold of it.
+"""The content of an instance's IMDS, built from its state in EC2 and Auto Scaling.
 
-House rule: made afresh for every request; only the keys of the role are kept, until they are about to expire.
+It is rebuilt for every request. Only the role's credentials are cached, until shortly before they expire.
 """
 
 from __future__ import annotations
@@ -13,13 +13,13 @@ from typing import Any
 from agent.lab.groups import Member
 from agent.lab.spec import ACCOUNT, REGION, ROLE
 
-KEYS_LAST = timedelta(hours=6)
+KEY_LIFETIME = timedelta(hours=6)
 RENEW_BEFORE = timedelta(minutes=5)
 
 
 @dataclass
 class RoleKeys:
-    """The temporary keys of every instance's role: each has its own, so that the call log knows who called."""
+    """Temporary role credentials. Each instance has its own, so that the call log can name the caller."""
 
     sts: Any
     """moto's STS backend."""
@@ -27,7 +27,7 @@ class RoleKeys:
     _owners: dict[str, str] = field(default_factory=dict)
 
     def of(self, instance_id: str, role_name: str) -> dict[str, str]:
-        """The credentials document, with the expiry that moto enforces."""
+        """Return an instance's credentials document, with the expiry that moto enforces."""
         now = datetime.now(UTC)
         role = self._given.get(instance_id)
         if role is None or _aware(role.expiration) - now < RENEW_BEFORE:
@@ -48,7 +48,7 @@ class RoleKeys:
             role_session_name=instance_id,
             role_arn=f"arn:aws:iam::{ACCOUNT}:role/{role_name}",
             policy="",
-            duration=int(KEYS_LAST.total_seconds()),
+            duration=int(KEY_LIFETIME.total_seconds()),
             external_id="",
         )
         self._given[instance_id] = role
@@ -56,7 +56,7 @@ class RoleKeys:
         return role
 
     def owner(self, access_key_id: str) -> str | None:
-        """The instance that was given a key."""
+        """Return the instance that received this access key, or None."""
         return self._owners.get(access_key_id)
 
 
@@ -67,7 +67,7 @@ def _aware(moment: datetime) -> datetime:
 def leaves(
     instance: Any, member: Member | None, tags: dict[str, str], keys: RoleKeys, role: str = ROLE
 ) -> dict[str, str]:
-    """Every path below /latest/ with its content."""
+    """Return every path below /latest/ with its content."""
     zone = str(instance.placement.zone)
     meta = {
         "ami-id": instance.image_id,
@@ -95,13 +95,13 @@ def leaves(
 
 
 def _addresses(instance: Any) -> dict[str, str]:
-    """What an instance does not have is not there (404)."""
+    """Return the address paths. A family that the instance lacks is left out, so IMDS returns 404."""
     found = {"local-ipv4": instance.private_ip_address, "ipv6": instance.ipv6_address}
     return {name: address for name, address in found.items() if address is not None}
 
 
 def target_state(lifecycle_state: str) -> str:
-    """Where Auto Scaling is taking an instance, as IMDS words it."""
+    """Return the `target-lifecycle-state` that IMDS shows for a lifecycle state."""
     if lifecycle_state.startswith("Pending"):
         return "InService"
     if lifecycle_state.startswith("Terminating"):

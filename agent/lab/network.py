@@ -1,8 +1,8 @@
-"""Cutting an instance off: the kernel's firewall, told which machine began each connection.
+"""Isolates instances with nftables rules that know which machine opened each connection.
 
-Every machine runs under a group ID of its own. A connection inside the lab's block is marked at birth with the machine
-that opened it, so that a cut severs whole connections, old and new, in both directions, and leaves a machine its own
-addresses (its etcd, its IMDS). Needs root and `nft`; without them `isolate` is refused, never pretended.
+Each machine runs with its own group ID. A new connection inside the lab's block is marked with the machine that opened
+it. Isolation therefore drops whole connections, old and new, in both directions, while a machine still reaches its own
+address (its etcd and its IMDS). This needs root and `nft`. Without them, `isolate` raises an error.
 """
 
 from __future__ import annotations
@@ -27,21 +27,21 @@ table ip {table} {{
   }}
 }}
 """
-CUT = """
+ISOLATION_RULES = """
 add rule ip {table} severed ct mark {mark} ct original ip daddr {cidr} ct original ip daddr != {address} drop
 add rule ip {table} severed ct original ip daddr {address} ct mark != {mark} drop
 """
 
 
 class Firewall:
-    """One nft table, of this lab alone."""
+    """The nftables table of one lab."""
 
     def __init__(self, block: Block, network: str = "ipv4") -> None:
         self._block = block
         self.table = table_name(block)
-        self._cut: set[str] = set()
-        self.missing = _what_is_missing() or ("" if network == "ipv4" else "its rules know IPv4 alone")
-        """Why nobody can be isolated here, in words; empty if somebody can."""
+        self._isolated: set[str] = set()
+        self.missing = _missing_requirement() or ("" if network == "ipv4" else "the firewall rules support only IPv4")
+        """The reason why isolation is unavailable, or empty if it is available."""
         if not self.missing:
             self._set_up()
 
@@ -52,56 +52,54 @@ class Firewall:
             self.missing = f"nft refused the lab's rules ({error})"
 
     def admit(self, address: str) -> None:
-        """Know the machine at an address, before its first process starts."""
+        """Register the machine at an address. Call this before its first process starts."""
         if not self.missing:
             _nft(f"add element ip {self.table} machines {{ {group_id_of(address)} : {_mark(address)} }}")
 
     def forget(self, address: str) -> None:
-        """The machine at an address is no more."""
+        """Unregister the machine at an address."""
         if self.missing:
             return
         self.heal(address)
         _nft(f"delete element ip {self.table} machines {{ {group_id_of(address)} : {_mark(address)} }}")
 
     def isolate(self, address: str) -> None:
-        """Cut the machine off from everybody else in the lab, AWS included. Raises LabError if that cannot be done."""
+        """Cut the machine off from the other machines and from AWS. Raise LabError if that is not possible."""
         if self.missing:
             raise LabError(f"cannot isolate: {self.missing}; `freeze` stops a machine without cutting its network")
-        self._cut.add(address)
-        self._write_cuts()
+        self._isolated.add(address)
+        self._write_rules()
 
     def heal(self, address: str) -> None:
-        """Let it talk again; harmless if it could."""
-        if address in self._cut:
-            self._cut.discard(address)
-            self._write_cuts()
+        """Undo `isolate`. Do nothing if the machine is not isolated."""
+        if address in self._isolated:
+            self._isolated.discard(address)
+            self._write_rules()
 
-    def is_cut(self, address: str) -> bool:
-        """Whether a machine is cut off now."""
-        return address in self._cut
+    def is_isolated(self, address: str) -> bool:
+        return address in self._isolated
 
-    def _write_cuts(self) -> None:
+    def _write_rules(self) -> None:
         rules = "".join(
-            CUT.format(table=self.table, cidr=self._block.cidr, address=address, mark=_mark(address))
-            for address in sorted(self._cut)
+            ISOLATION_RULES.format(table=self.table, cidr=self._block.cidr, address=address, mark=_mark(address))
+            for address in sorted(self._isolated)
         )
         error = _nft(f"flush chain ip {self.table} severed\n{rules}")
         if error:
-            raise LabError(f"nft refused the cut: {error}")
+            raise LabError(f"nft refused the isolation rules: {error}")
 
     def close(self) -> None:
-        """Leave no rule behind."""
+        """Remove all of the lab's rules."""
         if not self.missing:
             remove_table(self.table)
 
 
 def table_name(block: Block) -> str:
-    """The table of the lab on a block."""
     return f"etcd_asg_lab_{block.x}"
 
 
 def remove_table(table: str) -> None:
-    """Delete a table if it is there."""
+    """Delete a table if it exists."""
     _nft(f"add table ip {table}\ndelete table ip {table}")
 
 
@@ -109,16 +107,16 @@ def _mark(address: str) -> int:
     return int(ipaddress.ip_address(address))
 
 
-def _what_is_missing() -> str:
+def _missing_requirement() -> str:
     if os.geteuid() != 0:
-        return "it takes root (an nft rule per machine)"
+        return "it needs root (an nft rule per machine)"
     if shutil.which("nft") is None:
         return "the command nft (package nftables) is not installed"
     return ""
 
 
 def _nft(script: str) -> str:
-    """Apply a script as one transaction; returns the first line of what nft complains about, or nothing."""
+    """Apply a script as one transaction. Return the first line of nft's error, or an empty string on success."""
     try:
         done = subprocess.run(["nft", "-f", "-"], input=script, text=True, capture_output=True, check=False, timeout=10)
     except (OSError, subprocess.TimeoutExpired) as error:

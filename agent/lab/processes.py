@@ -1,8 +1,8 @@
-"""Processes of a machine, found by the mark in their environment and ended by their numbers.
+"""Finds a machine's processes by a marker in their environment, and signals them by process ID.
 
-House rule: nothing is ever killed by name. A process belongs to a machine if it was born with LAB_INSTANCE=<its id> or
-with the machine's folder as its HOME, whoever its parent is now and whichever session it moved to. (An agent gives its
-etcd a short list of its own variables; HOME is on it, our mark is not.)
+No process is killed by name. A process belongs to a machine if it started with LAB_INSTANCE=<instance ID> or with the
+machine's folder as HOME, regardless of its current parent and session. HOME is needed because the agent passes only a
+few variables to etcd, and LAB_INSTANCE is not among them.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ MARK = "LAB_INSTANCE"
 PROC = Path("/proc")
 
 ETCD_IN_SCRATCH = "etcd in scratch"
-"""The name of an etcd that runs on a copy, for a rescue or a drill: no member's, and not the machine's own."""
+"""The name given to an etcd that a task runs on a copy of the data, for a rescue or a restore test. Not a member."""
 
 
 @dataclass(frozen=True)
 class Process:
-    """One living process of a machine."""
+    """A running process of a machine."""
 
     pid: int
     instance: str
@@ -32,7 +32,7 @@ class Process:
 
 
 def marked(instances: Iterable[str]) -> tuple[Process, ...]:
-    """Every living process of these machines; zombies have no environment and do not count."""
+    """Return the running processes of these machines. Zombies have no environment and are not included."""
     wanted = {instance.encode(): instance for instance in instances}
     found = []
     for entry in os.scandir(PROC):
@@ -44,7 +44,7 @@ def marked(instances: Iterable[str]) -> tuple[Process, ...]:
 
 
 def _read(path: str, wanted: dict[bytes, str]) -> Process | None:
-    """Runs for every process of the computer at every status, so a foreign one has to cost little."""
+    """Return the process if it belongs to a wanted machine. Every status reads all processes, so reject others fast."""
     try:
         with io.FileIO(f"{path}/environ") as file:
             environment = file.readall()
@@ -54,14 +54,14 @@ def _read(path: str, wanted: dict[bytes, str]) -> Process | None:
         return None
     folder, variables = Path(path), environment.split(b"\0")
     for variable in variables:
-        instance = wanted.get(_claim(variable))
+        instance = wanted.get(_instance_in(variable))
         if instance is not None:
             return Process(int(folder.name), instance, _name(folder, variables))
     return None
 
 
-def _claim(variable: bytes) -> bytes:
-    """The machine that an environment variable speaks of, if it does: `LAB_INSTANCE=i-1` or `HOME=/…/i-1`."""
+def _instance_in(variable: bytes) -> bytes:
+    """Return the instance ID in `LAB_INSTANCE=i-1` or `HOME=/…/i-1`, or nothing for any other variable."""
     name, _, value = variable.partition(b"=")
     if name == MARK.encode():
         return value
@@ -69,15 +69,15 @@ def _claim(variable: bytes) -> bytes:
 
 
 def _name(folder: Path, variables: list[bytes]) -> str:
-    """The command's name; and what else it is, where it is not the machine's own etcd but one of its agent's tasks.
+    """Return the command name, altered for a version check or a task's etcd so that neither counts as the member.
 
-    In this order, lest a process that is just about to become another have the one's name and the other's arguments.
+    The name is read before the arguments. Otherwise an exec in between would pair the new name with the old arguments.
     """
     try:
         name, arguments = (folder / "comm").read_text().strip(), (folder / "cmdline").read_bytes()
     except OSError:
         return ""
-    if not arguments:  # it is becoming one
+    if not arguments:  # in the middle of an exec
         return ""
     if arguments.endswith(b"\0--version\0"):
         return f"{name} --version"
@@ -86,12 +86,12 @@ def _name(folder: Path, variables: list[bytes]) -> str:
 
 
 def signal_all(instances: Iterable[str], number: signal.Signals) -> int:
-    """Send one signal to everything these machines run; returns to how many."""
+    """Send a signal to every process of these machines. Return how many received it."""
     return sum(send(process.pid, number) for process in marked(instances))
 
 
 def kill_all(instances: Iterable[str], within_s: float = 10.0) -> bool:
-    """Kill until a look finds nothing: what was forked while we looked is found by the next look."""
+    """Kill until a scan finds no process, which also catches new forks. Return False on timeout."""
     names = tuple(instances)
     deadline = time.monotonic() + within_s
     while signal_all(names, signal.SIGKILL):
@@ -102,7 +102,7 @@ def kill_all(instances: Iterable[str], within_s: float = 10.0) -> bool:
 
 
 def send(pid: int, number: signal.Signals) -> bool:
-    """Whether the process was there to receive it."""
+    """Send a signal. Return whether the process existed."""
     try:
         os.kill(pid, number)
     except ProcessLookupError:
@@ -111,7 +111,7 @@ def send(pid: int, number: signal.Signals) -> bool:
 
 
 def alive(pid: int) -> bool:
-    """Whether a process exists and is not a zombie."""
+    """Return whether a process exists and is not a zombie."""
     try:
         state = (PROC / str(pid) / "stat").read_text().rpartition(")")[2].split()[0]
     except (OSError, IndexError):

@@ -1,6 +1,6 @@
-"""What a lab is asked to be: sizes, paces and paths, as one value that is written down and read back as JSON.
+"""The specification of a lab: sizes, delays and paths, as one value that is passed to the daemon as JSON.
 
-House rule: durations are seconds and say so in their names; everything has a default that suits a person at a laptop.
+Durations are in seconds, and their names end in `_s`. Every field has a default that suits a laptop.
 """
 
 from __future__ import annotations
@@ -23,27 +23,27 @@ AGENT_COMMAND = (sys.executable, "-m", "agent.cli", "run", "--config", "{config}
 
 
 class LabError(Exception):
-    """What a person is told in one line: the sentence says what to do next."""
+    """An error with a one-line message that tells the user what to do next."""
 
 
 @dataclass(frozen=True)
 class Pace:
-    """How long the cloud takes over things; AWS takes minutes, we take what a test can wait for."""
+    """The delays of the emulated cloud. AWS takes minutes; the defaults are short enough for tests."""
 
     pending_s: float = 0.5
-    """EC2 `pending` before `running`."""
+    """Time in EC2's `pending` before `running`."""
     shutting_down_s: float = 0.0
-    """EC2 `shutting-down` before `terminated`; the machine has no power from the first moment on."""
+    """Time in `shutting-down` before `terminated`. The machine is powered off throughout."""
     stopping_s: float = 0.0
-    """EC2 `stopping` before `stopped`; likewise without power."""
+    """Time in `stopping` before `stopped`. The machine is powered off throughout."""
     terminated_visible_s: float = 3600.0
     """How long DescribeInstances still shows a terminated instance (AWS: about an hour)."""
     replacement_s: float = 0.5
-    """From the moment an Auto Scaling group notices a dead or unhealthy member to the launch of its replacement."""
+    """Time from a group noticing a dead or unhealthy instance to the launch of its replacement."""
     boot_s: float = 1.0
-    """From power on to the first start of the agent."""
+    """Time from power-on to the first start of the agent."""
     agent_restart_s: float = 1.0
-    """The backoff before an agent that died is started again, as systemd's RestartSec."""
+    """The delay before an agent that exited is restarted, like systemd's RestartSec."""
     attaching_s: float = 0.0
     """How long DescribeVolumes shows a volume as `attaching`."""
     target_initial_s: float = 3.0
@@ -56,7 +56,7 @@ class Pace:
 
 @dataclass(frozen=True)
 class LabSpec:
-    """Everything `up` needs to know. `settings` overrides the agent's configuration, section by section."""
+    """The parameters of a lab. `settings` overrides the agent's configuration, by section."""
 
     instances: int = 3
     asgs: int = 1
@@ -65,11 +65,11 @@ class LabSpec:
     prefix: str = "etcd"
     etcd: str = "etcd"
     images: Mapping[str, str] = field(default_factory=dict)
-    """By the ID of an AMI: the etcd that is installed in it. Every other image has `etcd`."""
+    """The etcd binary installed in each AMI, by AMI ID. Other images have the binary in the field `etcd`."""
     agent_command: tuple[str, ...] = AGENT_COMMAND
-    """`{config}` and `{folder}` are replaced by the machine's own."""
+    """`{config}` and `{folder}` are replaced by the machine's paths."""
     environment: Mapping[str, str] = field(default_factory=dict)
-    """Added to every machine's environment, after the lab's own."""
+    """Variables added to every machine's environment. They override the lab's own."""
     settings: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     launch_hook_s: int = 0
     """Heartbeat timeout of a launching hook on every group; 0: no such hook."""
@@ -78,18 +78,18 @@ class LabSpec:
     honours_preconditions: bool = True
     """False: the emulated S3 ignores If-None-Match and If-Match, as some stores do."""
     enforces_iam: bool = False
-    """True: an instance may do what its role allows, which at first is what `iam-policy` prints for this lab."""
+    """True: an instance may do only what its role allows. The initial policy is the one that `iam-policy` prints."""
     leaves_nothing: bool = False
-    """True: the files go with the daemon, whoever ended it, as nobody will ever call `down`; see `sweep`."""
+    """True: `sweep` removes the files when the daemon exits for any reason. For labs that never get a `down`."""
     network: str = "ipv4"
-    """Which addresses the subnets give to instances: `ipv4`, `dual` (both families) or `ipv6`."""
+    """The addresses that subnets give to instances: `ipv4`, `dual` (both families) or `ipv6`."""
     refusals: tuple[str, ...] = ()
-    """Refusals and states of the real AWS that are on from the start: names of `agent.lab.refusals`."""
+    """The names of the `agent.lab.refusals` that are enabled from the start."""
     max_size: int = 20
     pace: Pace = Pace()
 
     def __post_init__(self) -> None:
-        """Refuse what the lab could not build, in words."""
+        """Raise LabError if the lab cannot be built."""
         if not 0 <= self.instances <= self.max_size:
             raise LabError(f"--instances must be between 0 and {self.max_size}, not {self.instances}")
         if not 1 <= self.asgs <= len(ZONES):
@@ -100,12 +100,12 @@ class LabSpec:
             raise LabError(str(error)) from None
 
     def to_json(self) -> str:
-        """The spec as the daemon reads it."""
+        """Return the spec as the JSON that the daemon reads."""
         return json.dumps(asdict(self), indent=2)
 
     @classmethod
     def from_json(cls, text: str) -> LabSpec:
-        """The inverse of `to_json`."""
+        """Parse the result of `to_json`."""
         raw = json.loads(text)
         raw["pace"] = Pace(**raw["pace"])
         raw["agent_command"] = tuple(raw["agent_command"])
@@ -113,17 +113,17 @@ class LabSpec:
         return cls(**raw)
 
     def with_pace(self, **changes: float) -> LabSpec:
-        """The same lab at another pace."""
+        """Return this spec with some delays changed."""
         return replace(self, pace=replace(self.pace, **changes))
 
     @property
     def group_names(self) -> tuple[str, ...]:
-        """One group over all zones, or one group a zone."""
+        """The names of the groups: one group for all zones, or one per zone."""
         if self.asgs == 1:
             return (self.cluster,)
         return tuple(f"{self.cluster}-{zone}" for zone in ZONES[: self.asgs])
 
 
 def shares(total: int, parts: int) -> tuple[int, ...]:
-    """`total` split as evenly as it goes, larger shares first: 5 over 3 is 2, 2, 1."""
+    """Split `total` as evenly as possible, larger shares first: 5 over 3 is 2, 2, 1."""
     return tuple(total // parts + (1 if index < total % parts else 0) for index in range(parts))

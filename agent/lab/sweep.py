@@ -1,8 +1,8 @@
-"""Cleaning up after a lab: its processes, its firewall table, its files.
+"""Cleans up after a lab: its processes, its firewall table and its files.
 
-Run as a program it is the lab's last will: it waits for the daemon's end on standard input and then ends whatever the
-daemon left running, so that even SIGKILL of the daemon leaves no process behind. The files stay until `down`, unless
-the spec says `leaves_nothing`; then two may remove them at once, and what one finds gone the other removed.
+Run as a program, it waits until the daemon's exit closes its standard input, and then kills what the daemon left
+running. So even SIGKILL to the daemon leaves no process behind. The files stay until `down`, unless the spec sets
+`leaves_nothing`. Two processes may then remove them concurrently, so a file that is already gone is not an error.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ from agent.lab.network import remove_table, table_name
 from agent.lab.spec import LabError
 
 STATE, SPEC, LOG, MACHINES = "lab.json", "spec.json", "daemon.log", "machines"
-OURS = (STATE, SPEC, LOG, MACHINES)
-INSISTS_FOR_S = 5.0
+LAB_FILES = (STATE, SPEC, LOG, MACHINES)
+RETRY_FOR_S = 5.0
 
 
 def read_state(folder: Path) -> dict[str, Any] | None:
-    """What the daemon wrote about itself when it was ready, or None."""
+    """Return the state that the daemon wrote when it became ready, or None."""
     try:
         state: dict[str, Any] = json.loads((folder / STATE).read_text())
     except (OSError, ValueError):
@@ -36,7 +36,7 @@ def read_state(folder: Path) -> dict[str, Any] | None:
 
 
 def instances_of(folder: Path) -> tuple[str, ...]:
-    """Every instance that ever had a machine in this lab."""
+    """Return the ID of every instance that ever had a machine in this lab."""
     try:
         return tuple(entry.name for entry in (folder / MACHINES).iterdir())
     except OSError:
@@ -44,7 +44,7 @@ def instances_of(folder: Path) -> tuple[str, ...]:
 
 
 def end_processes(folder: Path, block: Block | None = None) -> bool:
-    """Kill what the lab's machines still run, and drop its firewall table; whether everything is gone."""
+    """Kill the machines' remaining processes and drop the firewall table. Return whether all processes are gone."""
     gone = processes.kill_all(instances_of(folder))
     block = block or _block_of(folder)
     if block is not None and os.geteuid() == 0 and shutil.which("nft"):
@@ -53,7 +53,7 @@ def end_processes(folder: Path, block: Block | None = None) -> bool:
 
 
 def _drop_table(block: Block) -> None:
-    """Only with the block in our hands: a dead lab's is free, and its successor's table has the same name."""
+    """Drop the table only while holding its block. Another lab may have claimed the block, and uses the same name."""
     try:
         _, held = claim_block([block.x])
     except LabError:
@@ -68,13 +68,13 @@ def _block_of(folder: Path) -> Block | None:
 
 
 def remove_files(folder: Path) -> None:
-    """Remove what the lab made, and the folder itself if nothing else is in it.
+    """Remove the lab's files, and the folder itself if it is then empty.
 
-    A process that was killed in the middle of a call to the kernel still ends that call, and so may make a file in a
-    directory that we have just emptied: then once more, for a few seconds at most.
+    A killed process still finishes its current system call, which may create a file in a directory that was just
+    emptied. Removal is therefore retried for a few seconds.
     """
-    deadline = time.monotonic() + INSISTS_FOR_S
-    while not _removed([folder / name for name in OURS]) and time.monotonic() < deadline:
+    deadline = time.monotonic() + RETRY_FOR_S
+    while not _removed([folder / name for name in LAB_FILES]) and time.monotonic() < deadline:
         time.sleep(0.01)
     with suppress(OSError):  # not empty, or gone
         folder.rmdir()
@@ -90,7 +90,7 @@ def _removed(paths: list[Path]) -> bool:
 
 
 def main() -> None:
-    """Wait until nobody holds the other end of standard input, then end the lab's processes."""
+    """Wait for the end of standard input, then clean up after the lab."""
     folder, block = Path(sys.argv[1]), Block(int(sys.argv[2]))
     while sys.stdin.buffer.read(1):
         pass

@@ -1,6 +1,6 @@
-"""Settings written as TOML: the few kinds of value that the agent's configuration has.
+"""Writes the agent's settings as TOML. Supports only the value types that the configuration uses.
 
-House rule: what is written here is read back by `tomllib` as the same value; a test says so.
+`tomllib` reads the output back as the same value, which a test checks.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import Any
 
 
 def render(sections: Mapping[str, Mapping[str, Any]]) -> str:
-    """Sections of strings, numbers, truths, lists and tables."""
+    """Return TOML for sections of strings, numbers, booleans, lists and tables."""
     return "\n".join(_section(name, values) for name, values in sections.items())
 
 
@@ -29,9 +29,9 @@ def _value(value: Any) -> str:
         return _text(value)
     if isinstance(value, bool | int | float):
         return json.dumps(value)
-    raise TypeError(f"TOML has no word for {value!r}")
+    raise TypeError(f"cannot write {value!r} as TOML")
 
 
 def _text(text: str) -> str:
-    """JSON's string is TOML's, but for surrogate pairs, which TOML has not, and DEL, which it wants escaped."""
+    """Return a TOML string. It is a JSON string, except that TOML has no surrogate pairs and needs DEL escaped."""
     return json.dumps(text, ensure_ascii=False).replace("\x7f", "\\u007f")

@@ -1,4 +1,4 @@
-"""What cloud-init would make of an instance's user data, as far as the agent is concerned: its config.toml."""
+"""Extracts the agent's config.toml from an instance's user data, in place of running cloud-init."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ WRITES_CONFIG = re.compile(r"^cat >/etc/etcd-asg-agent/config\.toml <<'(\w+)'\n(
 
 
 def settings_in(user_data: object) -> dict[str, dict[str, Any]]:
-    """The sections of the settings that a script in the user data writes; none where it writes none."""
+    """Return the settings that the user data script writes, by section. Empty if it writes none."""
     if not user_data:
         return {}
     try:

@@ -1,6 +1,6 @@
-"""The EBS volumes of instances, as DescribeVolumes tells of them: a root volume from the image, a new data volume.
+"""The EBS volumes that DescribeVolumes shows for an instance: a root volume from the image, and a new data volume.
 
-They are records: what a machine of the lab writes is in its folder. The caller holds the cloud's lock.
+They are only records: a machine's data is in its folder. The caller holds the cloud's lock.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ TWO_VOLUMES = [
 
 
 def wanted(version: Any) -> list[dict[str, Any]]:
-    """The block devices of a launch template's version, or two volumes if it names none."""
+    """Return the block devices of a launch template version, or the default two volumes if it has none."""
     return (version and version.data.get("BlockDeviceMappings")) or TWO_VOLUMES
 
 
 def settle(ec2: Any, attaching_s: float) -> None:
-    """Let attachments come about, and name the snapshot of every volume as AWS does: empty where there is none."""
-    now = datetime.now(UTC).replace(tzinfo=None)  # as moto writes it
+    """Complete the attachments that are due, and set each volume's snapshot ID. As on AWS, it is empty for none."""
+    now = datetime.now(UTC).replace(tzinfo=None)  # naive UTC, like moto's times
     for volume in ec2.volumes.values():
         attachment = volume.attachment
         if attachment is not None:
@@ -38,7 +38,7 @@ def settle(ec2: Any, attaching_s: float) -> None:
 
 
 def replace_root(ec2: Any, instance_id: str) -> None:
-    """A new root volume in the place of the old one, which is deleted. The others stay."""
+    """Attach a new root volume and delete the old one. Other volumes stay."""
     old = ec2.get_instance(instance_id).block_device_mapping[ROOT].volume_id
     made = ec2.create_volume(10, ec2.volumes[old].zone.name, encrypted=True, kms_key_id=KEY, volume_type="gp3")
     ec2.detach_volume(old, instance_id, ROOT)

@@ -1,6 +1,6 @@
-"""Warm pools: instances that a group prepares beside itself, in lifecycle states of their own (`Warmed:…`).
+"""Warm pools: instances that a group prepares in advance, in their own lifecycle states (`Warmed:…`).
 
-A pool is made, resized and deleted by the AWS API. Instances are not returned to it on scale-in.
+A pool is created, resized and deleted through the AWS API. Instances do not return to it on scale-in.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ BEING_DELETED = "PendingDelete"
 
 
 def size(group: Group) -> int:
-    """How many instances the pool is to hold: what the group is not using of its prepared capacity."""
+    """Return the pool's target size: the prepared capacity that the group does not use, at least the pool's minimum."""
     pool = group.warm_pool
     if pool is None or _is_being_deleted(group):
         return 0
@@ -26,8 +26,8 @@ def size(group: Group) -> int:
 
 
 def settle(group: Group, launch: Callable[[], object], terminate: Callable[[Member], object]) -> None:
-    """Move the pool towards its size."""
-    pooled = [member for member in group.pooled if not member.leaving]
+    """Launch or terminate instances to bring the pool to its target size."""
+    pooled = [member for member in group.pooled if not member.terminating]
     missing = size(group) - len(pooled)
     for _ in range(missing):
         launch()
@@ -38,13 +38,13 @@ def settle(group: Group, launch: Callable[[], object], terminate: Callable[[Memb
 
 
 def delete(group: Group) -> None:
-    """Terminate its instances; the configuration goes with the last of them."""
+    """Mark the pool for deletion. `settle` terminates its instances and then removes the configuration."""
     if group.warm_pool is not None:
         vars(group.warm_pool)["status"] = BEING_DELETED
 
 
 def prepare(group: Group, member: Member) -> None:
-    """The instance was launched into the pool, and its hooks are answered: it waits there as the pool says."""
+    """Put an instance whose launching hooks are complete into the pool's configured state."""
     assert group.warm_pool is not None
     member.lifecycle_state = f"Warmed:{group.warm_pool.pool_state}"
     if member.lifecycle_state == STOPPED:
@@ -52,7 +52,7 @@ def prepare(group: Group, member: Member) -> None:
 
 
 def take(group: Group, count: int) -> Sequence[Member]:
-    """Move up to so many prepared instances into the group; they are `Pending` there, as new ones are."""
+    """Move up to `count` ready instances into the group and return them. They start as `Pending`, like new ones."""
     taken = [member for member in group.pooled if member.lifecycle_state in READY][: max(0, count)]
     for member in taken:
         if member.lifecycle_state == STOPPED:

@@ -211,7 +211,7 @@ def test_the_command_line_shows_and_changes_a_lab(folder: Path) -> None:
         (("--instances", "99"), "--instances must be between"),
         (("--asgs", "7"), "--asgs must be between"),
         (("--etcd", "/no/such/etcd"), "there is no /no/such/etcd"),
-        (("--set", "nonsense"), "--set wants SECTION.KEY=VALUE"),
+        (("--set", "nonsense"), "--set expects SECTION.KEY=VALUE"),
     ],
 )
 def test_what_cannot_be_is_refused_in_one_line(folder: Path, arguments: tuple[str, ...], complaint: str) -> None:

@@ -22,12 +22,12 @@ from hypothesis import strategies as st
 from agent.lab.addresses import Block, claim_block, group_id_of
 from agent.lab.answers import emptied, error_body, without
 from agent.lab.calls import Call, read_call
+from agent.lab.faults import Fault, FaultInjector
 from agent.lab.gateway import Gateway
 from agent.lab.processes import MARK, marked
 from agent.lab.spec import LabSpec, Pace, shares
 from agent.lab.sweep import remove_files
 from agent.lab.toml import render
-from agent.lab.weather import Fault, Weather
 
 text = st.text(st.characters(codec="utf-8", exclude_categories=["Cs"]), max_size=20)
 scalars = st.one_of(st.booleans(), st.integers(-(2**63), 2**63 - 1), text)
@@ -63,9 +63,9 @@ def test_a_block_is_owned_by_one() -> None:
 def test_every_address_has_a_group_of_its_own() -> None:
     addresses = [f"127.{x}.{zone}.{host}" for x in (1, 77, 254) for zone in (1, 2, 3) for host in range(11, 251)]
     assert len({group_id_of(address) for address in addresses}) == len(addresses)
-    assert Block(77).holds("127.77.3.11")
-    assert not Block(77).holds("127.78.3.11")
-    assert not Block(77).holds(None)
+    assert Block(77).contains("127.77.3.11")
+    assert not Block(77).contains("127.78.3.11")
+    assert not Block(77).contains(None)
 
 
 # ---- calls -----------------------------------------------------------------------------------------------------------
@@ -136,31 +136,31 @@ LISTING = Call("ec2", "DescribeInstances", "i-1", "i-2")
     ],
 )
 def test_a_fault_meets_whom_it_is_about(fault: Fault, meets: bool) -> None:
-    assert fault.meets(LISTING) is meets
+    assert fault.matches(LISTING) is meets
 
 
 def test_a_counted_fault_ends_and_the_first_that_matches_wins() -> None:
-    weather = Weather()
-    first = weather.add(Fault(status=500, times=2))
-    second = weather.add(Fault(status=503))
-    met = [meeting.id for meeting in (weather.meet(LISTING) for _ in range(3)) if meeting]
+    faults = FaultInjector()
+    first = faults.add(Fault(status=500, times=2))
+    second = faults.add(Fault(status=503))
+    met = [meeting.id for meeting in (faults.match_call(LISTING) for _ in range(3)) if meeting]
     assert met == [first, first, second]
-    assert weather.clear() == 1
-    assert weather.meet(LISTING) is None
+    assert faults.clear() == 1
+    assert faults.match_call(LISTING) is None
 
 
 def test_a_fault_with_a_share_meets_that_share_of_the_calls() -> None:
-    weather = Weather()
-    weather.add(Fault(status=503, share=0.5))
-    assert 450 < sum(weather.meet(LISTING) is not None for _ in range(1000)) < 550
+    faults = FaultInjector()
+    faults.add(Fault(status=503, share=0.5))
+    assert 450 < sum(faults.match_call(LISTING) is not None for _ in range(1000)) < 550
 
 
 def test_who_hangs_in_a_counted_fault_is_released_when_the_weather_clears() -> None:
-    weather = Weather()
-    weather.add(Fault(service="s3", hang=True, times=1))
-    meeting = weather.meet(Call("s3", "PutObject", "/bucket/key", "i-1"))
+    faults = FaultInjector()
+    faults.add(Fault(service="s3", hang=True, times=1))
+    meeting = faults.match_call(Call("s3", "PutObject", "/bucket/key", "i-1"))
     assert meeting is not None
-    weather.clear()
+    faults.clear()
     assert meeting.cleared.is_set()
 
 
@@ -201,8 +201,8 @@ def _make_files(folder: Path, until: float) -> None:
 
 def test_only_a_listing_can_be_empty_or_old() -> None:
     write = Call("s3", "PutObject", "/b/k", "i-1")
-    assert not Fault(empty=True).meets(write)
-    assert not Fault(stale=True).meets(write)
+    assert not Fault(empty=True).matches(write)
+    assert not Fault(stale=True).matches(write)
 
 
 # ---- answers ---------------------------------------------------------------------------------------------------------
@@ -243,7 +243,7 @@ def test_a_call_is_answered_whatever_the_cloud_cannot_do_afterwards() -> None:
         raise AssertionError("a group that cannot launch")
 
     statuses: list[str] = []
-    gateway = Gateway(moto, control=moto, lock=threading.Lock(), settle=settle, who=str)
+    gateway = Gateway(moto, control=moto, lock=threading.Lock(), settle=settle, caller_of=str)
     form = request("POST", "/", body="Action=DescribeAutoScalingGroups", service="autoscaling")
     form["CONTENT_TYPE"] = "application/x-www-form-urlencoded"
     assert gateway(form, lambda status, _: statuses.append(status)) == [b"<done/>"]

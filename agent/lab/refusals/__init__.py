@@ -1,9 +1,9 @@
-"""Where the real AWS is stricter or slower than moto: one table of switches, all off unless a lab or a test wants them.
+"""Switches for the ways in which the real AWS is stricter or slower than moto. All are off by default.
 
-A switch is written as its name, or as `name=value` where the table names values. A rule that AWS always keeps is
-marked as `always`; the others are states that AWS is in at times.
+A switch is written as `name`, or as `name=value` if the table lists values. `always` marks a rule that AWS always
+enforces. The other switches are states that AWS is sometimes in.
 
-To add one: a line in `SWITCHES`; a function in `ec2` if a request is to be answered in place of moto.
+To add one, add an entry to `SWITCHES`. If it answers a request in place of moto, also add a function to `ec2`.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ from agent.lab.refusals.capacity import UNITS
 
 @dataclass(frozen=True)
 class Switch:
-    """One line of the table."""
+    """One entry of `SWITCHES`."""
 
     text: str
-    """What AWS does while it is on, for `lab up --help`."""
+    """What AWS does while the switch is on, for `lab up --help`."""
     values: tuple[str, ...] = ()
-    """What may follow `name=`; empty: nothing does."""
+    """The values allowed after `name=`. Empty: the switch takes no value."""
     always: bool = False
-    """Whether AWS is always like this."""
+    """Whether AWS always behaves this way."""
 
 
 SWITCHES: Mapping[str, Switch] = {
@@ -46,11 +46,11 @@ SWITCHES: Mapping[str, Switch] = {
 }
 
 ALWAYS = tuple(name for name, switch in SWITCHES.items() if switch.always)
-"""Every rule that AWS always keeps: `all`."""
+"""The rules that AWS always enforces, which `all` enables."""
 
 
 def read(wanted: Iterable[str]) -> dict[str, str]:
-    """The switches that are on, with their values. Raises ValueError with a sentence about the first wrong one."""
+    """Return the enabled switches with their values. Raise ValueError for the first invalid one."""
     on = dict[str, str]()
     for each in wanted:
         if each == "all":
@@ -58,7 +58,7 @@ def read(wanted: Iterable[str]) -> dict[str, str]:
             continue
         name, _, value = each.partition("=")
         if name not in SWITCHES:
-            raise ValueError(f"no refusal {name!r}; there are {', '.join(map(_written, SWITCHES))} and all")
+            raise ValueError(f"no refusal {name!r}; there are {', '.join(map(_usage, SWITCHES))} and all")
         values = SWITCHES[name].values
         if value not in (values or ("",)):
             raise ValueError(f"{name} takes {'one of ' + ', '.join(values) if values else 'no value'}, not {value!r}")
@@ -66,12 +66,12 @@ def read(wanted: Iterable[str]) -> dict[str, str]:
     return on
 
 
-def described() -> str:
-    """The table as text, a line a switch."""
-    return "\n".join(f"  {_written(name)}\n      {each.text}" for name, each in SWITCHES.items())
+def help_text() -> str:
+    """Return the table as help text."""
+    return "\n".join(f"  {_usage(name)}\n      {each.text}" for name, each in SWITCHES.items())
 
 
-def _written(name: str) -> str:
-    """As it is typed, with the values that it takes."""
+def _usage(name: str) -> str:
+    """Return a switch as it is typed, with its allowed values."""
     values = SWITCHES[name].values
     return f"{name}={'|'.join(values)}" if values else name

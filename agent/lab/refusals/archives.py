@@ -1,6 +1,6 @@
-"""Objects whose restore from an archive storage class takes a while; moto's can be read at once.
+"""Delays restores from an archive storage class. In moto, a restored object is readable at once.
 
-moto refuses to give them out before that by itself (`InvalidObjectState`).
+moto itself refuses to serve an archived object that is not restored (`InvalidObjectState`).
 """
 
 from __future__ import annotations
@@ -15,32 +15,32 @@ from agent.lab.spec import Pace
 
 
 class Key(models.FakeKey):
-    """moto's object, which remembers when its restore was ordered."""
+    """moto's S3 object, with the time at which its restore was requested."""
 
     pace: Callable[[], Pace | None]
-    """How long a restore takes at the moment; None: no time at all."""
-    ordered_at = -math.inf
+    """Returns the current delays, or None if restores take no time."""
+    requested_at = -math.inf
     """Monotonic seconds."""
 
     def restore(self, days: int) -> None:
-        """Ordered again, a restored copy stays readable."""
+        """Request a restore. A copy that is already restored stays readable."""
         if self._expiry is None:
-            self.ordered_at = time.monotonic()
+            self.requested_at = time.monotonic()
         super().restore(days)
 
     @property
     def status(self) -> str:
-        """What `x-amz-restore` is made of."""
+        """The restore status, from which moto builds `x-amz-restore`."""
         pace = self.pace()
-        slow = pace is not None and time.monotonic() - self.ordered_at < pace.archive_restore_s
+        slow = pace is not None and time.monotonic() - self.requested_at < pace.archive_restore_s
         return "IN_PROGRESS" if slow else "RESTORED"
 
     @status.setter
     def status(self, value: str) -> None:
-        raise AssertionError(value)  # nothing of moto's sets it
+        raise AssertionError(value)  # moto never sets it
 
 
 def install(pace: Callable[[], Pace | None]) -> None:
-    """Put our object in moto's place, before its first request; this process serves nothing else."""
+    """Replace moto's object class. Call this before the first request; it affects the whole process."""
     Key.pace = staticmethod(pace)
     models.FakeKey = Key  # type: ignore[misc]

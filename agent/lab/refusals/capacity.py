@@ -1,4 +1,4 @@
-"""What the capacity of a group counts: instances, or something of which each instance has several."""
+"""The unit of a group's desired capacity: instances, weights, vCPUs or MiB of memory."""
 
 from __future__ import annotations
 
@@ -8,16 +8,16 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True)
 class Unit:
-    """What an instance of the lab, a t3.micro, gives towards its group's desired capacity."""
+    """How much one lab instance, a t3.micro, counts towards its group's desired capacity."""
 
     desired_capacity_type: str | None = None
-    """As DescribeAutoScalingGroups says it of the group."""
+    """The group's `DesiredCapacityType` in DescribeAutoScalingGroups."""
     per_instance: int = 1
     weighted_capacity: str | None = None
-    """As it is said of each instance, where a weight was given to its type."""
+    """Each instance's `WeightedCapacity`, if its type has a weight."""
 
     def instances(self, capacity: int) -> int:
-        """How many instances fulfil a capacity; the last one may exceed it."""
+        """Return the number of instances that a capacity needs, rounded up."""
         return -(-capacity // self.per_instance)
 
 
@@ -30,5 +30,5 @@ UNITS = {
 
 
 def unit(on: Mapping[str, str]) -> Unit:
-    """The unit in which all groups of the lab count."""
+    """Return the unit that the enabled switches select for all groups."""
     return UNITS.get(on.get("capacity-unit", ""), INSTANCES)

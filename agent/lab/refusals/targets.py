@@ -1,4 +1,4 @@
-"""Load balancer targets that take a while to become healthy, and to drain; moto's do either at once."""
+"""Load balancer targets that take time to become healthy and to drain. In moto, both happen at once."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from agent.lab.spec import Pace
 
 
 class Backend(models.ELBv2Backend):
-    """moto's backend, which remembers since when each target is in its group, or out of it."""
+    """moto's backend, with the time at which each target was last registered or deregistered."""
 
     pace: Callable[[], Pace | None]
-    """How long targets take at the moment; None: no time at all."""
+    """Returns the current delays, or None if targets change state at once."""
 
     @property
     def _url_module(self) -> Any:
@@ -24,7 +24,7 @@ class Backend(models.ELBv2Backend):
 
     @property
     def _since(self) -> dict[tuple[str, str], float]:
-        """By target group and target: monotonic seconds."""
+        """The time of the last change in monotonic seconds, by target group and target."""
         kept: dict[tuple[str, str], float] = self.__dict__.setdefault("_changed_at", {})
         return kept
 
@@ -32,22 +32,22 @@ class Backend(models.ELBv2Backend):
         self._since.update({(group, target["Id"]): time.monotonic() for target in targets})
 
     def register_targets(self, target_group_arn: str, instances: list[Any]) -> None:
-        """Registered again, a target stays as healthy as it is."""
+        """Register targets. One that is already registered keeps its health state."""
         before = self._registered(target_group_arn)
         super().register_targets(target_group_arn, instances)
         self._note(target_group_arn, [target for target in instances if target["Id"] not in before])
 
     def deregister_targets(self, target_group_arn: str, instances: list[dict[str, Any]]) -> None:
-        """A target that is not there is no error, as AWS documents; moto refuses it."""
+        """Deregister targets. AWS documents that an unregistered target is not an error, but moto refuses it."""
         before = self._registered(target_group_arn)
-        there = [target for target in instances if target["Id"] in before]
-        super().deregister_targets(target_group_arn, there)
-        self._note(target_group_arn, there)
+        registered = [target for target in instances if target["Id"] in before]
+        super().deregister_targets(target_group_arn, registered)
+        self._note(target_group_arn, registered)
 
     def describe_target_health(
         self, target_group_arn: str, targets: list[dict[str, Any]]
     ) -> list[models.FakeHealthStatus]:
-        """Without named targets: all that are registered, and those that drain."""
+        """Return the health of the named targets, or of all registered and draining targets if none is named."""
         found = super().describe_target_health(target_group_arn, targets)
         pace = self.pace()
         if pace is None:
@@ -75,6 +75,6 @@ def _slow_down(health: models.FakeHealthStatus, age_s: float, pace: Pace) -> Non
 
 
 def install(pace: Callable[[], Pace | None]) -> None:
-    """Put our backend in moto's place, before its first request; this process serves nothing else."""
+    """Replace moto's backend. Call this before the first request; it affects the whole process."""
     Backend.pace = staticmethod(pace)
     models.elbv2_backends.backend = Backend

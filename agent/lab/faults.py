@@ -1,7 +1,7 @@
-"""Bad weather on demand: faults that meet API calls by service, operation, resource and caller.
+"""Injected faults, which match API calls by service, operation, resource and caller.
 
-House rules: the first fault that matches a call meets it and no other does. A fault without `times` stays until it is
-cleared. What a fault does to an answer is in `answers`; here is only whom it meets and when.
+Only the first matching fault applies to a call. A fault without `times` stays until it is cleared. This module decides
+which calls a fault applies to; `gateway` and `answers` alter the responses.
 """
 
 from __future__ import annotations
@@ -21,37 +21,36 @@ HANG_LIMIT_S = 300.0
 
 @dataclass(frozen=True)
 class Fault:
-    """One kind of trouble. Empty `service`, `operation`, `match` and `caller` match anything."""
+    """An injected fault. An empty `service`, `operation`, `match` or `caller` matches every call."""
 
     service: str = ""
     operation: str = ""
     """A shell pattern: DescribeInstances, Describe*."""
     match: str = ""
-    """A part of the S3 path or of the parameters: a key, an instance ID."""
+    """A substring of the S3 path or of the parameters, such as a key or an instance ID."""
     caller: str = ""
     """An instance ID."""
     status: int = 0
-    """Answer with this HTTP status and `code`; 0 leaves the status alone."""
+    """Respond with this HTTP status and `code`. 0 leaves the status unchanged."""
     code: str = ""
     delay_s: float = 0.0
     hang: bool = False
-    """Do not answer until the fault is cleared (at most five minutes)."""
+    """Do not respond until the fault is cleared, for at most five minutes."""
     after: bool = False
-    """With `status` or `hang`: apply the call first, then lose the answer."""
+    """With `status` or `hang`: execute the call first, then discard its response."""
     empty: bool = False
-    """A well-formed listing with nothing in it."""
+    """Return a well-formed, empty listing."""
     drop: tuple[str, ...] = ()
-    """A well-formed listing without these instance IDs (or S3 keys)."""
+    """Return a well-formed listing without these instance IDs or S3 keys."""
     stale: bool = False
-    """The listing as it was when last asked before the fault came."""
+    """Return the last response to the same listing request from before the fault."""
     aged_s: float = 0.0
-    """A listing of unfinished uploads in which each was begun so much earlier."""
+    """List unfinished uploads as if each had started this many seconds earlier."""
     times: int | None = None
     share: float = 1.0
-    """The share of the matching calls that it meets, drawn at random."""
+    """The fraction of matching calls that the fault applies to, chosen at random."""
 
-    def meets(self, call: Call) -> bool:
-        """Whether this fault is about that call."""
+    def matches(self, call: Call) -> bool:
         return (
             self.service in ("", call.service)
             and (not self.operation or fnmatchcase(call.operation, self.operation))
@@ -62,7 +61,7 @@ class Fault:
 
     @classmethod
     def from_json(cls, raw: dict[str, Any]) -> Fault:
-        """A fault as the control API received it; raises LabError naming what it does not know."""
+        """Parse a fault from the control API. Raise LabError naming any unknown field."""
         known = {entry.name for entry in fields(cls)}
         if unknown := sorted(set(raw) - known):
             raise LabError(f"a fault has no {', '.join(unknown)}; it has {', '.join(sorted(known))}")
@@ -78,34 +77,34 @@ class _Active:
 
 
 @dataclass(frozen=True)
-class Meeting:
-    """A call that met a fault, and the event that is set when the fault is cleared."""
+class FaultMatch:
+    """The fault that applies to a call, and the event that is set when the fault is cleared."""
 
     id: str
     fault: Fault
     cleared: threading.Event
 
 
-class Weather:
-    """The faults of the moment."""
+class FaultInjector:
+    """The active faults."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._active: list[_Active] = []
         self._spent: list[_Active] = []
-        """Those that met as many calls as they were to; who hangs in one is still to be released."""
+        """Faults that have used up their `times`. A call may still hang in one until it is cleared."""
         self._chance = random.Random(0)
         self._numbers = itertools.count(1)
 
     def add(self, fault: Fault) -> str:
-        """Begin a fault; returns the ID by which it can be cleared."""
+        """Activate a fault and return the ID for clearing it."""
         with self._lock:
             active = _Active(f"f{next(self._numbers)}", fault, fault.times)
             self._active.append(active)
             return active.id
 
     def clear(self, fault_id: str | None = None) -> int:
-        """End one fault, or all; whoever hangs in it is released. Returns how many ended."""
+        """Clear one fault, or all, and release the calls that hang in them. Return how many were active."""
         with self._lock:
             ended = [active for active in self._active if fault_id in (None, active.id)]
             self._active = [active for active in self._active if active not in ended]
@@ -115,23 +114,23 @@ class Weather:
             active.cleared.set()
         return len(ended)
 
-    def meet(self, call: Call) -> Meeting | None:
-        """The fault that meets this call, counted down if it comes a limited number of times."""
+    def match_call(self, call: Call) -> FaultMatch | None:
+        """Return the fault that applies to this call, or None. Count it down if it has `times`."""
         with self._lock:
             for active in self._active:
-                if active.fault.meets(call) and self._chance.random() < active.fault.share:
+                if active.fault.matches(call) and self._chance.random() < active.fault.share:
                     return self._count_down(active)
         return None
 
-    def _count_down(self, active: _Active) -> Meeting:
+    def _count_down(self, active: _Active) -> FaultMatch:
         if active.left is not None:
             active.left -= 1
             if active.left <= 0:
                 self._active.remove(active)
                 self._spent.append(active)
-        return Meeting(active.id, active.fault, active.cleared)
+        return FaultMatch(active.id, active.fault, active.cleared)
 
     def listing(self) -> list[dict[str, Any]]:
-        """The faults of the moment, for the control API."""
+        """Return the active faults, for the control API."""
         with self._lock:
             return [{"id": active.id, "left": active.left, **asdict(active.fault)} for active in self._active]
