@@ -17,7 +17,7 @@ import pytest
 
 from agent.lab import processes, sweep
 from agent.lab.addresses import Block
-from agent.lab.client import Lab, clean_up
+from agent.lab.client import Lab, _daemon_environment, clean_up
 from agent.lab.network import table_name
 from agent.lab.spec import CLOUD_PORT, LabError, LabSpec
 from tests.lab.conftest import STAND_IN
@@ -154,6 +154,44 @@ while len(found := marked(instances_of(folder))) < 4:
     time.sleep(0.05)
 print(lab.pid, *(process.pid for process in found), flush=True)
 time.sleep(100)
+"""
+
+
+def test_settle_boots_no_machine_after_the_lab_has_gone_down(folder: Path) -> None:
+    """A tick or request that waited for the lock during `close` calls `settle` afterwards, while EC2 lists instances.
+
+    It runs in a subprocess because a Cloud patches moto for the whole process.
+    """
+    folder.mkdir()
+    spec = SPEC.with_pace(boot_s=3600)  # no agent starts, so only `settle` can create a file
+    done = subprocess.run(
+        [sys.executable, "-c", SETTLES_AFTER_CLOSE, str(folder), spec.to_json()],
+        env=_daemon_environment(),
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
+    )
+    assert done.returncode == 0, done.stderr
+    assert not folder.exists(), sorted(map(str, folder.rglob("*")))
+
+
+SETTLES_AFTER_CLOSE = """
+import shutil, sys, threading
+from pathlib import Path
+from agent.lab.addresses import claim_block
+from agent.lab.cloud import Cloud
+from agent.lab.spec import LabSpec
+folder, spec = Path(sys.argv[1]), LabSpec.from_json(sys.argv[2])
+cloud = Cloud(folder, spec, *claim_block(), threading.Event())
+try:
+    cloud.start()
+    assert len(cloud.fleet.machines) == spec.instances, "start() returned before the machines existed"
+finally:
+    cloud.close()
+shutil.rmtree(folder)
+with cloud.lock:
+    cloud.settle()
 """
 
 
