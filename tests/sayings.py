@@ -23,7 +23,7 @@ OF_OBSTACLES = {
 }
 COMMANDS = (
     "cli/quarantine",
-    "cli/status",
+    "cli/members",
     "cli/recover",
     "cli/snapshot",
     "cli/upgrade",

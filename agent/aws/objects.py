@@ -66,7 +66,7 @@ class Objects:
         self._refuse_unreadable(key, text, lambda text: DOCUMENT.check(len(text.encode())))
         only_new = {"IfNoneMatch": "*"} if once else {}
         answer = self.aws.call(
-            self.asked("PutObject", key),
+            self.request("PutObject", key),
             Bucket=self.bucket,
             Key=self.root + key,
             Body=text.encode(),
@@ -86,7 +86,7 @@ class Objects:
     def get(self, key: str) -> Mapping[str, Any] | None:
         """Return the whole response with its body read, or None if the object does not exist."""
         try:
-            return self.aws.call(self.asked("GetObject", key), Bucket=self.bucket, Key=self.root + key)
+            return self.aws.call(self.request("GetObject", key), Bucket=self.bucket, Key=self.root + key)
         except NotFound:
             return None
 
@@ -106,7 +106,7 @@ class Objects:
 
     def delete(self, key: str) -> None:
         """Delete the object, if it exists. A versioned bucket keeps the last version behind a delete marker."""
-        self.aws.call(self.asked("DeleteObject", key), Bucket=self.bucket, Key=self.root + key)
+        self.aws.call(self.request("DeleteObject", key), Bucket=self.bucket, Key=self.root + key)
 
     def keys(self, under: str) -> Iterator[str]:
         """Yield the keys directly below the prefix, without those in subfolders."""
@@ -144,7 +144,7 @@ class Objects:
                 UnknownReason.MALFORMED, f"{self.root}{key} came without Date or Last-Modified"
             ) from error
 
-    def asked(self, operation: str, key: str) -> Asked:
+    def request(self, operation: str, key: str) -> Asked:
         need = need_of(f"s3:{operation}", key)
         arn = object_arn(self.bucket, self.root, need.place_of(key) if need else key)
         return Asked("s3", operation, f"s3://{self.bucket}/{self.root}{key}", arn, key)

@@ -41,7 +41,7 @@ def _may_be_archived(each: StoredObject) -> bool:
 def _state(objects: Objects, key: str) -> Archived | None:
     params = {"Bucket": objects.bucket, "Key": objects.root + key}
     try:
-        answer = objects.aws.call(objects.asked("HeadObject", key), **params)
+        answer = objects.aws.call(objects.request("HeadObject", key), **params)
     except Trouble:
         return None
     storage_class, restore = answer.get("StorageClass", "STANDARD"), answer.get("Restore", "")

@@ -97,7 +97,7 @@ class SnapshotStore:
 
     def _upload(self, name: SnapshotName, stream: CompressedSnapshot) -> Uploaded:
         try:
-            with heap.tidy(), translated(self._objects.asked("PutObject", name.data_key)):
+            with heap.tidy(), translated(self._objects.request("PutObject", name.data_key)):
                 self._send(name.data_key, stream)
         except Trouble:
             sent = stream.passed
@@ -111,7 +111,7 @@ class SnapshotStore:
 
     def _send(self, key: str, stream: CompressedSnapshot) -> None:
         more = {"ChecksumAlgorithm": "CRC32", "ContentType": "application/zstd", **self._objects.encryption}
-        client = self._client(self._objects.asked("PutObject", key))
+        client = self._client(self._objects.request("PutObject", key))
         with create_transfer_manager(client, _transfer_config(self._transfers)) as manager:
             sending = manager.upload(cast(IO[bytes], stream), self._objects.bucket, self._objects.root + key, more)
             stream.cancelled = sending.done
@@ -128,7 +128,7 @@ class SnapshotStore:
     def _verify(self, key: str, sent: Uploaded, checksum: str) -> None:
         """Raise unless S3 holds exactly what was sent."""
         objects = self._objects
-        request, params = objects.asked("HeadObject", key), {"Bucket": objects.bucket, "Key": objects.root + key}
+        request, params = objects.request("HeadObject", key), {"Bucket": objects.bucket, "Key": objects.root + key}
         answer = objects.aws.call(request, ChecksumMode="ENABLED", **params)
         if answer.get("ContentLength") != sent.stored_bytes:
             message = f"{key}: S3 holds {answer.get('ContentLength')} bytes of {sent.stored_bytes}"
@@ -216,7 +216,7 @@ class SnapshotStore:
         known = Inspection(backup.size_bytes, backup.name.revision)
         found = inspected(str(backup.name), known, lambda file: self.fetch(backup, file, on_bytes))
         objects, key = self._objects, backup.name.data_key
-        answer = objects.aws.call(objects.asked("HeadObject", key), Bucket=objects.bucket, Key=objects.root + key)
+        answer = objects.aws.call(objects.request("HeadObject", key), Bucket=objects.bucket, Key=objects.root + key)
         return replace(found, kms_key=answer.get("SSEKMSKeyId", ""))
 
     def _contents_of(self, manifest: Manifest, on_bytes: OnBytes) -> Generator[bytes, None, None]:
@@ -254,7 +254,7 @@ class SnapshotStore:
 
     def _source(self, key: str) -> Source:
         objects = self._objects
-        request = objects.asked("GetObject", key)
+        request = objects.request("GetObject", key)
         return Source(self._client(request), request, objects.bucket, objects.root + key)
 
     def _client(self, request: Asked) -> Any:

@@ -32,7 +32,7 @@ def abort(objects: Objects, under: str, older_than: timedelta) -> int:
     for each in stale:
         params = {"Bucket": objects.bucket, "Key": objects.root + each.key, "UploadId": each.upload_id}
         with suppress(NotFound):  # already aborted or completed
-            objects.aws.call(objects.asked("AbortMultipartUpload", each.key), **params)
+            objects.aws.call(objects.request("AbortMultipartUpload", each.key), **params)
     return len(stale)
 
 

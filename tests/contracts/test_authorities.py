@@ -178,7 +178,7 @@ def test_the_commands_that_make_an_authority_and_tell_whom_to_trust(
     assert main(["tls", "init", *given]) == 1, "nothing here tells which there were"
     assert main(["tls", "init", "--number", "7", *given]) == 0
     assert main(["tls", "init", "--number", "8", *given]) == 1, "there is one"
-    assert "tls rotate makes the next one" in capsys.readouterr().err
+    assert "tls rotate creates the next one" in capsys.readouterr().err
     assert main(["tls", "bundle", *given]) == 0
     bundle = capsys.readouterr().out
     assert bundle.count("BEGIN CERTIFICATE") == 1

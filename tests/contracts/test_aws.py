@@ -116,7 +116,7 @@ def test_tls_that_breaks_in_the_middle_of_an_answer_is_an_answer_that_did_not_co
         monkeypatch.setenv("AWS_CA_BUNDLE", str(authority.cert))
         aws = Aws(REGION)
         objects = Objects(aws, REAL, "etcd", "broken")
-        source = Source(aws.bulk_s3(1, timedelta(seconds=5)), objects.asked("GetObject", "x"), REAL, "x")
+        source = Source(aws.bulk_s3(1, timedelta(seconds=5)), objects.request("GetObject", "x"), REAL, "x")
         for read in (lambda: objects.get("x"), source.size_and_etag, lambda: source.range(0, 1000, "a")):
             with pytest.raises(Unavailable, match=r"s3:GetObject on .*SSL") as broken:
                 read()

@@ -26,7 +26,8 @@ from agent.host.disk import DataRoot
 from agent.model import limits
 from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
-from agent.settings.schema import Settings, SettingsError, example
+from agent.settings.printing import example
+from agent.settings.schema import Settings, SettingsError
 from agent.system.clock import SystemClock
 from agent.telemetry.plain import plain
 

@@ -161,7 +161,7 @@ def test_a_healthy_cluster_rests_although_it_is_held() -> None:
     ids=lambda action: type(action).__name__,
 )
 def test_the_second_look_objects_to_this_too(action: Any) -> None:
-    assert any("nobody holds" in each for each in held(told.a_healthy_three()).objections_to(action))
+    assert any("is not on hold" in each for each in held(told.a_healthy_three()).objections_to(action))
 
 
 def test_a_report_is_filed_and_a_hook_kept() -> None:
@@ -222,7 +222,7 @@ class TestIgnorance:
         never = example.seeing(hold=answer).remembering(hold=TIMEOUT)
         assert never.action == Wait(Blocker.HOLD)
         assert "could not be read yet" in never.carried_out.because
-        assert any("is known is not so" in each for each in never.objections_to(example.action))
+        assert any("the hold state is known" in each for each in never.objections_to(example.action))
 
     def test_and_starts_its_etcd_all_the_same(self) -> None:
         never = told.a_stopped_member(B).remembering(hold=TIMEOUT)

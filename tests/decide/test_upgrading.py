@@ -73,7 +73,7 @@ class TestANewcomer:
         assert isinstance(refused.action, AlertOperator)
         assert "install etcd 3.5" in refused.action.hint
         assert "cannot be downgraded" in refused.carried_out.because
-        assert "not all members run a newer etcd is not so" in refused.objections_to(AddLearner(told.peer(D)))
+        assert "cannot confirm that not all voters run a newer etcd" in refused.objections_to(AddLearner(told.peer(D)))
 
     def test_an_older_one_joins_while_the_others_are_being_upgraded(self) -> None:
         mixed = newcomer(OLD, OLD, NEW)
@@ -160,7 +160,7 @@ class TestARestart:
 
     def test_the_objections_know_it_too(self) -> None:
         start = StartEtcd(Launch(B, told.peer(B), "existing", "", ((B, told.peer(B)),)))
-        words = "its data is of no newer version is not so"
+        words = "cannot confirm that the data is not from a newer etcd"
         assert words in stopped(OLD, "3.5.0", NEW, NEW).objections_to(start)
         assert words not in stopped(NEW, "3.5.0", NEW, NEW).objections_to(start)
         assert words not in stopped(OLD, "3.5.0").seeing(lifecycle_target="Terminated").objections_to(start)
@@ -324,7 +324,7 @@ class TestADowngrade:
         added = told.with_an_entry().seeing(etcd_version=NEW, data_version=None, answers=running(NEWER, NEWER))
         assert saying(added, downgrade_to="3.5.0", storage_version="3.5.0").action == EndDowngrade()
         assert isinstance(saying(added, storage_version="3.5.0").action, StartEtcd)
-        assert newcomer(NEW, NEW, NEW).objections_to(EndDowngrade()) == ("our entry is unstarted is not so",)
+        assert newcomer(NEW, NEW, NEW).objections_to(EndDowngrade()) == ("cannot confirm that this member is unstarted",)
 
     def test_the_leaders_agent_takes_a_snapshot_once_no_member_could_restore_the_newest(self) -> None:
         newer = told.manifest(etcd_version=NEWER)

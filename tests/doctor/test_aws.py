@@ -61,8 +61,8 @@ SEEN = DiscoveryFacts(
     peers={"i-00000002": Reachability.LISTENS, "i-00000003": Reachability.REFUSES},
 )
 
-UNLISTED = Unlisted(UnknownReason.FAILED, "EC2 lists no instances, as while a zone is impaired")
-NO_ADDRESS = Unknown(UnknownReason.OURS, "this instance has no private IPv6 address, and etcd is to use one")
+UNLISTED = Unlisted(UnknownReason.FAILED, "EC2 cannot list instances (a zone may be impaired)")
+NO_ADDRESS = Unknown(UnknownReason.OURS, "this instance has no private IPv6 address, but etcd needs one")
 
 
 def of(desired: int) -> DiscoveryFacts:

@@ -9,7 +9,8 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from agent.cli.main import main
-from agent.settings.schema import DECLARED, markdown_table
+from agent.settings.printing import markdown_table
+from agent.settings.schema import DECLARED
 from agent.telemetry.metrics import Metrics
 from tests.sayings import FILLED_IN, what_blocks_a_recovery
 
@@ -20,7 +21,7 @@ PAGE = (Path(__file__).resolve().parents[2] / "docs" / "recovery.md").read_text(
 def test_the_settings_are_those_there_are() -> None:
     rows = [row for row in markdown_table().splitlines() if row.startswith("| `snapshots.")]
     assert rows
-    assert "\n".join(rows) in PAGE, "paste what agent.settings.schema.markdown_table() says"
+    assert "\n".join(rows) in PAGE, "paste what agent.settings.printing.markdown_table() says"
     sections = {key.partition(".")[0] for key in DECLARED}
     named = [word for word in re.findall(r"`([a-z]+\.[a-z_]+)`", PAGE) if word.partition(".")[0] in sections]
     assert set(named) <= set(DECLARED)
@@ -64,9 +65,9 @@ def test_whoever_stands_in_the_way_of_a_recovery_has_a_line() -> None:
     "phrase",
     [
         "is lost, and there is nothing to restore it from",
-        "the others restore with bumped revisions, which the restore tool here cannot do",
+        "the other initial members restore with bumped revisions, which the local restore tool cannot do",
         "there are snapshots in the bucket, but no generation that made them",
-        "does not prove that it ended",
+        "does not prove termination",
     ],
 )
 def test_what_the_page_quotes_is_said_by_the_code(phrase: str) -> None:

@@ -53,4 +53,4 @@ def test_whom_ec2_does_not_know_in_one_moment_is_not_proven_to_have_ended() -> N
     verdict = read_recovery_report(post).verdict
     assert isinstance(verdict, NotProven)
     said = {each.who: each.why for each in verdict.blockers}
-    assert said[C] == "is not here, and EC2 does not prove that it ended"
+    assert said[C] == "has no fresh report, and EC2 does not prove termination"

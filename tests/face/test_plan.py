@@ -65,7 +65,7 @@ def lines(played: Round) -> list[str]:
 def test_since_when_is_what_our_own_report_says() -> None:
     played = planned(OURS, nothing(D, leaderless_since=NOW - timedelta(hours=9)))
     assert (played.memory.no_quorum_since, played.memory.leaderless_since) == (HOURS_AGO, HOURS_AGO)
-    assert "so since 2026-01-01T10:00:00Z" in played.decided.because
+    assert "this began at 2026-01-01T10:00:00Z" in played.decided.because
 
 
 def test_without_a_report_of_our_own_the_earliest_counts() -> None:
@@ -84,7 +84,7 @@ def test_the_blockers_are_one_a_line() -> None:
     assert isinstance(planned(OURS).decided.action, Wait)
     because = next(each for each in found if "because" in each)
     assert "recovery waits" not in because
-    assert "so since" in because
+    assert "this began at" in because
     at = found.index(f"    recovery waits  {D}: EC2 says running, and it has not reported")
     assert found[at + 1] == f"                    {E}: EC2 says running, and it has not reported"
     assert any(each.startswith(f"           reports  {A}, 1 s ago; intact data") for each in found)

@@ -275,9 +275,9 @@ REFUSED: dict[str, tuple[RecoveryReport, dict[str, Any], str]] = {
         {"source": str(snapshot_name(1))},
         "has no manifest",
     ),
-    "a stranger": (case_of(a_lost_three(A)), {"exclude": (InstanceId("i-x"),)}, "nobody knows i-x"),
+    "a stranger": (case_of(a_lost_three(A)), {"exclude": (InstanceId("i-x"),)}, "unknown instance i-x"),
     "nobody up": (case_of(with_nobody_left()), {"source": "latest", "exclude": (D, E)}, "no instance is up"),
-    "alive": (ALIVE, {"exclude": (B,)}, "generation 1 lives"),
+    "alive": (ALIVE, {"exclude": (B,)}, "generation 1 is serving"),
     "alive, and no more said": (ALIVE, {"dry_run": True}, "there is nothing to recover"),
 }
 

@@ -206,9 +206,9 @@ def test_a_dry_run_says_what_would_go_and_why_the_rest_stays(capsys: pytest.Capt
     assert bucket.written == []
     lines = capsys.readouterr().out.splitlines()
     assert [line.split("  ")[0].strip() for line in lines[:-1]] == ["keep", "keep", "keep", "delete"]
-    assert lines[0] == f"keep    {TORN}  there is no newer sound one"
-    assert lines[1] == f"keep    {NEW}  the newest sound one of generation 1"
-    assert lines[2] == f"keep    {BAD}  not sound, and kept for a day to be looked at"
+    assert lines[0] == f"keep    {TORN}  there is no newer usable snapshot"
+    assert lines[1] == f"keep    {NEW}  the newest usable snapshot of generation 1"
+    assert lines[2] == f"keep    {BAD}  not usable, and kept for a day for inspection"
     assert lines[-1] == "1 would be deleted, 3 kept."
 
 

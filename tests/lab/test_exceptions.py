@@ -76,5 +76,5 @@ def goes_on_then_gives_up(lab: Lab) -> None:
     (one.folder / "bug-always").touch()
     wait_until(lambda: lab.instance(one.id).agent_exit == 1, 60, "the agent exits")
     errors = [each["message"] for each in events(one) if each["level"] == "error"]
-    assert errors[:2] == ["unexpected exception", "agent gives up; etcd is left as it is"]
+    assert errors[:2] == ["unexpected exception", "agent exits; etcd is left as it is"]
     assert lab.instance(one.id).etcd_pids == one.etcd_pids

@@ -248,7 +248,7 @@ def test_readyz_is_200_on_voters_and_503_on_a_learner(calm: Lab) -> None:
     for instance in calm.instances():
         code, body = fetch(instance, "/readyz") or (0, "")
         assert code == (503 if instance.id == spare.id else 200), body
-        assert ("our etcd is a learner" in body) == (instance.id == spare.id)
+        assert ("etcd is a learner" in body) == (instance.id == spare.id)
         assert (fetch(instance, "/livez") or (0, ""))[0] == 200
 
 

@@ -153,7 +153,7 @@ def test_a_disk_that_was_put_back_is_replaced_on_etcds_message(make_lab: MakeLab
     (tmp_path / "older").rename(victim.disk / "data")
     lab.reboot(victim.id)
     (removal, *_) = wait_until(lambda: acted(victim, "RemoveMember"), 120, "the member's removal")
-    assert "etcd ended 2 times" in removal["because"]
+    assert "etcd exited 2 times" in removal["because"]
     assert "tocommit(" in removal["because"]
     wait_until(lambda: quarantined(victim), 60, "the data in quarantine")
     wait_whole(lab, 3, 120)

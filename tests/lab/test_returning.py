@@ -146,7 +146,7 @@ def test_a_new_peer_port_is_taken_up_by_each_etcd_that_restarts(make_lab: MakeLa
         config = each.folder / "config.toml"
         config.write_text(config.read_text().replace("= 2380", "= 2390"))
         lab.kill_agent(each.id)
-        wait_until(lambda each=each: "it listens at" in (fetch(each, "/status") or (0, ""))[1], 15, "a word of it")  # type: ignore[misc]
+        wait_until(lambda each=each: "still listens at" in (fetch(each, "/status") or (0, ""))[1], 15, "a word of it")  # type: ignore[misc]
     assert ports(lab) == {"2380"}
     for number, each in enumerate(lab.instances(), start=1):
         os.kill(etcd_pids(each.id)[0], signal.SIGTERM)

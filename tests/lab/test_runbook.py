@@ -29,7 +29,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
 REFUSED = {
     "recover --dry-run": "there is nothing to recover",
     "recover --exclude": "there is nothing to recover",
-    "tls status": "there is an authority of the cluster's own only with",  # tests/lab/test_own_authority.py asks one
+    "tls status": "the cluster has its own authority only with",  # tests/lab/test_own_authority.py asks one
 }
 """What a command says of a cluster that lacks nothing, and has no TLS."""
 

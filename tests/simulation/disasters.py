@@ -94,13 +94,13 @@ def untouched(sim: Sim) -> list[object]:
     ]
 
 
-WANTS_AN_OPERATOR = (re.compile(r"`--exclude (\w+)` writes it off"), re.compile(r"(i-\d+): may yet be elected"))
+WANTS_AN_OPERATOR = (re.compile(r"`--exclude (\w+)` excludes it"), re.compile(r"(i-\d+): may still be elected"))
 """A ghost that nobody can name, and a list that is long out of date: what is lost in truth, and cannot be proven.
 
 Or members that have all moved, of whom nobody knows where another is.
 """
 
-UNNAMED = "and it ended before it told which member it is"
+UNNAMED = "it exited before it reported its member ID"
 """Data that was damaged at its very first start: an agent cannot tell which entry it may give up for it."""
 
 

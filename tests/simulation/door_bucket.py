@@ -69,7 +69,7 @@ class SimBucket(Door):
             return True
         found = self._read(key, parse)
         if found is None:
-            raise Unavailable(UnknownReason.FAILED, f"{key} exists, and then it does not")
+            raise Unavailable(UnknownReason.FAILED, f"{key} exists, but was not found")
         return is_ours(found)
 
     def _get(self, key: str) -> str | None:

@@ -71,7 +71,7 @@ class SimHost(Door):
     def stamp(self, identity: Identity, prepare: bool) -> None:
         def effect() -> None:
             if prepare and self.machine.data is not None:
-                raise Refused("there is a member's data: it is not prepared for another")
+                raise Refused("there is a member's data, and the directory cannot be reused")
             self.machine.prepared = self.machine.prepared or prepare
             self.machine.identity = identity
 

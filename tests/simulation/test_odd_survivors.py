@@ -103,7 +103,7 @@ def test_a_list_that_is_long_out_of_date_is_waited_for_until_an_operator_speaks(
     assert not sim.promises.could_elect(sim.newest()), "it is lost in truth, but nobody can prove it"
     blocked = sim.agents[others[0]].last
     assert blocked is not None
-    assert f"{behind}: may yet be elected" in blocked.decision.because
+    assert f"{behind}: may still be elected" in blocked.decision.because
     sim.exclude(behind)
     recovers(sim)
     assert held <= sim.kept()

@@ -200,7 +200,7 @@ def _write_below(prefix: str) -> Callable[[TrialContext], Outcome]:
             return Outcome.UNTRIED
         objects, key = context.objects, prefix + UNUSED_NAME
         objects.aws.call(
-            objects.asked("PutObject", key),
+            objects.request("PutObject", key),
             Bucket=objects.bucket,
             Key=objects.root + key,
             Body=b"",
@@ -221,7 +221,7 @@ def _uploads(context: TrialContext) -> Outcome:
 
 def _abort_upload(context: TrialContext) -> Outcome:
     objects, key = context.objects, "snapshots/" + UNUSED_NAME
-    asked = objects.asked("AbortMultipartUpload", key)
+    asked = objects.request("AbortMultipartUpload", key)
     context.aws.call(asked, Bucket=objects.bucket, Key=objects.root + key, UploadId=UNUSED_NAME)
     return Outcome.ALLOWED
 
