@@ -14,7 +14,7 @@ from datetime import datetime, timedelta
 from typing import Protocol
 
 from agent.model.actions import Launch
-from agent.model.certificates import Authorities, Issued
+from agent.model.certificates import Authorities, IssuedCertificates
 from agent.model.cluster import Alarm, Membership, MemberStatus
 from agent.model.disk import Disk, EtcdProcess, Identity, StartFailure
 from agent.model.dns import RecordSet, RecordType
@@ -27,10 +27,10 @@ from agent.model.location import Location
 from agent.model.members import Damaged, DataInspection, MemberEntry
 from agent.model.observation import BucketVerdict, Me
 from agent.model.shared_settings import ServingMember
-from agent.model.snapshot import Listed, Manifest, RestoreTestRecord, SnapshotName
+from agent.model.snapshot import ListedSnapshot, Manifest, RestoreTestRecord, SnapshotName
 from agent.model.spot import SpotNotice
 from agent.model.targets import TargetGroup
-from agent.model.work import Task, Work
+from agent.model.work import Task, TaskState
 
 
 class Clock(Protocol):
@@ -95,7 +95,7 @@ class Cloud(Protocol):
         """Call SetInstanceProtection for this instance. The next `fleet` call reads the groups again."""
         ...
 
-    def call_unhealthy(self) -> None:
+    def set_unhealthy(self) -> None:
         """Mark this instance Unhealthy with SetInstanceHealth, respecting the group's health check grace period."""
         ...
 
@@ -139,7 +139,7 @@ class Bucket(Protocol):
 
     def file_report(self, generation: GenerationNumber, report: Report) -> None: ...
 
-    def snapshots(self) -> tuple[Listed, ...]:
+    def snapshots(self) -> tuple[ListedSnapshot, ...]:
         """Return every snapshot under `snapshots/`, complete or not, from every page of one listing. Oldest first."""
         ...
 
@@ -189,7 +189,7 @@ class Etcd(Protocol):
         """Return the member list, confirmed by a quorum: make a linearizable read through the same member first."""
         ...
 
-    def members_locally(self, endpoint: ClientUrl) -> tuple[MemberEntry, ...]:
+    def local_member_list(self, endpoint: ClientUrl) -> tuple[MemberEntry, ...]:
         """Return the member list that this member has applied. It needs no leader, and no quorum confirms it."""
         ...
 
@@ -307,7 +307,7 @@ class Dns(Protocol):
 class Certificates(Protocol):
     """The certificate authorities in Parameter Store, and this instance's certificates."""
 
-    def issued(self) -> Issued | None:
+    def issued(self) -> IssuedCertificates | None:
         """Return the certificates on this disk, or None if they are missing or incomplete."""
         ...
 
@@ -344,7 +344,7 @@ class TargetGroups(Protocol):
 class TaskRunner(Protocol):
     """Runs tasks in the background, one at a time (`agent.model.work`)."""
 
-    def state(self) -> Work:
+    def state(self) -> TaskState:
         """Return the running or the last task of this process. After a restart of the agent, the state is Idle."""
         ...
 

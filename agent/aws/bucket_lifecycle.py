@@ -18,7 +18,7 @@ from typing import Any
 from agent.model.archived import ARCHIVE_CLASSES
 
 
-class Harm(StrEnum):
+class RuleEffect(StrEnum):
     """The effect of a rule on current snapshots, as a verb for messages."""
 
     ARCHIVES = "archives"
@@ -33,11 +33,11 @@ def expiring_rule(rules: Iterable[Mapping[str, Any]], prefix: str) -> str | None
     return None
 
 
-def rule_for_snapshots(rules: Iterable[Mapping[str, Any]], prefix: str) -> tuple[str, Harm] | None:
+def rule_for_snapshots(rules: Iterable[Mapping[str, Any]], prefix: str) -> tuple[str, RuleEffect] | None:
     """Return the first rule that deletes current objects below `prefix`, or else the first that archives them."""
     matching = [rule for rule in rules if rule.get("Status") == "Enabled" and _overlaps(_prefix_of(rule), prefix)]
-    harmful = [(rule, Harm.DELETES) for rule in matching if _expires(rule)]
-    harmful += [(rule, Harm.ARCHIVES) for rule in matching if _archives(rule.get("Transitions", ()))]
+    harmful = [(rule, RuleEffect.DELETES) for rule in matching if _expires(rule)]
+    harmful += [(rule, RuleEffect.ARCHIVES) for rule in matching if _archives(rule.get("Transitions", ()))]
     return next(((str(rule.get("ID") or "without an ID"), harm) for rule, harm in harmful), None)
 
 

@@ -19,12 +19,12 @@ from itertools import islice
 from typing import Any
 
 from agent.aws.ec2_instances import GROUP_TAG, Filters, Instances, tags_of, weight_of
-from agent.aws.errors import Asked
+from agent.aws.errors import ApiCall
 from agent.aws.pages import items
 from agent.aws.session import Aws
 from agent.model.faults import Refused, Unavailable
-from agent.model.fleet import Described, Fleet, Group, Instance, Transition, why_uncounted
-from agent.model.hold import TAG, from_tag
+from agent.model.fleet import Fleet, FleetDescription, Group, Instance, Transition, why_uncounted
+from agent.model.hold import HOLD_TAG, from_tag
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.unlisted import NoListing
@@ -111,7 +111,7 @@ class Ec2Cloud:
             undescribed=groups.undescribed(found),
         )
 
-    def _described_by_id(self, also: frozenset[InstanceId]) -> Described | None:
+    def _described_by_id(self, also: frozenset[InstanceId]) -> FleetDescription | None:
         """Return what can be read without a listing, or None if nothing can.
 
         Queries EC2 by ID for the instances seen earlier, those that Auto Scaling lists, and those in `also`.
@@ -134,7 +134,9 @@ class Ec2Cloud:
         self._seen |= found
         undescribed = groups.undescribed(found)
         return (
-            Described(groups.annotate(found), groups.groups, undescribed=undescribed) if found or undescribed else None
+            FleetDescription(groups.annotate(found), groups.groups, undescribed=undescribed)
+            if found or undescribed
+            else None
         )
 
     def _own_group_without_ec2(self) -> str | None:
@@ -152,7 +154,7 @@ class Ec2Cloud:
         for params in self._hooks(transition):
             with _ignoring_finished_action():
                 self._aws.call(
-                    Asked("autoscaling", "CompleteLifecycleAction"), **params, LifecycleActionResult="CONTINUE"
+                    ApiCall("autoscaling", "CompleteLifecycleAction"), **params, LifecycleActionResult="CONTINUE"
                 )
 
     def heartbeat_hook(self, transition: Transition) -> None:
@@ -165,7 +167,7 @@ class Ec2Cloud:
         accepted = []
         for params in hooks:
             with _ignoring_finished_action():
-                self._aws.call(Asked("autoscaling", "RecordLifecycleActionHeartbeat"), **params)
+                self._aws.call(ApiCall("autoscaling", "RecordLifecycleActionHeartbeat"), **params)
                 accepted.append(params)
         if accepted == hooks:  # hundreds of instances may wait in a hook, so make one call per heartbeat, not three
             self._heartbeat_hooks[transition] = hooks
@@ -176,16 +178,16 @@ class Ec2Cloud:
             raise Refused(f"this instance ({self._me}) belongs to no Auto Scaling group", UnknownReason.OURS)
         self._groups = None  # this call makes the cached groups stale
         self._aws.call(
-            Asked("autoscaling", "SetInstanceProtection", f"group {group}"),
+            ApiCall("autoscaling", "SetInstanceProtection", f"group {group}"),
             AutoScalingGroupName=group,
             InstanceIds=[self._me],
             ProtectedFromScaleIn=protected,
         )
 
-    def call_unhealthy(self) -> None:
+    def set_unhealthy(self) -> None:
         assert self._me is not None, "setting the health needs an instance"
         self._aws.call(
-            Asked("autoscaling", "SetInstanceHealth"),
+            ApiCall("autoscaling", "SetInstanceHealth"),
             InstanceId=self._me,
             HealthStatus="Unhealthy",
             ShouldRespectGracePeriod=True,
@@ -196,7 +198,7 @@ class Ec2Cloud:
         group = self._current_group()
         if group is None:
             return []
-        request = Asked("autoscaling", "DescribeLifecycleHooks", f"group {group}")
+        request = ApiCall("autoscaling", "DescribeLifecycleHooks", f"group {group}")
         found = self._aws.call(request, AutoScalingGroupName=group).get("LifecycleHooks")
         if not isinstance(found, list):
             raise Unavailable(UnknownReason.MALFORMED, f"the answer to {request} has no LifecycleHooks: is this AWS?")
@@ -295,12 +297,12 @@ class Ec2Cloud:
         )
 
     def _described_groups(self, which: Mapping[str, object]) -> dict[str, Mapping[str, Any]]:
-        request = Asked("autoscaling", "DescribeAutoScalingGroups")
+        request = ApiCall("autoscaling", "DescribeAutoScalingGroups")
         found = items(self._aws, request, "AutoScalingGroups", **which, MaxRecords=100)
         return {each["AutoScalingGroupName"]: each for each in found}
 
     def _warm_pool(self, group: str) -> list[Mapping[str, Any]]:
-        request = Asked("autoscaling", "DescribeWarmPool", f"group {group}")
+        request = ApiCall("autoscaling", "DescribeWarmPool", f"group {group}")
         return list(items(self._aws, request, "Instances", AutoScalingGroupName=group))
 
     def _proven_terminated(self, unheard_of: frozenset[InstanceId], groups: Sequence[Group]) -> frozenset[InstanceId]:
@@ -317,7 +319,7 @@ class Ec2Cloud:
         return terminated
 
     def _terminated_by(self, group: str) -> Iterator[InstanceId]:
-        request = Asked("autoscaling", "DescribeScalingActivities", f"group {group}")
+        request = ApiCall("autoscaling", "DescribeScalingActivities", f"group {group}")
         found = items(self._aws, request, "Activities", AutoScalingGroupName=group, MaxRecords=100)
         for activity in islice(found, MAX_ACTIVITIES):
             match = TERMINATION_ACTIVITY.match(activity.get("Description") or "")
@@ -325,7 +327,7 @@ class Ec2Cloud:
                 yield InstanceId(match[1])
 
 
-def _no_listing(why: Unknown, described: Described) -> NoListing:
+def _no_listing(why: Unknown, described: FleetDescription) -> NoListing:
     names = ", ".join(each.id for each in described.instances) or "none"
     message = f"{why.detail}; EC2 cannot list instances (a zone may be impaired); by ID it describes {names}"
     return NoListing(why.why, message, described)
@@ -343,7 +345,7 @@ def _ignoring_finished_action() -> Iterator[None]:
 
 def _group(name: str, raw: Mapping[str, Any]) -> Group:
     pool = (raw.get("WarmPoolConfiguration") or {}).get("InstanceReusePolicy") or {}
-    held = from_tag(tags_of(raw).get(TAG), f"group {name}")
+    held = from_tag(tags_of(raw).get(HOLD_TAG), f"group {name}")
     return Group(
         name,
         int(raw["DesiredCapacity"]),

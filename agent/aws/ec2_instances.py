@@ -12,12 +12,12 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
-from agent.aws.errors import Asked, NoSuchInstances
+from agent.aws.errors import ApiCall, NoSuchInstances
 from agent.aws.pages import items
 from agent.aws.session import Aws
 from agent.model.faults import Unavailable
 from agent.model.fleet import Instance, InstanceState
-from agent.model.hold import TAG, from_tag
+from agent.model.hold import HOLD_TAG, from_tag
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
 
@@ -34,7 +34,7 @@ MAX_FAILED_CALLS = 2
 Filters = Sequence[Mapping[str, object]]
 Belongs = Callable[[Mapping[str, Any]], bool]
 """A test of whether an instance, as EC2 describes it, belongs to the fleet."""
-DESCRIBE = Asked("ec2", "DescribeInstances")
+DESCRIBE = ApiCall("ec2", "DescribeInstances")
 
 
 class Instances:
@@ -121,7 +121,7 @@ def _instance(raw: Mapping[str, Any], *, outsider: bool) -> Instance:
             private_ip=raw.get("PrivateIpAddress") or None,
             zone=raw["Placement"]["AvailabilityZone"],
             group=tags.get(GROUP_TAG),
-            hold=from_tag(tags.get(TAG), str(raw["InstanceId"])),
+            hold=from_tag(tags.get(HOLD_TAG), str(raw["InstanceId"])),
             ipv6=raw.get("Ipv6Address") or None,
             outsider=outsider,
         )

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any
 
-from agent.aws.errors import Asked
+from agent.aws.errors import ApiCall
 from agent.aws.session import Aws
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import InstanceId
@@ -53,9 +53,9 @@ class Elbv2:
         return TargetGroup(arn, frozenset(map(_target, registered)), frozenset(map(_target, healthy)))
 
 
-def _request(operation: str, arn: str, resource: str = "*") -> Asked:
+def _request(operation: str, arn: str, resource: str = "*") -> ApiCall:
     """Describe a request. The resource defaults to `*`, because IAM cannot restrict Describe calls to a resource."""
-    return Asked("elbv2", operation, arn.rpartition(":")[2], resource)
+    return ApiCall("elbv2", operation, arn.rpartition(":")[2], resource)
 
 
 def _target(described: Mapping[str, Any]) -> InstanceId:

@@ -22,8 +22,8 @@ from botocore import exceptions as aws
 from botocore.parsers import ResponseParserError
 from urllib3.exceptions import HTTPError
 
-from agent.aws.permissions import ACTIONS, Need, need_of, need_of_action
-from agent.model.faults import ROLE_CANNOT_HELP, Refused, Trouble, Unavailable
+from agent.aws.permissions import ACTIONS, Permission, permission_for, permission_for_action
+from agent.model.faults import ROLE_CANNOT_HELP, CallError, Refused, Unavailable
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
 
@@ -101,7 +101,7 @@ class NotFound(Refused):
     """S3 confirmed that the object, upload or configuration does not exist."""
 
 
-class AlreadyThere(Refused):
+class AlreadyExists(Refused):
     """The S3 object (`If-None-Match: *` failed) or the SSM parameter already exists.
 
     This agent may have written it, in an attempt whose response was lost.
@@ -125,7 +125,7 @@ class NoSuchInstances(Refused):
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class ApiCall:
     """An AWS request as error messages describe it. `arn` is the resource for the IAM statement that allows it."""
 
     service: str
@@ -136,9 +136,9 @@ class Asked:
     """For an object of the cluster, its key relative to the cluster's root."""
 
     @property
-    def need(self) -> Need | None:
+    def need(self) -> Permission | None:
         """The statement of the role's policy that allows the request. None if agents should never make it."""
-        return need_of(f"{self.service}:{self.operation}", self.key)
+        return permission_for(f"{self.service}:{self.operation}", self.key)
 
     @property
     def action(self) -> str:
@@ -150,15 +150,15 @@ class Asked:
 
 
 @contextmanager
-def translated(request: Asked) -> Iterator[None]:
-    """Raise errors of botocore, boto3 and the transfer manager as `Trouble`. Other errors pass unchanged."""
+def translating_errors(request: ApiCall) -> Iterator[None]:
+    """Raise errors of botocore, boto3 and the transfer manager as `CallError`. Other errors pass unchanged."""
     try:
         yield
     except (aws.BotoCoreError, aws.ClientError, Boto3Error, CancelledError, HTTPError, ResponseParserError) as error:
-        raise trouble(error, request) from error
+        raise translate_error(error, request) from error
 
 
-def trouble(error: Exception, request: Asked) -> Trouble:
+def translate_error(error: Exception, request: ApiCall) -> CallError:
     """Return the agent's error for an error of botocore."""
     if isinstance(error, aws.ClientError):
         return _by_code(error, request)
@@ -192,7 +192,7 @@ _REASONS_BY_TYPE: tuple[tuple[type[Exception], UnknownReason], ...] = (
 )
 
 
-def _by_code(error: aws.ClientError, request: Asked) -> Trouble:
+def _by_code(error: aws.ClientError, request: ApiCall) -> CallError:
     """Classify an error response, first by its code and then by its HTTP status."""
     code, status = _code_of(error)
     message = f"{request}: {code} {_one_line(error.response.get('Error', {}).get('Message') or '')}".rstrip()
@@ -219,7 +219,7 @@ def _by_code(error: aws.ClientError, request: Asked) -> Trouble:
             f"{message}: the bucket is in another region; check storage.bucket and AWS_REGION", UnknownReason.OURS
         )
     if code == "ParameterAlreadyExists":
-        return AlreadyThere(message)
+        return AlreadyExists(message)
     if code.startswith("InvalidInstanceID"):
         named = re.findall(r"\bi-[0-9a-f]+", error.response.get("Error", {}).get("Message") or "")
         return NoSuchInstances(message, frozenset(map(InstanceId, named)))
@@ -228,12 +228,12 @@ def _by_code(error: aws.ClientError, request: Asked) -> Trouble:
     return _by_status(status, message)
 
 
-def _by_status(status: int, message: str) -> Trouble:
+def _by_status(status: int, message: str) -> CallError:
     match status:
         case 404:
             return Unavailable(UnknownReason.MALFORMED, f"{message}: is this AWS?")
         case 412:
-            return AlreadyThere(message)
+            return AlreadyExists(message)
         case 416:
             return OutOfRange(message)
         case 501:
@@ -256,7 +256,7 @@ def _code_and_message(error: aws.ClientError) -> str:
     return f"{_code_of(error)[0]}: {_one_line(error.response.get('Error', {}).get('Message') or 'no message')}"
 
 
-def _remedy(error: aws.ClientError, request: Asked) -> str:
+def _remedy(error: aws.ClientError, request: ApiCall) -> str:
     """Return how to fix a denial. Reads the unclipped message, because the kind of policy follows the long ARNs."""
     message = " ".join((error.response.get("Error", {}).get("Message") or "").split())
     denied, not_allowed = DENIED_BY.search(message), NOT_ALLOWED_BY.search(message)
@@ -270,7 +270,7 @@ def _remedy(error: aws.ClientError, request: Asked) -> str:
     return remedy
 
 
-def _statement(error: aws.ClientError, request: Asked) -> str:
+def _statement(error: aws.ClientError, request: ApiCall) -> str:
     """Return the IAM statement that would allow the request, with its ID in the printed policy.
 
     AWS may deny another action than the requested one, such as using a KMS key or listing the bucket for a missing
@@ -279,7 +279,7 @@ def _statement(error: aws.ClientError, request: Asked) -> str:
     action, resource, need = request.action, request.arn, request.need
     match = DENIED_FOR.search(_one_line(error.response.get("Error", {}).get("Message") or ""))
     if match is not None and match[1] != action:
-        action, resource, need = match[1], match[2] or "*", need_of_action(match[1], request.service)
+        action, resource, need = match[1], match[2] or "*", permission_for_action(match[1], request.service)
     sid = {} if need is None else {"Sid": need.sid}
     return json.dumps({**sid, "Effect": "Allow", "Action": action, "Resource": resource}, separators=(",", ":"))
 

@@ -9,12 +9,12 @@ from itertools import islice
 from typing import Any, TypeVar
 
 from agent.aws.ec2_instances import weight_of
-from agent.aws.errors import Asked, NotSupported
+from agent.aws.errors import ApiCall, NotSupported
 from agent.aws.pages import items, listed
 from agent.aws.session import Aws
 from agent.model.faults import ROLE_CANNOT_HELP, Refused, Unavailable
 from agent.model.fleet import Group, why_uncounted
-from agent.model.hazards import GroupSettings, Range, Refresh, Seen, StatusCheck, own_tag
+from agent.model.hazards import AwsSettings, GroupSettings, HealthyRange, Refresh, StatusCheck, own_tag
 from agent.model.known import Unknown, UnknownReason
 
 T = TypeVar("T")
@@ -27,17 +27,17 @@ IDS_PER_CALL = 100
 """The most instance IDs in one call."""
 
 
-def look(aws: Aws, groups: Collection[Group], agent_port: int, *, agent_tls: bool) -> Seen:
+def look(aws: Aws, groups: Collection[Group], agent_port: int, *, agent_tls: bool) -> AwsSettings:
     """Return the settings of the groups. Raise `Unavailable` or `Refused` if the groups themselves cannot be read."""
     known = {each.name: each for each in groups}
-    request = Asked("autoscaling", "DescribeAutoScalingGroups")
+    request = ApiCall("autoscaling", "DescribeAutoScalingGroups")
     raw = _items(aws, request, "AutoScalingGroups", AutoScalingGroupNames=sorted(known)) if known else ()
     described = {str(each["AutoScalingGroupName"]): each for each in raw}
     if set(known) - set(described):
         missing = ", ".join(sorted(set(known) - set(described)))
         raise Unavailable(UnknownReason.MALFORMED, f"Auto Scaling does not list group {missing}")
     checks = _if_permitted(lambda: _status_checks(aws))
-    return Seen(
+    return AwsSettings(
         tuple(_group(aws, known[name], each, checks) for name, each in sorted(described.items())),
         launches_first=_if_permitted(lambda: _launches_first(aws)),
         agent_port=agent_port,
@@ -61,12 +61,12 @@ def _group(
         unweighted=_unweighted(raw),
         weighted=_weighted(raw),
         health_checks=frozenset(each.strip() for each in str(raw.get("HealthCheckType") or "EC2").split(",")),
-        policy=None if least is None or most is None or -1 in (least, most) else Range(int(least), int(most)),
+        policy=None if least is None or most is None or -1 in (least, most) else HealthyRange(int(least), int(most)),
         rebalances=bool(raw.get("CapacityRebalance")),
         max_lifetime_s=int(raw.get("MaxInstanceLifetime") or 0),
         replaces_in_a_shifted_zone=bool(zones.get("ZonalShiftEnabled")) and replaces,
         deletion_protection=str(raw.get("DeletionProtection") or "none"),
-        holds_leavers=_or_unknown(lambda: _has_terminating_hook(aws, name)),
+        has_terminating_hook=_or_unknown(lambda: _has_terminating_hook(aws, name)),
         refreshes=_if_permitted(lambda: _refreshes(aws, name)),
         checks=checks if isinstance(checks, Unknown) else _if_permitted(lambda: _checks_of(aws, raw, checks)),
     )
@@ -109,14 +109,14 @@ def _as_request(value: Any) -> Any:
 
 
 def _has_terminating_hook(aws: Aws, group: str) -> bool:
-    request = Asked("autoscaling", "DescribeLifecycleHooks", f"group {group}")
+    request = ApiCall("autoscaling", "DescribeLifecycleHooks", f"group {group}")
     found = listed(aws.call(request, AutoScalingGroupName=group), request, "LifecycleHooks")
     return any(each.get("LifecycleTransition") == "autoscaling:EC2_INSTANCE_TERMINATING" for each in found)
 
 
 def _refreshes(aws: Aws, group: str) -> tuple[Refresh, ...]:
     """Return the instance refreshes in progress. A group runs one at a time, so the newest ten are enough to read."""
-    request = Asked("autoscaling", "DescribeInstanceRefreshes", f"group {group}")
+    request = ApiCall("autoscaling", "DescribeInstanceRefreshes", f"group {group}")
     newest = islice(_items(aws, request, "InstanceRefreshes", AutoScalingGroupName=group), 10)
     return tuple(
         Refresh(
@@ -130,7 +130,7 @@ def _refreshes(aws: Aws, group: str) -> tuple[Refresh, ...]:
 
 
 def _launches_first(aws: Aws) -> bool:
-    request = Asked("autoscaling", "DescribeAccountSettings")
+    request = ApiCall("autoscaling", "DescribeAccountSettings")
     with_name = {str(each.get("Name")): each.get("Value") for each in _items(aws, request, "Settings")}
     return with_name.get("launchBeforeTerminate") == "enabled"
 
@@ -145,7 +145,7 @@ BY_ID = ""
 
 def _status_checks(aws: Aws) -> Mapping[StatusCheck, Tagged]:
     """Return the status checks that affect instance health, each with its associated tags and instances."""
-    request = Asked("ec2", "DescribeApplicationStatusChecks")
+    request = ApiCall("ec2", "DescribeApplicationStatusChecks")
     counting = [
         StatusCheck(
             str(each["ApplicationStatusCheckId"]),
@@ -158,7 +158,7 @@ def _status_checks(aws: Aws) -> Mapping[StatusCheck, Tagged]:
     ]
     if not counting:
         return {}
-    request = Asked("ec2", "DescribeApplicationStatusCheckAssociations")
+    request = ApiCall("ec2", "DescribeApplicationStatusCheckAssociations")
     associated = list(_items(aws, request, "Associations"))
     return {
         check: frozenset(
@@ -199,7 +199,7 @@ def _future_tags(group: Mapping[str, Any], current: Collection[Tagged]) -> Tagge
 
 
 def _tags(aws: Aws, instances: Sequence[str]) -> Mapping[str, Tagged]:
-    request, found = Asked("ec2", "DescribeInstances"), {}
+    request, found = ApiCall("ec2", "DescribeInstances"), {}
     for batch in _batches(instances):
         which = [{"Name": "instance-id", "Values": batch}]
         for reservation in _items(aws, request, "Reservations", Filters=which):
@@ -212,7 +212,7 @@ def _tags(aws: Aws, instances: Sequence[str]) -> Mapping[str, Tagged]:
 
 def _suppressed(aws: Aws, instances: Sequence[str]) -> frozenset[str]:
     """Return the instances whose application status checks are currently suppressed."""
-    request = Asked("ec2", "DescribeApplicationStatus")
+    request = ApiCall("ec2", "DescribeApplicationStatus")
     return frozenset(
         str(each["InstanceId"])
         for batch in _batches(instances)
@@ -242,7 +242,7 @@ def _if_permitted(read: Callable[[], T]) -> T | Unknown:
     return NOT_PERMITTED if lacking else found
 
 
-def _items(aws: Aws, request: Asked, answer: str, **parameters: object) -> Iterator[Mapping[str, Any]]:
+def _items(aws: Aws, request: ApiCall, answer: str, **parameters: object) -> Iterator[Mapping[str, Any]]:
     """Yield the listed items, or none if the region does not support the call."""
     try:
         yield from items(aws, request, answer, **parameters)

@@ -19,7 +19,7 @@ from typing import Any
 
 import urllib3
 
-from agent.model.addresses import Family, Wanted, in_url
+from agent.model.addresses import Family, RequiredFamily, url_host
 from agent.model.documents import YEARS, load
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import InstanceId, PeerUrl
@@ -49,7 +49,7 @@ def endpoint_from(environ: Mapping[str, str], found: Routes | None = None) -> st
     mode = environ.get(IMDS_MODE, "")
     if mode.lower() not in ("", "ipv4", "ipv6"):
         raise Refused(f"{IMDS_MODE} is {mode!r}: set it to IPv4 or IPv6, or unset it", UnknownReason.OURS)
-    over_ipv6 = mode.lower() == "ipv6" or (not mode and (found or routes()).only_ipv6_leads_to_imds)
+    over_ipv6 = mode.lower() == "ipv6" or (not mode and (found or routes()).imds_is_ipv6_only)
     return environ.get(IMDS_ENDPOINT) or (OVER_IPV6 if over_ipv6 else LINK_LOCAL)
 
 
@@ -68,7 +68,7 @@ class Imds:
         timeout: timedelta = timedelta(seconds=2),
         boot_id: Path = BOOT_ID,
         on_call: OnCall = lambda *_: None,
-        wanted: Callable[[], Wanted] = Wanted,
+        wanted: Callable[[], RequiredFamily] = RequiredFamily,
     ) -> None:
         self._wanted = wanted
         self._endpoint = endpoint.rstrip("/")
@@ -86,7 +86,7 @@ class Imds:
         return Me(
             instance=InstanceId(_text(document, "instanceId")),
             private_ip=address,
-            peer_url=PeerUrl(f"{self._scheme}://{in_url(address)}:{self._peer_port}"),
+            peer_url=PeerUrl(f"{self._scheme}://{url_host(address)}:{self._peer_port}"),
             boot_id=self._read_boot_id(),
             zone=_text(document, "availabilityZone"),
             location=Location(_text(document, "accountId"), _text(document, "region")),
@@ -211,7 +211,7 @@ def _ip(text: object) -> str:
         raise Unavailable(UnknownReason.MALFORMED, f"IMDS gives {reprlib.repr(text)} as an IP address") from None
 
 
-def _no_address(family: Family, wanted: Wanted) -> NoAddress:
+def _no_address(family: Family, wanted: RequiredFamily) -> NoAddress:
     message = f"this instance has no private {family.said} address, but etcd needs one: {wanted.because}"
     return NoAddress(message, UnknownReason.OURS)
 

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
 from typing import Any, TypeVar
 
-from agent.aws.errors import AlreadyThere, Asked, NotFound
-from agent.aws.permissions import need_of, object_arn
+from agent.aws.errors import AlreadyExists, ApiCall, NotFound
+from agent.aws.permissions import object_arn, permission_for
 from agent.aws.session import Aws
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
@@ -50,7 +50,7 @@ class Objects:
         self._refuse_unreadable(key, text, parse)
         try:
             self.put(key, text, once=True)
-        except AlreadyThere as error:
+        except AlreadyExists as error:
             found = self.read(key, parse)
             if found is None:
                 raise Unavailable(UnknownReason.FAILED, f"{self.root}{key} exists, but was not found") from error
@@ -125,7 +125,7 @@ class Objects:
         assert under.endswith("/")
         params = {"Bucket": self.bucket, "Prefix": self.root + under, "MaxKeys": 1000, **more}
         while True:
-            answer = self.aws.call(self.asked_of_bucket("ListObjectsV2"), **params)
+            answer = self.aws.call(self.bucket_request("ListObjectsV2"), **params)
             if "IsTruncated" not in answer or answer.get("Prefix") != params["Prefix"]:
                 message = f"the answer to a listing of {self.root}{under} does not match the request: is this S3?"
                 raise Unavailable(UnknownReason.MALFORMED, message)
@@ -144,10 +144,10 @@ class Objects:
                 UnknownReason.MALFORMED, f"{self.root}{key} came without Date or Last-Modified"
             ) from error
 
-    def request(self, operation: str, key: str) -> Asked:
-        need = need_of(f"s3:{operation}", key)
+    def request(self, operation: str, key: str) -> ApiCall:
+        need = permission_for(f"s3:{operation}", key)
         arn = object_arn(self.bucket, self.root, need.place_of(key) if need else key)
-        return Asked("s3", operation, f"s3://{self.bucket}/{self.root}{key}", arn, key)
+        return ApiCall("s3", operation, f"s3://{self.bucket}/{self.root}{key}", arn, key)
 
-    def asked_of_bucket(self, operation: str) -> Asked:
-        return Asked("s3", operation, f"bucket {self.bucket}", f"arn:aws:s3:::{self.bucket}")
+    def bucket_request(self, operation: str) -> ApiCall:
+        return ApiCall("s3", operation, f"bucket {self.bucket}", f"arn:aws:s3:::{self.bucket}")

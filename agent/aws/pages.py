@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from agent.aws.errors import Asked
+from agent.aws.errors import ApiCall
 from agent.aws.session import Aws
 from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
 
 
-def items(aws: Aws, request: Asked, answer: str, **parameters: object) -> Iterator[Mapping[str, Any]]:
+def items(aws: Aws, request: ApiCall, answer: str, **parameters: object) -> Iterator[Mapping[str, Any]]:
     """Yield the items of the list named `answer` from every page."""
     token: str | None = None
     while True:
@@ -22,7 +22,7 @@ def items(aws: Aws, request: Asked, answer: str, **parameters: object) -> Iterat
             return
 
 
-def listed(page: Mapping[str, Any], request: Asked, answer: str) -> list[Mapping[str, Any]]:
+def listed(page: Mapping[str, Any], request: ApiCall, answer: str) -> list[Mapping[str, Any]]:
     """Return the list named `answer`, or raise `Unavailable` if the page lacks it. `Outer.Inner` is a nested list."""
     found: object = page
     for name in answer.split("."):

@@ -38,10 +38,10 @@ ACTIONS = {
 }
 """The IAM action for each operation whose action has a different name."""
 
-IMAGE = ("ec2:DescribeVolumes",)
+IMAGE_CALLS = ("ec2:DescribeVolumes",)
 """Calls made by the machine image's programs. The agent makes all others."""
 
-UPLOADING = ("s3:PutObject", "s3:CreateMultipartUpload", "s3:UploadPart", "s3:CompleteMultipartUpload")
+UPLOAD_CALLS = ("s3:PutObject", "s3:CreateMultipartUpload", "s3:UploadPart", "s3:CompleteMultipartUpload")
 
 
 class Resource(StrEnum):
@@ -58,21 +58,21 @@ class Resource(StrEnum):
     TARGET_GROUPS = "target groups"
 
 
-class Only(StrEnum):
+class Feature(StrEnum):
     """The setting that makes an optional statement necessary."""
 
-    WITH_A_KEY = "with storage.kms_key_id"
-    WITH_DRILLS = "with snapshots.drill_interval"
-    WITH_PROTECTION = "with autoscaling.protect_voters"
-    WITH_REPLACEMENT = "with autoscaling.replace_unhealthy"
-    WITH_NAMES = "with dns.zone_id"
-    WITH_AN_AUTHORITY = 'with tls.mode = "ca"'
-    WITH_ITS_OWN_KEY = "with tls.kms_key_id"
-    WITH_TARGETS = "with load_balancer.target_groups"
+    BUCKET_KMS_KEY = "with storage.kms_key_id"
+    RESTORE_TESTS = "with snapshots.drill_interval"
+    SCALE_IN_PROTECTION = "with autoscaling.protect_voters"
+    REPLACE_UNHEALTHY = "with autoscaling.replace_unhealthy"
+    DNS_RECORDS = "with dns.zone_id"
+    CERTIFICATE_AUTHORITY = 'with tls.mode = "ca"'
+    AUTHORITY_KMS_KEY = "with tls.kms_key_id"
+    LOAD_BALANCER = "with load_balancer.target_groups"
 
 
 @dataclass(frozen=True, slots=True)
-class Need:
+class Permission:
     """One policy statement: its purpose and the calls that need it, as SERVICE:OPERATION."""
 
     sid: str
@@ -83,8 +83,8 @@ class Need:
     """Keys and prefixes (ending in a slash) relative to the cluster's root. Empty means all of them."""
     once: bool = False
     """Whether only creation is allowed: with `If-None-Match` in S3, without `Overwrite` in SSM."""
-    only: Only | None = None
-    shown_only: bool = False
+    only: Feature | None = None
+    informational: bool = False
     """Whether the data is only shown to operators. It affects no decision, so a role may lack the statement."""
 
     @property
@@ -103,15 +103,20 @@ def _matches(place: str, key: str) -> bool:
     return key.startswith(place) if place.endswith("/") else key == place
 
 
-NEEDS = (
-    Need(
+PERMISSIONS = (
+    Permission(
         "SeeInstances",
         "list the fleet's instances and their states",
         Resource.EVERYTHING,
         ("ec2:DescribeInstances",),
     ),
-    Need("SeeVolumes", "the image formats a data volume only if EC2 says that it is new", Resource.EVERYTHING, IMAGE),
-    Need(
+    Permission(
+        "SeeVolumes",
+        "the image formats a data volume only if EC2 says that it is new",
+        Resource.EVERYTHING,
+        IMAGE_CALLS,
+    ),
+    Permission(
         "SeeGroups",
         "read the desired capacity, lifecycle states, hooks and terminations",
         Resource.EVERYTHING,
@@ -122,7 +127,7 @@ NEEDS = (
             "autoscaling:DescribeWarmPool",
         ),
     ),
-    Need(
+    Permission(
         "SeeHazards",
         "read AWS settings that could terminate several members at once",
         Resource.EVERYTHING,
@@ -133,23 +138,23 @@ NEEDS = (
             "ec2:DescribeApplicationStatusCheckAssociations",
             "ec2:DescribeApplicationStatusChecks",
         ),
-        shown_only=True,
+        informational=True,
     ),
-    Need(
+    Permission(
         "AnswerHooks",
         "complete lifecycle hooks when the cluster is ready",
         Resource.GROUPS,
         ("autoscaling:CompleteLifecycleAction", "autoscaling:RecordLifecycleActionHeartbeat"),
     ),
-    Need(
+    Permission(
         "ReadLifecycleRules",
         "check that no lifecycle rule expires generation records",
         Resource.BUCKET,
         ("s3:GetBucketLifecycleConfiguration",),
     ),
-    Need("ListObjects", "list objects, and get a 404 for a missing one", Resource.BUCKET, ("s3:ListObjectsV2",)),
-    Need("ReadObjects", "read the cluster's objects", Resource.OBJECTS, ("s3:GetObject", "s3:HeadObject")),
-    Need(
+    Permission("ListObjects", "list objects, and get a 404 for a missing one", Resource.BUCKET, ("s3:ListObjectsV2",)),
+    Permission("ReadObjects", "read the cluster's objects", Resource.OBJECTS, ("s3:GetObject", "s3:HeadObject")),
+    Permission(
         "WriteOnce",
         "write generation records, claims and the bucket probe",
         Resource.OBJECTS,
@@ -157,110 +162,112 @@ NEEDS = (
         under=("generations/", "probe.json"),
         once=True,
     ),
-    Need(
+    Permission(
         "WriteReports",
         "write reports while there is no cluster",
         Resource.OBJECTS,
         ("s3:PutObject",),
         ("assembly/",),
     ),
-    Need("WriteSnapshots", "write snapshots, manifests and markers", Resource.OBJECTS, UPLOADING, ("snapshots/",)),
-    Need(
+    Permission(
+        "WriteSnapshots", "write snapshots, manifests and markers", Resource.OBJECTS, UPLOAD_CALLS, ("snapshots/",)
+    ),
+    Permission(
         "FileDrills",
         "write the results of restore tests",
         Resource.OBJECTS,
         ("s3:PutObject",),
         ("drills/",),
-        only=Only.WITH_DRILLS,
+        only=Feature.RESTORE_TESTS,
     ),
-    Need("WriteHold", "run `hold` on an instance", Resource.OBJECTS, ("s3:PutObject",), ("hold.json",)),
-    Need("DeleteSnapshots", "delete expired snapshots", Resource.OBJECTS, ("s3:DeleteObject",), ("snapshots/",)),
-    Need("FindUploads", "list uploads that a killed agent left", Resource.BUCKET, ("s3:ListMultipartUploads",)),
-    Need(
+    Permission("WriteHold", "run `hold` on an instance", Resource.OBJECTS, ("s3:PutObject",), ("hold.json",)),
+    Permission("DeleteSnapshots", "delete expired snapshots", Resource.OBJECTS, ("s3:DeleteObject",), ("snapshots/",)),
+    Permission("FindUploads", "list uploads that a killed agent left", Resource.BUCKET, ("s3:ListMultipartUploads",)),
+    Permission(
         "EndUploads",
         "abort stale and failed uploads",
         Resource.OBJECTS,
         ("s3:AbortMultipartUpload",),
         ("snapshots/",),
     ),
-    Need(
+    Permission(
         "UseKey",
         "let S3 use the KMS key on the role's behalf",
         Resource.KEY,
         ("kms:Decrypt", "kms:GenerateDataKey"),
-        only=Only.WITH_A_KEY,
+        only=Feature.BUCKET_KMS_KEY,
     ),
-    Need(
+    Permission(
         "ProtectVoters",
         "protect voters from scale-in while the cluster cannot lose one",
         Resource.GROUPS,
         ("autoscaling:SetInstanceProtection",),
-        only=Only.WITH_PROTECTION,
+        only=Feature.SCALE_IN_PROTECTION,
     ),
-    Need(
+    Permission(
         "AskToBeReplaced",
         "mark this instance unhealthy if it cannot run a member",
         Resource.GROUPS,
         ("autoscaling:SetInstanceHealth",),
-        only=Only.WITH_REPLACEMENT,
+        only=Feature.REPLACE_UNHEALTHY,
     ),
-    Need(
+    Permission(
         "PublishNames",
         "publish DNS records for the serving voters",
         Resource.ZONE,
         ("route53:ChangeResourceRecordSets", "route53:ListResourceRecordSets"),
-        only=Only.WITH_NAMES,
+        only=Feature.DNS_RECORDS,
     ),
-    Need(
+    Permission(
         "ReadAuthority",
         "read the trusted certificate authorities and sign this instance's certificates",
         Resource.PARAMETERS,
         ("ssm:GetParametersByPath",),
-        only=Only.WITH_AN_AUTHORITY,
+        only=Feature.CERTIFICATE_AUTHORITY,
     ),
-    Need(
+    Permission(
         "CreateAuthority",
         "create the first certificate authority",
         Resource.PARAMETERS,
         ("ssm:PutParameter",),
         under=("000001/authority",),
         once=True,
-        only=Only.WITH_AN_AUTHORITY,
+        only=Feature.CERTIFICATE_AUTHORITY,
     ),
-    Need(
+    Permission(
         "UseAuthorityKey",
         "let SSM use the KMS key on the role's behalf",
         Resource.PARAMETERS_KEY,
         ("kms:Decrypt", "kms:Encrypt"),
-        only=Only.WITH_ITS_OWN_KEY,
+        only=Feature.AUTHORITY_KMS_KEY,
     ),
-    Need(
+    Permission(
         "SeeTargets",
         "read which instances are in the target groups",
         Resource.EVERYTHING,
         ("elbv2:DescribeTargetHealth",),
-        only=Only.WITH_TARGETS,
+        only=Feature.LOAD_BALANCER,
     ),
-    Need(
+    Permission(
         "RegisterTargets",
         "keep this instance in the target groups while its member serves",
         Resource.TARGET_GROUPS,
         ("elbv2:RegisterTargets", "elbv2:DeregisterTargets"),
-        only=Only.WITH_TARGETS,
+        only=Feature.LOAD_BALANCER,
     ),
 )
 
 
-def need_of(call: str, key: str = "") -> Need | None:
+def permission_for(call: str, key: str = "") -> Permission | None:
     """Return the statement that allows the call on this key, or None if agents should never make it."""
-    return next((each for each in NEEDS if call in each.calls and each.covers(key)), None)
+    return next((each for each in PERMISSIONS if call in each.calls and each.covers(key)), None)
 
 
-def need_of_action(action: str, service: str = "s3") -> Need | None:
+def permission_for_action(action: str, service: str = "s3") -> Permission | None:
     """Return the first statement that allows the IAM action. For a KMS action, `service` selects the key."""
     keys = {"s3": Resource.KEY, "ssm": Resource.PARAMETERS_KEY}
     other = {on for name, on in keys.items() if name != service}
-    return next((each for each in NEEDS if action in each.actions and each.on not in other), None)
+    return next((each for each in PERMISSIONS if action in each.actions and each.on not in other), None)
 
 
 # ---- the policy -----------------------------------------------------------------------------------------------------
@@ -288,34 +295,37 @@ class Scope:
     target_groups: tuple[str, ...] = ()
     partition: str = "aws"
 
-    def has(self, only: Only | None) -> bool:
+    def has(self, only: Feature | None) -> bool:
         match only:
-            case Only.WITH_A_KEY:
+            case Feature.BUCKET_KMS_KEY:
                 return bool(self.kms_key_id)
-            case Only.WITH_DRILLS:
+            case Feature.RESTORE_TESTS:
                 return self.drills
-            case Only.WITH_PROTECTION:
+            case Feature.SCALE_IN_PROTECTION:
                 return self.protects
-            case Only.WITH_REPLACEMENT:
+            case Feature.REPLACE_UNHEALTHY:
                 return self.replaces
-            case Only.WITH_NAMES:
+            case Feature.DNS_RECORDS:
                 return bool(self.zone_id)
-            case Only.WITH_AN_AUTHORITY:
+            case Feature.CERTIFICATE_AUTHORITY:
                 return bool(self.parameters)
-            case Only.WITH_ITS_OWN_KEY:
+            case Feature.AUTHORITY_KMS_KEY:
                 return bool(self.parameters and self.parameters_key_id)
-            case Only.WITH_TARGETS:
+            case Feature.LOAD_BALANCER:
                 return bool(self.target_groups)
             case None:
                 return True
 
 
 def policy(scope: Scope) -> dict[str, Any]:
-    """Return the instance role's policy: the statements that this configuration needs, in the order of `NEEDS`."""
-    return {"Version": "2012-10-17", "Statement": [statement(each, scope) for each in NEEDS if scope.has(each.only)]}
+    """Return the instance role's policy: the statements that this configuration needs, in the order of `PERMISSIONS`."""
+    return {
+        "Version": "2012-10-17",
+        "Statement": [statement(each, scope) for each in PERMISSIONS if scope.has(each.only)],
+    }
 
 
-def statement(need: Need, scope: Scope) -> dict[str, Any]:
+def statement(need: Permission, scope: Scope) -> dict[str, Any]:
     """Return one statement. `Action` and `Resource` are always lists, even with one entry."""
     conditions = _conditions(need, scope)
     return {
@@ -327,7 +337,7 @@ def statement(need: Need, scope: Scope) -> dict[str, Any]:
     }
 
 
-def _resources(need: Need, scope: Scope) -> list[str]:
+def _resources(need: Permission, scope: Scope) -> list[str]:
     match need.on:
         case Resource.EVERYTHING:
             return ["*"]
@@ -364,7 +374,7 @@ def _key_arn(key: str, partition: str) -> str:
     return f"arn:{partition}:kms:*:*:key/{'*' if 'alias/' in key else key}"
 
 
-def _conditions(need: Need, scope: Scope) -> Mapping[str, Any]:
+def _conditions(need: Permission, scope: Scope) -> Mapping[str, Any]:
     if need.on is Resource.GROUPS and scope.tags:
         return {"StringEquals": {f"aws:ResourceTag/{key}": value for key, value in scope.tags}}
     if "s3:ListObjectsV2" in need.calls:

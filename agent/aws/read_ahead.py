@@ -20,7 +20,7 @@ from botocore.exceptions import BotoCoreError
 from tenacity import Retrying, retry_if_exception_type, stop_after_attempt
 from urllib3.exceptions import HTTPError
 
-from agent.aws.errors import AlreadyThere, Asked, OutOfRange, translated, trouble
+from agent.aws.errors import AlreadyExists, ApiCall, OutOfRange, translate_error, translating_errors
 from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
 
@@ -39,18 +39,18 @@ class Source:
     """An S3 object and the client that reads it."""
 
     client: Any
-    request: Asked
+    request: ApiCall
     bucket: str
     key: str
 
     def size_and_etag(self) -> tuple[int, str]:
         """Return the object's size in bytes and its ETag. Raise `NotFound` (a `Refused`) if it does not exist."""
         try:
-            with translated(self.request):
+            with translating_errors(self.request):
                 answer = self.client.get_object(Bucket=self.bucket, Key=self.key, Range="bytes=0-0")
         except OutOfRange:
             return 0, ""
-        with translated(self.request):
+        with translating_errors(self.request):
             answer["Body"].read()
         match = CONTENT_RANGE.fullmatch(answer.get("ContentRange", ""))
         if match is None or not answer.get("ETag"):
@@ -62,7 +62,7 @@ class Source:
         """Return the bytes from `begin` to `end` (exclusive) of the version with this ETag."""
         try:
             return RETRY_TRUNCATED.copy()(self._range, begin, end, etag)
-        except (AlreadyThere, OutOfRange) as error:
+        except (AlreadyExists, OutOfRange) as error:
             # this says nothing about the content, so the caller may read it again
             raise Unavailable(
                 UnknownReason.FAILED, f"{self.request}: the object was replaced while it was read"
@@ -70,12 +70,12 @@ class Source:
 
     def _range(self, begin: int, end: int, etag: str) -> bytes:
         params = {"Bucket": self.bucket, "Key": self.key, "Range": f"bytes={begin}-{end - 1}", "IfMatch": etag}
-        with translated(self.request):
+        with translating_errors(self.request):
             answer = self.client.get_object(**params)
         try:
             body: bytes = answer["Body"].read()
         except (BotoCoreError, HTTPError) as error:
-            found = trouble(error, self.request)
+            found = translate_error(error, self.request)
             assert isinstance(found, Unavailable)
             raise TruncatedBody(found.unknown.why, str(found)) from error
         if len(body) != end - begin:
@@ -116,7 +116,7 @@ class ReadAhead:
 
 
 @contextmanager
-def reading(source: Source, size: int, etag: str, step: int, ahead: int) -> Iterator[ReadAhead]:
+def open_stream(source: Source, size: int, etag: str, step: int, ahead: int) -> Iterator[ReadAhead]:
     """Open the stream, with `ahead` ranges of `step` bytes in flight or buffered. No request outlives the block."""
     with ThreadPoolExecutor(ahead, "ranges") as pool:
         try:

@@ -77,7 +77,7 @@ class Retries:
         self.answered()
         return answer
 
-    def pause_in_a_transfer(self, attempts: int) -> float | None:
+    def transfer_retry_delay(self, attempts: int) -> float | None:
         """Return the seconds until the next attempt, or None to stop. Transfers block no round, so have no deadline."""
         return self._pause_seconds(attempts) if self._spend(attempts) else None
 

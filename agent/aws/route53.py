@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
-from agent.aws.errors import Asked
+from agent.aws.errors import ApiCall
 from agent.aws.session import Aws
 from agent.model.dns import RecordSet, RecordType
 from agent.model.faults import Refused, Unavailable
@@ -56,8 +56,8 @@ class Route53:
             )
         return next((each for each in listed if (each["Name"].lower(), each["Type"]) == (name, kind)), None)
 
-    def _request(self, operation: str) -> Asked:
-        return Asked("route53", operation, f"zone {self._zone}", f"arn:aws:route53:::hostedzone/{self._zone}")
+    def _request(self, operation: str) -> ApiCall:
+        return ApiCall("route53", operation, f"zone {self._zone}", f"arn:aws:route53:::hostedzone/{self._zone}")
 
 
 def _upsert(record: RecordSet) -> Mapping[str, object]:

@@ -36,9 +36,9 @@ from botocore.parsers import ResponseParserError
 from tenacity import Retrying, retry_if_exception_type, stop_after_attempt
 from urllib3.exceptions import HTTPError
 
-from agent.aws.errors import AlreadyThere, Asked, NotFound, trouble
+from agent.aws.errors import AlreadyExists, ApiCall, NotFound, translate_error
 from agent.aws.retries import Retries, is_transient
-from agent.model.faults import Trouble
+from agent.model.faults import CallError
 from agent.model.limits import DOCUMENT
 from agent.system import bounded
 
@@ -157,24 +157,24 @@ class Aws:
         self._clients: dict[str, Any] = {}
         self._clients_lock = Lock()
 
-    def call(self, request: Asked, **parameters: Any) -> Mapping[str, Any]:
-        """Return the response, with its `Body`, if any, already read. Raise `Trouble`, never botocore's errors."""
+    def call(self, request: ApiCall, **parameters: Any) -> Mapping[str, Any]:
+        """Return the response, with its `Body`, if any, already read. Raise `CallError`, never botocore's errors."""
         if request.service == "s3" and self._s3_retries is not None:
             return self._s3_retries.call(partial(self._attempt, request, parameters))
         return self._attempt(request, parameters)
 
-    def _attempt(self, request: Asked, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
+    def _attempt(self, request: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
         started, result = perf_counter(), "ok"
         try:
             return self._send(request, parameters)
         except (BotoCoreError, ClientError, HTTPError, ResponseParserError, ValueError, KeyError) as error:
-            found = trouble(error, request)
+            found = translate_error(error, request)
             result = _result(found)
             raise found from error
         finally:
             self._on_call(request.service, request.operation, result, perf_counter() - started)
 
-    def counted_by(self, on_call: OnCall) -> Aws:
+    def with_on_call(self, on_call: OnCall) -> Aws:
         """Return a copy that shares the clients but reports its calls to `on_call`."""
         other = copy(self)
         other._on_call = on_call  # noqa: SLF001 - same class
@@ -184,7 +184,7 @@ class Aws:
         """Return a separate S3 client for long transfers, for up to `threads` threads.
 
         A transfer has only an idle timeout, no overall time limit. Every request is counted, including retries. The
-        caller must translate botocore's errors (`agent.aws.errors.translated`).
+        caller must translate botocore's errors (`agent.aws.errors.translating_errors`).
         """
         bulk = Config(
             connect_timeout=idle_timeout.total_seconds(),  # urllib3 also applies it to each 16 KiB that it sends
@@ -213,10 +213,10 @@ class Aws:
         operation, error = event_name.rpartition(".")[2], exception
         if error is None and parsed_response["ResponseMetadata"]["HTTPStatusCode"] >= 300:
             error = ClientError(parsed_response, operation)
-        result = "ok" if error is None else _result(trouble(error, Asked("s3", operation)))
+        result = "ok" if error is None else _result(translate_error(error, ApiCall("s3", operation)))
         self._on_call("s3", operation, result, perf_counter() - context.get(STARTED_AT, perf_counter()))
 
-    def _send(self, request: Asked, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
+    def _send(self, request: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
         method = getattr(self._client(request.service), (METHODS | DIAGNOSTICS)[request.operation])
         if request.operation.startswith(WRITES):
             return _with_body(method(**parameters))
@@ -245,9 +245,9 @@ def _transfer_retry_delay(retries: Retries, response: Any, attempts: int, operat
         return None
     http, parsed = response
     if http.status_code >= 300:
-        found = trouble(ClientError(parsed, operation.name), Asked("s3", operation.name))
+        found = translate_error(ClientError(parsed, operation.name), ApiCall("s3", operation.name))
         if is_transient(found):
-            return retries.pause_in_a_transfer(attempts)
+            return retries.transfer_retry_delay(attempts)
     retries.answered()
     return None
 
@@ -259,14 +259,14 @@ def _record_start(request: Any, **_: object) -> None:
 def _with_body(answer: dict[str, Any]) -> dict[str, Any]:
     """Read the body up to one byte over the limit, so that the size check of the reader rejects an oversized one."""
     body = answer.get("Body")
-    return answer if body is None else {**answer, "Body": bounded.beginning(body, DOCUMENT)}
+    return answer if body is None else {**answer, "Body": bounded.read_up_to(body, DOCUMENT)}
 
 
-def _result(found: Trouble) -> str:
+def _result(found: CallError) -> str:
     """Return the metric label for an error, from a fixed set. A 404 or a 412 is a result, not a failure."""
     if isinstance(found, NotFound):
         return "not-found"
-    if isinstance(found, AlreadyThere):
+    if isinstance(found, AlreadyExists):
         return "exists"
     unknown = getattr(found, "unknown", None)
     return str(unknown.why) if unknown is not None else "refused"

@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from agent.aws.errors import Asked
+from agent.aws.errors import ApiCall
 from agent.aws.imds import Imds, endpoint_from
 from agent.aws.proxies import imds_without_proxy
 from agent.aws.session import Aws
@@ -22,14 +22,14 @@ from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
 from agent.model.observation import Me
 from agent.model.volumes import Launch, Volume
-from agent.system.routes import for_botocore, routes
+from agent.system.routes import botocore_environment, routes
 
 BOOTS = Path("/var/lib/etcd-data-volume/boots")
 """One file per boot, named after the boot ID. Written by systemd-tmpfiles (packer/image/root/etc/tmpfiles.d)."""
 
 
 @dataclass(frozen=True, slots=True)
-class Attached:
+class AttachedVolume:
     """The requested volume, the instance's other volumes, and the launch to compare their timestamps with."""
 
     volume: Volume
@@ -37,26 +37,28 @@ class Attached:
     launch: Launch
 
 
-def attached_here(volume_id: str, boots: Path) -> Attached:
+def attached_here(volume_id: str, boots: Path) -> AttachedVolume:
     """Return `attached` for this instance."""
     imds = Imds(endpoint_from(os.environ))
     me = imds.me()
-    os.environ.update(for_botocore(os.environ, routes(), family_of(me.private_ip)) | imds_without_proxy(os.environ))
+    os.environ.update(
+        botocore_environment(os.environ, routes(), family_of(me.private_ip)) | imds_without_proxy(os.environ)
+    )
     return attached(Aws(os.environ.get("AWS_REGION") or imds.region()), me, volume_id, boots)
 
 
-def attached(aws: Aws, me: Me, volume_id: str, boots: Path) -> Attached:
+def attached(aws: Aws, me: Me, volume_id: str, boots: Path) -> AttachedVolume:
     """Return the facts about the volume and its instance. Raise `Trouble` if any cannot be read."""
     volumes = {each.id: each for each in _volumes(aws, me.instance)}
     volume = volumes.pop(volume_id, None)
     if volume is None:
         raise Unavailable(UnknownReason.MALFORMED, f"EC2 does not list {volume_id} as attached to {me.instance}")
     launch = Launch(me.instance, _launched_at(aws, me.instance), tuple(_other_boots(boots, me.boot_id)))
-    return Attached(volume, tuple(volumes.values()), launch)
+    return AttachedVolume(volume, tuple(volumes.values()), launch)
 
 
 def _launched_at(aws: Aws, instance: InstanceId) -> datetime:
-    request = Asked("ec2", "DescribeInstances")
+    request = ApiCall("ec2", "DescribeInstances")
     answer = aws.call(request, InstanceIds=[instance])
     found = [each for reservation in answer.get("Reservations", ()) for each in reservation.get("Instances", ())]
     return _time(request, found[0] if found else {}, "LaunchTime")
@@ -64,7 +66,7 @@ def _launched_at(aws: Aws, instance: InstanceId) -> datetime:
 
 def _volumes(aws: Aws, instance: InstanceId) -> Iterator[Volume]:
     """Yield the volumes attached to the instance. EC2's attachment limit is far below the size of a page."""
-    request = Asked("ec2", "DescribeVolumes")
+    request = ApiCall("ec2", "DescribeVolumes")
     answer = aws.call(request, Filters=[{"Name": "attachment.instance-id", "Values": [instance]}])
     if answer.get("NextToken"):
         raise Unavailable(UnknownReason.MALFORMED, f"the answer to {request} has more than one page")
@@ -80,7 +82,7 @@ def _volumes(aws: Aws, instance: InstanceId) -> Iterator[Volume]:
         )
 
 
-def _time(request: Asked, raw: Mapping[str, Any], name: str) -> datetime:
+def _time(request: ApiCall, raw: Mapping[str, Any], name: str) -> datetime:
     moment = raw.get(name)
     if not isinstance(moment, datetime):
         raise Unavailable(UnknownReason.MALFORMED, f"the answer to {request} has no {name}")

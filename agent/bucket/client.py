@@ -15,19 +15,19 @@ from datetime import datetime
 from typing import Any
 
 from agent.aws.bucket_lifecycle import expiring_rule, rule_for_snapshots
-from agent.aws.errors import AlreadyThere, NotFound, NotSupported
+from agent.aws.errors import AlreadyExists, NotFound, NotSupported
 from agent.aws.objects import Objects
 from agent.aws.session import Aws
 from agent.bucket import snapshot_listing
 from agent.bucket.snapshot_listing import SNAPSHOTS
 from agent.model.faults import Unavailable
-from agent.model.generation import FIRST, Claim, Exclusion, FiledReport, Formed, GenerationRecord, Report
+from agent.model.generation import FIRST_GENERATION, Claim, Exclusion, FiledReport, Formed, GenerationRecord, Report
 from agent.model.hold import Hold, released
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import UnknownReason
 from agent.model.location import Location
 from agent.model.observation import BucketSound, BucketUnsound, BucketVerdict
-from agent.model.snapshot import Listed, Manifest, RestoreTestRecord, SnapshotName
+from agent.model.snapshot import ListedSnapshot, Manifest, RestoreTestRecord, SnapshotName
 
 log = logging.getLogger("agent.world.bucket")
 
@@ -58,7 +58,7 @@ class S3Bucket:
         try:
             self._objects.put("probe.json", '{"probe": "If-None-Match"}\n', once=True)
             self._objects.put("probe.json", '{"probe": "If-None-Match, ignored"}\n', once=True)
-        except AlreadyThere:
+        except AlreadyExists:
             return None
         except NotSupported as error:
             why = f"bucket {self._objects.bucket} does not support conditional writes ({error})"
@@ -79,7 +79,7 @@ class S3Bucket:
         return BucketUnsound(why, f"limit that rule to other prefixes, such as {self._root}assembly/")
 
     def _lifecycle_rules(self) -> list[Mapping[str, Any]]:
-        request = self._objects.asked_of_bucket("GetBucketLifecycleConfiguration")
+        request = self._objects.bucket_request("GetBucketLifecycleConfiguration")
         try:
             return list(self._objects.aws.call(request, Bucket=self._objects.bucket).get("Rules", ()))
         except NotFound:
@@ -118,7 +118,7 @@ class S3Bucket:
 
     def create_generation(self, record: GenerationRecord) -> bool:
         assert record.cluster == self._objects.cluster
-        assert record.generation >= FIRST
+        assert record.generation >= FIRST_GENERATION
         found = self._objects.put_once(_record_key(record.generation), record.to_json(), GenerationRecord.from_json)
         return found is None or found.nonce == record.nonce
 
@@ -176,7 +176,7 @@ class S3Bucket:
 
     # ---- snapshots ---------------------------------------------------------------------------------------------------
 
-    def snapshots(self) -> tuple[Listed, ...]:
+    def snapshots(self) -> tuple[ListedSnapshot, ...]:
         return snapshot_listing.snapshots(self._objects)
 
     def manifest(self, name: SnapshotName) -> Manifest | None:
@@ -233,7 +233,7 @@ def _number_in(key: str) -> GenerationNumber | None:
     if match is None:
         return None
     number = GenerationNumber(int(match[1]))
-    return number if number >= FIRST and numbered(number) == match[1] else None
+    return number if number >= FIRST_GENERATION and numbered(number) == match[1] else None
 
 
 def _record_key(generation: GenerationNumber) -> str:

@@ -12,7 +12,7 @@ from datetime import timedelta
 
 from agent.aws.objects import Objects, StoredObject
 from agent.model.archived import ARCHIVE_CLASSES, Archived
-from agent.model.faults import Trouble
+from agent.model.faults import CallError
 
 TIERED = "INTELLIGENT_TIERING"
 TIERED_AFTER = timedelta(days=90)
@@ -42,7 +42,7 @@ def _state(objects: Objects, key: str) -> Archived | None:
     params = {"Bucket": objects.bucket, "Key": objects.root + key}
     try:
         answer = objects.aws.call(objects.request("HeadObject", key), **params)
-    except Trouble:
+    except CallError:
         return None
     storage_class, restore = answer.get("StorageClass", "STANDARD"), answer.get("Restore", "")
     tier = answer.get("ArchiveStatus") or (storage_class if storage_class in ARCHIVE_CLASSES else None)

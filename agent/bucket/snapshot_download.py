@@ -21,7 +21,7 @@ from typing import IO, Any, cast
 import zstandard
 
 from agent.aws.read_ahead import ReadAhead
-from agent.bucket.snapshot_stream import SECTOR, TRAILER_BYTES, OnBytes, TrailedDigest, Uploaded
+from agent.bucket.snapshot_stream import SECTOR, TRAILER_BYTES, OnBytes, SnapshotDigest, Uploaded
 from agent.model.faults import Refused
 from agent.model.known import UnknownReason
 from agent.system import durable
@@ -73,7 +73,7 @@ def _pieces(plain: Any) -> Iterator[bytes]:
 
 def verified(pieces: Iterator[bytes], wanted: Uploaded, what: str, on_bytes: OnBytes) -> Iterator[bytes]:
     """Yield the pieces. Raise `Refused` unless they match `wanted` and etcd's trailer."""
-    digest = TrailedDigest()
+    digest = SnapshotDigest()
     for piece in pieces:
         digest.update(piece)
         if digest.size_bytes > wanted.size_bytes:
@@ -84,11 +84,11 @@ def verified(pieces: Iterator[bytes], wanted: Uploaded, what: str, on_bytes: OnB
         raise refused(what, f"it unpacks to {digest.size_bytes} bytes; its manifest says {wanted.size_bytes}")
     if digest.sha256 != wanted.sha256:
         raise refused(what, f"its sha256 is {digest.sha256}; its manifest says {wanted.sha256}")
-    if not (digest.trailed and digest.agrees):
+    if not (digest.has_trailer and digest.agrees):
         raise refused(what, "etcd's trailing sha256 does not match the database")
 
 
-def counted(pieces: Iterator[bytes], digest: TrailedDigest, on_bytes: OnBytes) -> Iterator[bytes]:
+def counted(pieces: Iterator[bytes], digest: SnapshotDigest, on_bytes: OnBytes) -> Iterator[bytes]:
     """Yield the pieces, adding each to `digest` and reporting progress."""
     for piece in pieces:
         digest.update(piece)

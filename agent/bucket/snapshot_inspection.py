@@ -11,11 +11,11 @@ from agent.etcd.files import bolt
 from agent.etcd.files.damage import Damage
 from agent.model.faults import Refused
 from agent.model.known import Unknown, UnknownReason
-from agent.model.snapshot import Inspection
+from agent.model.snapshot import BackupInspection
 from agent.system import durable
 
 
-def inspected(what: str, known: Inspection, fetch: Callable[[Path], None]) -> Inspection:
+def inspect_file(what: str, known: BackupInspection, fetch: Callable[[Path], None]) -> BackupInspection:
     """Add the facts that need the whole file. They stay unknown if the local disk fails; S3's errors are raised."""
     try:
         with durable.refusing("using TMPDIR"), tempfile.TemporaryDirectory(prefix="etcd-asg-agent-") as folder:

@@ -1,7 +1,7 @@
 """Lists the bucket's snapshots, and reads and writes their manifests, markers and restore test records.
 
 - A key that does not exactly match the naming scheme (`agent.model.snapshot`) is ignored and never deleted.
-- Incomplete snapshots are listed too. `Listed.usable` says whether a snapshot counts.
+- Incomplete snapshots are listed too. `ListedSnapshot.usable` says whether a snapshot counts.
 - IAM: s3:ListBucket, s3:GetObject, s3:PutObject, and s3:DeleteObject below `snapshots/`.
 """
 
@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from agent.aws.errors import AlreadyThere
+from agent.aws.errors import AlreadyExists
 from agent.aws.objects import Objects, StoredObject
 from agent.bucket.snapshot_archive import archived
 from agent.model.archived import Archived
@@ -26,17 +26,17 @@ from agent.model.snapshot import (
     MANIFEST,
     SUFFIXES,
     UNDONE,
-    Listed,
+    ListedSnapshot,
     Manifest,
     RestoreTestRecord,
     SnapshotName,
 )
 
 SNAPSHOTS = "snapshots/"
-DRILLS = "drills/"
+RESTORE_TESTS_PREFIX = "drills/"
 
 
-def snapshots(objects: Objects) -> tuple[Listed, ...]:
+def snapshots(objects: Objects) -> tuple[ListedSnapshot, ...]:
     """Return every snapshot, complete or not, sorted by name (oldest first)."""
     found: dict[SnapshotName, dict[str, StoredObject]] = {}
     for each in objects.listed(SNAPSHOTS):
@@ -56,9 +56,11 @@ def _parse_key(key: str) -> tuple[SnapshotName, str] | None:
     return None
 
 
-def _listed(name: SnapshotName, parts: Mapping[str, StoredObject], in_archive: Mapping[str, Archived]) -> Listed:
+def _listed(
+    name: SnapshotName, parts: Mapping[str, StoredObject], in_archive: Mapping[str, Archived]
+) -> ListedSnapshot:
     data = parts.get(DATA)
-    return Listed(
+    return ListedSnapshot(
         name=name,
         age_seconds=min(each.age_seconds for each in parts.values()),
         stored_bytes=None if data is None else data.size_bytes,
@@ -97,13 +99,13 @@ def _get_from_s3(objects: Objects, key: str) -> Mapping[str, Any] | None:
 
 def mark_bad(objects: Objects, name: SnapshotName, why: str) -> None:
     """Mark the snapshot as bad. An existing marker is kept."""
-    with suppress(AlreadyThere):
+    with suppress(AlreadyExists):
         objects.put(name.bad_key, dump(snapshot=str(name), why=clipped(why)), once=True)
 
 
 def mark_undone(objects: Objects, name: SnapshotName, by: SnapshotName) -> None:
     """Mark a snapshot of an abandoned history. `.bad` is the commit point, because all agent versions honour it."""
-    with suppress(AlreadyThere):
+    with suppress(AlreadyExists):
         objects.put(name.undone_key, dump(snapshot=str(name), by=str(by)), once=True)
     mark_bad(
         objects, name, f"undone: the disks were rolled back, and the cluster continued from revision {by.revision}"
@@ -125,7 +127,7 @@ def expire(objects: Objects, names: Iterable[SnapshotName]) -> None:
 
 def last_drill(objects: Objects) -> RestoreTestRecord | None:
     """Return the most recently written restore test record, with its age."""
-    newest = min(objects.listed(DRILLS), key=lambda each: each.age_seconds, default=None)
+    newest = min(objects.listed(RESTORE_TESTS_PREFIX), key=lambda each: each.age_seconds, default=None)
     if newest is None:
         return None
     record = objects.read(newest.key, RestoreTestRecord.from_json)

@@ -29,18 +29,18 @@ from typing import IO, Any, cast
 
 from boto3.s3.transfer import TransferConfig, create_transfer_manager
 
-from agent.aws.errors import Asked, NotFound, translated
+from agent.aws.errors import ApiCall, NotFound, translating_errors
 from agent.aws.objects import Objects
-from agent.aws.read_ahead import Source, reading
+from agent.aws.read_ahead import Source, open_stream
 from agent.aws.session import Aws
 from agent.bucket import snapshot_download as download
 from agent.bucket import snapshot_listing, stale_uploads
-from agent.bucket.snapshot_inspection import inspected
+from agent.bucket.snapshot_inspection import inspect_file
 from agent.bucket.snapshot_listing import SNAPSHOTS
-from agent.bucket.snapshot_stream import CompressedSnapshot, OnBytes, TrailedDigest, Uploaded, check
-from agent.model.faults import Refused, Trouble, Unavailable
+from agent.bucket.snapshot_stream import CompressedSnapshot, OnBytes, SnapshotDigest, Uploaded, check
+from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.known import UnknownReason
-from agent.model.snapshot import Inspection, Listed, Manifest, SnapshotName
+from agent.model.snapshot import BackupInspection, ListedSnapshot, Manifest, SnapshotName
 from agent.system import heap
 
 MIB = 1 << 20
@@ -97,9 +97,9 @@ class SnapshotStore:
 
     def _upload(self, name: SnapshotName, stream: CompressedSnapshot) -> Uploaded:
         try:
-            with heap.tidy(), translated(self._objects.request("PutObject", name.data_key)):
+            with heap.trimming(), translating_errors(self._objects.request("PutObject", name.data_key)):
                 self._send(name.data_key, stream)
-        except Trouble:
+        except CallError:
             sent = stream.passed
             if sent is None or not self._is_stored(name.data_key, sent, stream.stored.checksum):
                 raise  # the object is missing or has other content
@@ -121,7 +121,7 @@ class SnapshotStore:
         """Return whether an upload that reported an error succeeded anyway, as after a lost response."""
         try:
             self._verify(key, sent, checksum)
-        except Trouble:
+        except CallError:
             return False
         return True
 
@@ -155,7 +155,7 @@ class SnapshotStore:
                 f"{name.manifest_key}: {found.instance} wrote another manifest there", UnknownReason.MALFORMED
             )
 
-    def listed(self) -> tuple[Listed, ...]:
+    def listed(self) -> tuple[ListedSnapshot, ...]:
         """Return every snapshot, complete or not."""
         return snapshot_listing.snapshots(self._objects)
 
@@ -178,10 +178,10 @@ class SnapshotStore:
         match = S3_URL.fullmatch(url)
         if match is None:
             raise Refused(f"{url}: expected s3://BUCKET/KEY", UnknownReason.OURS)
-        request = Asked("s3", "GetObject", url, f"arn:aws:s3:::{match[1]}/{match[2]}")
+        request = ApiCall("s3", "GetObject", url, f"arn:aws:s3:::{match[1]}/{match[2]}")
         source = Source(self._client(request), request, match[1], match[2])
         size, etag = source.size_and_etag()
-        with reading(source, size, etag, self._transfers.range_bytes, self._transfers.downloads) as stream:
+        with open_stream(source, size, etag, self._transfers.range_bytes, self._transfers.downloads) as stream:
             yield download.unpacked_by_magic(stream, url)
 
     # ---- download ----------------------------------------------------------------------------------------------------
@@ -193,7 +193,7 @@ class SnapshotStore:
         must exist. A `.partial` file left by a killed agent is replaced. The file is not synced.
         """
         pieces = self._contents_of(manifest, on_bytes)
-        with heap.tidy(), closing(pieces), download.atomic_file(into) as file:
+        with heap.trimming(), closing(pieces), download.atomic_file(into) as file:
             download.write_all(file, pieces)
 
     def verify(self, manifest: Manifest, on_bytes: OnBytes = lambda _: None) -> None:
@@ -202,19 +202,19 @@ class SnapshotStore:
             for _ in pieces:
                 pass
 
-    def fetch_foreign(self, url: str, into: Path, on_bytes: OnBytes = lambda _: None) -> None:
+    def fetch_url(self, url: str, into: Path, on_bytes: OnBytes = lambda _: None) -> None:
         """Download a file that `adopt` would import: decompressed and verified by its trailer, or not at all."""
-        digest = TrailedDigest()
+        digest = SnapshotDigest()
         with self._open_url(url) as pieces, download.atomic_file(into) as file:
             download.write_all(file, download.counted(pieces, digest, on_bytes))
             check(digest, download.no_trailer(url))
 
-    def inspect(self, backup: Manifest | str, on_bytes: OnBytes = lambda _: None) -> Inspection:
+    def inspect(self, backup: Manifest | str, on_bytes: OnBytes = lambda _: None) -> BackupInspection:
         """Inspect a snapshot or a file at a URL. A file's KMS key is not reported, because `adopt` copies the file."""
         if isinstance(backup, str):
-            return inspected(backup, Inspection(), lambda file: self.fetch_foreign(backup, file, on_bytes))
-        known = Inspection(backup.size_bytes, backup.name.revision)
-        found = inspected(str(backup.name), known, lambda file: self.fetch(backup, file, on_bytes))
+            return inspect_file(backup, BackupInspection(), lambda file: self.fetch_url(backup, file, on_bytes))
+        known = BackupInspection(backup.size_bytes, backup.name.revision)
+        found = inspect_file(str(backup.name), known, lambda file: self.fetch(backup, file, on_bytes))
         objects, key = self._objects, backup.name.data_key
         answer = objects.aws.call(objects.request("HeadObject", key), Bucket=objects.bucket, Key=objects.root + key)
         return replace(found, kms_key=answer.get("SSEKMSKeyId", ""))
@@ -234,7 +234,7 @@ class SnapshotStore:
             raise download.refused(what, "its data is missing") from error
         if size != wanted.stored_bytes:
             raise download.refused(what, f"it has {size} bytes; its manifest says {wanted.stored_bytes}")
-        with reading(source, size, etag, self._transfers.range_bytes, self._transfers.downloads) as stream:
+        with open_stream(source, size, etag, self._transfers.range_bytes, self._transfers.downloads) as stream:
             yield from download.verified(download.unpacked(stream, what), wanted, what, on_bytes)
 
     # ---- deletion ----------------------------------------------------------------------------------------------------
@@ -257,9 +257,9 @@ class SnapshotStore:
         request = objects.request("GetObject", key)
         return Source(self._client(request), request, objects.bucket, objects.root + key)
 
-    def _client(self, request: Asked) -> Any:
+    def _client(self, request: ApiCall) -> Any:
         """Return the bulk client, created on first use: most agents transfer no snapshot. Errors name `request`."""
-        with translated(request), self._client_lock:
+        with translating_errors(request), self._client_lock:
             if self._bulk_client is None:
                 threads = self._transfers.uploads + self._transfers.downloads  # a restore test may overlap an upload
                 self._bulk_client = self._objects.aws.bulk_s3(threads, self._transfers.silence)

@@ -17,7 +17,7 @@ from hashlib import sha256
 
 import zstandard
 
-from agent.model.faults import Refused, Trouble, Unavailable
+from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.known import UnknownReason
 
 SECTOR, TRAILER_BYTES = 512, 32
@@ -39,7 +39,7 @@ class Uploaded:
     stored_bytes: int  # compressed
 
 
-class TrailedDigest:
+class SnapshotDigest:
     """The running size and sha256 of a database stream whose last 32 bytes should be that sha256."""
 
     def __init__(self) -> None:
@@ -59,7 +59,7 @@ class TrailedDigest:
             self._tail = bytes(blob[-TRAILER_BYTES:])
 
     @property
-    def trailed(self) -> bool:
+    def has_trailer(self) -> bool:
         """Whether the size implies a trailer. A truncated stream very rarely has such a size."""
         return self.size_bytes % SECTOR == TRAILER_BYTES
 
@@ -73,7 +73,7 @@ class TrailedDigest:
         return self._digest.hexdigest()
 
 
-class PartSums:
+class MultipartChecksum:
     """The checksum that S3 computes for an object uploaded in parts of `part_bytes`.
 
     It is the CRC32 of the parts' concatenated CRC32s (S3 Developer Guide, "Checking object integrity"). An object
@@ -105,7 +105,7 @@ class PartSums:
         return base64.b64encode(whole).decode()
 
 
-def _truncated(size_bytes: int) -> Trouble:
+def _truncated(size_bytes: int) -> CallError:
     """Return the error for a truncated stream. Another attempt may succeed."""
     return Unavailable(UnknownReason.FAILED, f"the snapshot's stream broke off after {size_bytes} bytes")
 
@@ -121,7 +121,7 @@ class CompressedSnapshot:
         blobs: Iterable[bytes],
         part_bytes: int,
         on_bytes: OnBytes = lambda _: None,
-        cut_short: Callable[[int], Trouble] = _truncated,
+        cut_short: Callable[[int], CallError] = _truncated,
     ) -> None:
         self._blobs = iter(blobs)
         self._on_bytes = on_bytes
@@ -131,8 +131,8 @@ class CompressedSnapshot:
         self._ready_bytes = 0
         self._ended = False
         self._reported = 0
-        self.plain = TrailedDigest()
-        self.stored = PartSums(part_bytes)
+        self.plain = SnapshotDigest()
+        self.stored = MultipartChecksum(part_bytes)
         self.cancelled: Callable[[], bool] = lambda: False
 
     def read(self, size: int = -1) -> bytes:
@@ -193,9 +193,9 @@ class CompressedSnapshot:
         return b"".join(pieces)
 
 
-def check(digest: TrailedDigest, cut_short: Callable[[int], Trouble]) -> None:
+def check(digest: SnapshotDigest, cut_short: Callable[[int], CallError]) -> None:
     """Raise unless the stream had etcd's trailer and the trailer matched."""
-    if not digest.trailed:
+    if not digest.has_trailer:
         raise cut_short(digest.size_bytes)
     if not digest.agrees:
         message = f"etcd's trailing sha256 does not match the {digest.size_bytes} bytes before it"

@@ -41,7 +41,7 @@ def unfinished(objects: Objects, under: str) -> Iterator[Unfinished]:
     assert under.endswith("/")
     params = {"Bucket": objects.bucket, "Prefix": objects.root + under}
     while True:
-        answer = objects.aws.call(objects.asked_of_bucket("ListMultipartUploads"), **params)
+        answer = objects.aws.call(objects.bucket_request("ListMultipartUploads"), **params)
         if "IsTruncated" not in answer:
             raise Unavailable(UnknownReason.MALFORMED, "the answer to ListMultipartUploads is malformed: is this S3?")
         for each in answer.get("Uploads", ()):

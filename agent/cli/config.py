@@ -101,12 +101,12 @@ def _check_etcd_flags(settings: Settings) -> tuple[list[Problem], list[str]]:
     from agent.host.etcd_trial import try_flags
     from agent.model.cluster import minor_of
     from agent.model.etcd_flags import Effect, fix_for
-    from agent.model.faults import Trouble
+    from agent.model.faults import CallError
 
     try:
         version = EtcdBinary(binary).version()
         verdicts = try_flags(binary, version, extra)
-    except Trouble as trouble:
+    except CallError as trouble:
         return [], [str(trouble)]
     problems = [
         Problem(

@@ -31,9 +31,9 @@ def _doctor(args: argparse.Namespace) -> int:
 
     if args.image:
         settings, missing = _image_settings(args)
-        found = list(examination.of_an_image(settings, args.config, missing))
+        found = list(examination.examine_image(settings, args.config, missing))
     else:
-        found = list(examination.of_an_instance(load_settings(args), args.config))
+        found = list(examination.examine_instance(load_settings(args), args.config))
     if args.json:
         print(json.dumps(finding.document(found), indent=2))
     else:

@@ -13,7 +13,7 @@ from typing import Protocol
 
 from agent.cli.config import add_settings_arguments, load_settings
 from agent.cli.whoami import whoami
-from agent.model.hold import TAG, Hold
+from agent.model.hold import HOLD_TAG, Hold
 from agent.system.terminal import one_line
 from agent.telemetry.plain import plain
 
@@ -28,7 +28,7 @@ members of a replaced generation are fenced.
 The hold is stored as hold.json in the bucket. Agents read it right before each action that a hold pauses, so no such
 action starts after `hold on` returns. A request that was already sent to AWS or etcd may still complete.
 
-The tag {TAG} also sets a hold, until it is removed. Its value is the reason; `off` sets no hold.
+The tag {HOLD_TAG} also sets a hold, until it is removed. Its value is the reason; `off` sets no hold.
 On an Auto Scaling group it holds the cluster, and agents that read the groups notice it within timing.groups_interval
 (5 min by default). On an instance it holds only the agent of that instance."""
 

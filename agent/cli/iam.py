@@ -7,7 +7,7 @@ import json
 
 from agent.aws.permissions import policy
 from agent.cli.config import add_settings_arguments, load_settings
-from agent.daemon.wiring import scope_of
+from agent.daemon.wiring import iam_scope
 
 DESCRIPTION = """\
 Prints JSON for `aws iam put-role-policy --policy-document`, with one statement for each kind of call that the agent
@@ -29,5 +29,5 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def show_policy(args: argparse.Namespace) -> int:
     """Print the policy, and nothing else, on standard output."""
-    print(json.dumps(policy(scope_of(load_settings(args), tuple(args.group), args.partition)), indent=2))
+    print(json.dumps(policy(iam_scope(load_settings(args), tuple(args.group), args.partition)), indent=2))
     return 0

@@ -17,7 +17,7 @@ from importlib import import_module
 from types import ModuleType
 
 from agent import __version__
-from agent.model.faults import Trouble
+from agent.model.faults import CallError
 from agent.settings.problems import SettingsError
 from agent.system.terminal import escaping, one_line
 
@@ -66,7 +66,7 @@ def _dispatch(argv: Sequence[str]) -> int:
         from agent.cli.config import print_problems
 
         return print_problems(error, as_json=getattr(args, "json", False))
-    except Trouble as trouble:
+    except CallError as trouble:
         print(one_line(f"etcd-asg-agent: {trouble}"), file=sys.stderr)
         return EXIT_FAILED
     except KeyboardInterrupt:

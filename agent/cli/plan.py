@@ -14,7 +14,7 @@ from agent.cli.layout import labelled
 from agent.cli.status import reason_lines
 from agent.daemon.wiring import Wired, wire
 from agent.decide import Reads, decide
-from agent.decide.holding import hold_on
+from agent.decide.holding import current_hold
 from agent.loop.rounds import plan
 from agent.model.actions import Action, AlertOperator
 from agent.model.generation import GenerationRecord
@@ -47,7 +47,7 @@ def show_plan(args: argparse.Namespace) -> int:
     wired = wire(load_settings(args))
     planned = plan_round(wired)
     if args.json:
-        print(json.dumps(describe.whole_round(planned, judge(planned, wired.policy)), indent=2))
+        print(json.dumps(describe.round_status(planned, judge(planned, wired.policy)), indent=2))
         return 0
     for line in plan_lines(planned, wired.policy):
         print(line)
@@ -59,7 +59,7 @@ def plan_lines(planned: Round, policy: Policy) -> Iterator[str]:
     for name, value in describe.evidence(planned.observation).items():
         yield from labelled(name, _evidence_lines(planned.observation, name, value))
     yield ""
-    hold = hold_on(planned.observation, planned.memory)
+    hold = current_hold(planned.observation, planned.memory)
     yield from labelled("HELD", [str(hold)] if isinstance(hold, Hold) else [])
     yield from labelled("decision", [f"{external_name(planned.decided.action)} (rule {planned.decided.rule})"])
     judged = judge(planned, policy)

@@ -10,23 +10,23 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Protocol
 
-from agent.decide.recovery.loss import lists_of
+from agent.decide.recovery.loss import member_lists_of
 from agent.decide.recovery.report import RecoveryReport
 from agent.decide.recovery.source import best_snapshot
 from agent.interfaces import Clock, Cloud
-from agent.loop.observe import ask
+from agent.loop.observe import try_read
 from agent.model.cluster import Membership, MemberStatus
 from agent.model.expected import awaited_in
-from agent.model.faults import Trouble
+from agent.model.faults import CallError
 from agent.model.fleet import Fleet
-from agent.model.generation import FIRST, Exclusion, FiledReport, Formed, GenerationRecord
+from agent.model.generation import FIRST_GENERATION, Exclusion, FiledReport, Formed, GenerationRecord
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.location import Location
 from agent.model.memory import Memory
 from agent.model.observation import Me, Observation
 from agent.model.policy import Policy
-from agent.model.snapshot import Listed, Manifest, SnapshotName
+from agent.model.snapshot import ListedSnapshot, Manifest, SnapshotName
 
 
 class RecoveryBucket(Protocol):
@@ -44,7 +44,7 @@ class RecoveryBucket(Protocol):
 
     def exclude(self, generation: GenerationNumber, exclusion: Exclusion) -> bool: ...
 
-    def snapshots(self) -> tuple[Listed, ...]: ...
+    def snapshots(self) -> tuple[ListedSnapshot, ...]: ...
 
     def manifest(self, name: SnapshotName) -> Manifest | None: ...
 
@@ -90,7 +90,7 @@ def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
     """Return the recovery report. Errors of the bucket and of EC2 propagate."""
     bucket, policy = clients.bucket, clients.policy
     head = bucket.head(None)
-    generation = FIRST if head is None else head.generation
+    generation = FIRST_GENERATION if head is None else head.generation
     formed, filed = bucket.formed(generation) if head else None, bucket.reports(generation)
     exclusions = bucket.exclusions(generation) if head else ()
     listed = bucket.snapshots()
@@ -103,7 +103,7 @@ def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
         me=clients.me,
         head=head,
         formed=formed,
-        location=None if head is None else head.location or ask(lambda: bucket.location(generation)),
+        location=None if head is None else head.location or try_read(lambda: bucket.location(generation)),
         fleet=fleet,
         reports=filed,
         exclusions=exclusions,
@@ -127,11 +127,11 @@ def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
 
 
 def _newest_manifest(
-    bucket: RecoveryBucket, head: GenerationRecord | None, listed: Sequence[Listed]
+    bucket: RecoveryBucket, head: GenerationRecord | None, listed: Sequence[ListedSnapshot]
 ) -> Manifest | Unknown | None:
     """Return the manifest of the best snapshot, for its member list. An invalid one is Unknown, as for the agents."""
     name = None if head is None else best_snapshot(head, listed)
-    return None if name is None else ask(lambda: bucket.manifest(name))
+    return None if name is None else try_read(lambda: bucket.manifest(name))
 
 
 def _named_instances(
@@ -147,7 +147,7 @@ def _named_instances(
     found.update(awaited_in(filed))
     for each in filed:
         found.add(each.report.instance)
-        entries = (entry for members in lists_of(each.report) for entry in members)
+        entries = (entry for members in member_lists_of(each.report) for entry in members)
         found.update(InstanceId(entry.name) for entry in entries if entry.name)
     if isinstance(manifest, Manifest):
         found.update(InstanceId(entry.name) for entry in manifest.members if entry.name)
@@ -179,6 +179,6 @@ def _membership(clients: RecoveryClients, answers: Statuses) -> Membership | Unk
     """Return the member list, read through a quorum by way of the first voter that sees a leader and answers."""
     for url, status in answers.values():
         if status.leader is not None and not status.is_learner:
-            with suppress(Trouble):
+            with suppress(CallError):
                 return clients.etcd.membership(url)
     return Unknown(UnknownReason.UNREACHABLE, "no reachable etcd has a quorum")

@@ -31,17 +31,17 @@ from agent.decide.recovery.manual import (
     RecoveryPlan,
     Refusal,
     Source,
-    draft,
-    outlook,
+    describe_outlook,
+    plan_recovery,
 )
-from agent.decide.recovery.report import Life, RecoveryReport, life_of, unheard
-from agent.decide.recovery.source_checks import Access, checked
+from agent.decide.recovery.report import Liveness, RecoveryReport, liveness_of, without_fresh_report
+from agent.decide.recovery.source_checks import Access, check_backup
 from agent.model.faults import Refused, Unavailable
 from agent.model.generation import Cause, Exclusion, FiledReport, GenerationRecord, SourceSnapshot
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
 from agent.model.observation import Me
-from agent.model.snapshot import ELSEWHERE, Inspection, Manifest, Origin, SnapshotName
+from agent.model.snapshot import IMPORTED_GENERATION, BackupInspection, Manifest, Origin, SnapshotName
 from agent.system.terminal import one_line
 from agent.telemetry.recovery import report_line, verdict
 
@@ -84,7 +84,7 @@ class SourceStore(Protocol):
 
     def verify(self, manifest: Manifest, on_bytes: OnBytes) -> None: ...
 
-    def inspect(self, backup: Manifest | str, on_bytes: OnBytes) -> Inspection: ...
+    def inspect(self, backup: Manifest | str, on_bytes: OnBytes) -> BackupInspection: ...
 
     def adopt(self, url: str, name: SnapshotName, on_bytes: OnBytes) -> Uploaded: ...
 
@@ -193,12 +193,12 @@ def recover(
     bumps = can_bump_revisions() if report.fleet.find(clients.me.instance) is not None else None
     try:
         source = _source(clients, report, request)
-        plan = _plan_or_raise(draft(report, source, exclude, bumps))
+        plan = _plan_or_raise(plan_recovery(report, source, exclude, bumps))
         found = _inspect(store, source)
-        plan = _plan_or_raise(checked(plan, found, report.policy.quota_bytes, request.access))
+        plan = _plan_or_raise(check_backup(plan, found, report.policy.quota_bytes, request.access))
     except Refused as refused:
-        if request.source is None and life_of(report)[0] is Life.LOST:
-            output.write(("\nwithout this command:", *(f"  - {line}" for line in outlook(report))))
+        if request.source is None and liveness_of(report)[0] is Liveness.LOST:
+            output.write(("\nwithout this command:", *(f"  - {line}" for line in describe_outlook(report))))
         if request.as_json:
             _print_json(report, None, (), str(refused))
         raise
@@ -211,11 +211,11 @@ def recover(
     source = _verified_source(clients, store, report, source, 0 if found is None else found.revision)
     if found is not None and found.size_bytes is None and isinstance(source, FromSnapshot):
         found = replace(found, size_bytes=source.manifest.size_bytes)
-        sized = _plan_or_raise(checked(plan, found, report.policy.quota_bytes, request.access))
+        sized = _plan_or_raise(check_backup(plan, found, report.policy.quota_bytes, request.access))
         output.write(f"  ! {line}" for line in sized.warnings if line not in plan.warnings)
     report = read_report()
-    plan = _unchanged(plan, draft(report, source, exclude, bumps))
-    plan = _plan_or_raise(checked(plan, found, report.policy.quota_bytes, request.access))
+    plan = _unchanged(plan, plan_recovery(report, source, exclude, bumps))
+    plan = _plan_or_raise(check_backup(plan, found, report.policy.quota_bytes, request.access))
     if plan.idle or plan.exclusions:
         return _print_result(report, plan, request, _write_exclusions(clients, plan), "the agents take it from here")
     record = _record(report, plan, source, request, operator)
@@ -236,7 +236,7 @@ def _source(clients: RecoveryTarget, report: RecoveryReport, request: Request) -
     """Return the source that `--from` names. The default is the surviving members, if any may exist."""
     text = request.source
     if text is None:
-        if report.holders or request.exclude or life_of(report)[0] is Life.SERVES:
+        if report.holders or request.exclude or liveness_of(report)[0] is Liveness.SERVES:
             return FromSurvivor()
         raise Refused("no instance reports data: name a source, with --from latest, MANIFEST, s3://BUCKET/KEY or empty")
     if text == "survivor":
@@ -255,7 +255,7 @@ def _source(clients: RecoveryTarget, report: RecoveryReport, request: Request) -
     return FromSnapshot(manifest, marked_bad=any(each.bad for each in report.listed if each.name == name))
 
 
-def _inspect(store: SourceStore, source: Source) -> Inspection | None:
+def _inspect(store: SourceStore, source: Source) -> BackupInspection | None:
     if not isinstance(source, FromSnapshot | FromUrl):
         return None
     with progress("reading the backup", 0, sys.stderr) as on_bytes:
@@ -274,7 +274,7 @@ def _older_hint(report: RecoveryReport, name: SnapshotName) -> str:
 
 def _confirmed(plan: RecoveryPlan, operator: Operator, cluster: str) -> bool:
     """Return whether the operator confirms. Raises Refused if there is neither a terminal nor the needed flag."""
-    if plan.grave and not (operator.yes and operator.replace_living):
+    if plan.risk and not (operator.yes and operator.replace_living):
         return _confirmed_by_name(plan, operator, cluster)
     if operator.yes:
         return True
@@ -286,9 +286,9 @@ def _confirmed(plan: RecoveryPlan, operator: Operator, cluster: str) -> bool:
 def _confirmed_by_name(plan: RecoveryPlan, operator: Operator, cluster: str) -> bool:
     if operator.yes or operator.prompt is None:
         message = "pass --yes and --replace-living-cluster to do it anyway"
-        raise Refused(f"this may replace a live cluster ({plan.grave}): {message}")
+        raise Refused(f"this may replace a live cluster ({plan.risk}): {message}")
     what = "EXCLUDE INSTANCES OF" if plan.exclusions else "REPLACE"
-    print(f"\nYOU ARE ABOUT TO {what} A CLUSTER THAT MAY BE ALIVE: {plan.grave}.", file=sys.stderr)
+    print(f"\nYOU ARE ABOUT TO {what} A CLUSTER THAT MAY BE ALIVE: {plan.risk}.", file=sys.stderr)
     print("ITS FUTURE WRITES, AND ALL DATA THAT THE NEW CLUSTER LACKS, WILL BE LOST.", file=sys.stderr)
     return operator.prompt("Type the cluster's name to go on: ") == cluster
 
@@ -319,7 +319,7 @@ def import_snapshot(
     clients: RecoveryTarget, store: SourceStore, report: RecoveryReport, url: str, revision: int
 ) -> Manifest:
     """Upload and verify a file from `etcdctl snapshot save`, and write a manifest for it."""
-    name = SnapshotName(ELSEWHERE, revision, report.o.now.replace(microsecond=0))
+    name = SnapshotName(IMPORTED_GENERATION, revision, report.o.now.replace(microsecond=0))
     with progress("importing the file", 0, sys.stderr) as on_bytes:
         uploaded = store.adopt(url, name, on_bytes)
     manifest = Manifest(
@@ -341,9 +341,9 @@ def _unchanged(plan: RecoveryPlan, fresh: RecoveryPlan | Refusal) -> RecoveryPla
     """Return the fresh plan. Raises Refused if it is for another generation or riskier than the confirmed one."""
     if isinstance(fresh, Refusal):
         raise Refused(f"things changed meanwhile: {fresh.why}")
-    riskier = (fresh.grave and not plan.grave) or (fresh.serves and not plan.serves)
+    riskier = (fresh.risk and not plan.risk) or (fresh.serves and not plan.serves)
     if fresh.generation != plan.generation or riskier:
-        why = fresh.grave or f"generation {fresh.generation - 1} was written"
+        why = fresh.risk or f"generation {fresh.generation - 1} was written"
         raise Refused(f"things changed meanwhile ({why}): run this command again and review the plan")
     return fresh
 
@@ -361,7 +361,7 @@ def _record(
 
 def _evidence(report: RecoveryReport, request: Request, operator: Operator) -> dict[str, Any]:
     """Return the facts that the operator saw, for the generation record."""
-    life, why = life_of(report)
+    life, why = liveness_of(report)
     judged = report.verdict
     return {
         "by": operator.name,
@@ -398,7 +398,7 @@ def _plan_lines(plan: RecoveryPlan) -> Iterator[str]:
 
 def evidence_lines(report: RecoveryReport) -> list[str]:
     """Return the recovery report as lines for the operator."""
-    life, why = life_of(report)
+    life, why = liveness_of(report)
     head = report.head
     lines = [f"cluster {report.policy.cluster}: {life.value.upper()}: {why}"]
     if head is not None:
@@ -406,16 +406,16 @@ def evidence_lines(report: RecoveryReport) -> list[str]:
     lines += ["", "reports:", *(f"  {_report_with_age(report, each)}" for each in report.filed)]
     if not report.filed:
         lines[-1] = "reports: none (agents write none while the cluster works)"
-    for name in unheard(report):
+    for name in without_fresh_report(report):
         instance = report.fleet.find(name)
         lines.append(f"  {name}, {instance.state if instance else 'unknown'}: no recent report")
     lines += [
         f"  {each.instance}: excluded by {each.by}: {each.why or 'no reason given'}"
-        f"{'' if each.instance in report.written_off else ' (no longer in force: a longer log was reported since)'}"
+        f"{'' if each.instance in report.excluded_ids else ' (no longer in force: a longer log was reported since)'}"
         for each in report.exclusions
     ]
     blockers = verdict(report.verdict)["blockers"]
-    if head is not None and blockers and life is not Life.SERVES:
+    if head is not None and blockers and life is not Liveness.SERVES:
         lines += ["", "not proven lost, because of:", *(f"  {each['who']}: {each['why']}" for each in blockers)]
         if report.fleet.find(report.o.me.instance) is None:
             lines.append("  (this machine is not in the cluster, so an instance unknown to EC2 may still exist)")
@@ -449,7 +449,7 @@ def _print_result(
 
 
 def _print_json(report: RecoveryReport, plan: RecoveryPlan | None, wrote: tuple[str, ...], message: str) -> None:
-    life, why = life_of(report)
+    life, why = liveness_of(report)
     values = {
         "cluster": report.policy.cluster,
         "head": None if report.head is None else report.head.generation,
@@ -457,8 +457,8 @@ def _print_json(report: RecoveryReport, plan: RecoveryPlan | None, wrote: tuple[
         "because": why,
         "verdict": verdict(report.verdict),
         "reports": [{"age_seconds": each.age_seconds, **json.loads(each.report.to_json())} for each in report.filed],
-        "unheard": list(unheard(report)),
-        "excluded": sorted(report.written_off),
+        "unheard": list(without_fresh_report(report)),
+        "excluded": sorted(report.excluded_ids),
         "snapshots": [str(each.name) for each in report.listed if each.usable],
         "plan": None if plan is None else _plan_as_json(plan),
         "wrote": list(wrote),
@@ -475,5 +475,5 @@ def _plan_as_json(plan: RecoveryPlan) -> dict[str, Any]:
         "bump_revision": plan.bump_revision,
         "consequences": list(plan.consequences),
         "warnings": list(plan.warnings),
-        "grave": plan.grave,
+        "grave": plan.risk,
     }

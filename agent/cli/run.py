@@ -7,7 +7,7 @@ import os
 from typing import NoReturn
 
 from agent.cli.config import add_settings_arguments, load_settings
-from agent.model.faults import Trouble
+from agent.model.faults import CallError
 from agent.settings.problems import SettingsError
 
 EXIT_FAILED = 1
@@ -30,7 +30,7 @@ def _run(args: argparse.Namespace) -> NoReturn:
     gc.enable()
     try:
         code = run(load_settings(args))
-    except (SettingsError, Trouble):
+    except (SettingsError, CallError):
         raise  # raised before the first round; `main` prints them
     except Exception:
         logging.getLogger("agent").exception("unexpected exception")

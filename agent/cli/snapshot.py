@@ -19,20 +19,20 @@ from agent.cli.config import add_settings_arguments, load_settings
 from agent.cli.layout import table
 from agent.cli.progress import OnBytes, progress
 from agent.decide.recovery import archiving
-from agent.decide.recovery.source import best_snapshot, seed_of
+from agent.decide.recovery.source import best_snapshot, source_snapshot_of
 from agent.model.cluster import MemberStatus, is_newer_minor
 from agent.model.disk import Disk
-from agent.model.faults import Refused, Trouble, Unavailable
+from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.generation import GenerationRecord
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import UnknownReason
 from agent.model.policy import Policy
 from agent.model.retention import expired, kept_for
-from agent.model.rollback import standing
+from agent.model.rollback import not_undone
 from agent.model.snapshot import (
-    ELSEWHERE,
+    IMPORTED_GENERATION,
     SUFFIXES,
-    Listed,
+    ListedSnapshot,
     Manifest,
     Origin,
     RestoreTestRecord,
@@ -53,7 +53,7 @@ class SnapshotBucket(Protocol):
 
     def head(self, after: GenerationRecord | None) -> GenerationRecord | None: ...
 
-    def snapshots(self) -> tuple[Listed, ...]: ...
+    def snapshots(self) -> tuple[ListedSnapshot, ...]: ...
 
     def manifest(self, name: SnapshotName) -> Manifest | None: ...
 
@@ -139,7 +139,7 @@ def _list(args: argparse.Namespace) -> int:
 
     settings = load_settings(args)
     installed = ""
-    with suppress(Trouble):  # an operator's machine may have no etcd
+    with suppress(CallError):  # an operator's machine may have no etcd
         installed = EtcdBinary(settings.etcd.binary).version()
     return show_list(bucket_only(settings).bucket, installed, as_json=args.json)
 
@@ -210,7 +210,7 @@ def _too_new(bucket: SnapshotBucket, name: SnapshotName, installed: str) -> str:
     """Return why the installed etcd cannot restore the snapshot, or "" if it can or that is unknown."""
     try:
         manifest = bucket.manifest(name) if installed else None
-    except Trouble:
+    except CallError:
         return ""
     if manifest is None or not is_newer_minor(manifest.etcd_version, installed):
         return ""
@@ -220,7 +220,7 @@ def _too_new(bucket: SnapshotBucket, name: SnapshotName, installed: str) -> str:
 
 
 def _row(
-    bucket: SnapshotBucket, head: GenerationRecord | None, each: Listed, is_best: bool, too_new: str
+    bucket: SnapshotBucket, head: GenerationRecord | None, each: ListedSnapshot, is_best: bool, too_new: str
 ) -> dict[str, Any]:
     state, why = _state(bucket, each)
     return {
@@ -233,13 +233,13 @@ def _row(
         "state": state,
         "why": (too_new if is_best else why) or archiving.state_of(each),
         "undone": each.undone,
-        "seed_of_head": head is not None and seed_of(head) == each.name,
+        "seed_of_head": head is not None and source_snapshot_of(head) == each.name,
         "recovery_would_use": is_best and not too_new and not each.archived,
         "archived": [asdict(one) | {"restore_command": one.restore_command} for one in each.archived],
     }
 
 
-def _state(bucket: SnapshotBucket, each: Listed) -> tuple[str, str]:
+def _state(bucket: SnapshotBucket, each: ListedSnapshot) -> tuple[str, str]:
     """Return the snapshot's state, and the reason if it is not sound."""
     if each.bad:
         return "bad", bucket.why_bad(each.name) or "no reason given"
@@ -260,14 +260,14 @@ def _cells(row: dict[str, Any]) -> Iterable[str]:
     )
 
 
-def latest(head: GenerationRecord | None, listed: Iterable[Listed]) -> SnapshotName | None:
+def latest(head: GenerationRecord | None, listed: Iterable[ListedSnapshot]) -> SnapshotName | None:
     """Return the snapshot that a recovery would use now. Without a generation record, return the newest sound one."""
     if head is not None:
         return best_snapshot(head, listed)
-    return max((each.name for each in standing(listed)), default=None)
+    return max((each.name for each in not_undone(listed)), default=None)
 
 
-def resolve_name(text: str, head: GenerationRecord | None, listed: Sequence[Listed]) -> SnapshotName:
+def resolve_name(text: str, head: GenerationRecord | None, listed: Sequence[ListedSnapshot]) -> SnapshotName:
     """Return the snapshot for `latest`, a name or an object key. Raises Refused if there is none."""
     if text == "latest":
         found = latest(head, listed)
@@ -313,7 +313,7 @@ def _verify_one(bucket: SnapshotBucket, verifier: Verifier, name: SnapshotName, 
             return result | {"state": "unread", "why": "it has no manifest"}
         with progress(str(name), manifest.size_bytes, sys.stderr) as on_bytes:
             verifier.verify(manifest, on_bytes)
-    except Trouble as trouble:
+    except CallError as trouble:
         final = (Refused, Unavailable) if manifest is None else Refused  # unavailable data is not proven bad
         bad = isinstance(trouble, final) and trouble.unknown.why is UnknownReason.MALFORMED
         if bad and mark:
@@ -381,7 +381,7 @@ def _local_voter(wired: Wired) -> tuple[GenerationNumber, MemberStatus]:
     except Unavailable as trouble:
         raise Unavailable(trouble.unknown.why, f"no quorum answers ({trouble}): {RESCUE_HINT}") from trouble
     formed = clients.bucket.formed(generation)
-    return (generation if formed is None or formed.cluster_id == status.cluster_id else ELSEWHERE), status
+    return (generation if formed is None or formed.cluster_id == status.cluster_id else IMPORTED_GENERATION), status
 
 
 def take(tasks: SnapshotTasks, generation: GenerationNumber, expected_bytes: int, *, as_json: bool) -> int:
@@ -397,7 +397,7 @@ def take(tasks: SnapshotTasks, generation: GenerationNumber, expected_bytes: int
     )
     print(f"      size  {manifest.size_bytes / 1e6:.1f} MB, {manifest.stored_bytes / 1e6:.1f} MB in the bucket")
     print(f"    sha256  {manifest.sha256}")
-    if generation == ELSEWHERE:
+    if generation == IMPORTED_GENERATION:
         print(f"This data has another cluster ID. To adopt it: etcd-asg-agent recover --from {manifest.name}")
     return 0
 

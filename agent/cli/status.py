@@ -12,7 +12,7 @@ from typing import Any
 
 from agent.cli.config import add_settings_arguments, load_settings
 from agent.cli.layout import labelled
-from agent.daemon.status_client import ask_the_agent
+from agent.daemon.status_client import read_agent_status
 from agent.model.known import UnknownReason
 
 DESCRIPTION = "Shows the latest round of the agent on this instance, from its /status page at http.listen."
@@ -27,7 +27,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def show_status(args: argparse.Namespace) -> int:
     settings = load_settings(args)
-    status = ask_the_agent(settings)
+    status = read_agent_status(settings)
     if args.json:
         print(json.dumps(status, indent=2))
         return 0

@@ -19,9 +19,9 @@ from urllib.parse import urlsplit
 
 from agent.cli.config import add_settings_arguments, load_settings
 from agent.cli.whoami import whoami
-from agent.model.certificates import Authorities, Issued
+from agent.model.certificates import Authorities, IssuedCertificates
 from agent.model.cluster import Membership
-from agent.model.faults import Refused, Trouble, Unavailable
+from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.known import Unknown, UnknownReason
 from agent.settings.kinds import Duration, InvalidValue
 
@@ -145,7 +145,7 @@ def _check_members(membership: Membership, peer_port: int, keys: Mapping[int, Ke
 
 
 def _check_member(name: str, urls: Sequence[str], peer_port: int, keys: Mapping[int, Keys]) -> Handshakes | Unchecked:
-    from agent.tls.handshake import shown_at
+    from agent.tls.handshake import read_handshake
     from agent.tls.signing import issuer_of, subject_of
 
     peers = {subject_of(each.peers.certificate): number for number, each in keys.items()}
@@ -154,9 +154,9 @@ def _check_member(name: str, urls: Sequence[str], peer_port: int, keys: Mapping[
     if url is None or url.hostname is None or url.port is None:
         return Unchecked(name, "was never started")
     try:
-        client = shown_at(url.hostname, url.port, HANDSHAKE_TIMEOUT)
-        peer = shown_at(url.hostname, peer_port, HANDSHAKE_TIMEOUT)
-    except Trouble as trouble:
+        client = read_handshake(url.hostname, url.port, HANDSHAKE_TIMEOUT)
+        peer = read_handshake(url.hostname, peer_port, HANDSHAKE_TIMEOUT)
+    except CallError as trouble:
         return Unchecked(name, str(trouble))
     (client_issuer, client_end), (peer_issuer, peer_end) = issuer_of(client.certificate), issuer_of(peer.certificate)
     at_client = frozenset(clients.get(each, 0) for each in client.authorities)
@@ -246,18 +246,18 @@ def _issue(args: argparse.Namespace) -> int:
 def issue_client(issuer: Keys, bundle: str, name: str, out: Path, now: datetime, life: timedelta) -> datetime:
     """Write NAME.crt, NAME.key (mode 0600) and ca.crt, and return the expiry. Raises Refused if the key exists."""
     from agent.system import durable
-    from agent.tls.signing import Wanted, ends_at, issue
+    from agent.tls.signing import CertificateSpec, expiry_of, issue
 
     key = out / f"{name}.key"
     with durable.refusing(f"writing to {out}"):
         out.mkdir(mode=0o700, parents=True, exist_ok=True)
         if key.exists():
             raise Refused(f"{key} exists: move it away first", UnknownReason.OURS)
-    pair = issue(Wanted(name), issuer.clients, now, life)
+    pair = issue(CertificateSpec(name), issuer.clients, now, life)
     durable.write(key, pair.key, mode=0o600)
     durable.write(out / f"{name}.crt", pair.certificate, mode=0o644)
     durable.write(out / "ca.crt", bundle, mode=0o644)
-    return ends_at(pair.certificate)
+    return expiry_of(pair.certificate)
 
 
 def _rotate(args: argparse.Namespace) -> int:
@@ -278,7 +278,7 @@ def _rotate(args: argparse.Namespace) -> int:
 
 
 def _init(args: argparse.Namespace) -> int:
-    from agent.tls.certificates import issued_below
+    from agent.tls.certificates import read_issued
 
     settings = _settings(args)
     store = _store(settings)
@@ -289,13 +289,13 @@ def _init(args: argparse.Namespace) -> int:
         raise Refused(
             f"there is an authority ({found}): etcd-asg-agent tls rotate creates the next one", UnknownReason.OURS
         )
-    number = first_unused(issued_below(settings.etcd.data_root), args.number)
+    number = first_unused(read_issued(settings.etcd.data_root), args.number)
     written = store.create(number, whoami())
     print(f"{'Done' if written else DONE_BEFORE}: authority {number}. The agents now issue certificates from it.")
     return 0
 
 
-def first_unused(issued: Issued | None, wanted: int | None) -> int:
+def first_unused(issued: IssuedCertificates | None, wanted: int | None) -> int:
     """Return the number for an authority that replaces a lost one. Raises Refused if it could split the cluster.
 
     Members treat a lower number as a stale read until their certificates are due for renewal. The other members would
@@ -352,9 +352,9 @@ def _membership(settings: Settings) -> Membership:
 
 
 def _expiry(keys: Keys) -> datetime:
-    from agent.tls.signing import ends_at
+    from agent.tls.signing import expiry_of
 
-    return min(ends_at(keys.peers.certificate), ends_at(keys.clients.certificate))
+    return min(expiry_of(keys.peers.certificate), expiry_of(keys.clients.certificate))
 
 
 def _usage(message: str) -> int:

@@ -20,19 +20,19 @@ from agent.decide.upgrade.plan import (
     Downgrade,
     Running,
     Step,
-    against_the_target,
     downgrade_stage,
     is_one_step_back,
     plan,
+    target_problems,
 )
-from agent.decide.upkeep.snapshots import newest_of
-from agent.loop.observe import ask
+from agent.decide.upkeep.snapshots import newest_snapshot
+from agent.loop.observe import try_read
 from agent.model.cluster import Membership, minor_of
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.snapshot import Manifest
-from agent.model.versions import LINES, Minor, dotted, minimum_of, never_use, next_minor, panics_on_v2_requests
+from agent.model.versions import LINES, Minor, dotted, fatal_bug, minimum_of, next_minor, panics_on_v2_requests
 from agent.telemetry.plain import plain
 
 EXIT_FAILED = 1
@@ -78,7 +78,7 @@ def _plan(args: argparse.Namespace) -> int:
     settings = load_settings(args)
     cluster = read_cluster(operator_clients(settings))
     if panics_on_v2_requests(args.to):  # reading the raft log takes seconds for each segment
-        requests = ask(partial(v2_requests_in, settings.etcd.data_root / "data"))
+        requests = try_read(partial(v2_requests_in, settings.etcd.data_root / "data"))
         cluster = replace(cluster, o=replace(cluster.o, v2_requests=requests))
     return show_plan(cluster, args.to, as_json=args.json)
 
@@ -111,7 +111,7 @@ def show_plan(cluster: Running, target: str, *, as_json: bool) -> int:
     ready = not any(step.problems for step in steps)
     versions = {name: each.version if each else None for name, each in cluster.members.items()}
     listed = cluster.o.snapshots
-    newest = None if isinstance(listed, Unknown) else newest_of(cluster.head, listed)
+    newest = None if isinstance(listed, Unknown) else newest_snapshot(cluster.head, listed)
     seconds = None if newest is None else newest.age_seconds
     downgrade_to = cluster.downgrade_to and dotted(cluster.downgrade_to)
     if as_json:
@@ -130,7 +130,7 @@ def show_plan(cluster: Running, target: str, *, as_json: bool) -> int:
 def _state_of(version: str | None) -> str:
     if version is None:
         return "does not answer"
-    return f"etcd {version}" + (f", which must not be used: it {fault}" if (fault := never_use(version)) else "")
+    return f"etcd {version}" + (f", which must not be used: it {fault}" if (fault := fatal_bug(version)) else "")
 
 
 def _plan_lines(cluster: Running, target: str, steps: Sequence[Step]) -> Iterator[str]:
@@ -181,7 +181,7 @@ class Downgrader:
                 f"etcd {target} is not one minor version back: see `etcd-asg-agent upgrade plan --to {target}`"
             )
         if downgrade_stage(cluster, older) is not Downgrade.NOT_BEGUN:
-            if problem := next(against_the_target(target, older, cluster.policy), None):
+            if problem := next(target_problems(target, older, cluster.policy), None):
                 raise Refused(f"do not roll out this version: {problem.fact}; {problem.fix}")
         else:
             (step,) = plan(cluster, target)
@@ -195,7 +195,7 @@ class Downgrader:
     def _follow(self, older: Minor, *, wait: bool) -> int:
         last = ""
         while True:
-            cluster = ask(self.read)
+            cluster = try_read(self.read)
             stage = None if isinstance(cluster, Unknown) else downgrade_stage(cluster, older)
             if stage is Downgrade.NOT_BEGUN:
                 raise Refused("the downgrade has ended early: it was cancelled, or no member of the older etcd is left")

@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from agent.host import etcd_log, quarantine
-from agent.model.faults import Trouble
+from agent.model.faults import CallError
 from agent.telemetry.metrics import Metrics
 
 INTERVAL_SECONDS = 15
@@ -32,7 +32,7 @@ def check(data_root: Path, metrics: Metrics) -> None:
     """Rotate the log and update the disk metrics. A size that cannot be measured is reported as unknown."""
     etcd_log.rotate(data_root / etcd_log.NAME)
     quarantined = size = free = None
-    with suppress(Trouble):
+    with suppress(CallError):
         quarantined = sum(each.size_bytes for each in quarantine.entries(data_root))
     with suppress(OSError):
         size, _, free = shutil.disk_usage(data_root)

@@ -17,7 +17,7 @@ from agent.daemon.wiring import CallCounter
 from agent.interfaces import Clock
 from agent.model.faults import Refused, Unavailable
 from agent.model.fleet import Group
-from agent.model.hazards import Seen
+from agent.model.hazards import AwsSettings
 from agent.model.known import Unknown, UnknownReason
 from agent.settings.schema import Settings
 
@@ -33,8 +33,8 @@ class HazardWatch:
     """The hourly check. `groups` returns None while they are unknown. `check` may raise Unavailable or Refused."""
 
     groups: Callable[[], Collection[Group] | None]
-    check: Callable[[Collection[Group]], Seen]
-    report: Callable[[Seen | Unknown], None]
+    check: Callable[[Collection[Group]], AwsSettings]
+    report: Callable[[AwsSettings | Unknown], None]
     clock: Clock
 
     def run(self, stopping: Callable[[], bool]) -> None:
@@ -65,9 +65,9 @@ class HazardWatch:
         return INTERVAL * (1 + self.clock.jitter() / 10)
 
 
-def hazard_check(settings: Settings, aws: Aws, counter: CallCounter) -> Callable[[Collection[Group]], Seen]:
+def hazard_check(settings: Settings, aws: Aws, counter: CallCounter) -> Callable[[Collection[Group]], AwsSettings]:
     """Return a function that checks for hazards with the agent's AWS session."""
-    session = aws.counted_by(count_refusals_separately(counter.aws_call))
+    session = aws.with_on_call(count_refusals_separately(counter.aws_call))
     return lambda groups: look(session, groups, settings.http.listen.port, agent_tls=settings.http.tls)
 
 

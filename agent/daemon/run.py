@@ -21,17 +21,17 @@ from agent.aws.imds import NoAddress
 from agent.aws.retries import RETRY_WITHIN
 from agent.daemon import disk_watch
 from agent.daemon.hazard_watch import HazardWatch, hazard_check
-from agent.daemon.wiring import Wired, server_tls_of, wire
+from agent.daemon.wiring import Wired, server_tls_files, wire
 from agent.decide import RULES
 from agent.decide.holding import HOLD
 from agent.host import version_note
 from agent.loop.contained import for_reading
-from agent.loop.rounds import GaveUp
+from agent.loop.rounds import TooManyFailedRounds
 from agent.loop.rounds import run as loop
 from agent.model.actions import Blocker
 from agent.model.cluster import MemberStatus
 from agent.model.containment import Where, attempt
-from agent.model.faults import Refused, Trouble, Unavailable
+from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.memory import Memory
 from agent.model.observation import BucketUnsound, BucketVerdict
 from agent.model.round import Round
@@ -40,13 +40,13 @@ from agent.settings.schema import Settings, Timing
 from agent.system import heap
 from agent.system.clock import SystemClock
 from agent.system.notify import Notifier
-from agent.system.routes import listening_at, routes
+from agent.system.routes import bind_address, routes
 from agent.telemetry.decisions import LONG_GAP
-from agent.telemetry.describe import in_a_line
+from agent.telemetry.describe import status_line
 from agent.telemetry.exceptions import ENTRY, RepeatFilter, log_exception
 from agent.telemetry.log import facts, set_up
 from agent.telemetry.metrics import Metrics
-from agent.telemetry.outages import kind_of
+from agent.telemetry.outages import outage_kind
 from agent.telemetry.repeats import Repeats
 from agent.telemetry.reporter import Reporter
 from agent.telemetry.status import CannotListen, Pulse, ServerFiles, Sources, StatusServer
@@ -67,7 +67,7 @@ MAX_AWS_CALLS = 20
 
 def run(settings: Settings) -> int:
     """Manage this instance's member until a stop signal. Return the exit code: 2 if the setup must be fixed first."""
-    heap.few_arenas()
+    heap.limit_arenas()
     faulthandler.enable()  # on the watchdog's SIGABRT, write the stack traces of the stuck agent to the journal
     log_fields: dict[str, object] = {"cluster": settings.cluster.name}
     set_up(settings.log.level, settings.log.format, sys.stderr, always=log_fields)
@@ -83,7 +83,7 @@ def run(settings: Settings) -> int:
     sources = Sources(metrics.exposition, pulse.alive, reporter.ready, reporter.status)
     try:
         listen = settings.http.listen
-        host = listening_at(listen.host, routes())
+        host = bind_address(listen.host, routes())
         with StatusServer(host, listen.port, sources, _https_files(settings)):
             log.info("agent started", extra=facts(version=__version__, cluster=settings.cluster.name))
             _warn_if_watchdog_is_short(notifier.watchdog, settings.timing)
@@ -93,13 +93,13 @@ def run(settings: Settings) -> int:
     except CannotListen as error:
         log.error("cannot start", extra=facts(because=str(error)))  # noqa: TRY400 - a setup error needs no traceback
         return EXIT_FAILED if error.in_use else EXIT_REFUSED
-    except GaveUp as error:
+    except TooManyFailedRounds as error:
         log.error("agent exits; etcd is left as it is", extra=facts(because=str(error), runbook=ENTRY))  # noqa: TRY400
         return EXIT_FAILED
 
 
 def _https_files(settings: Settings) -> ServerFiles | None:
-    files = server_tls_of(settings) if settings.http.tls else None
+    files = server_tls_files(settings) if settings.http.tls else None
     return None if files is None else ServerFiles(files.cert, files.key)
 
 
@@ -161,9 +161,9 @@ def _run_loop(startup: _Startup, reporter: Reporter) -> int:
 
     def on_round(outcome: Round | Exception) -> None:
         if isinstance(outcome, Exception):
-            reporter.lost_a_round(outcome)
+            reporter.record_failed_round(outcome)
             return
-        line = attempt(Where.TELEMETRY, lambda: in_a_line(outcome), log_exception)
+        line = attempt(Where.TELEMETRY, lambda: status_line(outcome), log_exception)
         startup.progress(line if isinstance(line, str) else "see the log")
         local, root = outcome.observation.local, startup.settings.etcd.data_root
         if isinstance(local, MemberStatus):
@@ -202,7 +202,7 @@ def _wire_when_possible(startup: _Startup, reporter: Reporter) -> Wired | None:
             waiting = f"waiting for {what}: {trouble}"
             if not notified:
                 startup.notifier.ready(waiting)
-            if repeats.is_news((what, kind_of(trouble.unknown.why)), startup.clock.now(), LONG_GAP):
+            if repeats.is_first((what, outage_kind(trouble.unknown.why)), startup.clock.now(), LONG_GAP):
                 _log_waiting(trouble)
             notified = True
             reporter.waits(f"for {what}: {trouble}")
@@ -211,7 +211,7 @@ def _wire_when_possible(startup: _Startup, reporter: Reporter) -> Wired | None:
     return None
 
 
-def _log_waiting(trouble: Trouble) -> None:
+def _log_waiting(trouble: CallError) -> None:
     if isinstance(trouble, NoAddress):
         log.warning("waiting for a private address", extra=facts(because=str(trouble)))
     else:
@@ -222,6 +222,6 @@ def _check_bucket(wired: Wired) -> BucketVerdict | None:
     """Return whether the bucket supports the protocol, or None if it does not answer. The loop then checks later."""
     try:
         return for_reading(wired.clients, log_exception).bucket.verdict()
-    except Trouble as trouble:
+    except CallError as trouble:
         log.warning("the bucket cannot be checked yet", extra=facts(because=str(trouble)))
         return None

@@ -19,15 +19,15 @@ from agent.system.http_request import fetch
 TIMEOUT_SECONDS = 5.0
 
 
-def ask_the_agent(settings: Settings) -> dict[str, Any]:
+def read_agent_status(settings: Settings) -> dict[str, Any]:
     """Return the agent's `/status` document. Raises Unavailable if there is no valid response."""
     listen = settings.http.listen
     host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(listen.host, listen.host)
     files = None
     if settings.http.tls:
-        from agent.daemon.wiring import server_tls_of  # late, because it loads every client
+        from agent.daemon.wiring import server_tls_files  # late, because it loads every client
 
-        files = server_tls_of(settings)
+        files = server_tls_files(settings)
     url = f"{'http' if files is None else 'https'}://{f'[{host}]' if ':' in host else host}:{listen.port}/status"
     # Verify only the CA: an operator's certificate need not name the loopback address.
     trust: dict[str, Any] = {} if files is None else {"ca_certs": str(files.ca), "assert_hostname": False}
@@ -45,7 +45,7 @@ def ask_the_agent(settings: Settings) -> dict[str, Any]:
 def refuse_if_agent_is_busy(settings: Settings) -> None:
     """Raise Refused if the local agent is running a task, because tasks share one scratch directory."""
     with suppress(Unavailable):  # no agent is running
-        refuse_if_busy(ask_the_agent(settings))
+        refuse_if_busy(read_agent_status(settings))
 
 
 def refuse_if_busy(status: Mapping[str, Any]) -> None:

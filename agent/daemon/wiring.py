@@ -34,9 +34,9 @@ from agent.host.supervisor import Supervisor
 from agent.host.supervisor_process import ProcessSupervisor
 from agent.host.supervisor_systemd import SystemdSupervisor
 from agent.interfaces import Clients
-from agent.model.addresses import Family, family_of, in_url, wanted
+from agent.model.addresses import Family, family_of, url_host, wanted
 from agent.model.disk import Data, EtcdRunning
-from agent.model.faults import Refused, Trouble
+from agent.model.faults import CallError, Refused
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.known import UnknownReason
 from agent.model.observation import Me
@@ -47,7 +47,7 @@ from agent.settings.policy import policy
 from agent.settings.schema import Settings
 from agent.system.clock import SystemClock
 from agent.system.root_volume import is_on_root_volume
-from agent.system.routes import for_botocore, routes
+from agent.system.routes import botocore_environment, routes
 from agent.tasks.context import TaskContext
 from agent.tasks.dispatch import Tasks
 from agent.tasks.runner import ThreadTaskRunner
@@ -65,7 +65,7 @@ class CallCounter(Protocol):
     def etcd_call(self, method: str, result: str, seconds: float) -> None: ...
 
 
-class Silence:
+class NullCounter:
     """A `CallCounter` that discards everything, for commands that run once."""
 
     def aws_call(self, service: str, operation: str, result: str, seconds: float) -> None:
@@ -133,7 +133,7 @@ def _etcd_may_be_running(settings: Settings) -> bool:
     """Return whether the local etcd is running or its state is unknown."""
     try:
         return isinstance(supervisor(settings, SystemClock()).state(), EtcdRunning)
-    except Trouble:
+    except CallError:
         return True
 
 
@@ -141,17 +141,17 @@ def _peer_url_on_disk(settings: Settings) -> PeerUrl | None:
     """Return the peer URL of the local data. An unreadable disk gives None: the agent must start to report it."""
     try:
         found = DataRoot(settings.etcd.data_root, SystemClock(), boot_id="").read()
-    except Trouble:
+    except CallError:
         return None
     return found.identity.peer_url if found.identity is not None and found.data is Data.PRESENT else None
 
 
 def wire(settings: Settings, counter: CallCounter | None = None, stop: threading.Event | None = None) -> Wired:
     """Build all clients. Raises Unavailable if IMDS does not answer."""
-    counter = counter or Silence()
+    counter = counter or NullCounter()
     imds = metadata(settings, counter)
     me = imds.me()
-    aws = aws_of(settings, os.environ.get("AWS_REGION") or imds.region(), counter, family_of(me.private_ip))
+    aws = aws_session(settings, os.environ.get("AWS_REGION") or imds.region(), counter, family_of(me.private_ip))
     bucket, store = _bucket(settings, aws)
     etcd = _etcd(settings, counter)
     steady_clock = SystemClock()  # a stop signal does not cut its sleeps short, so started work can finish
@@ -163,7 +163,7 @@ def wire(settings: Settings, counter: CallCounter | None = None, stop: threading
         settings.cluster.name, me.instance, __version__, agent_policy.client_url(me.private_ip), settings.etcd.binary
     )
     tasks = Tasks(context, steady_clock, bucket, store, etcd, disk)
-    cloud = cloud_of(settings, aws, me)
+    cloud = cloud_client(settings, aws, me)
     etcd.others = lambda: cloud.others
     clients = Clients(
         clock=SystemClock(stop),
@@ -183,20 +183,20 @@ def wire(settings: Settings, counter: CallCounter | None = None, stop: threading
 
 def bucket_only(settings: Settings) -> BucketClients:
     """Build the clients for the bucket. IMDS is not used if the environment names the region."""
-    bucket, store = _bucket(settings, aws_of(settings, _region(settings), Silence()))
+    bucket, store = _bucket(settings, aws_session(settings, _region(settings), NullCounter()))
     return BucketClients(bucket, store, policy(settings))
 
 
 def operator_clients(settings: Settings) -> OperatorClients:
     """Build an operator's clients. Raises Refused if this is not an instance and `discovery.tags` is empty."""
-    aws = aws_of(settings, _region(settings), Silence())
+    aws = aws_session(settings, _region(settings), NullCounter())
     me, tags = _me_or_operator(settings), settings.discovery.tags
     if me is OPERATOR and not tags:
         hint = "set discovery.tags, or run this on an instance of the cluster"
         raise Refused(f"cannot tell which instances belong to the cluster: {hint}", UnknownReason.OURS)
     bucket, store = _bucket(settings, aws)
     agent_policy, scheme = policy(settings), settings.scheme
-    cloud, etcd = cloud_of(settings, aws, OPERATOR if tags else me), _etcd(settings, Silence())
+    cloud, etcd = cloud_client(settings, aws, OPERATOR if tags else me), _etcd(settings, NullCounter())
     etcd.others = lambda: cloud.others
     return OperatorClients(
         bucket=bucket,
@@ -206,7 +206,7 @@ def operator_clients(settings: Settings) -> OperatorClients:
         me=me,
         cloud=cloud,
         etcd=etcd,
-        peer_url=lambda address: PeerUrl(f"{scheme}://{in_url(address)}:{settings.etcd.peer_port}"),
+        peer_url=lambda address: PeerUrl(f"{scheme}://{url_host(address)}:{settings.etcd.peer_port}"),
         can_bump_revisions=lambda: can_bump_revisions(restore_tool(settings.etcd.binary)),
     )
 
@@ -214,26 +214,26 @@ def operator_clients(settings: Settings) -> OperatorClients:
 def _region(settings: Settings) -> str:
     named = os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION")
     try:
-        return named or metadata(settings, Silence()).region()
-    except Trouble as trouble:
+        return named or metadata(settings, NullCounter()).region()
+    except CallError as trouble:
         raise Refused(f"set AWS_REGION: the region is unknown ({trouble})", UnknownReason.OURS) from trouble
 
 
 def _me_or_operator(settings: Settings) -> Me:
     try:
-        return metadata(settings, Silence()).me()
-    except Trouble:
+        return metadata(settings, NullCounter()).me()
+    except CallError:
         return OPERATOR
 
 
-def aws_of(settings: Settings, region: str, counter: CallCounter, family: Family = Family.IPV6) -> Aws:
+def aws_session(settings: Settings, region: str, counter: CallCounter, family: Family = Family.IPV6) -> Aws:
     """Return the AWS session. Raises Refused if the environment names a missing profile or an invalid config file.
 
     `family` is the family of this instance's address. With the default, only the routes decide how AWS is reached.
     """
     timing = settings.timing
     clock, encryption = SystemClock(), settings.storage.encryption
-    os.environ.update(for_botocore(os.environ, routes(), family) | imds_without_proxy(os.environ))
+    os.environ.update(botocore_environment(os.environ, routes(), family) | imds_without_proxy(os.environ))
     try:
         return Aws(
             region,
@@ -249,7 +249,7 @@ def aws_of(settings: Settings, region: str, counter: CallCounter, family: Family
         ) from error
 
 
-def cloud_of(settings: Settings, aws: Aws, me: Me) -> AddressedCloud:
+def cloud_client(settings: Settings, aws: Aws, me: Me) -> AddressedCloud:
     """Return the EC2 and Auto Scaling client. It gives instance addresses in the family that the local etcd uses."""
     instance, etcd = None if me is OPERATOR else me.instance, settings.etcd
     family = family_of(me.private_ip) if me.private_ip else wanted(etcd.address_family, None).family or Family.IPV4
@@ -273,19 +273,19 @@ def authority_store(settings: Settings, aws: Aws) -> AuthorityStore:
 
 def operators_authority_store(settings: Settings) -> AuthorityStore:
     """Return the authority store with the AWS credentials of the environment."""
-    return authority_store(settings, aws_of(settings, _region(settings), Silence()))
+    return authority_store(settings, aws_session(settings, _region(settings), NullCounter()))
 
 
 def _certificates(settings: Settings, aws: Aws, me: Me, names: tuple[str, ...]) -> InstanceCertificates | None:
     if settings.tls.mode != "ca":
         return None
-    from agent.tls.certificates import Here, InstanceCertificates
+    from agent.tls.certificates import CertifiedInstance, InstanceCertificates
 
     clock = SystemClock()
     return InstanceCertificates(
         settings.etcd.data_root,
         authority_store(settings, aws),
-        Here(me.instance, me.private_ip, names),
+        CertifiedInstance(me.instance, me.private_ip, names),
         settings.tls.life,
         clock.wall,
         clock.nonce,
@@ -312,7 +312,7 @@ def _client_tls(settings: Settings) -> TlsFiles | None:
     return TlsFiles(tls.ca, tls.cert, tls.key)
 
 
-def server_tls_of(settings: Settings) -> ServerTls | None:
+def server_tls_files(settings: Settings) -> ServerTls | None:
     """Return etcd's certificate files, or None if etcd serves plain HTTP."""
     tls = settings.tls
     if tls.mode == "ca":
@@ -344,7 +344,7 @@ def _host(settings: Settings, me: Me, disk: DataRoot, clock: SystemClock) -> Ins
         auto_compaction_retention=etcd.auto_compaction_retention,
         heartbeat_ms=etcd.heartbeat_ms,
         election_ms=etcd.election_ms,
-        tls=server_tls_of(settings),
+        tls=server_tls_files(settings),
         extra=etcd.extra,
     )
     return InstanceHost(
@@ -352,7 +352,7 @@ def _host(settings: Settings, me: Me, disk: DataRoot, clock: SystemClock) -> Ins
     )
 
 
-def scope_of(settings: Settings, groups: tuple[str, ...] = (), partition: str = "aws") -> Scope:
+def iam_scope(settings: Settings, groups: tuple[str, ...] = (), partition: str = "aws") -> Scope:
     """Return the scope of the IAM policy for these settings. Named groups replace the condition on tags."""
     storage = settings.storage
     return Scope(

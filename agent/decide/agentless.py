@@ -21,7 +21,7 @@ from agent.model.observation import Observation
 from agent.model.policy import Policy
 
 
-def noted_in(record: GenerationRecord | Unknown | None) -> list[str]:
+def agentless_groups_in(record: GenerationRecord | Unknown | None) -> list[str]:
     """Return the groups that did not count when the first cluster formed."""
     note = record.cause.evidence.get(AGENTLESS) if isinstance(record, GenerationRecord) else None
     return [str(each) for each in note] if isinstance(note, list) else []
@@ -39,7 +39,7 @@ def with_agentless_groups(o: Observation, memory: Memory, policy: Policy) -> Obs
     if o.head is None:
         found = silent if _cannot_form(fleet, agents, o, memory, policy) else set()
     else:
-        noted = noted_in(memory.head if isinstance(o.head, Unknown) else o.head)
+        noted = agentless_groups_in(memory.head if isinstance(o.head, Unknown) else o.head)
         found = silent.intersection(noted) if with_agent.isdisjoint(noted) else set()
     groups = tuple(replace(each, agentless=each.name in found) for each in fleet.groups)
     return replace(o, fleet=replace(fleet, groups=groups))

@@ -61,7 +61,7 @@ from agent.model.actions import (
     WriteLocation,
 )
 from agent.model.disk import Data, Disk, Stage
-from agent.model.fleet import Described
+from agent.model.fleet import FleetDescription
 from agent.model.hold import Hold
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
@@ -75,12 +75,12 @@ HOLD = "hold"
 TAGS_UNREAD = Unknown(UnknownReason.FAILED, "EC2 does not describe this instance, so its tags are unknown")
 
 
-def hold_on(o: Observation, memory: Memory) -> Hold | Unknown | None:
+def current_hold(o: Observation, memory: Memory) -> Hold | Unknown | None:
     """Return the last known hold from the bucket, a group's tag or this instance's tag."""
     in_bucket = memory.hold if isinstance(o.hold, Unknown) else o.hold
     if isinstance(in_bucket, Hold):
         return in_bucket
-    fleet = memory.all_told if isinstance(o.fleet, Unknown) else o.fleet
+    fleet = memory.known_fleet if isinstance(o.fleet, Unknown) else o.fleet
     tagged = None if fleet is None else _hold_from_tags(fleet, o)
     return in_bucket if tagged is None else tagged
 
@@ -90,18 +90,18 @@ def reason_to_pause(o: Observation, memory: Memory) -> Hold | Unknown | None:
 
     A terminating instance does not wait for EC2: if it ends as a voter, the quorum may be lost.
     """
-    hold, never_read = hold_on(o, memory), isinstance(o.fleet, Unknown) and memory.all_told is None
-    return TAGS_UNREAD if hold is None and never_read and memory.going_since is None else hold
+    hold, never_read = current_hold(o, memory), isinstance(o.fleet, Unknown) and memory.known_fleet is None
+    return TAGS_UNREAD if hold is None and never_read and memory.terminating_since is None else hold
 
 
-def _hold_from_tags(fleet: Described, o: Observation) -> Hold | Unknown | None:
+def _hold_from_tags(fleet: FleetDescription, o: Observation) -> Hold | Unknown | None:
     here = fleet.find(o.me.instance)
     holds = [each.hold for each in fleet.groups] + ([] if here is None else [here.hold])
-    unread = here is None and fleet.tells_of(o.me.instance)
+    unread = here is None and fleet.mentions(o.me.instance)
     return next((each for each in holds if each is not None), TAGS_UNREAD if unread else None)
 
 
-def in_spite_of(hold: Hold | Unknown, decisions: Iterator[Decision], disk: Disk) -> Decision:
+def first_allowed(hold: Hold | Unknown, decisions: Iterator[Decision], disk: Disk) -> Decision:
     """Return the first decision that the hold allows. If it does nothing, return a wait that names what is suspended.
 
     There is always an allowed decision: the last rule always applies, and is never suspended.

@@ -21,18 +21,18 @@ SMALL_FLEET = 10
 QUEUE_FRONT = 3
 """The number of agents at the front of a queue that run rounds at the normal rate and read the reports in each."""
 
-SKIPPED = Unknown(UnknownReason.NOT_ASKED, "in a large fleet other agents read them")
+REPORTS_SKIPPED = Unknown(UnknownReason.NOT_ASKED, "in a large fleet other agents read them")
 """Stands for reports that were skipped. Unlike `NOT_ASKED`, it lets this agent file its own report."""
 
 
-def place_in_the_queue(o: Observation, memory: Memory) -> int | None:
+def queue_position(o: Observation, memory: Memory) -> int | None:
     """Return this instance's position in its queue, counted from 0, or None if the fleet is small.
 
     An instance that has or is starting a member gets 0. Each group has its own queue, because another group may run no
     agent. So does each lifecycle state, because launching hooks are completed one at a time in the same order.
     """
-    fleet = memory.all_told
-    if fleet is None or len(fleet.instances) <= SMALL_FLEET or len(up := fleet.own_up) <= SMALL_FLEET:
+    fleet = memory.known_fleet
+    if fleet is None or len(fleet.instances) <= SMALL_FLEET or len(up := fleet.up_with_agent) <= SMALL_FLEET:
         return None
     here = fleet.find(o.me.instance)
     if here is None or not isinstance(o.disk, Disk) or o.disk.data is Data.PRESENT:
@@ -44,14 +44,14 @@ def place_in_the_queue(o: Observation, memory: Memory) -> int | None:
     return sum(each < here.id and each not in members for each in alike)
 
 
-def least_fleet_interval(o: Observation, memory: Memory, policy: Policy) -> timedelta:
+def min_fleet_interval(o: Observation, memory: Memory, policy: Policy) -> timedelta:
     """Return the minimum time between two reads of the fleet, whatever is in progress."""
-    place = place_in_the_queue(o, memory)
+    place = queue_position(o, memory)
     if place is None:
         return timedelta(0)
     return max(policy.trouble_interval, min(place * policy.patient_interval, policy.head_interval))
 
 
-def is_far_back(o: Observation, memory: Memory) -> bool:
+def is_far_back_in_queue(o: Observation, memory: Memory) -> bool:
     """Return whether this agent runs slow rounds, and makes per-instance requests only when it reads the fleet."""
-    return (place_in_the_queue(o, memory) or 0) >= QUEUE_FRONT
+    return (queue_position(o, memory) or 0) >= QUEUE_FRONT

@@ -14,31 +14,31 @@ from enum import StrEnum
 
 from agent.decide.alerts.location import foreign_agents
 from agent.decide.clients.dns import unchecked_for
-from agent.decide.large_fleet import is_far_back, least_fleet_interval
-from agent.decide.lifecycle.draining import SHORT
-from agent.decide.lifecycle.scale_in_protection import is_unsure
+from agent.decide.large_fleet import is_far_back_in_queue, min_fleet_interval
+from agent.decide.lifecycle.draining import LEAVE_NOW_BELOW
+from agent.decide.lifecycle.scale_in_protection import may_be_protected
 from agent.decide.membership.promoting import voters_wanted
 from agent.decide.recovery.recovering import STAY_DOWN
-from agent.decide.standing_in import misses_a_member
-from agent.decide.upgrade.rules import changes_the_version
+from agent.decide.standing_in import has_unresponsive_member
+from agent.decide.upgrade.rules import changes_version
 from agent.decide.upkeep.snapshots import (
-    DRILL_AGAIN,
-    age_of_the_last,
+    RESTORE_TEST_RETRY,
     is_too_new,
     is_turn,
     is_up_to_date,
-    looks_put_back,
-    newest_of,
-    turn_of,
+    last_snapshot_age,
+    looks_rolled_back,
+    newest_snapshot,
+    snapshot_turn,
 )
-from agent.model.certificates import Issued
+from agent.model.certificates import IssuedCertificates
 from agent.model.cluster import Membership, MemberStatus, quorum_of
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
 from agent.model.known import Unknown, UnknownReason
-from agent.model.memory import CRASHES, LONGEST_GAP, Memory, is_settled
+from agent.model.memory import CRASH_LOOP_EXITS, LONGEST_EC2_GAP, Memory, is_settled
 from agent.model.observation import Observation
 from agent.model.policy import Policy
-from agent.model.work import Ended, Working, in_the_way
+from agent.model.work import TaskEnded, TaskRunning, blocking_task
 
 IDLE_CHECK_EVERY = timedelta(days=1)
 """An idle cluster takes no snapshots. This often the agent checks that the last one still exists."""
@@ -69,7 +69,7 @@ class Reads(StrEnum):
     REBALANCE = "rebalance"
     LISTENING = "listening"  # a connection to every instance's client port
     OTHERS = "others"  # the other members, for the member list
-    ASSEMBLY = "reports"  # the other agents' reports, and everything that the proof of a loss needs
+    REPORTS = "reports"  # the other agents' reports, and everything that the proof of a loss needs
     SNAPSHOTS = "snapshots"
     DRILL = "last_drill"
     ALARMS = "alarms"
@@ -87,18 +87,20 @@ def facts_to_read(o: Observation, memory: Memory, policy: Policy) -> frozenset[R
     wanted = {
         Reads.HEAD: _head_every(o, memory, policy),
         Reads.BUCKET: None if memory.bucket is not None else policy.patient_interval,
-        Reads.FLEET: None if fleet_every is None else max(fleet_every, least_fleet_interval(o, memory, policy)),
-        Reads.LIFECYCLE: policy.loop_interval if _has_data(o) and not memory.going_since else policy.busy_interval,
+        Reads.FLEET: None if fleet_every is None else max(fleet_every, min_fleet_interval(o, memory, policy)),
+        Reads.LIFECYCLE: policy.loop_interval
+        if _has_data(o) and not memory.terminating_since
+        else policy.busy_interval,
         Reads.REBALANCE: REBALANCE_EVERY,
         Reads.LISTENING: timedelta(0) if _may_form(o, memory) else None,
-        Reads.OTHERS: timedelta(0) if _needs_others(o) or memory.going_since else None,
-        Reads.ASSEMBLY: timedelta(0) if without_a_cluster(o, memory, policy) else None,
+        Reads.OTHERS: timedelta(0) if _needs_others(o) or memory.terminating_since else None,
+        Reads.REPORTS: timedelta(0) if without_a_cluster(o, memory, policy) else None,
         Reads.SNAPSHOTS: _snapshots_every(o, memory, policy),
         Reads.DRILL: _restore_test_every(o, memory, policy),
         Reads.DNS: _dns_every(o, memory, policy),
         Reads.TARGETS: _targets_every(o, memory, policy),
         Reads.ALARMS: policy.patient_interval if _reports_nospace(o) else None,
-        Reads.FOREIGN: _foreign_every(memory, policy) if o.beside_the_leader else None,
+        Reads.FOREIGN: _foreign_every(memory, policy) if o.local_is_leader else None,
         Reads.HOLD: _hold_every(memory, policy),
         Reads.AUTHORITIES: _authorities_every(o, memory, policy),
         Reads.TRUSTING: _trusting_every(o, memory, policy),
@@ -106,19 +108,19 @@ def facts_to_read(o: Observation, memory: Memory, policy: Policy) -> frozenset[R
     due = frozenset(read for read, every in wanted.items() if every is not None and _due(read, every, o, memory))
     if fleet_every is not None and _absence_timer_at_risk(o, memory, policy):
         due |= {Reads.FLEET}
-    if Reads.LISTENING in due and Reads.FLEET not in due and is_far_back(o, memory):
+    if Reads.LISTENING in due and Reads.FLEET not in due and is_far_back_in_queue(o, memory):
         due -= {Reads.LISTENING}
-    may_expire = Reads.SNAPSHOTS in due and turn_of(o.membership, o.local) == 0
+    may_expire = Reads.SNAPSHOTS in due and snapshot_turn(o.membership, o.local) == 0
     return due | {Reads.HEAD} if may_expire else due  # never expire snapshots by a cached generation record
 
 
 def _absence_timer_at_risk(o: Observation, memory: Memory, policy: Policy) -> bool:
     """Return whether to read the fleet despite a backoff: a longer gap would reset the timer of a missing instance."""
-    if not memory.listed_at or is_far_back(o, memory):
+    if not memory.listed_at or is_far_back_in_queue(o, memory):
         return False
     tried_at = memory.asked_at.get(Reads.FLEET)  # None after a round that filed a report
     paused = tried_at is None or o.now - tried_at >= min(policy.trouble_interval, policy.loop_interval)
-    return paused and LONGEST_GAP / 4 < o.now - memory.listed_at[-1] <= LONGEST_GAP
+    return paused and LONGEST_EC2_GAP / 4 < o.now - memory.listed_at[-1] <= LONGEST_EC2_GAP
 
 
 def _due(read: Reads, every: timedelta, o: Observation, memory: Memory) -> bool:
@@ -132,7 +134,7 @@ def _head_every(o: Observation, memory: Memory, policy: Policy) -> timedelta:
     if _long_without_a_leader(o, memory, policy):
         return timedelta(0)  # the generation may be proven lost in any round, or be replaced already
     formed = memory.head is not None and memory.formed is not None  # else joining instances wait for formed.json
-    if formed and (is_settled(o) or is_spare(o, memory)):
+    if formed and (is_settled(o) or is_standby(o, memory)):
         invalid = memory.head_unread is not None and memory.head_unread.why is UnknownReason.MALFORMED
         return min(INVALID_RECORD_EVERY, policy.head_interval) if invalid else policy.head_interval
     if isinstance(o.process, EtcdRunning) and not _is_not_yet_a_member(o):
@@ -164,23 +166,23 @@ def _snapshots_every(o: Observation, memory: Memory, policy: Policy) -> timedelt
     - An initial member that must restore a snapshot lists them periodically, because S3 may have archived it.
     """
     if not is_settled(o):
-        if without_a_cluster(o, memory, policy) or may_be_the_last(o, memory):
+        if without_a_cluster(o, memory, policy) or may_be_last_voter(o, memory):
             return timedelta(0)
         return policy.patient_interval if _restores_a_snapshot(o, memory) else None
-    turn = turn_of(o.membership, o.local)
-    if turn is None or in_the_way(o.work) is not None:
+    turn = snapshot_turn(o.membership, o.local)
+    if turn is None or blocking_task(o.work) is not None:
         return None
     head, listed = memory.head, memory.snapshots
     if head is None or listed is None or memory.snapshots_read_at is None:
         return policy.patient_interval
-    newest, age = newest_of(head, listed), age_of_the_last(head, listed)
+    newest, age = newest_snapshot(head, listed), last_snapshot_age(head, listed)
     if newest is None or age is None:
         return policy.patient_interval
     if policy.nospace and _reports_nospace(o):
         return policy.patient_interval  # compaction may go up to the newest snapshot
-    if isinstance(o.work, Ended) and memory.snapshots_read_at < o.work.at <= o.now:
+    if isinstance(o.work, TaskEnded) and memory.snapshots_read_at < o.work.at <= o.now:
         return timedelta(0)  # to see the task's snapshot, and the older ones that can now expire
-    if looks_put_back(o, memory, memory.manifest, head, listed):
+    if looks_rolled_back(o, memory, memory.manifest, head, listed):
         return policy.patient_interval
     if is_too_new(memory.manifest, [o.local]):
         return policy.patient_trouble_interval  # `status` warns of it until an older version has taken one
@@ -203,14 +205,14 @@ def _restore_test_every(o: Observation, memory: Memory, policy: Policy) -> timed
     not pass keeps reading, first or not: its alert lasts until it sees a passed test, which the operator may have run.
     """
     every = policy.drill_interval
-    if not every or not memory.snapshots or isinstance(o.work, Working):
+    if not every or not memory.snapshots or isinstance(o.work, TaskRunning):
         return None
     if memory.drill_in_doubt:
         return policy.head_interval
-    if not is_settled(o) or turn_of(o.membership, o.local) != 0:
+    if not is_settled(o) or snapshot_turn(o.membership, o.local) != 0:
         return None
     last, failed_at = memory.last_drill_at, memory.drill_failed_at
-    if failed_at is not None and o.now - failed_at < DRILL_AGAIN:
+    if failed_at is not None and o.now - failed_at < RESTORE_TEST_RETRY:
         return None
     return policy.patient_interval if last is None or o.now - last >= every else None
 
@@ -219,7 +221,7 @@ def _dns_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | No
     """The leader's agent reads periodically. A follower's reads after a membership change, with exponential backoff."""
     if policy.dns is None or not is_settled(o):
         return None
-    if not o.beside_the_leader:
+    if not o.local_is_leader:
         waited = unchecked_for(o, memory)
         return None if waited is None else min(waited / 2, policy.groups_interval)
     unsure = memory.published is None or memory.silent_since  # an unreachable voter's agent may publish it again
@@ -230,9 +232,9 @@ def _authorities_every(o: Observation, memory: Memory, policy: Policy) -> timede
     """The authorities are read rarely while the local certificates are fresh, because a rotation can wait."""
     if not policy.issues_certificates:
         return None
-    fresh = isinstance(o.issued, Issued) and not o.issued.is_worn(o.wall)
+    fresh = isinstance(o.issued, IssuedCertificates) and not o.issued.is_due_for_renewal(o.wall)
     wanted = (o.me.private_ip, policy.certificate_names)
-    fresh = fresh and isinstance(o.issued, Issued) and (o.issued.address, o.issued.names) == wanted
+    fresh = fresh and isinstance(o.issued, IssuedCertificates) and (o.issued.address, o.issued.names) == wanted
     if not fresh:
         return policy.patient_interval
     return policy.patient_trouble_interval if memory.must_reload else policy.head_interval
@@ -248,22 +250,22 @@ def _trusting_every(o: Observation, memory: Memory, policy: Policy) -> timedelta
 def _targets_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """Target groups are read at once when this member starts to serve or to leave, else to detect outside changes."""
     waits = memory.membership is not None and not _has_data(o)
-    if not policy.target_groups or not (is_settled(o) or is_spare(o, memory) or waits):
+    if not policy.target_groups or not (is_settled(o) or is_standby(o, memory) or waits):
         return None
-    ending = memory.spot if memory.spot is not None and memory.spot.takes_the_disk else None
-    if ending is not None and ending.at - o.wall < SHORT:
+    ending = memory.spot if memory.spot is not None and memory.spot.is_termination else None
+    if ending is not None and ending.at - o.wall < LEAVE_NOW_BELOW:
         return None
-    last, turned = memory.asked_at.get(Reads.TARGETS), (memory.serving_since, memory.going_since)
+    last, turned = memory.asked_at.get(Reads.TARGETS), (memory.serving_since, memory.terminating_since)
     if last is not None and any(each is not None and last < each for each in turned):
         return timedelta(0)
-    steady = memory.targets is not None and memory.going_since is None
+    steady = memory.targets is not None and memory.terminating_since is None
     return policy.groups_interval if steady else policy.patient_trouble_interval
 
 
 def _reports_nospace(o: Observation) -> bool:
     """Return whether the local etcd is the leader and its status reports a full database."""
     status = o.local
-    return o.beside_the_leader and isinstance(status, MemberStatus) and any("NOSPACE" in e for e in status.errors)
+    return o.local_is_leader and isinstance(status, MemberStatus) and any("NOSPACE" in e for e in status.errors)
 
 
 def _foreign_every(memory: Memory, policy: Policy) -> timedelta:
@@ -279,13 +281,13 @@ def _hold_every(memory: Memory, policy: Policy) -> timedelta:
 
 def waiting_interval(o: Observation, memory: Memory, policy: Policy) -> timedelta:
     """Return the time between rounds while something is in progress. It grows with the duration of the wait."""
-    if is_far_back(o, memory):
+    if is_far_back_in_queue(o, memory):
         return policy.patient_interval
-    since = memory.unsettled_since or memory.going_since
-    return growing(since, o.now, policy.busy_interval, policy.patient_interval)
+    since = memory.unsettled_since or memory.terminating_since
+    return growing_interval(since, o.now, policy.busy_interval, policy.patient_interval)
 
 
-def growing(since: datetime | None, now: datetime, least: timedelta, most: timedelta) -> timedelta:
+def growing_interval(since: datetime | None, now: datetime, least: timedelta, most: timedelta) -> timedelta:
     """Return a fixed share of the time elapsed since `since`, clamped to `least` and `most`."""
     waited = timedelta(0) if since is None else now - since
     return max(least, min(most, waited * SHARE_OF_THE_WAIT))
@@ -300,17 +302,17 @@ def _long_without_a_leader(o: Observation, memory: Memory, policy: Policy) -> bo
 def _fleet_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     if _recovering(o, memory):
         return timedelta(0)
-    if memory.going_since is not None:
-        return _trouble_interval(memory.going_since, o, policy)
+    if memory.terminating_since is not None:
+        return _trouble_interval(memory.terminating_since, o, policy)
     if is_settled(o):
         if memory.fleet is None or memory.arriving_since is not None:  # a launching hook may wait
             return policy.patient_trouble_interval
-        if not o.beside_the_leader and misses_a_member(o, memory):
+        if not o.local_is_leader and has_unresponsive_member(o, memory):
             return policy.patient_trouble_interval
-        if not o.beside_the_leader:
+        if not o.local_is_leader:
             return policy.fleet_interval if _may_need_protection(o, memory, policy) else None
         return _interval_if_unresponsive(memory, o, policy) or policy.fleet_interval
-    if is_spare(o, memory):
+    if is_standby(o, memory):
         return policy.fleet_interval
     if _restarts_in_place(o) and memory.etcd_short_lives == 0 and not without_a_cluster(o, memory, policy):
         return None  # a crash-looping member may have been removed, and only EC2 knows where to ask
@@ -321,7 +323,9 @@ def _may_need_protection(o: Observation, memory: Memory, policy: Policy) -> bool
     """Return whether scale-in protection may have to change. That depends on desired capacity and lifecycle states."""
     voters = o.membership.voters if isinstance(o.membership, Membership) else ()
     silent = any(not o.answers.answered(each.id) for each in voters)
-    return policy.protect_voters and bool(is_unsure(memory) or silent or len(voters) - quorum_of(len(voters)) < 1)
+    return policy.protect_voters and bool(
+        may_be_protected(memory) or silent or len(voters) - quorum_of(len(voters)) < 1
+    )
 
 
 def _interval_if_unresponsive(memory: Memory, o: Observation, policy: Policy) -> timedelta | None:
@@ -331,10 +335,10 @@ def _interval_if_unresponsive(memory: Memory, o: Observation, policy: Policy) ->
 
 
 def _trouble_interval(since: datetime | None, o: Observation, policy: Policy) -> timedelta:
-    return growing(since, o.now, policy.trouble_interval, policy.patient_trouble_interval)
+    return growing_interval(since, o.now, policy.trouble_interval, policy.patient_trouble_interval)
 
 
-def is_spare(o: Observation, memory: Memory) -> bool:
+def is_standby(o: Observation, memory: Memory) -> bool:
     """Return whether the local etcd is a learner in a cluster that last had a quorum and all the voters it needs."""
     if not isinstance(o.local, MemberStatus) or not o.local.is_learner or o.local.leader is None:
         return False
@@ -352,7 +356,7 @@ def _restarts_in_place(o: Observation) -> bool:
         return False
     moved = (o.disk.identity.instance, o.disk.identity.peer_url) != (o.me.instance, o.me.peer_url)
     learner = isinstance(o.local, MemberStatus) and o.local.is_learner
-    return o.disk.data is Data.PRESENT and not moved and not learner and not changes_the_version(o)
+    return o.disk.data is Data.PRESENT and not moved and not learner and not changes_version(o)
 
 
 def _has_data(o: Observation) -> bool:
@@ -369,17 +373,17 @@ def _is_not_yet_a_member(o: Observation) -> bool:
     return stage is not Stage.MEMBER
 
 
-def ails(o: Observation, memory: Memory) -> bool:
+def keeps_failing(o: Observation, memory: Memory) -> bool:
     """Return whether etcd keeps failing to start, so that the round inspects its data files and the host."""
     if not isinstance(o.process, EtcdStopped) or not _has_data(o):
         return False
-    return memory.etcd_short_lives >= CRASHES or memory.etcd_refused
+    return memory.etcd_short_lives >= CRASH_LOOP_EXITS or memory.etcd_refused
 
 
-def may_be_the_last(o: Observation, memory: Memory) -> bool:
+def may_be_last_voter(o: Observation, memory: Memory) -> bool:
     """Return whether this terminating instance has a stopped etcd and no quorum. Its raft log must be saved at once."""
     stopped = isinstance(o.process, EtcdStopped) and _has_data(o)
-    return stopped and memory.going_since is not None and isinstance(o.membership, Unknown)
+    return stopped and memory.terminating_since is not None and isinstance(o.membership, Unknown)
 
 
 def _needs_others(o: Observation) -> bool:

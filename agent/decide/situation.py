@@ -12,16 +12,23 @@ from datetime import timedelta
 from agent.model.actions import Action, Blocker, Decision, Wait
 from agent.model.cluster import Member, Membership
 from agent.model.disk import Data, Disk, EtcdProcess, EtcdRunning, Identity
-from agent.model.fleet import GOING, OLD_ENOUGH, UNKNOWN_FOR, Described, Fleet, InstanceState
+from agent.model.fleet import (
+    SHUTTING_DOWN_OR_TERMINATED,
+    TERMINATED_LISTED_FOR,
+    UNKNOWN_FOR,
+    Fleet,
+    FleetDescription,
+    InstanceState,
+)
 from agent.model.founders import instance_of
 from agent.model.generation import GenerationRecord
 from agent.model.known import Unknown
 from agent.model.memory import Memory
 from agent.model.observation import Me, Observation
 from agent.model.policy import Policy
-from agent.model.spot import NOTICE, SpotNotice
+from agent.model.spot import LONGEST_NOTICE, SpotNotice
 from agent.model.unlisted import described
-from agent.model.work import Ended, Task, in_the_way
+from agent.model.work import Task, TaskEnded, blocking_task
 
 RETRY = timedelta(seconds=2)
 RETRY_AT_MOST = timedelta(minutes=1)
@@ -60,32 +67,32 @@ class Situation:
         return self.memory.head if isinstance(self.o.head, Unknown) else self.o.head
 
     @property
-    def fleet_lately(self) -> Fleet | None:
+    def recent_fleet(self) -> Fleet | None:
         """A complete fleet listing from the last few seconds, or None if there is none or EC2 has refused one since.
 
         Use it to count instances, never to remove a member.
         """
-        recent = self.described_lately
+        recent = self.recent_listing
         return recent if isinstance(recent, Fleet) else None
 
     @property
-    def described_lately(self) -> Described | None:
+    def recent_listing(self) -> FleetDescription | None:
         """EC2's answer from the last few seconds. It may be partial, and says nothing about instances that it omits."""
         now = described(self.o.fleet)
         if now is not None:
             return now
-        (listing, read_at), window = self.memory.last_told, 3 * self.policy.patient_trouble_interval
+        (listing, read_at), window = self.memory.last_described, 3 * self.policy.patient_trouble_interval
         return listing if read_at and self.o.now - read_at <= window else None
 
     @property
     def leaving(self) -> bool:
         """Whether Auto Scaling is terminating this instance, or AWS is reclaiming it together with its disk."""
-        return self.group_terminates or (self.spot is not None and self.spot.takes_the_disk)
+        return self.group_terminates or (self.spot is not None and self.spot.is_termination)
 
     @property
-    def hears_of_its_end(self) -> bool:
+    def imds_reports_termination(self) -> bool:
         """Like `leaving`, but IMDS says so in this round. A remembered answer must not change the membership."""
-        taken = isinstance(self.o.spot, SpotNotice) and self.o.spot.takes_the_disk
+        taken = isinstance(self.o.spot, SpotNotice) and self.o.spot.is_termination
         return self.o.leaving or taken
 
     @property
@@ -100,10 +107,10 @@ class Situation:
         The local clock may be wrong, so the deadline is at most the longest notice period after the notice was first
         seen. An underestimate is harmless: it only shortens the wait for other members.
         """
-        if self.spot is None or not self.spot.takes_the_disk:
+        if self.spot is None or not self.spot.is_termination:
             return None
         heard = self.memory.spot_since or self.o.now
-        return min(self.spot.at - self.o.wall, heard + NOTICE - self.o.now)
+        return min(self.spot.at - self.o.wall, heard + LONGEST_NOTICE - self.o.now)
 
     @property
     def group_terminates(self) -> bool:
@@ -132,9 +139,9 @@ class Situation:
     def task_is_due(self) -> bool:
         """Whether a task may start: no other task blocks it, and the backoff after the last failure is over."""
         work = self.o.work
-        if in_the_way(work) is not None:
+        if blocking_task(work) is not None:
             return False
-        if not isinstance(work, Ended) or work.trouble is None:
+        if not isinstance(work, TaskEnded) or work.trouble is None:
             return True
         doublings = max(0, min(self.memory.failures - 1, 10))
         return self.o.now - work.at >= min(RETRY * 2.0**doublings, RETRY_AT_MOST)
@@ -142,7 +149,7 @@ class Situation:
     def refused(self, task: Task) -> str | None:
         """Return the reason if this task was the last to run and failed permanently, else None."""
         work = self.o.work
-        if not isinstance(work, Ended) or work.task != task or not work.final:
+        if not isinstance(work, TaskEnded) or work.task != task or not work.final:
             return None
         return None if work.trouble is None else work.trouble.detail
 
@@ -155,13 +162,13 @@ class Situation:
             return membership.find(identity.member_id)
         return next(iter(membership.named(identity.instance)), None)
 
-    def proof_of_end(self, member: Member) -> str | None:
+    def proof_of_termination(self, member: Member) -> str | None:
         """Return the proof that this member's instance can never come back, or None if there is no proof.
 
         Only EC2's answer of this round counts. Each of these is a proof:
         - The instance is shutting down or terminated.
         - Its Auto Scaling group reports that it terminated the instance.
-        - EC2 has not known the instance for `UNKNOWN_FOR`, and the member is older than `OLD_ENOUGH`. That excludes an
+        - EC2 has not known the instance for `UNKNOWN_FOR`, and the member is older than `TERMINATED_LISTED_FOR`. That excludes an
           instance too new to be listed (AWS lists a terminated one for "usually less than an hour").
 
         Unless the instance is shutting down, a member that answers is alive: its volume may have moved. A listing that
@@ -183,12 +190,16 @@ class Situation:
         if fleet.find(self.me.instance) is None:
             return None
         if instance is not None:
-            return f"EC2 says that {instance.id} is {instance.state}" if instance.state in GOING else None
+            return (
+                f"EC2 says that {instance.id} is {instance.state}"
+                if instance.state in SHUTTING_DOWN_OR_TERMINATED
+                else None
+            )
         if name in fleet.ended_by_group:
             return f"its Auto Scaling group reports that it terminated {name}"
         unknown_for = self.o.now - self.memory.ended_since.get(name, self.o.now)
         seen_since = self.memory.seen_since.get(member.id, self.o.now)
-        old = self.o.now - seen_since >= OLD_ENOUGH
+        old = self.o.now - seen_since >= TERMINATED_LISTED_FOR
         if name in fleet.unheard_of and unknown_for >= UNKNOWN_FOR and old:
             return f"EC2 has not known {name} for minutes, and the member is older than an hour"
         return None

@@ -35,7 +35,7 @@ def may_stand_in(since: datetime | None, o: Observation) -> bool:
     return _is_overdue(since, o) and (o.hold == NOT_ASKED or not isinstance(o.hold, Unknown))
 
 
-def checks_the_others(o: Observation, memory: Memory) -> bool:
+def polls_other_members(o: Observation, memory: Memory) -> bool:
     """Return whether a follower's agent polls the other members in this round."""
     last = memory.as_of or o.now
     stalls = any(each.since < last for each in memory.learners.values())
@@ -44,7 +44,7 @@ def checks_the_others(o: Observation, memory: Memory) -> bool:
     )
 
 
-def show_trouble(answers: Answers) -> bool:
+def has_unhealthy_member(answers: Answers) -> bool:
     """Return whether a member does not answer, or a learner has no leader or is far behind."""
     return any(
         isinstance(each, Unknown)
@@ -53,6 +53,6 @@ def show_trouble(answers: Answers) -> bool:
     )
 
 
-def misses_a_member(o: Observation, memory: Memory) -> bool:
+def has_unresponsive_member(o: Observation, memory: Memory) -> bool:
     """Return whether a member has been unresponsive for so long that a follower's agent asks EC2 about it."""
     return _is_overdue(min(memory.silent_since.values(), default=None), o)

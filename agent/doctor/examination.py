@@ -15,7 +15,7 @@ from agent.doctor.finding import Finding, unknown
 from agent.doctor.judging import installation
 from agent.doctor.looking import installation as looking
 from agent.doctor.looking.known import known
-from agent.model.addresses import in_url
+from agent.model.addresses import url_host
 from agent.model.disk import EtcdProcess, EtcdRunning
 from agent.model.faults import Refused
 from agent.model.known import Unknown, UnknownReason
@@ -30,7 +30,7 @@ SYSTEMD_RUN_DIR = Path("/run/systemd/system")
 """A directory that exists if systemd is PID 1: sd_booted(3)."""
 
 
-def of_an_image(settings: Settings, settings_file: Path, missing: Sequence[Problem]) -> Iterator[Finding]:
+def examine_image(settings: Settings, settings_file: Path, missing: Sequence[Problem]) -> Iterator[Finding]:
     """Run the checks that need no AWS, IMDS or running service."""
     data_root = settings.etcd.data_root
     yield from installation.judge_image_settings(missing)
@@ -40,16 +40,16 @@ def of_an_image(settings: Settings, settings_file: Path, missing: Sequence[Probl
     yield from installation.judge_image_data_root(facts.data_root, data_root)
 
 
-def of_an_instance(settings: Settings, settings_file: Path) -> Iterator[Finding]:
+def examine_instance(settings: Settings, settings_file: Path) -> Iterator[Finding]:
     """Run all checks of an instance. This is safe while the agent and etcd are running."""
-    from agent.daemon.wiring import Silence, metadata, supervisor
+    from agent.daemon.wiring import NullCounter, metadata, supervisor
     from agent.doctor.looking import disk
     from agent.system.clock import SystemClock
 
     disk.lower_priority()
     clock = SystemClock()
     facts = looking.installation(settings_file, settings.etcd.data_root)
-    imds = known(lambda: metadata(settings, Silence()))
+    imds = known(lambda: metadata(settings, NullCounter()))
     me = imds if isinstance(imds, Unknown) else known(imds.me)
     etcd = known(supervisor(settings, clock).state)
     yield from _versions(settings, facts)
@@ -98,7 +98,7 @@ def _disk(
     from agent.doctor.judging import disk as judging
     from agent.doctor.looking import disk
 
-    metrics = f"http://{in_url(_address(me))}:{settings.etcd.metrics_port}" if isinstance(etcd, EtcdRunning) else None
+    metrics = f"http://{url_host(_address(me))}:{settings.etcd.metrics_port}" if isinstance(etcd, EtcdRunning) else None
     facts = disk.disk(settings.etcd.data_root, clock, metrics)
     heartbeat = timedelta(milliseconds=settings.etcd.heartbeat_ms)
     yield from judging.judge(facts, account, settings.etcd.quota_backend_bytes, heartbeat)
@@ -131,9 +131,9 @@ def _ports(settings: Settings, etcd: EtcdProcess | Unknown, me: Me | Unknown) ->
 
 def _agent_instance(settings: Settings) -> str:
     """Return the instance ID that the running agent reports. It is empty until the first round has ended."""
-    from agent.daemon.status_client import ask_the_agent
+    from agent.daemon.status_client import read_agent_status
 
-    status = ask_the_agent(settings)
+    status = read_agent_status(settings)
     if "decision" not in status:
         raise Refused("the response is not an agent's status", UnknownReason.MALFORMED)
     return str(status.get("instance") or "")
@@ -204,19 +204,19 @@ def _region(imds: Imds | Unknown) -> str:
 def _aws(settings: Settings, region: str, imds: Imds | Unknown, me: Me | Unknown) -> Iterator[Finding]:
     from agent.aws.hazards import look
     from agent.aws.objects import Objects
-    from agent.daemon.wiring import OPERATOR, Silence, aws_of, cloud_of, scope_of
+    from agent.daemon.wiring import OPERATOR, NullCounter, aws_session, cloud_client, iam_scope
     from agent.doctor.judging import bucket, discovery, hazards, permissions
     from agent.doctor.looking import aws as looking_at_aws
 
     storage, tags = settings.storage, settings.discovery.tags
-    aws = known(lambda: aws_of(settings, region, Silence()))
+    aws = known(lambda: aws_session(settings, region, NullCounter()))
     if isinstance(aws, Unknown):
         yield unknown("aws", aws, "fleet, permissions and bucket were not checked", "fix the agent's environment")
         return
     instance_id = None if isinstance(me, Unknown) else me.instance
     here = OPERATOR if isinstance(me, Unknown) else me
     cloud = (
-        cloud_of(settings, aws, here)
+        cloud_client(settings, aws, here)
         if instance_id or tags
         else Unknown(UnknownReason.OURS, "no instance ID and no tags")
     )
@@ -230,7 +230,7 @@ def _aws(settings: Settings, region: str, imds: Imds | Unknown, me: Me | Unknown
     objects = Objects(aws, storage.bucket, storage.prefix, settings.cluster.name, storage.kms_key_id)
     rules = looking_at_aws.bucket(objects)
     yield from bucket.judge(rules)
-    scope = scope_of(settings)
+    scope = iam_scope(settings)
     context = looking_at_aws.TrialContext(
         aws, objects, found.own_group, instance_id or "", rules.precondition, scope.parameters, scope.target_groups
     )

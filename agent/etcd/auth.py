@@ -24,7 +24,7 @@ from typing import Any, Final
 
 from agent.etcd import lazily as lib
 from agent.etcd.channels import Link
-from agent.etcd.errors import AUTHENTICATION, wants_an_identity
+from agent.etcd.errors import AUTHENTICATION, needs_token
 from agent.model.faults import Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
@@ -101,7 +101,7 @@ class Tokens:
         Returns False if the call failed for another reason or no login is configured. Raises Unavailable(OURS) if the
         password cannot be read or etcd rejects it.
         """
-        if self._login is None or not wants_an_identity(error.details() or ""):
+        if self._login is None or not needs_token(error.details() or ""):
             return False
         with self._lock:
             refused = self._refused.get(link.endpoint)

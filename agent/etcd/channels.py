@@ -14,7 +14,7 @@ from typing import Any, Final, Generic, TypeVar
 from urllib.parse import urlsplit
 
 from agent.etcd import lazily as lib
-from agent.etcd.protobuf_fields import texts
+from agent.etcd.protobuf_fields import bytes_fields
 from agent.model.faults import Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
@@ -45,10 +45,10 @@ OPTIONS: Final = (
     ("grpc.max_send_message_length", 64 * 1024),
 )
 
-BATCH: Final = 16
+BATCH_SIZE: Final = 16
 """The number of endpoints that are queried at once. It exceeds the size of a cluster."""
 
-MAX_CHANNELS: Final = BATCH + 4
+MAX_CHANNELS: Final = BATCH_SIZE + 4
 """One batch plus the channels of other threads. The limit keeps channels to terminated instances from piling up."""
 
 DEFAULT_PORT: Final = 2379
@@ -142,10 +142,10 @@ class Link:
 
 def _blob_of(message: bytes) -> bytes:
     """Return field 3 of an etcdserverpb.SnapshotResponse, or no bytes if it is absent."""
-    return texts(message).get(3, b"")
+    return bytes_fields(message).get(3, b"")
 
 
-class Links:
+class LinkPool:
     """The pool of open channels, by endpoint. Thread-safe."""
 
     def __init__(self, tls: TlsFiles | None) -> None:

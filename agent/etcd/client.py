@@ -18,11 +18,11 @@ from typing import Any, TypeVar
 
 from agent.etcd import lazily as lib
 from agent.etcd.auth import Login, Tokens
-from agent.etcd.channels import BATCH, Answer, Link, Links, Method, Request, TlsFiles
-from agent.etcd.errors import trouble
+from agent.etcd.channels import BATCH_SIZE, Answer, Link, LinkPool, Method, Request, TlsFiles
+from agent.etcd.errors import translate_error
 from agent.etcd.listeners import accepting
 from agent.etcd.metrics import leader_seen
-from agent.etcd.stream import pieces
+from agent.etcd.stream import snapshot_chunks
 from agent.model.cluster import Alarm, AlarmKind, Member, Membership, MemberStatus
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, ClusterId, MemberId, PeerUrl
@@ -32,7 +32,7 @@ from agent.model.versions import Minor, dotted
 
 T = TypeVar("T")
 
-BATCHES_WITHIN = 4
+BATCH_DEADLINES = 4
 """The number of Status deadlines after which no new batch starts. It bounds a round if many endpoints hang."""
 
 OnCall = Callable[[str, str, float], None]
@@ -72,7 +72,7 @@ class EtcdClient:
         on_call: OnCall = lambda *_: None,
         login: Login | None = None,
     ) -> None:
-        self._links = Links(tls)
+        self._links = LinkPool(tls)
         self._tokens = Tokens(login)
         self._deadlines = deadlines or Deadlines()
         self._on_call = on_call
@@ -84,12 +84,12 @@ class EtcdClient:
         return self._status_from(endpoint, response)
 
     def statuses(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, MemberStatus | Unknown]:
-        """Return the status of each endpoint. Up to `BATCH` endpoints take one Status deadline together.
+        """Return the status of each endpoint. Up to `BATCH_SIZE` endpoints take one Status deadline together.
 
         With more endpoints, only those that accept a connection are queried, batch by batch. Most instances of a large
         fleet run no etcd, and each batch of them would take a whole deadline.
         """
-        if len(endpoints) <= BATCH:
+        if len(endpoints) <= BATCH_SIZE:
             return self._batch(endpoints, self._links.to)
         connected = [each for each in endpoints if self._links.is_open(each)]
         others = [each for each in endpoints if each not in connected]
@@ -100,13 +100,13 @@ class EtcdClient:
 
     def _batches(self, endpoints: Sequence[ClientUrl]) -> dict[ClientUrl, MemberStatus | Unknown]:
         """Query in batches. Only the first uses the pool: more would evict the channels of other threads."""
-        end = perf_counter() + BATCHES_WITHIN * self._deadlines.status.total_seconds()
-        results = self._batch(endpoints[:BATCH], self._links.to)
-        for start in range(BATCH, len(endpoints), BATCH):
+        end = perf_counter() + BATCH_DEADLINES * self._deadlines.status.total_seconds()
+        results = self._batch(endpoints[:BATCH_SIZE], self._links.to)
+        for start in range(BATCH_SIZE, len(endpoints), BATCH_SIZE):
             if perf_counter() > end:
                 late = Unknown(UnknownReason.TIMEOUT, f"not asked: the {start} endpoints before it took too long")
                 return results | dict.fromkeys(endpoints[start:], late)
-            results |= self._batch_dedicated(endpoints[start : start + BATCH])
+            results |= self._batch_dedicated(endpoints[start : start + BATCH_SIZE])
         return results
 
     def _batch_dedicated(self, endpoints: Sequence[ClientUrl]) -> dict[ClientUrl, MemberStatus | Unknown]:
@@ -152,7 +152,7 @@ class EtcdClient:
             ClusterId(listed.header.cluster_id), tuple(_member_from(each) for each in listed.members), via=endpoint
         )
 
-    def members_locally(self, endpoint: ClientUrl) -> tuple[MemberEntry, ...]:
+    def local_member_list(self, endpoint: ClientUrl) -> tuple[MemberEntry, ...]:
         """Return the member list that this member has applied. Works without a leader."""
         link = self._links.to(endpoint)
         request = lib.wire.MemberListRequest(linearizable=False)
@@ -241,7 +241,7 @@ class EtcdClient:
         try:
             yield from self._snapshot_chunks(link)
         except lib.grpc.RpcError as error:
-            fault = trouble(f"Snapshot at {endpoint}", *_code_and_details(error))
+            fault = translate_error(f"Snapshot at {endpoint}", *_code_and_details(error))
             result = "refused" if isinstance(fault, Refused) else fault.unknown.why.value
             raise fault from error
         except Unavailable as fault:
@@ -255,7 +255,7 @@ class EtcdClient:
         """Stream the snapshot, logging in if needed. etcd authenticates before the first chunk, so none repeats."""
         timeout = self._deadlines.progress
         try:
-            yield from pieces(link, timeout, self._tokens.metadata(link.endpoint))
+            yield from snapshot_chunks(link, timeout, self._tokens.metadata(link.endpoint))
         except lib.grpc.RpcError as error:
             try:
                 renewed = self._tokens.renew(link, error, timeout)
@@ -265,7 +265,7 @@ class EtcdClient:
                 raise Unavailable(UnknownReason.STRANGER, fault.unknown.detail) from error
             if not renewed:
                 raise
-            yield from pieces(link, timeout, self._tokens.metadata(link.endpoint))
+            yield from snapshot_chunks(link, timeout, self._tokens.metadata(link.endpoint))
 
     def add_learner(self, endpoint: ClientUrl, peer_url: PeerUrl) -> MemberId:
         """Add a learner and return its ID. etcd refuses until the member has been connected to its voters for 5 s."""
@@ -383,7 +383,7 @@ class EtcdClient:
         except lib.grpc.RpcError as error:
             if method.name == "Status" and error.code().name in NO_RESPONSE_CODES:
                 self._tokens.forget(link.endpoint)
-            fault = trouble(f"{method.name} at {link.endpoint}", *_code_and_details(error))
+            fault = translate_error(f"{method.name} at {link.endpoint}", *_code_and_details(error))
             result = "refused" if isinstance(fault, Refused) else fault.unknown.why.value
             self._on_call(method.name, result, perf_counter() - started)
             raise fault from error

@@ -83,18 +83,18 @@ DEADLINE_AT_THE_SERVER = (
 
 
 @dataclass(frozen=True, slots=True)
-class Meaning:
+class Classification:
     """The reason why a call failed, and whether the server definitely refused it."""
 
     why: UnknownReason
     refused: bool = False
 
 
-DENIED = Meaning(UnknownReason.DENIED, refused=True)
-OURS = Meaning(UnknownReason.OURS)
-FAILED = Meaning(UnknownReason.FAILED)
-TIMEOUT = Meaning(UnknownReason.TIMEOUT)
-UNREACHABLE = Meaning(UnknownReason.UNREACHABLE)
+DENIED = Classification(UnknownReason.DENIED, refused=True)
+OURS = Classification(UnknownReason.OURS)
+FAILED = Classification(UnknownReason.FAILED)
+TIMEOUT = Classification(UnknownReason.TIMEOUT)
+UNREACHABLE = Classification(UnknownReason.UNREACHABLE)
 
 BY_CODE = {
     "UNAUTHENTICATED": OURS,
@@ -102,12 +102,12 @@ BY_CODE = {
     "DEADLINE_EXCEEDED": TIMEOUT,
     "CANCELLED": UNREACHABLE,  # the agent closed the channel because the TLS files changed
     "UNIMPLEMENTED": DENIED,  # an etcd without this call, or not an etcd
-    "RESOURCE_EXHAUSTED": Meaning(UnknownReason.THROTTLED),
-    "INTERNAL": Meaning(UnknownReason.MALFORMED),  # also an answer that does not parse
+    "RESOURCE_EXHAUSTED": Classification(UnknownReason.THROTTLED),
+    "INTERNAL": Classification(UnknownReason.MALFORMED),  # also an answer that does not parse
 }
 
 
-def meaning(code: lib.grpc.StatusCode, details: str) -> Meaning:
+def classify(code: lib.grpc.StatusCode, details: str) -> Classification:
     """Classify a failed call as a fault of etcd, the network or this instance."""
     if details.startswith(REFUSALS):
         return DENIED
@@ -120,7 +120,7 @@ def meaning(code: lib.grpc.StatusCode, details: str) -> Meaning:
     return BY_CODE.get(code.name, FAILED)
 
 
-def _unavailable(details: str) -> Meaning:
+def _unavailable(details: str) -> Classification:
     if details.startswith("etcdserver: "):
         return FAILED  # no leader, leader lost during the call, or shutting down: a write may have been applied
     if any(text in details for text in SLOW_HANDSHAKE):
@@ -138,14 +138,14 @@ def _closed_on_connect(details: str) -> bool:
     return details.startswith("failed to connect to all addresses") and details.endswith("Socket closed")
 
 
-def wants_an_identity(details: str) -> bool:
+def needs_token(details: str) -> bool:
     """Return whether the call had no effect and may succeed with a new token."""
     return details.startswith(AUTHENTICATION) and details.endswith(UNAUTHENTICATED)
 
 
-def trouble(doing: str, code: lib.grpc.StatusCode, details: str) -> Unavailable | Refused:
+def translate_error(doing: str, code: lib.grpc.StatusCode, details: str) -> Unavailable | Refused:
     """Return the error to raise. Its text is `doing` and the relevant part of the details, on one line."""
-    classified = meaning(code, details)
+    classified = classify(code, details)
     cause = details.rpartition("last error: ")[2] or code.name
     text = f"{doing}: {cause}"
     return Refused(text, classified.why) if classified.refused else Unavailable(classified.why, text)

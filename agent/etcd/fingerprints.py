@@ -9,7 +9,7 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.snapshot import Fingerprint, Manifest
 
 
-def look(etcd: EtcdClient, endpoint: ClientUrl, revision: int) -> Fingerprint | Unknown:
+def fingerprint_at(etcd: EtcdClient, endpoint: ClientUrl, revision: int) -> Fingerprint | Unknown:
     """Return the fingerprint at a revision, or Unknown, e.g. after a compaction or if etcd rejects the agent."""
     try:
         hashed = _hash_at(etcd, endpoint, revision)
@@ -34,10 +34,10 @@ def _hash_at(etcd: EtcdClient, endpoint: ClientUrl, revision: int) -> HashKv:
     return hashed
 
 
-def look_now(etcd: EtcdClient, endpoint: ClientUrl) -> Fingerprint | Unknown:
+def current_fingerprint(etcd: EtcdClient, endpoint: ClientUrl) -> Fingerprint | Unknown:
     """Return the fingerprint at the current revision of an etcd that receives no writes."""
     try:
-        return look(etcd, endpoint, etcd.status(endpoint).revision)
+        return fingerprint_at(etcd, endpoint, etcd.status(endpoint).revision)
     except (Unavailable, Refused) as trouble:
         return trouble.unknown
 
@@ -59,7 +59,7 @@ def differences(manifest: Manifest, revision: int, seen: Fingerprint | Unknown) 
     return found
 
 
-def compared(manifest: Manifest, seen: Fingerprint | Unknown) -> str:
+def describe_match(manifest: Manifest, seen: Fingerprint | Unknown) -> str:
     """Describe what was compared with the manifest, for a restore test that passed."""
     if manifest.fingerprint is not None and isinstance(seen, Fingerprint):
         return "revision, key count and HashKV are as the manifest says"

@@ -46,22 +46,22 @@ def fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
         yield tag >> 3, value
 
 
-def numbers(data: bytes) -> dict[int, int]:
+def int_fields(data: bytes) -> dict[int, int]:
     """Return the last value of each integer field. An absent field is omitted, and means 0."""
     return {field: value for field, value in fields(data) if isinstance(value, int)}
 
 
-def texts(data: bytes) -> dict[int, bytes]:
+def bytes_fields(data: bytes) -> dict[int, bytes]:
     """Return the last value of each bytes field."""
     return {field: value for field, value in fields(data) if isinstance(value, bytes)}
 
 
-def encoded(*values: int) -> bytes:
+def encode_ints(*values: int) -> bytes:
     """Encode the values as integer fields 1, 2, 3 and so on."""
-    return b"".join(bytes([field << 3]) + as_varint(value) for field, value in enumerate(values, start=1))
+    return b"".join(bytes([field << 3]) + encode_varint(value) for field, value in enumerate(values, start=1))
 
 
-def as_varint(number: int) -> bytes:
+def encode_varint(number: int) -> bytes:
     parts = bytearray()
     while number >= 0x80:
         parts.append(number & 0x7F | 0x80)

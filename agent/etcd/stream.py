@@ -21,7 +21,7 @@ CHECKS_PER_TIMEOUT = 10
 """The number of checks per timeout. A stalled stream is cancelled at most 10% late."""
 
 
-def pieces(link: Link, timeout: timedelta, metadata: Metadata = ()) -> Iterator[bytes]:
+def snapshot_chunks(link: Link, timeout: timedelta, metadata: Metadata = ()) -> Iterator[bytes]:
     """Yield the snapshot's chunks. Raises gRPC's errors unchanged, and Unavailable(TIMEOUT) if the stream stalls."""
     call = link.snapshot.call(lib.etcdrpc.SnapshotRequest(), metadata=metadata)
     watcher = _Watcher(call, timeout.total_seconds())

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from agent.etcd.files import bolt
 from agent.etcd.files.damage import Damage
-from agent.etcd.files.inspection import SegmentMemory, survey
+from agent.etcd.files.inspection import SegmentCache, survey
 from agent.etcd.files.v2_requests import v2_requests_to_replay
 from agent.host import etcd_exit, version_note
 from agent.host.disk import DataRoot
@@ -23,7 +23,7 @@ from agent.host.start_failures import FlagTrials, find_failure, is_in_use
 from agent.host.supervisor import Supervisor
 from agent.model.actions import Launch
 from agent.model.disk import Data, Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, StartFailure
-from agent.model.faults import Refused, Trouble, Unavailable
+from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import Nonce, PeerUrl
 from agent.model.known import UnknownReason
 from agent.model.members import Damaged, DataInspection
@@ -50,7 +50,7 @@ class InstanceHost:
         self._settings = settings
         self._stop_timeout = stop_timeout
         self._binary = binary
-        self._segments = SegmentMemory()
+        self._segments = SegmentCache()
         self._flags = FlagTrials(binary, settings)
         self._bumps: tuple[object, bool] | None = None
         self.etcd_version: Callable[[], str] = EtcdBinary(binary).version
@@ -100,7 +100,7 @@ class InstanceHost:
 
     def _data_is_at_fault(self) -> bool:
         state = self.process()
-        with suppress(Trouble):
+        with suppress(CallError):
             return (isinstance(state, EtcdStopped) and state.lost_entries) or isinstance(self.survey(), Damaged)
         return False
 
@@ -127,7 +127,7 @@ class InstanceHost:
         state = self._supervisor.state()
         if isinstance(state, EtcdRunning):
             return replace(state, peer_urls=_listen_peer_urls(state.pid))
-        message = etcd_exit.fatal_message(self._disk.root / etcd_exit.COPY) if _has_failed(state) else ""
+        message = etcd_exit.fatal_message(self._disk.root / etcd_exit.LOG_COPY) if _has_failed(state) else ""
         return replace(state, message=message)
 
     def start(self, launch: Launch) -> None:
@@ -138,9 +138,9 @@ class InstanceHost:
         version, root = self.etcd_version(), self._disk.root
         environment = etcd_environment(launch, etcd, version)
         is_retry = _has_failed(self._supervisor.state())
-        etcd_exit.discard_the_copy(root)
+        etcd_exit.discard_log_copy(root)
         self._flags.forget()
-        self._supervisor.start(etcd_exit.with_a_copy(environment, root, version) if is_retry else environment)
+        self._supervisor.start(etcd_exit.with_log_copy(environment, root, version) if is_retry else environment)
 
     def stop(self) -> None:
         self._supervisor.stop(self._stop_timeout)

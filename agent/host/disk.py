@@ -32,7 +32,7 @@ from agent.etcd.files.data_directory import state_of
 from agent.host import identity_file, quarantine
 from agent.host.scratch import remove_unless_in_use
 from agent.interfaces import Clock
-from agent.model.disk import BROKEN, Data, Disk, Identity
+from agent.model.disk import BROKEN_SUFFIX, Data, Disk, Identity
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import Nonce
 from agent.model.known import UnknownReason
@@ -40,7 +40,7 @@ from agent.system import durable
 
 SOURCE_SNAPSHOT = re.compile(r"seed-([0-9a-f]{64})-([0-9a-f]+)\.db")
 RESTORED = re.compile(r"restored-([0-9A-Za-z]+)-([0-9a-f]+)")
-QUARANTINED_AS_BROKEN = re.compile(rf"(\d{{8}}T\d{{6}}Z)-.*-{BROKEN}(\.\d+)?")
+QUARANTINED_AS_BROKEN = re.compile(rf"(\d{{8}}T\d{{6}}Z)-.*-{BROKEN_SUFFIX}(\.\d+)?")
 SLUG = re.compile(r"[^a-z0-9.]+")
 ATTEMPTS = 100
 

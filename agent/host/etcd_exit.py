@@ -14,7 +14,7 @@ from pathlib import Path
 
 from agent.model.cluster import minor_of
 
-COPY = "etcd-retry.log"
+LOG_COPY = "etcd-retry.log"
 TAIL_BYTES = 64 << 10
 MESSAGE_CHARACTERS = 300
 
@@ -24,10 +24,10 @@ PLAIN_PATH = re.compile(r"[\w/.+-]+", re.ASCII)
 FATAL = re.compile(r'^panic: |^fatal error: |"level":"(fatal|panic)"|\t(fatal|panic)\t|failed to verify flags')
 
 
-def with_a_copy(environment: Mapping[str, str], root: Path, version: str) -> Mapping[str, str]:
+def with_log_copy(environment: Mapping[str, str], root: Path, version: str) -> Mapping[str, str]:
     """Add the variables that make etcd copy its log, unless the operator has set any or etcd is older than 3.5."""
     copying = {
-        "ETCD_LOG_OUTPUTS": f"stderr,{root / COPY}",
+        "ETCD_LOG_OUTPUTS": f"stderr,{root / LOG_COPY}",
         "ETCD_ENABLE_LOG_ROTATION": "true",
         "ETCD_LOG_ROTATION_CONFIG_JSON": '{"maxsize":1,"maxbackups":1}',
     }
@@ -35,10 +35,10 @@ def with_a_copy(environment: Mapping[str, str], root: Path, version: str) -> Map
     return {**environment, **copying} if possible and copying.keys().isdisjoint(environment) else environment
 
 
-def discard_the_copy(root: Path) -> None:
+def discard_log_copy(root: Path) -> None:
     """Delete the copy before a start, so that it covers one run. `start_failures` reports a disk that refuses this."""
     with suppress(OSError):
-        (root / COPY).unlink()
+        (root / LOG_COPY).unlink()
 
 
 def fatal_message(log: Path) -> str:

@@ -13,7 +13,7 @@ from datetime import timedelta
 from pathlib import Path
 
 from agent.model.actions import Launch
-from agent.model.addresses import in_url
+from agent.model.addresses import url_host
 from agent.model.cluster import minor_of
 from agent.model.etcd_flags import FEATURE_GATES, GATE_OF, gates_in
 
@@ -50,7 +50,7 @@ class EtcdSettings:
 def etcd_environment(launch: Launch, settings: EtcdSettings, version: str) -> dict[str, str]:
     """Return etcd's complete configuration as environment variables. The operator's extra flags take precedence."""
     scheme = "http" if settings.tls is None else "https"
-    host = in_url(settings.private_ip)
+    host = url_host(settings.private_ip)
     client_url = f"{scheme}://{host}:{settings.client_port}"
     return {
         "ETCD_NAME": launch.name,

@@ -17,7 +17,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import IO, Final
 
-from agent.host.scratch_etcd import ended, inherited, patience
+from agent.host.scratch_etcd import exit_error, inherited_environment, timeout_for
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import PeerUrl
 from agent.model.known import UnknownReason
@@ -94,7 +94,7 @@ def restore(
         *((f"--bump-revision={bump_revision}", "--mark-compacted") if bump_revision > 0 else ()),
     ]
     try:
-        _run(command, patience(snapshot))
+        _run(command, timeout_for(snapshot))
     except (Refused, Unavailable):
         shutil.rmtree(into, ignore_errors=True)
         raise
@@ -117,11 +117,11 @@ def _run(command: list[str], timeout: timedelta) -> None:
             message = f"{doing} did not end within {timeout.total_seconds():.0f} s"
             raise Unavailable(UnknownReason.TIMEOUT, message) from error
     if done.returncode != 0:
-        raise ended(f"{doing} failed", done.returncode, _last_line(done.stdout))
+        raise exit_error(f"{doing} failed", done.returncode, _last_line(done.stdout))
 
 
 def _environment() -> dict[str, str]:
-    return inherited() | {"ETCDCTL_API": "3"}
+    return inherited_environment() | {"ETCDCTL_API": "3"}
 
 
 def _last_line(output: bytes) -> str:

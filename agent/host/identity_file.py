@@ -7,7 +7,7 @@ from pathlib import Path
 from agent.model.disk import Identity, Stage
 from agent.model.documents import Document, dump
 from agent.model.faults import Unavailable
-from agent.model.generation import FIRST
+from agent.model.generation import FIRST_GENERATION
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce
 from agent.model.known import UnknownReason
 from agent.model.limits import DOCUMENT
@@ -43,7 +43,7 @@ def from_json(text: str) -> Identity:
     return Identity(
         cluster=doc.name("cluster"),
         instance=InstanceId(doc.name("instance")),
-        generation=GenerationNumber(doc.integer("generation", FIRST)),
+        generation=GenerationNumber(doc.integer("generation", FIRST_GENERATION)),
         stage=doc.choice("stage", Stage),
         nonce=Nonce(doc.name("nonce")),
         peer_url=doc.peer_url("peer_url"),

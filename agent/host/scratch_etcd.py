@@ -64,10 +64,10 @@ def scratch_etcd(
     thread that enters the block must also leave it (see `attached`).
 
     Raises Refused if etcd exits because of the data. Raises Unavailable if it does not serve within the deadline (by
-    default `patience`), or if it exits for another reason before the block ends: its files may be incomplete then.
+    default `timeout_for`), or if it exits for another reason before the block ends: its files may be incomplete then.
     """
-    found = found_on_path(binary)
-    deadline = deadline or patience(data_dir)
+    found = find_on_path(binary)
+    deadline = deadline or timeout_for(data_dir)
     ports = _free_ports(3)
     log = data_dir.with_name(f"{data_dir.name}.log")
     extra_variables = {variable(flag): value for flag, value in extra}
@@ -75,7 +75,7 @@ def scratch_etcd(
     with durable.refusing(f"starting {found} on {data_dir}"), log.open("wb") as output:
         process = subprocess.Popen(
             attached([found]),
-            env=inherited() | environment,
+            env=inherited_environment() | environment,
             cwd=data_dir.parent,
             stdin=subprocess.DEVNULL,
             stdout=output,
@@ -87,25 +87,25 @@ def scratch_etcd(
         _wait_until_it_serves(process, endpoint, log, deadline)
         yield endpoint
         if not _stop_cleanly(process):
-            detail = f"etcd ended ({process.returncode}) without closing its files: {last_words(log)}"
+            detail = f"etcd ended ({process.returncode}) without closing its files: {last_log_message(log)}"
             raise Unavailable(UnknownReason.OURS, detail)
     finally:
         _stop(process)
 
 
-def found_on_path(binary: str | Path) -> str:
+def find_on_path(binary: str | Path) -> str:
     found = shutil.which(binary)
     if found is None:
         raise Refused(f"there is no {binary}: it is not on PATH or not executable", UnknownReason.OURS)
     return found
 
 
-def inherited() -> dict[str, str]:
+def inherited_environment() -> dict[str, str]:
     """Return the variables that a child process inherits. They exclude AWS credentials and `ETCD_…`."""
     return {name: os.environ[name] for name in INHERITED if name in os.environ}
 
 
-def patience(data: Path) -> timedelta:
+def timeout_for(data: Path) -> timedelta:
     """Return the timeout for a start or a restore: one minute, plus one per GB (measured: 14 s on an idle host)."""
     with durable.refusing(f"reading {data}"):
         files = [data] if data.is_file() else [path for path in data.rglob("*") if path.is_file()]
@@ -149,15 +149,17 @@ def _wait_until_it_serves(
     try:
         while not _serves(client, endpoint):
             if _wait_for_exit(process, POLL_SECONDS):
-                raise ended("etcd ended", process.returncode, last_words(log))
+                raise exit_error("etcd ended", process.returncode, last_log_message(log))
             if perf_counter() > end:
-                detail = f"etcd on {log.stem} did not serve within {deadline.total_seconds():.0f} s: {last_words(log)}"
+                detail = (
+                    f"etcd on {log.stem} did not serve within {deadline.total_seconds():.0f} s: {last_log_message(log)}"
+                )
                 raise Unavailable(UnknownReason.TIMEOUT, detail)
     finally:
         client.close()
 
 
-def ended(what: str, exit_code: int, last_line: str) -> Unavailable | Refused:
+def exit_error(what: str, exit_code: int, last_line: str) -> Unavailable | Refused:
     """Return the error for a failed command. It is Refused only if the data is the cause.
 
     After a kill or a lack of resources it must be retried, or recovery would drop the best log for an older snapshot.
@@ -200,7 +202,7 @@ def _wait_for_exit(process: subprocess.Popen[bytes], seconds: float) -> bool:
     return True
 
 
-def last_words(log: Path) -> str:
+def last_log_message(log: Path) -> str:
     """Return the message of the log's last fatal line, or else of its last line."""
     try:
         with log.open("rb") as file:

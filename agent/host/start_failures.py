@@ -23,7 +23,7 @@ from agent.model.ids import PeerUrl
 from agent.model.known import Unknown
 from agent.system import durable
 
-LEAST_FREE_BYTES = 96 << 20
+MIN_FREE_BYTES = 96 << 20
 """The free space that etcd needs: a preallocated 64 MB log segment, plus some for the database."""
 
 TRIAL_RETRY_SECONDS = 60
@@ -99,7 +99,7 @@ def _disk_failure(root: Path) -> StartFailure | None:
             return StartFailure(StartFailureKind.DISK, why)
         raise durable.refused(doing, error) from error
     free = found.f_bavail * found.f_frsize
-    if free < LEAST_FREE_BYTES:
+    if free < MIN_FREE_BYTES:
         return StartFailure(
             StartFailureKind.FULL, f"{root}: only {free >> 20} MiB are free, and etcd's log grows by 64 MB"
         )

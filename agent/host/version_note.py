@@ -9,7 +9,7 @@ from __future__ import annotations
 from contextlib import suppress
 from pathlib import Path
 
-from agent.model.faults import Trouble
+from agent.model.faults import CallError
 from agent.model.limits import DOCUMENT, OverLimit
 from agent.model.versions import number_of
 from agent.system import bounded, durable
@@ -28,6 +28,6 @@ def read(root: Path) -> str | None:
 
 def keep(root: Path, version: str) -> None:
     """Record the version if it has changed. A failure is ignored: the next round tries again."""
-    with suppress(Trouble):
+    with suppress(CallError):
         if number_of(version) and read(root) != version:
             durable.write(root / NAME, f"{version}\n")

@@ -22,7 +22,7 @@ from agent.lab.addresses import group_id_of
 from agent.lab.imds import Metadata
 from agent.lab.spec import IMDS_PORT, REGION, LabSpec
 from agent.lab.toml import render
-from agent.model.addresses import in_url
+from agent.model.addresses import url_host
 
 ETCD_PORT, PEER_PORT, HTTP_PORT = 2379, 2380, 9379
 NO_RESTART = frozenset({0, 2})
@@ -171,7 +171,7 @@ class Machine:
             "AWS_REGION": REGION,
             "AWS_DEFAULT_REGION": REGION,
             "AWS_ENDPOINT_URL": self.endpoint,
-            "AWS_EC2_METADATA_SERVICE_ENDPOINT": f"http://{in_url(self.address)}:{IMDS_PORT}",
+            "AWS_EC2_METADATA_SERVICE_ENDPOINT": f"http://{url_host(self.address)}:{IMDS_PORT}",
             processes.MARK: self.instance,
             **_import_path(),
         }
@@ -190,7 +190,7 @@ class Machine:
                 "client_port": ETCD_PORT,
                 "peer_port": PEER_PORT,
             },
-            "http": {"listen": f"{in_url(self.address)}:{HTTP_PORT}"},
+            "http": {"listen": f"{url_host(self.address)}:{HTTP_PORT}"},
         }
         for name, values in (*self.user_settings.items(), *self.spec.settings.items()):
             sections[name] = sections.get(name, {}) | dict(values)

@@ -162,7 +162,7 @@ def _act_on_group(cloud: Cloud, action: GroupAction) -> None:
         case HeartbeatHook(transition=transition):
             cloud.heartbeat_hook(transition)
         case AskToBeReplaced():
-            cloud.call_unhealthy()
+            cloud.set_unhealthy()
         case ProtectFromScaleIn(protected=protected):
             cloud.protect(protected)
         case _:

@@ -6,15 +6,15 @@ from dataclasses import fields, replace
 from typing import Any
 
 from agent.interfaces import Clients
-from agent.model.containment import OnException, Where, named, reraise
-from agent.model.faults import Trouble, Unavailable
+from agent.model.containment import OnException, Where, describe_exception, reraise
+from agent.model.faults import CallError, Unavailable
 from agent.model.known import UnknownReason
 
 NEVER_UNKNOWN = ("clock", "task_runner")
 
 
 def for_reading(clients: Clients, on_exception: OnException) -> Clients:
-    """Return the same clients, wrapped so that they raise only `Trouble`."""
+    """Return the same clients, wrapped so that they raise only `CallError`."""
     if on_exception is reraise:
         return clients
     readers = {each.name: getattr(clients, each.name) for each in fields(clients) if each.name not in NEVER_UNKNOWN}
@@ -32,11 +32,11 @@ class _Client:
         def call(*args: object, **keywords: object) -> object:
             try:
                 return method(*args, **keywords)
-            except Trouble:
+            except CallError:
                 raise
             except Exception as error:
                 self._on_exception(Where.READ, error)
                 # not MALFORMED, which rules take as evidence against a document or a snapshot
-                raise Unavailable(UnknownReason.FAILED, named(error)) from error
+                raise Unavailable(UnknownReason.FAILED, describe_exception(error)) from error
 
         return call if callable(method) else method

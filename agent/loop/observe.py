@@ -13,20 +13,20 @@ from typing import TypeVar
 from urllib.parse import urlsplit
 
 from agent.decide import Reads, facts_to_read
-from agent.decide.large_fleet import SKIPPED, is_far_back
-from agent.decide.polling import ails, may_be_the_last
+from agent.decide.large_fleet import REPORTS_SKIPPED, is_far_back_in_queue
+from agent.decide.polling import keeps_failing, may_be_last_voter
 from agent.decide.recovery.source import manifest_wanted
-from agent.decide.standing_in import checks_the_others, show_trouble
-from agent.decide.upgrade.rules import changes_the_version, wants_a_snapshot_first
+from agent.decide.standing_in import has_unhealthy_member, polls_other_members
+from agent.decide.upgrade.rules import changes_version, needs_snapshot_listing
 from agent.interfaces import Clients
 from agent.model.cluster import Answers, Membership, MemberStatus
 from agent.model.copying import replace
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
-from agent.model.expected import asked_for
+from agent.model.expected import ids_to_look_up
 from agent.model.faults import Refused, Unavailable
 from agent.model.fleet import Fleet
 from agent.model.founders import instance_of
-from agent.model.generation import FIRST, FOREIGN, FiledReport, Formed, GenerationRecord
+from agent.model.generation import FIRST_GENERATION, FOREIGN, FiledReport, Formed, GenerationRecord
 from agent.model.ids import ClientUrl, ClusterId, GenerationNumber, MemberId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import Memory, groups_are_due
@@ -39,7 +39,7 @@ T = TypeVar("T")
 Statuses = Mapping[ClientUrl, MemberStatus | Unknown]
 
 
-def ask(read: Callable[[], T]) -> T | Unknown:
+def try_read(read: Callable[[], T]) -> T | Unknown:
     """Return the result of a read, or an Unknown with the reason why it failed."""
     try:
         return read()
@@ -59,9 +59,9 @@ def observe(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Observa
         fleet=_fleet(clients, near, memory, groups_are_due(memory, near.now, policy))
         if Reads.FLEET in reads
         else NOT_ASKED,
-        lifecycle_target=ask(clients.metadata.target_lifecycle_state) if Reads.LIFECYCLE in reads else NOT_ASKED,
-        spot=ask(clients.metadata.spot_notice) if Reads.LIFECYCLE in reads else NOT_ASKED,
-        rebalance=ask(clients.metadata.rebalance_recommended) if Reads.REBALANCE in reads else NOT_ASKED,
+        lifecycle_target=try_read(clients.metadata.target_lifecycle_state) if Reads.LIFECYCLE in reads else NOT_ASKED,
+        spot=try_read(clients.metadata.spot_notice) if Reads.LIFECYCLE in reads else NOT_ASKED,
+        rebalance=try_read(clients.metadata.rebalance_recommended) if Reads.REBALANCE in reads else NOT_ASKED,
     )
     o = _with_documents(clients, _without_outdated_probe(o, memory), memory)
     if o.is_foreign:
@@ -69,10 +69,10 @@ def observe(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Observa
     if Reads.OTHERS in reads and o.head is not None and o.formed is not None:
         # before the cluster has formed there is no member list, and a starting etcd makes callers wait
         o = _with_others(clients, o, memory, policy)
-    if ails(o, memory):
-        o = replace(o, survey=ask(clients.host.survey), obstacle=ask(clients.host.obstacle))
-    elif may_be_the_last(o, memory):
-        o = replace(o, survey=ask(clients.host.survey))
+    if keeps_failing(o, memory):
+        o = replace(o, survey=try_read(clients.host.survey), obstacle=try_read(clients.host.obstacle))
+    elif may_be_last_voter(o, memory):
+        o = replace(o, survey=try_read(clients.host.survey))
     o = _with_agent_ports(clients, _with_start_checks(clients, o, reads, memory))
     o = _with_snapshots(clients, o, reads, memory)
     o = _with_upkeep(clients, o, reads, policy)
@@ -82,7 +82,7 @@ def observe(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Observa
 
 def with_hold(clients: Clients, o: Observation) -> Observation:
     """Return the observation with a fresh read of the operator's hold."""
-    return replace(o, hold=ask(clients.bucket.hold))
+    return replace(o, hold=try_read(clients.bucket.hold))
 
 
 def with_groups(clients: Clients, o: Observation, memory: Memory) -> Observation:
@@ -92,19 +92,23 @@ def with_groups(clients: Clients, o: Observation, memory: Memory) -> Observation
 
 def _local_facts(clients: Clients, me: Me, policy: Policy) -> Observation:
     """Read the local disk, etcd process and etcd. Only the linearizable read causes traffic to other instances."""
-    process = ask(clients.host.process)
+    process = try_read(clients.host.process)
     now, nonce = clients.clock.now(), clients.clock.nonce()
     clock_step = timedelta(seconds=round((clients.clock.wall() - now).total_seconds()))
-    disk, etcd_version, work = ask(clients.host.disk), ask(clients.host.etcd_version), clients.task_runner.state()
+    disk, etcd_version, work = (
+        try_read(clients.host.disk),
+        try_read(clients.host.etcd_version),
+        clients.task_runner.state(),
+    )
     local: MemberStatus | Unknown = NOT_ASKED
     leader_seen: bool | Unknown = False
     membership: Membership | Unknown = NOT_ASKED
     if isinstance(process, EtcdRunning):
         endpoint = policy.client_url(me.private_ip)
-        local = ask(lambda: clients.etcd.status(endpoint))
+        local = try_read(lambda: clients.etcd.status(endpoint))
         leader_seen = _leader_seen(clients, disk, local, policy.metrics_url(me.private_ip))
         if isinstance(local, MemberStatus) and not local.is_learner and local.leader is not None:
-            membership = ask(lambda: clients.etcd.membership(endpoint))
+            membership = try_read(lambda: clients.etcd.membership(endpoint))
     o = Observation(
         now=now,
         nonce=nonce,
@@ -114,7 +118,7 @@ def _local_facts(clients: Clients, me: Me, policy: Policy) -> Observation:
         etcd_version=etcd_version,
         process=process,
         work=work,
-        issued=NOT_ASKED if clients.certificates is None else ask(clients.certificates.issued),
+        issued=NOT_ASKED if clients.certificates is None else try_read(clients.certificates.issued),
         local=local,
         leader_seen=leader_seen,
         membership=membership,
@@ -127,11 +131,11 @@ def _with_member_check(clients: Clients, near: Observation, memory: Memory, poli
 
     Otherwise the metrics derived from the answers would appear and disappear with each check.
     """
-    always = near.beside_the_leader or policy.protect_voters or memory.must_reload
-    if not isinstance(near.membership, Membership) or not (always or checks_the_others(near, memory)):
+    always = near.local_is_leader or policy.protect_voters or memory.must_reload
+    if not isinstance(near.membership, Membership) or not (always or polls_other_members(near, memory)):
         return near
     o = _with_others(clients, near, memory, policy)
-    return o if always or show_trouble(o.answers) else near
+    return o if always or has_unhealthy_member(o.answers) else near
 
 
 def _with_data_versions(clients: Clients, o: Observation) -> Observation:
@@ -140,9 +144,9 @@ def _with_data_versions(clients: Clients, o: Observation) -> Observation:
         return o
     if o.disk.data is not Data.PRESENT:
         return replace(o, data_version=None)
-    o = replace(o, data_version=ask(clients.host.data_version), last_run=ask(clients.host.last_run))
-    at_risk = panics_on_v2_requests(str(o.etcd_version)) and changes_the_version(o)
-    return replace(o, v2_requests=ask(clients.host.v2_requests)) if at_risk else o
+    o = replace(o, data_version=try_read(clients.host.data_version), last_run=try_read(clients.host.last_run))
+    at_risk = panics_on_v2_requests(str(o.etcd_version)) and changes_version(o)
+    return replace(o, v2_requests=try_read(clients.host.v2_requests)) if at_risk else o
 
 
 def _leader_seen(
@@ -158,7 +162,7 @@ def _leader_seen(
     identity = disk.identity if isinstance(disk, Disk) else None
     if identity is not None and identity.stage is Stage.JOINING:
         return False
-    return ask(lambda: clients.etcd.has_leader(metrics_url))
+    return try_read(lambda: clients.etcd.has_leader(metrics_url))
 
 
 def _with_listeners(clients: Clients, o: Observation, memory: Memory, policy: Policy) -> Observation:
@@ -170,11 +174,11 @@ def _with_listeners(clients: Clients, o: Observation, memory: Memory, policy: Po
     if memory.fleet is None:
         return o
     urls = {policy.client_url(each.private_ip): each.id for each in memory.fleet.up if each.private_ip}
-    found = ask(lambda: clients.etcd.listening(sorted(urls)))
+    found = try_read(lambda: clients.etcd.listening(sorted(urls)))
     if isinstance(found, Unknown):
         return replace(o, listening=found)
     o = replace(o, listening=frozenset(urls[each] for each in found))
-    return replace(o, head=ask(partial(clients.bucket.head, None))) if found else o
+    return replace(o, head=try_read(partial(clients.bucket.head, None))) if found else o
 
 
 def _without_outdated_probe(o: Observation, memory: Memory) -> Observation:
@@ -188,7 +192,7 @@ def _without_outdated_probe(o: Observation, memory: Memory) -> Observation:
 def _bucket(clients: Clients, reads: frozenset[Reads], memory: Memory) -> BucketVerdict | Unknown:
     if memory.bucket is not None:
         return memory.bucket
-    return ask(clients.bucket.verdict) if Reads.BUCKET in reads else NOT_ASKED
+    return try_read(clients.bucket.verdict) if Reads.BUCKET in reads else NOT_ASKED
 
 
 def _head(
@@ -203,18 +207,18 @@ def _head(
         return NOT_ASKED
     voter = isinstance(near.local, MemberStatus) and not near.local.is_learner
     lost = voter and isinstance(near.membership, Unknown)
-    afresh = lost or near.beside_the_leader
-    return ask(lambda: clients.bucket.head(None if afresh else memory.head))
+    afresh = lost or near.local_is_leader
+    return try_read(lambda: clients.bucket.head(None if afresh else memory.head))
 
 
 def _fleet(clients: Clients, near: Observation, memory: Memory, groups_too: bool) -> Fleet | Unknown:
     known = near.membership if isinstance(near.membership, Membership) else memory.membership
     named = {instance_of(each, memory.head, memory.formed) for each in known.members} if known else set()
-    named |= {*memory.named_since, *asked_for(memory.expected)}
+    named |= {*memory.named_since, *ids_to_look_up(memory.expected)}
     if isinstance(near.disk, Disk) and near.disk.identity is not None:
         named |= {near.disk.identity.instance} - {near.me.instance}  # the disk was moved or copied from there
     names = frozenset(filter(None, named))
-    return ask(lambda: clients.cloud.fleet(names, groups_too))
+    return try_read(lambda: clients.cloud.fleet(names, groups_too))
 
 
 def _with_documents(clients: Clients, o: Observation, memory: Memory) -> Observation:
@@ -225,46 +229,48 @@ def _with_documents(clients: Clients, o: Observation, memory: Memory) -> Observa
     if memory.formed is not None and memory.head == record:
         o = replace(o, formed=memory.formed)
     elif not isinstance(o.head, Unknown):
-        o = replace(o, formed=ask(lambda: clients.bucket.formed(record.generation)))
+        o = replace(o, formed=try_read(lambda: clients.bucket.formed(record.generation)))
     location = record.location or (memory.location if memory.head == record else None)
     if location is not None or not isinstance(o.head, Unknown):
-        o = replace(o, location=location or ask(lambda: clients.bucket.location(record.generation)))
+        o = replace(o, location=location or try_read(lambda: clients.bucket.location(record.generation)))
     idle = not isinstance(o.process, EtcdRunning) and isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
     if idle and not isinstance(o.head, Unknown) and o.me.instance in record.founders:
-        o = replace(o, claim=ask(lambda: clients.bucket.claim(record.generation, o.me.instance)))
+        o = replace(o, claim=try_read(lambda: clients.bucket.claim(record.generation, o.me.instance)))
     return o
 
 
 def _with_start_checks(clients: Clients, o: Observation, reads: frozenset[Reads], memory: Memory) -> Observation:
     """Add any start failure and, while no quorum answers, the shared settings of members that do serve."""
     new = isinstance(o.process, EtcdStopped) and isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
-    alone = isinstance(o.membership, Unknown) and (o.head is None or Reads.ASSEMBLY in reads or o.issued is None)
+    alone = isinstance(o.membership, Unknown) and (o.head is None or Reads.REPORTS in reads or o.issued is None)
     if (new or alone) and o.obstacle == NOT_ASKED:
-        o = replace(o, obstacle=ask(clients.host.obstacle))
-    fleet = described(o.fleet) or memory.all_told
+        o = replace(o, obstacle=try_read(clients.host.obstacle))
+    fleet = described(o.fleet) or memory.known_fleet
     if not alone or fleet is None or clients.agents is None:
         return o
-    return replace(o, serving=clients.agents.serving([each for each in fleet.own_up if each.id != o.me.instance]))
+    return replace(
+        o, serving=clients.agents.serving([each for each in fleet.up_with_agent if each.id != o.me.instance])
+    )
 
 
 def _with_agent_ports(clients: Clients, o: Observation) -> Observation:
     """Before the first generation, add the instances on which an agent listens, whichever bucket it uses."""
     if o.head is not None or not isinstance(o.fleet, Fleet) or len(o.fleet.groups) < 2 or clients.agents is None:
         return o
-    return replace(o, agent_ports=ask(partial(clients.agents.listening, o.fleet.up)))
+    return replace(o, agent_ports=try_read(partial(clients.agents.listening, o.fleet.up)))
 
 
 def _with_snapshots(clients: Clients, o: Observation, reads: frozenset[Reads], memory: Memory) -> Observation:
     """Add the list of snapshots and the relevant manifest. A manifest never changes, so it is read only once."""
-    if o.head is None or Reads.SNAPSHOTS in reads or wants_a_snapshot_first(o):
-        o = replace(o, snapshots=ask(clients.bucket.snapshots))
+    if o.head is None or Reads.SNAPSHOTS in reads or needs_snapshot_listing(o):
+        o = replace(o, snapshots=try_read(clients.bucket.snapshots))
     record = memory.head if isinstance(o.head, Unknown) else o.head
     name = None if record is None else manifest_wanted(record, o)
     if name is None:
         return o
     if memory.manifest is not None and memory.manifest.name == name:
         return replace(o, manifest=memory.manifest)
-    return replace(o, manifest=ask(lambda: clients.bucket.manifest(name)))
+    return replace(o, manifest=try_read(lambda: clients.bucket.manifest(name)))
 
 
 def _with_authorities(clients: Clients, o: Observation, reads: frozenset[Reads], policy: Policy) -> Observation:
@@ -272,11 +278,11 @@ def _with_authorities(clients: Clients, o: Observation, reads: frozenset[Reads],
     if clients.certificates is None:
         return o
     if Reads.AUTHORITIES in reads:
-        o = replace(o, authorities=ask(clients.certificates.authorities))
+        o = replace(o, authorities=try_read(clients.certificates.authorities))
     if Reads.TRUSTING not in reads or not isinstance(o.membership, Membership):
         return o
     asked = _answering(o, policy)
-    found = ask(partial(clients.certificates.trusted_by, tuple(asked.values())))
+    found = try_read(partial(clients.certificates.trusted_by, tuple(asked.values())))
     trusting = found if isinstance(found, Unknown) else {member: found[url] for member, url in asked.items()}
     return replace(o, trusting=trusting)
 
@@ -297,15 +303,15 @@ def _with_upkeep(clients: Clients, o: Observation, reads: frozenset[Reads], poli
     if o.head is None:
         return o
     if Reads.ALARMS in reads and isinstance(o.membership, Membership):
-        o = replace(o, alarms=ask(partial(clients.etcd.alarms, o.membership.via)))
+        o = replace(o, alarms=try_read(partial(clients.etcd.alarms, o.membership.via)))
     if Reads.DNS in reads and policy.dns is not None and clients.dns is not None:
-        o = replace(o, dns=ask(partial(clients.dns.records, policy.dns.watched)))
+        o = replace(o, dns=try_read(partial(clients.dns.records, policy.dns.watched)))
     if Reads.TARGETS in reads and clients.targets is not None:
-        o = replace(o, targets=ask(clients.targets.groups))
+        o = replace(o, targets=try_read(clients.targets.groups))
     if Reads.FOREIGN in reads:
-        o = replace(o, foreign_reports=ask(lambda: clients.bucket.reports(FOREIGN)))
+        o = replace(o, foreign_reports=try_read(lambda: clients.bucket.reports(FOREIGN)))
     if Reads.DRILL in reads:
-        o = replace(o, last_drill=ask(clients.bucket.last_drill))
+        o = replace(o, last_drill=try_read(clients.bucket.last_drill))
     return o
 
 
@@ -314,18 +320,18 @@ def _with_reports(
 ) -> Observation:
     """Add the reports and the other facts for forming or recovering a cluster, if no quorum answers."""
     if o.head is None:
-        return replace(o, reports=_reports(clients, FIRST, o, memory))
+        return replace(o, reports=_reports(clients, FIRST_GENERATION, o, memory))
     record = memory.head if isinstance(o.head, Unknown) else o.head
     if record is None or isinstance(o.membership, Membership):
         return o
-    if record.seed is not None or Reads.ASSEMBLY in reads:
-        o = replace(o, can_bump_revisions=ask(clients.host.can_bump_revisions))
-    if Reads.ASSEMBLY not in reads:
+    if record.seed is not None or Reads.REPORTS in reads:
+        o = replace(o, can_bump_revisions=try_read(clients.host.can_bump_revisions))
+    if Reads.REPORTS not in reads:
         return o
     o = replace(
         o,
         reports=_reports(clients, record.generation, o, memory),
-        exclusions=ask(lambda: clients.bucket.exclusions(record.generation)),
+        exclusions=try_read(lambda: clients.bucket.exclusions(record.generation)),
     )
     return _with_local_data(clients, o, policy)
 
@@ -334,9 +340,9 @@ def _reports(
     clients: Clients, of: GenerationNumber, o: Observation, memory: Memory
 ) -> tuple[FiledReport, ...] | Unknown:
     """Read the reports, or skip them. Each is one request: 300 agents reading all in every round would overload S3."""
-    if not isinstance(o.fleet, Fleet) and is_far_back(o, memory):
-        return SKIPPED
-    return ask(lambda: clients.bucket.reports(of))
+    if not isinstance(o.fleet, Fleet) and is_far_back_in_queue(o, memory):
+        return REPORTS_SKIPPED
+    return try_read(lambda: clients.bucket.reports(of))
 
 
 def _with_local_data(clients: Clients, o: Observation, policy: Policy) -> Observation:
@@ -344,10 +350,10 @@ def _with_local_data(clients: Clients, o: Observation, policy: Policy) -> Observ
     if not isinstance(o.disk, Disk) or o.disk.data is not Data.PRESENT:
         return o
     if o.survey == NOT_ASKED:  # it may have been read earlier in this round, to find out why etcd keeps exiting
-        o = replace(o, survey=ask(clients.host.survey))
+        o = replace(o, survey=try_read(clients.host.survey))
     if not isinstance(o.local, MemberStatus) or o.local.is_learner:
         return o  # a learner refuses to list the members
-    return replace(o, own_list=ask(partial(clients.etcd.members_locally, policy.client_url(o.me.private_ip))))
+    return replace(o, own_list=try_read(partial(clients.etcd.local_member_list, policy.client_url(o.me.private_ip))))
 
 
 def _with_others(clients: Clients, o: Observation, memory: Memory, policy: Policy) -> Observation:
@@ -377,7 +383,7 @@ def _endpoints(o: Observation, memory: Memory, policy: Policy) -> Sequence[Clien
         found.update(url for each in membership.members for url in each.client_urls[:1])
     if membership is None or isinstance(o.membership, Unknown):
         ips = [each.private_ip for each in fleet.up] if fleet is not None else []
-        if membership is not None and o.fleet == NOT_ASKED and is_far_back(o, memory):
+        if membership is not None and o.fleet == NOT_ASKED and is_far_back_in_queue(o, memory):
             ips = []  # the known members are enough until the fleet is read again
         founders = record.founders.values() if record is not None else ()
         ips += [urlsplit(url).hostname for url in founders]
@@ -399,7 +405,7 @@ def _membership_through(clients: Clients, o: Observation, memory: Memory, status
     leading = [url for url in related if answered[url].leader is not None]
     last = Unknown(UnknownReason.FAILED, "the members that answer know no leader")
     for url in sorted(leading, key=lambda each: (not answered[each].leads, each)):
-        found = ask(partial(clients.etcd.membership, url))
+        found = try_read(partial(clients.etcd.membership, url))
         if isinstance(found, Membership):
             return found
         last = found

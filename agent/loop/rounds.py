@@ -14,9 +14,9 @@ from functools import partial
 from agent.decide import decide
 from agent.decide.agentless import with_agentless_groups
 from agent.decide.holding import is_held_back
-from agent.decide.lifecycle.state import as_its_group_says, end_is_outdated, must_ask_its_group
-from agent.decide.polling import growing, waiting_interval
-from agent.decide.recovery.recovering import lacks_only_a_listing
+from agent.decide.lifecycle.state import end_is_outdated, must_read_own_group, with_lifecycle_from_group
+from agent.decide.polling import growing_interval, waiting_interval
+from agent.decide.recovery.recovering import proof_needs_fresh_listing
 from agent.interfaces import Clients
 from agent.loop.act import act
 from agent.loop.contained import for_reading
@@ -32,30 +32,30 @@ from agent.model.actions import (
     Result,
     Wait,
 )
-from agent.model.containment import OnException, Where, attempt, named, reraise
+from agent.model.containment import OnException, Where, attempt, describe_exception, reraise
 from agent.model.disk import Disk
 from agent.model.known import NOT_ASKED
-from agent.model.memory import Memory, forget_asking, remember, remember_hold, remember_result
+from agent.model.memory import Memory, make_reads_due, remember, remember_hold, remember_result
 from agent.model.observation import Me, Observation
 from agent.model.policy import Policy
 from agent.model.round import Round
-from agent.model.work import Working
+from agent.model.work import TaskRunning
 from agent.safety.checks import failed_checks, rejected
 
-MOST_FAILED_ROUNDS = 10
+MAX_FAILED_ROUNDS = 10
 """After this many failed rounds in a row the process exits, because its own state may be the cause."""
 
 
-class GaveUp(Exception):
-    """`MOST_FAILED_ROUNDS` rounds in a row raised an unexpected exception."""
+class TooManyFailedRounds(Exception):
+    """`MAX_FAILED_ROUNDS` rounds in a row raised an unexpected exception."""
 
 
 def plan(clients: Clients, me: Me, memory: Memory, policy: Policy, on_exception: OnException = reraise) -> Round:
     """Observe, decide and run the safety checks, without acting."""
     clients = for_reading(clients, on_exception)
     o = observe(clients, me, memory, policy)
-    looks_lost = attempt(Where.RULE, partial(lacks_only_a_listing, o, memory, policy), on_exception)
-    if looks_lost is True or must_ask_its_group(o, memory, policy):
+    looks_lost = attempt(Where.RULE, partial(proof_needs_fresh_listing, o, memory, policy), on_exception)
+    if looks_lost is True or must_read_own_group(o, memory, policy):
         o = with_groups(clients, o, memory)
     o, memory = _with_group_lifecycle(with_agentless_groups(o, memory, policy), memory)
     memory = remember(memory, o, policy)
@@ -65,7 +65,9 @@ def plan(clients: Clients, me: Me, memory: Memory, policy: Policy, on_exception:
         memory = remember_hold(memory, o)
         decided = _decide(o, memory, policy, on_exception)
     checked = attempt(Where.SAFETY_CHECK, partial(failed_checks, decided, o, memory), on_exception)
-    objections = (f"a safety check raised {named(checked)}",) if isinstance(checked, Exception) else checked
+    objections = (
+        (f"a safety check raised {describe_exception(checked)}",) if isinstance(checked, Exception) else checked
+    )
     failed = isinstance(checked, Exception) or decided.action == Wait(Blocker.EXCEPTION)
     decision = rejected(decided, objections) if objections else decided
     took = clients.clock.now() - o.now
@@ -76,7 +78,7 @@ def _decide(o: Observation, memory: Memory, policy: Policy, on_exception: OnExce
     """Run the rules. If one raises, wait: no later rule runs, because each relies on those before it."""
     decided = attempt(Where.RULE, partial(decide, o, memory, policy), on_exception)
     if isinstance(decided, Exception):
-        return Decision(Wait(Blocker.EXCEPTION), f"a rule raised {named(decided)}", "exception")
+        return Decision(Wait(Blocker.EXCEPTION), f"a rule raised {describe_exception(decided)}", "exception")
     return decided
 
 
@@ -85,17 +87,17 @@ def _with_group_lifecycle(o: Observation, memory: Memory) -> tuple[Observation, 
     outdated = end_is_outdated(o, memory)
     if outdated != memory.end_is_outdated:
         memory = replace(memory, end_is_outdated=outdated)
-    return as_its_group_says(o, memory), memory
+    return with_lifecycle_from_group(o, memory), memory
 
 
-def play(clients: Clients, me: Me, memory: Memory, policy: Policy, on_exception: OnException = reraise) -> Round:
+def run_round(clients: Clients, me: Me, memory: Memory, policy: Policy, on_exception: OnException = reraise) -> Round:
     """Run one whole round, including its action."""
     planned = plan(clients, me, memory, policy, on_exception)
     played = attempt(Where.ACTION, partial(_carry_out, clients, planned, policy), on_exception)
     if isinstance(played, Exception):
         # The attempt is not remembered: a start that raised would count as a crash of etcd, and so against its data.
-        result = Result(Outcome.MAYBE, named(played))
-        return replace(planned, result=result, memory=forget_asking(planned.memory), failed=True)
+        result = Result(Outcome.MAYBE, describe_exception(played))
+        return replace(planned, result=result, memory=make_reads_due(planned.memory), failed=True)
     return played
 
 
@@ -104,11 +106,11 @@ def _carry_out(clients: Clients, planned: Round, policy: Policy) -> Round:
     result = act(clients, decision.action, o)
     now = clients.clock.now()
     memory = remember_result(planned.memory, decision, result, now)
-    pause = pace(decision, result, o, memory, policy)
+    pause = pause_after(decision, result, o, memory, policy)
     return replace(planned, result=result, memory=memory, took=now - o.now, pause=pause)
 
 
-def pace(decision: Decision, result: Result, o: Observation, memory: Memory, policy: Policy) -> timedelta:
+def pause_after(decision: Decision, result: Result, o: Observation, memory: Memory, policy: Policy) -> timedelta:
     """Return the pause before the next round: none after a successful action, a long one if no action is needed.
 
     Without a quorum the pause is at most `report_interval`. Reports are filed and read in rounds, and a cluster can be
@@ -127,8 +129,8 @@ def _pause(decision: Decision, result: Result, o: Observation, memory: Memory, p
         return policy.loop_interval
     if decision.action == Wait(Blocker.BACKOFF):  # each start would reset the usual growing interval
         return min(policy.patient_interval, memory.etcd_short_lives * policy.busy_interval)
-    if isinstance(o.work, Working) and isinstance(decision.action, Wait):
-        return growing(o.work.since, o.now, policy.busy_interval, policy.patient_interval)
+    if isinstance(o.work, TaskRunning) and isinstance(decision.action, Wait):
+        return growing_interval(o.work.since, o.now, policy.busy_interval, policy.patient_interval)
     if isinstance(decision.action, HeartbeatHook) and result.outcome is not Outcome.DONE:
         return policy.busy_interval  # or the retry would always be due, and displace every other action
     if isinstance(decision.action, CreateGeneration) and result.outcome is Outcome.STALE:
@@ -140,9 +142,9 @@ def _pause(decision: Decision, result: Result, o: Observation, memory: Memory, p
 
 def _idle_pause(o: Observation, memory: Memory, policy: Policy) -> timedelta:
     """Return the idle pause. The leader's agent shortens it while a member is silent, to see its termination early."""
-    if not memory.silent_since or not o.beside_the_leader:
+    if not memory.silent_since or not o.local_is_leader:
         return policy.loop_interval
-    return growing(min(memory.silent_since.values()), o.now, policy.busy_interval, policy.loop_interval)
+    return growing_interval(min(memory.silent_since.values()), o.now, policy.busy_interval, policy.loop_interval)
 
 
 def run(
@@ -161,7 +163,7 @@ def run(
     """
     memory, failures = memory or Memory(), 0
     while not stopping():
-        played = attempt(Where.ROUND, partial(play, clients, me, memory, policy, on_exception), on_exception)
+        played = attempt(Where.ROUND, partial(run_round, clients, me, memory, policy, on_exception), on_exception)
         attempt(Where.TELEMETRY, partial(tell, played), on_exception)
         if isinstance(played, Round):
             memory = played.memory
@@ -169,7 +171,7 @@ def run(
             failures, pause = 0, played.pause
         else:
             failures, pause = failures + 1, min(policy.loop_interval, policy.report_interval)
-        if failures >= MOST_FAILED_ROUNDS:
-            raise GaveUp(f"{failures} rounds in a row met an unexpected exception")
+        if failures >= MAX_FAILED_ROUNDS:
+            raise TooManyFailedRounds(f"{failures} rounds in a row met an unexpected exception")
         if not stopping():
             clients.clock.sleep(pause * (1 + clients.clock.jitter() / 4))

@@ -20,8 +20,8 @@ from agent.model.work import Task
 class Blocker(StrEnum):
     """What a waiting agent is waiting for. A metric label, so the set is fixed."""
 
-    IGNORANCE = "ignorance"  # a fact that the decision needs, which is unknown now
-    ASSEMBLY = "assembly"  # the reports of other instances
+    UNKNOWN_FACT = "ignorance"  # a fact that the decision needs, which is unknown now
+    REPORTS = "assembly"  # the reports of other instances
     FORMATION = "formation"  # the initial members to form the newest generation
     QUORUM = "quorum"  # a quorum to answer
     LEARNER_SLOT = "learner-slot"  # another learner to be promoted: etcd allows one at a time
@@ -29,11 +29,11 @@ class Blocker(StrEnum):
     STARTUP = "startup"  # the first answer of the local etcd
     BACKOFF = "backoff"  # the next start of an etcd that keeps exiting
     ADDRESS = "address"  # a conflict to end: two members or instances have the same peer URL
-    VETO = "veto"  # a decision that passes the safety checks
+    SAFETY_CHECK = "veto"  # a decision that passes the safety checks
     EXCEPTION = "exception"  # a round in which no rule raises an unexpected exception
     RESCUE = "rescue"  # a surviving member's raft log, or the newest snapshot, to become the source snapshot
     RESTORE = "restore"  # the data directory to be restored from the source snapshot
-    LEAVING = "leaving"  # the next step out of the cluster: the instance is terminating
+    TERMINATING = "leaving"  # the next step out of the cluster: the instance is terminating
     HOLD = "hold"  # the operator to release the hold
     MAINTENANCE = "maintenance"  # every member to be healthy, before maintenance blocks one of them
     UPGRADE = "upgrade"  # every member to be healthy and a fresh snapshot, before a newer etcd starts or joins
@@ -44,8 +44,8 @@ class Reason(StrEnum):
     """Why the operator is alerted. A metric label, so the set is fixed. Each has an entry in docs/operate.md."""
 
     UNSOUND_BUCKET = "unsound-bucket"  # the bucket ignores preconditions, or expires the generation records
-    GARBLED_RECORD = "garbled-record"  # a document in the bucket is malformed
-    UNSIGNED_DATA = "unsigned-data"  # etcd's data has no valid identity file
+    MALFORMED_RECORD = "garbled-record"  # a document in the bucket is malformed
+    DATA_WITHOUT_IDENTITY = "unsigned-data"  # etcd's data has no valid identity file
     FOREIGN_CLUSTER = "foreign-cluster"  # the data belongs to a cluster with another name
     FOREIGN_BUCKET = "foreign-bucket"  # the cluster in this bucket belongs to another account or region
     SHARED_BUCKET = "shared-bucket"  # agents in another account or region use the same bucket, prefix and name
@@ -54,15 +54,15 @@ class Reason(StrEnum):
     RECORDS_MISSING = "records-missing"  # snapshots or data exist, but no generation record
     CLUSTER_ELSEWHERE = "cluster-elsewhere"  # the bucket has no generation, but an etcd runs in the fleet
     UNCOUNTED_CAPACITY = "uncounted-capacity"  # a group's desired capacity is not a number of instances
-    STRANGE_CLUSTER_ID = "strange-cluster-id"  # the local etcd has another cluster ID than its generation
-    STRANGERS_ANSWER = "strangers-answer"  # another cluster answers at the members' addresses
-    STRANGE_MEMBER_ID = "strange-member-id"  # another member's etcd answers at this instance's address
+    WRONG_CLUSTER_ID = "strange-cluster-id"  # the local etcd has another cluster ID than its generation
+    OTHER_CLUSTER_ANSWERS = "strangers-answer"  # another cluster answers at the members' addresses
+    WRONG_MEMBER_ID = "strange-member-id"  # another member's etcd answers at this instance's address
     CORRUPTION = "corruption"  # etcd raised its CORRUPT alarm
     CORRUPTING_VERSION = "corrupting-version"  # this etcd version loses writes in a crash
     NOTHING_TO_RESTORE = "nothing-to-restore"  # a lost generation left no surviving member and no snapshot
     NEWER_SNAPSHOT = "newer-snapshot"  # a newer etcd wrote the snapshot to restore
     ARCHIVED_SNAPSHOT = "archived-snapshot"  # S3 has archived the snapshot to restore; no S3 restore is requested
-    BAD_SEED = "bad-seed"  # the source snapshot cannot be restored
+    BAD_SOURCE_SNAPSHOT = "bad-seed"  # the source snapshot cannot be restored
     RESTORE_TOOL = "restore-tool"  # the restore tool is missing, or cannot restore as the other members do
     RECOVERY_STUCK = "recovery-stuck"  # a rescue or a restore lacks disk space or a permission
     DATABASE_FULL = "database-full"  # etcd raised its NOSPACE alarm

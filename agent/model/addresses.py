@@ -30,14 +30,14 @@ class Family(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class RequiredFamily:
     """The address family that this instance must use, and why."""
 
     family: Family | None = None  # None: IPv4 if the instance has it, else IPv6
     because: str = ""
 
 
-def wanted(setting: str, data_peer_url: str | None, runs: Callable[[], bool] = lambda: False) -> Wanted:
+def wanted(setting: str, data_peer_url: str | None, runs: Callable[[], bool] = lambda: False) -> RequiredFamily:
     """Return the address family to use, given `etcd.address_family` and the data on this disk.
 
     `data_peer_url` is the peer URL stored with the data, or None without data. A running etcd keeps its family whatever
@@ -45,11 +45,11 @@ def wanted(setting: str, data_peer_url: str | None, runs: Callable[[], bool] = l
     """
     found = None if data_peer_url is None else family_in(data_peer_url)
     if setting in list(Family) and (found in (None, setting) or not runs()):
-        return Wanted(Family(setting), f'etcd.address_family is "{setting}"')
+        return RequiredFamily(Family(setting), f'etcd.address_family is "{setting}"')
     if found is None:
-        return Wanted()
+        return RequiredFamily()
     kept = f"the data on this disk belongs to a member at {data_peer_url}, and data keeps its address family"
-    return Wanted(found, f'{kept} unless etcd.address_family is set to "{_other(found)}"')
+    return RequiredFamily(found, f'{kept} unless etcd.address_family is set to "{_other(found)}"')
 
 
 def _other(family: Family) -> Family:
@@ -68,7 +68,7 @@ def family_in(url: str) -> Family | None:
     return Family.IPV6 if host.startswith("[") else Family.IPV4
 
 
-def normal(address: str) -> str:
+def canonical_address(address: str) -> str:
     """Return the canonical spelling of an address (RFC 5952). Other text is returned unchanged."""
     try:
         return str(ip_address(address))
@@ -76,20 +76,20 @@ def normal(address: str) -> str:
         return address
 
 
-def in_url(address: str) -> str:
+def url_host(address: str) -> str:
     """Return an address or a name as the host part of a URL: IPv6 goes in brackets."""
-    return f"[{normal(address)}]" if ":" in address else address
+    return f"[{canonical_address(address)}]" if ":" in address else address
 
 
 BRACKETS = re.compile(r"(?<=://)\[([^\]]*)\]")
 
 
-def normal_url(url: str) -> str:
+def canonical_url(url: str) -> str:
     """Return the URL with its IPv6 address spelled canonically. etcd keeps any spelling that it was given."""
-    return BRACKETS.sub(lambda found: f"[{normal(found[1])}]", url) if "[" in url else url
+    return BRACKETS.sub(lambda found: f"[{canonical_address(found[1])}]", url) if "[" in url else url
 
 
-def reached_at(ipv4: str | None, ipv6: str | None, family: Family) -> str | None:
+def preferred_address(ipv4: str | None, ipv6: str | None, family: Family) -> str | None:
     """Return another instance's address of this family, or else its other address."""
     first, second = (ipv6, ipv4) if family is Family.IPV6 else (ipv4, ipv6)
     return first or second

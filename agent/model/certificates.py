@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-SOMEBODY_ELSE = 0
+UNKNOWN_AUTHORITY = 0
 """The number for an authority that this instance does not know, or no longer knows."""
 
 
@@ -34,7 +34,7 @@ class Authorities:
 
 
 @dataclass(frozen=True, slots=True)
-class Issued:
+class IssuedCertificates:
     """The certificates on this disk, and what they were issued for."""
 
     authorities: Authorities  # at the time of issue
@@ -45,14 +45,14 @@ class Issued:
     authority_expires_at: datetime  # the earliest expiry of a trusted authority
     names: tuple[str, ...] | None = ()  # the DNS names for clients; None: an older agent did not record them
 
-    def is_worn(self, now: datetime) -> bool:
+    def is_due_for_renewal(self, now: datetime) -> bool:
         """Return whether two thirds of the lifetime have passed. The last third allows for outages during renewal."""
         return now - self.issued_at >= (self.expires_at - self.issued_at) * 2 / 3
 
-    def is_nearly_over(self, now: datetime) -> bool:
+    def is_nearly_expired(self, now: datetime) -> bool:
         """Return whether at most a tenth of the lifetime is left."""
         return self.expires_at - now <= (self.expires_at - self.issued_at) / 10
 
 
-TRY_AGAIN = timedelta(seconds=30)
+ISSUE_RETRY_INTERVAL = timedelta(seconds=30)
 """The pause after a failed attempt to issue certificates, if this instance already has some."""

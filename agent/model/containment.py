@@ -42,6 +42,6 @@ def attempt(where: Where, step: Callable[[], T], on_exception: OnException) -> T
         return error
 
 
-def named(error: Exception) -> str:
+def describe_exception(error: Exception) -> str:
     """Describe an exception for a status line. Its message may quote anything, so only the log shows that."""
     return f"an unexpected {type(error).__name__} (the agent's log has the traceback)"

@@ -14,7 +14,7 @@ from enum import StrEnum
 
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
 
-BROKEN = "broken"
+BROKEN_SUFFIX = "broken"
 """The suffix of a quarantine folder with data on which etcd kept exiting (`agent.decide.membership.healing`)."""
 
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from enum import StrEnum
 
-from agent.model.fleet import OLD_ENOUGH, UNKNOWN_FOR, Fleet
+from agent.model.fleet import TERMINATED_LISTED_FOR, UNKNOWN_FOR, Fleet
 from agent.model.generation import FiledReport
 from agent.model.ids import InstanceId
 
@@ -56,7 +56,12 @@ def after_reports(expected: Expected, reports: Iterable[FiledReport], now: datet
 
 def awaited_in(reports: Iterable[FiledReport]) -> set[InstanceId]:
     """Return the instances that the last hour's reports wait for. Stale ones count: their agents may be dead."""
-    return {name for each in reports if each.age_seconds < OLD_ENOUGH.total_seconds() for name in each.report.awaited}
+    return {
+        name
+        for each in reports
+        if each.age_seconds < TERMINATED_LISTED_FOR.total_seconds()
+        for name in each.report.awaited
+    }
 
 
 def _updated(expected: Expected, standings: Mapping[InstanceId, Standing], now: datetime) -> Expected:
@@ -70,7 +75,7 @@ def _with_standing(expected: Expected, standing: Standing) -> set[InstanceId]:
     return {name for name, each in expected.items() if each.standing is standing}
 
 
-def asked_for(expected: Expected) -> set[InstanceId]:
+def ids_to_look_up(expected: Expected) -> set[InstanceId]:
     """Return the instances to look up in EC2 by ID if a listing omits them."""
     return set(expected) - _with_standing(expected, Standing.RULED_OUT)
 
@@ -82,7 +87,7 @@ def awaited(expected: Expected, heard: Iterable[InstanceId]) -> tuple[InstanceId
 
 def unlisted(expected: Expected, fleet: Fleet) -> list[InstanceId]:
     """Return the expected instances that this listing omits."""
-    return sorted(asked_for(expected) - {each.id for each in fleet.instances})
+    return sorted(ids_to_look_up(expected) - {each.id for each in fleet.instances})
 
 
 def missing(
@@ -95,7 +100,7 @@ def missing(
     """
 
     def is_forgotten(name: InstanceId) -> bool:
-        old = expected[name].standing is Standing.IN_A_GROUP or now - expected[name].since >= OLD_ENOUGH
+        old = expected[name].standing is Standing.IN_A_GROUP or now - expected[name].since >= TERMINATED_LISTED_FOR
         return old and now - unknown_since.get(name, now) >= UNKNOWN_FOR
 
     return [name for name in unlisted(expected, fleet) if not is_forgotten(name)]

@@ -16,11 +16,11 @@ ROLE_CANNOT_HELP = "no Allow in the instance role helps"
 """Part of the message for a call that an explicit Deny, or a policy other than the role's, has denied."""
 
 
-class Trouble(Exception):
+class CallError(Exception):
     """The base class of all client errors. `str()` of it is one line for the operator."""
 
 
-class Unavailable(Trouble):
+class Unavailable(CallError):
     """The result is unknown. A write may or may not have taken effect."""
 
     def __init__(self, why: UnknownReason, detail: str) -> None:
@@ -28,7 +28,7 @@ class Unavailable(Trouble):
         self.unknown = Unknown(why, detail)
 
 
-class Refused(Trouble):
+class Refused(CallError):
     """A definite refusal from a working service: the request had no effect."""
 
     def __init__(self, detail: str, why: UnknownReason = UnknownReason.DENIED) -> None:

@@ -9,7 +9,7 @@ from enum import StrEnum
 
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId
-from agent.model.lifecycle import IN_THE_POOL, ON_THE_WAY_OUT, course_of
+from agent.model.lifecycle import IN_WARM_POOL, TERMINATING_OR_IN_WARM_POOL, phase_of
 
 
 class InstanceState(StrEnum):
@@ -40,10 +40,10 @@ UNKNOWN_FOR = timedelta(minutes=5)
 """How long every answer of EC2 must lack an instance ID before that counts as evidence. EC2 is eventually consistent:
 AWS advises retrying for "up to about five minutes"."""
 
-OLD_ENOUGH = timedelta(hours=1)
+TERMINATED_LISTED_FOR = timedelta(hours=1)
 """How long a terminated instance stays in DescribeInstances. A younger instance may just not be visible yet."""
 
-GOING = frozenset({InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED})
+SHUTTING_DOWN_OR_TERMINATED = frozenset({InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED})
 """The irreversible states: such an instance never runs again."""
 
 
@@ -68,14 +68,14 @@ class Instance:
         return self.state in LIVE
 
     @property
-    def warmed(self) -> bool:
+    def in_warm_pool(self) -> bool:
         """Whether it is in a warm pool or entering one. Such an instance does not join and is not counted."""
-        return course_of(self.lifecycle) in IN_THE_POOL
+        return phase_of(self.lifecycle) in IN_WARM_POOL
 
     @property
     def leaving(self) -> bool:
         """Whether it is terminating or in a warm pool. Its etcd may still serve, but it is never an initial member."""
-        return course_of(self.lifecycle) in ON_THE_WAY_OUT
+        return phase_of(self.lifecycle) in TERMINATING_OR_IN_WARM_POOL
 
 
 def why_uncounted(unit: str, weights: Iterable[str]) -> str | None:
@@ -104,7 +104,7 @@ class Group:
 
 
 @dataclass(frozen=True, slots=True)
-class Described:
+class FleetDescription:
     """Instances and groups as EC2 and Auto Scaling describe them. Unlike a Fleet, it may be incomplete."""
 
     instances: tuple[Instance, ...]  # sorted by ID
@@ -124,12 +124,12 @@ class Described:
         found = self.find(instance)
         return dict(self.undescribed).get(InstanceId(instance)) if found is None else found.lifecycle
 
-    def tells_of(self, instance: str) -> bool:
+    def mentions(self, instance: str) -> bool:
         """Return whether EC2 or Auto Scaling lists the instance."""
         return self.find(instance) is not None or self.lifecycle_of(instance) is not None
 
     @property
-    def own_groups(self) -> tuple[Group, ...]:
+    def agent_groups(self) -> tuple[Group, ...]:
         """The groups that run the agent. Only their capacity counts for the cluster."""
         return tuple(each for each in self.groups if not each.agentless)
 
@@ -141,27 +141,27 @@ class Described:
     @property
     def desired_capacity(self) -> int:
         """The total desired capacity: in instances, unless `uncounted`. 0 means no instances in any unit."""
-        return sum(group.desired_capacity for group in self.own_groups)
+        return sum(group.desired_capacity for group in self.agent_groups)
 
     @property
     def uncounted(self) -> str | None:
         """The first group whose desired capacity is not a number of instances, and why. None if there is none."""
-        return next((f"group {each.name}: {each.uncounted}" for each in self.own_groups if each.uncounted), None)
+        return next((f"group {each.name}: {each.uncounted}" for each in self.agent_groups if each.uncounted), None)
 
     @property
     def up(self) -> tuple[Instance, ...]:
         """The pending and running instances outside warm pools. Their agents are expected to report."""
-        return tuple(each for each in self.instances if each.state in UP and not each.warmed)
+        return tuple(each for each in self.instances if each.state in UP and not each.in_warm_pool)
 
     @property
-    def own_up(self) -> tuple[Instance, ...]:
+    def up_with_agent(self) -> tuple[Instance, ...]:
         """`up` without the instances of agentless groups. For counting only, never for a proof."""
         others = self.agentless
         return tuple(each for each in self.up if each.group not in others)
 
 
 @dataclass(frozen=True, slots=True)
-class Fleet(Described):
+class Fleet(FleetDescription):
     """A complete listing: every instance found by tag or by group.
 
     A client that cannot read every page raises Unavailable and never returns a shorter Fleet (`agent.model.unlisted`).
@@ -175,20 +175,20 @@ class Fleet(Described):
     def may_hold_data(self, instance: Instance) -> bool:
         """Return whether it may hold member data: it is not terminated, and not waiting unused in a warm pool."""
         returned = any(each.takes_back for each in self.groups if each.name == instance.group)
-        return instance.state is not InstanceState.TERMINATED and (returned or not instance.warmed)
+        return instance.state is not InstanceState.TERMINATED and (returned or not instance.in_warm_pool)
 
     @property
     def undescribed_with_data(self) -> tuple[InstanceId, ...]:
         """The instances that only Auto Scaling lists, and that may have been members."""
         returned = any(each.takes_back for each in self.groups)
-        return tuple(name for name, state in self.undescribed if returned or course_of(state) not in IN_THE_POOL)
+        return tuple(name for name, state in self.undescribed if returned or phase_of(state) not in IN_WARM_POOL)
 
     @property
     def live(self) -> tuple[Instance, ...]:
         """The instances outside warm pools that can come back with their disks."""
-        return tuple(each for each in self.instances if each.live and not each.warmed)
+        return tuple(each for each in self.instances if each.live and not each.in_warm_pool)
 
-    def updated(self, news: Described) -> Fleet:
+    def updated(self, news: FleetDescription) -> Fleet:
         """Return this listing updated from a later, partial answer, which may also add instances and groups."""
         known = (replace(each, lifecycle=news.lifecycle_of(each.id) or each.lifecycle) for each in self.instances)
         instances = {each.id: each for each in (*known, *news.instances)}

@@ -19,7 +19,7 @@ from agent.model.location import Location, location_field
 from agent.model.members import LogEnd, LogPosition, MemberEntry
 from agent.model.snapshot import MANIFEST, SnapshotName
 
-FIRST = GenerationNumber(1)
+FIRST_GENERATION = GenerationNumber(1)
 
 AGENTLESS = "groups_without_agent"
 """The only key of a record's evidence that decisions depend on: see `agent.decide.agentless`."""
@@ -98,7 +98,7 @@ class GenerationRecord:
         doc = Document(text)
         cause = doc.within("cause")
         return cls(
-            generation=GenerationNumber(doc.integer("generation", FIRST)),
+            generation=GenerationNumber(doc.integer("generation", FIRST_GENERATION)),
             cluster=doc.name("cluster"),
             token=doc.name("token"),
             created_by=InstanceId(doc.text("created_by")),
@@ -167,7 +167,7 @@ class Formed:
         )
 
 
-class Holding(StrEnum):
+class ReportedData(StrEnum):
     """What the reporting instance's disk holds of the generation that the report is about."""
 
     NONE = "none"  # nothing: any earlier data can never serve again
@@ -202,7 +202,7 @@ class Report:
     instance: InstanceId
     peer_url: PeerUrl
     boot_id: str  # the kernel's; it changes with every boot
-    data: Holding
+    data: ReportedData
     generation: GenerationNumber | None = None  # of its data
     cluster_id: ClusterId | None = None  # of its data
     member_id: MemberId | None = None  # of its data; without data, of the entry that it was about to start as
@@ -259,8 +259,10 @@ class Report:
             instance=InstanceId(doc.name("instance")),
             peer_url=doc.peer_url("peer_url"),
             boot_id=doc.text("boot_id"),
-            data=doc.choice("data", Holding),
-            generation=None if doc.is_null("generation") else GenerationNumber(doc.integer("generation", FIRST)),
+            data=doc.choice("data", ReportedData),
+            generation=None
+            if doc.is_null("generation")
+            else GenerationNumber(doc.integer("generation", FIRST_GENERATION)),
             cluster_id=None if doc.is_null("cluster_id") else ClusterId(doc.hexadecimal("cluster_id")),
             member_id=None if doc.is_null("member_id") else MemberId(doc.hexadecimal("member_id")),
             seat=doc.choice("seat", InitialSlot),

@@ -45,7 +45,7 @@ class Source(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Range:
+class HealthyRange:
     """The bounds on healthy instances during replacements, in percent of the desired capacity."""
 
     least: int  # MinHealthyPercentage
@@ -58,10 +58,10 @@ class Range:
         return min(desired, max(1, below + above))
 
 
-DEFAULT_RANGE = Range(90, 100)
+DEFAULT_RANGE = HealthyRange(90, 100)
 """Auto Scaling's default, if neither the refresh nor the group sets a range."""
 
-ADVISED = Range(100, 110)
+ADVISED = HealthyRange(100, 110)
 """The advised range: with up to ten instances, one is launched before one is terminated."""
 
 
@@ -101,19 +101,19 @@ class GroupSettings:
     unweighted: str = ""  # its mixed instances policy without the weights, in JSON; "": it has no weights
     weighted: tuple[str, ...] = ()  # instances that still have a weight that the group no longer sets
     health_checks: frozenset[str] = frozenset({"EC2"})  # HealthCheckType
-    policy: Range | None = None  # its instance maintenance policy; None: it has none
+    policy: HealthyRange | None = None  # its instance maintenance policy; None: it has none
     rebalances: bool = False  # capacity rebalancing is on
     max_lifetime_s: int = 0  # the maximum instance lifetime; 0: none
     replaces_in_a_shifted_zone: bool = False  # it replaces unhealthy instances during a zonal shift
     deletion_protection: str = "none"
-    holds_leavers: bool | Unknown = True  # it has a terminating hook
+    has_terminating_hook: bool | Unknown = True  # it has a terminating hook
     refreshes: tuple[Refresh, ...] | Unknown = ()  # those in progress
     checks: tuple[StatusCheck, ...] | Unknown = ()
     agentless: bool = False  # it has the cluster's tags but runs no agent; its other settings are then ignored
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class AwsSettings:
     """All the settings that the hazards are judged by."""
 
     groups: tuple[GroupSettings, ...]
@@ -126,7 +126,7 @@ class Seen:
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class HazardFinding:
     """A harmful setting that was found."""
 
     hazard: Hazard
@@ -138,20 +138,22 @@ class Found:
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class HazardRow:
     """A row of the table `HAZARDS`."""
 
     hazard: Hazard
     reads: frozenset[Source]  # the verdict is unknown if one of these could not be read
     consequence: str
-    facts: Callable[[GroupSettings, Seen], Iterable[tuple[str, str]]]  # yields (fact, command) for each harmful setting
-    severe: bool = True  # see `Found.severe`
+    facts: Callable[
+        [GroupSettings, AwsSettings], Iterable[tuple[str, str]]
+    ]  # yields (fact, command) for each harmful setting
+    severe: bool = True  # see `HazardFinding.severe`
 
 
-def found(seen: Seen) -> tuple[Found, ...]:
+def found(seen: AwsSettings) -> tuple[HazardFinding, ...]:
     """Return every harmful setting, in the order of the table."""
     return tuple(
-        Found(row.hazard, group.name, fact, row.consequence, command, row.severe)
+        HazardFinding(row.hazard, group.name, fact, row.consequence, command, row.severe)
         for row in HAZARDS
         for group in seen.groups
         if group.agentless == (row.hazard is Hazard.AGENTLESS)
@@ -159,12 +161,12 @@ def found(seen: Seen) -> tuple[Found, ...]:
     )
 
 
-def unread(seen: Seen) -> Mapping[Source, Unknown]:
+def unread(seen: AwsSettings) -> Mapping[Source, Unknown]:
     """Return the sources that could not be read, each with its first error."""
     read: list[tuple[Source, object]] = [(Source.ACCOUNT, seen.launches_first)]
     for group in seen.groups:
         read += [
-            (Source.HOOKS, group.holds_leavers),
+            (Source.HOOKS, group.has_terminating_hook),
             (Source.REFRESHES, group.refreshes),
             (Source.CHECKS, group.checks),
         ]
@@ -179,7 +181,7 @@ def by_reason(missing: Iterable[tuple[str, Unknown]]) -> Mapping[Unknown, str]:
     return {why: ", ".join(what) for why, what in reasons.items()}
 
 
-def verdicts(seen: Seen) -> Mapping[Hazard, bool | None]:
+def verdicts(seen: AwsSettings) -> Mapping[Hazard, bool | None]:
     """Return whether each hazard is present. None means unknown: one of its sources could not be read."""
     there, missing = {each.hazard for each in found(seen)}, set(unread(seen))
     return {row.hazard: True if row.hazard in there else None if row.reads & missing else False for row in HAZARDS}
@@ -196,7 +198,7 @@ def _aws(*args: str) -> str:
     return f"aws {shlex.join(args)}"
 
 
-def _application_checks(group: GroupSettings, seen: Seen) -> Iterator[tuple[str, str]]:
+def _application_checks(group: GroupSettings, seen: AwsSettings) -> Iterator[tuple[str, str]]:
     """Yield each check that does not probe the agent's /livez. No fix edits the check: other fleets may use it."""
     livez = ("https" if seen.agent_tls else "http", seen.agent_port, "/livez")
     for check in () if isinstance(group.checks, Unknown) else group.checks:
@@ -231,7 +233,7 @@ def _disassociate(check: StatusCheck, tags: Iterable[tuple[str, str]]) -> str:
     return _aws("ec2", "disassociate-application-status-check", *which)
 
 
-def _balancer_checks(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
+def _balancer_checks(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
     harmful = group.health_checks & {"ELB", "VPC_LATTICE"}
     if harmful:
         kept = ",".join(sorted(group.health_checks - harmful)) or "EC2"
@@ -239,7 +241,7 @@ def _balancer_checks(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]
         yield fact, _update(group, "--health-check-type", kept)
 
 
-def _policy(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
+def _policy(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
     several = 0 if group.policy is None else group.policy.at_once(group.desired)
     if group.policy is not None and several > 1:
         fact = f"the maintenance policy of group {group.name} ({group.policy.least} to {group.policy.most} % healthy)"
@@ -247,12 +249,12 @@ def _policy(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
         yield f"{fact} replaces {several} instances at once", _update(group, "--instance-maintenance-policy", policy)
 
 
-def _refreshes(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
+def _refreshes(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
     default = group.policy or DEFAULT_RANGE
     for refresh in () if isinstance(group.refreshes, Unknown) else group.refreshes:
         least = default.least if refresh.least is None else refresh.least
         most = default.most if refresh.most is None else refresh.most
-        several = Range(least, most).at_once(group.desired)
+        several = HealthyRange(least, most).at_once(group.desired)
         if several > 1 and (refresh.least, refresh.most) != (None, None):  # otherwise `_policy` reports it
             fact = f"instance refresh {refresh.id} of group {group.name} replaces {several} instances at once"
             yield fact, _aws("autoscaling", "cancel-instance-refresh", "--auto-scaling-group-name", group.name)
@@ -260,7 +262,7 @@ def _refreshes(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
 
 def _without_hook(group: GroupSettings, fact: str) -> Iterator[tuple[str, str]]:
     """Yield the fact only if no terminating hook keeps a member until the cluster can do without it."""
-    if group.holds_leavers is False:
+    if group.has_terminating_hook is False:
         hook = ("--lifecycle-hook-name", "terminating", "--default-result", "ABANDON", "--heartbeat-timeout", "3600")
         where = ("--auto-scaling-group-name", group.name, *hook)
         transition = ("--lifecycle-transition", "autoscaling:EC2_INSTANCE_TERMINATING")
@@ -270,29 +272,29 @@ def _without_hook(group: GroupSettings, fact: str) -> Iterator[tuple[str, str]]:
         )
 
 
-def _rebalancing(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
+def _rebalancing(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
     if group.rebalances:
         yield from _without_hook(group, "capacity rebalancing replaces spot instances that may be interrupted")
 
 
-def _lifetime(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
+def _lifetime(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
     if group.max_lifetime_s:
         yield from _without_hook(group, f"instances are replaced after {group.max_lifetime_s / 86400:g} days")
 
 
-def _launch_first(group: GroupSettings, seen: Seen) -> Iterator[tuple[str, str]]:
+def _launch_first(group: GroupSettings, seen: AwsSettings) -> Iterator[tuple[str, str]]:
     if seen.launches_first is True and group.policy is None:
         yield from _without_hook(group, "the account setting launchBeforeTerminate decides how instances are replaced")
 
 
-def _zonal_shift(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
+def _zonal_shift(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
     if group.replaces_in_a_shifted_zone:
         policy = "ZonalShiftEnabled=true,ImpairedZoneHealthCheckBehavior=IgnoreUnhealthy"
         fact = f"group {group.name} has zonal shift enabled, and replaces unhealthy instances in the shifted zone"
         yield fact, _update(group, "--availability-zone-impairment-policy", policy)
 
 
-def _capacity_unit(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
+def _capacity_unit(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
     if group.uncounted is not None and group.weighted:  # the replacement gets a weight of 1
         replace = ("--instance-id", group.weighted[0], "--no-should-decrement-desired-capacity")
         fact = f"group {group.name}: {group.uncounted}, because {', '.join(group.weighted)} had a weight at launch"
@@ -305,13 +307,13 @@ def _capacity_unit(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
         yield f"group {group.name}: {group.uncounted}", _update(group, *unit, *size)
 
 
-def _agentless(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
+def _agentless(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
     fact = f"group {group.name} has the cluster's tags and no agent: remove a tag (KEY) from it and its instances"
     tag = f"ResourceId={group.name},ResourceType=auto-scaling-group,Key=KEY"
     yield fact, _aws("autoscaling", "delete-tags", "--tags", tag)
 
 
-def _deletion(group: GroupSettings, _: Seen) -> Iterator[tuple[str, str]]:
+def _deletion(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
     if group.deletion_protection == "none":
         fact = f"group {group.name} has no deletion protection"
         yield fact, _update(group, "--deletion-protection", "prevent-all-deletion")
@@ -323,42 +325,42 @@ _TOO_EARLY = (
 )
 
 HAZARDS = (
-    Row(
+    HazardRow(
         Hazard.APPLICATION_CHECK,
         frozenset({Source.CHECKS}),
         "if the quorum is lost, no member passes that check: all are terminated, with their disks",
         _application_checks,
     ),
-    Row(
+    HazardRow(
         Hazard.BALANCER_CHECK,
         frozenset({Source.GROUP}),
         "if the quorum is lost, no member passes the load balancer's check: all are terminated, with their disks",
         _balancer_checks,
     ),
-    Row(
+    HazardRow(
         Hazard.MAINTENANCE_POLICY,
         frozenset({Source.GROUP}),
         "the next refresh, or a few unhealthy instances, can terminate several voters at once: the quorum is lost, "
         "unless terminating hooks last until the replacements are voters",
         _policy,
     ),
-    Row(
+    HazardRow(
         Hazard.REFRESH,
         frozenset({Source.REFRESHES}),
         "several voters are terminated at once: the quorum is lost, "
         "unless terminating hooks last until the replacements are voters",
         _refreshes,
     ),
-    Row(Hazard.REBALANCING, frozenset({Source.GROUP, Source.HOOKS}), _TOO_EARLY, _rebalancing, severe=False),
-    Row(Hazard.LIFETIME, frozenset({Source.GROUP, Source.HOOKS}), _TOO_EARLY, _lifetime, severe=False),
-    Row(
+    HazardRow(Hazard.REBALANCING, frozenset({Source.GROUP, Source.HOOKS}), _TOO_EARLY, _rebalancing, severe=False),
+    HazardRow(Hazard.LIFETIME, frozenset({Source.GROUP, Source.HOOKS}), _TOO_EARLY, _lifetime, severe=False),
+    HazardRow(
         Hazard.LAUNCH_FIRST,
         frozenset({Source.ACCOUNT, Source.HOOKS}),
         _TOO_EARLY,
         _launch_first,
         severe=False,
     ),
-    Row(
+    HazardRow(
         Hazard.ZONAL_SHIFT,
         frozenset({Source.GROUP}),
         "while traffic is shifted away from a zone, its member is replaced in another one: "
@@ -366,20 +368,20 @@ HAZARDS = (
         _zonal_shift,
         severe=False,
     ),
-    Row(
+    HazardRow(
         Hazard.CAPACITY_UNIT,
         frozenset({Source.GROUP}),
         "if an instance counts as more than one unit, the desired number of members is unknown: "
         "the agent forms no cluster, and keeps the current number of voters",
         _capacity_unit,
     ),
-    Row(
+    HazardRow(
         Hazard.AGENTLESS,
         frozenset({Source.GROUP}),
         "a lost quorum is not recovered automatically: the agents wait for a report from each of its instances",
         _agentless,
     ),
-    Row(
+    HazardRow(
         Hazard.DELETION,
         frozenset({Source.GROUP}),
         "one command deletes the group and terminates every member",

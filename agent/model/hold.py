@@ -8,7 +8,7 @@ from datetime import datetime
 from agent.model.documents import Document, dump
 from agent.model.limits import clipped
 
-TAG = "etcd-asg-agent:hold"
+HOLD_TAG = "etcd-asg-agent:hold"
 """On an Auto Scaling group this tag holds the cluster; on an instance, only that instance. Its value is the reason."""
 
 OFF_VALUES = frozenset({"off", "false", "no"})
@@ -50,7 +50,7 @@ def from_tag(value: str | None, of: str) -> Hold | None:
     """Return the hold that a tag value sets, or None if the tag is missing or off. `of` names the tagged resource."""
     if value is None or value.strip().lower() in OFF_VALUES:
         return None
-    return Hold(f"the tag {TAG} of {of}", value)
+    return Hold(f"the tag {HOLD_TAG} of {of}", value)
 
 
 def _document(held: bool, hold: Hold) -> str:

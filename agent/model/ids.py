@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NewType, Self
 
-from agent.model.addresses import normal_url
+from agent.model.addresses import canonical_url
 
 InstanceId = NewType("InstanceId", str)
 """An EC2 instance ID (`i-0abc…`); also the name of the etcd member that runs there."""
@@ -16,7 +16,7 @@ class _Url(str):
     __slots__ = ()
 
     def __new__(cls, url: str) -> Self:
-        return super().__new__(cls, normal_url(url))
+        return super().__new__(cls, canonical_url(url))
 
 
 class PeerUrl(_Url):

@@ -10,65 +10,65 @@ from collections.abc import Mapping
 from enum import Enum, auto
 
 
-class Course(Enum):
+class LifecyclePhase(Enum):
     """A group of lifecycle states that mean the same for the member."""
 
-    ARRIVING = auto()  # it is entering service: its member joins or restarts
-    STAYING = auto()  # it keeps running, in its group or outside it
+    LAUNCHING = auto()  # it is entering service: its member joins or restarts
+    IN_SERVICE = auto()  # it keeps running, in its group or outside it
     REPLACING = auto()  # the root volume is replaced and the instance reboots; other volumes, ID and address stay
-    LEAVING = auto()  # it is being terminated, with its disks
-    POOLED = auto()  # it is in a warm pool or entering one, and does not join
-    DISCARDED = auto()  # it is being terminated from the warm pool
+    TERMINATING = auto()  # it is being terminated, with its disks
+    WARMED = auto()  # it is in a warm pool or entering one, and does not join
+    WARMED_TERMINATING = auto()  # it is being terminated from the warm pool
 
 
-COURSES: Mapping[str, Course] = {
-    "Pending": Course.ARRIVING,
-    "Pending:Wait": Course.ARRIVING,
-    "Pending:Proceed": Course.ARRIVING,
-    "Quarantined": Course.STAYING,  # in the API, and not used by AWS
-    "InService": Course.STAYING,
-    "Terminating": Course.LEAVING,
-    "Terminating:Wait": Course.LEAVING,
-    "Terminating:Proceed": Course.LEAVING,
-    "Terminating:Retained": Course.LEAVING,  # its hook was abandoned; it stays until an operator terminates it
-    "Terminated": Course.LEAVING,
-    "Detaching": Course.STAYING,
-    "Detached": Course.STAYING,
-    "EnteringStandby": Course.STAYING,
-    "Standby": Course.STAYING,
-    "ReplacingRootVolume": Course.REPLACING,
-    "ReplacingRootVolume:Wait": Course.REPLACING,
-    "ReplacingRootVolume:Proceed": Course.REPLACING,
-    "RootVolumeReplaced": Course.ARRIVING,  # `Pending` comes next, with the launching hook
-    "Warmed:Pending": Course.POOLED,
-    "Warmed:Pending:Wait": Course.POOLED,
-    "Warmed:Pending:Proceed": Course.POOLED,
-    "Warmed:Pending:Retained": Course.POOLED,
-    "Warmed:Terminating": Course.DISCARDED,
-    "Warmed:Terminating:Wait": Course.DISCARDED,
-    "Warmed:Terminating:Proceed": Course.DISCARDED,
-    "Warmed:Terminating:Retained": Course.DISCARDED,
-    "Warmed:Terminated": Course.DISCARDED,
-    "Warmed:Stopped": Course.POOLED,
-    "Warmed:Running": Course.POOLED,
-    "Warmed:Hibernated": Course.POOLED,
+PHASES: Mapping[str, LifecyclePhase] = {
+    "Pending": LifecyclePhase.LAUNCHING,
+    "Pending:Wait": LifecyclePhase.LAUNCHING,
+    "Pending:Proceed": LifecyclePhase.LAUNCHING,
+    "Quarantined": LifecyclePhase.IN_SERVICE,  # in the API, and not used by AWS
+    "InService": LifecyclePhase.IN_SERVICE,
+    "Terminating": LifecyclePhase.TERMINATING,
+    "Terminating:Wait": LifecyclePhase.TERMINATING,
+    "Terminating:Proceed": LifecyclePhase.TERMINATING,
+    "Terminating:Retained": LifecyclePhase.TERMINATING,  # its hook was abandoned; it stays until an operator terminates it
+    "Terminated": LifecyclePhase.TERMINATING,
+    "Detaching": LifecyclePhase.IN_SERVICE,
+    "Detached": LifecyclePhase.IN_SERVICE,
+    "EnteringStandby": LifecyclePhase.IN_SERVICE,
+    "Standby": LifecyclePhase.IN_SERVICE,
+    "ReplacingRootVolume": LifecyclePhase.REPLACING,
+    "ReplacingRootVolume:Wait": LifecyclePhase.REPLACING,
+    "ReplacingRootVolume:Proceed": LifecyclePhase.REPLACING,
+    "RootVolumeReplaced": LifecyclePhase.LAUNCHING,  # `Pending` comes next, with the launching hook
+    "Warmed:Pending": LifecyclePhase.WARMED,
+    "Warmed:Pending:Wait": LifecyclePhase.WARMED,
+    "Warmed:Pending:Proceed": LifecyclePhase.WARMED,
+    "Warmed:Pending:Retained": LifecyclePhase.WARMED,
+    "Warmed:Terminating": LifecyclePhase.WARMED_TERMINATING,
+    "Warmed:Terminating:Wait": LifecyclePhase.WARMED_TERMINATING,
+    "Warmed:Terminating:Proceed": LifecyclePhase.WARMED_TERMINATING,
+    "Warmed:Terminating:Retained": LifecyclePhase.WARMED_TERMINATING,
+    "Warmed:Terminated": LifecyclePhase.WARMED_TERMINATING,
+    "Warmed:Stopped": LifecyclePhase.WARMED,
+    "Warmed:Running": LifecyclePhase.WARMED,
+    "Warmed:Hibernated": LifecyclePhase.WARMED,
 }
 
-HERE_TO_STAY = frozenset({Course.ARRIVING, Course.STAYING})
+LAUNCHING_OR_IN_SERVICE = frozenset({LifecyclePhase.LAUNCHING, LifecyclePhase.IN_SERVICE})
 """The instance is not heading for a terminating hook."""
 
-IN_THE_POOL = frozenset({Course.POOLED, Course.DISCARDED})
+IN_WARM_POOL = frozenset({LifecyclePhase.WARMED, LifecyclePhase.WARMED_TERMINATING})
 """The instance does not join and is not counted."""
 
-ON_THE_WAY_OUT = frozenset({Course.LEAVING}) | IN_THE_POOL
+TERMINATING_OR_IN_WARM_POOL = frozenset({LifecyclePhase.TERMINATING}) | IN_WARM_POOL
 """The instance's etcd may still serve for a while, but it is never an initial member."""
 
 
-def course_of(state: object) -> Course | None:
+def phase_of(state: object) -> LifecyclePhase | None:
     """Return the meaning of a lifecycle state. None if the state is absent, unknown, or not in the table."""
-    return COURSES.get(state) if isinstance(state, str) else None
+    return PHASES.get(state) if isinstance(state, str) else None
 
 
 def awaits_a_hook(state: str | None) -> bool:
     """Return whether Auto Scaling is waiting for a lifecycle hook to be completed or to time out."""
-    return state in COURSES and state is not None and state.endswith(":Wait")
+    return state in PHASES and state is not None and state.endswith(":Wait")

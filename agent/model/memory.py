@@ -42,28 +42,28 @@ from agent.model.actions import (
     Wait,
     WriteLocation,
 )
-from agent.model.certificates import Issued
+from agent.model.certificates import IssuedCertificates
 from agent.model.cluster import Answers, Membership, MemberStatus
 from agent.model.copying import replace
 from agent.model.disk import EtcdRunning, EtcdStopped, Stage, StartFailure
 from agent.model.dns import RecordSet
 from agent.model.expected import Expected, after_a_listing, after_reports
-from agent.model.fleet import OLD_ENOUGH, UNKNOWN_FOR, Described, Fleet, InstanceState, Transition
+from agent.model.fleet import TERMINATED_LISTED_FOR, UNKNOWN_FOR, Fleet, FleetDescription, InstanceState, Transition
 from agent.model.generation import FiledReport, Formed, GenerationRecord, Report
 from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
 from agent.model.known import NOT_ASKED, Unknown
-from agent.model.lifecycle import HERE_TO_STAY, Course, course_of
+from agent.model.lifecycle import LAUNCHING_OR_IN_SERVICE, LifecyclePhase, phase_of
 from agent.model.location import Location
 from agent.model.observation import BucketVerdict, Observation
 from agent.model.policy import Policy
-from agent.model.rollback import beyond, is_current
-from agent.model.snapshot import Listed, Manifest, Rescued, RestoreTestRecord, RestoreTestResult
+from agent.model.rollback import above_revision, is_current
+from agent.model.snapshot import ListedSnapshot, Manifest, Rescued, RestoreTestRecord, RestoreTestResult
 from agent.model.spot import SpotNotice
 from agent.model.targets import TargetGroup
 from agent.model.throttling import Backoff, backoffs_after
 from agent.model.unlisted import described
-from agent.model.work import Defragment, Ended, RescueLog, RestoreTest, TakeSnapshot
+from agent.model.work import Defragment, RescueLog, RestoreTest, TakeSnapshot, TaskEnded
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +90,7 @@ class Memory:
     foreign_reports: tuple[FiledReport, ...] = ()  # as last read; kept only by the leader's agent
     fleet: Fleet | None = None  # the last complete listing, updated from later partial answers
     fleet_read_at: datetime | None = None  # when the last complete listing was read
-    described: Described | None = None  # EC2's last answer, if it was partial; None: it was a complete listing
+    described: FleetDescription | None = None  # EC2's last answer, if it was partial; None: it was a complete listing
     described_at: datetime | None = None  # when `described` was read
     groups_read_at: datetime | None = None  # when the desired capacity was last read
     backoffs: Mapping[str, Backoff] = field(default_factory=dict)  # for throttled reads, by Observation field
@@ -127,7 +127,7 @@ class Memory:
     rescue_trouble: str = ""
     """Why this disk's raft log can never be rescued. It is included in reports until the next generation."""
     serving_since: datetime | None = None  # since when the local etcd has been a working voter (`is_settled`)
-    snapshots: tuple[Listed, ...] | None = None  # as last listed
+    snapshots: tuple[ListedSnapshot, ...] | None = None  # as last listed
     snapshots_read_at: datetime | None = None
     manifest: Manifest | None = None  # the last one read
     behind_since: datetime | None = None
@@ -186,30 +186,30 @@ class Memory:
     replacement_asked_at: datetime | None = None  # when this agent last tried to have this instance replaced
 
     @property
-    def last_told(self) -> tuple[Described | None, datetime | None]:
+    def last_described(self) -> tuple[FleetDescription | None, datetime | None]:
         """EC2's last answer, complete or partial, and when it was read."""
         whole = self.described is None
         return (self.fleet, self.fleet_read_at) if whole else (self.described, self.described_at)
 
     @property
-    def all_told(self) -> Described | None:
+    def known_fleet(self) -> FleetDescription | None:
         """The last complete listing with later updates or, if there was none yet, the last partial answer."""
         return self.fleet or self.described
 
-    def told_of(self, instance: InstanceId) -> datetime | None:
+    def last_described_at(self, instance: InstanceId) -> datetime | None:
         """Return when AWS last described this instance, or last listed the fleet without it."""
-        by_id = self.described is not None and self.described.tells_of(instance)
+        by_id = self.described is not None and self.described.mentions(instance)
         return self.described_at if by_id else self.fleet_read_at
 
     def lifecycle_was_read(self, instance: InstanceId, since: datetime) -> bool:
         """Return whether this instance's lifecycle state has been read from its group since that time."""
-        listing, at = self.all_told, self.told_of(instance)
+        listing, at = self.known_fleet, self.last_described_at(instance)
         return listing is not None and listing.lifecycle_of(instance) is not None and at is not None and at >= since
 
     @property
-    def going_since(self) -> datetime | None:
+    def terminating_since(self) -> datetime | None:
         """Since when this instance has been terminating: the earlier of `leaving_since` and a spot notice."""
-        interrupted = self.spot is not None and self.spot.takes_the_disk
+        interrupted = self.spot is not None and self.spot.is_termination
         times = (self.leaving_since, self.spot_since if interrupted else None)
         return min((each for each in times if each is not None), default=None)
 
@@ -224,19 +224,19 @@ SHORT_LIFE_SECONDS = 30
 LONGEST_ROUND = timedelta(seconds=30)
 """The longest that a round takes, however slow the other services are."""
 
-LONGEST_GAP = timedelta(minutes=1)
+LONGEST_EC2_GAP = timedelta(minutes=1)
 """If EC2 gives no answer for longer, the time for which it has not known an instance starts again."""
 
-DEFRAGMENTED_LATELY = timedelta(hours=1)
+MIN_DEFRAGMENT_INTERVAL = timedelta(hours=1)
 """A database that is fragmented again within this time is rewritten constantly: defragmenting it does not help."""
 
-CRASHES = 2
+CRASH_LOOP_EXITS = 2
 """After this many quick exits of etcd in a row, the agent looks for the cause."""
 
-PROVEN_LOST = "recover"
+RECOVER_RULE = "recover"
 """The name of the rule that applies only when the generation is proven lost."""
 
-COPYING = "await-copy"
+AWAIT_COPY_RULE = "await-copy"
 """The name of the rule that applies while a raft log is being rescued. It proves no loss, but keeps an earlier proof.
 """
 
@@ -259,13 +259,13 @@ def remember(memory: Memory, o: Observation, policy: Policy) -> Memory:
     memory = remember_hold(memory, o)
     leaving_since = _leaving_since(before, memory, o)
     foreign = memory.foreign_reports if isinstance(o.foreign_reports, Unknown) else o.foreign_reports
-    confirmed = memory.end_is_confirmed or _own_phase(described(o.fleet), o) is Course.LEAVING
+    confirmed = memory.end_is_confirmed or _own_phase(described(o.fleet), o) is LifecyclePhase.TERMINATING
     return replace(
         memory,
         asked_at=_asked_at(memory, o),
         as_of=o.now,
         location=o.location if isinstance(o.location, Location) else None,
-        foreign_reports=foreign if o.beside_the_leader else (),
+        foreign_reports=foreign if o.local_is_leader else (),
         bucket=memory.bucket if isinstance(o.bucket, Unknown) else o.bucket,
         targets=memory.targets if isinstance(o.targets, Unknown) else o.targets,
         targets_read_at=memory.targets_read_at if isinstance(o.targets, Unknown) else o.now,
@@ -286,17 +286,17 @@ def _leaving_since(before: Memory, memory: Memory, o: Observation) -> datetime |
     If a root volume replacement fails, the instance is terminated: the hook waits again, so the time restarts. A
     termination that only IMDS reported is dropped once the group lists the instance as launching or in service.
     """
-    was, now = _own_phase(before.all_told, o), _own_phase(described(o.fleet), o)
-    if (was, now) == (Course.REPLACING, Course.LEAVING):
+    was, now = _own_phase(before.known_fleet, o), _own_phase(described(o.fleet), o)
+    if (was, now) == (LifecyclePhase.REPLACING, LifecyclePhase.TERMINATING):
         return o.now
     if isinstance(o.lifecycle_target, Unknown):
-        refuted = now in HERE_TO_STAY and not memory.end_is_confirmed and not memory.pooled
+        refuted = now in LAUNCHING_OR_IN_SERVICE and not memory.end_is_confirmed and not memory.pooled
         return None if refuted else memory.leaving_since
     return _since(memory.leaving_since, o.now) if o.leaving else None
 
 
-def _own_phase(listing: Described | None, o: Observation) -> Course | None:
-    return None if listing is None else course_of(listing.lifecycle_of(o.me.instance))
+def _own_phase(listing: FleetDescription | None, o: Observation) -> LifecyclePhase | None:
+    return None if listing is None else phase_of(listing.lifecycle_of(o.me.instance))
 
 
 def _remember_spot(memory: Memory, o: Observation) -> Memory:
@@ -313,7 +313,7 @@ def _remember_dns(memory: Memory, o: Observation, policy: Policy) -> Memory:
     if not isinstance(o.dns, Unknown):
         wrong = policy.dns.correction(o.dns, o.membership, o.local.member_id)
         memory = replace(memory, published=o.dns, names_checked_at=None if wrong else o.now)
-    return memory if o.beside_the_leader else replace(memory, published=None)
+    return memory if o.local_is_leader else replace(memory, published=None)
 
 
 def _remember_trust(memory: Memory, o: Observation) -> Memory:
@@ -326,7 +326,7 @@ def _remember_trust(memory: Memory, o: Observation) -> Memory:
     if isinstance(o.trusting, Unknown) or not isinstance(o.local, MemberStatus):
         return memory
     own = o.trusting.get(o.local.member_id)
-    if own is None or isinstance(own, Unknown) or not isinstance(o.issued, Issued):
+    if own is None or isinstance(own, Unknown) or not isinstance(o.issued, IssuedCertificates):
         return memory
     must = own != frozenset(o.issued.authorities.trusted)
     begins = must and not memory.must_reload  # answers from before the reload was needed do not count
@@ -340,7 +340,7 @@ def _reset_for_new_generation(memory: Memory) -> Memory:
     )
 
 
-def forget_asking(memory: Memory) -> Memory:
+def make_reads_due(memory: Memory) -> Memory:
     """Make every read due again, except those in `UNAFFECTED_BY_ACTIONS`: an action may have changed the answers."""
     kept = {name: when for name, when in memory.asked_at.items() if name in UNAFFECTED_BY_ACTIONS}
     return replace(memory, asked_at=kept)
@@ -371,7 +371,7 @@ def remember_result(memory: Memory, decision: Decision, result: Result, now: dat
     if isinstance(decision.action, HeartbeatHook | ProtectFromScaleIn | AskToBeReplaced):
         return _remember_group_request(memory, decision.action, result.outcome, now)
     if isinstance(decision.action, CreateAuthority | IssueCertificates):
-        return replace(forget_asking(memory), issuing_failed_at=None if done else now)
+        return replace(make_reads_due(memory), issuing_failed_at=None if done else now)
     memory = _remember_start_attempt(memory, decision.action, result.outcome)
     if isinstance(decision.action, NoAction | Wait | AlertOperator | BeginTask) or result.outcome is Outcome.REFUSED:
         return memory  # nothing has changed yet
@@ -383,9 +383,9 @@ def remember_result(memory: Memory, decision: Decision, result: Result, now: dat
     if isinstance(decision.action, Compact) and done:
         return replace(memory, compacted=decision.action.revision, defragmented={})
     if isinstance(decision.action, FileReport):
-        memory = forget_asking(_make_fleet_due_again(memory))
+        memory = make_reads_due(_make_fleet_due_again(memory))
         return replace(memory, reported=decision.action.report, reported_at=now) if done else memory
-    return _remember_change(forget_asking(memory), decision.action, now, done)
+    return _remember_change(make_reads_due(memory), decision.action, now, done)
 
 
 def _remember_start_attempt(memory: Memory, action: Action, outcome: Outcome) -> Memory:
@@ -395,7 +395,7 @@ def _remember_start_attempt(memory: Memory, action: Action, outcome: Outcome) ->
 
 
 def _is_lost(generation: GenerationNumber, rule: str, memory: Memory) -> bool:
-    return rule == PROVEN_LOST or (rule == COPYING and memory.proven_lost == generation)
+    return rule == RECOVER_RULE or (rule == AWAIT_COPY_RULE and memory.proven_lost == generation)
 
 
 def _remember_change(memory: Memory, action: Action, now: datetime, done: bool) -> Memory:
@@ -500,8 +500,8 @@ def _remember_fleet(memory: Memory, o: Observation, policy: Policy) -> Memory:
     memory = replace(memory, own_lifecycle=listing.lifecycle_of(o.me.instance) or memory.own_lifecycle)
     if here is not None or isinstance(listing, Fleet):
         memory = replace(memory, protected=None if here is None else here.protected)
-    if listing.tells_of(o.me.instance) or isinstance(listing, Fleet):
-        arriving = _own_phase(listing, o) is Course.ARRIVING
+    if listing.mentions(o.me.instance) or isinstance(listing, Fleet):
+        arriving = _own_phase(listing, o) is LifecyclePhase.LAUNCHING
         memory = replace(memory, arriving_since=_since(memory.arriving_since, o.now) if arriving else None)
     terminated = {each.id for each in listing.instances if each.state is InstanceState.TERMINATED}
     if not isinstance(listing, Fleet):
@@ -513,7 +513,7 @@ def _remember_fleet(memory: Memory, o: Observation, policy: Policy) -> Memory:
     unknown = listing.unheard_of.union(listing.undescribed_with_data if isinstance(o.membership, Unknown) else ())
     ended = sorted(terminated | listing.ended_by_group | unknown)
     missing = unknown - listing.ended_by_group
-    unbroken = memory.fleet_read_at is not None and o.now - memory.fleet_read_at <= LONGEST_GAP
+    unbroken = memory.fleet_read_at is not None and o.now - memory.fleet_read_at <= LONGEST_EC2_GAP
     counted = {name: since for name, since in memory.ended_since.items() if unbroken or name not in missing}
     return replace(
         memory,
@@ -531,7 +531,7 @@ def groups_are_due(memory: Memory, now: datetime, policy: Policy) -> bool:
     """Return whether the next read of the fleet should also read the groups and their desired capacity."""
     if memory.groups_read_at is None or memory.unsettled_since is not None:
         return True
-    if memory.going_since is not None or memory.arriving_since is not None:
+    if memory.terminating_since is not None or memory.arriving_since is not None:
         return True  # to see which other instances are launching or terminating, and whether a hook waits by now
     if memory.protected and policy.protect_voters:
         return True  # to see whether the desired capacity has fallen
@@ -592,7 +592,7 @@ def _remember_expected(memory: Memory, o: Observation, before: Memory) -> Memory
     if not isinstance(o.membership, Unknown):
         return replace(memory, expected={}) if memory.expected else memory
     found, read_at = memory.expected, before.fleet_read_at
-    if not found and before.fleet is not None and read_at is not None and o.now - read_at < OLD_ENOUGH:
+    if not found and before.fleet is not None and read_at is not None and o.now - read_at < TERMINATED_LISTED_FOR:
         found = after_a_listing(found, before.fleet, read_at)
     if not isinstance(o.reports, Unknown):
         found = after_reports(found, o.reports, o.now)
@@ -628,7 +628,7 @@ def _remember_snapshots(memory: Memory, o: Observation) -> Memory:
         at = o.now - timedelta(seconds=o.last_drill.age_seconds)
         at = at if memory.last_drill_at is None else max(at, memory.last_drill_at)
         memory = replace(memory, last_drill_at=at, drill_in_doubt=o.last_drill.result is not RestoreTestResult.PASSED)
-    return _remember_task(memory, o.work) if isinstance(o.work, Ended) else memory
+    return _remember_task(memory, o.work) if isinstance(o.work, TaskEnded) else memory
 
 
 def _is_behind(memory: Memory, local: MemberStatus) -> bool:
@@ -636,10 +636,12 @@ def _is_behind(memory: Memory, local: MemberStatus) -> bool:
     manifest, head = memory.manifest, memory.head
     if manifest is None or head is None or manifest.name.generation != head.generation:
         return True
-    return not is_current(manifest, local) or bool(beyond(memory.snapshots or (), head.generation, local.revision))
+    return not is_current(manifest, local) or bool(
+        above_revision(memory.snapshots or (), head.generation, local.revision)
+    )
 
 
-def _remember_task(memory: Memory, work: Ended) -> Memory:
+def _remember_task(memory: Memory, work: TaskEnded) -> Memory:
     """Remember the last task's outcome, once. A permanent failure must outlast the start of the next task."""
     if work.at == memory.work_ended_at:
         return memory

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, fields
 from datetime import datetime, timedelta
 
-from agent.model.certificates import Authorities, Issued
+from agent.model.certificates import Authorities, IssuedCertificates
 from agent.model.cluster import Alarm, Answers, Membership, MemberStatus
 from agent.model.disk import Data, Disk, EtcdProcess, StartFailure
 from agent.model.dns import RecordSet
@@ -19,14 +19,14 @@ from agent.model.generation import Claim, Exclusion, FiledReport, Formed, Genera
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.lifecycle import IN_THE_POOL, course_of
+from agent.model.lifecycle import IN_WARM_POOL, phase_of
 from agent.model.location import Location
 from agent.model.members import Damaged, DataInspection, MemberEntry
 from agent.model.shared_settings import ServingMember
-from agent.model.snapshot import Listed, Manifest, RestoreTestRecord
+from agent.model.snapshot import ListedSnapshot, Manifest, RestoreTestRecord
 from agent.model.spot import SpotNotice
 from agent.model.targets import TargetGroup
-from agent.model.work import Idle, Work
+from agent.model.work import NoTask, TaskState
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +86,7 @@ class Observation:
     claim: Claim | Unknown | None = NOT_ASKED  # this instance's, in the newest generation
     reports: tuple[FiledReport, ...] | Unknown = NOT_ASKED  # about the newest generation, or else generation 1
     exclusions: tuple[Exclusion, ...] | Unknown = NOT_ASKED  # in the newest generation
-    snapshots: tuple[Listed, ...] | Unknown = NOT_ASKED  # oldest first
+    snapshots: tuple[ListedSnapshot, ...] | Unknown = NOT_ASKED  # oldest first
     manifest: Manifest | Unknown | None = NOT_ASKED  # of the newest snapshot that `head` could be restored from
     survey: DataInspection | Damaged | Unknown = NOT_ASKED  # the inspection of the local data directory
     obstacle: StartFailure | Unknown | None = NOT_ASKED  # what prevents etcd from starting here; None: nothing
@@ -98,12 +98,12 @@ class Observation:
     dns: frozenset[RecordSet] | Unknown = NOT_ASKED  # the records published under the cluster's names
     targets: tuple[TargetGroup, ...] | Unknown = NOT_ASKED  # all configured target groups
     last_drill: RestoreTestRecord | Unknown | None = NOT_ASKED  # the newest restore test; None: there was none
-    work: Work = field(default_factory=Idle)  # the state of the task runner
+    work: TaskState = field(default_factory=NoTask)  # the state of the task runner
     lifecycle_target: str | Unknown | None = NOT_ASKED  # IMDS target-lifecycle-state
     spot: SpotNotice | Unknown | None = NOT_ASKED  # None: AWS is not reclaiming this instance
     rebalance: datetime | Unknown | None = NOT_ASKED  # since when EC2 recommends replacing this spot instance
     hold: Hold | Unknown | None = NOT_ASKED  # from `hold.json`; None: the cluster is not on hold
-    issued: Issued | Unknown | None = NOT_ASKED  # this instance's certificates; None: it has none
+    issued: IssuedCertificates | Unknown | None = NOT_ASKED  # this instance's certificates; None: it has none
     authorities: Authorities | Unknown | None = NOT_ASKED  # None: there is no certificate authority yet
     trusting: Mapping[MemberId, frozenset[int] | Unknown] | Unknown = NOT_ASKED
     """The numbers of the authorities that each member's running etcd trusts."""
@@ -122,7 +122,7 @@ class Observation:
         return isinstance(self.location, Location) and self.me.location not in (None, self.location)
 
     @property
-    def beside_the_leader(self) -> bool:
+    def local_is_leader(self) -> bool:
         """Whether the local etcd reports that it is the leader."""
         return isinstance(self.local, MemberStatus) and self.local.leads
 
@@ -138,7 +138,7 @@ class Observation:
     @property
     def pooled(self) -> bool:
         """Whether this instance is in a warm pool or entering one."""
-        return course_of(self.lifecycle_target) in IN_THE_POOL
+        return phase_of(self.lifecycle_target) in IN_WARM_POOL
 
     def ignorance(self) -> dict[str, Unknown]:
         """Return the fields whose read failed, by name."""

@@ -10,13 +10,13 @@ from datetime import timedelta
 
 from agent.model.generation import GenerationRecord
 from agent.model.policy import Policy
-from agent.model.snapshot import MANIFEST, Listed, SnapshotName
+from agent.model.snapshot import MANIFEST, ListedSnapshot, SnapshotName
 
 KEEP_UNUSABLE_FOR = timedelta(days=1)
 """How long incomplete and bad snapshots are kept behind a newer usable one, so that the operator can inspect them."""
 
 
-def expired(listed: Iterable[Listed], head: GenerationRecord, policy: Policy) -> tuple[SnapshotName, ...]:
+def expired(listed: Iterable[ListedSnapshot], head: GenerationRecord, policy: Policy) -> tuple[SnapshotName, ...]:
     """Return every snapshot that may be deleted, oldest first.
 
     These are kept regardless of the policy:
@@ -31,7 +31,7 @@ def expired(listed: Iterable[Listed], head: GenerationRecord, policy: Policy) ->
     return tuple(each.name for each in every if each.name not in kept)
 
 
-def kept_for(listed: Iterable[Listed], head: GenerationRecord, policy: Policy) -> Mapping[SnapshotName, str]:
+def kept_for(listed: Iterable[ListedSnapshot], head: GenerationRecord, policy: Policy) -> Mapping[SnapshotName, str]:
     """Return every snapshot that is kept, each with its most important reason."""
     every = sorted(listed, key=lambda each: each.name)
     usable = [each.name for each in every if each.usable]

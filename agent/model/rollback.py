@@ -7,7 +7,7 @@ The proof needs no clock: list the snapshots, make a linearizable read, then ask
 snapshot with a higher revision holds writes that the cluster no longer has. The snapshot task stores the current state
 and then marks such snapshots as undone. Among the rest, the highest revision is the newest again.
 
-Marking may be interrupted. So a snapshot stays due while `beyond` finds any, even those that `standing` omits.
+Marking may be interrupted. So a snapshot stays due while `above_revision` finds any, even those that `not_undone` omits.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from math import inf
 
 from agent.model.cluster import MemberStatus
 from agent.model.ids import GenerationNumber
-from agent.model.snapshot import ELSEWHERE, Listed, Manifest, SnapshotName
+from agent.model.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, SnapshotName
 
 CLEARLY_LATER = timedelta(minutes=15)
 """More than any clock error: S3 rejects requests from an instance whose clock is off by more than this."""
@@ -35,13 +35,13 @@ def is_current(manifest: Manifest, status: MemberStatus) -> bool:
     return manifest.raft_index >= status.applied_index and not is_ahead(manifest, status)
 
 
-def beyond(listed: Iterable[Listed], generation: GenerationNumber, revision: int) -> list[SnapshotName]:
+def above_revision(listed: Iterable[ListedSnapshot], generation: GenerationNumber, revision: int) -> list[SnapshotName]:
     """Return a generation's usable snapshots with a higher revision. Imported ones share no history, so never count."""
-    names = (each.name for each in listed if each.usable and each.name.generation == generation != ELSEWHERE)
+    names = (each.name for each in listed if each.usable and each.name.generation == generation != IMPORTED_GENERATION)
     return sorted(name for name in names if name.revision > revision)
 
 
-def standing(listed: Iterable[Listed]) -> list[Listed]:
+def not_undone(listed: Iterable[ListedSnapshot]) -> list[ListedSnapshot]:
     """Return the usable snapshots, except undone ones without a mark (`snapshot take` of older agents sets none).
 
     The last stored snapshot overrides a higher revision only if it is clearly later by both S3's clock and the
@@ -52,19 +52,19 @@ def standing(listed: Iterable[Listed]) -> list[Listed]:
     return [each for each in usable if not _undoes(last[each.name.generation], each)]
 
 
-def _undoes(last: Listed, other: Listed) -> bool:
-    if last.name.revision >= other.name.revision or last.name.generation == ELSEWHERE:
+def _undoes(last: ListedSnapshot, other: ListedSnapshot) -> bool:
+    if last.name.revision >= other.name.revision or last.name.generation == IMPORTED_GENERATION:
         return False
     stored_later = timedelta(seconds=other.age_seconds - last.age_seconds)
     return min(stored_later, last.name.taken_at - other.name.taken_at) >= CLEARLY_LATER
 
 
-def revisions_undone(listed: Iterable[Listed], source: SnapshotName) -> int:
+def revisions_undone(listed: Iterable[ListedSnapshot], source: SnapshotName) -> int:
     """Return by how many revisions the undone history exceeded this snapshot. Clients have seen those, too."""
     undone = (each.name.revision for each in listed if each.undone and each.name.generation == source.generation)
     return max(0, max(undone, default=0) - source.revision)
 
 
-def seconds_since(listed: Iterable[Listed], generation: GenerationNumber) -> float:
+def seconds_since_rollback(listed: Iterable[ListedSnapshot], generation: GenerationNumber) -> float:
     """Return how long ago this generation's last rollback was marked, by S3's clock. Infinite if there was none."""
     return min((each.age_seconds for each in listed if each.undone and each.name.generation == generation), default=inf)

@@ -27,7 +27,7 @@ from agent.model.members import LogEnd, LogPosition, MemberEntry
 STAMP = "%Y%m%dT%H%M%SZ"
 NAME = re.compile(r"snapshots/(\d{6,})/(\d{20})-(\d{8}T\d{6}Z)")
 
-ELSEWHERE = GenerationNumber(0)
+IMPORTED_GENERATION = GenerationNumber(0)
 """The generation number of imported snapshots. One belongs only to the history of a generation that starts from it."""
 
 DATA, MANIFEST, BAD, UNDONE = ".db.zst", ".json", ".bad", ".undone"
@@ -214,7 +214,7 @@ def _rescued(doc: Document) -> Rescued:
 
 
 @dataclass(frozen=True, slots=True)
-class Listed:
+class ListedSnapshot:
     """A snapshot as a bucket listing shows it, without reading its manifest.
 
     A snapshot that S3 has archived counts like any other: it exists and can be restored.
@@ -238,7 +238,7 @@ class Listed:
 
 
 @dataclass(frozen=True, slots=True)
-class Inspection:
+class BackupInspection:
     """What an inspection found in a backup, before a cluster is restored from it."""
 
     size_bytes: int | None = None  # uncompressed; None: unknown

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import StrEnum
 
-NOTICE = timedelta(minutes=2)
+LONGEST_NOTICE = timedelta(minutes=2)
 """The longest notice that AWS gives. It is not guaranteed: there may be only seconds, or no notice."""
 
 
@@ -26,6 +26,6 @@ class SpotNotice:
     at: datetime  # the approximate time of the interruption, by AWS's clock
 
     @property
-    def takes_the_disk(self) -> bool:
+    def is_termination(self) -> bool:
         """Whether the instance is terminated. A stopped or hibernated one keeps its disk, and its member stays."""
         return self.action is SpotAction.TERMINATE

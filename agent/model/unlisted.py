@@ -9,28 +9,28 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from agent.model.faults import Unavailable
-from agent.model.fleet import Described, Fleet
+from agent.model.fleet import Fleet, FleetDescription
 from agent.model.known import Unknown, UnknownReason
 
-NOTHING = Described((), ())
+NOTHING = FleetDescription((), ())
 
 
 @dataclass(frozen=True, slots=True)
 class Unlisted(Unknown):
     """An unknown Fleet, together with the instances that EC2 described by ID."""
 
-    described: Described = NOTHING
+    described: FleetDescription = NOTHING
 
 
 class NoListing(Unavailable):
     """EC2 did not list the fleet, but described some of its instances."""
 
-    def __init__(self, why: UnknownReason, detail: str, described: Described) -> None:
+    def __init__(self, why: UnknownReason, detail: str, described: FleetDescription) -> None:
         super().__init__(why, detail)
         self.unknown: Unlisted = Unlisted(why, detail, described)
 
 
-def described(fleet: Fleet | Unknown) -> Described | None:
+def described(fleet: Fleet | Unknown) -> FleetDescription | None:
     """Return the instances that EC2 described in this answer, complete or partial. None if there was no answer."""
     if isinstance(fleet, Unlisted):
         return fleet.described

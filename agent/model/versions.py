@@ -86,7 +86,7 @@ def what_to_install(version: str) -> str:
     return f"install the newest etcd {dotted(minor)}, at least {dotted(minimum_of(minor))}"
 
 
-def never_use(version: str) -> str | None:
+def fatal_bug(version: str) -> str | None:
     """Return the bug because of which this version must not be used, or None."""
     if version in CORRUPTING_VERSIONS:
         return "loses committed writes in a crash"
@@ -124,7 +124,7 @@ def advice_on(version: str) -> Advice | None:
         return Advice("end-of-life", f"etcd {version} gets no fixes any more: {fix}")
     if may_have_lost_promotions(version):
         return Advice("lost-promotions", f"etcd {version} may forget that a learner was promoted: {fix}")
-    if fault := never_use(version):
+    if fault := fatal_bug(version):
         return Advice("never-use", f"etcd {version} {fault}: {fix}")
     if is_below_minimum(version):
         return Advice("below-minimum", f"etcd {version} cannot be upgraded to the next minor version: {fix}")

@@ -73,12 +73,12 @@ Task = TakeSnapshot | RescueLog | FetchSource | RestoreSource | RestoreTest | De
 
 
 @dataclass(frozen=True, slots=True)
-class Idle:
+class NoTask:
     """No task has run since the agent started."""
 
 
 @dataclass(frozen=True, slots=True)
-class Working:
+class TaskRunning:
     """A task is running."""
 
     task: Task
@@ -87,7 +87,7 @@ class Working:
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
+class TaskEnded:
     """The last task and its outcome."""
 
     task: Task
@@ -98,9 +98,9 @@ class Ended:
     manifest: Manifest | None = None  # of the snapshot that was taken, rescued or tested
 
 
-Work = Idle | Working | Ended
+TaskState = NoTask | TaskRunning | TaskEnded
 
 
-def in_the_way(work: Work) -> Working | None:
+def blocking_task(work: TaskState) -> TaskRunning | None:
     """Return the running task that must end before another starts. A restore test never blocks another task."""
-    return work if isinstance(work, Working) and not isinstance(work.task, RestoreTest) else None
+    return work if isinstance(work, TaskRunning) and not isinstance(work.task, RestoreTest) else None

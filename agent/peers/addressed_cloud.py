@@ -14,13 +14,13 @@ from typing import TypeVar
 from agent.aws.ec2 import Ec2Cloud
 from agent.aws.session import Aws
 from agent.etcd.client import EtcdClient
-from agent.model.addresses import Family, in_url, reached_at
+from agent.model.addresses import Family, preferred_address, url_host
 from agent.model.dns import endpoint_of
-from agent.model.fleet import Described, Fleet
+from agent.model.fleet import Fleet, FleetDescription
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.unlisted import NoListing
 
-Listing = TypeVar("Listing", bound=Described)
+Listing = TypeVar("Listing", bound=FleetDescription)
 
 
 class AddressedCloud(Ec2Cloud):
@@ -49,7 +49,7 @@ class AddressedCloud(Ec2Cloud):
         self.others = self._other_addresses(found)
         return addressed(found, self._family)
 
-    def _other_addresses(self, listing: Described) -> dict[str, str]:
+    def _other_addresses(self, listing: FleetDescription) -> dict[str, str]:
         other = Family.IPV4 if self._family is Family.IPV6 else Family.IPV6
         both = zip(addressed(listing, self._family).instances, addressed(listing, other).instances, strict=True)
         return {
@@ -65,19 +65,19 @@ class EtcdAtAnyAddress(EtcdClient):
     others: Callable[[], Mapping[str, str]] = dict
 
     def listening(self, endpoints: Sequence[ClientUrl]) -> frozenset[ClientUrl]:
-        also = {url: each for each in endpoints if (url := at_the_other(each, self.others())) is not None}
+        also = {url: each for each in endpoints if (url := url_at_other_address(each, self.others())) is not None}
         return frozenset(also.get(each, each) for each in super().listening([*endpoints, *also]))
 
 
-def at_the_other(url: ClientUrl, others: Mapping[str, str]) -> ClientUrl | None:
+def url_at_other_address(url: ClientUrl, others: Mapping[str, str]) -> ClientUrl | None:
     """Return the same URL with the instance's other address, or None if it has only one."""
     found = endpoint_of(url)
     if found is None or found[0] not in others:
         return None
-    return ClientUrl(f"{url.partition('://')[0]}://{in_url(others[found[0]])}:{found[1]}")
+    return ClientUrl(f"{url.partition('://')[0]}://{url_host(others[found[0]])}:{found[1]}")
 
 
 def addressed(listing: Listing, family: Family) -> Listing:
     """Return the listing with each `private_ip` set to the address that an agent in `family` uses."""
-    found = ((each, reached_at(each.private_ip, each.ipv6, family)) for each in listing.instances)
+    found = ((each, preferred_address(each.private_ip, each.ipv6, family)) for each in listing.instances)
     return replace(listing, instances=tuple(replace(each, private_ip=address) for each, address in found))

@@ -50,13 +50,13 @@ from agent.model.actions import (
     WriteFormed,
     WriteLocation,
 )
-from agent.model.addresses import in_url
-from agent.model.certificates import Issued
+from agent.model.addresses import url_host
+from agent.model.certificates import IssuedCertificates
 from agent.model.cluster import Alarm, AlarmKind, Member, Membership, MemberStatus
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Identity, Stage, StartFailure, StartFailureKind
 from agent.model.dns import RecordSet, RecordType
 from agent.model.fleet import Fleet, InstanceState, Transition
-from agent.model.generation import Claim, GenerationRecord, Holding
+from agent.model.generation import Claim, GenerationRecord, ReportedData
 from agent.model.ids import InstanceId, MemberId, Nonce
 from agent.model.known import Unknown
 from agent.model.members import Damaged, DataInspection
@@ -66,7 +66,7 @@ from agent.model.snapshot import Manifest, Rescued, SnapshotName
 from agent.model.spot import SpotAction, SpotNotice
 from agent.model.unlisted import NOTHING, Unlisted, described
 from agent.model.versions import number_of
-from agent.model.work import Defragment, Ended, RescueLog, RestoreTest, TakeSnapshot
+from agent.model.work import Defragment, RescueLog, RestoreTest, TakeSnapshot, TaskEnded
 from agent.safety.generation_checks import check_create_generation, check_stop_for_rescue, failing, long_unknown
 
 ALLOWED_ON_HOLD = (
@@ -192,7 +192,7 @@ def _check_hold(action: Action, o: Observation, memory: Memory) -> tuple[str, ..
         the_hold_state_is_known=not isinstance(hold, Unknown),
         the_cluster_is_not_on_hold=isinstance(hold, Unknown) or hold is None,
         no_hold_tag_is_set=not tagged,
-        tags_were_read_unless_terminating=any(each is not None for each in (listing, by_id, memory.going_since)),
+        tags_were_read_unless_terminating=any(each is not None for each in (listing, by_id, memory.terminating_since)),
     )
 
 
@@ -213,7 +213,7 @@ def _preserves_state(action: Action, o: Observation) -> bool:
 def rejected(decision: Decision, failures: tuple[str, ...]) -> Decision:
     """Return the wait that replaces a decision with failed checks."""
     because = f"rejected by a safety check ({decision.rule}: {decision.because}): {'; '.join(failures)}"
-    return replace(decision, action=Wait(Blocker.VETO), because=because)
+    return replace(decision, action=Wait(Blocker.SAFETY_CHECK), because=because)
 
 
 def _entry(member: MemberId, o: Observation) -> Member | None:
@@ -306,7 +306,7 @@ def _check_reload(o: Observation) -> tuple[str, ...]:
         every_member_answers_and_has_a_leader=all(
             isinstance(each, MemberStatus) and each.leader is not None for each in statuses
         ),
-        the_certificates_are_valid=isinstance(o.issued, Issued) and o.issued.expires_at > o.wall,
+        the_certificates_are_valid=isinstance(o.issued, IssuedCertificates) and o.issued.expires_at > o.wall,
         etcd_can_restart_on_its_own_data=identity is not None and identity.stage is not Stage.FENCED,
     )
 
@@ -323,7 +323,7 @@ def _check_publish_records(records: frozenset[RecordSet], o: Observation) -> tup
     addresses = {value for each in records if each.type in ADDRESS_RECORD_TYPES for value in each.values}
     return failing(
         every_record_has_a_value=bool(records) and all(each.values for each in records),
-        every_address_belongs_to_a_voter=all(f"//{in_url(each)}:" in urls for each in addresses),
+        every_address_belongs_to_a_voter=all(f"//{url_host(each)}:" in urls for each in addresses),
     )
 
 
@@ -333,7 +333,7 @@ def _check_target_change(action: RegisterTarget | DeregisterTarget, o: Observati
         return ("changing a target group needs a member list from a quorum",)
     me, local_id = o.me.instance, o.local.member_id if isinstance(o.local, MemberStatus) else None
     voters = [each for each in o.membership.members if not each.is_learner]
-    terminating = memory.going_since is not None
+    terminating = memory.terminating_since is not None
     if isinstance(action, RegisterTarget):
         votes = isinstance(o.local, MemberStatus) and not o.local.is_learner
         return failing(
@@ -409,12 +409,14 @@ def _may_be_a_copy(o: Observation, memory: Memory) -> bool:
     if identity is None or identity.instance == o.me.instance or not isinstance(o.process, EtcdStopped):
         return False
     answering = [each.member_id for each in o.answers.of.values() if isinstance(each, MemberStatus)]
-    fleet = described(o.fleet) or memory.all_told or NOTHING
+    fleet = described(o.fleet) or memory.known_fleet or NOTHING
     ended = {each.id for each in fleet.instances if each.state is InstanceState.TERMINATED} | long_unknown(o, memory)
     ended |= fleet.ended_by_group if isinstance(fleet, Fleet) else set()
     filed = () if isinstance(o.reports, Unknown) else o.reports
     owners = ({identity.instance} - ended) | {identity.maybe_copy_of}
-    owners -= {each.report.instance for each in filed if each.report.data is Holding.NONE and each.age_seconds <= 60}
+    owners -= {
+        each.report.instance for each in filed if each.report.data is ReportedData.NONE and each.age_seconds <= 60
+    }
     return identity.member_id in answering or identity.instance in owners
 
 
@@ -502,7 +504,7 @@ def _is_saved(o: Observation) -> bool:
     if not o.survey.position.last_index:
         return True  # a learner that has received nothing yet
     local, cluster = Rescued(o.me.instance, o.survey.member_id, o.survey.position), o.survey.cluster_id
-    made = [o.manifest, o.work.manifest if isinstance(o.work, Ended) and o.work.trouble is None else None]
+    made = [o.manifest, o.work.manifest if isinstance(o.work, TaskEnded) and o.work.trouble is None else None]
     found = [each for each in made if isinstance(each, Manifest)]
     if any(each.rescued == local for each in found):
         return True
@@ -517,7 +519,7 @@ def _check_stop_last_voter(o: Observation, memory: Memory) -> tuple[str, ...]:
     return failing(
         auto_scaling_is_terminating_this_instance=_is_terminating(o),
         no_other_instance_is_wanted=_is_only_instance_replacing_root(o, memory)
-        or (isinstance(o.fleet, Fleet) and {each.desired_capacity for each in o.fleet.own_groups} == {0}),
+        or (isinstance(o.fleet, Fleet) and {each.desired_capacity for each in o.fleet.agent_groups} == {0}),
         no_other_member_exists=[each.name for each in members] == [o.me.instance],
     )
 

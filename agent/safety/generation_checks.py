@@ -11,7 +11,15 @@ from datetime import timedelta
 from agent.model.disk import Data, Disk
 from agent.model.expected import Standing
 from agent.model.fleet import Fleet, InstanceState
-from agent.model.generation import Exclusion, FiledReport, GenerationRecord, Holding, InitialSlot, LeaderView, Report
+from agent.model.generation import (
+    Exclusion,
+    FiledReport,
+    GenerationRecord,
+    InitialSlot,
+    LeaderView,
+    Report,
+    ReportedData,
+)
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.model.memory import Memory
@@ -19,7 +27,7 @@ from agent.model.observation import BucketSound, Observation
 from agent.model.snapshot import Manifest
 from agent.model.unlisted import Unlisted
 from agent.model.versions import number_of
-from agent.model.work import Ended
+from agent.model.work import TaskEnded
 
 RECENT_SECONDS = 60.0
 
@@ -67,7 +75,7 @@ def _check_first(record: GenerationRecord, o: Observation, memory: Memory) -> tu
     return failing(
         there_is_no_generation=record.generation == 1 and record.seed is None,
         there_are_no_snapshots=o.snapshots == (),
-        the_desired_capacity_is_known=fleet is None or not any(each.uncounted for each in fleet.own_groups),
+        the_desired_capacity_is_known=fleet is None or not any(each.uncounted for each in fleet.agent_groups),
         ec2_lists_the_whole_fleet=not isinstance(o.fleet, Unlisted) and memory.described is None,
         the_listing_is_complete=fleet is None or not _missing_from_listing(fleet, o, memory),
         no_instance_reports_data=not any(_holds_data(each, fleet) for each in o.reports),
@@ -80,7 +88,7 @@ def _check_successor(record: GenerationRecord, o: Observation, memory: Memory) -
     """Replace only a generation that can never come back, and never from less data than has survived."""
     if not isinstance(o.head, GenerationRecord) or isinstance(o.reports, Unknown):
         return ("the previous generation is unknown",)
-    intact = [each for each in _current_reports(o) if each.data is Holding.INTACT and not each.trouble]
+    intact = [each for each in _current_reports(o) if each.data is ReportedData.INTACT and not each.trouble]
     sound = [each for each in intact if each.position and each.position.last_index]
     sources = {f"survivor {each.instance}" for each in sound}
     enough = all(_has_all_of(o.manifest, each, record) for each in _without_uncommitted_branches(sound))
@@ -124,7 +132,7 @@ def _can_read(manifest: Manifest | Unknown | None, report: Report, record: Gener
 
 def _verified_digests(o: Observation) -> set[str]:
     """Return the digests of the snapshots that were rescued, or that this agent has fetched and verified."""
-    manifests = [o.manifest, o.work.manifest if isinstance(o.work, Ended) else None]
+    manifests = [o.manifest, o.work.manifest if isinstance(o.work, TaskEnded) else None]
     made = {each.sha256 for each in manifests if isinstance(each, Manifest) and each.rescued is not None}
     return made | (set(o.disk.seeds) if isinstance(o.disk, Disk) else set())
 
@@ -160,7 +168,7 @@ def _excluded(exclusions: tuple[Exclusion, ...], filed: tuple[FiledReport, ...],
 
 
 def _reports_with_data(o: Observation) -> list[Report]:
-    return [each for each in _current_reports(o) if each.data is not Holding.NONE]
+    return [each for each in _current_reports(o) if each.data is not ReportedData.NONE]
 
 
 def _check_loss(o: Observation, memory: Memory) -> tuple[str, ...]:
@@ -171,7 +179,7 @@ def _check_loss(o: Observation, memory: Memory) -> tuple[str, ...]:
     excluded = _excluded(o.exclusions, o.reports, o)
     gone = {each.id for each in o.fleet.instances if each.state is InstanceState.TERMINATED}
     pools = {each.name for each in o.fleet.groups if each.takes_back}
-    in_warm_pool = {each.id for each in o.fleet.instances if each.warmed and each.group not in pools}
+    in_warm_pool = {each.id for each in o.fleet.instances if each.in_warm_pool and each.group not in pools}
     alive = [each.id for each in o.fleet.instances if each.id not in gone | in_warm_pool]
     gone |= o.fleet.ended_by_group | long_unknown(o, memory) | excluded
     with_data = {each.member_id for each in _reports_with_data(o)}
@@ -193,7 +201,7 @@ def _check_loss(o: Observation, memory: Memory) -> tuple[str, ...]:
 
 def _holds_data(filed: FiledReport, fleet: Fleet | None) -> bool:
     """Return whether the report has data that can come back. Terminated and silent unlisted instances have none."""
-    if filed.report.data is Holding.NONE:
+    if filed.report.data is ReportedData.NONE:
         return False
     states = {each.id: each.state for each in fleet.instances} if fleet is not None else {}
     state = states.get(filed.report.instance)

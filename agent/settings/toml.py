@@ -7,7 +7,7 @@ import tomllib
 from pathlib import Path
 from typing import Any
 
-from agent.model.documents import shallow
+from agent.model.documents import within_nesting_limit
 from agent.model.limits import NESTING, SETTINGS_FILE, SETTINGS_KEYS
 from agent.system import bounded
 
@@ -27,4 +27,4 @@ def parse(text: str) -> dict[str, Any]:
     """Return the tables of a TOML text. Raises only ValueError."""
     if DEEP_KEY.search(text):
         raise NESTING.exceeded()
-    return shallow(lambda: tomllib.loads(text))
+    return within_nesting_limit(lambda: tomllib.loads(text))

@@ -22,7 +22,7 @@ class Stream(Protocol):
     def close(self) -> None: ...
 
 
-def beginning(stream: Stream, limit: Limit) -> bytes:
+def read_up_to(stream: Stream, limit: Limit) -> bytes:
     """Read to the end or to one byte over the limit, whichever comes first, and close the stream."""
     pieces, left = [], limit.most + 1
     with closing(stream):
@@ -34,7 +34,7 @@ def beginning(stream: Stream, limit: Limit) -> bytes:
 
 def file(path: Path, limit: Limit) -> bytes:
     """Return the content of a file, device or pipe. Raise OSError or OverLimit."""
-    content = beginning(path.open("rb", buffering=0), limit)
+    content = read_up_to(path.open("rb", buffering=0), limit)
     limit.check(len(content))
     return content
 

@@ -4,7 +4,7 @@ glibc gives each thread its own arena (mallopt(3), M_ARENA_MAX), and other threa
 transfer frees there. Over six transfers of 200 MB, peak memory grew from 144 to 260 MB by default. With two arenas it
 stayed between 138 and 154 MB, at the same speed.
 
-Existing arenas are never removed, so a long-lived process calls `few_arenas` first. Over four cycles of a 32 MB
+Existing arenas are never removed, so a long-lived process calls `limit_arenas` first. Over four cycles of a 32 MB
 snapshot and a restore test, an agent that did so returned to 91 MB each time (peak 143 MB). One that called it at the
 first transfer grew from 84 to 161 MB (peak 192 MB).
 
@@ -22,16 +22,16 @@ M_ARENA_MAX = -8
 ARENAS = 2
 
 
-def few_arenas() -> None:
+def limit_arenas() -> None:
     """Limit glibc to `ARENAS` arenas from now on."""
     with suppress(AttributeError, OSError):
         ctypes.CDLL(None).mallopt(M_ARENA_MAX, ARENAS)
 
 
 @contextmanager
-def tidy() -> Iterator[None]:
+def trimming() -> Iterator[None]:
     """Return freed memory to the operating system after a memory-intensive block."""
-    few_arenas()
+    limit_arenas()
     try:
         yield
     finally:

@@ -31,11 +31,11 @@ class Routes:
     ipv6: frozenset[IPv6Network]
 
     @property
-    def only_ipv6_leads_to_imds(self) -> bool:
+    def imds_is_ipv6_only(self) -> bool:
         return any(IMDS_IPV6 in each for each in self.ipv6) and not any(IMDS_IPV4 in each for each in self.ipv4)
 
     @property
-    def only_ipv6_leads_out(self) -> bool:
+    def default_route_is_ipv6_only(self) -> bool:
         return any(each.prefixlen == 0 for each in self.ipv6) and not any(each.prefixlen == 0 for each in self.ipv4)
 
 
@@ -45,7 +45,7 @@ def routes(folder: Path = NET) -> Routes:
     return Routes(ipv4, frozenset(filter(None, map(_ipv6, _lines(folder / "ipv6_route")))))
 
 
-def for_botocore(environ: Mapping[str, str], found: Routes, family: Family) -> dict[str, str]:
+def botocore_environment(environ: Mapping[str, str], found: Routes, family: Family) -> dict[str, str]:
     """Return the environment variables that botocore needs to reach IMDS and AWS if only IPv6 routes lead there.
 
     `family` is that of this instance's address. With IPv4, a missing route is only not configured yet. Variables that
@@ -54,16 +54,18 @@ def for_botocore(environ: Mapping[str, str], found: Routes, family: Family) -> d
     if family is Family.IPV4:
         return {}
     added = {}
-    if found.only_ipv6_leads_to_imds and not {IMDS_ENDPOINT, IMDS_MODE} & set(environ):
+    if found.imds_is_ipv6_only and not {IMDS_ENDPOINT, IMDS_MODE} & set(environ):
         added[IMDS_MODE] = "IPv6"
-    if found.only_ipv6_leads_out and not any(each.startswith((DUAL_STACK, "AWS_ENDPOINT_URL")) for each in environ):
+    if found.default_route_is_ipv6_only and not any(
+        each.startswith((DUAL_STACK, "AWS_ENDPOINT_URL")) for each in environ
+    ):
         added[DUAL_STACK] = "true"
     return added
 
 
-def listening_at(host: str, found: Routes) -> str:
+def bind_address(host: str, found: Routes) -> str:
     """Return the address to bind for `host`. On an IPv6-only machine, 0.0.0.0 becomes `::`."""
-    return "::" if host == "0.0.0.0" and found.only_ipv6_leads_out else host  # noqa: S104 - the operator's choice
+    return "::" if host == "0.0.0.0" and found.default_route_is_ipv6_only else host  # noqa: S104 - the operator's choice
 
 
 def _lines(path: Path) -> Iterable[list[str]]:

@@ -25,7 +25,7 @@ class TaskContext:
 
 
 @contextmanager
-def working_on(what: str) -> Iterator[None]:
+def translate_copy_errors(what: str) -> Iterator[None]:
     """Translate errors from a working copy: damage is permanent (Refused), an OS error may pass (Unavailable)."""
     try:
         yield

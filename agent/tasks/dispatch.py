@@ -19,7 +19,7 @@ from agent.etcd.client import EtcdClient
 from agent.host.disk import DataRoot
 from agent.host.etcd_restore import restore, restore_tool
 from agent.interfaces import Clock
-from agent.model.faults import Trouble
+from agent.model.faults import CallError
 from agent.model.ids import GenerationNumber
 from agent.model.snapshot import Manifest, Origin, Rescued, SnapshotName
 from agent.model.work import Defragment, FetchSource, RescueLog, RestoreSource, RestoreTest, TakeSnapshot, Task
@@ -80,7 +80,7 @@ class Tasks:
         try:
             self._root.clear_scratch()
             self._store.abort_stale_uploads(STALE_UPLOAD_AGE)
-        except Trouble as trouble:
+        except CallError as trouble:
             log.warning("cannot clean up after interrupted tasks: %s", trouble)
 
     def take(

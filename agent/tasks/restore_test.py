@@ -14,7 +14,7 @@ from agent.bucket.client import S3Bucket
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt
-from agent.etcd.fingerprints import compared, differences, look
+from agent.etcd.fingerprints import describe_match, differences, fingerprint_at
 from agent.host.disk import DataRoot
 from agent.host.etcd_restore import restore, restore_tool
 from agent.host.scratch import working_folder
@@ -23,8 +23,8 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.ids import PeerUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.snapshot import Manifest, RestoreTestRecord, RestoreTestResult, SnapshotName
-from agent.tasks.context import TaskContext, working_on
-from agent.tasks.runner import MAY_PASS, OnBytes
+from agent.tasks.context import TaskContext, translate_copy_errors
+from agent.tasks.runner import TRANSIENT_REASONS, OnBytes
 
 TEST_SPACE = 3
 """The snapshot sizes that a test uses: the snapshot, the restored database and its log. As much must stay free."""
@@ -65,7 +65,7 @@ class RestoreTests:
             with working_folder(self._root.scratch, "drill") as folder:
                 return self._restore_and_compare(manifest, folder, on_bytes)
         except Refused as refused:
-            if refused.unknown.why in MAY_PASS:
+            if refused.unknown.why in TRANSIENT_REASONS:
                 raise
             return RestoreTestResult.FAILED, str(refused)
 
@@ -87,12 +87,12 @@ class RestoreTests:
             bump_revision=0,
         )
         with scratch_etcd(self._context.binary, data, "drill", force_new_cluster=False) as endpoint:
-            fingerprint = look(self._etcd, endpoint, manifest.name.revision)
+            fingerprint = fingerprint_at(self._etcd, endpoint, manifest.name.revision)
         if isinstance(fingerprint, Unknown) and fingerprint.why not in CONCLUSIVE_REASONS:
             raise Unavailable(fingerprint.why, f"reading the restored snapshot: {fingerprint.detail}")
-        with working_on("the restored snapshot"):
+        with translate_copy_errors("the restored snapshot"):
             revision = bolt.read(data / "member" / "snap" / "db").revision
         found = differences(manifest, revision, fingerprint)
         if found:
             return RestoreTestResult.FAILED, "; ".join(found)
-        return RestoreTestResult.PASSED, compared(manifest, fingerprint)
+        return RestoreTestResult.PASSED, describe_match(manifest, fingerprint)

@@ -21,40 +21,40 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.known import Unknown, UnknownReason
 from agent.model.names import external_name
 from agent.model.snapshot import Manifest
-from agent.model.work import Ended, Idle, RestoreTest, Task, Work, Working, in_the_way
+from agent.model.work import NoTask, RestoreTest, Task, TaskEnded, TaskRunning, TaskState, blocking_task
 
 log = logging.getLogger("agent.world.workshop")
 
 OnBytes = Callable[[int], None]
-Errand = Callable[[Task, OnBytes], Manifest | None]
+TaskFunction = Callable[[Task, OnBytes], Manifest | None]
 """A function that runs a task, reports the bytes processed, and returns the snapshot's manifest if there is one."""
 
 BACKGROUND_NICE = 19
 """The nice value of a background task."""
 
-MAY_PASS = frozenset({UnknownReason.OURS, UnknownReason.DENIED})
+TRANSIENT_REASONS = frozenset({UnknownReason.OURS, UnknownReason.DENIED})
 """Reasons for a refusal that concern this instance or its permissions, not the task's snapshot or data."""
 
 
 class ThreadTaskRunner:
     """`agent.interfaces.TaskRunner` on threads."""
 
-    def __init__(self, run_task: Errand, clock: Clock) -> None:
+    def __init__(self, run_task: TaskFunction, clock: Clock) -> None:
         self._run_task = run_task
         self._clock = clock
         self._lock = threading.Lock()
-        self._state: Work = Idle()
-        self._restore_test: Working | None = None  # running, possibly beside another task
-        self._failed_test: Ended | None = None  # not yet reported through `state`
+        self._state: TaskState = NoTask()
+        self._restore_test: TaskRunning | None = None  # running, possibly beside another task
+        self._failed_test: TaskEnded | None = None  # not yet reported through `state`
 
-    def state(self) -> Work:
+    def state(self) -> TaskState:
         with self._lock:
             return self._state
 
     def begin(self, task: Task) -> None:
         with self._lock:
-            working = self._state if isinstance(task, RestoreTest) else in_the_way(self._state)
-            if isinstance(working, Working):
+            working = self._state if isinstance(task, RestoreTest) else blocking_task(self._state)
+            if isinstance(working, TaskRunning):
                 raise Refused(f"{external_name(working.task)} is under way", UnknownReason.FAILED)
             if isinstance(task, RestoreTest) and self._restore_test is not None:
                 self._state = self._restore_test  # the previous test still runs: show it instead
@@ -62,7 +62,7 @@ class ThreadTaskRunner:
             if isinstance(task, RestoreTest) and self._failed_test is not None:
                 self._state, self._failed_test = self._failed_test, None  # it failed beside another task
                 return
-            self._state = Working(task, self._clock.now())
+            self._state = TaskRunning(task, self._clock.now())
             if isinstance(task, RestoreTest):
                 self._restore_test = self._state
         name = external_name(task).lower()
@@ -80,29 +80,29 @@ class ThreadTaskRunner:
             elif ended.trouble is not None:
                 self._failed_test = ended
 
-    def _outcome(self, task: Task, since: datetime) -> Ended:
+    def _outcome(self, task: Task, since: datetime) -> TaskEnded:
         try:
             manifest = self._run_task(task, partial(self._record_progress, task))
         except Unavailable as trouble:
-            return Ended(task, since, self._clock.now(), trouble.unknown)
+            return TaskEnded(task, since, self._clock.now(), trouble.unknown)
         except Refused as trouble:
-            final = trouble.unknown.why not in MAY_PASS
-            return Ended(task, since, self._clock.now(), trouble.unknown, final)
+            final = trouble.unknown.why not in TRANSIENT_REASONS
+            return TaskEnded(task, since, self._clock.now(), trouble.unknown, final)
         except Exception as bug:  # record every outcome, or the agent would wait for the task for ever
             log.exception("a task failed with an unexpected error")
-            return Ended(
+            return TaskEnded(
                 task, since, self._clock.now(), Unknown(UnknownReason.MALFORMED, f"{type(bug).__name__}: {bug}")
             )
-        return Ended(task, since, self._clock.now(), manifest=manifest)
+        return TaskEnded(task, since, self._clock.now(), manifest=manifest)
 
     def _record_progress(self, task: Task, bytes_done: int) -> None:
         with self._lock:
-            if isinstance(self._state, Working) and self._is_current(task):
+            if isinstance(self._state, TaskRunning) and self._is_current(task):
                 self._state = replace(self._state, bytes_done=bytes_done)
 
     def _is_current(self, task: Task) -> bool:
         """Return whether the state describes this task, and not one that began beside a restore test."""
-        return isinstance(self._state, Working) and self._state.task is task
+        return isinstance(self._state, TaskRunning) and self._state.task is task
 
 
 def _lower_priority() -> None:

@@ -16,7 +16,7 @@ from agent.bucket.snapshot_stream import Uploaded
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt, rescue_copy
 from agent.etcd.files.inspection import survey
-from agent.etcd.fingerprints import look, look_now
+from agent.etcd.fingerprints import current_fingerprint, fingerprint_at
 from agent.host.client import EtcdBinary
 from agent.host.disk import DataRoot
 from agent.host.etcd_restore import copy_data_dir
@@ -29,7 +29,7 @@ from agent.model.ids import ClientUrl, GenerationNumber
 from agent.model.known import UnknownReason
 from agent.model.members import Damaged
 from agent.model.snapshot import Fingerprint, Manifest, Origin, Rescued, SnapshotName
-from agent.tasks.context import TaskContext, working_on
+from agent.tasks.context import TaskContext, translate_copy_errors
 from agent.tasks.runner import OnBytes
 
 log = logging.getLogger("agent.world.taking")
@@ -54,9 +54,9 @@ class SnapshotTasks:
         """Store a snapshot of the running local etcd, then mark the snapshots that a rollback has undone."""
         endpoint = self._context.endpoint
         listed = self._store.listed() if rescued is None else ()
-        if rollback.beyond(listed, generation, 0):
+        if rollback.above_revision(listed, generation, 0):
             self._etcd.membership(endpoint)  # linearizable: a member that only lags catches up here, or fails
-        members, status = self._etcd.members_locally(endpoint), self._etcd.status(endpoint)
+        members, status = self._etcd.local_member_list(endpoint), self._etcd.status(endpoint)
         name = self._new_name(generation, status.revision)
         with self._stream(endpoint, status.revision) as (blobs, fingerprint):
             uploaded = self._store.upload(name, blobs, on_bytes)
@@ -73,7 +73,7 @@ class SnapshotTasks:
                 rescued=rescued,
             )
         )
-        self._mark_undone(rollback.beyond(listed, generation, status.revision), name)
+        self._mark_undone(rollback.above_revision(listed, generation, status.revision), name)
         return manifest
 
     def _mark_undone(self, names: list[SnapshotName], by: SnapshotName) -> None:
@@ -109,10 +109,10 @@ class SnapshotTasks:
         etcd reads a snapshot in one transaction, which is open once the first chunk arrives. If the fingerprint is the
         same before and after that, no compaction intervened and it also holds for the snapshot.
         """
-        before = look(self._etcd, endpoint, revision)
+        before = fingerprint_at(self._etcd, endpoint, revision)
         with closing(self._etcd.snapshot(endpoint)) as blobs:  # else a retained exception keeps the transaction open
             first = next(blobs, b"")
-            after = look(self._etcd, endpoint, revision)
+            after = fingerprint_at(self._etcd, endpoint, revision)
             same = before if before == after and isinstance(before, Fingerprint) else None
             yield chain((first,), blobs), same
 
@@ -127,13 +127,16 @@ class SnapshotTasks:
             raise Refused(f"the data of {rescued.instance} cannot be rescued: {found.why}", UnknownReason.MALFORMED)
         if not found.position.last_index:
             raise Refused(f"{rescued.instance} was never sent any data: its log is empty", UnknownReason.MALFORMED)
-        with working_folder(self._root.scratch, "rescue") as folder, working_on(f"the data of {rescued.instance}"):
+        with (
+            working_folder(self._root.scratch, "rescue") as folder,
+            translate_copy_errors(f"the data of {rescued.instance}"),
+        ):
             copy = folder / "data"
             database = copy / "member" / "snap" / "db"
             copy_data_dir(self._root.data, copy)
             rescue_copy.prepare(copy, self._version())
             with scratch_etcd(self._context.binary, copy, rescued.instance, force_new_cluster=True) as endpoint:
-                fingerprint = look_now(self._etcd, endpoint)
+                fingerprint = current_fingerprint(self._etcd, endpoint)
             contents = bolt.read(database)
             name = self._new_name(generation, contents.revision)
             uploaded = self._store.upload(name, bolt.as_snapshot(database), on_bytes)

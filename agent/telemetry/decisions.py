@@ -23,19 +23,19 @@ from agent.model.actions import (
 )
 from agent.model.names import external_name
 from agent.model.round import Round
-from agent.model.work import Ended, Task
+from agent.model.work import Task, TaskEnded
 from agent.telemetry import describe
 from agent.telemetry.log import facts
-from agent.telemetry.outages import STARTUP, Outages, kind_of, log
+from agent.telemetry.outages import STARTUP, Outages, log, outage_kind
 from agent.telemetry.repeats import Repeats
 
 SHORT_GAP = timedelta(minutes=1)
 """Longer than the pause between two rounds, or between two starts of an etcd that keeps exiting."""
 LONG_GAP = timedelta(minutes=15)
 """Longer than the pause between two reads of the bucket, or between two attempts at a failed task."""
-SAME_EFFECTS = 3
+MAX_IDENTICAL_ACTIONS = 3
 """How many times an identical action is logged while it repeats."""
-STEPS_OF_A_START = (Wait(Blocker.STARTUP), Wait(Blocker.SYNC), Wait(Blocker.BACKOFF))
+STARTUP_WAITS = (Wait(Blocker.STARTUP), Wait(Blocker.SYNC), Wait(Blocker.BACKOFF))
 """Waits that every start has. Like etcd's refusals during a join, they are logged only if they outlast STARTUP."""
 
 
@@ -69,14 +69,14 @@ class Decisions:
             log.log(level if is_new else logging.DEBUG, message, extra=_facts_of(decision, **more))
         self._last = (decision.rule, action)
 
-    def task_ended(self, work: Ended) -> None:
+    def task_ended(self, work: TaskEnded) -> None:
         """Log every success, and the first of a series of failures."""
         task, outcome, level = type(work.task), describe.outcome(work), logging.INFO
         if work.trouble is None:
             self._failing_tasks.pop(task, None)
         else:
             self._failing_tasks[task] = work.task
-            is_new = self._repeats.is_news((task, outcome, kind_of(work.trouble.why)), work.at, LONG_GAP)
+            is_new = self._repeats.is_first((task, outcome, outage_kind(work.trouble.why)), work.at, LONG_GAP)
             level = logging.WARNING if is_new else logging.DEBUG
         seconds = (work.at - work.since).total_seconds()
         log.log(
@@ -94,9 +94,9 @@ class Decisions:
     def _begins(self, decision: Decision, what: str, now: datetime, gap: timedelta) -> bool:
         """Record a wait or an operator alert, and return whether it needs a log line."""
         key = (decision.rule, Blocker.QUORUM if what is Blocker.STARTUP else what)  # these two alternate
-        if decision.action in STEPS_OF_A_START and self._repeats.lasted(decision.action, now, STARTUP) < STARTUP:
+        if decision.action in STARTUP_WAITS and self._repeats.lasted(decision.action, now, STARTUP) < STARTUP:
             return False
-        is_new, recurs = key not in self._waits, not self._repeats.is_news(key, now, gap)
+        is_new, recurs = key not in self._waits, not self._repeats.is_first(key, now, gap)
         if self._waits.setdefault(key, recurs):
             self._flaps_until = max(now + gap, self._flaps_until or now)
         self._well = False
@@ -106,18 +106,20 @@ class Decisions:
         action, outcome = decision.action, result.outcome
         kind = (type(action), getattr(action, "member", None), outcome)
         if isinstance(action, AddLearner | PromoteMember) and outcome is Outcome.REFUSED:
-            return self._repeats.lasted(kind, now, SHORT_GAP) >= STARTUP and self._repeats.is_news(kind, now, SHORT_GAP)
+            return self._repeats.lasted(kind, now, SHORT_GAP) >= STARTUP and self._repeats.is_first(
+                kind, now, SHORT_GAP
+            )
         if isinstance(action, FileReport) and outcome is Outcome.MAYBE and self._outages.is_out("s3"):
             return False
         if outcome is not Outcome.DONE or isinstance(action, HeartbeatHook):
-            return self._repeats.is_news(kind, now, LONG_GAP)
+            return self._repeats.is_first(kind, now, LONG_GAP)
         if isinstance(action, FileReport):
-            return self._repeats.is_news((kind, action.generation, action.report.data), now, LONG_GAP)
+            return self._repeats.is_first((kind, action.generation, action.report.data), now, LONG_GAP)
         if isinstance(action, StampIdentity) and decision.rule == "join":
             return False  # bookkeeping around AddLearner, which is logged itself
         if isinstance(action, BeginTask):
             return action.task not in self._failing_tasks.values()
-        return self._repeats.is_news(repr(action), now, SHORT_GAP, times=SAME_EFFECTS)
+        return self._repeats.is_first(repr(action), now, SHORT_GAP, times=MAX_IDENTICAL_ACTIONS)
 
 
 def _facts_of(decision: Decision, **more: object) -> dict[str, Any]:
@@ -128,7 +130,7 @@ def _facts_of(decision: Decision, **more: object) -> dict[str, Any]:
     return facts(rule=decision.rule, because=decision.because, **action, **more)
 
 
-def _result(ended: Ended) -> dict[str, object]:
+def _result(ended: TaskEnded) -> dict[str, object]:
     """Return the log fields for a task's result: its error, or the snapshot that it produced."""
     if ended.trouble is not None:
         return {"why": ended.trouble.why, "detail": ended.trouble.detail}

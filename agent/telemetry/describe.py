@@ -5,15 +5,15 @@ from __future__ import annotations
 from dataclasses import fields
 from typing import Any
 
-from agent.decide.holding import hold_on
+from agent.decide.holding import current_hold
 from agent.decide.recovery.loss import Lost, NotProven
 from agent.model.actions import Action, AlertOperator, Decision, Wait
-from agent.model.hazards import Seen, found, unread
+from agent.model.hazards import AwsSettings, found, unread
 from agent.model.known import Unknown, UnknownReason
 from agent.model.names import external_name
 from agent.model.observation import Observation
 from agent.model.round import Round
-from agent.model.work import Ended, Work, Working
+from agent.model.work import TaskEnded, TaskRunning, TaskState
 from agent.telemetry.plain import plain, without_secrets
 from agent.telemetry.recovery import verdict
 
@@ -33,25 +33,25 @@ def evidence(o: Observation) -> dict[str, Any]:
     return {**shown, "now": plain(o.wall), "work": work(o.work)}
 
 
-def work(state: Work) -> dict[str, Any]:
+def work(state: TaskState) -> dict[str, Any]:
     """Return the state of the task runner: idle, a running task with its progress, or an ended task with its result."""
     match state:
-        case Working():
+        case TaskRunning():
             return {"state": "working", "task": external_name(state.task), **_fields(state)}
-        case Ended():
+        case TaskEnded():
             return {"state": "ended", "task": external_name(state.task), "outcome": outcome(state), **_fields(state)}
         case _:
             return {"state": "idle"}
 
 
-def outcome(ended: Ended) -> str:
+def outcome(ended: TaskEnded) -> str:
     """Return one of TASK_OUTCOMES."""
     if ended.trouble is None:
         return "done"
     return "refused" if ended.final else "failed"
 
 
-def _fields(state: Working | Ended) -> dict[str, Any]:
+def _fields(state: TaskRunning | TaskEnded) -> dict[str, Any]:
     found = plain(state)
     assert isinstance(found, dict)
     return {"details": found.pop("task"), **found}
@@ -79,7 +79,7 @@ def runbook(action: Action) -> str | None:
             return None
 
 
-def in_a_line(round_: Round) -> str:
+def status_line(round_: Round) -> str:
     """Return the round's decision as systemd's status line."""
     decided = round_.decision
     return without_secrets(f"{external_name(decided.action)}, by {decided.rule}: {decided.because}")
@@ -87,18 +87,18 @@ def in_a_line(round_: Round) -> str:
 
 def hold(round_: Round) -> Any:
     """Return the last known hold, or None if there is none."""
-    found = hold_on(round_.observation, round_.memory)
+    found = current_hold(round_.observation, round_.memory)
     return {"unknown": plain(found)} if isinstance(found, Unknown) else plain(found)
 
 
-def hazards(seen: Seen | Unknown) -> dict[str, Any]:
+def hazards(seen: AwsSettings | Unknown) -> dict[str, Any]:
     """Return the harmful AWS settings that the last check found, and the settings that it could not read."""
     if isinstance(seen, Unknown):
         return {"found": [], "unknown": {"settings": plain(seen)}}
     return {"found": plain(found(seen)), "unknown": plain(unread(seen))}
 
 
-def whole_round(round_: Round, proof: Lost | NotProven | None) -> dict[str, Any]:
+def round_status(round_: Round, proof: Lost | NotProven | None) -> dict[str, Any]:
     """Return a round's observation, decision, safety checks and outcome. Without a quorum, add the recovery state."""
     since = round_.observation.dated(round_.memory.no_quorum_since)
     recovery = {} if proof is None else {"recovery": {"since": plain(since), **verdict(proof)}}

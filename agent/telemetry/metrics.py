@@ -36,10 +36,10 @@ MEMBER_STATES = ("voter", "learner", "unstarted", "unreachable")
 SNAPSHOT_STATES = ("sound", "bad", "unfinished")
 TASKS = tuple(sorted(external_name(each) for each in get_args(Task)))
 SPOT_ACTIONS = tuple(each.value for each in SpotAction)
-DRILL_RESULTS = tuple(each.value for each in RestoreTestResult)
+RESTORE_TEST_RESULTS = tuple(each.value for each in RestoreTestResult)
 REASONS = tuple(each.value for each in Reason)
 CAUSES = ("first", "quorum-lost", "operator")
-CERTIFIED = {
+CERTIFICATE_GAUGES = {
     "certificate_expiry_timestamp_seconds": 'Unix time when this instance\'s certificates expire (tls.mode = "ca").',
     "authority_expiry_timestamp_seconds": "Unix time when the first trusted certificate authority expires.",
     "etcd_reload_due": "1 while the local etcd must restart to trust the authorities in Parameter Store, else 0.",
@@ -57,7 +57,7 @@ _LOOP_SECONDS = (0.01, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 120.0)
 
 
 @dataclass(frozen=True, slots=True)
-class Newest:
+class NewestSnapshot:
     """The newest sound snapshot of the newest generation. All fields are 0 if there is none."""
 
     stored_at: float = 0.0  # Unix time
@@ -131,7 +131,7 @@ class Metrics:
             "needs_human_reason", "1 for the reason why an operator is needed, else 0; see docs/operate.md.", "reason"
         )
         self._hold = gauge("hold", "1 while an operator holds the cluster or this instance, else 0.")
-        self._certificates = {name: gauge(name, text) for name, text in CERTIFIED.items()}
+        self._certificates = {name: gauge(name, text) for name, text in CERTIFICATE_GAUGES.items()}
         self._rejections = counter("vetoes_total", "Decisions that a safety check rejected.")
         self._exceptions = counter("exceptions_total", "Unexpected exceptions, by where they were caught.", "where")
         self._actions = counter("actions_total", "Actions that the agent executed, by outcome.", "action", "outcome")
@@ -279,7 +279,7 @@ class Metrics:
         for each in (*REASONS, OTHER):
             self._reason.labels(each).set(each == alert_reason)
 
-    def set_snapshots(self, *, newest: Newest | None, states: Mapping[str, int] | None) -> None:
+    def set_snapshots(self, *, newest: NewestSnapshot | None, states: Mapping[str, int] | None) -> None:
         """Set the gauges of the last snapshot listing. `states` has counts by SNAPSHOT_STATES."""
         self._newest_at.set(_or_nan(None if newest is None else newest.stored_at))
         self._newest_revision.set(_or_nan(None if newest is None else newest.revision))
@@ -308,7 +308,7 @@ class Metrics:
         """Set the last restore test of any agent. `at` is 0 if there has been none."""
         self._restore_test_at.set(_or_nan(at))
         self._restore_test_seconds.set(_or_nan(seconds))
-        for each in DRILL_RESULTS:
+        for each in RESTORE_TEST_RESULTS:
             self._restore_test_result.labels(each).set(_or_nan(None if result is None else each == result))
 
     def set_recovery(self, *, proven_lost: bool | None, blockers: int | None, reports: int | None) -> None:
@@ -331,7 +331,7 @@ class Metrics:
 
     def set_certificates(self, *, until: float | None, authority_until: float | None, reload_due: bool | None) -> None:
         """Set the expiry dates in Unix time. They are also None if the agent does not issue the certificates."""
-        for name, value in zip(CERTIFIED, (until, authority_until, reload_due), strict=True):
+        for name, value in zip(CERTIFICATE_GAUGES, (until, authority_until, reload_due), strict=True):
             self._certificates[name].set(_or_nan(value))
 
     def count_rejection(self) -> None:

@@ -41,11 +41,11 @@ SERVICES: Mapping[str, str] = {
     "targets": "elbv2",
 }
 
-PASSING = frozenset({UnknownReason.TIMEOUT, UnknownReason.UNREACHABLE, UnknownReason.THROTTLED, UnknownReason.FAILED})
+TRANSIENT = frozenset({UnknownReason.TIMEOUT, UnknownReason.UNREACHABLE, UnknownReason.THROTTLED, UnknownReason.FAILED})
 """Transient reasons, which alternate during one outage. Other reasons concern a single permission or document."""
 STEADY_READS = 15
 """An outage that returns within this many good reads is flapping. It then ends only after this many in a row."""
-FORGOTTEN_AFTER = timedelta(minutes=30)
+OUTAGE_EXPIRY = timedelta(minutes=30)
 """An outage expires this long after its last failure. Otherwise a fact that is never read again would keep it open."""
 STARTUP = timedelta(seconds=30)
 """An etcd that was started this recently is not expected to answer."""
@@ -56,9 +56,9 @@ def service_of(fact: str) -> str:
     return SERVICES.get(fact, "s3")
 
 
-def kind_of(why: UnknownReason) -> UnknownReason | None:
+def outage_kind(why: UnknownReason) -> UnknownReason | None:
     """Return the reason, or None for any transient reason."""
-    return None if why in PASSING else why
+    return None if why in TRANSIENT else why
 
 
 @dataclass
@@ -88,11 +88,11 @@ class Outages:
         starting = etcd_running_since is not None and o.now - etcd_running_since < STARTUP
         failed: dict[tuple[str, UnknownReason | None], dict[str, Unknown]] = {}
         for name, unknown in o.ignorance().items():
-            failed.setdefault((service_of(name), kind_of(unknown.why)), {})[name] = unknown
+            failed.setdefault((service_of(name), outage_kind(unknown.why)), {})[name] = unknown
         ended = []
         for key, outage in list(self._outages.items()):
             answered = key not in failed and not all(isinstance(getattr(o, each), Unknown) for each in outage.names)
-            old = o.now - outage.failed_at > FORGOTTEN_AFTER
+            old = o.now - outage.failed_at > OUTAGE_EXPIRY
             if answered:
                 was_over = outage.over
                 outage.good_reads = STEADY_READS if old else outage.good_reads + 1
@@ -112,7 +112,7 @@ class Outages:
         if new:
             first = unknowns[new[0]]
             fields = facts(**_what(new), why=first.why, detail=first.detail)
-            if outage.names and first.why in PASSING and service_of(new[0]) != "host":
+            if outage.names and first.why in TRANSIENT and service_of(new[0]) != "host":
                 log.debug("cannot tell", extra=fields)
             else:
                 log.warning("cannot tell", extra=fields)

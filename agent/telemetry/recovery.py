@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss
-from agent.model.generation import FiledReport, Holding, LeaderView, Report
+from agent.model.generation import FiledReport, LeaderView, Report, ReportedData
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.policy import Policy
 from agent.model.round import Round
 
-SIGHTS = {
+LEADER_VIEWS = {
     LeaderView.LEADER: "SEES A LEADER",
     LeaderView.LEADERLESS: "no leader, for less than the grace period",
     LeaderView.LONG_LEADERLESS: "no leader",
@@ -46,7 +46,7 @@ def report_line(filed: FiledReport) -> str:
 
 
 def _data(report: Report) -> str:
-    if report.data is Holding.NONE:
+    if report.data is ReportedData.NONE:
         return "no data"
     text = f"{report.data.value} data"
     if report.position is not None:
@@ -58,4 +58,4 @@ def _data(report: Report) -> str:
 def _leader_view(report: Report) -> str:
     since = report.leaderless_since
     at = f" since {since:%FT%XZ}" if since is not None and report.sight is not LeaderView.LEADER else ""
-    return f"{SIGHTS[report.sight]}{at}"
+    return f"{LEADER_VIEWS[report.sight]}{at}"

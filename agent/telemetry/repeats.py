@@ -20,7 +20,7 @@ class Repeats:
     def __init__(self) -> None:
         self._series: dict[Hashable, _Series] = {}
 
-    def is_news(self, event: Hashable, now: datetime, gap: timedelta, *, times: int = 1) -> bool:
+    def is_first(self, event: Hashable, now: datetime, gap: timedelta, *, times: int = 1) -> bool:
         """Record the event and return True for the first `times` of a series. A `gap` without it ends the series."""
         series = self._note(event, now, gap)
         series.count += 1

@@ -8,18 +8,18 @@ from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
-from agent.decide.clients.readiness import unready
-from agent.decide.holding import hold_on
+from agent.decide.clients.readiness import why_not_ready
+from agent.decide.holding import current_hold
 from agent.decide.recovery.loss import Blocked, Lost, NotProven
-from agent.decide.upkeep.snapshots import newest_of
+from agent.decide.upkeep.snapshots import newest_snapshot
 from agent.model.actions import AlertOperator, FileReport, NoAction, Wait
-from agent.model.certificates import Issued
+from agent.model.certificates import IssuedCertificates
 from agent.model.cluster import Membership, MemberStatus, quorum_of
-from agent.model.containment import OnException, Where, attempt, named, reraise
+from agent.model.containment import OnException, Where, attempt, describe_exception, reraise
 from agent.model.disk import Disk
 from agent.model.fleet import Group
 from agent.model.generation import GenerationRecord, fresh_reports
-from agent.model.hazards import Found, Seen, by_reason, found, unread, verdicts
+from agent.model.hazards import AwsSettings, HazardFinding, by_reason, found, unread, verdicts
 from agent.model.hold import Hold
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.memory import Memory, is_settled
@@ -27,13 +27,13 @@ from agent.model.names import external_name
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.round import Round
-from agent.model.snapshot import Listed, RestoreTestRecord
+from agent.model.snapshot import ListedSnapshot, RestoreTestRecord
 from agent.model.versions import Advice, advice_on
-from agent.model.work import Ended, Work, Working
+from agent.model.work import TaskEnded, TaskRunning, TaskState
 from agent.telemetry import describe
 from agent.telemetry.decisions import LONG_GAP, Decisions
 from agent.telemetry.log import facts
-from agent.telemetry.metrics import Metrics, Newest
+from agent.telemetry.metrics import Metrics, NewestSnapshot
 from agent.telemetry.outages import Outages, service_of
 from agent.telemetry.recovery import judge
 from agent.telemetry.repeats import Repeats
@@ -41,7 +41,7 @@ from agent.telemetry.versions import version_notes
 
 log = logging.getLogger("agent.telemetry.teller")
 
-HAZARD_ENTRY = "docs/operate.md#etcdquorumendangered"
+HAZARD_RUNBOOK = "docs/operate.md#etcdquorumendangered"
 
 
 class Reporter:
@@ -57,12 +57,12 @@ class Reporter:
         self._decisions = Decisions(self._outages)
         self._repeats = Repeats()
         self._blockers_logged: set[str] | None = None
-        self._ended: Ended | None = None
+        self._ended: TaskEnded | None = None
         self._advice: Advice | None = None  # on the installed etcd's version
         self._hold: Hold | Unknown | None = NOT_ASKED
         self._proof: Lost | NotProven | None = None  # the last proof of loss; None while a quorum answers
         self._head: GenerationRecord | None = None  # the generation that the proof is about
-        self._hazards: Seen | Unknown = NOT_ASKED  # the last check of the AWS settings
+        self._hazards: AwsSettings | Unknown = NOT_ASKED  # the last check of the AWS settings
 
     def waits(self, what_for: str) -> None:
         """Set what `/status` shows as `waiting` until the first round has ended."""
@@ -74,7 +74,7 @@ class Reporter:
         o, memory = round_.observation, round_.memory
         steps: tuple[Callable[[], None], ...] = (
             lambda: self._outages.log_changes(o, memory.etcd_running_since),
-            lambda: self._report_hold(hold_on(o, memory)),
+            lambda: self._report_hold(current_hold(o, memory)),
             lambda: self._report_version(o.etcd_version),
             lambda: self._decisions.log_round(round_),
             lambda: self._report_task(o.work),
@@ -89,9 +89,9 @@ class Reporter:
         for step in steps:
             attempt(Where.TELEMETRY, step, self._on_exception)
 
-    def lost_a_round(self, error: Exception) -> None:
+    def record_failed_round(self, error: Exception) -> None:
         """Record a round that left no observation. The previous one is stale, so the member is no longer ready."""
-        self._round_error = f"the last round ended with {named(error)}"
+        self._round_error = f"the last round ended with {describe_exception(error)}"
         self._metrics.set_cluster()
 
     def ready(self) -> tuple[bool, str]:
@@ -100,7 +100,7 @@ class Reporter:
             return False, self._round_error
         if self._last is None:
             return False, "no round has ended yet"
-        why_not = unready(self._last.observation, self._last.memory, self._policy)
+        why_not = why_not_ready(self._last.observation, self._last.memory, self._policy)
         return why_not is None, why_not or "the local etcd serves linearizable reads"
 
     def status(self) -> Mapping[str, Any]:
@@ -109,7 +109,7 @@ class Reporter:
             return {"cluster": self._cluster, "decision": None, "waiting": self._waiting}
         return {
             "cluster": self._cluster,
-            **describe.whole_round(self._last, self._proof),
+            **describe.round_status(self._last, self._proof),
             "hazards": describe.hazards(self._hazards),
             "version_notes": version_notes(self._last, self._policy),
         }
@@ -119,7 +119,7 @@ class Reporter:
         fleet = None if self._last is None else self._last.memory.fleet
         return None if fleet is None else fleet.groups
 
-    def looked(self, seen: Seen | Unknown) -> None:
+    def looked(self, seen: AwsSettings | Unknown) -> None:
         """Log, count and store the result of a check of the AWS settings. Called from a separate thread."""
         before, self._hazards = self._hazards, seen
         known = _hazards(before)
@@ -153,13 +153,13 @@ class Reporter:
         self._advice = advice
         self._metrics.set_version_advice("" if advice is None else advice.kind)
 
-    def _report_task(self, work: Work) -> None:
+    def _report_task(self, work: TaskState) -> None:
         """Update the task gauges, and log and count a task's end once. Its start is logged as an action."""
-        if isinstance(work, Working):
+        if isinstance(work, TaskRunning):
             self._metrics.set_task(external_name(work.task), work.bytes_done)
             return
         self._metrics.set_task(None)
-        if not isinstance(work, Ended) or work == self._ended:
+        if not isinstance(work, TaskEnded) or work == self._ended:
             return
         self._ended, task, outcome = work, external_name(work.task), describe.outcome(work)
         self._metrics.task_ended(task, outcome)
@@ -189,13 +189,13 @@ class Reporter:
         """Log a proven loss. Log blockers after `leaderless_grace`, and again only if a further instance blocks."""
         generation, now = None if self._head is None else self._head.generation, round_.observation.now
         if isinstance(proof, Lost):
-            if not isinstance(before, Lost) and self._repeats.is_news((Lost, generation), now, LONG_GAP, times=2):
+            if not isinstance(before, Lost) and self._repeats.is_first((Lost, generation), now, LONG_GAP, times=2):
                 log.warning("the generation is proven lost", extra=facts(blockers=[]))
             return
         since = round_.memory.no_quorum_since or now
         if now - since < self._policy.leaderless_grace:
             return
-        if self._repeats.is_news((NotProven, generation, since), now, LONG_GAP):
+        if self._repeats.is_first((NotProven, generation, since), now, LONG_GAP):
             self._blockers_logged = None
         names = {each.who for each in proof.blockers if each.who.startswith("i-")}
         if self._blockers_logged is None or not names <= self._blockers_logged:
@@ -253,7 +253,7 @@ class Reporter:
         )
 
     def _count_certificates(self, o: Observation, memory: Memory) -> None:
-        issued = o.issued if isinstance(o.issued, Issued) else None
+        issued = o.issued if isinstance(o.issued, IssuedCertificates) else None
         self._metrics.set_certificates(
             until=None if issued is None else issued.expires_at.timestamp(),
             authority_until=None if issued is None else issued.authority_expires_at.timestamp(),
@@ -264,7 +264,7 @@ class Reporter:
         """Set the snapshot gauges from the remembered listing. Restore test gauges stand until the next read."""
         self._metrics.set_cause(None if memory.head is None else memory.head.cause.kind)
         if memory.snapshots is not None and memory.snapshots_read_at is not None:
-            newest = None if memory.head is None else newest_of(memory.head, memory.snapshots)
+            newest = None if memory.head is None else newest_snapshot(memory.head, memory.snapshots)
             read_at = memory.snapshots_read_at + o.clock_step
             self._metrics.set_snapshots(newest=_newest(newest, read_at), states=_snapshot_states(memory.snapshots))
         # A member that is cut off sees no writes, and a learner's agent lists no snapshots.
@@ -277,17 +277,17 @@ class Reporter:
             self._metrics.set_restore_test(at=at, seconds=took, result=result)
 
 
-def _hazards(seen: Seen | Unknown) -> tuple[Found, ...]:
+def _hazards(seen: AwsSettings | Unknown) -> tuple[HazardFinding, ...]:
     return () if isinstance(seen, Unknown) else found(seen)
 
 
-def _unread(seen: Seen | Unknown) -> dict[str, Unknown]:
+def _unread(seen: AwsSettings | Unknown) -> dict[str, Unknown]:
     return {"settings": seen} if isinstance(seen, Unknown) else {str(what): why for what, why in unread(seen).items()}
 
 
-def _facts_of_hazard(each: Found) -> dict[str, Any]:
+def _facts_of_hazard(each: HazardFinding) -> dict[str, Any]:
     return facts(
-        hazard=each.hazard, because=each.fact, consequence=each.consequence, hint=each.command, runbook=HAZARD_ENTRY
+        hazard=each.hazard, because=each.fact, consequence=each.consequence, hint=each.command, runbook=HAZARD_RUNBOOK
     )
 
 
@@ -317,11 +317,11 @@ def _blockers(proof: Lost | NotProven | None) -> tuple[Blocked, ...]:
     return proof.blockers if isinstance(proof, NotProven) else ()
 
 
-def _newest(found: Listed | None, read_at: datetime) -> Newest:
+def _newest(found: ListedSnapshot | None, read_at: datetime) -> NewestSnapshot:
     if found is None:
-        return Newest()
-    return Newest(read_at.timestamp() - found.age_seconds, found.name.revision, found.stored_bytes or 0)
+        return NewestSnapshot()
+    return NewestSnapshot(read_at.timestamp() - found.age_seconds, found.name.revision, found.stored_bytes or 0)
 
 
-def _snapshot_states(listed: Sequence[Listed]) -> Mapping[str, int]:
+def _snapshot_states(listed: Sequence[ListedSnapshot]) -> Mapping[str, int]:
     return Counter("bad" if each.bad else "sound" if each.usable else "unfinished" for each in listed)

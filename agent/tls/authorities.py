@@ -26,7 +26,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
-from agent.aws.errors import AlreadyThere, Asked
+from agent.aws.errors import AlreadyExists, ApiCall
 from agent.aws.session import Aws
 from agent.model.certificates import Authorities
 from agent.model.documents import Document
@@ -124,7 +124,7 @@ class AuthorityStore:
                 Overwrite=False,
                 **encrypted,
             )
-        except AlreadyThere:
+        except AlreadyExists:
             return False
         return True
 
@@ -143,8 +143,8 @@ class AuthorityStore:
                 return
             token = {"NextToken": page["NextToken"]}
 
-    def _request(self, operation: str, name: str, key: str = "") -> Asked:
-        return Asked("ssm", operation, name, f"arn:aws:ssm:*:*:parameter{name}", key)
+    def _request(self, operation: str, name: str, key: str = "") -> ApiCall:
+        return ApiCall("ssm", operation, name, f"arn:aws:ssm:*:*:parameter{name}", key)
 
 
 def authorities_in(names: Collection[str]) -> Authorities:

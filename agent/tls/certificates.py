@@ -26,16 +26,16 @@ from urllib.parse import urlsplit
 
 from agent.etcd.channels import TlsFiles
 from agent.host.etcd_launch import ServerTls
-from agent.model.certificates import SOMEBODY_ELSE, Authorities, Issued
+from agent.model.certificates import UNKNOWN_AUTHORITY, Authorities, IssuedCertificates
 from agent.model.documents import Document
-from agent.model.faults import Refused, Trouble, Unavailable
+from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import ClientUrl, Nonce
 from agent.model.known import Unknown, UnknownReason
 from agent.model.limits import DOCUMENT
 from agent.system import bounded, durable
 from agent.tls.authorities import FIRST, AuthorityStore, Keys
-from agent.tls.handshake import shown_at
-from agent.tls.signing import Pair, Wanted, ends_at, issue, subject_of
+from agent.tls.handshake import read_handshake
+from agent.tls.signing import CertificateSpec, Pair, expiry_of, issue, subject_of
 
 LOOPBACK = ("127.0.0.1", "::1")
 AGENT = "root"
@@ -48,7 +48,7 @@ AUTHORITY_REPLACED = (
 
 
 @dataclass(frozen=True, slots=True)
-class Here:
+class CertifiedInstance:
     """The instance that the certificates are issued for."""
 
     instance: str
@@ -63,7 +63,7 @@ class InstanceCertificates:
         self,
         root: Path,
         store: AuthorityStore,
-        here: Here,
+        here: CertifiedInstance,
         life: timedelta,
         now: Callable[[], datetime],
         nonce: Callable[[], Nonce],
@@ -73,7 +73,7 @@ class InstanceCertificates:
         self._store, self._here, self._life = store, here, life
         self._now, self._nonce, self._within = now, nonce, handshake_within
 
-    def issued(self) -> Issued | None:
+    def issued(self) -> IssuedCertificates | None:
         about = self._about()
         return None if about is None else _issued(about)
 
@@ -89,11 +89,11 @@ class InstanceCertificates:
         issuer = keys[authorities.issuer]
         now = self._now()
         addresses = (self._here.address, *LOOPBACK)
-        server = Wanted(self._here.instance, addresses, ("localhost", *self._here.names), server=True)
+        server = CertificateSpec(self._here.instance, addresses, ("localhost", *self._here.names), server=True)
         pairs = {
-            "peer": issue(Wanted(self._here.instance, addresses, server=True), issuer.peers, now, self._life),
+            "peer": issue(CertificateSpec(self._here.instance, addresses, server=True), issuer.peers, now, self._life),
             "server": issue(server, issuer.clients, now, self._life),
-            "agent": issue(Wanted(AGENT), issuer.clients, now, self._life),
+            "agent": issue(CertificateSpec(AGENT), issuer.clients, now, self._life),
         }
         self._put_in_place(pairs, keys, authorities, now)
 
@@ -104,10 +104,10 @@ class InstanceCertificates:
     def _trusted_at(self, endpoint: ClientUrl, known: Mapping[bytes, int]) -> frozenset[int] | Unknown:
         url = urlsplit(endpoint)
         try:
-            shown = shown_at(url.hostname or "", url.port or 0, self._within)
-        except Trouble as trouble:
+            shown = read_handshake(url.hostname or "", url.port or 0, self._within)
+        except CallError as trouble:
             return trouble.unknown if isinstance(trouble, Unavailable | Refused) else Unknown(UnknownReason.FAILED)
-        return frozenset(known.get(each, SOMEBODY_ELSE) for each in shown.authorities)
+        return frozenset(known.get(each, UNKNOWN_AUTHORITY) for each in shown.authorities)
 
     def _about(self) -> dict[str, dict[str, str]] | None:
         return _about_in(self._folder)
@@ -131,8 +131,8 @@ class InstanceCertificates:
             "address": self._here.address,
             "names": list(self._here.names),
             "issued_at": now.isoformat(),
-            "expires_at": min(ends_at(each.certificate) for each in pairs.values()).isoformat(),
-            "authority_expires_at": min(ends_at(each.certificate) for each in roots).isoformat(),
+            "expires_at": min(expiry_of(each.certificate) for each in pairs.values()).isoformat(),
+            "authority_expires_at": min(expiry_of(each.certificate) for each in roots).isoformat(),
             "subjects": {str(number): subject_of(each.clients.certificate).hex() for number, each in keys.items()},
         }
         files = {f"{name}.crt": pair.certificate for name, pair in pairs.items()}
@@ -167,7 +167,7 @@ class InstanceCertificates:
                     shutil.rmtree(entry.path, ignore_errors=True)
 
 
-def issued_below(root: Path) -> Issued | None:
+def read_issued(root: Path) -> IssuedCertificates | None:
     """Return the metadata of the certificates below this data root, or None if there are none."""
     about = _about_in(root / "tls")
     return None if about is None else _issued(about)
@@ -199,9 +199,9 @@ def client_tls(root: Path) -> TlsFiles:
     return TlsFiles(here / "clients-ca.crt", here / "agent.crt", here / "agent.key")
 
 
-def _issued(about: Mapping[str, object]) -> Issued:
+def _issued(about: Mapping[str, object]) -> IssuedCertificates:
     doc = Document(about)
-    return Issued(
+    return IssuedCertificates(
         Authorities(doc.sequence("trusted", Document.integer), doc.integer("issuer")),
         doc.text("instance"),
         doc.text("address"),

@@ -25,14 +25,14 @@ MAX_HANDSHAKE_BYTES = 256 * 1024
 
 
 @dataclass(frozen=True, slots=True)
-class Shown:
+class ServerHandshake:
     """The server's certificate and the subjects of the authorities that it accepts for clients, all in DER."""
 
     certificate: bytes
     authorities: frozenset[bytes]
 
 
-def shown_at(host: str, port: int, within: timedelta) -> Shown:
+def read_handshake(host: str, port: int, within: timedelta) -> ServerHandshake:
     """Return what the server presents. Raise `Unavailable` if it does not answer or does not support TLS 1.2."""
     try:
         with socket.create_connection((host, port), timeout=within.total_seconds()) as connection:
@@ -57,7 +57,7 @@ def _client_hello() -> bytes:
     return outgoing.read()
 
 
-def _read_first_flight(connection: socket.socket) -> Shown:
+def _read_first_flight(connection: socket.socket) -> ServerHandshake:
     certificate, authorities = b"", frozenset[bytes]()
     for kind, body in _messages(connection):
         if kind == CERTIFICATE:
@@ -68,7 +68,7 @@ def _read_first_flight(connection: socket.socket) -> Shown:
             break
     if not certificate:
         raise ValueError("no certificate")
-    return Shown(certificate, authorities)
+    return ServerHandshake(certificate, authorities)
 
 
 def _messages(connection: socket.socket) -> Iterator[tuple[int, bytes]]:

@@ -42,7 +42,7 @@ class Pair:
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class CertificateSpec:
     """The contents of a certificate to issue. A client certificate has no addresses or names."""
 
     common_name: str
@@ -76,7 +76,7 @@ def authority_from(certificate: str, key: str) -> Pair:
     return Pair(certificate, key)
 
 
-def issue(wanted: Wanted, authority: Pair, now: datetime, life: timedelta) -> Pair:
+def issue(wanted: CertificateSpec, authority: Pair, now: datetime, life: timedelta) -> Pair:
     """Create a key and its certificate, which expires no later than its authority."""
     issuer = x509.load_pem_x509_certificate(authority.certificate.encode())
     signing = serialization.load_pem_private_key(authority.key.encode(), password=None)
@@ -102,7 +102,7 @@ def issue(wanted: Wanted, authority: Pair, now: datetime, life: timedelta) -> Pa
     return _pair(builder.sign(signing, hashes.SHA256()), key)
 
 
-def ends_at(certificate: str) -> datetime:
+def expiry_of(certificate: str) -> datetime:
     return x509.load_pem_x509_certificate(certificate.encode()).not_valid_after_utc
 
 

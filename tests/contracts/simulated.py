@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from datetime import timedelta
 
-from agent.model.work import Working
+from agent.model.work import TaskRunning
 from tests.simulation.promises import Promises
 from tests.simulation.sim import Sim
 
@@ -48,7 +48,7 @@ def pass_time(sim: Sim, seconds: float) -> None:
     for _ in range(int(seconds * 10)):
         sim.now += timedelta(seconds=0.1)
         for agent in sim.agents.values():
-            if isinstance(agent.task_runner.work, Working) and agent.task_runner.due <= sim.now:
+            if isinstance(agent.task_runner.work, TaskRunning) and agent.task_runner.due <= sim.now:
                 agent.step()
         sim.check()
 

@@ -9,7 +9,7 @@ from datetime import timedelta
 from agent.etcd.client import Deadlines
 from agent.model.addresses import Family
 from agent.model.ids import ClientUrl
-from agent.peers.addressed_cloud import EtcdAtAnyAddress, addressed, at_the_other
+from agent.peers.addressed_cloud import EtcdAtAnyAddress, addressed, url_at_other_address
 from tests.decide.examples import A, B, C, fleet, instance
 
 BOTH = replace(instance(A), private_ip="10.0.0.1", ipv6="2001:db8::1")
@@ -25,10 +25,10 @@ def test_the_address_is_of_the_family_that_is_used_here_where_there_is_one() -> 
 
 def test_the_other_address_of_an_instance_is_asked_on_the_same_port() -> None:
     others = {"10.0.0.1": "2001:db8::1", "2001:db8::2": "10.0.0.2"}
-    assert at_the_other(ClientUrl("https://10.0.0.1:2379"), others) == "https://[2001:db8::1]:2379"
-    assert at_the_other(ClientUrl("http://[2001:db8::2]:2379"), others) == "http://10.0.0.2:2379"
-    assert at_the_other(ClientUrl("http://10.0.0.3:2379"), others) is None
-    assert at_the_other(ClientUrl("http://etcd.internal:2379"), others) is None
+    assert url_at_other_address(ClientUrl("https://10.0.0.1:2379"), others) == "https://[2001:db8::1]:2379"
+    assert url_at_other_address(ClientUrl("http://[2001:db8::2]:2379"), others) == "http://10.0.0.2:2379"
+    assert url_at_other_address(ClientUrl("http://10.0.0.3:2379"), others) is None
+    assert url_at_other_address(ClientUrl("http://etcd.internal:2379"), others) is None
 
 
 def test_a_listener_at_the_other_address_counts_for_the_instance() -> None:

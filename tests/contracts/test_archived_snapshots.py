@@ -19,7 +19,7 @@ from agent.model.archived import Archived
 from agent.model.faults import Refused
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
-from agent.model.snapshot import Listed, Manifest, Origin
+from agent.model.snapshot import ListedSnapshot, Manifest, Origin
 from tests.contracts.aws_stand_in import REAL, REGION, Gateway, client, s3_error
 from tests.contracts.test_bucket import NAME
 
@@ -61,7 +61,7 @@ def restore(key: str) -> None:
     s3().restore_object(Bucket=REAL, Key=key, RestoreRequest={"Days": 7})
 
 
-def listed(aws: Aws, cluster: str) -> Listed:
+def listed(aws: Aws, cluster: str) -> ListedSnapshot:
     (found,) = S3Bucket(aws, REAL, "etcd", cluster).snapshots()
     assert found.usable, "whatever its storage class, it is there"
     return found

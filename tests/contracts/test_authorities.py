@@ -16,7 +16,7 @@ from agent.model.certificates import Authorities
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.tls.authorities import ALONE, ISSUES, AuthorityStore, authorities_in
-from agent.tls.signing import Wanted, issue
+from agent.tls.signing import CertificateSpec, issue
 from tests.contracts.aws_stand_in import REGION, Gateway, client, moto_behind_a_gateway
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -189,7 +189,7 @@ def test_the_commands_that_make_an_authority_and_tell_whom_to_trust(
 def test_keys_do_not_show_in_print(store: AuthorityStore) -> None:
     store.create(1, "i-a")
     keys = store.keys([1])[1]
-    pair = issue(Wanted("i-a"), keys.clients, NOW, timedelta(days=1))
+    pair = issue(CertificateSpec("i-a"), keys.clients, NOW, timedelta(days=1))
     for each in (keys, pair):
         assert "PRIVATE" not in repr(each)
         assert "PRIVATE" not in str(each)

@@ -20,7 +20,16 @@ from agent.bucket.client import S3Bucket
 from agent.bucket.snapshot_listing import file_drill
 from agent.interfaces import Bucket
 from agent.model.faults import Refused, Unavailable
-from agent.model.generation import Cause, Claim, Exclusion, Formed, GenerationRecord, Holding, Report, SourceSnapshot
+from agent.model.generation import (
+    Cause,
+    Claim,
+    Exclusion,
+    Formed,
+    GenerationRecord,
+    Report,
+    ReportedData,
+    SourceSnapshot,
+)
 from agent.model.hold import Hold
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.known import UnknownReason
@@ -82,7 +91,7 @@ def record(cluster: str, generation: int = 1, nonce: str = "n1") -> GenerationRe
 
 
 def report(instance: InstanceId = A) -> Report:
-    return Report(instance, PeerUrl("http://10.0.0.1:2380"), "boot", Holding.NONE)
+    return Report(instance, PeerUrl("http://10.0.0.1:2380"), "boot", ReportedData.NONE)
 
 
 FORMED = Formed(ClusterId(0xABC), {MemberId(0x1): A, MemberId(0x2): B})

@@ -20,14 +20,14 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from agent.model.certificates import SOMEBODY_ELSE, Authorities
+from agent.model.certificates import UNKNOWN_AUTHORITY, Authorities
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, Nonce
 from agent.model.known import Unknown
 from agent.tls.authorities import AuthorityStore, Keys
-from agent.tls.certificates import Here, InstanceCertificates, client_tls, server_tls
-from agent.tls.handshake import shown_at
-from agent.tls.signing import AUTHORITY_LIFE, Wanted, ends_at, issue, new_authority, subject_of
+from agent.tls.certificates import CertifiedInstance, InstanceCertificates, client_tls, server_tls
+from agent.tls.handshake import read_handshake
+from agent.tls.signing import AUTHORITY_LIFE, CertificateSpec, expiry_of, issue, new_authority, subject_of
 
 NOW = datetime.now(UTC).replace(microsecond=0)
 LIFE = timedelta(days=1)
@@ -63,7 +63,7 @@ class Made:
 
     def door(self) -> InstanceCertificates:
         store = cast("AuthorityStore", self.shelf)
-        here = Here("i-0abc", "127.0.0.1", ("etcd.example.internal",))
+        here = CertifiedInstance("i-0abc", "127.0.0.1", ("etcd.example.internal",))
         return InstanceCertificates(self.root, store, here, LIFE, lambda: self.now, self.nonce, timedelta(seconds=10))
 
     def nonce(self) -> Nonce:
@@ -268,11 +268,11 @@ def test_whom_a_server_trusts_is_read_from_its_handshake(made: Made) -> None:
     with saying(flight(certificate, trusted), times=3) as url:
         assert door.trusted_by([url]) == {url: frozenset({1, 2})}
         door.issue(SECOND)
-        assert door.trusted_by([url]) == {url: frozenset({2, SOMEBODY_ELSE})}, "it has not reloaded yet"
+        assert door.trusted_by([url]) == {url: frozenset({2, UNKNOWN_AUTHORITY})}, "it has not reloaded yet"
         other = replace(made, root=made.root / "other", shelf=Shelf())
         other.root.mkdir()
         other.door().issue(FIRST)
-        assert other.door().trusted_by([url]) == {url: frozenset({SOMEBODY_ELSE})}
+        assert other.door().trusted_by([url]) == {url: frozenset({UNKNOWN_AUTHORITY})}
 
 
 def test_who_does_not_answer_is_unknown(made: Made) -> None:
@@ -285,13 +285,13 @@ def test_who_does_not_answer_is_unknown(made: Made) -> None:
 @pytest.mark.parametrize("says", [b"", b"HTTP/1.1 400 Bad Request\r\n\r\n", b"\x16\x03\x03\x00\x04\x0e\x00\x00\x00"])
 def test_who_speaks_something_else_has_shown_nothing(says: bytes) -> None:
     with saying(says) as url, pytest.raises(Unavailable):
-        shown_at("127.0.0.1", int(url.rpartition(":")[2]), timedelta(seconds=2))
+        read_handshake("127.0.0.1", int(url.rpartition(":")[2]), timedelta(seconds=2))
 
 
 def test_a_clients_certificate_is_for_any_address() -> None:
     keys = authority(1)
-    pair = issue(Wanted("app"), keys.clients, NOW, LIFE)
-    assert ends_at(pair.certificate) == NOW + LIFE
+    pair = issue(CertificateSpec("app"), keys.clients, NOW, LIFE)
+    assert expiry_of(pair.certificate) == NOW + LIFE
     with pytest.raises(x509.ExtensionNotFound):
         x509.load_pem_x509_certificate(pair.certificate.encode()).extensions.get_extension_for_class(
             x509.SubjectAlternativeName

@@ -20,7 +20,7 @@ from agent.interfaces import Cloud
 from agent.model.addresses import Family
 from agent.model.faults import Refused, Unavailable
 from agent.model.fleet import Fleet, Group, InstanceState, Transition
-from agent.model.hold import TAG
+from agent.model.hold import HOLD_TAG
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
 from agent.model.unlisted import NoListing
@@ -168,13 +168,13 @@ def test_a_tag_of_the_group_or_of_an_instance_holds(ground: Ground) -> None:
     one, other = ground.group("a", 2)
     name = f"{ground.tag}-a"
     tag = {"ResourceId": name, "ResourceType": "auto-scaling-group", "PropagateAtLaunch": False}
-    asg().create_or_update_tags(Tags=[{**tag, "Key": TAG, "Value": "we move the volumes"}])
-    ec2().create_tags(Resources=[other], Tags=[{"Key": TAG, "Value": "its disk is odd"}])
+    asg().create_or_update_tags(Tags=[{**tag, "Key": HOLD_TAG, "Value": "we move the volumes"}])
+    ec2().create_tags(Resources=[other], Tags=[{"Key": HOLD_TAG, "Value": "its disk is odd"}])
     fleet = ground.door(one).fleet(NOBODY, True)
     assert [each.hold and each.hold.why for each in fleet.groups] == ["we move the volumes"]
     assert {each.id: each.hold and each.hold.why for each in fleet.instances} == {one: None, other: "its disk is odd"}
-    asg().delete_tags(Tags=[{**tag, "Key": TAG}])
-    ec2().create_tags(Resources=[other], Tags=[{"Key": TAG, "Value": "off"}])
+    asg().delete_tags(Tags=[{**tag, "Key": HOLD_TAG}])
+    ec2().create_tags(Resources=[other], Tags=[{"Key": HOLD_TAG, "Value": "off"}])
     after = ground.door(one).fleet(NOBODY, True)
     assert [each.hold for each in after.groups] == [None]
     assert [each.hold for each in after.instances] == [None, None]
@@ -489,7 +489,7 @@ def test_instances_of_a_warm_pool_are_known_as_such(ground: Ground) -> None:
     fleet = door.fleet(NOBODY, True)
     instance = fleet.find(warm)
     assert instance is not None
-    assert instance.warmed
+    assert instance.in_warm_pool
     assert warm not in [each.id for each in fleet.up]
     assert [each.takes_back for each in fleet.groups] == [True]
 
@@ -775,7 +775,7 @@ def health_of(ground: Ground, name: str) -> dict[str, str]:
 
 def test_an_instance_calls_itself_unhealthy_and_nobody_else(ground: Ground) -> None:
     me, other = ground.group("a", 2)
-    ground.door(me).call_unhealthy()
+    ground.door(me).set_unhealthy()
     assert operations() == ["SetInstanceHealth"]
     assert health_of(ground, "a") == {me: "Unhealthy", other: "Healthy"}
 
@@ -785,7 +785,7 @@ def test_whoever_may_not_is_told_which_statement_is_missing(ground: Ground) -> N
     door = ground.door(me)
     ground.gateway.spoil("Action=SetInstanceHealth", 403, asg_error("AccessDenied"))
     with pytest.raises(Refused, match='"Action":"autoscaling:SetInstanceHealth"'):
-        door.call_unhealthy()
+        door.set_unhealthy()
 
 
 # ---- protection from scale-in ----------------------------------------------------------------------------------------

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from botocore.exceptions import ClientError
 
-from agent.aws.errors import Asked, trouble
+from agent.aws.errors import ApiCall, translate_error
 from agent.aws.session import Aws
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.doctor.judging.permissions import Trial, judge
@@ -21,7 +21,7 @@ def advice(ending: str, operation: str = "PutObject") -> str:
     """The log's and the doctor's. The ARN is so long that the ending is cut from the quoted message."""
     message = f'User: arn:aws:sts::1:{"r" * 300} is not authorized to perform: s3:{operation} on resource: "a" {ending}'
     error = ClientError({"Error": {"Code": "AccessDenied", "Message": message}}, operation)
-    refused = trouble(error, Asked("s3", operation))
+    refused = translate_error(error, ApiCall("s3", operation))
     assert isinstance(refused, Refused)
     return f"{refused} {list(judge([Trial('Any', 'anything', refused.unknown)]))}"
 

@@ -25,7 +25,7 @@ import pytest
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import wal
 from agent.etcd.files.inspection import survey
-from agent.etcd.fingerprints import look
+from agent.etcd.fingerprints import fingerprint_at
 from agent.etcd.library import etcdrpc, grpc
 from agent.host.client import InstanceHost
 from agent.host.etcd_launch import EtcdSettings
@@ -40,10 +40,18 @@ from agent.model.generation import SourceSnapshot
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, Nonce, PeerUrl
 from agent.model.known import UnknownReason
 from agent.model.members import Damaged, DataInspection
-from agent.model.snapshot import Fingerprint, Inspection, Manifest, Origin, Rescued, RestoreTestResult, SnapshotName
+from agent.model.snapshot import (
+    BackupInspection,
+    Fingerprint,
+    Manifest,
+    Origin,
+    Rescued,
+    RestoreTestResult,
+    SnapshotName,
+)
 from agent.model.work import FetchSource, RescueLog, RestoreSource, RestoreTest, TakeSnapshot
 from agent.system.clock import SystemClock
-from agent.tasks.runner import MAY_PASS
+from agent.tasks.runner import TRANSIENT_REASONS
 from tests import etcd_versions
 from tests.contracts.aws_stand_in import HANG, REAL, Gateway, client, s3_error
 from tests.contracts.errand_desk import ME, NOBODY, Desk, Doomed, Where, a_child_runs, etcd_serves
@@ -193,7 +201,7 @@ def test_a_fingerprint_at_the_revision_that_was_compacted_last_is_right(
     assert manifest.name.revision == now
     assert manifest.fingerprint is not None
     with served_again(desk, version, manifest, tmp_path) as restored:
-        found = look(desk.etcd, restored, now)
+        found = fingerprint_at(desk.etcd, restored, now)
     assert found == manifest.fingerprint
     assert drilled(desk, manifest)[0] is RestoreTestResult.PASSED
 
@@ -343,7 +351,7 @@ def test_a_damaged_log_is_refused_for_good(stopped: Path, tmp_path: Path) -> Non
     before = contents(desk.root.data)
     with pytest.raises(Refused, match=r"the data of i-0a cannot be rescued: log: .*") as raised:
         desk.errands.run(task, silently)
-    assert raised.value.unknown.why not in MAY_PASS
+    assert raised.value.unknown.why not in TRANSIENT_REASONS
     assert contents(desk.root.data) == before
     assert desk.bucket.snapshots() == ()
     assert desk.left_in_scratch == []
@@ -688,9 +696,9 @@ def test_a_backup_is_inspected_for_its_size_users_key_and_archive(version: EtcdV
     s3().put_object(
         **where, Body=s3().get_object(**where)["Body"].read(), ServerSideEncryption="aws:kms", SSEKMSKeyId=key
     )
-    assert desk.store.inspect(plain) == Inspection(plain.size_bytes, 1, None, key)
+    assert desk.store.inspect(plain) == BackupInspection(plain.size_bytes, 1, None, key)
     s3().put_object(Bucket=REAL, Key=file.name, Body=file.read_bytes())
-    assert desk.store.inspect(url) == Inspection(file.stat().st_size, 1, ("root",))
+    assert desk.store.inspect(url) == BackupInspection(file.stat().st_size, 1, ("root",))
     s3().put_object(Bucket=REAL, Key=file.name, Body=file.read_bytes(), StorageClass="GLACIER")
     with pytest.raises(Refused, match="restore-object"):
         desk.store.inspect(url)

@@ -298,7 +298,7 @@ def test_after_a_restart_3_7_lists_a_peer_url_that_it_had_refused(
     def listed_after_a_restart() -> tuple[PeerUrl, ...]:
         restart_on(version, server)
         wait_until(lambda: says(lambda: door.status(server.client_url).leads), 20, "does not answer")
-        return next(each.peer_urls for each in door.members_locally(server.client_url) if each.id == member)
+        return next(each.peer_urls for each in door.local_member_list(server.client_url) if each.id == member)
 
     assert listed_after_a_restart() == (taken if version.number >= (3, 7, 0) else server.peer_url,)
     door.update_peer_url(server.client_url, member, server.peer_url)
@@ -695,14 +695,14 @@ def test_a_member_alone_lists_what_it_knows_and_its_metrics_say_that_nobody_lead
     survivor, *others = own_three.servers
     metrics, endpoint = f"http://{survivor.address}:2381", survivor.client_url
     members = {MemberEntry(each.id, each.name, each.peer_urls) for each in door.membership(endpoint).members}
-    assert set(door.members_locally(endpoint)) == members
+    assert set(door.local_member_list(endpoint)) == members
     assert door.has_leader(metrics)
     syncs = sync_histogram(metrics, timedelta(seconds=2))
     assert syncs[float("inf")] == max(syncs.values()) > 0
     for server in others:
         server.kill()
     wait_until(lambda: not door.has_leader(metrics), 5, "still sees a leader")
-    assert set(door.members_locally(endpoint)) == members
+    assert set(door.local_member_list(endpoint)) == members
     survivor.kill()
     with pytest.raises(Unavailable) as caught:
         door.has_leader(metrics)

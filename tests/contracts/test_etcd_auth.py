@@ -14,7 +14,7 @@ import pytest
 
 from agent.etcd.auth import Login
 from agent.etcd.client import Deadlines, EtcdClient
-from agent.etcd.errors import wants_an_identity
+from agent.etcd.errors import needs_token
 from agent.model.cluster import Alarm, AlarmKind, Membership, MemberStatus
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, MemberId, PeerUrl
@@ -68,7 +68,7 @@ def test_every_call_goes_through(door: EtcdClient, guarded: Cluster) -> None:
     assert {each.version for each in door.statuses([leader, other]).values() if not isinstance(each, Unknown)}
     membership = door.membership(leader)
     assert len(membership.voters) == 3
-    assert len(door.members_locally(other)) == 3
+    assert len(door.local_member_list(other)) == 3
     assert door.alarms(leader) == ()
     revision = door.status(leader).revision
     assert door.hash_kv(leader, revision) == door.hash_kv(other, revision)
@@ -164,7 +164,7 @@ def test_without_an_identity_no_call_is_answered(guarded: Cluster, version: Etcd
     peer, member = PeerUrl("http://127.0.0.1:23804"), MemberId(1)
     calls: dict[str, Callable[[], object]] = {
         "Status": lambda: nobody.status(endpoint),
-        "MemberList": lambda: nobody.members_locally(endpoint),
+        "MemberList": lambda: nobody.local_member_list(endpoint),
         "Alarm": lambda: nobody.alarms(endpoint),
         "Range": lambda: nobody.count_keys(endpoint, 0),
         "HashKV": lambda: nobody.hash_kv(endpoint, 0),
@@ -264,4 +264,4 @@ def test_without_authentication_nobody_logs_in(version: EtcdVersion, tmp_path: P
     ],
 )
 def test_only_who_is_not_known_may_ask_again(details: str, wants: bool) -> None:
-    assert wants_an_identity(details) is wants
+    assert needs_token(details) is wants

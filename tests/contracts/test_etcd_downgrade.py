@@ -37,7 +37,7 @@ def test_the_older_line_joins_only_after_the_downgrade_is_cancelled(older: str, 
 
         client.cancel_downgrade(url)
         cluster.join(joiner)
-        wait_until(lambda: all(each.name for each in client.members_locally(url)), 30, "it does not join")
+        wait_until(lambda: all(each.name for each in client.local_member_list(url)), 30, "it does not join")
         status = client.status(url)
         assert (status.storage_version, status.downgrade_to) == (f"{older}.0", "")
     client.close()
@@ -65,5 +65,5 @@ def test_3_5_hides_a_downgrade_and_cancels_it_without_a_reply(tmp_path: Path) ->
 
         client.cancel_downgrade(url)
         cluster.join(joiner)
-        wait_until(lambda: all(each.name for each in client.members_locally(url)), 30, "it does not join")
+        wait_until(lambda: all(each.name for each in client.local_member_list(url)), 30, "it does not join")
     client.close()

@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 from grpc import StatusCode
 
-from agent.etcd.errors import meaning, trouble
+from agent.etcd.errors import classify, translate_error
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 
@@ -144,7 +144,7 @@ UNKNOWN = [
 
 @pytest.mark.parametrize(("code", "details"), REFUSED, ids=[details for _, details in REFUSED])
 def test_a_definite_no(code: StatusCode, details: str) -> None:
-    error = trouble("MemberAdd", code, details)
+    error = translate_error("MemberAdd", code, details)
     assert isinstance(error, Refused)
     assert str(error) == f"MemberAdd: {details}"
     assert error.unknown.why is UnknownReason.DENIED
@@ -152,19 +152,19 @@ def test_a_definite_no(code: StatusCode, details: str) -> None:
 
 @pytest.mark.parametrize(("code", "details", "why"), UNKNOWN, ids=[f"{code.name} {text}" for code, text, _ in UNKNOWN])
 def test_no_answer_is_never_a_no(code: StatusCode, details: str, why: UnknownReason) -> None:
-    error = trouble("MemberAdd", code, details)
+    error = translate_error("MemberAdd", code, details)
     assert isinstance(error, Unavailable)
     assert error.unknown.why is why
 
 
 @pytest.mark.parametrize("code", [code for code in StatusCode if code is not StatusCode.UNIMPLEMENTED])
 def test_without_a_word_from_etcd_no_code_is_a_refusal(code: StatusCode) -> None:
-    assert not meaning(code, "").refused
+    assert not classify(code, "").refused
 
 
 def test_the_text_is_the_telling_part() -> None:
     details = CONNECTING.format("UNKNOWN", "Failed to connect to remote host: Connection refused")
-    error = trouble("Status at http://127.0.0.1:2379", StatusCode.UNAVAILABLE, details)
+    error = translate_error("Status at http://127.0.0.1:2379", StatusCode.UNAVAILABLE, details)
     assert str(error) == (
         "Status at http://127.0.0.1:2379: UNKNOWN: ipv4:127.0.0.1:2379: "
         "Failed to connect to remote host: Connection refused"

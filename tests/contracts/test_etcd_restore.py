@@ -93,7 +93,7 @@ def test_what_is_restored_is_what_was_taken_with_and_without_the_trailer(
     with scratch_etcd(version.etcd, data, "a", force_new_cluster=True) as endpoint:
         assert door.hash_kv(endpoint, taken.revision) == taken.hash
         assert door.count_keys(endpoint, taken.revision) == taken.keys
-        assert [each.name for each in door.members_locally(endpoint)] == ["a"]
+        assert [each.name for each in door.local_member_list(endpoint)] == ["a"]
 
 
 def test_every_founder_has_the_same_data_and_knows_all_founders(

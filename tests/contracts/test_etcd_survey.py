@@ -20,11 +20,11 @@ import pytest
 
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt, wal
-from agent.etcd.files.inspection import SegmentMemory, survey
+from agent.etcd.files.inspection import SegmentCache, survey
 from agent.etcd.files.records import LENGTH_MASK, Segment
 from agent.etcd.files.rescue_copy import prepare
 from agent.etcd.library import etcdrpc, grpc
-from agent.etcd.protobuf_fields import as_varint, encoded, texts
+from agent.etcd.protobuf_fields import bytes_fields, encode_ints, encode_varint
 from agent.host.scratch_etcd import scratch_etcd
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import PeerUrl
@@ -116,7 +116,7 @@ def agrees(door: EtcdClient, server: Server) -> None:
     def same() -> bool:
         status, found = door.status(server.client_url), surveyed(server.data)
         assert (found.member_id, found.cluster_id) == (status.member_id, status.cluster_id)
-        members = {replace(each, name="") for each in door.members_locally(server.client_url)}
+        members = {replace(each, name="") for each in door.local_member_list(server.client_url)}
         return (
             {replace(each, name="") for each in found.members} == members
             and found.revision == status.revision
@@ -124,7 +124,7 @@ def agrees(door: EtcdClient, server: Server) -> None:
             and found.restart_members == ()
         )
 
-    wait_until(same, 3, f"{survey(server.data)} is not {door.members_locally(server.client_url)}")
+    wait_until(same, 3, f"{survey(server.data)} is not {door.local_member_list(server.client_url)}")
 
 
 def test_members_that_are_killed_at_any_moment_under_load_are_found_as_raft_finds_them(
@@ -155,7 +155,7 @@ def test_a_running_member_under_load_is_never_taken_for_damaged_and_only_goes_fo
     version: EtcdVersion, tmp_path: Path
 ) -> None:
     with running(version.etcd, tmp_path, 1) as cluster:
-        server, keep, before = cluster.servers[0], SegmentMemory(), LogPosition(0, 0, 0)
+        server, keep, before = cluster.servers[0], SegmentCache(), LogPosition(0, 0, 0)
         with under_load([server.client_url], value=b"x" * 5000, writers=2):
             stop = time.monotonic() + 1.5
             while time.monotonic() < stop or before.last_index <= 20:
@@ -357,9 +357,9 @@ def test_a_snapshot_that_is_garbled_is_passed_over_for_an_older_one(long_copy: P
 
 def test_a_snapshot_that_lists_the_members_in_an_unknown_way_tells_nothing_and_is_no_damage(long_copy: Path) -> None:
     newest = max((long_copy / "member" / "snap").glob("*.snap"))
-    content = texts(newest.read_bytes())[2].replace(b"raftAttributes", b"raftAttributez")
+    content = bytes_fields(newest.read_bytes())[2].replace(b"raftAttributes", b"raftAttributez")
     newest.unlink()
-    newest.write_bytes(encoded(google_crc32c.value(content)) + b"\x12" + as_varint(len(content)) + content)
+    newest.write_bytes(encode_ints(google_crc32c.value(content)) + b"\x12" + encode_varint(len(content)) + content)
     with pytest.raises(Unavailable, match="lists the members in an unknown format"):
         survey(long_copy)
 
@@ -379,7 +379,7 @@ def test_a_log_of_several_segments_is_whole_under_its_new_cluster_id(
 
 
 def test_sealed_segments_are_read_once(long_copy: Path) -> None:
-    keep, read = SegmentMemory(), list[Path]()
+    keep, read = SegmentCache(), list[Path]()
 
     def kept(path: Path, make: Callable[[], Segment]) -> Segment:
         return keep(path, lambda: read.append(path) or make())  # type: ignore[func-returns-value]

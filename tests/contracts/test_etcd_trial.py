@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from agent.cli.config import config_check
-from agent.doctor.examination import of_an_image
+from agent.doctor.examination import examine_image
 from agent.doctor.finding import Level
 from agent.host.etcd_launch import EtcdSettings, ServerTls
 from agent.host.etcd_trial import try_flags
@@ -75,7 +75,7 @@ def test_without_etcd_config_check_says_so(tmp_path: Path, capsys: pytest.Captur
 
 def test_the_doctor_asks_etcd(tmp_path: Path) -> None:
     path = config(tmp_path, default().etcd, {"max-txn-ops": "many"})
-    found = next(each for each in of_an_image(Settings.load(path), path, ()) if each.check == "etcd-flags")
+    found = next(each for each in examine_image(Settings.load(path), path, ()) if each.check == "etcd-flags")
     assert found.level is Level.FAILURE
 
 

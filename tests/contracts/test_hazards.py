@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from agent.aws.errors import Asked, NotSupported
+from agent.aws.errors import ApiCall, NotSupported
 from agent.aws.hazards import NOT_PERMITTED, look
 from agent.aws.session import Aws
 from agent.model.faults import Refused, Unavailable
 from agent.model.fleet import Group
-from agent.model.hazards import GroupSettings, Hazard, Range, Refresh, Seen, StatusCheck, found, unread
+from agent.model.hazards import AwsSettings, GroupSettings, Hazard, HealthyRange, Refresh, StatusCheck, found, unread
 from agent.model.known import Unknown, UnknownReason
 
 Answers = Mapping[str, Mapping[str, Any] | Exception | Callable[[Mapping[str, Any]], Mapping[str, Any]]]
@@ -44,7 +44,7 @@ class Told(Aws):
         self.answers = answers
         self.heard: list[str] = []
 
-    def call(self, asked: Asked, **parameters: Any) -> Mapping[str, Any]:
+    def call(self, asked: ApiCall, **parameters: Any) -> Mapping[str, Any]:
         self.heard.append(asked.operation)
         answer = self.answers[asked.operation]
         if isinstance(answer, Exception):
@@ -52,14 +52,14 @@ class Told(Aws):
         return answer(parameters) if callable(answer) else answer
 
 
-def seen(**answers: Any) -> Seen:
+def seen(**answers: Any) -> AwsSettings:
     return look(Told({**QUIET, **answers}), [ETCD], 9379, agent_tls=False)
 
 
 def test_a_quiet_group_is_five_calls_and_nothing_is_found() -> None:
     aws = Told(QUIET)
     quiet = look(aws, [ETCD], 9379, agent_tls=False)
-    assert quiet == Seen((GroupSettings("etcd", 3, deletion_protection="prevent-all-deletion"),))
+    assert quiet == AwsSettings((GroupSettings("etcd", 3, deletion_protection="prevent-all-deletion"),))
     assert (found(quiet), unread(quiet)) == ((), {})
     assert len(aws.heard) == 5
 
@@ -90,12 +90,12 @@ def test_a_groups_settings_are_read_as_auto_scaling_writes_them() -> None:
         "etcd",
         3,
         health_checks=frozenset({"EC2", "ELB"}),
-        policy=Range(50, 150),
+        policy=HealthyRange(50, 150),
         rebalances=True,
         max_lifetime_s=86400,
         replaces_in_a_shifted_zone=True,
         deletion_protection="none",
-        holds_leavers=False,
+        has_terminating_hook=False,
         refreshes=(Refresh("new", 0),),
     )
 
@@ -215,7 +215,7 @@ def test_a_region_without_the_feature_has_no_hazard_of_it(error: Refused) -> Non
 def test_an_answer_without_our_group_is_no_answer() -> None:
     with pytest.raises(Unavailable, match="does not list group etcd"):
         seen(DescribeAutoScalingGroups={"AutoScalingGroups": []})
-    assert isinstance(seen(DescribeLifecycleHooks={}).groups[0].holds_leavers, Unknown)
+    assert isinstance(seen(DescribeLifecycleHooks={}).groups[0].has_terminating_hook, Unknown)
 
 
 def test_a_group_that_counts_weights_is_told_with_its_policy_without_them() -> None:

@@ -23,7 +23,7 @@ from agent.host.disk import DataRoot
 from agent.host.etcd_launch import EtcdSettings
 from agent.interfaces import Host
 from agent.model.actions import Launch
-from agent.model.disk import BROKEN, Data, Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, Stage
+from agent.model.disk import BROKEN_SUFFIX, Data, Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, Stage
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.known import UnknownReason
@@ -658,7 +658,7 @@ def test_what_was_set_aside_as_broken_is_dated_and_the_rest_is_not(host: Host, r
 def test_the_name_that_the_rules_give_is_the_one_that_is_found_again(host: Host, root: Path) -> None:
     with_data(root)
     host.stamp(FENCED, prepare=False)
-    host.quarantine(f"generation-1-{BROKEN}")
+    host.quarantine(f"generation-1-{BROKEN_SUFFIX}")
     (at,) = host.disk().broken_at
     assert abs(SystemClock().now() - at) < timedelta(minutes=1)
 

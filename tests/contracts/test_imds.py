@@ -19,7 +19,7 @@ import pytest
 
 from agent.aws.imds import LINK_LOCAL, OVER_IPV6, Imds, endpoint_from
 from agent.model.addresses import wanted
-from agent.model.faults import Refused, Trouble, Unavailable
+from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.known import UnknownReason
 from agent.model.location import Location
@@ -329,12 +329,12 @@ def test_the_endpoint_is_the_one_that_the_environment_names_or_a_route_leads_to(
 
 
 def test_a_mode_that_no_sdk_knows_is_refused() -> None:
-    with pytest.raises(Trouble, match="set it to IPv4 or IPv6"):
+    with pytest.raises(CallError, match="set it to IPv4 or IPv6"):
         endpoint_from({"AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE": "6"}, IPV4)
 
 
 def test_where_imds_is_disabled_nothing_is_dialled() -> None:
-    with pytest.raises(Trouble, match="AWS_EC2_METADATA_DISABLED"):
+    with pytest.raises(CallError, match="AWS_EC2_METADATA_DISABLED"):
         endpoint_from({"AWS_EC2_METADATA_DISABLED": "true"}, IPV4)
 
 

@@ -15,13 +15,13 @@ from pathlib import Path
 import pytest
 
 from agent.aws.imds import Imds
-from agent.daemon.status_client import ask_the_agent
+from agent.daemon.status_client import read_agent_status
 from agent.etcd.channels import TlsFiles
 from agent.etcd.files import records as etcd_records
 from agent.etcd.files.damage import Damage
 from agent.etcd.files.inspection import survey
 from agent.etcd.metrics import leader_seen
-from agent.etcd.protobuf_fields import as_varint, encoded
+from agent.etcd.protobuf_fields import encode_ints, encode_varint
 from agent.host.disk import DataRoot
 from agent.model import limits
 from agent.model.faults import Unavailable
@@ -60,7 +60,7 @@ def answering(pieces: Iterable[bytes]) -> Iterator[str]:
 
 def status_at(address: str) -> object:
     flags = {"cluster.name": "prod", "storage.bucket": "acme", "http.listen": address}
-    return ask_the_agent(Settings.load(Path(os.devnull), {}, flags))
+    return read_agent_status(Settings.load(Path(os.devnull), {}, flags))
 
 
 READERS: dict[limits.Limit, Callable[[str], object]] = {
@@ -154,8 +154,8 @@ def test_a_large_raft_log_is_unknown_and_not_damaged(tmp_path: Path) -> None:
 
 
 def test_a_deep_membership_change_is_damage() -> None:
-    change = encoded(0, 0, 7) + b"\x22" + as_varint(50_000) + b"[" * 50_000
-    entry = encoded(1, 1, 1) + b"\x22" + as_varint(len(change)) + change
+    change = encode_ints(0, 0, 7) + b"\x22" + encode_varint(50_000) + b"[" * 50_000
+    entry = encode_ints(1, 1, 1) + b"\x22" + encode_varint(len(change)) + change
     with pytest.raises(Damage, match="limit of 32 levels"):
         etcd_records.parsed(etcd_records.framed(etcd_records.ENTRY, entry, 0), "0.wal", last=True)
 

@@ -12,8 +12,8 @@ from datetime import timedelta
 
 import pytest
 
-from agent.etcd.channels import BATCH
-from agent.etcd.client import BATCHES_WITHIN, Deadlines, EtcdClient
+from agent.etcd.channels import BATCH_SIZE
+from agent.etcd.client import BATCH_DEADLINES, Deadlines, EtcdClient
 from agent.etcd.library import grpc, wire
 from agent.model.cluster import MemberStatus
 from agent.model.ids import ClientUrl
@@ -31,7 +31,7 @@ def answering() -> Iterator[list[ClientUrl]]:
         return said
 
     methods: dict[str, grpc.RpcMethodHandler[bytes, bytes]] = {"Status": grpc.unary_unary_rpc_method_handler(status)}
-    with ThreadPoolExecutor(BATCH) as pool:
+    with ThreadPoolExecutor(BATCH_SIZE) as pool:
         server = grpc.server(
             pool,
             [grpc.method_handlers_generic_handler("etcdserverpb.Maintenance", methods)],
@@ -76,6 +76,6 @@ def test_endpoints_that_hang_take_a_bounded_number_of_deadlines_and_count_as_lis
     asked: list[object] = []
     door = EtcdClient(deadlines=Deadlines(status=timedelta(seconds=0.1)), on_call=lambda *call: asked.append(call))
     with ExitStack() as stack, closing(door):
-        urls = ports(stack, 10 * BATCH, accept=True)
+        urls = ports(stack, 10 * BATCH_SIZE, accept=True)
         assert door.listening(urls) == set(urls)
-    assert BATCH <= len(asked) <= (BATCHES_WITHIN + 1) * BATCH
+    assert BATCH_SIZE <= len(asked) <= (BATCH_DEADLINES + 1) * BATCH_SIZE

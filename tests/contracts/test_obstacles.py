@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.host.start_failures import LEAST_FREE_BYTES, find_failure, is_in_use
+from agent.host.start_failures import MIN_FREE_BYTES, find_failure, is_in_use
 from agent.model.disk import StartFailureKind
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import PeerUrl
@@ -92,7 +92,7 @@ def test_a_folder_that_is_not_there_says_nothing(tmp_path: Path) -> None:
 
 
 def test_a_disk_with_too_little_room_for_another_segment_is_full(tmp_path: Path) -> None:
-    with mounted(tmp_path / "disk", f"size={LEAST_FREE_BYTES // 2}"):
+    with mounted(tmp_path / "disk", f"size={MIN_FREE_BYTES // 2}"):
         found = find_failure(tmp_path / "disk", HERE, (), version)
         assert found is not None
         assert found.kind is StartFailureKind.FULL

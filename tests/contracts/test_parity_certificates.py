@@ -14,7 +14,7 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 
 from agent.interfaces import Certificates
-from agent.model.certificates import SOMEBODY_ELSE, Authorities
+from agent.model.certificates import UNKNOWN_AUTHORITY, Authorities
 from agent.model.faults import Refused
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown
@@ -88,7 +88,7 @@ def test_what_was_issued_last_is_told(ground: Ground) -> None:
         assert issued is not None
         assert issued.authorities == authorities
         assert issued.issued_at < issued.expires_at < issued.authority_expires_at
-        assert not issued.is_worn(issued.issued_at)
+        assert not issued.is_due_for_renewal(issued.issued_at)
 
 
 def test_whom_an_etcd_trusts_is_told_as_far_as_this_instance_knows_them(ground: Ground) -> None:
@@ -96,7 +96,7 @@ def test_whom_an_etcd_trusts_is_told_as_far_as_this_instance_knows_them(ground: 
     with ground.an_etcd_that_trusts(1, 2) as url:
         assert ground.door.trusted_by([url]) == {url: frozenset({1, 2})}
         ground.door.issue(SECOND)
-        assert ground.door.trusted_by([url]) == {url: frozenset({2, SOMEBODY_ELSE})}
+        assert ground.door.trusted_by([url]) == {url: frozenset({2, UNKNOWN_AUTHORITY})}
 
 
 def test_who_does_not_answer_is_unknown(ground: Ground) -> None:

@@ -14,7 +14,7 @@ import pytest
 
 from agent.interfaces import Cloud
 from agent.model.faults import Refused, Unavailable
-from agent.model.fleet import Described, Instance, InstanceState, Transition
+from agent.model.fleet import FleetDescription, Instance, InstanceState, Transition
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
 from agent.model.unlisted import NoListing, Unlisted
@@ -224,7 +224,7 @@ def ground(request: pytest.FixtureRequest) -> Iterator[Ground]:
     way.clear()
 
 
-def found(fleet: Described, name: InstanceId) -> Instance:
+def found(fleet: FleetDescription, name: InstanceId) -> Instance:
     instance = fleet.find(name)
     assert instance is not None
     return instance
@@ -341,14 +341,14 @@ def test_whom_only_its_group_knows_is_neither_listed_nor_unheard_of(ground: Grou
 # ---- while a zone is impaired
 
 
-def by_id(door: Cloud, also: frozenset[InstanceId]) -> Described:
+def by_id(door: Cloud, also: frozenset[InstanceId]) -> FleetDescription:
     with pytest.raises(NoListing) as caught:
         door.fleet(also, False)
     assert isinstance(caught.value.unknown, Unlisted)
     return caught.value.unknown.described
 
 
-def states(told: Described) -> dict[InstanceId, InstanceState]:
+def states(told: FleetDescription) -> dict[InstanceId, InstanceState]:
     return {each.id: each.state for each in told.instances}
 
 
@@ -497,7 +497,7 @@ def test_without_a_group_there_is_nothing_to_be_protected_from(ground: Ground) -
 
 def test_an_instance_calls_itself_unhealthy_and_nobody_else(ground: Ground) -> None:
     me, _ = ground.fleet_of(2)
-    ground.door(me).call_unhealthy()
+    ground.door(me).set_unhealthy()
     assert ground.unhealthy() == {me}
 
 
@@ -510,7 +510,7 @@ def test_what_may_not_be_asked_is_refused_and_what_nobody_answers_is_unknown(gro
         lambda: door.complete_hook(Transition.TERMINATING),
         lambda: door.heartbeat_hook(Transition.TERMINATING),
         lambda: door.protect(True),
-        door.call_unhealthy,
+        door.set_unhealthy,
     )
     for ask in asked:
         with pytest.raises(Refused if denied else Unavailable):

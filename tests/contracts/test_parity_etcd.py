@@ -338,7 +338,7 @@ def test_every_member_tells_the_same_list_and_leader(three: Ground) -> None:
 
 
 def knows(ground: Ground, place: Place, entries: set[MemberEntry]) -> bool:
-    return set(ground.door.members_locally(place.client_url)) == entries
+    return set(ground.door.local_member_list(place.client_url)) == entries
 
 
 def test_the_life_of_a_learner(three: Ground) -> None:
@@ -542,8 +542,8 @@ def test_without_a_quorum_a_member_talks_of_itself_and_nothing_is_certain(three:
     survivor, *others = reversed(leader_first(three))
     door, endpoint = three.door, survivor.client_url
     now = {each.id for each in listed(three, survivor).members}
-    three.until(lambda: {each.id for each in door.members_locally(endpoint)} == now, "has an older list")
-    before, lost, entries = door.status(endpoint), member_at(three, others[0]), set(door.members_locally(endpoint))
+    three.until(lambda: {each.id for each in door.local_member_list(endpoint)} == now, "has an older list")
+    before, lost, entries = door.status(endpoint), member_at(three, others[0]), set(door.local_member_list(endpoint))
     for place in others:
         three.kill(place)
     three.until(lambda: door.status(endpoint).leader is None, "still sees a leader")
@@ -551,7 +551,7 @@ def test_without_a_quorum_a_member_talks_of_itself_and_nothing_is_certain(three:
     assert (status.member_id, status.cluster_id) == (before.member_id, before.cluster_id)
     assert any("no leader" in each for each in status.errors)
     assert not three.has_leader(survivor)
-    assert set(door.members_locally(endpoint)) == entries
+    assert set(door.local_member_list(endpoint)) == entries
     unanswered(lambda: three.impatient.membership(endpoint))
     unanswered(lambda: three.impatient.alarms(endpoint))
     unanswered(lambda: three.impatient.remove(endpoint, lost))
@@ -566,7 +566,7 @@ def test_without_a_quorum_a_member_talks_of_itself_and_nothing_is_certain(three:
     with pytest.raises(Unavailable):
         door.status(endpoint)
     with pytest.raises(Unavailable):
-        door.members_locally(endpoint)
+        door.local_member_list(endpoint)
 
     restored(three, *others)
     assert {each.id for each in listed(three, survivor).members} == {each.id for each in entries}
@@ -594,7 +594,7 @@ def test_a_learner_tells_no_list_whether_or_not_there_is_a_quorum(three: Ground)
 
 def tells_no_list(ground: Ground, learner: Place) -> None:
     refused(lambda: listed(ground, learner), "not supported for learner")
-    refused(lambda: ground.door.members_locally(learner.client_url), "not supported for learner")
+    refused(lambda: ground.door.local_member_list(learner.client_url), "not supported for learner")
 
 
 def says(question: Callable[[], bool]) -> bool:

@@ -24,7 +24,7 @@ from agent.host.etcd_restore import restore, restore_tool
 from agent.host.supervisor_process import ProcessSupervisor
 from agent.interfaces import Etcd, Host
 from agent.model.actions import Launch
-from agent.model.disk import BROKEN, Data, Disk, EtcdRunning, EtcdStopped, Identity, Stage
+from agent.model.disk import BROKEN_SUFFIX, Data, Disk, EtcdRunning, EtcdStopped, Identity, Stage
 from agent.model.faults import Refused, Unavailable
 from agent.model.generation import SourceSnapshot
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
@@ -309,7 +309,7 @@ def test_what_is_set_aside_is_kept_and_the_disk_is_as_new(ground: Ground) -> Non
     assert ground.kept() == 1
     assert found_alone(ground, "second").cluster_id != before.cluster_id
     ground.kill_etcd()
-    ground.door.quarantine(f"generation-2-{BROKEN}")
+    ground.door.quarantine(f"generation-2-{BROKEN_SUFFIX}")
     assert ground.kept() == 2
     found = ground.door.disk()
     assert (found.identity, found.data, len(found.broken_at)) == (None, Data.ABSENT, 1)

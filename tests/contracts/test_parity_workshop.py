@@ -21,7 +21,7 @@ from agent.model.faults import Refused
 from agent.model.generation import SourceSnapshot
 from agent.model.ids import GenerationNumber
 from agent.model.snapshot import Manifest, Origin, Rescued
-from agent.model.work import Ended, FetchSource, Idle, RescueLog, RestoreSource, TakeSnapshot, Task
+from agent.model.work import FetchSource, NoTask, RescueLog, RestoreSource, TakeSnapshot, Task, TaskEnded
 from agent.system.clock import SystemClock
 from agent.tasks.runner import ThreadTaskRunner
 from tests.contracts import test_parity_host as host
@@ -80,11 +80,11 @@ def ground(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Ground]:
     real.door.stop()
 
 
-def outcome(ground: Ground, task: Task) -> Ended:
+def outcome(ground: Ground, task: Task) -> TaskEnded:
     ground.task_runner.begin(task)
-    ground.until(lambda: isinstance(ground.task_runner.state(), Ended), f"{task} does not end")
+    ground.until(lambda: isinstance(ground.task_runner.state(), TaskEnded), f"{task} does not end")
     ended = ground.task_runner.state()
-    assert isinstance(ended, Ended)
+    assert isinstance(ended, TaskEnded)
     assert ended.task == task
     return ended
 
@@ -113,12 +113,12 @@ def restoring(ground: Ground, manifest: Manifest) -> RestoreSource:
 
 
 def test_a_snapshot_is_taken_of_an_etcd_that_runs(ground: Ground) -> None:
-    assert ground.task_runner.state() == Idle()
+    assert ground.task_runner.state() == NoTask()
     member, task = found_alone(ground), TakeSnapshot(GENERATION)
     ground.task_runner.begin(task)
     with pytest.raises(Refused):
         ground.task_runner.begin(task)
-    ground.until(lambda: isinstance(ground.task_runner.state(), Ended), "it is never taken")
+    ground.until(lambda: isinstance(ground.task_runner.state(), TaskEnded), "it is never taken")
     (listed,) = ground.bucket.snapshots()
     manifest = ground.bucket.manifest(listed.name)
     assert manifest is not None

@@ -9,7 +9,7 @@ import pytest
 
 from agent.aws.session import Aws
 from agent.model.addresses import Family
-from agent.system.routes import Routes, for_botocore, listening_at, routes
+from agent.system.routes import Routes, bind_address, botocore_environment, routes
 
 HEADER = "Iface\tDestination\tGateway\tFlags\tRefCnt\tUse\tMetric\tMask\tMTU\tWindow\tIRTT\n"
 IPV4_DEFAULT = "eth0\t00000000\t0101000A\t0003\t0\t0\t0\t00000000\t0\t0\t0\n"
@@ -40,8 +40,10 @@ def told(folder: Path, ipv4: str, ipv6: str) -> Routes:
     ids=["ipv4", "dual-stack", "ipv6-with-link-local-ipv4", "ipv6", "ipv4-leads-nowhere", "no-network"],
 )
 def test_botocore_is_told_where_only_ipv6_leads(ipv4: str, ipv6: str, added: dict[str, str], tmp_path: Path) -> None:
-    assert for_botocore({"PATH": "/bin"}, told(tmp_path, ipv4, ipv6), Family.IPV6) == added
-    assert for_botocore({"PATH": "/bin"}, told(tmp_path, ipv4, ipv6), Family.IPV4) == {}, "a route may only be late"
+    assert botocore_environment({"PATH": "/bin"}, told(tmp_path, ipv4, ipv6), Family.IPV6) == added
+    assert botocore_environment({"PATH": "/bin"}, told(tmp_path, ipv4, ipv6), Family.IPV4) == {}, (
+        "a route may only be late"
+    )
 
 
 @pytest.mark.parametrize(
@@ -55,11 +57,11 @@ def test_botocore_is_told_where_only_ipv6_leads(ipv4: str, ipv6: str, added: dic
     ],
 )
 def test_a_variable_that_an_operator_set_has_decided(variable: str, added: dict[str, str], tmp_path: Path) -> None:
-    assert for_botocore({variable: "anything"}, told(tmp_path, "", IPV6_DEFAULT), Family.IPV6) == added
+    assert botocore_environment({variable: "anything"}, told(tmp_path, "", IPV6_DEFAULT), Family.IPV6) == added
 
 
 def test_a_machine_that_shows_no_tables_is_taken_for_one_with_ipv4(tmp_path: Path) -> None:
-    assert for_botocore({}, routes(tmp_path), Family.IPV6) == {}
+    assert botocore_environment({}, routes(tmp_path), Family.IPV6) == {}
 
 
 def test_the_bytes_of_an_address_are_in_the_machines_order(tmp_path: Path) -> None:
@@ -91,4 +93,4 @@ def test_with_that_variable_every_service_of_ours_has_a_dual_stack_endpoint(monk
     ],
 )
 def test_every_address_is_an_ipv6_one_where_there_is_no_other(host: str, ipv4: str, bound: str, tmp_path: Path) -> None:
-    assert listening_at(host, told(tmp_path, ipv4, IPV6_DEFAULT)) == bound
+    assert bind_address(host, told(tmp_path, ipv4, IPV6_DEFAULT)) == bound

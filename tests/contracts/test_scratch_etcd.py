@@ -18,11 +18,11 @@ import pytest
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt
 from agent.etcd.files import wal as etcd_wal
-from agent.etcd.files.inspection import SegmentMemory, read_files, survey
+from agent.etcd.files.inspection import SegmentCache, read_files, survey
 from agent.etcd.files.records import ENTRY, ChangeKind
 from agent.etcd.files.rescue_copy import _append, mark_committed, prepare
 from agent.etcd.library import etcdrpc
-from agent.etcd.protobuf_fields import as_varint, encoded
+from agent.etcd.protobuf_fields import encode_ints, encode_varint
 from agent.host.etcd_restore import copy_data_dir, restore, restore_tool
 from agent.host.scratch_etcd import scratch_etcd
 from agent.model.faults import Refused, Unavailable
@@ -59,7 +59,7 @@ def newest(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def marked_log(copy: Path) -> etcd_wal.Log:
     """The log as it reads after `mark_committed`."""
     mark_committed(copy)
-    return read_files(copy, SegmentMemory())[0]
+    return read_files(copy, SegmentCache())[0]
 
 
 def one_of_three(version: EtcdVersion, folder: Path) -> Path:
@@ -176,7 +176,7 @@ def test_a_members_own_removal_is_not_declared_committed(
     """It would stop itself, and serve nothing at all."""
     copy = copied(stopped, tmp_path / "copy")
     log = etcd_wal.read(copy)
-    removal = encoded(7, ChangeKind.REMOVE, log.member_id)
+    removal = encode_ints(7, ChangeKind.REMOVE, log.member_id)
     _append(log.end, ENTRY, an_entry(log.last_index + 1, log.last_term, removal, kind=1))
     later = an_entry(log.last_index + 2, log.last_term + 1, b"")
     _append(etcd_wal.read(copy).end, ENTRY, later)
@@ -231,8 +231,8 @@ def has_all(spare: Server, server: Server) -> bool:
 
 
 def an_entry(index: int, term: int, data: bytes, kind: int = 0) -> bytes:
-    payload = b"\x22" + as_varint(len(data)) + data if data else b""
-    return b"\x08" + bytes([kind]) + b"\x10" + as_varint(term) + b"\x18" + as_varint(index) + payload
+    payload = b"\x22" + encode_varint(len(data)) + data if data else b""
+    return b"\x08" + bytes([kind]) + b"\x10" + encode_varint(term) + b"\x18" + encode_varint(index) + payload
 
 
 # ---- raft's list ------------------------------------------------------------------------------------------------
@@ -245,7 +245,7 @@ def test_changes_of_the_membership_count_once_they_are_committed_and_are_pending
     log, whole = etcd_wal.read(copy), survey(copy)
     assert isinstance(whole, DataInspection)
     other = next(each for each in whole.members if each.id != log.member_id)
-    removal = encoded(7, ChangeKind.REMOVE, other.id)
+    removal = encode_ints(7, ChangeKind.REMOVE, other.id)
     _append(log.end, ENTRY, an_entry(log.last_index + 1, log.last_term, removal, kind=1))
     proposed = survey(copy)
     assert isinstance(proposed, DataInspection)
@@ -261,7 +261,7 @@ def test_changes_of_the_membership_count_once_they_are_committed_and_are_pending
 def test_an_entry_replaces_what_came_after_its_index_and_a_gap_is_damage(newest: Path, tmp_path: Path) -> None:
     copy = copied(newest, tmp_path / "copy")
     log = etcd_wal.read(copy)
-    added = encoded(7, ChangeKind.ADD_LEARNER, 0xABC)
+    added = encode_ints(7, ChangeKind.ADD_LEARNER, 0xABC)
     for index, term, kind, data in ((1, 0, 1, added), (2, 0, 0, b"a"), (1, 3, 0, b"b")):
         entry = an_entry(log.last_index + index, log.last_term + term, data, kind)
         _append(etcd_wal.read(copy).end, ENTRY, entry)

@@ -24,11 +24,11 @@ import pytest
 import zstandard
 from boto3.s3.transfer import TransferConfig
 
-from agent.aws.errors import AlreadyThere
+from agent.aws.errors import AlreadyExists
 from agent.aws.session import Aws
 from agent.bucket.snapshot_store import SnapshotStore, Transfers
-from agent.bucket.snapshot_stream import PartSums, TrailedDigest, Uploaded
-from agent.model.faults import Refused, Trouble, Unavailable
+from agent.bucket.snapshot_stream import MultipartChecksum, SnapshotDigest, Uploaded
+from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import UnknownReason
 from agent.model.snapshot import Manifest, Origin, SnapshotName
@@ -79,7 +79,7 @@ SMALL = random.Random(1).randbytes(64 * 1024)
 BIG = random.Random(2).randbytes(PART + MIB // 4)  # two parts, three ranges
 
 
-def trailed(database: bytes) -> bytes:
+def has_trailer(database: bytes) -> bytes:
     return database + sha256(database).digest()
 
 
@@ -113,7 +113,7 @@ def stored(cluster: str, key: str) -> bytes:
 
 
 def uploaded(store: SnapshotStore, cluster: str, database: bytes = SMALL) -> Manifest:
-    found = manifest(cluster, store.upload(NAME, pieces(trailed(database))))
+    found = manifest(cluster, store.upload(NAME, pieces(has_trailer(database))))
     store.commit(found)
     return found
 
@@ -130,7 +130,7 @@ DATABASES = {
 
 @pytest.mark.parametrize("database", DATABASES.values(), ids=DATABASES)
 def test_what_went_up_comes_down(store: SnapshotStore, cluster: str, database: bytes, tmp_path: Path) -> None:
-    snapshot = trailed(database)
+    snapshot = has_trailer(database)
     heard: list[int] = []
     sent = store.upload(NAME, pieces(snapshot), heard.append)
     assert (sent.size_bytes, sent.sha256) == (len(snapshot), sha256(database).hexdigest())
@@ -150,22 +150,22 @@ def test_what_went_up_comes_down(store: SnapshotStore, cluster: str, database: b
 def test_what_is_stored_is_plain_zstd(store: SnapshotStore, cluster: str) -> None:
     uploaded(store, cluster)
     plain = zstandard.ZstdDecompressor().decompressobj().decompress(stored(cluster, NAME.data_key))
-    assert plain == trailed(SMALL)
+    assert plain == has_trailer(SMALL)
 
 
 @pytest.mark.parametrize("size", [1, 7, 31, 32, 33, 511, 512, 5000])
 def test_the_pieces_may_be_of_any_size(size: int) -> None:
-    snapshot, digest = trailed(SMALL[:8192]), TrailedDigest()
+    snapshot, digest = has_trailer(SMALL[:8192]), SnapshotDigest()
     for at in range(0, len(snapshot), size):
         digest.update(snapshot[at : at + size])
-    assert (digest.size_bytes, digest.trailed, digest.agrees) == (8224, True, True)
+    assert (digest.size_bytes, digest.has_trailer, digest.agrees) == (8224, True, True)
     assert digest.sha256 == sha256(SMALL[:8192]).hexdigest()
 
 
 @pytest.mark.parametrize("size", [0, 1, PART - 1, PART, PART + 1, 2 * PART, 2 * PART + 1])
 def test_our_checksum_is_the_one_that_s3_answers(gateway: Gateway, cluster: str, size: int) -> None:
     """Of moto, that is; the transfer manager's parts begin where ours do."""
-    sums, body = PartSums(PART), (BIG + BIG)[:size]
+    sums, body = MultipartChecksum(PART), (BIG + BIG)[:size]
     for at in range(0, size, 3 * MIB):
         sums.update(body[at : at + 3 * MIB])
     if size < PART:
@@ -182,14 +182,14 @@ def test_an_upload_is_encrypted_with_the_operators_key(aws: Aws, cluster: str) -
     key = "arn:aws:kms:eu-west-1:123456789012:key/abc"
     for database in (SMALL, BIG):
         name = replace(NAME, revision=len(database))
-        SnapshotStore(aws, REAL, "etcd", cluster, key, TRANSFERS).upload(name, pieces(trailed(database)))
+        SnapshotStore(aws, REAL, "etcd", cluster, key, TRANSFERS).upload(name, pieces(has_trailer(database)))
         head = s3().head_object(Bucket=REAL, Key=f"etcd/{cluster}/{name.data_key}")
         assert (head["ServerSideEncryption"], head["SSEKMSKeyId"]) == ("aws:kms", key)
 
 
 def test_every_request_of_an_upload_is_counted(store: SnapshotStore, cluster: str, gateway: Gateway) -> None:
     gateway.spoil("^PUT .*partNumber=2", 503, s3_error("SlowDown"))
-    store.upload(NAME, pieces(trailed(BIG)))
+    store.upload(NAME, pieces(has_trailer(BIG)))
     counted = sorted(call[:3] for call in calls)
     assert counted == [
         ("s3", "CompleteMultipartUpload", "ok"),
@@ -217,7 +217,7 @@ def test_a_stream_that_broke_off_is_unavailable(
     store: SnapshotStore, cluster: str, database: bytes, missing: int
 ) -> None:
     with pytest.raises(Unavailable, match="broke off"):
-        store.upload(NAME, pieces(trailed(database)[:-missing]))
+        store.upload(NAME, pieces(has_trailer(database)[:-missing]))
     assert nothing_is_left(cluster)
 
 
@@ -256,7 +256,7 @@ def test_what_is_denied_names_the_statement(
 ) -> None:
     gateway.spoil(UP, 403, s3_error("AccessDenied"), times=9)
     with pytest.raises(Refused, match='"Action":"s3:PutObject","Resource":"arn:aws:s3:::acme-etcd/etcd/'):
-        store.upload(NAME, pieces(trailed(database)))
+        store.upload(NAME, pieces(has_trailer(database)))
     assert nothing_is_left(cluster)
 
 
@@ -281,7 +281,7 @@ def test_a_part_is_sent_again(
     store: SnapshotStore, cluster: str, gateway: Gateway, database: bytes, how: dict[str, Any]
 ) -> None:
     gateway.spoil(UP, **how)
-    assert store.upload(NAME, pieces(trailed(database))).size_bytes == len(database) + 32
+    assert store.upload(NAME, pieces(has_trailer(database))).size_bytes == len(database) + 32
     assert unfinished(cluster) == []
 
 
@@ -299,7 +299,7 @@ def test_a_storm_is_unavailable_and_leaves_nothing(
     how, why = STORMS[storm]
     gateway.spoil(UP, times=20, **how)
     with pytest.raises(Unavailable) as raised:
-        store.upload(NAME, pieces(trailed(database)))
+        store.upload(NAME, pieces(has_trailer(database)))
     assert raised.value.unknown.why is why
     assert nothing_is_left(cluster)
 
@@ -307,7 +307,7 @@ def test_a_storm_is_unavailable_and_leaves_nothing(
 def test_silence_is_a_timeout(store: SnapshotStore, cluster: str, gateway: Gateway) -> None:
     gateway.spoil(UP, HANG, times=20)
     with pytest.raises(Unavailable) as raised:
-        store.upload(NAME, pieces(trailed(SMALL)))
+        store.upload(NAME, pieces(has_trailer(SMALL)))
     assert raised.value.unknown.why is UnknownReason.TIMEOUT
 
 
@@ -328,7 +328,7 @@ def test_an_upload_that_landed_and_whose_answer_was_lost_is_done(
 ) -> None:
     database, request = LAST[last]
     gateway.spoil(request, after=True, **LOST[lost])
-    assert store.upload(NAME, pieces(trailed(database))).sha256 == sha256(database).hexdigest()
+    assert store.upload(NAME, pieces(has_trailer(database))).sha256 == sha256(database).hexdigest()
     assert (keys(cluster), unfinished(cluster)) == ([NAME.data_key], [])
 
 
@@ -339,15 +339,15 @@ def test_an_upload_that_did_not_land_is_unavailable(
     database, request = LAST[last]
     gateway.spoil(request, 500, s3_error("InternalError"), times=9)
     with pytest.raises(Unavailable):
-        store.upload(NAME, pieces(trailed(database)))
+        store.upload(NAME, pieces(has_trailer(database)))
     assert nothing_is_left(cluster)
 
 
 @BOTH
 def test_anothers_data_under_this_name_stays_as_it_is(store: SnapshotStore, cluster: str, database: bytes) -> None:
     place(cluster, NAME.data_key, b"another's")
-    with pytest.raises(AlreadyThere):
-        store.upload(NAME, pieces(trailed(database)))
+    with pytest.raises(AlreadyExists):
+        store.upload(NAME, pieces(has_trailer(database)))
     assert stored(cluster, NAME.data_key) == b"another's"
     assert unfinished(cluster) == []
 
@@ -363,15 +363,15 @@ def head_answers(gateway: Gateway, size: int, **headers: str) -> None:
 def test_a_store_that_holds_fewer_bytes_is_found_out(store: SnapshotStore, gateway: Gateway, cluster: str) -> None:
     head_answers(gateway, 17)
     with pytest.raises(Unavailable, match="S3 holds 17 bytes of"):
-        store.upload(NAME, pieces(trailed(SMALL)))
+        store.upload(NAME, pieces(has_trailer(SMALL)))
 
 
 def test_a_store_whose_checksum_differs_is_found_out(store: SnapshotStore, gateway: Gateway, cluster: str) -> None:
-    size = store.upload(NAME, pieces(trailed(BIG))).stored_bytes
+    size = store.upload(NAME, pieces(has_trailer(BIG))).stored_bytes
     wrong = base64.b64encode(b"\0\0\0\1").decode()
     head_answers(gateway, size, x_amz_checksum_crc32=f"{wrong}-3")
     with pytest.raises(Unavailable, match="differ from those sent"):
-        store.upload(replace(NAME, revision=813), pieces(trailed(BIG)))
+        store.upload(replace(NAME, revision=813), pieces(has_trailer(BIG)))
 
 
 FOREIGN_SUMS = {
@@ -385,20 +385,20 @@ FOREIGN_SUMS = {
 def test_where_no_checksum_compares_the_object_is_read_back(
     store: SnapshotStore, gateway: Gateway, cluster: str, sums: str
 ) -> None:
-    size = store.upload(NAME, pieces(trailed(BIG))).stored_bytes
+    size = store.upload(NAME, pieces(has_trailer(BIG))).stored_bytes
     calls.clear()
     head_answers(gateway, size, **FOREIGN_SUMS[sums])
-    store.upload(replace(NAME, revision=813), pieces(trailed(BIG)))
+    store.upload(replace(NAME, revision=813), pieces(has_trailer(BIG)))
     assert [call[1] for call in calls].count("GetObject") > 2
 
 
 def test_where_it_reads_back_otherwise_it_is_refused(store: SnapshotStore, gateway: Gateway, cluster: str) -> None:
-    size = store.upload(NAME, pieces(trailed(SMALL))).stored_bytes
+    size = store.upload(NAME, pieces(has_trailer(SMALL))).stored_bytes
     head_answers(gateway, size)
     gateway.spoil("^GET .*db.zst", 206, b"?", headers={"Content-Range": f"bytes 0-0/{size}", "ETag": '"x"'})
     gateway.spoil("^GET .*db.zst", 206, b"?" * size, headers={"ETag": '"x"'})
     with pytest.raises(Refused, match="cannot be unpacked"):
-        store.upload(replace(NAME, revision=813), pieces(trailed(SMALL)))
+        store.upload(replace(NAME, revision=813), pieces(has_trailer(SMALL)))
 
 
 # ---- the manifest --------------------------------------------------------------------------------------------------
@@ -416,7 +416,7 @@ def test_a_manifest_without_its_data_is_refused(store: SnapshotStore, cluster: s
 
 
 def test_whether_the_data_is_there_must_be_known(store: SnapshotStore, cluster: str, gateway: Gateway) -> None:
-    sent = store.upload(NAME, pieces(trailed(SMALL)))
+    sent = store.upload(NAME, pieces(has_trailer(SMALL)))
     gateway.spoil("^GET .*db.zst", 404, b"<html>not here</html>", times=9)
     with pytest.raises(Unavailable):
         store.commit(manifest(cluster, sent))
@@ -427,7 +427,7 @@ def test_whether_the_data_is_there_must_be_known(store: SnapshotStore, cluster: 
 def test_a_manifest_whose_answer_was_lost_is_looked_up(
     store: SnapshotStore, cluster: str, gateway: Gateway, lost: str
 ) -> None:
-    sent = manifest(cluster, store.upload(NAME, pieces(trailed(SMALL))))
+    sent = manifest(cluster, store.upload(NAME, pieces(has_trailer(SMALL))))
     gateway.spoil("^PUT .*json", after=True, **LOST.get(lost, {"status": HANG}))
     store.commit(sent)
     store.commit(sent)
@@ -437,7 +437,7 @@ def test_a_manifest_whose_answer_was_lost_is_looked_up(
 def test_a_manifest_that_did_not_land_is_written_once_and_no_more(
     store: SnapshotStore, cluster: str, gateway: Gateway
 ) -> None:
-    sent = manifest(cluster, store.upload(NAME, pieces(trailed(SMALL))))
+    sent = manifest(cluster, store.upload(NAME, pieces(has_trailer(SMALL))))
     gateway.spoil("^PUT .*json", 503, s3_error("SlowDown"))
     with pytest.raises(Unavailable):
         store.commit(sent)
@@ -464,7 +464,7 @@ def packed(snapshot: bytes) -> bytes:
     return zstandard.ZstdCompressor(level=1).compress(snapshot)
 
 
-OTHER = trailed(SMALL[:32768] + bytes(32768))
+OTHER = has_trailer(SMALL[:32768] + bytes(32768))
 SPOILT: dict[str, tuple[Callable[[str, Manifest], None], str]] = {
     "gone": (lambda c, m: s3().delete_object(Bucket=REAL, Key=f"etcd/{c}/{NAME.data_key}"), "data is missing"),
     "empty": (lambda c, m: place(c, NAME.data_key, b""), "has 0 bytes"),
@@ -520,7 +520,7 @@ def test_a_manifest_of_another_cluster_is_refused(store: SnapshotStore, cluster:
 def test_what_a_killed_agent_left_is_replaced(store: SnapshotStore, cluster: str, tmp_path: Path) -> None:
     (tmp_path / "seed.db.partial").write_bytes(b"x" * (1 << 20))
     store.fetch(uploaded(store, cluster), tmp_path / "seed.db")
-    assert (tmp_path / "seed.db").read_bytes() == trailed(SMALL)
+    assert (tmp_path / "seed.db").read_bytes() == has_trailer(SMALL)
     assert [each.name for each in tmp_path.iterdir()] == ["seed.db"]
 
 
@@ -549,7 +549,7 @@ def test_a_range_is_asked_for_again(
     gateway.spoil("^GET .*db.zst", status=SLOW)  # the look at its size
     gateway.spoil("^GET .*db.zst", **how)
     store.fetch(wanted, tmp_path / "seed.db")
-    assert (tmp_path / "seed.db").read_bytes() == trailed(BIG)
+    assert (tmp_path / "seed.db").read_bytes() == has_trailer(BIG)
 
 
 WAYS_DOWN: dict[str, tuple[dict[str, Any], UnknownReason]] = {
@@ -591,20 +591,20 @@ FOREIGN: dict[str, Callable[[bytes], bytes]] = {"plain": bytes, "zst": packed, "
 
 @pytest.mark.parametrize("form", FOREIGN)
 def test_a_file_of_etcdctls_is_adopted(store: SnapshotStore, cluster: str, tmp_path: Path, form: str) -> None:
-    s3().put_object(Bucket=REAL, Key=f"backups/{cluster}/of old", Body=FOREIGN[form](trailed(BIG)))
+    s3().put_object(Bucket=REAL, Key=f"backups/{cluster}/of old", Body=FOREIGN[form](has_trailer(BIG)))
     sent = store.adopt(f"s3://{REAL}/backups/{cluster}/of old", NAME)
     assert (sent.size_bytes, sent.sha256) == (len(BIG) + 32, sha256(BIG).hexdigest())
     store.commit(manifest(cluster, sent))
     store.fetch(manifest(cluster, sent), tmp_path / "seed.db")
-    assert (tmp_path / "seed.db").read_bytes() == trailed(BIG)
+    assert (tmp_path / "seed.db").read_bytes() == has_trailer(BIG)
 
 
 UNFIT: dict[str, tuple[bytes, str]] = {
     "a database without a digest": (SMALL, "a copy of member/snap/db has no digest"),
     "a digest that is another's": (SMALL + sha256(b"").digest(), "etcd's trailing sha256 does not match"),
     "nothing": (b"", "do not end in etcd's digest"),
-    "half a gzip": (gzip.compress(trailed(SMALL))[:-5000], "cannot be unpacked"),
-    "half a zstd": (packed(trailed(SMALL))[:-5000], "do not end in etcd's digest|cannot be unpacked"),
+    "half a gzip": (gzip.compress(has_trailer(SMALL))[:-5000], "cannot be unpacked"),
+    "half a zstd": (packed(has_trailer(SMALL))[:-5000], "do not end in etcd's digest|cannot be unpacked"),
     "gzip of something else": (gzip.compress(b"hello"), "do not end in etcd's digest"),
 }
 
@@ -722,8 +722,8 @@ def test_whichever_request_fails_for_good_there_is_no_manifest_without_verified_
     """The n-th request of upload and commit is denied, and all after it: what then counts is whole."""
     gateway.spoil(".", 403, s3_error("AccessDenied"), skip=number, times=99)
     sent = None
-    with contextlib.suppress(Trouble):
-        sent = manifest(cluster, store.upload(NAME, pieces(trailed(database))))
+    with contextlib.suppress(CallError):
+        sent = manifest(cluster, store.upload(NAME, pieces(has_trailer(database))))
         store.commit(sent)
     gateway.clear()
     if NAME.manifest_key in keys(cluster):

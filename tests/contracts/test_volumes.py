@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from agent.aws.session import Aws
-from agent.aws.volumes import BOOTS, Attached, attached
-from agent.model.faults import Refused, Trouble, Unavailable
+from agent.aws.volumes import BOOTS, AttachedVolume, attached
+from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.observation import Me
 from agent.model.volumes import why_not_new
@@ -33,7 +33,7 @@ class Machine:
     volume: str
     boots: Path
 
-    def read(self, volume: str = "") -> Attached:
+    def read(self, volume: str = "") -> AttachedVolume:
         me = Me(self.instance, "10.0.0.1", PeerUrl("http://10.0.0.1:2380"), "00000000-0000-0000-0000-000000000000")
         return attached(Aws(REGION), me, volume or self.volume, self.boots)
 
@@ -111,5 +111,5 @@ def test_a_volume_that_ec2_does_not_list_is_unknown(machine: Machine) -> None:
 def test_half_an_answer_is_unknown(machine: Machine, call: str, answer: str) -> None:
     body = f"<{call}Response>{answer.format(volume=machine.volume)}</{call}Response>".encode()
     machine.gateway.spoil(f"Action={call}", 200, body)
-    with pytest.raises(Trouble):
+    with pytest.raises(CallError):
         machine.read()

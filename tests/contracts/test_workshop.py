@@ -12,23 +12,23 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
 from agent.model.snapshot import SnapshotName
-from agent.model.work import Ended, Idle, RestoreTest, TakeSnapshot, Task, Working
+from agent.model.work import NoTask, RestoreTest, TakeSnapshot, Task, TaskEnded, TaskRunning
 from agent.system.clock import SystemClock
-from agent.tasks.runner import Errand, ThreadTaskRunner
+from agent.tasks.runner import TaskFunction, ThreadTaskRunner
 from tests.contracts.etcd_cluster import wait_until
 
 TASK = TakeSnapshot(GenerationNumber(1))
 DRILL = RestoreTest(SnapshotName(GenerationNumber(1), 7, SystemClock().now().replace(microsecond=0)))
 
 
-def ended(task_runner: ThreadTaskRunner) -> Ended:
-    wait_until(lambda: isinstance(task_runner.state(), Ended), 10, "the task did not end")
+def ended(task_runner: ThreadTaskRunner) -> TaskEnded:
+    wait_until(lambda: isinstance(task_runner.state(), TaskEnded), 10, "the task did not end")
     state = task_runner.state()
-    assert isinstance(state, Ended)
+    assert isinstance(state, TaskEnded)
     return state
 
 
-def task_runner(errand: Errand) -> ThreadTaskRunner:
+def task_runner(errand: TaskFunction) -> ThreadTaskRunner:
     return ThreadTaskRunner(errand, SystemClock())
 
 
@@ -40,10 +40,10 @@ def test_a_task_is_known_while_it_runs_and_no_other_begins_meanwhile() -> None:
         assert go_on.wait(10)
 
     shop = task_runner(errand)
-    assert shop.state() == Idle()
+    assert shop.state() == NoTask()
     shop.begin(TASK)
     wait_until(lambda: getattr(shop.state(), "bytes_done", 0) == 4096, 10, "it did not tell how far it is")
-    assert isinstance(shop.state(), Working)
+    assert isinstance(shop.state(), TaskRunning)
     with pytest.raises(Refused, match="TakeSnapshot is under way"):
         shop.begin(DRILL)
     go_on.set()
@@ -93,7 +93,7 @@ def test_a_drill_is_in_nobodys_way_and_goes_on_beside_whatever_begins() -> None:
     assert ended(shop).task == TASK
     shop.begin(DRILL)
     state = shop.state()
-    assert isinstance(state, Working)
+    assert isinstance(state, TaskRunning)
     go_on.set()
     assert ended(shop).task == DRILL
     assert drilled == [DRILL]

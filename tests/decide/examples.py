@@ -21,10 +21,10 @@ from agent.model.generation import (
     FiledReport,
     Formed,
     GenerationRecord,
-    Holding,
     InitialSlot,
     LeaderView,
     Report,
+    ReportedData,
     SourceSnapshot,
 )
 from agent.model.ids import ClientUrl, ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
@@ -33,9 +33,9 @@ from agent.model.members import Damaged, DataInspection, LogPosition, MemberEntr
 from agent.model.memory import Memory, Progress
 from agent.model.observation import BucketSound, Me, Observation
 from agent.model.policy import Policy
-from agent.model.snapshot import Listed, Manifest, Origin, Rescued, SnapshotName
+from agent.model.snapshot import ListedSnapshot, Manifest, Origin, Rescued, SnapshotName
 from agent.model.spot import SpotAction, SpotNotice
-from agent.model.work import Ended, FetchSource
+from agent.model.work import FetchSource, TaskEnded
 from agent.safety.checks import failed_checks, rejected
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
@@ -193,7 +193,7 @@ def filed(
     name: InstanceId, data: str = "none", age_seconds: float = 1.0, generation: GenerationNumber | None = None
 ) -> FiledReport:
     """Where there is no record: before the first generation, or after it was lost."""
-    report = Report(name, peer(name), "boot-1", Holding(data), generation, sight=LeaderView.UNTOLD)
+    report = Report(name, peer(name), "boot-1", ReportedData(data), generation, sight=LeaderView.UNTOLD)
     return FiledReport(replace(report, tls_mode="off", client_port=2379), age_seconds)
 
 
@@ -204,7 +204,7 @@ def entry(name: InstanceId, *, is_learner: bool = False) -> MemberEntry:
 
 def nothing(name: InstanceId, **changes: Any) -> Report:
     """What an agent with an empty disk reports of a generation that has been leaderless for a minute."""
-    report = Report(name, peer(name), "boot-1", Holding.NONE, leaderless_since=A_MINUTE_AGO, etcd_version="3.5.30")
+    report = Report(name, peer(name), "boot-1", ReportedData.NONE, leaderless_since=A_MINUTE_AGO, etcd_version="3.5.30")
     return replace(report, **{"tls_mode": "off", "client_port": 2379, **changes})
 
 
@@ -212,7 +212,7 @@ def holding(name: InstanceId, *others: InstanceId, **changes: Any) -> Report:
     """What a survivor reports whose etcd still runs, and whose list has itself and these others."""
     report = nothing(
         name,
-        data=Holding.INTACT,
+        data=ReportedData.INTACT,
         generation=GenerationNumber(1),
         cluster_id=CLUSTER,
         member_id=MEMBERS[name],
@@ -232,10 +232,10 @@ def snapshot_name(revision: int = 800, generation: int = 1, minutes_ago: float =
     return SnapshotName(GenerationNumber(generation), revision, NOW - timedelta(minutes=minutes_ago))
 
 
-def a_snapshot(name: SnapshotName | None = None, **changes: Any) -> Listed:
+def a_snapshot(name: SnapshotName | None = None, **changes: Any) -> ListedSnapshot:
     """A sound one as a listing shows it; four minutes old unless it has another name."""
     name = name or snapshot_name()
-    return replace(Listed(name, (NOW - name.taken_at).total_seconds(), 10_000, committed=True), **changes)
+    return replace(ListedSnapshot(name, (NOW - name.taken_at).total_seconds(), 10_000, committed=True), **changes)
 
 
 def manifest(name: SnapshotName | None = None, **changes: Any) -> Manifest:
@@ -543,7 +543,7 @@ def with_a_bad_snapshot(seen_by: InstanceId = D) -> Example:
     """What there was to restore from has been fetched, and is not what its manifest says."""
     differs = Unknown(UnknownReason.MALFORMED, "its digest differs")
     return with_nobody_left(seen_by).seeing(
-        work=Ended(FetchSource(manifest()), LONG_AGO, LONG_AGO, differs, final=True)
+        work=TaskEnded(FetchSource(manifest()), LONG_AGO, LONG_AGO, differs, final=True)
     )
 
 

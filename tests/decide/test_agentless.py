@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide.agentless import noted_in, with_agentless_groups
+from agent.decide.agentless import agentless_groups_in, with_agentless_groups
 from agent.decide.forming.first_generation import record_of
 from agent.decide.recovery.loss import NotProven, judge_loss
 from agent.model.actions import Blocker, CreateGeneration, Wait
@@ -61,11 +61,11 @@ def noting(example: Example, *groups: str) -> Example:
 def test_the_first_cluster_forms_without_it_and_notes_that(group: Group) -> None:
     action = beside(after_the_grace(), group).action
     assert isinstance(action, CreateGeneration)
-    assert (list(action.record.founders), noted_in(action.record)) == ([A, B, C], ["web"])
+    assert (list(action.record.founders), agentless_groups_in(action.record)) == ([A, B, C], ["web"])
 
 
 def test_silent_instances_of_a_group_with_an_agent_are_waited_for() -> None:
-    assert beside(after_the_grace(A)).action == Wait(Blocker.ASSEMBLY)
+    assert beside(after_the_grace(A)).action == Wait(Blocker.REPORTS)
 
 
 COUNTS = {
@@ -102,7 +102,9 @@ def test_the_proof_of_a_loss_still_waits_for_its_instances() -> None:
 
 def test_the_next_generation_keeps_the_note() -> None:
     lost = noting(a_lost_three(), "web")
-    assert noted_in(record_of(lost.o, lost.policy, GenerationNumber(2), {}, Cause("operator", {}), None)) == ["web"]
+    assert agentless_groups_in(
+        record_of(lost.o, lost.policy, GenerationNumber(2), {}, Cause("operator", {}), None)
+    ) == ["web"]
 
 
 def test_a_fleet_of_one_group_is_left_as_it_is() -> None:

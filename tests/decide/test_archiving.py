@@ -10,15 +10,15 @@ import pytest
 
 from agent.decide import Reads, facts_to_read
 from agent.decide.recovery import archiving
-from agent.decide.recovery.manual import FromSnapshot, FromSurvivor, RecoveryPlan, Source, draft
+from agent.decide.recovery.manual import FromSnapshot, FromSurvivor, RecoveryPlan, Source, plan_recovery
 from agent.decide.recovery.report import RecoveryReport
 from agent.model.actions import AlertOperator, BeginTask, Blocker, NoAction, Reason, Wait
 from agent.model.archived import Archived
 from agent.model.disk import Data, Disk
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown, UnknownReason
-from agent.model.snapshot import Listed
-from agent.model.work import Ended, FetchSource, RestoreTest, TakeSnapshot, Working
+from agent.model.snapshot import ListedSnapshot
+from agent.model.work import FetchSource, RestoreTest, TakeSnapshot, TaskEnded, TaskRunning
 from tests.decide.examples import (
     LONG_AGO,
     NOW,
@@ -43,13 +43,13 @@ NEWEST, OLDER = snapshot_name(), snapshot_name(700, minutes_ago=64)
 REFUSED = Unknown(UnknownReason.OURS, "s3:GetObject on s3://acme/x.json: InvalidObjectState")
 
 
-def archived(*suffixes: str, restoring: bool = False, tier: str = "GLACIER") -> Listed:
+def archived(*suffixes: str, restoring: bool = False, tier: str = "GLACIER") -> ListedSnapshot:
     """The newest snapshot, with these objects of it in the archive."""
     objects = tuple(Archived("acme", f"etcd/prod/{NEWEST}{each}", tier, restoring) for each in suffixes)
     return a_snapshot(archived=objects)
 
 
-def lost(newest: Listed, **seen: Any) -> Example:
+def lost(newest: ListedSnapshot, **seen: Any) -> Example:
     """Nobody has data any more, and there is an older snapshot that can be read."""
     listed = (a_snapshot(OLDER), newest)
     return with_nobody_left().seeing(snapshots=listed, **seen).remembering(snapshots=listed)
@@ -92,19 +92,19 @@ def test_a_restored_copy_that_expired_after_the_download_stops_nothing() -> None
 
 
 def test_a_download_that_is_under_way_goes_on() -> None:
-    working = Working(FetchSource(manifest()), NOW, 5_000_000)
+    working = TaskRunning(FetchSource(manifest()), NOW, 5_000_000)
     assert "fetching" in lost(archived(".db.zst"), work=working).decided.because
 
 
 def test_a_refused_read_marks_nothing_as_bad() -> None:
     """`final` is false for it: S3 says nothing about what the object holds."""
-    failed = Ended(FetchSource(manifest()), LONG_AGO, LONG_AGO, REFUSED)
+    failed = TaskEnded(FetchSource(manifest()), LONG_AGO, LONG_AGO, REFUSED)
     assert isinstance(lost(archived(".db.zst"), work=failed).action, AlertOperator)
 
 
 def test_a_manifest_that_cannot_be_read_for_another_reason_is_looked_for_again() -> None:
     decided = lost(archived(".db.zst"), manifest=TIMEOUT).decided
-    assert decided.action == Wait(Blocker.IGNORANCE)
+    assert decided.action == Wait(Blocker.UNKNOWN_FACT)
 
 
 def test_a_survivor_needs_no_archived_data_but_the_manifest_to_compare_with() -> None:
@@ -117,7 +117,7 @@ def test_a_survivor_needs_no_archived_data_but_the_manifest_to_compare_with() ->
 # ---- an initial member that comes late -------------------------------------------------------------------------------
 
 
-def late(newest: Listed, **seen: Any) -> Example:
+def late(newest: ListedSnapshot, **seen: Any) -> Example:
     """The others have restored the seed, and its copy has expired since."""
     return a_founder_that_restores().seeing(**seen).remembering(snapshots=(newest,))
 
@@ -129,7 +129,7 @@ def test_an_initial_member_names_the_command_for_a_seed_that_was_archived_again(
         assert example.action.reason is Reason.ARCHIVED_SNAPSHOT
         assert f"{NEWEST}.db.zst" in example.action.hint
     assert late(archived(".db.zst", restoring=True)).action == Wait(Blocker.RESTORE)
-    under_way = late(archived(".db.zst"), work=Working(FetchSource(manifest()), NOW, 5_000_000))
+    under_way = late(archived(".db.zst"), work=TaskRunning(FetchSource(manifest()), NOW, 5_000_000))
     assert "5 MB so far" in under_way.decided.because
 
 
@@ -148,7 +148,7 @@ def test_it_lists_the_snapshots_now_and_then_until_it_has_restored_one() -> None
 # ---- a cluster that serves ------------------------------------------------------------------------------------------
 
 
-def serving(newest: Listed) -> Example:
+def serving(newest: ListedSnapshot) -> Example:
     """Nothing was written since the newest snapshot."""
     made = manifest(newest.name, raft_index=1000)
     example = a_healthy_three(B).seeing(snapshots=(newest,), manifest=made, last_drill=None)
@@ -190,7 +190,7 @@ def test_the_newest_that_can_be_read_is_of_the_generations_own_past() -> None:
 
 
 def drafted(case: RecoveryReport, source: Source = FromSurvivor()) -> str:  # noqa: B008 - a frozen value without fields
-    found = draft(case, source, (), tool_bumps=True)
+    found = plan_recovery(case, source, (), tool_bumps=True)
     assert isinstance(found, RecoveryPlan)
     return "\n".join(found.consequences)
 

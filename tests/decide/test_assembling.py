@@ -7,11 +7,11 @@ from datetime import timedelta
 
 import pytest
 
-from agent.loop.rounds import pace
+from agent.loop.rounds import pause_after
 from agent.model.actions import AlertOperator, Blocker, CreateGeneration, FileReport, Outcome, Reason, Result, Wait
 from agent.model.disk import Data, Disk
 from agent.model.fleet import InstanceState
-from agent.model.generation import FIRST
+from agent.model.generation import FIRST_GENERATION
 from agent.model.known import NOT_ASKED
 from tests.decide.examples import (
     NONCE,
@@ -60,7 +60,7 @@ def test_the_whole_fleet_has_reported_so_one_of_it_writes_generation_1() -> None
 def test_whoever_is_too_late_with_its_record_reads_the_others_at_once() -> None:
     example = before_the_first_generation(A)
     pauses = {
-        outcome: pace(example.carried_out, Result(outcome), example.o, example.memory, example.policy)
+        outcome: pause_after(example.carried_out, Result(outcome), example.o, example.memory, example.policy)
         for outcome in (Outcome.DONE, Outcome.STALE, Outcome.MAYBE)
     }
     busy = example.policy.busy_interval
@@ -69,7 +69,7 @@ def test_whoever_is_too_late_with_its_record_reads_the_others_at_once() -> None:
 
 def test_one_is_missing_so_the_others_wait_and_name_it() -> None:
     example = before_the_first_generation(A, A, B)
-    assert waiting_for(example) is Blocker.ASSEMBLY
+    assert waiting_for(example) is Blocker.REPORTS
     assert C in example.carried_out.because
 
 
@@ -80,7 +80,7 @@ def test_after_the_grace_a_majority_founds() -> None:
 
 def test_even_after_the_grace_a_minority_waits() -> None:
     example = before_the_first_generation(A, A).remembering(assembling_since=GRACE_OVER)
-    assert waiting_for(example) is Blocker.ASSEMBLY
+    assert waiting_for(example) is Blocker.REPORTS
 
 
 def test_one_instance_more_than_desired_does_not_stop_anybody() -> None:
@@ -104,30 +104,30 @@ def test_founders_are_spread_over_the_zones() -> None:
 
 def test_a_stale_report_is_not_presence() -> None:
     reports = (filed(A), filed(B), filed(C, age_seconds=21))
-    assert waiting_for(before_the_first_generation(A).seeing(reports=reports)) is Blocker.ASSEMBLY
+    assert waiting_for(before_the_first_generation(A).seeing(reports=reports)) is Blocker.REPORTS
 
 
 def test_a_report_of_a_terminated_instance_is_not_presence() -> None:
     listed = fleet(instance(A), instance(B), instance(C, InstanceState.TERMINATED))
-    assert waiting_for(before_the_first_generation(A).seeing(fleet=listed)) is Blocker.ASSEMBLY
+    assert waiting_for(before_the_first_generation(A).seeing(fleet=listed)) is Blocker.REPORTS
 
 
 @pytest.mark.parametrize("lifecycle", ["Warmed:Running", "Terminating:Wait"])
 def test_warm_and_leaving_instances_found_nothing(lifecycle: str) -> None:
     listed = fleet(instance(A), instance(B), instance(C, lifecycle=lifecycle))
     example = before_the_first_generation(A).seeing(fleet=listed)
-    assert waiting_for(example) is Blocker.ASSEMBLY
+    assert waiting_for(example) is Blocker.REPORTS
     assert C not in example.carried_out.because, "and nobody waits for them"
 
 
 def test_no_group_is_listed_so_nobody_knows_how_many_there_should_be() -> None:
     listed = replace(fleet(instance(A)), groups=())
-    assert waiting_for(before_the_first_generation(A, A).seeing(fleet=listed)) is Blocker.IGNORANCE
+    assert waiting_for(before_the_first_generation(A, A).seeing(fleet=listed)) is Blocker.UNKNOWN_FACT
 
 
 def test_a_fleet_that_is_wanted_to_be_empty_founds_nothing() -> None:
     example = before_the_first_generation(A, A).seeing(fleet=fleet(instance(A), desired=0))
-    assert waiting_for(example) is Blocker.IGNORANCE
+    assert waiting_for(example) is Blocker.UNKNOWN_FACT
 
 
 def test_two_founders_at_one_address_are_a_mistake_to_wait_out() -> None:
@@ -181,7 +181,7 @@ class TestAnEtcdThatRunsInTheFleet:
 @pytest.mark.parametrize("unread", ["reports", "snapshots", "fleet", "bucket", "listening"])
 def test_no_answer_is_not_no(unread: str) -> None:
     example = before_the_first_generation(A).remembering(fleet=None, fleet_read_at=None, report_failed=True)
-    assert waiting_for(example.seeing(**{unread: THROTTLED})) is Blocker.IGNORANCE
+    assert waiting_for(example.seeing(**{unread: THROTTLED})) is Blocker.UNKNOWN_FACT
 
 
 def test_a_fleet_of_some_seconds_ago_will_do_for_counting() -> None:
@@ -190,19 +190,19 @@ def test_a_fleet_of_some_seconds_ago_will_do_for_counting() -> None:
 
 def test_a_fleet_of_minutes_ago_will_not() -> None:
     example = before_the_first_generation(A).seeing(fleet=THROTTLED)
-    assert waiting_for(example.remembering(fleet_read_at=NOW - timedelta(minutes=5))) is Blocker.IGNORANCE
+    assert waiting_for(example.remembering(fleet_read_at=NOW - timedelta(minutes=5))) is Blocker.UNKNOWN_FACT
 
 
 def test_an_unreadable_head_is_not_an_empty_bucket() -> None:
     """Sky-uk's and many others' mistake: an error read as `no cluster yet`."""
     example = before_the_first_generation(A).seeing(head=THROTTLED)
-    assert waiting_for(example) is Blocker.IGNORANCE
+    assert waiting_for(example) is Blocker.UNKNOWN_FACT
 
 
 class TestReports:
     def test_an_agent_that_the_bucket_does_not_know_reports_first(self) -> None:
         example = before_the_first_generation(A, B, C)
-        assert example.action == FileReport(FIRST, filed(A).report)
+        assert example.action == FileReport(FIRST_GENERATION, filed(A).report)
 
     def test_a_report_is_filed_again_when_it_gets_old(self) -> None:
         example = before_the_first_generation(A).seeing(reports=(filed(A, age_seconds=6), filed(B), filed(C)))
@@ -219,7 +219,7 @@ class TestReports:
         action = example.action
         assert isinstance(action, FileReport)
         assert (action.report.data, action.report.generation) == ("intact", 1)
-        reported = example.seeing(reports=(filed(A, data="intact", generation=FIRST), filed(B), filed(C)))
+        reported = example.seeing(reports=(filed(A, data="intact", generation=FIRST_GENERATION), filed(B), filed(C)))
         assert reported.rule == "bucket-behind-disk"
         assert isinstance(reported.action, AlertOperator)
 

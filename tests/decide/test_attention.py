@@ -8,12 +8,12 @@ from datetime import timedelta
 import pytest
 
 from agent.decide import Reads, facts_to_read
-from agent.decide.polling import may_be_the_last, waiting_interval
-from agent.decide.upkeep.snapshots import DRILL_AGAIN
+from agent.decide.polling import may_be_last_voter, waiting_interval
+from agent.decide.upkeep.snapshots import RESTORE_TEST_RETRY
 from agent.model.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
-from agent.model.work import Ended, RestoreTest, TakeSnapshot, Working
+from agent.model.work import RestoreTest, TakeSnapshot, TaskEnded, TaskRunning
 from tests.decide.examples import (
     LONG_AGO,
     NOW,
@@ -251,13 +251,13 @@ class TestSnapshots:
         assert Reads.SNAPSHOTS not in asked(listed.remembering(snapshots=(just_taken, ahead)), 5)
 
     def test_what_was_just_made_is_looked_at_once(self) -> None:
-        done = Ended(TakeSnapshot(record(A).generation), LONG_AGO, NOW)
+        done = TaskEnded(TakeSnapshot(record(A).generation), LONG_AGO, NOW)
         made = self.listed(4, read=1).seeing(work=done)
         assert Reads.SNAPSHOTS in asked(made, 0)
         assert Reads.SNAPSHOTS not in asked(made.remembering(snapshots_read_at=NOW), 0)
 
     def test_nothing_is_listed_while_one_is_taken(self) -> None:
-        busy = self.listed(60).seeing(work=Working(TakeSnapshot(record(A).generation), NOW))
+        busy = self.listed(60).seeing(work=TaskRunning(TakeSnapshot(record(A).generation), NOW))
         assert asked(busy, 299) == frozenset()
 
     def test_who_has_no_turn_lists_none(self) -> None:
@@ -276,14 +276,14 @@ class TestDrills:
 
     def test_and_then_not_for_a_day(self) -> None:
         """It asked every five seconds for ever once it had done one, in an idle cluster."""
-        done = Ended(RestoreTest(snapshot_name()), LONG_AGO, NOW - timedelta(minutes=1))
+        done = TaskEnded(RestoreTest(snapshot_name()), LONG_AGO, NOW - timedelta(minutes=1))
         lately = self.due.remembering(last_drill_at=NOW - timedelta(hours=23)).seeing(work=done)
         assert Reads.DRILL not in asked(lately.remembering(snapshots_read_at=NOW), 9999)
 
     def test_nor_while_the_next_try_is_hours_away(self) -> None:
-        failed = self.due.remembering(drill_failed_at=NOW - DRILL_AGAIN + timedelta(seconds=1))
+        failed = self.due.remembering(drill_failed_at=NOW - RESTORE_TEST_RETRY + timedelta(seconds=1))
         assert Reads.DRILL not in asked(failed, 9999)
-        assert Reads.DRILL in asked(failed.remembering(drill_failed_at=NOW - DRILL_AGAIN), 5)
+        assert Reads.DRILL in asked(failed.remembering(drill_failed_at=NOW - RESTORE_TEST_RETRY), 5)
 
     @pytest.mark.parametrize("seen_by", [B, C])
     def test_but_whoever_told_of_one_that_failed_looks_for_a_better_one(self, seen_by: InstanceId) -> None:
@@ -297,7 +297,7 @@ class TestDrills:
         for example in (
             TestSnapshots.listed(4, C).remembering(last_drill_at=None),
             self.due.remembering(snapshots=()),
-            self.due.seeing(work=Working(RestoreTest(snapshot_name()), NOW)),
+            self.due.seeing(work=TaskRunning(RestoreTest(snapshot_name()), NOW)),
             self.due.seeing(local=TIMEOUT),
             unwanted,
         ):
@@ -313,10 +313,10 @@ class TestALostQuorum:
 
     def test_then_the_others_and_the_snapshots_in_every_round(self) -> None:
         young = self.lost.remembering(leaderless_since=NOW - timedelta(seconds=29))
-        assert asked(young, 0) == {Reads.ASSEMBLY, Reads.OTHERS, Reads.SNAPSHOTS}
+        assert asked(young, 0) == {Reads.REPORTS, Reads.OTHERS, Reads.SNAPSHOTS}
 
     def test_and_the_head_once_the_grace_is_over(self) -> None:
-        assert asked(self.lost, 0) == {Reads.ASSEMBLY, Reads.OTHERS, Reads.SNAPSHOTS, Reads.HEAD}
+        assert asked(self.lost, 0) == {Reads.REPORTS, Reads.OTHERS, Reads.SNAPSHOTS, Reads.HEAD}
 
     def test_and_the_fleet_as_in_any_trouble(self) -> None:
         assert Reads.FLEET in asked(self.lost, 2)
@@ -324,10 +324,10 @@ class TestALostQuorum:
     def test_whoever_may_leave_as_the_last_one_reads_its_log_and_looks_for_its_snapshot_at_once(self) -> None:
         """Of a spot instance's last 45 s none is to be spent on waiting."""
         stopped = self.lost.seeing(process=EtcdStopped(), local=NOT_ASKED).remembering(no_quorum_since=NOW)
-        assert not may_be_the_last(stopped.o, stopped.memory)
+        assert not may_be_last_voter(stopped.o, stopped.memory)
         assert Reads.SNAPSHOTS not in asked(stopped, 0)
         leaving = stopped.remembering(leaving_since=NOW)
-        assert may_be_the_last(leaving.o, leaving.memory)
+        assert may_be_last_voter(leaving.o, leaving.memory)
         assert Reads.SNAPSHOTS in asked(leaving, 0)
 
     def test_once_it_was_proven_every_fact_of_the_proof_in_every_round(self) -> None:

@@ -16,10 +16,10 @@ from agent.decide.recovery.manual import (
     RecoveryPlan,
     Refusal,
     Source,
-    bump_for,
-    draft,
-    next_number,
-    what_agents_do,
+    describe_automatic_recovery,
+    next_generation_number,
+    plan_recovery,
+    revision_bump_for,
 )
 from agent.decide.recovery.report import RecoveryReport
 from agent.model.actions import FileReport
@@ -30,7 +30,7 @@ from agent.model.ids import GenerationNumber, InstanceId, MemberId
 from agent.model.known import NOT_ASKED
 from agent.model.members import LogPosition, MemberEntry
 from agent.model.policy import Policy
-from agent.model.snapshot import ELSEWHERE
+from agent.model.snapshot import IMPORTED_GENERATION
 from tests.decide.examples import (
     MEMBERS,
     NOW,
@@ -68,13 +68,13 @@ BUMP = Policy(cluster="prod").bump_revision
 def drafted(
     case: RecoveryReport, source: Source = LATEST, *exclude: InstanceId, bumps: bool | None = True
 ) -> RecoveryPlan:
-    found = draft(case, source, tuple(map(excluded, exclude)), bumps)
+    found = plan_recovery(case, source, tuple(map(excluded, exclude)), bumps)
     assert isinstance(found, RecoveryPlan), found
     return found
 
 
 def refused(case: RecoveryReport, source: Source = LATEST, *exclude: InstanceId) -> str:
-    found = draft(case, source, tuple(map(excluded, exclude)), None)
+    found = plan_recovery(case, source, tuple(map(excluded, exclude)), None)
     assert isinstance(found, Refusal), found
     return found.why
 
@@ -109,7 +109,7 @@ def test_a_cluster_that_answers_is_not_recovered() -> None:
 
 def test_without_an_exclusion_the_agents_go_on_waiting() -> None:
     assert "--exclude" in refused(two_of_three_unknown(), FromSurvivor())
-    off = two_of_three_unknown().writing_off((excluded(B),))
+    off = two_of_three_unknown().with_exclusions((excluded(B),))
     assert "--exclude" in refused(off, FromSurvivor(), B), "it is written off already"
 
 
@@ -123,7 +123,7 @@ def test_an_instance_that_the_listing_lacks_can_be_written_off() -> None:
     for case in (reported, grouped):
         found = drafted(case, FromSurvivor(), E)
         assert found.exclusions == (excluded(E),)
-        assert f"possibly running: {E}" in found.grave
+        assert f"possibly running: {E}" in found.risk
 
 
 def test_a_stranger_is_a_typing_error() -> None:
@@ -147,7 +147,7 @@ def test_writing_off_who_is_up_and_unheard_is_grave() -> None:
     found = drafted(two_of_three_unknown(), FromSurvivor(), B)
     assert [each.instance for each in found.exclusions] == [B]
     assert found.generation == 1
-    assert f"silent, and possibly running: {B}" in found.grave
+    assert f"silent, and possibly running: {B}" in found.risk
     assert "still wait for" in said(found)
     assert C in said(found)
 
@@ -155,7 +155,7 @@ def test_writing_off_who_is_up_and_unheard_is_grave() -> None:
 def test_writing_off_who_is_stopped_is_not_grave() -> None:
     listed = fleet(instance(A), instance(B, InstanceState.STOPPED), instance(C, InstanceState.STOPPED))
     found = drafted(seeing(holding(A, B, C), within=listed), FromSurvivor(), B, C)
-    assert found.grave == ""
+    assert found.risk == ""
     assert f"from {A}: nothing is lost that reached its log" in said(found)
 
 
@@ -172,12 +172,12 @@ def test_a_holder_that_is_left_out_is_named() -> None:
 def test_what_the_agents_do_next() -> None:
     behind = LogPosition(last_term=7, last_index=800, committed_index=800)
     case = case_of(a_lost_three(A))
-    assert "nothing is lost that reached its log" in what_agents_do(case)
+    assert "nothing is lost that reached its log" in describe_automatic_recovery(case)
     returned = case_of(a_lost_three(A).seeing(reports=fresh(holding(A, B, C, position=behind), nothing(D), nothing(E))))
-    assert f"from {snapshot_name()}, which has all that {A} has" in what_agents_do(returned)
+    assert f"from {snapshot_name()}, which has all that {A} has" in describe_automatic_recovery(returned)
     nobody = case_of(with_nobody_left())
-    assert f"from {snapshot_name()}, 240 s old: what was written since is lost" in what_agents_do(nobody)
-    assert "alert the operator" in what_agents_do(replace(nobody, listed=()))
+    assert f"from {snapshot_name()}, 240 s old: what was written since is lost" in describe_automatic_recovery(nobody)
+    assert "alert the operator" in describe_automatic_recovery(replace(nobody, listed=()))
 
 
 # ---- replacing ------------------------------------------------------------------------------------------------------
@@ -188,7 +188,7 @@ def test_from_the_newest_snapshot() -> None:
     assert found.generation == 2
     assert found.founders == {D: peer(D), E: peer(E)}
     assert found.bump_revision == BUMP
-    assert found.grave == ""
+    assert found.risk == ""
     assert f"generation 2 begins with {snapshot_name()}, taken 0:04:00 ago by {B}" in found.consequences
     assert "what was written after revision 800 is lost" in found.consequences
     assert f"its initial members are {D}, {E}; it serves once 2 of them have started" in found.consequences
@@ -205,16 +205,16 @@ def test_a_survivor_that_is_passed_over_is_named() -> None:
 
 def test_a_living_cluster_is_grave_and_so_is_one_nobody_can_see() -> None:
     alive = a_lost_three(A).seeing(membership=membership(voter(A), voter(B), voter(C)))
-    assert "a quorum answers" in drafted(case_of(alive)).grave
-    assert f"and possibly running: {B}" in drafted(two_of_three_unknown()).grave
-    assert f"and possibly running: {B}" in drafted(two_of_three_unknown(), LATEST, B).grave, "it may serve on"
-    assert drafted(two_of_three_unknown().writing_off((excluded(B),))).grave == "", "that was agreed to by name"
+    assert "a quorum answers" in drafted(case_of(alive)).risk
+    assert f"and possibly running: {B}" in drafted(two_of_three_unknown()).risk
+    assert f"and possibly running: {B}" in drafted(two_of_three_unknown(), LATEST, B).risk, "it may serve on"
+    assert drafted(two_of_three_unknown().with_exclusions((excluded(B),))).risk == "", "that was agreed to by name"
 
 
 def test_whoever_is_written_off_founds_nothing() -> None:
     case = case_of(with_nobody_left())
     assert set(drafted(case, LATEST, D).founders) == {E}
-    assert set(drafted(case.writing_off((excluded(E),))).founders) == {D}
+    assert set(drafted(case.with_exclusions((excluded(E),))).founders) == {D}
     assert "no instance is up" in refused(case, LATEST, D, E)
 
 
@@ -254,10 +254,10 @@ def test_two_at_one_address_found_nothing() -> None:
 def test_the_number_follows_every_trace_of_a_generation() -> None:
     empty = seeing(nothing(A), head=None, listed=())
     fifth = snapshot_name(generation=5)
-    assert next_number(empty) == 1
-    assert next_number(replace(empty, listed=(a_snapshot(fifth),))) == 6
-    assert next_number(replace(empty, filed=(filed(A),))) == 1
-    assert next_number(two_of_three_unknown()) == 2
+    assert next_generation_number(empty) == 1
+    assert next_generation_number(replace(empty, listed=(a_snapshot(fifth),))) == 6
+    assert next_generation_number(replace(empty, filed=(filed(A),))) == 1
+    assert next_generation_number(two_of_three_unknown()) == 2
 
 
 def test_the_number_follows_what_agents_tell_of_their_disks_once_the_records_are_lost() -> None:
@@ -267,17 +267,17 @@ def test_the_number_follows_what_agents_tell_of_their_disks_once_the_records_are
     action = example.remembering(head=None, formed=None).action
     assert isinstance(action, FileReport)
     empty = seeing(nothing(D), head=None, listed=())
-    assert next_number(replace(empty, filed=(FiledReport(action.report, age_seconds=1.0),))) == 6
+    assert next_generation_number(replace(empty, filed=(FiledReport(action.report, age_seconds=1.0),))) == 6
 
 
 def test_a_file_that_was_taken_in_is_no_trace_of_a_generation() -> None:
-    taken_in = a_snapshot(snapshot_name(generation=ELSEWHERE))
-    assert next_number(seeing(nothing(A), head=None, listed=(taken_in,))) == 1
+    taken_in = a_snapshot(snapshot_name(generation=IMPORTED_GENERATION))
+    assert next_generation_number(seeing(nothing(A), head=None, listed=(taken_in,))) == 1
 
 
 def test_a_first_generation_has_nobody_to_fence() -> None:
     found = drafted(seeing(nothing(A), nothing(B), nothing(C), head=None, listed=()), FromNothing())
-    assert (found.generation, found.grave, found.bump_revision) == (1, "", 0)
+    assert (found.generation, found.risk, found.bump_revision) == (1, "", 0)
     assert "quarantine" not in said(found)
     assert "EMPTY" in said(found)
     assert "revisions" not in said(found)
@@ -304,7 +304,7 @@ def test_a_file_made_elsewhere_has_no_age() -> None:
 )
 def test_revisions_are_raised_where_the_tool_can(version: str, tool: bool | None, bump: int) -> None:
     source = FromSnapshot(manifest(etcd_version=version))
-    assert bump_for(Policy(cluster="prod"), source, tool) == bump
+    assert revision_bump_for(Policy(cluster="prod"), source, tool) == bump
     found = drafted(case_of(with_nobody_left()), source, bumps=tool)
     assert found.bump_revision == bump
     assert ("revisions are not raised" in said(found)) == (bump == 0)
@@ -350,7 +350,7 @@ def test_a_report_of_who_has_gone_counts_for_nothing() -> None:
 
 def test_an_exclusion_is_signed() -> None:
     word = Exclusion(B, "ticket 4711", "alice", NOW, POSITION.end)
-    found = draft(two_of_three_unknown(), FromSurvivor(), (word,), None)
+    found = plan_recovery(two_of_three_unknown(), FromSurvivor(), (word,), None)
     assert isinstance(found, RecoveryPlan)
     assert found.exclusions == (word,)
 
@@ -358,6 +358,6 @@ def test_an_exclusion_is_signed() -> None:
 def test_an_exclusion_of_before_somebody_told_more_is_refused() -> None:
     """It would not hold: there may have been a leader since the evidence was shown."""
     word = Exclusion(B, "ticket 4711", "alice", NOW, replace(POSITION.end, index=999))
-    found = draft(two_of_three_unknown(), FromSurvivor(), (word,), None)
+    found = plan_recovery(two_of_three_unknown(), FromSurvivor(), (word,), None)
     assert isinstance(found, Refusal)
     assert "longer raft log" in found.why

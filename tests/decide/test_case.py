@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from agent.decide.recovery.loss import Lost, NotProven
-from agent.decide.recovery.report import Life, RecoveryReport, life_of, silent, unheard
+from agent.decide.recovery.report import Liveness, RecoveryReport, liveness_of, silent, without_fresh_report
 from agent.model.fleet import Fleet, InstanceState
 from agent.model.generation import Exclusion, LeaderView, Report
 from agent.model.ids import InstanceId
@@ -83,7 +83,7 @@ def excluded(name: InstanceId) -> Exclusion:
 
 def test_a_proven_loss_is_called_lost() -> None:
     case = case_of(a_lost_three(A))
-    assert life_of(case)[0] is Life.LOST
+    assert liveness_of(case)[0] is Liveness.LOST
     assert isinstance(case.verdict, Lost)
     assert [each.instance for each in case.holders] == [A]
     assert [each.instance for each in case.fresh] == [A, D, E]
@@ -91,8 +91,8 @@ def test_a_proven_loss_is_called_lost() -> None:
 
 def test_a_quorum_that_answers_lives() -> None:
     example = a_lost_three(A).seeing(membership=membership(voter(A), voter(B), voter(C)))
-    life, why = life_of(case_of(example))
-    assert life is Life.SERVES
+    life, why = liveness_of(case_of(example))
+    assert life is Liveness.SERVES
     assert "a quorum answers at http://10.0.0.1:2379" in why
 
 
@@ -100,51 +100,51 @@ def test_whoever_sees_a_leader_is_believed() -> None:
     by_report = seeing(nothing(D, sight=LeaderView.LEADER))
     by_status = case_of(a_lost_three(A), answers={B: status(B)})
     for case, name in ((by_report, D), (by_status, B)):
-        assert life_of(case) == (Life.SERVES, f"a leader is seen by {name}")
+        assert liveness_of(case) == (Liveness.SERVES, f"a leader is seen by {name}")
 
 
 def test_somebody_up_who_was_not_heard_may_serve() -> None:
     case = two_of_three_unknown()
-    life, why = life_of(case)
-    assert life is Life.UNTOLD
+    life, why = liveness_of(case)
+    assert life is Liveness.UNTOLD
     assert why.startswith(f"silent, and possibly running: {B};")
     assert silent(case) == {B}
-    assert unheard(case) == (B, C)
+    assert without_fresh_report(case) == (B, C)
     assert isinstance(case.verdict, NotProven)
 
 
 @pytest.mark.parametrize(
     "told",
     [
-        lambda: life_of(two_of_three_unknown().writing_off((excluded(B),))),
-        lambda: life_of(replace(two_of_three_unknown(), answers={B: status(B, leader=None)})),
+        lambda: liveness_of(two_of_three_unknown().with_exclusions((excluded(B),))),
+        lambda: liveness_of(replace(two_of_three_unknown(), answers={B: status(B, leader=None)})),
     ],
     ids=["it was written off", "its etcd sees no leader"],
 )
 def test_where_everybody_up_was_heard_it_has_no_leader(told: Any) -> None:
-    assert told()[0] in (Life.LEADERLESS, Life.LOST)
+    assert told()[0] in (Liveness.LEADERLESS, Liveness.LOST)
 
 
 def test_an_old_report_says_nothing() -> None:
     case = seeing(holding(A, B, C), nothing(D), nothing(E), age_seconds=60)
     assert case.fresh == ()
-    assert life_of(case)[0] is Life.UNTOLD
+    assert liveness_of(case)[0] is Liveness.UNTOLD
 
 
 def test_without_a_record_only_empty_disks_are_no_cluster() -> None:
     empty = seeing(nothing(A), head=None)
-    assert life_of(empty)[0] is Life.NONE
-    assert life_of(seeing(holding(A, B, C), head=None))[0] is Life.UNTOLD
-    assert life_of(replace(empty, answers={B: status(B, leader=None)}))[0] is Life.UNTOLD
-    life, why = life_of(replace(empty, listening=frozenset({B})))
-    assert life is Life.UNTOLD, "an etcd that refuses our certificate is one, too"
+    assert liveness_of(empty)[0] is Liveness.NONE
+    assert liveness_of(seeing(holding(A, B, C), head=None))[0] is Liveness.UNTOLD
+    assert liveness_of(replace(empty, answers={B: status(B, leader=None)}))[0] is Liveness.UNTOLD
+    life, why = liveness_of(replace(empty, listening=frozenset({B})))
+    assert life is Liveness.UNTOLD, "an etcd that refuses our certificate is one, too"
     assert B in why
 
 
 def test_writing_off_twice_is_once() -> None:
-    case = two_of_three_unknown().writing_off((excluded(B),))
-    assert case.written_off == {B}
-    again = case.writing_off((excluded(B), excluded(C)))
+    case = two_of_three_unknown().with_exclusions((excluded(B),))
+    assert case.excluded_ids == {B}
+    again = case.with_exclusions((excluded(B), excluded(C)))
     assert [each.instance for each in again.exclusions] == [B, C]
     assert again.o.exclusions == again.exclusions
     assert isinstance(again.verdict, Lost), str(again.verdict)
@@ -163,11 +163,11 @@ def test_a_cluster_of_another_region_may_serve_there() -> None:
     example = a_lost_three(D)
     here = replace(example.o.me, location=Location("111111111111", "us-west-2"))
     case = case_of(example.seeing(me=here, location=Location("111111111111", "eu-west-1")))
-    assert life_of(case) == (Life.UNTOLD, "it belongs to account 111111111111, eu-west-1, and may serve there")
+    assert liveness_of(case) == (Liveness.UNTOLD, "it belongs to account 111111111111, eu-west-1, and may serve there")
 
 
 def test_an_unreadable_location_is_not_taken_for_ours() -> None:
     listed = fleet(instance(D), instance(E), unheard_of=frozenset({A, B, C}))
     example = a_lost_three(D).seeing(fleet=listed, reports=fresh(nothing(D), nothing(E)))
-    assert life_of(case_of(example))[0] is Life.LEADERLESS
-    assert life_of(case_of(example.seeing(location=TIMEOUT)))[0] is Life.UNTOLD
+    assert liveness_of(case_of(example))[0] is Liveness.LEADERLESS
+    assert liveness_of(case_of(example.seeing(location=TIMEOUT)))[0] is Liveness.UNTOLD

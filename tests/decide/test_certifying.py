@@ -26,13 +26,13 @@ from agent.model.actions import (
     StartEtcd,
     Wait,
 )
-from agent.model.certificates import TRY_AGAIN, Authorities, Issued
+from agent.model.certificates import ISSUE_RETRY_INTERVAL, Authorities, IssuedCertificates
 from agent.model.disk import Data, Disk, Stage
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory, remember, remember_result
-from agent.model.work import RestoreTest, Working
+from agent.model.work import RestoreTest, TaskRunning
 from tests.decide.examples import (
     IPS,
     LONG_AGO,
@@ -74,8 +74,10 @@ def certified(example: Example, **changes: Any) -> Example:
     return example.seeing(**seen)
 
 
-def issued(name: InstanceId, authorities: Authorities = OLD, age: timedelta = DAY, left: timedelta = 6 * DAY) -> Issued:
-    return Issued(authorities, name, IPS[name], NOW - age, NOW + left, NOW + 3000 * DAY)
+def issued(
+    name: InstanceId, authorities: Authorities = OLD, age: timedelta = DAY, left: timedelta = 6 * DAY
+) -> IssuedCertificates:
+    return IssuedCertificates(authorities, name, IPS[name], NOW - age, NOW + left, NOW + 3000 * DAY)
 
 
 def trusts(**numbers: int | tuple[int, ...]) -> dict[Any, frozenset[int]]:
@@ -108,7 +110,7 @@ def test_without_the_mode_nothing_of_it_is_done() -> None:
     ],
     ids=["none", "two thirds worn", "expired", "moved", "another's disk", "another authority"],
 )
-def test_certificates_are_issued_when_they_are_wanted(held: Issued | None) -> None:
+def test_certificates_are_issued_when_they_are_wanted(held: IssuedCertificates | None) -> None:
     for example in (a_healthy_three(), a_stopped_member(A)):
         assert certified(example, issued=held).action == IssueCertificates(OLD)
 
@@ -149,7 +151,7 @@ def test_ignorance_issues_nothing_and_creates_nothing(ignorance: dict[str, Any])
 def test_an_issue_that_failed_is_not_tried_again_at_once_and_the_rest_goes_on() -> None:
     worn = certified(a_healthy_three(), issued=issued(A, age=5 * DAY, left=DAY))
     assert worn.remembering(issuing_failed_at=NOW).action == NoAction()
-    assert worn.remembering(issuing_failed_at=NOW - TRY_AGAIN).action == IssueCertificates(OLD)
+    assert worn.remembering(issuing_failed_at=NOW - ISSUE_RETRY_INTERVAL).action == IssueCertificates(OLD)
     none = certified(a_newcomer(), issued=None).remembering(issuing_failed_at=NOW)
     assert none.action == Wait(Blocker.CERTIFICATES)
     assert none.remembering(issuing_failed_at=NOW - timedelta(seconds=5)).action == IssueCertificates(OLD)
@@ -270,7 +272,7 @@ def test_followers_reload_in_the_order_of_their_ids_and_the_leader_last() -> Non
         {"authorities": NEW},
         {"issued": None},
         {"lifecycle_target": "Terminated"},
-        {"work": Working(RestoreTest(snapshot_name()), NOW)},
+        {"work": TaskRunning(RestoreTest(snapshot_name()), NOW)},
     ],
 )
 def test_nobody_reloads_where_somebody_is_away_or_anything_is_unknown(changes: dict[str, Any]) -> None:

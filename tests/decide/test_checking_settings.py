@@ -171,7 +171,7 @@ class TestInitialMembers:
         reports = (holding(A, B, C), nothing(D), nothing(E))
         example = rescued(*(replace(each, cannot_start="its etcd refuses the settings") for each in reports))
         decided = example.seeing(obstacle=REFUSED).decided
-        assert decided.action == Wait(Blocker.ASSEMBLY)
+        assert decided.action == Wait(Blocker.REPORTS)
         assert f"{D} is left out: its etcd refuses the settings" in decided.because
 
     def test_a_fleet_that_was_replaced_as_a_whole_keeps_its_new_mode(self) -> None:

@@ -9,7 +9,7 @@ import pytest
 from agent.model.actions import AlertOperator, FileReport, NoAction
 from agent.model.cluster import Answers
 from agent.model.disk import Data, Disk
-from agent.model.generation import FIRST
+from agent.model.generation import FIRST_GENERATION
 from agent.model.ids import ClusterId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import remember
@@ -67,13 +67,15 @@ def test_data_of_a_cluster_of_another_name_is_not_ours() -> None:
 
 def test_a_marker_lost_from_the_bucket_stops_no_running_cluster() -> None:
     """etcd-manager stopped every etcd and moved the data when its marker was gone (kops#16416)."""
-    reported = (filed(A, "intact", generation=FIRST), filed(B, "intact"), filed(C, "intact"))
+    reported = (filed(A, "intact", generation=FIRST_GENERATION), filed(B, "intact"), filed(C, "intact"))
     example = a_healthy_three().seeing(head=None, formed=NOT_ASKED, reports=reported, snapshots=(a_snapshot(),))
     calls_a_human(example.remembering(head=None, formed=None), "bucket-behind-disk")
 
 
 def test_a_marker_lost_from_the_bucket_starts_nothing_either() -> None:
-    example = a_stopped_member(A).seeing(head=None, formed=NOT_ASKED, reports=(filed(A, "intact", generation=FIRST),))
+    example = a_stopped_member(A).seeing(
+        head=None, formed=NOT_ASKED, reports=(filed(A, "intact", generation=FIRST_GENERATION),)
+    )
     calls_a_human(example.remembering(head=None, formed=None), "bucket-behind-disk")
 
 

@@ -71,7 +71,7 @@ def test_while_the_original_can_come_back_the_data_is_neither_started_nor_fenced
 
 
 def test_the_volume_of_a_terminated_instance_has_moved() -> None:
-    assert with_a_silent_original(InstanceState.SHUTTING_DOWN).action == Wait(Blocker.IGNORANCE)
+    assert with_a_silent_original(InstanceState.SHUTTING_DOWN).action == Wait(Blocker.UNKNOWN_FACT)
     assert with_a_silent_original(InstanceState.TERMINATED).action == MOVE
 
 
@@ -81,8 +81,8 @@ def test_so_has_that_of_an_instance_that_reports_an_empty_disk() -> None:
 
 def test_one_answer_without_the_original_proves_nothing() -> None:
     clone = with_a_silent_original().seeing(fleet=fleet(*OTHERS, unheard_of=frozenset({B})))
-    assert clone.action == Wait(Blocker.IGNORANCE)
-    assert clone.seeing(fleet=TIMEOUT).remembering(fleet=None).action == Wait(Blocker.IGNORANCE)
+    assert clone.action == Wait(Blocker.UNKNOWN_FACT)
+    assert clone.seeing(fleet=TIMEOUT).remembering(fleet=None).action == Wait(Blocker.UNKNOWN_FACT)
     assert clone.objections_to(MOVE)
     assert clone.seeing(fleet=TIMEOUT).remembering(fleet=None).objections_to(MOVE)
 
@@ -95,7 +95,7 @@ def with_a_forgotten_original() -> Example:
 def test_minutes_of_such_answers_do_if_ec2_knows_another_member() -> None:
     clone = with_a_forgotten_original()
     assert clone.action == MOVE
-    assert clone.seeing(fleet=fleet(instance(D), unheard_of=frozenset({A, B, C}))).action == Wait(Blocker.IGNORANCE)
+    assert clone.seeing(fleet=fleet(instance(D), unheard_of=frozenset({A, B, C}))).action == Wait(Blocker.UNKNOWN_FACT)
 
 
 @pytest.mark.parametrize(
@@ -104,13 +104,13 @@ def test_minutes_of_such_answers_do_if_ec2_knows_another_member() -> None:
 def test_without_a_quorum_the_bucket_must_show_that_the_original_writes_no_more(doubt: dict[str, object]) -> None:
     alone = with_a_forgotten_original().seeing(membership=TIMEOUT, reports=(), snapshots=(), location=None)
     assert alone.action == Wait(Blocker.QUORUM)
-    assert alone.seeing(**doubt).action == Wait(Blocker.IGNORANCE)
+    assert alone.seeing(**doubt).action == Wait(Blocker.UNKNOWN_FACT)
 
 
 def test_unreadable_reports_may_hide_a_second_copy() -> None:
     alone = with_a_silent_original(InstanceState.TERMINATED).seeing(membership=TIMEOUT)
     assert alone.seeing(reports=()).action == Wait(Blocker.QUORUM)
-    assert alone.seeing(reports=TIMEOUT).action == Wait(Blocker.IGNORANCE)
+    assert alone.seeing(reports=TIMEOUT).action == Wait(Blocker.UNKNOWN_FACT)
     no_others = fleet(instance(B, InstanceState.TERMINATED), instance(D))
     assert alone.seeing(reports=TIMEOUT, fleet=no_others).action == Wait(Blocker.QUORUM)
 

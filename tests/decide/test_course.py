@@ -6,9 +6,9 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide.lifecycle.state import as_its_group_says, end_is_outdated, must_ask_its_group
+from agent.decide.lifecycle.state import end_is_outdated, must_read_own_group, with_lifecycle_from_group
 from agent.model.actions import Blocker, CompleteHook, Wait
-from agent.model.fleet import Described, Transition
+from agent.model.fleet import FleetDescription, Transition
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import remember
 from agent.model.unlisted import Unlisted
@@ -26,7 +26,7 @@ def listed(lifecycle: str | None, target: object = "Terminated") -> Example:
 
 
 def meant(example: Example) -> object:
-    return as_its_group_says(example.o, example.memory).lifecycle_target
+    return with_lifecycle_from_group(example.o, example.memory).lifecycle_target
 
 
 @pytest.mark.parametrize("target", ANSWERS)
@@ -79,7 +79,7 @@ def test_an_end_from_before_an_arrival_is_outdated_until_imds_or_the_group_says_
 def test_the_group_refutes_an_end_unless_it_has_confirmed_it(before: str, leaves: bool) -> None:
     memory = listed(before).remembering(leaving_since=LONG_AGO).memory
     for seen in map(listed, (before, "InService", "InService", "InService")):
-        memory = remember(memory, as_its_group_says(seen.o, memory), seen.policy)
+        memory = remember(memory, with_lifecycle_from_group(seen.o, memory), seen.policy)
     assert memory.leaving_since == (LONG_AGO if leaves else None)
 
 
@@ -106,11 +106,11 @@ def test_an_older_listing_says_nothing_against_imds() -> None:
 
 def test_while_a_zone_is_impaired_the_groups_word_on_this_instance_counts() -> None:
     """EC2 lists nobody then, and Auto Scaling still tells the states of those that it describes by ID."""
-    seen = Unlisted(UnknownReason.FAILED, "", Described((instance(B, lifecycle="InService"),), ()))
+    seen = Unlisted(UnknownReason.FAILED, "", FleetDescription((instance(B, lifecycle="InService"),), ()))
     told = a_healthy_three(B).seeing(lifecycle_target="Terminated", fleet=seen)
     assert isinstance(meant(told), Unknown)
     assert isinstance(meant(told.remembering(fleet=None)), Unknown)
-    others = Unlisted(UnknownReason.FAILED, "", Described((instance(A),), ()))
+    others = Unlisted(UnknownReason.FAILED, "", FleetDescription((instance(A),), ()))
     assert meant(told.seeing(fleet=others)) == "Terminated", "nothing is known of this one"
     later = told.seeing(fleet=NOT_ASKED).remembering(leaving_since=NOW, fleet_read_at=LONG_AGO, described_at=NOW)
     assert isinstance(meant(later.remembering(described=seen.described)), Unknown)
@@ -118,7 +118,7 @@ def test_while_a_zone_is_impaired_the_groups_word_on_this_instance_counts() -> N
 
 
 def test_a_member_in_the_impaired_zone_completes_its_launching_hook_if_its_tags_were_read_before() -> None:
-    told = Described((instance(A), instance(C)), (), undescribed=((B, "Pending:Wait"),))
+    told = FleetDescription((instance(A), instance(C)), (), undescribed=((B, "Pending:Wait"),))
     arrives = a_healthy_three(B).seeing(fleet=Unlisted(UnknownReason.FAILED, "", told))
     arrives = arrives.remembering(described=told, described_at=NOW, heartbeat_at=NOW)
     assert arrives.action == CompleteHook(Transition.LAUNCHING)
@@ -134,7 +134,7 @@ def test_nothing_was_ever_listed() -> None:
 
 
 def asks(example: Example) -> bool:
-    return must_ask_its_group(example.o, example.memory, example.policy)
+    return must_read_own_group(example.o, example.memory, example.policy)
 
 
 def test_the_group_is_asked_as_soon_as_imds_speaks_of_an_end() -> None:

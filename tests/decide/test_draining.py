@@ -34,7 +34,7 @@ def told(seconds_ago: float, drain: float = 0) -> Example:
 
 
 def test_the_round_that_hears_of_it_only_tells_of_it() -> None:
-    assert told(0).action == Wait(Blocker.LEAVING)
+    assert told(0).action == Wait(Blocker.TERMINATING)
     assert told(0).rule == "drain"
     assert told(0.25).action == RemoveMember(MEMBERS[B])
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide.large_fleet import SKIPPED
+from agent.decide.large_fleet import REPORTS_SKIPPED
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss
 from agent.model.actions import Blocker, CreateGeneration, FileReport, StopEtcd, Wait
 from agent.model.expected import Sighting, Standing
@@ -121,7 +121,7 @@ def test_no_first_cluster_forms_while_the_listing_lacks_an_instance() -> None:
     complete = before_the_first_generation()
     assert isinstance(complete.action, CreateGeneration)
     lacking = expecting(Standing.IN_A_GROUP, example=complete)
-    assert lacking.decided.action == Wait(Blocker.IGNORANCE)
+    assert lacking.decided.action == Wait(Blocker.UNKNOWN_FACT)
     assert lacking.decided.because.endswith(f"lacks {E}")
     assert lacking.objections_to(complete.action) == INCOMPLETE
     assert isinstance(expecting(Standing.IN_A_GROUP, 5, 5, complete).action, CreateGeneration)
@@ -227,8 +227,8 @@ def test_reports_that_cannot_be_read_show_no_instance_as_heard() -> None:
 
 
 def test_an_agent_that_skips_the_reports_adds_no_instance_and_keeps_none_of_an_earlier_loss() -> None:
-    assert report_of(LISTED_EARLIER.remembering(reported=None), SKIPPED).awaited == ()
-    assert report_of(LISTED_EARLIER.remembering(reported=nothing(A, awaited=(B, E))), SKIPPED).awaited == (E,)
+    assert report_of(LISTED_EARLIER.remembering(reported=None), REPORTS_SKIPPED).awaited == ()
+    assert report_of(LISTED_EARLIER.remembering(reported=nothing(A, awaited=(B, E))), REPORTS_SKIPPED).awaited == (E,)
 
 
 def test_answers_that_keep_changing_do_not_fill_every_round_with_a_report() -> None:

@@ -86,7 +86,7 @@ def test_without_its_directory_the_identity_alone_is_a_lost_disk() -> None:
 
 
 def test_a_founder_that_cannot_read_its_claim_waits() -> None:
-    assert a_prepared_founder().seeing(claim=TIMEOUT).action == Wait(Blocker.IGNORANCE)
+    assert a_prepared_founder().seeing(claim=TIMEOUT).action == Wait(Blocker.UNKNOWN_FACT)
 
 
 def test_who_is_not_named_does_not_found() -> None:
@@ -149,7 +149,7 @@ def test_a_founder_that_joins_instead_spends_its_claim_first() -> None:
         formed=formed(A, B, C),
     )
     assert isinstance(example.action, WriteClaim)
-    assert example.seeing(claim=TIMEOUT).action == Wait(Blocker.IGNORANCE)
+    assert example.seeing(claim=TIMEOUT).action == Wait(Blocker.UNKNOWN_FACT)
     assert example.seeing(claim=claim(A)).rule == "join"
     assert not isinstance(example.seeing(claim=claim(A)).action, WriteClaim)
 
@@ -163,5 +163,5 @@ def test_a_moved_founder_that_joins_and_cannot_read_its_claim_waits() -> None:
         formed=formed(A, B, C),
         claim=TIMEOUT,
     )
-    assert example.action == Wait(Blocker.IGNORANCE)
+    assert example.action == Wait(Blocker.UNKNOWN_FACT)
     assert "joins" in example.carried_out.because

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from agent.decide.lifecycle.terminating import COMPLETE_EVERY
-from agent.decide.membership.healing import ASK_AGAIN, LOOP, RECENT_HEALING
-from agent.decide.polling import ails
+from agent.decide.membership.healing import ASK_AGAIN, CRASH_LOOP, RECENT_HEALING
+from agent.decide.polling import keeps_failing
 from agent.model.actions import (
     AlertOperator,
     AskToBeReplaced,
@@ -22,7 +22,7 @@ from agent.model.actions import (
     Wait,
 )
 from agent.model.cluster import Answers
-from agent.model.disk import BROKEN, Data, Disk, EtcdRunning, EtcdStopped, Stage, StartFailure, StartFailureKind
+from agent.model.disk import BROKEN_SUFFIX, Data, Disk, EtcdRunning, EtcdStopped, Stage, StartFailure, StartFailureKind
 from agent.model.fleet import Transition
 from agent.model.known import Unknown
 from agent.model.spot import SpotAction, SpotNotice
@@ -72,8 +72,8 @@ class TestHealing:
         assert a_broken_member(lives=2).rule == "remove-own-broken"
 
     def test_data_that_looks_sound_has_more_tries(self) -> None:
-        assert a_broken_member(lives=LOOP - 1, damaged=False).action == Wait(Blocker.BACKOFF)
-        assert a_broken_member(lives=LOOP, damaged=False).action == REMOVE_B
+        assert a_broken_member(lives=CRASH_LOOP - 1, damaged=False).action == Wait(Blocker.BACKOFF)
+        assert a_broken_member(lives=CRASH_LOOP, damaged=False).action == REMOVE_B
 
     def test_a_disk_that_was_put_back_is_given_up_on_etcds_message(self) -> None:
         panic = EtcdStopped(2, "tocommit(52) is out of range [lastIndex(9)]. Was the raft log corrupted?")
@@ -89,7 +89,7 @@ class TestHealing:
             assert doubt.objections_to(REMOVE_B)
 
     def test_refused_flags_say_nothing_against_the_data(self) -> None:
-        example = a_broken_member(lives=LOOP, damaged=False).seeing(
+        example = a_broken_member(lives=CRASH_LOOP, damaged=False).seeing(
             obstacle=StartFailure(StartFailureKind.FLAGS, "10MB")
         )
         assert isinstance(example.action, AlertOperator)
@@ -102,7 +102,7 @@ class TestHealing:
         assert stamp.identity.stage is Stage.FENCED
         quarantine = removed.seeing(disk=Disk(stamp.identity, Data.PRESENT)).action
         assert isinstance(quarantine, Quarantine)
-        assert quarantine.why.endswith(f"-{BROKEN}")
+        assert quarantine.why.endswith(f"-{BROKEN_SUFFIX}")
         assert a_fenced_member().action == Quarantine("generation-1-fenced"), "whose etcd ran well"
 
     @pytest.mark.parametrize(
@@ -132,7 +132,7 @@ class TestHealing:
     )
     def test_nothing_is_removed_where(self, change: dict[str, Any]) -> None:
         assert a_broken_member().seeing(**change).decided.action != REMOVE_B
-        assert a_broken_member(lives=LOOP).seeing(**change).decided.action != REMOVE_B
+        assert a_broken_member(lives=CRASH_LOOP).seeing(**change).decided.action != REMOVE_B
 
     def test_data_that_never_told_whose_it_is_is_a_humans(self) -> None:
         unnamed = Disk(replace(identity(B, Stage.STARTING), member_id=None, cluster_id=None), Data.PRESENT)
@@ -165,7 +165,7 @@ class TestHealing:
         assert unread.decided.action != REMOVE_B
 
     def test_what_was_mended_is_given_its_tries(self) -> None:
-        mended = a_broken_member(lives=LOOP).remembering(etcd_unexplained=1)
+        mended = a_broken_member(lives=CRASH_LOOP).remembering(etcd_unexplained=1)
         assert mended.rule == "restart-in-place" or mended.rule == "back-off"
 
 
@@ -221,13 +221,13 @@ class TestReplacement:
 class TestWhatAnyEtcdWouldMeet:
     @pytest.mark.parametrize("kind", StartFailureKind)
     def test_it_is_named_to_a_human(self, kind: StartFailureKind) -> None:
-        example = a_broken_member(lives=LOOP).seeing(obstacle=StartFailure(kind, "what was found"))
+        example = a_broken_member(lives=CRASH_LOOP).seeing(obstacle=StartFailure(kind, "what was found"))
         assert isinstance(example.action, AlertOperator)
         assert "what was found" in example.carried_out.because
 
     def test_so_is_an_etcd_that_is_older_than_the_others(self) -> None:
         newer = Answers({MEMBERS[each]: replace(status(each), version="3.6.1") for each in (A, C)})
-        example = a_broken_member(lives=LOOP, damaged=False).seeing(answers=newer)
+        example = a_broken_member(lives=CRASH_LOOP, damaged=False).seeing(answers=newer)
         assert isinstance(example.action, AlertOperator)
         assert "3.6.1" in example.carried_out.because
         assert example.seeing(etcd_version="3.6.0").action == REMOVE_B
@@ -236,10 +236,10 @@ class TestWhatAnyEtcdWouldMeet:
     def test_but_not_while_only_some_of_them_are_newer(self) -> None:
         """A cluster that is being upgraded takes both."""
         mixed = Answers({**answers(A, C).of, MEMBERS[A]: replace(status(A), version="3.6.1")})
-        assert a_broken_member(lives=LOOP, damaged=False).seeing(answers=mixed).action == REMOVE_B
+        assert a_broken_member(lives=CRASH_LOOP, damaged=False).seeing(answers=mixed).action == REMOVE_B
 
     def test_it_is_started_again_all_the_same(self) -> None:
-        example = a_broken_member(lives=LOOP).seeing(obstacle=FAILS)
+        example = a_broken_member(lives=CRASH_LOOP).seeing(obstacle=FAILS)
         assert example.remembering(etcd_ended_at=LONG_AGO).rule == "restart-in-place"
 
     def test_one_life_is_too_few_to_say(self) -> None:
@@ -292,12 +292,12 @@ class TestLeaving:
 class TestLookingForTheReason:
     def test_while_etcd_is_down_and_not_for_the_first_time(self) -> None:
         example = a_broken_member(lives=2)
-        assert ails(example.o, example.memory)
-        assert not ails(a_broken_member(lives=1).o, a_broken_member(lives=1).memory)
-        assert not ails(example.seeing(process=EtcdRunning(1)).o, example.memory)
-        assert not ails(example.seeing(disk=Disk(None, Data.ABSENT)).o, example.memory)
-        assert not ails(example.seeing(process=Unknown(TIMEOUT.why)).o, example.memory)
+        assert keeps_failing(example.o, example.memory)
+        assert not keeps_failing(a_broken_member(lives=1).o, a_broken_member(lives=1).memory)
+        assert not keeps_failing(example.seeing(process=EtcdRunning(1)).o, example.memory)
+        assert not keeps_failing(example.seeing(disk=Disk(None, Data.ABSENT)).o, example.memory)
+        assert not keeps_failing(example.seeing(process=Unknown(TIMEOUT.why)).o, example.memory)
 
     def test_or_could_not_be_started_at_all(self) -> None:
         example = a_stopped_member().remembering(etcd_refused=True)
-        assert ails(example.o, example.memory)
+        assert keeps_failing(example.o, example.memory)

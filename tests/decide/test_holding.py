@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from agent.decide import Reads, facts_to_read
-from agent.loop.rounds import pace
+from agent.loop.rounds import pause_after
 from agent.model.actions import (
     AddLearner,
     BeginTask,
@@ -47,7 +47,7 @@ from tests.decide import examples as told
 from tests.decide.examples import MEMBERS, NOW, TIMEOUT, A, B, C, D, Example
 
 HELD = Hold("anna", "we move the volumes", NOW - timedelta(minutes=5))
-LEAVING = {"lifecycle_target": "Terminated"}
+TERMINATING = {"lifecycle_target": "Terminated"}
 A_MOMENT_AGO = NOW - timedelta(seconds=1)
 
 
@@ -62,11 +62,11 @@ def with_inherited_alarm() -> Example:
 
 def a_leaving_voter() -> Example:
     example = told.a_healthy_three(seen_by=B).remembering(leaving_since=A_MOMENT_AGO, heartbeat_at=NOW)
-    return example.seeing(local=told.status(B), **LEAVING)
+    return example.seeing(local=told.status(B), **TERMINATING)
 
 
 def a_leaving_leader() -> Example:
-    return told.a_healthy_three().remembering(leaving_since=A_MOMENT_AGO, heartbeat_at=NOW).seeing(**LEAVING)
+    return told.a_healthy_three().remembering(leaving_since=A_MOMENT_AGO, heartbeat_at=NOW).seeing(**TERMINATING)
 
 
 def let_in() -> Example:
@@ -232,7 +232,7 @@ class TestIgnorance:
 def test_a_round_that_is_held_back_is_followed_by_another_in_a_while() -> None:
     example, _ = CASES["removing"]
     decision = held(example).carried_out
-    pause = pace(decision, Result(Outcome.DONE), example.o, example.memory, example.policy)
+    pause = pause_after(decision, Result(Outcome.DONE), example.o, example.memory, example.policy)
     assert pause == example.policy.loop_interval
 
 

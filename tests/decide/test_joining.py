@@ -150,7 +150,7 @@ class TestWaiting:
         assert example.action == Wait(Blocker.LEARNER_SLOT)
 
     def test_an_instance_on_its_way_to_a_warm_pool_joins_nothing(self) -> None:
-        assert a_newcomer().seeing(lifecycle_target="Warmed:Stopped").action == Wait(Blocker.LEAVING)
+        assert a_newcomer().seeing(lifecycle_target="Warmed:Stopped").action == Wait(Blocker.TERMINATING)
 
     def test_an_unknown_lifecycle_does_not_keep_anybody_out(self) -> None:
         assert about_to_join().seeing(lifecycle_target=TIMEOUT).action == AddLearner(peer(D))
@@ -160,7 +160,7 @@ class TestWaiting:
 
     @pytest.mark.parametrize(
         ("field", "blocker"),
-        [("head", Blocker.IGNORANCE), ("formed", Blocker.IGNORANCE), ("membership", Blocker.QUORUM)],
+        [("head", Blocker.UNKNOWN_FACT), ("formed", Blocker.UNKNOWN_FACT), ("membership", Blocker.QUORUM)],
     )
     def test_what_cannot_be_read_is_waited_for(self, field: str, blocker: Blocker) -> None:
         assert about_to_join().seeing(**{field: TIMEOUT}).action == Wait(blocker)

@@ -7,11 +7,11 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide.lifecycle.draining import SHORT
+from agent.decide.lifecycle.draining import LEAVE_NOW_BELOW
 from agent.decide.lifecycle.terminating import (
-    A_LOOK,
     COMPLETE_EVERY,
     CONFIRMATION_TIMEOUT,
+    FLEET_READ_TIME,
     HEARTBEAT_EVERY,
     LAST_SAVE,
     LAUNCH_TIMEOUT,
@@ -36,15 +36,15 @@ from agent.model.actions import (
 )
 from agent.model.cluster import Answers
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
-from agent.model.fleet import Described, Group, InstanceState, Transition
+from agent.model.fleet import FleetDescription, Group, InstanceState, Transition
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.members import DataInspection
 from agent.model.snapshot import Origin, Rescued
-from agent.model.spot import NOTICE, SpotAction
+from agent.model.spot import LONGEST_NOTICE, SpotAction
 from agent.model.unlisted import Unlisted
-from agent.model.work import Ended, Idle, RescueLog, RestoreTest, TakeSnapshot, Working
+from agent.model.work import NoTask, RescueLog, RestoreTest, TakeSnapshot, TaskEnded, TaskRunning
 from tests.decide.examples import (
     A_MINUTE_AGO,
     CLUSTER,
@@ -114,7 +114,7 @@ class TestAVoter:
     def test_nobody_leaves_who_was_not_told_so_in_this_very_round(self) -> None:
         assert leaving(B).seeing(lifecycle_target="InService").action == NoAction()
         unheard = leaving(B).seeing(lifecycle_target=TIMEOUT)
-        assert unheard.action == Wait(Blocker.IGNORANCE), "it was told so before"
+        assert unheard.action == Wait(Blocker.UNKNOWN_FACT), "it was told so before"
         assert unheard.objections_to(RemoveMember(MEMBERS[B]))
 
     def test_the_leader_hands_its_lead_over_first(self) -> None:
@@ -128,12 +128,12 @@ class TestAVoter:
         assert leaving(A).seeing(fleet=fleet(instance(A), b, instance(C))).action == MoveLeader(MEMBERS[C])
         assert leaving(A).seeing(fleet=fleet(instance(A), b)).action == MoveLeader(MEMBERS[C]), "nothing is said of C"
         all_three = fleet(instance(A), b, instance(C, lifecycle="Terminating:Wait"))
-        assert leaving(A).seeing(fleet=all_three).action == Wait(Blocker.LEAVING)
+        assert leaving(A).seeing(fleet=all_three).action == Wait(Blocker.TERMINATING)
 
     def test_who_else_leaves_is_looked_up_before_but_not_for_long(self) -> None:
         unread = leaving(A).seeing(fleet=TIMEOUT).remembering(fleet_read_at=LONG_AGO)
-        assert unread.action == Wait(Blocker.IGNORANCE)
-        assert told(unread, A_LOOK.total_seconds()).action == MoveLeader(MEMBERS[B])
+        assert unread.action == Wait(Blocker.UNKNOWN_FACT)
+        assert told(unread, FLEET_READ_TIME.total_seconds()).action == MoveLeader(MEMBERS[B])
         assert unread.remembering(leaving_since=None).action == MoveLeader(MEMBERS[B])
         assert taken(unread, 5).action == MoveLeader(MEMBERS[B]), "no time for that"
 
@@ -143,7 +143,7 @@ class TestAVoter:
         assert told(example, 10).remembering(fleet_read_at=LONG_AGO).action == MoveLeader(MEMBERS[C])
 
     def test_while_the_others_have_no_quorum_without_it_it_stays(self) -> None:
-        assert leaving(B).seeing(answers=answers(A, B, silent=(C,))).action == Wait(Blocker.LEAVING)
+        assert leaving(B).seeing(answers=answers(A, B, silent=(C,))).action == Wait(Blocker.TERMINATING)
 
     def test_a_spare_in_sync_is_given_the_vote_first(self) -> None:
         """Its own agent looks at the fleet once a minute."""
@@ -173,7 +173,7 @@ class TestAVoter:
         assert just_restarted.action == RemoveMember(MEMBERS[B])
 
     def test_once_removed_it_waits_for_its_etcd_to_end(self) -> None:
-        assert leaving(B).seeing(membership=membership(voter(A), voter(C))).action == Wait(Blocker.LEAVING)
+        assert leaving(B).seeing(membership=membership(voter(A), voter(C))).action == Wait(Blocker.TERMINATING)
 
     def test_a_quorum_that_does_not_answer_is_not_left(self) -> None:
         assert leaving(B).seeing(membership=TIMEOUT).action == Wait(Blocker.QUORUM)
@@ -191,27 +191,27 @@ class TestSeveralAtOnce:
 
     def test_only_one_of_them_is_the_first(self) -> None:
         """Both may read a list of three before either is out."""
-        assert leaving(C).seeing(fleet=self.both_go).action == Wait(Blocker.LEAVING)
+        assert leaving(C).seeing(fleet=self.both_go).action == Wait(Blocker.TERMINATING)
         b_leads = replace(status(C), leader=MEMBERS[B])
         assert leaving(C).seeing(fleet=self.both_go, local=b_leads).action == RemoveMember(MEMBERS[C]), "it goes last"
-        assert leaving(C).seeing(fleet=self.both_go, local=TIMEOUT).action == Wait(Blocker.LEAVING)
+        assert leaving(C).seeing(fleet=self.both_go, local=TIMEOUT).action == Wait(Blocker.TERMINATING)
 
     def test_nor_does_a_second_go_with_it_while_a_zone_is_impaired(self) -> None:
         """EC2 lists nobody then, and describes both by ID."""
-        seen = Unlisted(UnknownReason.FAILED, "", Described(self.both_go.instances, self.both_go.groups))
-        assert leaving(C).seeing(fleet=seen).action == Wait(Blocker.LEAVING)
+        seen = Unlisted(UnknownReason.FAILED, "", FleetDescription(self.both_go.instances, self.both_go.groups))
+        assert leaving(C).seeing(fleet=seen).action == Wait(Blocker.TERMINATING)
         assert leaving(B).seeing(fleet=seen).action == RemoveMember(MEMBERS[B])
         leads = leaving(A).seeing(fleet=seen)
-        assert leads.action == Wait(Blocker.LEAVING), "nobody stays to whom the lead could go"
+        assert leads.action == Wait(Blocker.TERMINATING), "nobody stays to whom the lead could go"
 
     def test_the_second_waits_for_another_voter(self) -> None:
-        assert self.second.action == Wait(Blocker.LEAVING)
+        assert self.second.action == Wait(Blocker.TERMINATING)
         three = self.second.seeing(membership=membership(voter(A), voter(B), voter(D)), answers=answers(A, B, D))
         assert three.action == RemoveMember(MEMBERS[B])
 
     def test_but_not_for_ever(self) -> None:
         patience = REPLACEMENT_TIMEOUT.total_seconds()
-        assert told(self.second, patience - 1).remembering(heartbeat_at=NOW).action == Wait(Blocker.LEAVING)
+        assert told(self.second, patience - 1).remembering(heartbeat_at=NOW).action == Wait(Blocker.TERMINATING)
         assert told(self.second, patience).remembering(heartbeat_at=NOW).action == RemoveMember(MEMBERS[B])
 
     def test_nor_where_nobody_else_is_wanted(self) -> None:
@@ -220,13 +220,13 @@ class TestSeveralAtOnce:
             assert self.second.seeing(fleet=fewer).action == RemoveMember(MEMBERS[B])
 
     def test_nor_where_ec2_takes_it_soon(self) -> None:
-        seconds = SHORT.total_seconds()
-        assert taken(self.second, seconds).action == Wait(Blocker.LEAVING)
+        seconds = LEAVE_NOW_BELOW.total_seconds()
+        assert taken(self.second, seconds).action == Wait(Blocker.TERMINATING)
         assert taken(self.second, seconds - 1).action == RemoveMember(MEMBERS[B])
 
     def test_while_ec2_is_silent_the_last_word_counts(self) -> None:
         unread = self.second.seeing(fleet=THROTTLED).remembering(fleet_read_at=LONG_AGO)
-        assert unread.action == Wait(Blocker.LEAVING)
+        assert unread.action == Wait(Blocker.TERMINATING)
         unheard = told(unread, CONFIRMATION_TIMEOUT.total_seconds()).remembering(fleet=None, heartbeat_at=NOW)
         assert unheard.action == RemoveMember(MEMBERS[B])
 
@@ -237,19 +237,19 @@ class TestTheGroupsWord:
     unread = leaving(B).seeing(fleet=TIMEOUT).remembering(fleet_read_at=LONG_AGO)
 
     def test_nobody_is_removed_before_the_group_was_read(self) -> None:
-        assert self.unread.action == Wait(Blocker.IGNORANCE)
-        assert self.unread.remembering(fleet_read_at=None).action == Wait(Blocker.IGNORANCE)
+        assert self.unread.action == Wait(Blocker.UNKNOWN_FACT)
+        assert self.unread.remembering(fleet_read_at=None).action == Wait(Blocker.UNKNOWN_FACT)
         assert self.unread.remembering(fleet_read_at=NOW).action == RemoveMember(MEMBERS[B])
 
     def test_while_a_zone_is_impaired_what_it_says_of_this_instance_is_enough(self) -> None:
-        by_id = self.unread.remembering(described=Described((instance(B),), ()), described_at=NOW)
+        by_id = self.unread.remembering(described=FleetDescription((instance(B),), ()), described_at=NOW)
         assert by_id.action == RemoveMember(MEMBERS[B])
-        assert by_id.remembering(described=Described((instance(A),), ())).action == Wait(Blocker.IGNORANCE)
+        assert by_id.remembering(described=FleetDescription((instance(A),), ())).action == Wait(Blocker.UNKNOWN_FACT)
 
     def test_where_aws_is_silent_for_long_imds_is_believed(self) -> None:
         patience = CONFIRMATION_TIMEOUT.total_seconds()
         kept = told(self.unread, patience - 1).remembering(heartbeat_at=NOW)
-        assert kept.action == Wait(Blocker.IGNORANCE)
+        assert kept.action == Wait(Blocker.UNKNOWN_FACT)
         assert told(self.unread, patience).remembering(heartbeat_at=NOW).action == RemoveMember(MEMBERS[B])
 
     def test_and_at_once_where_nothing_keeps_the_instance(self) -> None:
@@ -260,7 +260,7 @@ class TestTheGroupsWord:
         spare = a_learner().seeing(lifecycle_target="Terminated", fleet=TIMEOUT)
         since = NOW - SECOND
         spare = spare.remembering(leaving_since=since, heartbeat_at=since, fleet_read_at=LONG_AGO)
-        assert spare.action == Wait(Blocker.IGNORANCE)
+        assert spare.action == Wait(Blocker.UNKNOWN_FACT)
         assert spare.remembering(fleet_read_at=NOW).action == RemoveMember(MEMBERS[D])
 
 
@@ -282,8 +282,10 @@ class TestTheOnlyVoter:
     nobody_wanted = fleet(instance(A, lifecycle="Terminating:Wait"), desired=0)
 
     def test_while_somebody_is_wanted_it_waits_for_another(self) -> None:
-        assert self.alone.action == Wait(Blocker.LEAVING)
-        assert self.alone.seeing(fleet=THROTTLED).remembering(fleet_read_at=LONG_AGO).action == Wait(Blocker.LEAVING)
+        assert self.alone.action == Wait(Blocker.TERMINATING)
+        assert self.alone.seeing(fleet=THROTTLED).remembering(fleet_read_at=LONG_AGO).action == Wait(
+            Blocker.TERMINATING
+        )
 
     def test_what_is_written_meanwhile_is_backed_up(self) -> None:
         """Its hook lasts for two days, and the instance ends with it."""
@@ -292,25 +294,27 @@ class TestTheOnlyVoter:
         task = BeginTask(TakeSnapshot(identity(A).generation, Origin.SCHEDULE))
         assert due.action == task
         assert due.seeing(lifecycle_target=TIMEOUT).action == task
-        assert due.seeing(work=Working(task.task, NOW)).action == Wait(Blocker.LEAVING)
-        assert taken(due, 100).action == Wait(Blocker.LEAVING), "soon its log is saved, and nothing must be in the way"
+        assert due.seeing(work=TaskRunning(task.task, NOW)).action == Wait(Blocker.TERMINATING)
+        assert taken(due, 100).action == Wait(Blocker.TERMINATING), (
+            "soon its log is saved, and nothing must be in the way"
+        )
 
     def test_of_a_fleet_that_goes_to_zero_it_stops_before_its_log_is_saved(self) -> None:
         assert self.alone.seeing(fleet=self.nobody_wanted).action == StopEtcd("leave")
 
     def test_but_not_while_there_are_learners(self) -> None:
         example = self.alone.seeing(fleet=self.nobody_wanted, membership=membership(voter(A), learner(D)))
-        assert example.action == Wait(Blocker.LEAVING)
+        assert example.action == Wait(Blocker.TERMINATING)
 
     def test_nor_where_no_group_says_how_many_are_wanted(self) -> None:
         nobody_said = replace(self.nobody_wanted, groups=())
-        assert self.alone.seeing(fleet=nobody_said).action == Wait(Blocker.LEAVING)
+        assert self.alone.seeing(fleet=nobody_said).action == Wait(Blocker.TERMINATING)
         assert self.alone.seeing(fleet=nobody_said).objections_to(StopEtcd("leave"))
 
     def test_nor_on_an_old_listing(self) -> None:
         example = self.alone.seeing(fleet=TIMEOUT).remembering(fleet=self.nobody_wanted, fleet_read_at=NOW)
         assert example.decided.action == StopEtcd("leave")
-        assert example.action == Wait(Blocker.VETO)
+        assert example.action == Wait(Blocker.SAFETY_CHECK)
 
 
 SURVEY = DataInspection(CLUSTER, MEMBERS[A], (entry(A),), POSITION, 900)
@@ -333,15 +337,15 @@ class TestTheLastLog:
         assert stopped_for_good().action == BeginTask(TASK)
 
     def test_that_is_waited_for(self) -> None:
-        assert stopped_for_good().seeing(work=Working(TASK, NOW)).action == Wait(Blocker.RESCUE)
+        assert stopped_for_good().seeing(work=TaskRunning(TASK, NOW)).action == Wait(Blocker.RESCUE)
 
     def test_but_not_for_a_drill(self) -> None:
         """EC2 leaves no time for that."""
-        drilling = Working(RestoreTest(snapshot_name()), NOW)
+        drilling = TaskRunning(RestoreTest(snapshot_name()), NOW)
         assert stopped_for_good().seeing(work=drilling).action == BeginTask(TASK)
 
     def test_and_tried_again(self) -> None:
-        failed = Ended(TASK, A_MINUTE_AGO, NOW, Unknown(UnknownReason.TIMEOUT, "S3 did not answer"))
+        failed = TaskEnded(TASK, A_MINUTE_AGO, NOW, Unknown(UnknownReason.TIMEOUT, "S3 did not answer"))
         waits = stopped_for_good().seeing(work=failed).remembering(failures=1)
         assert waits.action == Wait(Blocker.RESCUE)
         assert "S3 did not answer" in waits.decided.because
@@ -349,7 +353,7 @@ class TestTheLastLog:
 
     def test_before_it_is_known_nothing_is_started_again(self) -> None:
         assert stopped_for_good().seeing(survey=NOT_ASKED).action == Wait(Blocker.RESCUE)
-        assert stopped_for_good().seeing(survey=NOT_ASKED, work=Idle()).carried_out.rule == "save-last-log"
+        assert stopped_for_good().seeing(survey=NOT_ASKED, work=NoTask()).carried_out.rule == "save-last-log"
 
     def test_once_it_is_saved_it_is_fenced_before_the_instance_is_let_go(self) -> None:
         """Somebody else's hook may keep the instance, and what etcd acknowledged then would be lost with it."""
@@ -360,12 +364,12 @@ class TestTheLastLog:
         assert fenced.seeing(disk=Disk(None, Data.ABSENT), survey=NOT_ASKED).action == LET_GO
 
     def test_also_where_the_bucket_has_not_listed_it_yet(self) -> None:
-        just_now = Ended(TASK, A_MINUTE_AGO, NOW, manifest=MADE)
+        just_now = TaskEnded(TASK, A_MINUTE_AGO, NOW, manifest=MADE)
         assert stopped_for_good().seeing(work=just_now, manifest=THROTTLED).action == FENCE
 
     def test_not_before_its_end_is_heard_of_in_the_same_round(self) -> None:
         unheard = stopped_for_good().seeing(manifest=MADE, lifecycle_target=TIMEOUT)
-        assert unheard.action == Wait(Blocker.IGNORANCE)
+        assert unheard.action == Wait(Blocker.UNKNOWN_FACT)
         assert unheard.objections_to(FENCE)
 
     def test_nor_while_an_operator_holds_the_cluster(self) -> None:
@@ -394,7 +398,7 @@ class TestASurvivor:
         """The rescue itself is what it does anyway: see test_recovering."""
         position = POSITION
         lost = told(a_lost_three(), 5).seeing(survey=replace(SURVEY, members=tuple(map(entry, (A, B, C)))))
-        assert lost.action not in (LET_GO, Wait(Blocker.LEAVING))
+        assert lost.action not in (LET_GO, Wait(Blocker.TERMINATING))
         saved = lost.seeing(manifest=manifest(rescued=Rescued(A, MEMBERS[A], position)))
         assert saved.rule == "recover", "an etcd that runs is fenced by the next generation"
         assert saved.seeing(process=EtcdStopped()).action == FENCE
@@ -412,7 +416,7 @@ class TestASurvivor:
         last = lost.seeing(manifest=made, fleet=ended, survey=survey)
         last = last.seeing(disk=Disk(identity(A), Data.PRESENT, seeds=frozenset({made.sha256})))
         assert last.action == LET_GO
-        assert last.remembering(completed=DONE_WITH).action == Wait(Blocker.ASSEMBLY)
+        assert last.remembering(completed=DONE_WITH).action == Wait(Blocker.REPORTS)
         assert last.remembering(completed={Transition.TERMINATING: NOW - COMPLETE_EVERY}).action == LET_GO
         shorter = replace(POSITION, last_index=POSITION.last_index - 1)
         less = replace(made, rescued=Rescued(B, MEMBERS[B], shorter))
@@ -429,7 +433,7 @@ class TestTheHook:
         assert told(with_nobody_left(), 5).action == LET_GO
 
     def test_and_does_nothing_more(self) -> None:
-        assert told(a_newcomer()).remembering(completed=DONE_WITH).action == Wait(Blocker.LEAVING)
+        assert told(a_newcomer()).remembering(completed=DONE_WITH).action == Wait(Blocker.TERMINATING)
 
     @pytest.mark.parametrize(("ago", "beat"), [(0.9, False), (1, True)])
     def test_soon_after_the_agent_has_heard_of_it(self, ago: float, beat: bool) -> None:
@@ -460,12 +464,12 @@ class TestTheHook:
         """IMDS may tell of the end before the hook begins to wait: the first word then reached nobody."""
         example = told(a_newcomer())
         waits = example.remembering(completed={Transition.TERMINATING: NOW - COMPLETE_EVERY + SECOND})
-        assert waits.action == Wait(Blocker.LEAVING)
+        assert waits.action == Wait(Blocker.TERMINATING)
         assert example.remembering(completed={Transition.TERMINATING: NOW - COMPLETE_EVERY}).action == LET_GO
         assert timedelta(seconds=30) > COMPLETE_EVERY, "Auto Scaling's shortest timeout"
 
     def test_but_not_after_it_is_over(self) -> None:
-        assert told(a_newcomer(), 100).remembering(completed=DONE_WITH).action == Wait(Blocker.LEAVING)
+        assert told(a_newcomer(), 100).remembering(completed=DONE_WITH).action == Wait(Blocker.TERMINATING)
         assert timedelta(seconds=30) > HEARTBEAT_EVERY, "Auto Scaling's shortest timeout"
 
     def test_data_that_a_cluster_still_lists_lets_nobody_go(self) -> None:
@@ -499,7 +503,7 @@ class TestArriving:
     def test_terminated_out_of_a_warm_pool_it_is_let_go_at_once(self) -> None:
         ends = self.waiting(a_newcomer(), "Warmed:Terminating:Wait").seeing(lifecycle_target="Warmed:Terminated")
         assert ends.action == LET_GO
-        assert ends.remembering(completed=DONE_WITH).action == Wait(Blocker.LEAVING)
+        assert ends.remembering(completed=DONE_WITH).action == Wait(Blocker.TERMINATING)
         assert self.waiting(a_newcomer(), "Warmed:Terminating").action != LET_GO, "its hook does not wait yet"
 
     def test_on_the_way_into_a_warm_pool_it_joins_nothing_and_nobody_waits_for_it(self) -> None:
@@ -508,7 +512,7 @@ class TestArriving:
         asked = pooled.remembering(completed={Transition.TERMINATING: NOW})
         assert asked.action == LET_IN, "and if it is new"
         both = dict.fromkeys(Transition, NOW)
-        assert pooled.remembering(completed=both).action == Wait(Blocker.LEAVING)
+        assert pooled.remembering(completed=both).action == Wait(Blocker.TERMINATING)
         assert pooled.seeing(lifecycle_target="InService").objections_to(LET_IN)
         assert pooled.seeing(disk=a_healthy_three().o.disk).objections_to(LET_IN)
 
@@ -535,7 +539,7 @@ class TestArriving:
         wanted = self.waiting(a_learner())
         assert wanted.action == PromoteMember(MEMBERS[D])
         unread = wanted.seeing(fleet=THROTTLED).remembering(fleet_read_at=LONG_AGO)
-        assert unread.action == Wait(Blocker.IGNORANCE)
+        assert unread.action == Wait(Blocker.UNKNOWN_FACT)
 
     def test_a_spare_is_let_in_once_it_is_in_sync(self) -> None:
         spare = self.waiting(a_learner()).seeing(membership=membership(*map(voter, (A, B, C)), learner(D)))
@@ -664,7 +668,7 @@ class TestASpotNotice:
         assert interrupted(B).action == RemoveMember(MEMBERS[B])
         assert interrupted(A).action == MoveLeader(MEMBERS[B])
         gone = taken(a_newcomer(), left=10, ago=110)
-        assert gone.action == Wait(Blocker.LEAVING), "nothing to complete, and nothing to heartbeat"
+        assert gone.action == Wait(Blocker.TERMINATING), "nothing to complete, and nothing to heartbeat"
         assert gone.objections_to(LET_GO)
 
     def test_where_a_hook_waits_too_it_is_completed(self) -> None:
@@ -673,7 +677,7 @@ class TestASpotNotice:
 
     def test_it_holds_while_imds_is_silent_but_nothing_is_done_on_it(self) -> None:
         unheard = interrupted(B).seeing(spot=TIMEOUT)
-        assert unheard.action == Wait(Blocker.IGNORANCE)
+        assert unheard.action == Wait(Blocker.UNKNOWN_FACT)
         assert unheard.objections_to(RemoveMember(MEMBERS[B]))
 
     def test_taken_back_it_is_none(self) -> None:
@@ -681,7 +685,7 @@ class TestASpotNotice:
 
     def test_the_quorum_of_the_others_is_never_given_up(self) -> None:
         for left in (120, 5, 0.5, -5):
-            assert interrupted(B, left).seeing(answers=answers(A, B, silent=(C,))).action == Wait(Blocker.LEAVING)
+            assert interrupted(B, left).seeing(answers=answers(A, B, silent=(C,))).action == Wait(Blocker.TERMINATING)
 
     def test_a_spare_in_sync_is_given_the_vote(self) -> None:
         assert with_a_spare(interrupted(B)).action == PromoteMember(MEMBERS[D])
@@ -696,7 +700,7 @@ class TestASpotNotice:
 
     def test_a_clock_that_is_wrong_makes_it_hurry_at_the_latest_after_two_minutes(self) -> None:
         hours = 3600
-        late = interrupted(B, left=hours, ago=NOTICE.total_seconds() - PROMOTION_TIME.total_seconds())
+        late = interrupted(B, left=hours, ago=LONGEST_NOTICE.total_seconds() - PROMOTION_TIME.total_seconds())
         assert with_a_spare(late).action == RemoveMember(MEMBERS[B])
         assert with_a_spare(interrupted(B, left=-hours)).action == RemoveMember(MEMBERS[B])
         just_restarted = with_a_spare(interrupted(B)).remembering(spot_since=None)
@@ -704,7 +708,7 @@ class TestASpotNotice:
 
     def test_in_a_hurry_the_lead_goes_even_to_one_that_leaves_later(self) -> None:
         others_go = fleet(*(instance(each, lifecycle="Terminating:Wait") for each in (B, C)), instance(A))
-        assert interrupted(A, 60).seeing(fleet=others_go).action == Wait(Blocker.LEAVING)
+        assert interrupted(A, 60).seeing(fleet=others_go).action == Wait(Blocker.TERMINATING)
         assert interrupted(A, 5).seeing(fleet=others_go).action == MoveLeader(MEMBERS[B])
 
 
@@ -718,7 +722,7 @@ class TestTheOnlyVoterOfASpotFleet:
 
     def test_it_serves_as_long_as_somebody_may_take_over(self) -> None:
         with_time = self.alone(LAST_SAVE.total_seconds() + 1)
-        assert with_time.seeing(answers=self.NO_SPARE).action == Wait(Blocker.LEAVING)
+        assert with_time.seeing(answers=self.NO_SPARE).action == Wait(Blocker.TERMINATING)
         assert self.alone(100).objections_to(StopEtcd("leave"))
 
     @pytest.mark.parametrize(
@@ -760,8 +764,8 @@ class TestStoppedByEc2:
     def test_the_lead_is_given_away_once(self) -> None:
         """Of two that are stopped together each would give it back to the other."""
         leads = taken(a_healthy_three(), action=SpotAction.STOP).seeing(answers=answers(A, B, C))
-        assert leads.remembering(handed_over_at=NOW - NOTICE + SECOND).action == NoAction()
-        assert leads.remembering(handed_over_at=NOW - NOTICE).action == MoveLeader(MEMBERS[B])
+        assert leads.remembering(handed_over_at=NOW - LONGEST_NOTICE + SECOND).action == NoAction()
+        assert leads.remembering(handed_over_at=NOW - LONGEST_NOTICE).action == MoveLeader(MEMBERS[B])
 
     def test_where_nobody_else_can_lead_it_leads(self) -> None:
         alone = taken(a_healthy_three(), action=SpotAction.STOP)

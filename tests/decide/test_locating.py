@@ -16,7 +16,7 @@ from agent.model.actions import (
     StopEtcd,
     WriteLocation,
 )
-from agent.model.generation import FIRST, FOREIGN, GenerationRecord, Report
+from agent.model.generation import FIRST_GENERATION, FOREIGN, GenerationRecord, Report
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.location import Location
 from agent.model.memory import remember, remember_result
@@ -109,7 +109,7 @@ def test_a_cluster_that_an_operator_moved_elsewhere_is_fenced() -> None:
 
 
 def test_only_a_serving_member_adds_a_missing_location() -> None:
-    assert here(a_healthy_three()).action == WriteLocation(FIRST, HERE)
+    assert here(a_healthy_three()).action == WriteLocation(FIRST_GENERATION, HERE)
     assert here(a_healthy_three()).seeing(location=TIMEOUT).action == NoAction()
     assert not isinstance(here(a_newcomer()).action, WriteLocation)
 

@@ -14,7 +14,7 @@ import pytest
 
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss
 from agent.model.fleet import Fleet, Group, InstanceState
-from agent.model.generation import Exclusion, GenerationRecord, Holding, InitialSlot, LeaderView, Report
+from agent.model.generation import Exclusion, GenerationRecord, InitialSlot, LeaderView, Report, ReportedData
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.known import NOT_ASKED
 from agent.model.members import LogPosition, MemberEntry
@@ -215,7 +215,7 @@ def test_a_dying_one_that_reports_is_heard(report: Report) -> None:
         fleet=fleet(*(instance(each, ENDED) for each in (B, C)), instance(A), instance(D, InstanceState.SHUTTING_DOWN))
     )
     found = judged(example.seeing(reports=fresh(holding(A, B, C), report)))
-    assert isinstance(found, Lost) is (report.data is Holding.NONE)
+    assert isinstance(found, Lost) is (report.data is ReportedData.NONE)
 
 
 def test_a_holder_that_fell_silent_and_is_in_no_listing_can_come_back() -> None:
@@ -432,12 +432,12 @@ class TestQuorums:
 
     def test_damaged_data_counts_as_data(self) -> None:
         """Somebody may yet repair it."""
-        c = holding(C, A, B, data=Holding.DAMAGED, position=None, running=False, members=(), trouble="a checksum")
+        c = holding(C, A, B, data=ReportedData.DAMAGED, position=None, running=False, members=(), trouble="a checksum")
         example = with_c(InstanceState.RUNNING).seeing(reports=fresh(holding(A, B, C), c, nothing(D), nothing(E)))
         assert blockers(example) == {A: "may still be elected: 2 of its 3 voters still have their data (i-a, i-c)"}
 
     def test_but_who_cannot_read_its_list_campaigns_under_none(self) -> None:
-        damaged = holding(A, data=Holding.DAMAGED, position=None, running=False, members=())
+        damaged = holding(A, data=ReportedData.DAMAGED, position=None, running=False, members=())
         example = with_c(ENDED).seeing(reports=fresh(damaged, nothing(D), nothing(E)))
         assert proven(example)
 

@@ -10,14 +10,14 @@ import pytest
 
 from agent.decide import Reads, facts_to_read
 from agent.decide.upkeep.maintenance import is_safe_to_defragment
-from agent.loop.rounds import pace
+from agent.loop.rounds import pause_after
 from agent.model.actions import AlertOperator, BeginTask, Blocker, Compact, Disarm, NoAction, Outcome, Result, Wait
 from agent.model.cluster import Alarm, AlarmKind, Answers
 from agent.model.fleet import InstanceState
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.model.memory import Memory, remember, remember_result
-from agent.model.work import Defragment, Ended, Idle, RestoreTest, Working
+from agent.model.work import Defragment, NoTask, RestoreTest, TaskEnded, TaskRunning
 from tests.decide import examples as told
 from tests.decide.examples import (
     LONG_AGO,
@@ -109,8 +109,8 @@ class TestDefragmenting:
     def test_not_beside_a_task_or_right_after_one_that_failed(self) -> None:
         example = databases(500, 100)
         drill = RestoreTest(told.snapshot_name())
-        assert not isinstance(example.seeing(work=Working(drill, NOW)).action, BeginTask)
-        failed = Ended(drill, NOW, NOW, TIMEOUT)
+        assert not isinstance(example.seeing(work=TaskRunning(drill, NOW)).action, BeginTask)
+        failed = TaskEnded(drill, NOW, NOW, TIMEOUT)
         assert example.seeing(work=failed).action == NoAction()
 
     def test_not_while_somebody_comes_or_goes(self) -> None:
@@ -134,7 +134,7 @@ class TestDefragmenting:
         assert not isinstance(databases(500, 100).seeing(membership=TIMEOUT).action, BeginTask)
 
     def test_one_that_is_fragmented_again_at_once_is_left_for_an_hour(self) -> None:
-        begun = Ended(Defragment(MEMBERS[B], told.client(B)), NOW, NOW, TIMEOUT)
+        begun = TaskEnded(Defragment(MEMBERS[B], told.client(B)), NOW, NOW, TIMEOUT)
         example = databases(500, 100)
         o = replace(example.o, now=NOW + timedelta(minutes=10), work=begun)
         memory = remember(example.memory, o, example.policy)
@@ -222,7 +222,7 @@ class TestAFullDatabase:
     def test_nothing_while_somebody_is_not_well(self) -> None:
         unwell = except_for(full(), C, SILENT)
         assert unwell.action == Wait(Blocker.MAINTENANCE)
-        pause = pace(unwell.carried_out, Result(Outcome.DONE), unwell.o, unwell.memory, unwell.policy)
+        pause = pause_after(unwell.carried_out, Result(Outcome.DONE), unwell.o, unwell.memory, unwell.policy)
         assert pause == unwell.policy.loop_interval
 
     def test_what_stays_full_is_a_humans(self) -> None:
@@ -259,5 +259,5 @@ class TestAFullDatabase:
 
 
 def test_idle_work_is_remembered_as_nothing() -> None:
-    example = databases(500, 100).seeing(work=Idle())
+    example = databases(500, 100).seeing(work=NoTask())
     assert remember(Memory(), example.o, example.policy).defragmented == {}

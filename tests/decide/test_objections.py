@@ -34,13 +34,13 @@ from agent.model.actions import (
 from agent.model.cluster import Alarm, AlarmKind, Member
 from agent.model.disk import Data, Disk, EtcdRunning, Stage
 from agent.model.fleet import InstanceState
-from agent.model.generation import FIRST, Exclusion, Holding, InitialSlot, LeaderView, Report
+from agent.model.generation import FIRST_GENERATION, Exclusion, InitialSlot, LeaderView, Report, ReportedData
 from agent.model.ids import InstanceId, MemberId
 from agent.model.known import NOT_ASKED
 from agent.model.members import MemberEntry
 from agent.model.observation import BucketUnsound
 from agent.model.snapshot import Manifest, Rescued
-from agent.model.work import Ended, FetchSource, RescueLog, RestoreTest, TakeSnapshot
+from agent.model.work import FetchSource, RescueLog, RestoreTest, TakeSnapshot, TaskEnded
 from agent.safety.checks import failed_checks, rejected
 from tests.decide.examples import (
     A_MINUTE_AGO,
@@ -107,14 +107,14 @@ def test_a_veto_is_a_wait_that_names_rule_and_objection() -> None:
     example = a_healthy_three()
     decision = Decision(RemoveMember(MEMBERS[C]), "it looked odd", "remove-departed")
     carried_out = rejected(decision, failed_checks(decision, example.o, example.memory))
-    assert carried_out.action == Wait(Blocker.VETO)
+    assert carried_out.action == Wait(Blocker.SAFETY_CHECK)
     assert carried_out.rule == "remove-departed"
     assert "it looked odd" in carried_out.because
     assert "dead" in carried_out.because
 
 
 def test_doing_nothing_meets_no_objection() -> None:
-    report = FileReport(FIRST, Report(A, peer(A), "boot-1", Holding.NONE))
+    report = FileReport(FIRST_GENERATION, Report(A, peer(A), "boot-1", ReportedData.NONE))
     assert not any(vetoed(action, a_healthy_three()) for action in (NoAction(), Wait(Blocker.SYNC), report))
 
 
@@ -374,10 +374,10 @@ class TestCreating:
 
 class TestClaiming:
     def test_a_prepared_founder_may(self) -> None:
-        assert not vetoed(WriteClaim(FIRST, claim(A)), a_prepared_founder())
+        assert not vetoed(WriteClaim(FIRST_GENERATION, claim(A)), a_prepared_founder())
 
     def test_nobody_else_may(self) -> None:
-        write = WriteClaim(FIRST, claim(A))
+        write = WriteClaim(FIRST_GENERATION, claim(A))
         assert vetoed(write, a_founder_with_its_claim())
         assert vetoed(write, a_prepared_founder().seeing(claim=TIMEOUT))
         assert vetoed(write, a_prepared_founder().seeing(head=record(B, C)))
@@ -386,9 +386,9 @@ class TestClaiming:
         assert vetoed(write, a_prepared_founder().seeing(disk=TIMEOUT))
 
     def test_never_with_a_nonce_that_is_not_the_disks(self) -> None:
-        assert vetoed(WriteClaim(FIRST, claim(A, NONCE)), a_prepared_founder())
-        assert vetoed(WriteClaim(FIRST, claim(B)), a_prepared_founder())
-        assert vetoed(WriteClaim(FIRST, claim(A)), a_prepared_founder().seeing(disk=Disk(None, Data.EMPTY)))
+        assert vetoed(WriteClaim(FIRST_GENERATION, claim(A, NONCE)), a_prepared_founder())
+        assert vetoed(WriteClaim(FIRST_GENERATION, claim(B)), a_prepared_founder())
+        assert vetoed(WriteClaim(FIRST_GENERATION, claim(A)), a_prepared_founder().seeing(disk=Disk(None, Data.EMPTY)))
 
 
 class TestSucceeding:
@@ -416,7 +416,7 @@ class TestSucceeding:
         empty = self.of(seed=None)
         assert vetoed(empty, self.ready)
         assert vetoed(empty, self.ready.seeing(formed=None, head=replace(record(A), seed=seed(manifest()))))
-        damaged = fresh(holding(A, data=Holding.DAMAGED, members=(), position=None), nothing(D), nothing(E))
+        damaged = fresh(holding(A, data=ReportedData.DAMAGED, members=(), position=None), nothing(D), nothing(E))
         here = fleet(*map(instance, (A, D, E)))
         assert vetoed(empty, self.ready.seeing(formed=None, fleet=here, reports=damaged))
         assert not vetoed(empty, self.ready.seeing(formed=None))
@@ -478,7 +478,7 @@ class TestTheSource:
 
     def test_its_own_rescue_may_be_used(self) -> None:
         made = rescue_of(holding(A, B, C))
-        for seen in ({"manifest": made}, {"work": Ended(TakeSnapshot(FIRST), NOW, NOW, manifest=made)}):
+        for seen in ({"manifest": made}, {"work": TaskEnded(TakeSnapshot(FIRST_GENERATION), NOW, NOW, manifest=made)}):
             example = a_lost_three(A).seeing(**seen)
             assert not vetoed(self.from_(made, "survivor i-a"), example)
             assert vetoed(self.from_(made, "survivor i-b"), example.seeing(manifest=TIMEOUT))
@@ -498,7 +498,7 @@ class TestTheSource:
     def test_what_cannot_be_rescued_stands_in_nobodys_way(self) -> None:
         for report in (
             holding(A, B, C, trouble="etcd panics"),
-            holding(A, data=Holding.DAMAGED, position=None, members=()),
+            holding(A, data=ReportedData.DAMAGED, position=None, members=()),
         ):
             example = self.ready.seeing(reports=fresh(report, nothing(D), nothing(E)))
             assert not vetoed(self.from_(manifest()), example)
@@ -559,13 +559,13 @@ class TestRestoring:
 
 class TestTasks:
     def test_a_log_is_copied_only_where_nothing_writes_to_it(self) -> None:
-        rescue = BeginTask(RescueLog(FIRST, Rescued(A, MEMBERS[A], POSITION)))
+        rescue = BeginTask(RescueLog(FIRST_GENERATION, Rescued(A, MEMBERS[A], POSITION)))
         assert not vetoed(rescue, a_stopped_member())
         assert vetoed(rescue, a_healthy_three())
         assert vetoed(rescue, a_stopped_member().seeing(process=TIMEOUT))
 
     def test_whatever_only_reads_meets_no_objection(self) -> None:
-        for task in (TakeSnapshot(FIRST), FetchSource(manifest()), RestoreTest(snapshot_name())):
+        for task in (TakeSnapshot(FIRST_GENERATION), FetchSource(manifest()), RestoreTest(snapshot_name())):
             assert not vetoed(BeginTask(task), a_healthy_three())
 
 

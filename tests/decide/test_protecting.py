@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from agent.decide import Reads, facts_to_read
-from agent.decide.lifecycle.scale_in_protection import SILENT_FOR, TRY_AGAIN, protect_while_it_is_needed
+from agent.decide.lifecycle.scale_in_protection import SILENT_FOR, TRY_AGAIN, update_protection
 from agent.decide.situation import Situation
-from agent.decide.table import situate
+from agent.decide.table import build_situation
 from agent.model.actions import Decision, NoAction, Outcome, ProtectFromScaleIn, Result
 from agent.model.cluster import Answers
 from agent.model.fleet import Fleet
@@ -129,8 +129,8 @@ def test_it_keeps_nobody_from_leaving() -> None:
 def test_a_learner_and_a_stranger_are_nobodys_quorum() -> None:
     listed = fleet(instance(A), instance(B), instance(D), desired=2)
     assert minding(a_learner()).seeing(fleet=listed).remembering(fleet=listed).action == NoAction()
-    assert protect_while_it_is_needed(situation(thin().seeing(membership=membership(voter(A), voter(C))))) is None
-    assert protect_while_it_is_needed(situation(minding(a_learner()).remembering(fleet=listed_with(D)))) is None
+    assert update_protection(situation(thin().seeing(membership=membership(voter(A), voter(C))))) is None
+    assert update_protection(situation(minding(a_learner()).remembering(fleet=listed_with(D)))) is None
 
 
 def listed_with(name: InstanceId) -> Fleet:
@@ -138,7 +138,7 @@ def listed_with(name: InstanceId) -> Fleet:
 
 
 def situation(example: Example) -> Situation:
-    found = situate(example.o, example.memory, example.policy)
+    found = build_situation(example.o, example.memory, example.policy)
     assert found is not None
     return found
 
@@ -185,4 +185,4 @@ def test_after_a_try_without_an_answer_the_group_is_asked_what_came_of_it() -> N
 
 
 def test_without_a_quorum_nothing_is_said() -> None:
-    assert protect_while_it_is_needed(situation(thin().seeing(membership=TIMEOUT))) is None
+    assert update_protection(situation(thin().seeing(membership=TIMEOUT))) is None

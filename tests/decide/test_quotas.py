@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from agent.decide import Reads, facts_to_read
-from agent.decide.large_fleet import SKIPPED, least_fleet_interval, place_in_the_queue
+from agent.decide.large_fleet import REPORTS_SKIPPED, min_fleet_interval, queue_position
 from agent.decide.polling import waiting_interval
 from agent.model.actions import FileReport
 from agent.model.ids import InstanceId
@@ -62,20 +62,20 @@ def test_300_instances_that_wait_read_the_fleet_less_than_three_times_a_second()
     example = behind(a_newcomer(), 0)
     assert example.memory.fleet is not None
     agents = (example.seeing(me=replace(example.o.me, instance=each.id)) for each in example.memory.fleet.instances)
-    seconds = [least_fleet_interval(*each.values).total_seconds() for each in agents]
+    seconds = [min_fleet_interval(*each.values).total_seconds() for each in agents]
     assert (min(seconds), max(seconds)) == (2, 300)
     assert sum(1 / each for each in seconds) < 3
 
 
 def test_an_instance_that_has_or_starts_a_member_does_not_queue() -> None:
     examples = (behind(each, 100) for each in (a_learner(), with_an_entry(), about_to_join()))
-    assert [place_in_the_queue(each.o, each.memory) for each in examples] == [0, 0, 100]
+    assert [queue_position(each.o, each.memory) for each in examples] == [0, 0, 100]
 
 
 @pytest.mark.parametrize("changes", [{"group": "web"}, {"lifecycle": "Pending:Wait"}])
 def test_each_group_and_lifecycle_state_has_its_own_queue(changes: dict[str, str]) -> None:
     example = behind(a_newcomer(), 100, **changes)
-    assert place_in_the_queue(example.o, example.memory) == 0
+    assert queue_position(example.o, example.memory) == 0
 
 
 def test_far_back_an_agent_reports_and_does_little_else() -> None:
@@ -85,4 +85,4 @@ def test_far_back_an_agent_reports_and_does_little_else() -> None:
     first, last = behind(founding, 0), behind(founding, 299)
     assert facts_to_read(*first.values) - facts_to_read(*last.values) == {Reads.FLEET, Reads.LISTENING}
     assert waiting_interval(*last.values) == last.policy.patient_interval
-    assert isinstance(last.seeing(reports=SKIPPED).action, FileReport)
+    assert isinstance(last.seeing(reports=REPORTS_SKIPPED).action, FileReport)

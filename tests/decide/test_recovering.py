@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide.recovery.recovering import STAY_DOWN, lacks_only_a_listing
+from agent.decide.recovery.recovering import STAY_DOWN, proof_needs_fresh_listing
 from agent.model.actions import (
     AlertOperator,
     BeginTask,
@@ -24,14 +24,14 @@ from agent.model.actions import (
 )
 from agent.model.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.fleet import InstanceState, Transition
-from agent.model.generation import Exclusion, GenerationRecord, Holding, InitialSlot
+from agent.model.generation import Exclusion, GenerationRecord, InitialSlot, ReportedData
 from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.members import LogEnd, LogPosition
 from agent.model.observation import BucketUnsound
 from agent.model.snapshot import Origin, Rescued, SnapshotName
-from agent.model.work import Ended, FetchSource, RescueLog, RestoreTest, TakeSnapshot, Task, Working
+from agent.model.work import FetchSource, RescueLog, RestoreTest, TakeSnapshot, Task, TaskEnded, TaskRunning
 from tests.decide.examples import (
     A_MINUTE_AGO,
     LONG_AGO,
@@ -83,8 +83,8 @@ FULL_DISK = Unknown(UnknownReason.FAILED, "no space left on device")
 CORRUPT = Unknown(UnknownReason.MALFORMED, "its digest differs")
 
 
-def ended(task: Task, trouble: Unknown | None = None, *, seconds_ago: float = 60, **more: Any) -> Ended:
-    return Ended(task, LONG_AGO, NOW - timedelta(seconds=seconds_ago), trouble, **more)
+def ended(task: Task, trouble: Unknown | None = None, *, seconds_ago: float = 60, **more: Any) -> TaskEnded:
+    return TaskEnded(task, LONG_AGO, NOW - timedelta(seconds=seconds_ago), trouble, **more)
 
 
 def waiting(example: Example, blocker: Blocker, *words: str) -> bool:
@@ -148,7 +148,7 @@ class TestTheSurvivor:
         assert example.seeing(fleet=both_here).action == StopEtcd("rescue")
 
     def test_while_the_copy_runs_the_original_stays_stopped_whatever_else_is_unknown(self) -> None:
-        working = Working(RescueLog(GenerationNumber(1), OF_A), A_MINUTE_AGO, 3_000_000)
+        working = TaskRunning(RescueLog(GenerationNumber(1), OF_A), A_MINUTE_AGO, 3_000_000)
         example = with_a_tail(running=False).seeing(work=working)
         assert waiting(example, Blocker.RESCUE, "RescueLog, 3 MB so far")
         blind = example.seeing(fleet=THROTTLED, reports=THROTTLED, head=THROTTLED)
@@ -156,18 +156,18 @@ class TestTheSurvivor:
 
     def test_who_goes_into_a_warm_pool_with_an_empty_disk_has_no_part_in_it(self) -> None:
         pooled = with_nobody_left().seeing(lifecycle_target="Warmed:Stopped")
-        assert pooled.action == Wait(Blocker.LEAVING)
+        assert pooled.action == Wait(Blocker.TERMINATING)
         silent = pooled.seeing(lifecycle_target=TIMEOUT)
-        assert silent.remembering(pooled=True).action == Wait(Blocker.LEAVING)
+        assert silent.remembering(pooled=True).action == Wait(Blocker.TERMINATING)
         assert isinstance(task_of(silent), FetchSource)
 
     def test_a_drill_is_not_waited_for(self) -> None:
-        drilling = Working(RestoreTest(snapshot_name()), NOW)
+        drilling = TaskRunning(RestoreTest(snapshot_name()), NOW)
         assert isinstance(task_of(with_a_tail(running=False).seeing(work=drilling)), RescueLog)
         assert isinstance(task_of(with_nobody_left().seeing(work=drilling)), FetchSource)
 
     def test_a_stream_under_way_is_waited_for(self) -> None:
-        example = a_lost_three(A).seeing(work=Working(TakeSnapshot(GenerationNumber(1), Origin.RESCUE, OF_A), NOW))
+        example = a_lost_three(A).seeing(work=TaskRunning(TakeSnapshot(GenerationNumber(1), Origin.RESCUE, OF_A), NOW))
         assert waiting(example, Blocker.RESCUE, "TakeSnapshot")
 
     def test_a_failure_that_may_pass_is_tried_again_ever_more_slowly(self) -> None:
@@ -247,7 +247,7 @@ class TestWhoseLog:
         assert task_of(heard) == FetchSource(manifest()), "nobody else has any: the newest snapshot it is"
 
     def test_damaged_data_is_no_source(self) -> None:
-        a = holding(A, data=Holding.DAMAGED, position=None, running=False, members=(), trouble="a checksum")
+        a = holding(A, data=ReportedData.DAMAGED, position=None, running=False, members=(), trouble="a checksum")
         example = a_lost_three(D).seeing(reports=fresh(a, nothing(D), nothing(E)))
         assert task_of(example) == FetchSource(manifest())
 
@@ -309,7 +309,7 @@ class TestBehindASnapshot:
     @pytest.mark.parametrize("seen_by", [A, D])
     @pytest.mark.parametrize("field", ["snapshots", "manifest"])
     def test_while_it_is_not_known_what_there_is_nothing_is_chosen(self, field: str, seen_by: InstanceId) -> None:
-        assert waiting(a_lost_three(seen_by).seeing(**{field: THROTTLED}), Blocker.IGNORANCE, "throttled")
+        assert waiting(a_lost_three(seen_by).seeing(**{field: THROTTLED}), Blocker.UNKNOWN_FACT, "throttled")
 
 
 # ---- from what only looks like more
@@ -369,7 +369,7 @@ class TestTheNewestSnapshot:
             assert task_of(with_nobody_left(name)) == FetchSource(manifest())
 
     def test_while_it_is_fetched_the_round_tells_how_far(self) -> None:
-        example = with_nobody_left().seeing(work=Working(FetchSource(manifest()), NOW, 5_000_000))
+        example = with_nobody_left().seeing(work=TaskRunning(FetchSource(manifest()), NOW, 5_000_000))
         assert waiting(example, Blocker.RESTORE, "5 MB")
 
     def test_who_has_it_first_writes_the_record(self) -> None:
@@ -406,10 +406,10 @@ class TestTheNewestSnapshot:
     )
     def test_a_manifest_that_is_not_there_yet_is_looked_for_again(self, found: Any, said: str) -> None:
         """It was read as true or false once, which no Unknown is: every round of the recovery failed."""
-        assert waiting(with_nobody_left().seeing(manifest=found), Blocker.IGNORANCE, said)
+        assert waiting(with_nobody_left().seeing(manifest=found), Blocker.UNKNOWN_FACT, said)
 
     def test_another_task_is_let_to_its_end(self) -> None:
-        example = with_nobody_left().seeing(work=Working(TakeSnapshot(GenerationNumber(1)), NOW))
+        example = with_nobody_left().seeing(work=TaskRunning(TakeSnapshot(GenerationNumber(1)), NOW))
         assert waiting(example, Blocker.RESTORE, "fetching")
 
     @pytest.mark.parametrize("name", [snapshot_name(9_000, generation=1), snapshot_name(9_000, generation=3)])
@@ -440,7 +440,7 @@ class TestTheNewestSnapshot:
 
     def test_while_etcds_version_is_unknown_nobody_can_tell(self) -> None:
         unknown = with_nobody_left().seeing(etcd_version=TIMEOUT).remembering(etcd_version="3.5.30")
-        assert waiting(unknown, Blocker.IGNORANCE, "version")
+        assert waiting(unknown, Blocker.UNKNOWN_FACT, "version")
 
 
 class TestNothingToRestoreFrom:
@@ -458,7 +458,7 @@ class TestNothingToRestoreFrom:
 
     def test_but_data_that_cannot_be_used_may_be_all_there_is(self) -> None:
         """Its quorum may have served for a second before anybody wrote formed.json."""
-        damaged = holding(A, data=Holding.DAMAGED, position=None, running=False, members=())
+        damaged = holding(A, data=ReportedData.DAMAGED, position=None, running=False, members=())
         seen_by_d = never_formed(D).seeing(
             reports=fresh(damaged, nothing(D)),
             claim=NOT_ASKED,
@@ -527,10 +527,10 @@ class TestTheRecord:
         assert isinstance(a_lost_three(A).seeing(work=done, can_bump_revisions=missing).action, AlertOperator)
 
     def test_a_tool_that_was_only_slow_is_asked_again(self) -> None:
-        assert waiting(self.ready.seeing(can_bump_revisions=TIMEOUT), Blocker.IGNORANCE, "timeout")
+        assert waiting(self.ready.seeing(can_bump_revisions=TIMEOUT), Blocker.UNKNOWN_FACT, "timeout")
 
     def test_a_bucket_that_is_not_proven_arbitrates_nothing(self) -> None:
-        assert waiting(self.ready.seeing(bucket=TIMEOUT), Blocker.IGNORANCE, "preconditions")
+        assert waiting(self.ready.seeing(bucket=TIMEOUT), Blocker.UNKNOWN_FACT, "preconditions")
         assert isinstance(self.ready.seeing(bucket=BucketUnsound("ignores them", "use S3")).action, AlertOperator)
 
     def test_who_is_leaving_founds_nothing(self) -> None:
@@ -538,7 +538,7 @@ class TestTheRecord:
             *(instance(each, InstanceState.TERMINATED) for each in (A, B, C)),
             *(instance(each, lifecycle="Terminating:Wait") for each in (D, E)),
         )
-        assert waiting(self.ready.seeing(fleet=leaving), Blocker.ASSEMBLY, "terminating")
+        assert waiting(self.ready.seeing(fleet=leaving), Blocker.REPORTS, "terminating")
 
     def test_two_founders_at_one_address_are_a_mistake_to_wait_out(self) -> None:
         twice = fresh(nothing(D), nothing(E, peer_url=peer(D)))
@@ -682,20 +682,20 @@ class TestGivingUpASeat:
     def test_nobody_else_gives_up_anything(self) -> None:
         assert a_founder().rule == "start-as-founder"
         assert not isinstance(self.moved(head=record(B, C)).action, StampIdentity)
-        assert self.moved(head=TIMEOUT).action == Wait(Blocker.IGNORANCE)
+        assert self.moved(head=TIMEOUT).action == Wait(Blocker.UNKNOWN_FACT)
         assert a_stopped_member(A).seeing(me=replace(me(A), peer_url=peer(D)), formed=None).rule == "tell-of-move"
 
 
 def test_the_fleet_is_read_early_if_only_that_is_missing_from_the_proof() -> None:
     ready = a_lost_three().seeing(fleet=NOT_ASKED).remembering(asked_at={"fleet": NOW}, fleet_read_at=NOW)
-    assert lacks_only_a_listing(*ready.values)
-    assert not lacks_only_a_listing(*ready.seeing(fleet=TIMEOUT).values)
-    assert not lacks_only_a_listing(*ready.seeing(reports=()).values)
-    assert not lacks_only_a_listing(*ready.seeing(hold=Hold("operator", "maintenance", NOW)).values)
+    assert proof_needs_fresh_listing(*ready.values)
+    assert not proof_needs_fresh_listing(*ready.seeing(fleet=TIMEOUT).values)
+    assert not proof_needs_fresh_listing(*ready.seeing(reports=()).values)
+    assert not proof_needs_fresh_listing(*ready.seeing(hold=Hold("operator", "maintenance", NOW)).values)
 
 
 @pytest.mark.parametrize(("reported_at", "reads"), [(NOW, True), (LONG_AGO, False), (None, False)])
 def test_a_failed_read_is_repeated_early_only_after_a_report(reported_at: datetime | None, reads: bool) -> None:
     failed = a_lost_three().seeing(fleet=NOT_ASKED).remembering(asked_at={"fleet": NOW}, fleet_read_at=LONG_AGO)
     ready = failed.remembering(as_of=NOW, reported_at=reported_at)
-    assert lacks_only_a_listing(*ready.values) is reads
+    assert proof_needs_fresh_listing(*ready.values) is reads

@@ -159,7 +159,7 @@ class TestOut:
     def test_nobody_is_known_to_stay_where_ec2_is_silent(self) -> None:
         unread = leaving(group(A, B, C)).seeing(fleet=TIMEOUT)
         assert unread.action == DeregisterTarget(GROUP), "it was read a moment ago"
-        assert unread.remembering(fleet_read_at=LONG_AGO).action == Wait(Blocker.IGNORANCE)
+        assert unread.remembering(fleet_read_at=LONG_AGO).action == Wait(Blocker.UNKNOWN_FACT)
 
     @pytest.mark.parametrize("change", [{"membership": TIMEOUT}, {"local": TIMEOUT}])
     def test_nobody_goes_on_ignorance(self, change: dict[str, Any]) -> None:

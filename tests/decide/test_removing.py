@@ -10,7 +10,7 @@ import pytest
 
 from agent.decide.polling import Reads, facts_to_read
 from agent.model.actions import Blocker, NoAction, RemoveMember, Wait
-from agent.model.fleet import GOING, LIVE, InstanceState
+from agent.model.fleet import LIVE, SHUTTING_DOWN_OR_TERMINATED, InstanceState
 from agent.model.memory import remember
 from agent.model.throttling import Backoff
 from tests.decide.examples import (
@@ -40,7 +40,7 @@ from tests.decide.examples import (
 )
 
 
-@pytest.mark.parametrize("state", sorted(GOING))
+@pytest.mark.parametrize("state", sorted(SHUTTING_DOWN_OR_TERMINATED))
 def test_a_member_whose_instance_ended_is_removed(state: InstanceState) -> None:
     example = with_member_down(a_healthy_three(), C, state)
     assert example.action == RemoveMember(MEMBERS[C])

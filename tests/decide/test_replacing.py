@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide.lifecycle.terminating import A_LOOK, COMPLETE_EVERY, HEARTBEAT_EVERY, REPLACEMENT_TIMEOUT
+from agent.decide.lifecycle.terminating import COMPLETE_EVERY, FLEET_READ_TIME, HEARTBEAT_EVERY, REPLACEMENT_TIMEOUT
 from agent.model.actions import (
     BeginTask,
     Blocker,
@@ -22,7 +22,7 @@ from agent.model.actions import (
     Wait,
 )
 from agent.model.disk import Data, Disk, EtcdStopped
-from agent.model.fleet import Described, Transition
+from agent.model.fleet import FleetDescription, Transition
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
@@ -64,10 +64,10 @@ from tests.decide.examples import (
 
 WAITS, PROCEEDS = "ReplacingRootVolume:Wait", "ReplacingRootVolume:Proceed"
 LET_GO = LetRootBeReplaced()
-WAIT = Wait(Blocker.LEAVING)
+WAIT = Wait(Blocker.TERMINATING)
 
 
-def replaced(example: Example, seconds_ago: float = A_LOOK.total_seconds(), **others: str) -> Example:
+def replaced(example: Example, seconds_ago: float = FLEET_READ_TIME.total_seconds(), **others: str) -> Example:
     """Its own root volume is replaced, for so long; and `others` are in these lifecycle states."""
     me, since = example.o.me.instance, NOW - timedelta(seconds=seconds_ago)
     states = {**dict.fromkeys((A, B, C), "InService"), me: WAITS, **{InstanceId(k): v for k, v in others.items()}}
@@ -83,7 +83,7 @@ def of(name: InstanceId, **more: Any) -> Example:
 class TestWithItsDataOnAnotherVolume:
     def test_it_stays_where_ec2_has_listed_nothing_since_its_agent_started(self) -> None:
         """A zone is impaired: EC2 describes this instance by ID, and not in every round."""
-        told = Described((instance(B, lifecycle=WAITS),), ())
+        told = FleetDescription((instance(B, lifecycle=WAITS),), ())
         restarted = of(B).seeing(fleet=NOT_ASKED).remembering(fleet=None, fleet_read_at=None)
         restarted = restarted.remembering(described=told, described_at=NOW)
         assert restarted.action == WAIT
@@ -128,7 +128,7 @@ class TestWithItsDataOnAnotherVolume:
         assert of(B, seconds_ago=0).rule == "drain"
 
     def test_who_else_is_about_to_be_away_is_looked_up_first(self) -> None:
-        assert of(B, seconds_ago=A_LOOK.total_seconds() - 1).action == WAIT
+        assert of(B, seconds_ago=FLEET_READ_TIME.total_seconds() - 1).action == WAIT
         assert of(B).seeing(fleet=TIMEOUT).action == WAIT
         assert of(B).remembering(leaving_since=None).action == WAIT
 
@@ -249,7 +249,7 @@ class TestWithItsDataOnTheRootVolume:
 
     def test_where_that_cannot_be_told_nothing_is_done_and_the_hook_is_kept(self) -> None:
         example = of(B).seeing(disk=Disk(identity(B), Data.PRESENT, on_root=None))
-        assert example.action == Wait(Blocker.IGNORANCE)
+        assert example.action == Wait(Blocker.UNKNOWN_FACT)
 
     def test_the_only_voter_that_is_wanted_saves_its_log(self) -> None:
         listed = fleet(instance(A, lifecycle=WAITS), desired=1)

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from agent.loop.rounds import pace
+from agent.loop.rounds import pause_after
 from agent.model.actions import AlertOperator, Blocker, Decision, FileReport, Outcome, Reason, Result, Wait
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
-from agent.model.generation import Holding, InitialSlot, LeaderView, Report
+from agent.model.generation import InitialSlot, LeaderView, Report, ReportedData
 from agent.model.known import NOT_ASKED
 from agent.model.members import Damaged, DataInspection, LogPosition
 from tests.decide.examples import (
@@ -116,7 +116,7 @@ class TestWhen:
             waited = example.remembering(unsettled_since=NOW - timedelta(hours=3)).memory
             for action in (Wait(Blocker.QUORUM), Wait(Blocker.HOLD), AlertOperator("look", Reason.DISK_FULL)):
                 decision = Decision(action, "it is so", "rule")
-                pause = pace(decision, Result(Outcome.DONE), example.o, waited, patient)
+                pause = pause_after(decision, Result(Outcome.DONE), example.o, waited, patient)
                 assert pause == timedelta(seconds=longest)
 
 
@@ -179,13 +179,13 @@ class TestASurvivor:
     def test_what_cannot_be_read_is_not_said_to_be_nothing(self, field: str) -> None:
         """A holder without list or position is one that nobody can judge; see test_loss."""
         told = report_of(unheard().seeing(**{field: TIMEOUT}))
-        assert told.data is Holding.INTACT
+        assert told.data is ReportedData.INTACT
         assert (told.position is None) == (field == "survey")
         assert (told.members == ()) == (field == "own_list")
 
     def test_files_that_cannot_be_read_either(self) -> None:
         told = report_of(stopped(survey=TIMEOUT))
-        assert (told.data, told.position, told.members, told.revision) == (Holding.INTACT, None, (), None)
+        assert (told.data, told.position, told.members, told.revision) == (ReportedData.INTACT, None, (), None)
 
     def test_a_founder_that_never_learned_its_ids_finds_them_in_its_files(self) -> None:
         told = report_of(stopped(disk=Disk(identity(A, Stage.STARTING), Data.PRESENT), survey=SURVEY))
@@ -196,8 +196,8 @@ class TestASurvivor:
     def test_damaged_files_are_damaged_data_unless_an_etcd_runs_on_them(self) -> None:
         broken = Damaged("a checksum of the log differs")
         told = report_of(stopped(survey=broken))
-        assert (told.data, told.trouble) == (Holding.DAMAGED, "a checksum of the log differs")
-        assert report_of(unheard().seeing(survey=broken)).data is Holding.INTACT
+        assert (told.data, told.trouble) == (ReportedData.DAMAGED, "a checksum of the log differs")
+        assert report_of(unheard().seeing(survey=broken)).data is ReportedData.INTACT
 
     def test_why_it_cannot_be_rescued_is_told_as_long_as_it_is_so(self) -> None:
         assert report_of(unheard().remembering(rescue_trouble="etcd panics")).trouble == "etcd panics"
@@ -220,7 +220,7 @@ class TestNoData:
         if signed is not None and signed.generation == 2:
             signed = replace(signed, generation=1)
         told = report_of(stopped(disk=Disk(signed, Data.PRESENT), head=head))
-        assert told.data is Holding.NONE
+        assert told.data is ReportedData.NONE
         assert told.members == ()
 
 

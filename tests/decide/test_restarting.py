@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from agent.loop.rounds import pace
+from agent.loop.rounds import pause_after
 from agent.model.actions import Blocker, Outcome, Result, StampIdentity, StartEtcd, UpdatePeerUrl, Wait
 from agent.model.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.ids import PeerUrl
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.memory import CRASHES
+from agent.model.memory import CRASH_LOOP_EXITS
 from tests.decide.examples import (
     LONG_AGO,
     MEMBERS,
@@ -61,7 +61,7 @@ def test_data_is_compared_with_the_others_only_where_a_quorum_answers() -> None:
 def test_an_etcd_that_keeps_ending_is_no_more_compared() -> None:
     """It ends where any peer's data differ from its own, and the peer's may be the odd ones."""
     stopped = a_stopped_member(B).seeing(membership=membership(voter(A), voter(B), voter(C)))
-    action = stopped.remembering(etcd_short_lives=CRASHES, etcd_ended_at=LONG_AGO).action
+    action = stopped.remembering(etcd_short_lives=CRASH_LOOP_EXITS, etcd_ended_at=LONG_AGO).action
     assert isinstance(action, StartEtcd)
     assert not action.launch.compare
 
@@ -72,7 +72,7 @@ def test_a_bucket_that_cannot_be_read_keeps_nobody_down(unread: Any) -> None:
 
 
 def test_but_it_must_have_been_tried() -> None:
-    assert a_stopped_member(B).seeing(head=NOT_ASKED).action == Wait(Blocker.IGNORANCE)
+    assert a_stopped_member(B).seeing(head=NOT_ASKED).action == Wait(Blocker.UNKNOWN_FACT)
 
 
 class TestBackOff:
@@ -95,7 +95,7 @@ class TestBackOff:
         """Each start begins the growing wait anew: three rounds a second for an etcd that keeps ending."""
         for lives, seconds in ((1, 0.25), (4, 1), (99, 5)):
             example = self.ended(lives, 0.5)
-            pause = pace(example.carried_out, Result(Outcome.DONE), example.o, example.memory, example.policy)
+            pause = pause_after(example.carried_out, Result(Outcome.DONE), example.o, example.memory, example.policy)
             assert pause == timedelta(seconds=seconds)
 
     def test_one_that_lived_long_starts_at_once(self) -> None:

@@ -8,18 +8,18 @@ from datetime import timedelta
 import pytest
 
 from agent.decide import Reads, facts_to_read
-from agent.decide.recovery.loss import known_log_end, written_off
-from agent.decide.recovery.manual import FromSnapshot, RecoveryPlan, draft
+from agent.decide.recovery.loss import excluded_ids, known_log_end
+from agent.decide.recovery.manual import FromSnapshot, RecoveryPlan, plan_recovery
 from agent.decide.recovery.source import best_snapshot
 from agent.model.actions import BeginTask, CreateGeneration
 from agent.model.disk import Data, Disk
-from agent.model.generation import FIRST, FiledReport
+from agent.model.generation import FIRST_GENERATION, FiledReport
 from agent.model.ids import InstanceId
 from agent.model.memory import remember
 from agent.model.policy import Policy
 from agent.model.retention import expired
-from agent.model.rollback import beyond, standing
-from agent.model.snapshot import ELSEWHERE, Manifest, SnapshotName
+from agent.model.rollback import above_revision, not_undone
+from agent.model.snapshot import IMPORTED_GENERATION, Manifest, SnapshotName
 from agent.model.work import TakeSnapshot
 from tests.decide.examples import (
     LONG_AGO,
@@ -43,7 +43,7 @@ from tests.decide.examples import (
 )
 from tests.decide.test_case import case_of, excluded
 
-HEAD, TAKES = record(A, B, C), BeginTask(TakeSnapshot(FIRST))
+HEAD, TAKES = record(A, B, C), BeginTask(TakeSnapshot(FIRST_GENERATION))
 UNDONE = a_snapshot(snapshot_name(2800, minutes_ago=5), bad=True, undone=True)
 
 
@@ -109,23 +109,23 @@ def test_only_a_higher_revision_of_the_same_generation_is_undone() -> None:
         snapshot_name(1, 0),
     )
     listed = [a_snapshot(each) for each in names]
-    assert beyond([*listed, UNDONE], FIRST, 900) == [names[1]]
-    assert beyond(listed, ELSEWHERE, 1) == []
-    assert standing(listed) == listed
+    assert above_revision([*listed, UNDONE], FIRST_GENERATION, 900) == [names[1]]
+    assert above_revision(listed, IMPORTED_GENERATION, 1) == []
+    assert not_undone(listed) == listed
 
 
 def test_revisions_are_raised_beyond_the_undone_ones() -> None:
     example = restoring()
     assert isinstance(example.action, CreateGeneration)
     assert example.action.record.seed is not None
-    by_hand = draft(case_of(example, listed=example.o.snapshots), FromSnapshot(manifest()), (), tool_bumps=True)
+    by_hand = plan_recovery(case_of(example, listed=example.o.snapshots), FromSnapshot(manifest()), (), tool_bumps=True)
     assert isinstance(by_hand, RecoveryPlan)
     assert example.action.record.seed.bump_revision == by_hand.bump_revision == 10**9 + 2000
 
 
 def test_an_operator_may_return_to_the_undone_state() -> None:
     source = FromSnapshot(manifest(UNDONE.name), marked_bad=True)
-    found = draft(case_of(restoring(), listed=(UNDONE,)), source, (), tool_bumps=True)
+    found = plan_recovery(case_of(restoring(), listed=(UNDONE,)), source, (), tool_bumps=True)
     assert isinstance(found, RecoveryPlan)
     assert "was undone" in found.warnings[-1]
 
@@ -134,10 +134,10 @@ def test_an_operator_may_return_to_the_undone_state() -> None:
 def test_an_earlier_exclusion_ends(minutes_ago: int, holds: bool) -> None:
     exclusions = (replace(excluded(A), at=NOW - timedelta(minutes=minutes_ago)),)
     example = restoring().seeing(fleet=fleet(instance(A), instance(D), instance(E)), exclusions=exclusions)
-    assert bool(written_off(exclusions, example.o)) is holds
+    assert bool(excluded_ids(exclusions, example.o)) is holds
     assert bool(example.objections_to(restoring().action)) is not holds
     blind = example.seeing(snapshots=TIMEOUT)
-    assert not written_off(exclusions, blind.o)
+    assert not excluded_ids(exclusions, blind.o)
     assert any("every live instance has reported" in each for each in blind.objections_to(restoring().action))
 
 
@@ -146,7 +146,7 @@ def test_a_report_of_the_undone_history_does_not_prolong_an_exclusion() -> None:
 
 
 def test_a_bucket_without_a_generation_has_no_rollback() -> None:
-    assert written_off((excluded(A),), restoring().seeing(head=None).o) == {A}
+    assert excluded_ids((excluded(A),), restoring().seeing(head=None).o) == {A}
 
 
 def test_retention_keeps_the_last_undone_snapshot() -> None:
@@ -164,5 +164,9 @@ def test_retention_compares_each_snapshot_a_few_times() -> None:
             compared.append(other)
             return super().__eq__(other)
 
-    expired([a_snapshot(SnapshotName(FIRST, Revision(each), NOW)) for each in range(500)], HEAD, Policy(cluster="prod"))
+    expired(
+        [a_snapshot(SnapshotName(FIRST_GENERATION, Revision(each), NOW)) for each in range(500)],
+        HEAD,
+        Policy(cluster="prod"),
+    )
     assert 500 < len(compared) < 20 * 500

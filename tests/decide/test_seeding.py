@@ -11,14 +11,14 @@ from typing import Any
 
 import pytest
 
-from agent.decide.recovery.source import best_snapshot, best_survivor, manifest_wanted, seed_of
-from agent.decide.upkeep.snapshots import newest_of
+from agent.decide.recovery.source import best_snapshot, best_survivor, manifest_wanted, source_snapshot_of
+from agent.decide.upkeep.snapshots import newest_snapshot
 from agent.model.actions import AlertOperator, BeginTask, Blocker, PutInPlace, StampIdentity, StartEtcd, Wait
 from agent.model.disk import Data, Disk, Stage
-from agent.model.generation import Holding
+from agent.model.generation import ReportedData
 from agent.model.ids import GenerationNumber
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.work import Ended, FetchSource, RestoreSource, Task, Working
+from agent.model.work import FetchSource, RestoreSource, Task, TaskEnded, TaskRunning
 from tests.decide.examples import (
     LONG_AGO,
     NONCE,
@@ -60,8 +60,8 @@ def with_the_seed(**changes: Any) -> Example:
     return a_founder_that_restores().seeing(disk=disk, **changes)
 
 
-def ended(task: Task, trouble: Unknown | None = None, *, seconds_ago: float = 60, final: bool = False) -> Ended:
-    return Ended(task, LONG_AGO, NOW - timedelta(seconds=seconds_ago), trouble, final)
+def ended(task: Task, trouble: Unknown | None = None, *, seconds_ago: float = 60, final: bool = False) -> TaskEnded:
+    return TaskEnded(task, LONG_AGO, NOW - timedelta(seconds=seconds_ago), trouble, final)
 
 
 class TestStepByStep:
@@ -115,10 +115,10 @@ class TestStepByStep:
 
 class TestTrouble:
     def test_while_it_works_it_tells_how_far(self) -> None:
-        fetching = a_founder_that_restores().seeing(work=Working(FetchSource(manifest()), NOW, 7_000_000))
+        fetching = a_founder_that_restores().seeing(work=TaskRunning(FetchSource(manifest()), NOW, 7_000_000))
         assert fetching.action == Wait(Blocker.RESTORE)
         assert "7 MB" in fetching.carried_out.because
-        assert with_the_seed(work=Working(RESTORE, NOW)).action == Wait(Blocker.RESTORE)
+        assert with_the_seed(work=TaskRunning(RESTORE, NOW)).action == Wait(Blocker.RESTORE)
 
     def test_what_may_pass_is_tried_again(self) -> None:
         for task, example in ((FetchSource(manifest()), a_founder_that_restores()), (RESTORE, with_the_seed())):
@@ -162,7 +162,7 @@ class TestTrouble:
 
     @pytest.mark.parametrize("found", [TIMEOUT, NOT_ASKED, manifest(snapshot_name(1))])
     def test_a_seed_whose_manifest_is_not_read_is_waited_for(self, found: Any) -> None:
-        assert a_founder_that_restores().seeing(manifest=found).action == Wait(Blocker.IGNORANCE)
+        assert a_founder_that_restores().seeing(manifest=found).action == Wait(Blocker.UNKNOWN_FACT)
 
     def test_an_unknown_version_of_etcd_keeps_nobody_from_fetching(self) -> None:
         assert isinstance(a_founder_that_restores().seeing(etcd_version=TIMEOUT).action, BeginTask)
@@ -198,8 +198,8 @@ class TestWhichManifest:
 
     def test_a_seed_that_was_made_elsewhere_has_no_name_of_ours(self) -> None:
         foreign = replace(the_next(), seed=replace(seed(manifest()), manifest="elsewhere/backup.json"))
-        assert seed_of(foreign) is None
-        assert seed_of(record(A)) is None
+        assert source_snapshot_of(foreign) is None
+        assert source_snapshot_of(record(A)) is None
         assert best_snapshot(foreign, (a_snapshot(),)) is None
 
 
@@ -216,12 +216,12 @@ def test_of_one_revision_the_last_in_the_bucket_is_the_newest_whoever_named_it()
     ahead, last = a_snapshot(snapshot_name(minutes_ago=-60), age_seconds=300), a_snapshot(age_seconds=2)
     assert ahead.name > last.name
     assert best_snapshot(record(A), (ahead, last)) == last.name
-    assert newest_of(record(A), (ahead, last)) == last
+    assert newest_snapshot(record(A), (ahead, last)) == last
 
 
 def test_of_nobody_nobody_is_the_best() -> None:
     assert best_survivor(()) is None
-    assert best_survivor([holding(A, position=None), holding(B, data=Holding.DAMAGED)]) is None
+    assert best_survivor([holding(A, position=None), holding(B, data=ReportedData.DAMAGED)]) is None
 
 
 def test_a_log_that_does_not_reach_what_another_knows_committed_is_not_chosen() -> None:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide.clients.readiness import unready
+from agent.decide.clients.readiness import why_not_ready
 from tests.decide.examples import LONG_AGO, TIMEOUT, A, B, C, a_healthy_three, a_learner, membership, status, voter
 
 MEMBERS_OF_A = membership(voter(A), voter(B), voter(C))
@@ -17,7 +17,7 @@ def said(**changes: Any) -> str | None:
     example = a_healthy_three().seeing(membership=MEMBERS_OF_A)
     remembered = {key: changes.pop(key) for key in ("leaving_since",) if key in changes}
     example = example.seeing(**changes).remembering(**remembered)
-    return unready(example.o, example.memory, example.policy)
+    return why_not_ready(example.o, example.memory, example.policy)
 
 
 def test_a_voter_that_served_in_this_round_is_ready() -> None:
@@ -41,4 +41,4 @@ def test_else_it_says_why_not(changes: dict[str, Any], why: str) -> None:
 
 def test_a_learner_is_not() -> None:
     example = a_learner()
-    assert "a learner" in str(unready(example.o, example.memory, example.policy))
+    assert "a learner" in str(why_not_ready(example.o, example.memory, example.policy))

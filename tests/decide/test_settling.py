@@ -178,7 +178,7 @@ class TestPromoting:
 
     def test_without_a_desired_capacity_it_waits(self) -> None:
         example = a_learner().seeing(fleet=THROTTLED).remembering(fleet=None, fleet_read_at=None)
-        assert example.action == Wait(Blocker.IGNORANCE)
+        assert example.action == Wait(Blocker.UNKNOWN_FACT)
 
     def test_one_of_some_seconds_ago_will_do(self) -> None:
         assert a_learner().seeing(fleet=NOT_ASKED).action == PromoteMember(MEMBERS[D])
@@ -188,9 +188,9 @@ class TestPromoting:
         """It looks at the fleet once a minute. Nobody gets a vote by a look that is so old."""
         read_at = NOW - timedelta(seconds=seconds)
         wanted = a_learner().seeing(fleet=NOT_ASKED).remembering(fleet_read_at=read_at)
-        assert wanted.action == Wait(Blocker.IGNORANCE)
+        assert wanted.action == Wait(Blocker.UNKNOWN_FACT)
         enough = wanted.seeing(membership=membership(voter(A), voter(B), voter(C), learner(D)))
-        assert enough.action == (NoAction() if spare else Wait(Blocker.IGNORANCE))
+        assert enough.action == (NoAction() if spare else Wait(Blocker.UNKNOWN_FACT))
 
     def test_not_through_a_list_of_another_cluster(self) -> None:
         strange = replace(membership(voter(A), voter(B), learner(D)), cluster_id=OTHER_CLUSTER)
@@ -219,7 +219,7 @@ def test_an_etcd_without_a_leader_is_never_restarted() -> None:
 def test_an_unreadable_disk_or_process_is_no_reason_to_do_anything() -> None:
     for field in ("disk", "process"):
         example = a_healthy_three().seeing(**{field: TIMEOUT})
-        assert example.action == Wait(Blocker.IGNORANCE)
+        assert example.action == Wait(Blocker.UNKNOWN_FACT)
         assert example.rule == "unseen"
 
 

@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
-from agent.decide.upkeep.snapshots import DRILL_AGAIN, turn_of
+from agent.decide.upkeep.snapshots import RESTORE_TEST_RETRY, snapshot_turn
 from agent.model.actions import BeginTask, ExpireSnapshots, NoAction
 from agent.model.disk import Data, Disk, Stage
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.policy import Policy
 from agent.model.snapshot import Origin, RestoreTestRecord, RestoreTestResult
-from agent.model.work import Ended, Idle, RestoreTest, TakeSnapshot, Working
+from agent.model.work import NoTask, RestoreTest, TakeSnapshot, TaskEnded, TaskRunning
 from tests.decide.examples import (
     LONG_AGO,
     NOW,
@@ -62,18 +62,18 @@ def newest(minutes_ago: float, *, seen_by: InstanceId = B, index: int = 850) -> 
 class TestTurns:
     def test_voters_by_their_ids_and_the_leader_last(self) -> None:
         members = a_healthy_three().o.membership
-        assert [turn_of(members, status(each, leader=A)) for each in (B, C, A)] == [0, 1, 2]
-        assert [turn_of(members, status(each, leader=B)) for each in (A, C, B)] == [0, 1, 2]
+        assert [snapshot_turn(members, status(each, leader=A)) for each in (B, C, A)] == [0, 1, 2]
+        assert [snapshot_turn(members, status(each, leader=B)) for each in (A, C, B)] == [0, 1, 2]
 
     def test_alone_it_is_the_leaders(self) -> None:
-        assert turn_of(membership(voter(A)), status(A)) == 0
+        assert snapshot_turn(membership(voter(A)), status(A)) == 0
 
     def test_who_has_no_vote_or_no_list_has_no_turn(self) -> None:
         with_d = membership(voter(A), voter(B), learner(D))
-        assert turn_of(with_d, replace(status(D), is_learner=True)) is None
-        assert turn_of(with_d, status(C)) is None
-        assert turn_of(TIMEOUT, status(A)) is None
-        assert turn_of(with_d, TIMEOUT) is None
+        assert snapshot_turn(with_d, replace(status(D), is_learner=True)) is None
+        assert snapshot_turn(with_d, status(C)) is None
+        assert snapshot_turn(TIMEOUT, status(A)) is None
+        assert snapshot_turn(with_d, TIMEOUT) is None
 
     def test_the_first_takes_one_when_the_newest_is_an_interval_old(self) -> None:
         assert newest(5).action == TAKE
@@ -149,14 +149,14 @@ class TestNotNow:
         assert listing(head=NOT_ASKED).remembering(head=record(A, B, C, generation=2), formed=None).action == NoAction()
 
     def test_one_at_a_time(self) -> None:
-        assert newest(5).seeing(work=Working(TAKE.task, NOW)).action == NoAction()
+        assert newest(5).seeing(work=TaskRunning(TAKE.task, NOW)).action == NoAction()
 
     def test_a_drill_is_in_nobodys_way(self) -> None:
-        assert newest(5).seeing(work=Working(RestoreTest(snapshot_name()), NOW)).action == TAKE
+        assert newest(5).seeing(work=TaskRunning(RestoreTest(snapshot_name()), NOW)).action == TAKE
 
     def test_a_failing_one_backs_off(self) -> None:
         def failed(seconds_ago: float, failures: int) -> Example:
-            work = Ended(TAKE.task, LONG_AGO, NOW - timedelta(seconds=seconds_ago), THROTTLED)
+            work = TaskEnded(TAKE.task, LONG_AGO, NOW - timedelta(seconds=seconds_ago), THROTTLED)
             return newest(5).seeing(work=work).remembering(failures=failures)
 
         assert failed(1.9, 1).action == NoAction()
@@ -185,18 +185,18 @@ class TestLettingGo:
         assert listing(*self.many, seen_by=seen_by).action == NoAction()
 
     def test_nor_while_it_works_or_without_a_listing(self) -> None:
-        assert listing(*self.many, work=Working(TAKE.task, NOW)).action == NoAction()
+        assert listing(*self.many, work=TaskRunning(TAKE.task, NOW)).action == NoAction()
         assert listing(*self.many).seeing(snapshots=THROTTLED).action == NoAction()
 
     def test_nor_while_uploads_fail(self) -> None:
         """Somebody wants fewer than there are, and S3 takes nothing: what is there may be all that there will be."""
         wants_few = Policy("prod", keep_newest=1, keep_hourly=0, keep_daily=0)
         several = tuple(a_snapshot(snapshot_name(800 - n, minutes_ago=6 + 10 * n)) for n in range(5))
-        denied = Ended(TAKE.task, LONG_AGO, NOW, Unknown(UnknownReason.DENIED, "s3:PutObject"), final=True)
+        denied = TaskEnded(TAKE.task, LONG_AGO, NOW, Unknown(UnknownReason.DENIED, "s3:PutObject"), final=True)
         failing = replace(listing(*several, work=denied).remembering(failures=1), policy=wants_few)
         assert failing.action == NoAction()
         young = (a_snapshot(snapshot_name(900, minutes_ago=0), age_seconds=1.0), *several)
-        assert isinstance(failing.seeing(snapshots=young, work=Idle()).action, ExpireSnapshots)
+        assert isinstance(failing.seeing(snapshots=young, work=NoTask()).action, ExpireSnapshots)
 
     def test_nor_by_a_head_that_was_read_before(self) -> None:
         """An operator may have begun the next generation with one of these since."""
@@ -226,7 +226,7 @@ class TestDrills:
     def test_after_one_that_could_not_be_carried_out_in_some_hours(self) -> None:
         """Each try fetches the whole database."""
         assert self.drilled(None).remembering(drill_failed_at=NOW - timedelta(hours=5)).action == NoAction()
-        assert isinstance(self.drilled(None).remembering(drill_failed_at=NOW - DRILL_AGAIN).action, BeginTask)
+        assert isinstance(self.drilled(None).remembering(drill_failed_at=NOW - RESTORE_TEST_RETRY).action, BeginTask)
 
     def test_not_more_often(self) -> None:
         assert self.drilled(23.9).action == NoAction()
@@ -259,7 +259,8 @@ class TestDrills:
 
     def test_not_while_it_works_or_has_just_failed(self) -> None:
         task = RestoreTest(snapshot_name())
-        assert self.drilled(None, work=Working(task, NOW)).action == NoAction()
+        assert self.drilled(None, work=TaskRunning(task, NOW)).action == NoAction()
         assert (
-            self.drilled(None, work=Ended(task, LONG_AGO, NOW, THROTTLED)).remembering(failures=1).action == NoAction()
+            self.drilled(None, work=TaskEnded(task, LONG_AGO, NOW, THROTTLED)).remembering(failures=1).action
+            == NoAction()
         )

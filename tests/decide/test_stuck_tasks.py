@@ -7,7 +7,7 @@ import pytest
 from agent.model.actions import AlertOperator, BeginTask, Reason, Wait
 from agent.model.disk import EtcdStopped
 from agent.model.known import Unknown, UnknownReason
-from agent.model.work import Ended
+from agent.model.work import TaskEnded
 from tests.decide.examples import LONG_AGO, NOW, Example, a_lost_three, with_nobody_left
 
 
@@ -16,9 +16,9 @@ from tests.decide.examples import LONG_AGO, NOW, Example, a_lost_three, with_nob
 def test_it_alerts_at_once(example: Example, why: UnknownReason) -> None:
     begin, trouble = example.action, Unknown(why, "the cause")
     assert isinstance(begin, BeginTask)
-    failed = example.seeing(work=Ended(begin.task, NOW, NOW, trouble))
+    failed = example.seeing(work=TaskEnded(begin.task, NOW, NOW, trouble))
     assert isinstance(failed.action, AlertOperator)
     assert failed.action.reason is Reason.RECOVERY_STUCK
     assert failed.decided.because.endswith("the cause")
-    assert example.seeing(work=Ended(begin.task, LONG_AGO, LONG_AGO, trouble)).action == begin
-    assert isinstance(example.seeing(work=Ended(begin.task, NOW, NOW, Unknown(UnknownReason.TIMEOUT))).action, Wait)
+    assert example.seeing(work=TaskEnded(begin.task, LONG_AGO, LONG_AGO, trouble)).action == begin
+    assert isinstance(example.seeing(work=TaskEnded(begin.task, NOW, NOW, Unknown(UnknownReason.TIMEOUT))).action, Wait)

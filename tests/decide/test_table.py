@@ -5,8 +5,8 @@ from __future__ import annotations
 import inspect
 
 from agent.decide import RULES
-from agent.decide.no_action import rest
-from agent.decide.table import situate
+from agent.decide.no_action import do_nothing
+from agent.decide.table import build_situation
 from agent.model.actions import Blocker, Wait
 from tests.decide.examples import A, B, a_newcomer, membership, voter
 from tests.render_docs import PAGE, rendered
@@ -37,7 +37,7 @@ def test_contradictions_are_named_before_anything_is_started_or_changed() -> Non
 
 def test_a_rule_claims_nothing_that_it_does_not_know() -> None:
     """The last rules' guards, which the rules before them never let anything through to."""
-    stopped = situate(*a_newcomer().values)
+    stopped = build_situation(*a_newcomer().values)
     assert stopped is not None
-    assert rest(stopped).action == Wait(Blocker.IGNORANCE)
+    assert do_nothing(stopped).action == Wait(Blocker.UNKNOWN_FACT)
     assert stopped.own_entry(membership(voter(A), voter(B))) is None, "without an identity no entry is ours"

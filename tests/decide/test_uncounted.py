@@ -18,7 +18,7 @@ from agent.model.actions import (
     RemoveMember,
 )
 from agent.model.cluster import Member
-from agent.model.fleet import Described, Fleet, Group, Transition
+from agent.model.fleet import Fleet, FleetDescription, Group, Transition
 from agent.model.ids import InstanceId, MemberId
 from tests.decide.examples import (
     MEMBERS,
@@ -95,7 +95,7 @@ def test_two_voters_that_were_lost_at_once_are_replaced(
 ) -> None:
     listed = weighted(fleet(*map(instance, instances)))
     assert voters_wanted(membership(*map(voter, voters), learner(D)), listed) == len(instances)
-    impaired = Described(listed.instances[1:], WEIGHTED, undescribed=((A, "InService"),))
+    impaired = FleetDescription(listed.instances[1:], WEIGHTED, undescribed=((A, "InService"),))
     assert voters_wanted(membership(*map(voter, voters), learner(D)), impaired) == len(instances)
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from agent.decide.recovery.loss import NotProven, judge_loss
 from agent.model.actions import Blocker, CreateGeneration, PromoteMember, RemoveMember, Wait
-from agent.model.fleet import Described, Group, Instance, InstanceState
+from agent.model.fleet import FleetDescription, Group, Instance, InstanceState
 from agent.model.hold import Hold
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory, remember
@@ -37,7 +37,7 @@ TERMINATED, SHUTTING_DOWN = InstanceState.TERMINATED, InstanceState.SHUTTING_DOW
 
 
 def unlisted(*instances: Instance, desired: int = 3) -> Unlisted:
-    told = Described(tuple(sorted(instances, key=lambda each: each.id)), (Group("group", desired),))
+    told = FleetDescription(tuple(sorted(instances, key=lambda each: each.id)), (Group("group", desired),))
     return Unlisted(UnknownReason.FAILED, "EC2 lists no instances", told)
 
 
@@ -47,7 +47,7 @@ def without_b(*told: Instance) -> Example:
 
 
 def test_it_is_unknown_to_everything_that_reads_a_fleet() -> None:
-    trouble = NoListing(UnknownReason.FAILED, "out", Described((instance(A),), ()))
+    trouble = NoListing(UnknownReason.FAILED, "out", FleetDescription((instance(A),), ()))
     assert isinstance(trouble.unknown, Unknown)
     told = described(trouble.unknown)
     assert told is not None
@@ -85,7 +85,7 @@ def test_a_learner_is_promoted() -> None:
     )
     assert example.action == PromoteMember(MEMBERS[C])
     later = example.seeing(fleet=Unknown(UnknownReason.NOT_ASKED))
-    told = later.remembering(described=Described((instance(C),), (Group("group", 3),)), described_at=NOW)
+    told = later.remembering(described=FleetDescription((instance(C),), (Group("group", 3),)), described_at=NOW)
     assert told.action == PromoteMember(MEMBERS[C])
 
 
@@ -113,7 +113,7 @@ def test_news_of_some_is_added_to_the_last_whole_listing() -> None:
     assert memory.fleet.desired_capacity == 5
     assert memory.fleet_read_at == A_MINUTE_AGO, "that was the last whole one"
     assert memory.ended_since == {B: NOW, E: LONG_AGO}, "EC2 knows D again, and says nothing of E"
-    assert memory.last_told == (memory.described, NOW)
+    assert memory.last_described == (memory.described, NOW)
 
 
 def test_some_instances_never_become_a_fleet() -> None:
@@ -126,7 +126,7 @@ def test_some_instances_never_become_a_fleet() -> None:
 
 def test_a_hold_by_a_tag_of_the_group_counts() -> None:
     held = Group("group", 3, Hold("a tag", "we move the volumes"))
-    told = Described((instance(A), instance(B, TERMINATED)), (held,))
+    told = FleetDescription((instance(A), instance(B, TERMINATED)), (held,))
     example = without_b().seeing(fleet=Unlisted(UnknownReason.FAILED, "", told))
     assert isinstance(example.action, Wait)
     new = example.remembering(fleet=None, described=told, described_at=NOW)

@@ -44,7 +44,7 @@ def test_they_stop_neither_a_restart_nor_an_instance_that_ends() -> None:
 def test_without_its_location_a_cluster_is_joined_only_if_ec2_knows_a_member() -> None:
     here, elsewhere = about_to_join().seeing(location=TIMEOUT), fleet(instance(D))
     assert isinstance(here.action, AddLearner)
-    assert here.seeing(fleet=elsewhere).remembering(fleet=elsewhere).action == Wait(Blocker.IGNORANCE)
+    assert here.seeing(fleet=elsewhere).remembering(fleet=elsewhere).action == Wait(Blocker.UNKNOWN_FACT)
 
 
 def test_an_older_etcd_does_not_start_on_data_of_an_unknown_version() -> None:
@@ -61,7 +61,7 @@ def test_an_invalid_document_that_recovery_needs_raises_an_alert(lost: Example, 
     assert unfiled.seeing(**{document: TIMEOUT}).action == Wait(Blocker.QUORUM)
     alert = unfiled.seeing(**{document: INVALID}).action
     assert isinstance(alert, AlertOperator)
-    assert alert.reason is Reason.GARBLED_RECORD
+    assert alert.reason is Reason.MALFORMED_RECORD
 
 
 def test_a_founder_whose_flags_turn_out_to_be_refused_gives_up_its_claim() -> None:

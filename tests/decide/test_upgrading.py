@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from agent.decide import Reads, facts_to_read
-from agent.decide.upgrade.rules import changes_the_version, wants_a_snapshot_first
+from agent.decide.upgrade.rules import changes_version, needs_snapshot_listing
 from agent.model.actions import (
     AddLearner,
     AlertOperator,
@@ -139,10 +139,10 @@ class TestAFreshSnapshot:
         assert example.action == Wait(Blocker.UPGRADE)
 
     def test_only_who_is_newer_asks_for_the_list(self) -> None:
-        assert wants_a_snapshot_first(newcomer(NEW, OLD, OLD).o)
-        assert not wants_a_snapshot_first(newcomer(NEW, NEW, NEW).o)
-        assert not wants_a_snapshot_first(newcomer(NEW, OLD, OLD).seeing(membership=TIMEOUT).o)
-        assert not wants_a_snapshot_first(newcomer(NEW, OLD, OLD).seeing(etcd_version=NOT_ASKED).o)
+        assert needs_snapshot_listing(newcomer(NEW, OLD, OLD).o)
+        assert not needs_snapshot_listing(newcomer(NEW, NEW, NEW).o)
+        assert not needs_snapshot_listing(newcomer(NEW, OLD, OLD).seeing(membership=TIMEOUT).o)
+        assert not needs_snapshot_listing(newcomer(NEW, OLD, OLD).seeing(etcd_version=NOT_ASKED).o)
 
 
 class TestARestart:
@@ -249,7 +249,7 @@ class TestPatchLevels:
     def test_the_version_that_wrote_the_data_restarts(self, data: str, last: str | None) -> None:
         example = stopped("3.6.2", data, "3.5.27", "3.5.27").seeing(last_run=last, snapshots=())
         assert isinstance(example.action, StartEtcd)
-        assert not changes_the_version(example.o)
+        assert not changes_version(example.o)
 
     def test_a_change_to_a_bad_patch_is_refused_unless_the_quorum_may_need_the_member(self) -> None:
         example = stopped("3.6.2", "3.6.0", NEWER, NEWER).seeing(last_run=NEWER)
@@ -324,7 +324,9 @@ class TestADowngrade:
         added = told.with_an_entry().seeing(etcd_version=NEW, data_version=None, answers=running(NEWER, NEWER))
         assert saying(added, downgrade_to="3.5.0", storage_version="3.5.0").action == EndDowngrade()
         assert isinstance(saying(added, storage_version="3.5.0").action, StartEtcd)
-        assert newcomer(NEW, NEW, NEW).objections_to(EndDowngrade()) == ("cannot confirm that this member is unstarted",)
+        assert newcomer(NEW, NEW, NEW).objections_to(EndDowngrade()) == (
+            "cannot confirm that this member is unstarted",
+        )
 
     def test_the_leaders_agent_takes_a_snapshot_once_no_member_could_restore_the_newest(self) -> None:
         newer = told.manifest(etcd_version=NEWER)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.model.versions import LINES, never_use, number_of
+from agent.model.versions import LINES, fatal_bug, number_of
 from tests.delivery.releases import ARCH, Releases, fake_etcd
 from tests.etcd_versions import INSTALLER, PRODUCTION_LINE
 
@@ -96,7 +96,7 @@ def test_a_binary_that_is_not_what_it_is_called_is_refused(tmp_path: Path, relea
 def test_it_judges_versions_as_the_agent_does(number: tuple[int, int, int], tmp_path: Path, releases: Releases) -> None:
     version = ".".join(map(str, number))
     acceptable = any(line.minor == number[:2] and number >= line.minimum for line in LINES)
-    usable = never_use(version) is None
+    usable = fatal_bug(version) is None
     found = fake_etcd(tmp_path / "bin", version)
     for where in ((), ("--into", str(tmp_path / "into")), ("--into", str(found))):
         unnamed = install("--from", "path", *where, releases=releases, path=found)

@@ -10,7 +10,7 @@ from typing import Any
 
 from agent.aws.bucket_lifecycle import expiring_rule
 from agent.aws.permissions import policy
-from agent.daemon.wiring import scope_of
+from agent.daemon.wiring import iam_scope
 from agent.settings.schema import Settings
 from tests.render_policy import AUTHORITY, MODULE, TEMPLATE, rendered, rendered_for_an_authority
 
@@ -43,7 +43,7 @@ def test_the_roles_policy_is_what_iam_policy_prints_for_the_instances_settings(t
     config.write_text(filled((MODULE / "config.toml.tftpl").read_text()))
     settings = Settings.load(config)
     theirs: dict[str, Any] = json.loads(filled(TEMPLATE.read_text()))
-    assert theirs == policy(scope_of(settings))
+    assert theirs == policy(iam_scope(settings))
 
 
 def test_with_an_authority_the_role_has_two_policies_which_are_what_iam_policy_prints(tmp_path: Path) -> None:
@@ -56,7 +56,7 @@ def test_with_an_authority_the_role_has_two_policies_which_are_what_iam_policy_p
     settings = Settings.load(config)
     assert settings.tls.mode == "ca"
     both = [json.loads(filled(each.read_text()))["Statement"] for each in (TEMPLATE, AUTHORITY)]
-    assert [*both[0], *both[1]] == policy(scope_of(settings))["Statement"]
+    assert [*both[0], *both[1]] == policy(iam_scope(settings))["Statement"]
 
 
 def test_the_instances_settings_are_settings_of_the_agents() -> None:

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from agent.aws.errors import AlreadyThere, Asked, NotFound, NotSupported
+from agent.aws.errors import AlreadyExists, ApiCall, NotFound, NotSupported
 from agent.aws.objects import Objects
-from agent.aws.permissions import NEEDS, Scope
+from agent.aws.permissions import PERMISSIONS, Scope
 from agent.aws.session import Aws
 from agent.doctor.finding import Finding, Level
 from agent.doctor.judging import bucket, discovery, permissions
@@ -213,7 +213,7 @@ def test_a_denial_fails_and_what_was_not_tried_is_said() -> None:
     assert "WriteHold, UseKey" in found[-1].found
 
 
-Answer = Callable[[Asked, Mapping[str, Any]], Mapping[str, Any]]
+Answer = Callable[[ApiCall, Mapping[str, Any]], Mapping[str, Any]]
 
 
 class Told(Aws):
@@ -224,16 +224,16 @@ class Told(Aws):
         self.answer = answer
         self.heard: list[tuple[str, Mapping[str, Any]]] = []
 
-    def call(self, asked: Asked, **parameters: Any) -> Mapping[str, Any]:
+    def call(self, asked: ApiCall, **parameters: Any) -> Mapping[str, Any]:
         self.heard.append((asked.operation, parameters))
         return self.answer(asked, parameters)
 
 
-def as_aws(asked: Asked, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
+def as_aws(asked: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
     """Everything is allowed, and nothing of what the doctor names is there."""
     match asked.operation:
         case "PutObject" if "IfNoneMatch" in parameters:
-            raise AlreadyThere("412")
+            raise AlreadyExists("412")
         case "PutObject" | "AbortMultipartUpload":
             raise NotFound("404")
         case "CompleteLifecycleAction" | "RecordLifecycleActionHeartbeat" | "SetInstanceProtection":
@@ -274,7 +274,7 @@ SIGNING = {"CreateAuthority", "UseAuthorityKey"}
 
 def test_every_statement_is_tried_or_said_not_to_be() -> None:
     outcomes = tried(Told(as_aws))
-    assert list(outcomes) == [each.sid for each in NEEDS if EVERYTHING.has(each.only) and not each.shown_only]
+    assert list(outcomes) == [each.sid for each in PERMISSIONS if EVERYTHING.has(each.only) and not each.informational]
     untried = {sid for sid, outcome in outcomes.items() if outcome is Outcome.UNTRIED}
     assert untried == set(outcomes) - set(looking.ATTEMPTS)
     assert untried >= {"WriteHold", "DeleteSnapshots"}
@@ -311,10 +311,10 @@ def test_a_store_that_may_ignore_conditions_is_written_to_by_none(precondition: 
 
 
 def test_a_denial_is_told_apart_from_trouble() -> None:
-    def denied(asked: Asked, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
+    def denied(asked: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
         raise Refused(f"{asked} was denied")
 
-    def throttled(asked: Asked, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
+    def throttled(asked: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
         raise Unavailable(UnknownReason.THROTTLED, "slow down")
 
     def why(outcome: Outcome | Unknown) -> UnknownReason | None:
@@ -336,7 +336,7 @@ def test_a_denial_is_told_apart_from_trouble() -> None:
 
 @pytest.mark.parametrize(("denied", "missing"), [("GetObject", "ReadObjects"), ("PutObject", "WriteOnce")])
 def test_a_probe_that_may_not_be_read_says_nothing_of_who_may_write_it(denied: str, missing: str) -> None:
-    def answer(asked: Asked, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
+    def answer(asked: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
         if asked.operation == denied:
             raise Refused(f"{asked} was denied")
         return as_aws(asked, parameters)
@@ -348,13 +348,13 @@ def test_a_probe_that_may_not_be_read_says_nothing_of_who_may_write_it(denied: s
 @pytest.mark.parametrize(
     ("put", "expected"),
     [
-        (AlreadyThere("412"), Precondition.HONOURED),
+        (AlreadyExists("412"), Precondition.HONOURED),
         (NotSupported("501"), Precondition.IGNORED),
         (None, Precondition.IGNORED),
     ],
 )
 def test_the_probe_is_written_with_its_own_bytes(put: Exception | None, expected: Precondition) -> None:
-    def answer(asked: Asked, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
+    def answer(asked: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
         if asked.operation == "GetObject":
             return {"Body": b'{"probe": 1}\n'}
         assert parameters["Body"] == b'{"probe": 1}\n'
@@ -366,7 +366,7 @@ def test_the_probe_is_written_with_its_own_bytes(put: Exception | None, expected
 
 
 def test_without_a_probe_nothing_is_written() -> None:
-    def answer(asked: Asked, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
+    def answer(asked: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
         assert asked.operation == "GetObject"
         raise NotFound("404")
 
@@ -374,7 +374,7 @@ def test_without_a_probe_nothing_is_written() -> None:
 
 
 def test_rules_that_are_not_there_are_none() -> None:
-    def answer(asked: Asked, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
+    def answer(asked: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
         raise NotFound("404")
 
     seen = looking.bucket(Objects(Told(answer), "acme", "etcd", "prod"))

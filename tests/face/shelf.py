@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from agent.bucket.snapshot_inspection import inspected
+from agent.bucket.snapshot_inspection import inspect_file
 from agent.bucket.snapshot_stream import Uploaded
 from agent.cli.progress import OnBytes
-from agent.model.faults import Trouble
+from agent.model.faults import CallError
 from agent.model.generation import Exclusion, FiledReport, Formed, GenerationRecord
 from agent.model.ids import GenerationNumber
-from agent.model.snapshot import Inspection, Listed, Manifest, Origin, RestoreTestRecord, SnapshotName
+from agent.model.snapshot import BackupInspection, ListedSnapshot, Manifest, Origin, RestoreTestRecord, SnapshotName
 
 
 @dataclass
@@ -20,8 +20,8 @@ class Shelf:
     """Reads answer what is here; writes are kept in `written`."""
 
     record: GenerationRecord | None = None
-    listed: tuple[Listed, ...] = ()
-    manifests: dict[SnapshotName, Manifest | Trouble] = field(default_factory=dict)
+    listed: tuple[ListedSnapshot, ...] = ()
+    manifests: dict[SnapshotName, Manifest | CallError] = field(default_factory=dict)
     words: dict[SnapshotName, str] = field(default_factory=dict)
     drill: RestoreTestRecord | None = None
     filed: tuple[FiledReport, ...] = ()
@@ -53,12 +53,12 @@ class Shelf:
         self.written.append(record)
         return self.wins
 
-    def snapshots(self) -> tuple[Listed, ...]:
+    def snapshots(self) -> tuple[ListedSnapshot, ...]:
         return self.listed
 
     def manifest(self, name: SnapshotName) -> Manifest | None:
         found = self.manifests.get(name)
-        if isinstance(found, Trouble):
+        if isinstance(found, CallError):
             raise found
         return found
 
@@ -79,10 +79,10 @@ class Shelf:
 class Store:
     """What is in `trouble` is raised; everything else is sound."""
 
-    trouble: dict[SnapshotName, Trouble] = field(default_factory=dict)
+    trouble: dict[SnapshotName, CallError] = field(default_factory=dict)
     database: bytes = b""
-    no_room: Trouble | OSError | None = None
-    holds: Inspection = field(default_factory=Inspection)
+    no_room: CallError | OSError | None = None
+    holds: BackupInspection = field(default_factory=BackupInspection)
     read: list[SnapshotName] = field(default_factory=list)
     adopted: list[tuple[str, SnapshotName]] = field(default_factory=list)
     committed: list[Manifest] = field(default_factory=list)
@@ -93,8 +93,8 @@ class Store:
         if manifest.name in self.trouble:
             raise self.trouble[manifest.name]
 
-    def inspect(self, backup: Manifest | str, on_bytes: OnBytes) -> Inspection:
-        return inspected(backup, Inspection(), self._fetch) if isinstance(backup, str) else self.holds
+    def inspect(self, backup: Manifest | str, on_bytes: OnBytes) -> BackupInspection:
+        return inspect_file(backup, BackupInspection(), self._fetch) if isinstance(backup, str) else self.holds
 
     def _fetch(self, into: Path) -> None:
         if self.no_room is not None:

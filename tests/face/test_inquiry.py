@@ -9,7 +9,7 @@ from typing import Any
 
 from agent.cli.read_recovery_report import read_recovery_report
 from agent.decide.recovery.loss import NotProven
-from agent.decide.recovery.report import Life, life_of
+from agent.decide.recovery.report import Liveness, liveness_of
 from tests.decide.examples import IPS, NOW, A, B, C, a_healthy_three, fleet, instance, me, record
 
 
@@ -25,8 +25,8 @@ def test_without_a_record_an_etcd_that_tells_us_nothing_may_be_a_cluster() -> No
         me=me(A),
         peer_url=lambda address: f"http://{address}:2380",
     )
-    life, why = life_of(read_recovery_report(post))
-    assert life is Life.UNTOLD
+    life, why = liveness_of(read_recovery_report(post))
+    assert life is Liveness.UNTOLD
     assert B in why
 
 

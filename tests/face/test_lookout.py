@@ -13,7 +13,7 @@ from agent.cli.status import status_lines
 from agent.daemon.hazard_watch import FIRST_DELAY, INTERVAL, HazardWatch, count_refusals_separately
 from agent.model.faults import Refused
 from agent.model.fleet import Fleet, Group
-from agent.model.hazards import GroupSettings, Hazard, Range, Seen
+from agent.model.hazards import AwsSettings, GroupSettings, Hazard, HealthyRange
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
 from agent.system.clock import SystemClock
@@ -23,8 +23,10 @@ from agent.telemetry.reporter import Reporter
 from tests.telemetry.test_teller import HEALTHY, POLICY, round_of, value
 
 ETCD = Group("etcd", 3)
-WELL = Seen((GroupSettings("etcd", 3, deletion_protection="prevent-all-deletion"),))
-HARMFUL = Seen((GroupSettings("etcd", 3, policy=Range(0, 100), deletion_protection="prevent-all-deletion"),))
+WELL = AwsSettings((GroupSettings("etcd", 3, deletion_protection="prevent-all-deletion"),))
+HARMFUL = AwsSettings(
+    (GroupSettings("etcd", 3, policy=HealthyRange(0, 100), deletion_protection="prevent-all-deletion"),)
+)
 DENIED = Unknown(UnknownReason.DENIED, 'was denied: add {"Sid":"SeeHazards"}')
 
 
@@ -41,12 +43,14 @@ class Paused(SystemClock):
         return 0.5
 
 
-def looked(answers: list[Seen | Exception], groups: list[Collection[Group] | None]) -> tuple[list[object], Paused]:
+def looked(
+    answers: list[AwsSettings | Exception], groups: list[Collection[Group] | None]
+) -> tuple[list[object], Paused]:
     """What was told in as many rounds as there are groups, and the pauses between them."""
     told: list[object] = []
     clock, left = Paused(), list(answers)
 
-    def look(groups: Collection[Group]) -> Seen:
+    def look(groups: Collection[Group]) -> AwsSettings:
         assert groups == (ETCD,)
         answer = left.pop(0)
         if isinstance(answer, Exception):

@@ -24,7 +24,7 @@ from agent.cli import main as cli
 from agent.daemon.wiring import BucketClients, bucket_only
 from agent.etcd.client import EtcdClient
 from agent.host.scratch_etcd import scratch_etcd
-from agent.model.generation import GenerationRecord, Holding, Report
+from agent.model.generation import GenerationRecord, Report, ReportedData
 from agent.model.ids import GenerationNumber, InstanceId, PeerUrl
 from agent.model.snapshot import Manifest, Origin, SnapshotName
 from agent.settings.schema import Settings
@@ -99,7 +99,7 @@ class Desk:
 
     def report(self, name: InstanceId) -> None:
         address = PeerUrl(f"http://10.0.0.{int(name[-2:], 16)}:2380")
-        self.side.bucket.file_report(ONE, Report(name, address, "boot", Holding.NONE))
+        self.side.bucket.file_report(ONE, Report(name, address, "boot", ReportedData.NONE))
 
     def snapshot(self, revision: int, minute: int = 0) -> SnapshotName:
         name = SnapshotName(ONE, revision, datetime(2026, 1, 1, 12, minute, tzinfo=UTC))

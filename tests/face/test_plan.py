@@ -18,7 +18,7 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
 from agent.model.round import Round
 from agent.model.snapshot import SnapshotName
-from agent.model.work import Ended, RestoreTest, Working
+from agent.model.work import RestoreTest, TaskEnded, TaskRunning
 from agent.telemetry import describe
 from agent.telemetry.recovery import judge
 from tests.decide.examples import (
@@ -119,7 +119,7 @@ def test_objections_are_shown() -> None:
 
 def test_status_says_the_same_of_the_running_agent() -> None:
     played = planned(OURS)
-    found = list(status_lines(describe.whole_round(played, judge(played, a_lost_three(A).policy))))
+    found = list(status_lines(describe.round_status(played, judge(played, a_lost_three(A).policy))))
     assert f"    recovery waits  {D}: EC2 says running, and it has not reported" in found
     assert "   no quorum since  2026-01-01T10:00:00+00:00" in found
     assert A_MINUTE_AGO != HOURS_AGO
@@ -128,9 +128,9 @@ def test_status_says_the_same_of_the_running_agent() -> None:
 def test_status_shows_the_hint_the_work_and_what_is_unknown() -> None:
     name: SnapshotName = snapshot_name()
     example = a_healthy_three().seeing(
-        work=Working(RestoreTest(name), NOW, 5_000_000), fleet=a_lost_three().o.membership
+        work=TaskRunning(RestoreTest(name), NOW, 5_000_000), fleet=a_lost_three().o.membership
     )
-    status = describe.whole_round(seen(example), None)
+    status = describe.round_status(seen(example), None)
     status["decision"]["details"] = {"hint": "look"}
     found = list(status_lines(status))
     assert "        what to do  look" in found
@@ -147,7 +147,7 @@ def test_status_before_the_first_round() -> None:
 
 
 def test_ended_work_is_told_with_its_outcome() -> None:
-    ended = Ended(RestoreTest(snapshot_name()), NOW, NOW)
+    ended = TaskEnded(RestoreTest(snapshot_name()), NOW, NOW)
     assert describe.work(ended)["outcome"] == "done"
     assert describe.work(ended)["task"] == "Drill"
 
@@ -163,8 +163,8 @@ def test_a_command_that_would_disturb_the_agent_is_refused() -> None:
 def test_a_hold_is_shown_above_the_decision() -> None:
     held = seen(a_healthy_three().remembering(hold=Hold("anna", "we move the volumes", NOW)))
     assert "              HELD  held by anna since 2026-01-01T12:00:00Z: we move the volumes" in lines(held)
-    told = describe.whole_round(held, None)
+    told = describe.round_status(held, None)
     assert "              HELD  by anna: we move the volumes" in list(status_lines(told))
-    assert not any("HELD" in each for each in status_lines(describe.whole_round(seen(a_healthy_three()), None)))
+    assert not any("HELD" in each for each in status_lines(describe.round_status(seen(a_healthy_three()), None)))
     unread = seen(a_healthy_three().remembering(hold=Unknown(UnknownReason.TIMEOUT, "no answer")))
-    assert describe.whole_round(unread, None)["hold"]["unknown"]["why"] == "timeout"
+    assert describe.round_status(unread, None)["hold"]["unknown"]["why"] == "timeout"

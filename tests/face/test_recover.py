@@ -19,7 +19,7 @@ from agent.model.generation import Exclusion, GenerationRecord
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
 from agent.model.observation import Me
-from agent.model.snapshot import ELSEWHERE, Inspection, Listed, Origin
+from agent.model.snapshot import IMPORTED_GENERATION, BackupInspection, ListedSnapshot, Origin
 from tests.decide.examples import (
     POSITION,
     A,
@@ -144,7 +144,7 @@ def test_an_archived_newest_snapshot_is_taken_by_no_order_and_the_older_one_by_i
 
 
 def test_the_blockers_are_one_a_line(capsys: pytest.CaptureFixture[str]) -> None:
-    case = two_of_three_unknown().writing_off((excluded(C),))
+    case = two_of_three_unknown().with_exclusions((excluded(C),))
     with pytest.raises(Refused, match="--exclude"):
         Desk([case]).recover(source="survivor")
     out = capsys.readouterr().out.splitlines()
@@ -238,7 +238,7 @@ IN_GLACIER = Archived("acme", f"etcd/prod/{NAME.data_key}", "GLACIER")
     ],
 )
 def test_without_survivors_a_source_must_be_named_and_what_the_agents_do_is_shown(
-    listed: tuple[Listed, ...], outlook: str, dry_run: bool, capsys: pytest.CaptureFixture[str]
+    listed: tuple[ListedSnapshot, ...], outlook: str, dry_run: bool, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Scripts go on to `--from` by this refusal's exit code."""
     desk = Desk([case_of(with_nobody_left().seeing(snapshots=listed, manifest=manifest() if listed else None))])
@@ -446,7 +446,7 @@ def test_a_file_is_taken_in_before_the_record_names_it() -> None:
     desk = Desk([case_of(with_nobody_left())], store=Store(no_room=FULL))
     assert desk.recover(source=URL) == 0
     ((url, name),) = desk.store.adopted
-    assert (url, name.generation, name.revision) == (URL, ELSEWHERE, 0)
+    assert (url, name.generation, name.revision) == (URL, IMPORTED_GENERATION, 0)
     (made,) = desk.store.committed
     assert (made.origin, made.etcd_version, made.sha256) == (Origin.IMPORT, "unknown", "ab" * 32)
     assert type(made).from_json(made.to_json()) == made
@@ -474,7 +474,7 @@ def test_a_file_whose_record_was_refused_is_restored_by_nobody() -> None:
 
 @pytest.mark.parametrize("dry_run", [True, False])
 def test_a_living_cluster_is_not_replaced_from_a_backup_over_the_quota(dry_run: bool) -> None:
-    desk = Desk([ALIVE], store=Store(holds=Inspection(3 << 30)))
+    desk = Desk([ALIVE], store=Store(holds=BackupInspection(3 << 30)))
     with pytest.raises(Refused, match=r"3072.0 MiB .* 2048.0 MiB.* etcd.quota_backend_bytes"):
         desk.recover(CERTAIN, source="latest", dry_run=dry_run)
     assert desk.shelf.written == []

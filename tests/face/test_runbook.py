@@ -41,7 +41,7 @@ def test_a_hint_that_is_pasted_is_found_in_its_entry(saying: sayings.Saying) -> 
 @pytest.mark.parametrize("blocker", list(Blocker), ids=str)
 def test_every_wait_has_an_entry(blocker: Blocker) -> None:
     entry = ENTRIES[f"waiting-{blocker}"]
-    if said()[f"waiting-{blocker}"] or blocker is Blocker.VETO:
+    if said()[f"waiting-{blocker}"] or blocker is Blocker.SAFETY_CHECK:
         for part in ("**Means**", "**Lasts**", "**Do**"):
             assert part in entry, part
 

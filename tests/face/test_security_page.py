@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from agent.aws.permissions import NEEDS
+from agent.aws.permissions import PERMISSIONS
 from agent.model.actions import Reason
 from agent.settings.schema import DECLARED
 from tests.pages import ROOT
@@ -14,7 +14,7 @@ MODULE = "".join(path.read_text(encoding="utf-8") for path in (ROOT / "terraform
 
 
 def test_each_statement_of_the_role_is_judged_and_none_is_invented() -> None:
-    ours = {need.sid for need in NEEDS}
+    ours = {need.sid for need in PERMISSIONS}
     buckets = set(re.findall(r'sid += "(\w+)"', MODULE))
     named = {each for each in re.findall(r"`([A-Z][A-Za-z]+)`", PAGE) if not each.startswith("Etcd")} - {"Terminated"}
     assert ours <= named, f"say what {ours - named} lets a thief do"

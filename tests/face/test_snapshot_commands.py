@@ -15,7 +15,7 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
 from agent.model.policy import Policy
-from agent.model.snapshot import Listed, Manifest, Origin, RestoreTestRecord, RestoreTestResult, SnapshotName
+from agent.model.snapshot import ListedSnapshot, Manifest, Origin, RestoreTestRecord, RestoreTestResult, SnapshotName
 from tests.decide.examples import A, B, a_snapshot, manifest, record, snapshot_name, the_next
 from tests.face.shelf import Shelf, Store, Taker
 
@@ -24,7 +24,7 @@ TORN, BAD, OTHER = snapshot_name(900, minutes_ago=1), snapshot_name(750), snapsh
 POLICY = Policy(cluster="prod", keep_newest=1, keep_hourly=0, keep_daily=0)
 
 
-def shelf(*extra: Listed, **changes: Any) -> Shelf:
+def shelf(*extra: ListedSnapshot, **changes: Any) -> Shelf:
     """Two sound ones, one that somebody found bad, and an upload that broke off or is under way."""
     listed = (a_snapshot(OLD), a_snapshot(BAD, bad=True), a_snapshot(NEW), a_snapshot(TORN, committed=False), *extra)
     found = Shelf(

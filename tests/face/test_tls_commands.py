@@ -11,9 +11,9 @@ import pytest
 from agent.aws.permissions import policy
 from agent.cli.main import main
 from agent.cli.tls import Handshakes, Unchecked, first_unused, issue_client, next_step
-from agent.daemon.wiring import scope_of
+from agent.daemon.wiring import iam_scope
 from agent.lab.iam import Request, allowed
-from agent.model.certificates import Authorities, Issued
+from agent.model.certificates import Authorities, IssuedCertificates
 from agent.model.faults import Refused
 from agent.settings.schema import Settings
 from agent.tls.authorities import Keys
@@ -86,7 +86,7 @@ def test_mistakes_of_issue(words: tuple[str, ...], said: str, capsys: pytest.Cap
 
 def test_an_authority_that_was_lost_is_followed_by_a_newer_one() -> None:
     """Members take an older one for a late answer, until their certificates are worn: and then they would part."""
-    issued = Issued(BOTH, "i-a", "10.0.0.1", NOW, NOW, NOW)
+    issued = IssuedCertificates(BOTH, "i-a", "10.0.0.1", NOW, NOW, NOW)
     assert first_unused(issued, None) == 3
     assert first_unused(issued, 7) == 7
     for wanted in (1, 2):
@@ -114,7 +114,7 @@ def may_the_role_make(number: int, folder: Path) -> bool:
     config.write_text('[cluster]\nname = "prod"\n[storage]\nbucket = "acme-etcd"\n[tls]\nmode = "ca"\n')
     arn = f"arn:aws:ssm:eu-west-1:123456789012:parameter/etcd-asg-agent/prod/{number:06d}/authority"
     asked = Request("ssm:PutParameter", arn, {"ssm:overwrite": ["false"]})
-    return allowed(asked, policy(scope_of(Settings.load(config)))["Statement"])
+    return allowed(asked, policy(iam_scope(Settings.load(config)))["Statement"])
 
 
 @pytest.mark.parametrize(("page", "entry"), [("operate.md", "### no-authority"), ("tls.md", "**Keep people from")])

@@ -59,11 +59,11 @@ def write_off_a_majority(lab: Lab) -> tuple[Instance, tuple[Instance, ...], int]
         lab.stop(each.id)
     excluding = [word for each in stopped for word in ("--exclude", each.id)]
 
-    def written_off() -> bool:
+    def excluded_ids() -> bool:
         """Refused as long as the agents have not seen for themselves that there is no leader."""
         return on_machine(lab, survivor, "recover", *excluding, "--why", "a test", "--yes").returncode == 0
 
-    wait_until(written_off, 40, "the two are written off", every_s=0.5)
+    wait_until(excluded_ids, 40, "the two are written off", every_s=0.5)
     record = wait_formed(lab, generation + 1)
     assert list(record["founders"]) == [survivor.id]
     assert sorted(record["cause"]["evidence"]["excluded"]) == sorted(each.id for each in stopped)

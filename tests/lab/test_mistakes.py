@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from agent.decide.membership.healing import LOOP
+from agent.decide.membership.healing import CRASH_LOOP
 from agent.lab.client import Instance, Lab
 from agent.lab.ledger import Ledger
 from tests.etcd_versions import LINES, of_line
@@ -113,7 +113,9 @@ def test_a_refused_flag_says_nothing_against_the_data(make_lab: MakeLab) -> None
     lab.reboot(victim.id)
     wait_alert(victim, 'invalid value "10MB" for ETCD_MAX_REQUEST_BYTES')
     log = victim.disk / "etcd.log"
-    wait_until(lambda: log.read_text().count("failed to verify flags") > LOOP + 1, 120, "more starts than data gets")
+    wait_until(
+        lambda: log.read_text().count("failed to verify flags") > CRASH_LOOP + 1, 120, "more starts than data gets"
+    )
     assert not acted(victim, "RemoveMember", since)
     lab.change(settings=SETTINGS | {"etcd": {"extra": {}}})
     lab.reboot(victim.id)

@@ -25,7 +25,7 @@ import pytest
 from agent.lab.client import Instance, Lab
 from agent.lab.foundation import OPERATOR
 from agent.lab.spec import LabSpec
-from agent.tls.handshake import shown_at
+from agent.tls.handshake import read_handshake
 from agent.tls.signing import issuer_of
 from tests.etcd_versions import LINES, of_line
 from tests.lab.conftest import MakeLab
@@ -133,7 +133,7 @@ def all_members(lab: Lab, **wanted: list[int]) -> bool:
 
 
 def shown(instance: Instance) -> bytes:
-    return shown_at(instance.address, 2379, timedelta(seconds=2)).certificate
+    return read_handshake(instance.address, 2379, timedelta(seconds=2)).certificate
 
 
 def etcd_pids(lab: Lab) -> dict[str, tuple[int, ...]]:

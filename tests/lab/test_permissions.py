@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from agent.aws.permissions import IMAGE, NEEDS, Only
+from agent.aws.permissions import IMAGE_CALLS, PERMISSIONS, Feature
 from agent.lab.client import Lab
 from agent.lab.spec import ROLE
 from tests.lab.conftest import MakeLab
@@ -32,12 +32,12 @@ EVERYTHING: dict[str, Any] = {**QUICK, "storage": {"kms_key_id": KEY}, "snapshot
 
 
 OPTIONAL = {
-    Only.WITH_PROTECTION,
-    Only.WITH_REPLACEMENT,
-    Only.WITH_NAMES,
-    Only.WITH_TARGETS,
-    Only.WITH_AN_AUTHORITY,
-    Only.WITH_ITS_OWN_KEY,
+    Feature.SCALE_IN_PROTECTION,
+    Feature.REPLACE_UNHEALTHY,
+    Feature.DNS_RECORDS,
+    Feature.LOAD_BALANCER,
+    Feature.CERTIFICATE_AUTHORITY,
+    Feature.AUTHORITY_KMS_KEY,
 }
 """Tried with settings of their own."""
 
@@ -121,9 +121,9 @@ def test_a_whole_life_with_exactly_the_printed_policy(make_lab: MakeLab) -> None
 
     assert denials(lab) == []
     made = {f"{call['service']}:{call['operation']}" for call in lab.calls() if call["caller"].startswith("i-")}
-    needed = [need for need in NEEDS if need.only not in OPTIONAL and not need.shown_only]
-    wanted = {call for need in needed for call in need.calls if not call.startswith("kms:")} - {*IMAGE}
-    shown = {call for need in NEEDS if need.shown_only for call in need.calls}
+    needed = [need for need in PERMISSIONS if need.only not in OPTIONAL and not need.informational]
+    wanted = {call for need in needed for call in need.calls if not call.startswith("kms:")} - {*IMAGE_CALLS}
+    shown = {call for need in PERMISSIONS if need.informational for call in need.calls}
     assert made <= wanted | shown
     seldom = {
         "s3:CreateMultipartUpload",  # large snapshots
@@ -235,7 +235,7 @@ TRIALS = {
 
 
 def test_every_statement_of_the_agents_own_calls_is_tried() -> None:
-    assert list(TRIALS) == [each.sid for each in NEEDS if not {*each.calls} <= {*IMAGE}]
+    assert list(TRIALS) == [each.sid for each in PERMISSIONS if not {*each.calls} <= {*IMAGE_CALLS}]
 
 
 @pytest.mark.long
@@ -253,5 +253,5 @@ def test_without_this_statement_one_line_names_it(sid: str, make_lab: MakeLab) -
         f"a line that names {sid}",
     )[0]
     assert "\n" not in said
-    others = {each.sid for each in NEEDS if each.sid != sid and named(lab, each.sid)}
+    others = {each.sid for each in PERMISSIONS if each.sid != sid and named(lab, each.sid)}
     assert not others, "and no other is named"

@@ -17,7 +17,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide.upkeep.snapshots import MOST_AT_ONCE
+from agent.decide.upkeep.snapshots import MAX_EXPIRED_PER_ROUND
 from agent.host.scratch_etcd import scratch_etcd
 from agent.lab import members
 from agent.lab.client import Instance, Lab
@@ -343,8 +343,10 @@ def test_more_than_a_thousand_objects_of_the_past_go_and_what_counts_and_what_is
         return len(set(past) & set(shelf.listed()))
 
     # some of those that go at once may be older generations' own
-    wait_until(lambda: still_there() <= MANY - MOST_AT_ONCE // 2, 40, "the oldest to go", every_s=2)
-    stays(lambda: still_there() >= MANY - 2 * MOST_AT_ONCE, 3, "no more than so many go in one round", every_s=1)
+    wait_until(lambda: still_there() <= MANY - MAX_EXPIRED_PER_ROUND // 2, 40, "the oldest to go", every_s=2)
+    stays(
+        lambda: still_there() >= MANY - 2 * MAX_EXPIRED_PER_ROUND, 3, "no more than so many go in one round", every_s=1
+    )
     pruned = on(fleet.instances()[0], "snapshot", "prune", "--json", "--dry-run")
     going = {SnapshotName.parse(name) for name in json.loads(pruned.stdout)["expired"]}
     left = set(shelf.sound())

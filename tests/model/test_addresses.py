@@ -4,7 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model.addresses import Family, Wanted, family_of, in_url, normal, reached_at, wanted
+from agent.model.addresses import (
+    Family,
+    RequiredFamily,
+    canonical_address,
+    family_of,
+    preferred_address,
+    url_host,
+    wanted,
+)
 from agent.model.ids import ClientUrl, PeerUrl
 from agent.model.policy import Policy
 
@@ -38,7 +46,7 @@ def test_the_reason_names_what_an_operator_can_set() -> None:
     assert AT_IPV4 in wanted("auto", AT_IPV4).because
     assert wanted("auto", AT_IPV4).because.endswith('unless etcd.address_family is set to "ipv6"')
     assert wanted("auto", AT_IPV6).because.endswith('unless etcd.address_family is set to "ipv4"')
-    assert wanted("auto", None) == Wanted()
+    assert wanted("auto", None) == RequiredFamily()
     assert [each.said for each in Family] == ["IPv4", "IPv6"]
 
 
@@ -47,12 +55,12 @@ def test_ipv6_stands_in_brackets() -> None:
     assert policy.client_url("10.0.0.5") == "https://10.0.0.5:2379"
     assert policy.client_url("2001:db8::5") == "https://[2001:db8::5]:2379"
     assert policy.metrics_url("2001:db8::5") == "http://[2001:db8::5]:2381"
-    assert in_url("etcd.internal") == "etcd.internal"
+    assert url_host("etcd.internal") == "etcd.internal"
 
 
 def test_one_address_has_one_spelling() -> None:
-    assert normal("2001:DB8:0:0::0005") == "2001:db8::5"
-    assert normal("etcd.internal") == "etcd.internal"
+    assert canonical_address("2001:DB8:0:0::0005") == "2001:db8::5"
+    assert canonical_address("etcd.internal") == "etcd.internal"
     assert PeerUrl("http://[2001:DB8:0:0::0005]:2380") == PeerUrl("http://[2001:db8::5]:2380")
     assert ClientUrl("http://[2001:DB8:0:0::0005]:2379") == "http://[2001:db8::5]:2379"
     assert PeerUrl("http://10.0.0.5:2380") == "http://10.0.0.5:2380"
@@ -71,6 +79,6 @@ def test_one_address_has_one_spelling() -> None:
 def test_others_are_reached_in_our_own_family_where_they_have_it(
     ipv4: str | None, ipv6: str | None, from_ipv4: str | None, from_ipv6: str | None
 ) -> None:
-    assert reached_at(ipv4, ipv6, Family.IPV4) == from_ipv4
-    assert reached_at(ipv4, ipv6, Family.IPV6) == from_ipv6
+    assert preferred_address(ipv4, ipv6, Family.IPV4) == from_ipv4
+    assert preferred_address(ipv4, ipv6, Family.IPV6) == from_ipv6
     assert family_of("10.0.0.5") is Family.IPV4

@@ -11,16 +11,16 @@ import pytest
 
 from agent.model.documents import Document
 from agent.model.generation import (
-    FIRST,
+    FIRST_GENERATION,
     Cause,
     Claim,
     Exclusion,
     Formed,
     GenerationRecord,
-    Holding,
     InitialSlot,
     LeaderView,
     Report,
+    ReportedData,
     SourceSnapshot,
 )
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
@@ -43,7 +43,9 @@ SEEDED = replace(
     seed=SourceSnapshot("snapshots/000003/00000000000000000812-20260101T120000Z.json", 812, "ab" * 32, "survivor i-a"),
 )
 FORMED = Formed(ClusterId(0xC1), {MemberId(0xB): B, MemberId(0xA): A})
-REPORT = Report(A, PeerUrl("https://10.0.1.5:2380"), "boot-1", Holding.INTACT, FIRST, ClusterId(0xC1), MemberId(0xA))
+REPORT = Report(
+    A, PeerUrl("https://10.0.1.5:2380"), "boot-1", ReportedData.INTACT, FIRST_GENERATION, ClusterId(0xC1), MemberId(0xA)
+)
 FULL_REPORT = replace(
     REPORT,
     sight=LeaderView.LEADER,
@@ -57,7 +59,7 @@ FULL_REPORT = replace(
     trouble="a checksum differs",
 )
 EXCLUSION = Exclusion(A, "its volume burned", "admin", datetime(2026, 1, 1, 13, tzinfo=UTC), LogEnd(7, 1000))
-EMPTY_REPORT = Report(A, PeerUrl("https://10.0.1.5:2380"), "boot-1", Holding.NONE)
+EMPTY_REPORT = Report(A, PeerUrl("https://10.0.1.5:2380"), "boot-1", ReportedData.NONE)
 
 
 @pytest.mark.parametrize(

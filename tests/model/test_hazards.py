@@ -9,11 +9,11 @@ import pytest
 
 from agent.model.hazards import (
     HAZARDS,
+    AwsSettings,
     GroupSettings,
     Hazard,
-    Range,
+    HealthyRange,
     Refresh,
-    Seen,
     Source,
     StatusCheck,
     by_reason,
@@ -23,9 +23,9 @@ from agent.model.hazards import (
 )
 from agent.model.known import Unknown, UnknownReason
 
-MODULES = GroupSettings("etcd", 3, policy=Range(100, 110), deletion_protection="prevent-all-deletion")
+MODULES = GroupSettings("etcd", 3, policy=HealthyRange(100, 110), deletion_protection="prevent-all-deletion")
 """As the Terraform module makes it."""
-LOOSE = replace(MODULES, holds_leavers=False)
+LOOSE = replace(MODULES, has_terminating_hook=False)
 DENIED = Unknown(UnknownReason.DENIED, "add SeeHazards")
 LIVE = StatusCheck("asc-1", "http", 9379, "/livez", ("i-1", "i-2"))
 SUPPRESSION = "aws ec2 enable-application-status-check-suppression --instance-ids i-1 i-2"
@@ -34,8 +34,8 @@ DISSOCIATION = (
 )
 
 
-def seen(group: GroupSettings = MODULES, *, launches_first: bool | Unknown = False) -> Seen:
-    return Seen((group,), launches_first)
+def seen(group: GroupSettings = MODULES, *, launches_first: bool | Unknown = False) -> AwsSettings:
+    return AwsSettings((group,), launches_first)
 
 
 HARMFUL = [
@@ -55,10 +55,10 @@ HARMFUL = [
     ),
     (
         Hazard.MAINTENANCE_POLICY,
-        seen(replace(MODULES, policy=Range(0, 100))),
+        seen(replace(MODULES, policy=HealthyRange(0, 100))),
         "MinHealthyPercentage=100,MaxHealthyPercentage=110",
     ),
-    (Hazard.MAINTENANCE_POLICY, seen(replace(MODULES, policy=Range(100, 200))), "MaxHealthyPercentage=110"),
+    (Hazard.MAINTENANCE_POLICY, seen(replace(MODULES, policy=HealthyRange(100, 200))), "MaxHealthyPercentage=110"),
     (Hazard.REFRESH, seen(replace(MODULES, refreshes=(Refresh("r", 33, 100),))), "cancel-instance-refresh"),
     (Hazard.REFRESH, seen(replace(MODULES, policy=None, refreshes=(Refresh("r", 0),))), "cancel-instance-refresh"),
     (Hazard.REBALANCING, seen(replace(LOOSE, rebalances=True)), "put-lifecycle-hook"),
@@ -86,7 +86,7 @@ HARMFUL = [
 
 
 @pytest.mark.parametrize(("hazard", "look", "command"), HARMFUL, ids=lambda each: str(each)[:40])
-def test_each_is_found_alone_and_with_its_command(hazard: Hazard, look: Seen, command: str) -> None:
+def test_each_is_found_alone_and_with_its_command(hazard: Hazard, look: AwsSettings, command: str) -> None:
     (alone,) = found(look)
     assert alone.hazard is hazard
     assert alone.group == "etcd"
@@ -123,7 +123,7 @@ def test_every_hazard_is_tried_and_stands_in_the_table_once() -> None:
     [
         seen(),
         seen(GroupSettings("etcd", 3, deletion_protection="prevent-all-deletion")),
-        Seen(()),
+        AwsSettings(()),
         seen(replace(MODULES, checks=(LIVE,))),
         replace(seen(replace(MODULES, checks=(replace(LIVE, protocol="HTTPS"),))), agent_tls=True),
         seen(replace(MODULES, rebalances=True, max_lifetime_s=86400), launches_first=True),
@@ -132,11 +132,11 @@ def test_every_hazard_is_tried_and_stands_in_the_table_once() -> None:
         seen(replace(MODULES, refreshes=(Refresh("r", 100, 134), Refresh("r"), Refresh("r", 66, 100)))),
         seen(replace(MODULES, policy=None, refreshes=(Refresh("r"),))),
         seen(replace(MODULES, deletion_protection="prevent-force-deletion")),
-        seen(replace(MODULES, desired=1, policy=Range(0, 200))),
-        seen(replace(MODULES, desired=0, policy=Range(0, 200))),
+        seen(replace(MODULES, desired=1, policy=HealthyRange(0, 200))),
+        seen(replace(MODULES, desired=0, policy=HealthyRange(0, 200))),
     ],
 )
-def test_nothing_is_found_where_all_is_well(look: Seen) -> None:
+def test_nothing_is_found_where_all_is_well(look: AwsSettings) -> None:
     assert found(look) == ()
     assert unread(look) == {}
     assert not any(verdicts(look).values())
@@ -147,19 +147,19 @@ def test_nothing_is_found_where_all_is_well(look: Seen) -> None:
     [(100, 134, 3, 1), (100, 120, 5, 1), (90, 100, 3, 1), (66, 100, 3, 1), (50, 100, 5, 2), (0, 100, 3, 3)],
 )
 def test_how_many_are_replaced_at_once(least: int, most: int, desired: int, several: int) -> None:
-    assert Range(least, most).at_once(desired) == several
+    assert HealthyRange(least, most).at_once(desired) == several
 
 
 def test_the_policy_that_is_advised_is_none_that_is_found() -> None:
     for desired in range(1, 10):
-        (wrong,) = found(seen(replace(MODULES, desired=desired + 1, policy=Range(0, 100))))
+        (wrong,) = found(seen(replace(MODULES, desired=desired + 1, policy=HealthyRange(0, 100))))
         policy = shlex.split(wrong.command)[-1]
         least, most = (int(each.partition("=")[2]) for each in policy.split(","))
-        assert Range(least, most).at_once(desired + 1) == 1
+        assert HealthyRange(least, most).at_once(desired + 1) == 1
 
 
 def test_what_could_not_be_read_is_unknown_and_what_was_read_is_found_all_the_same() -> None:
-    group = replace(MODULES, holds_leavers=DENIED, refreshes=DENIED, checks=DENIED, rebalances=True, policy=None)
+    group = replace(MODULES, has_terminating_hook=DENIED, refreshes=DENIED, checks=DENIED, rebalances=True, policy=None)
     look = seen(replace(group, deletion_protection="none"), launches_first=DENIED)
     assert [each.hazard for each in found(look)] == [Hazard.DELETION]
     assert set(unread(look)) == set(Source) - {Source.GROUP}

@@ -8,13 +8,20 @@ import pytest
 from botocore.loaders import Loader
 
 from agent.model.known import NOT_ASKED
-from agent.model.lifecycle import COURSES, IN_THE_POOL, ON_THE_WAY_OUT, Course, awaits_a_hook, course_of
+from agent.model.lifecycle import (
+    IN_WARM_POOL,
+    PHASES,
+    TERMINATING_OR_IN_WARM_POOL,
+    LifecyclePhase,
+    awaits_a_hook,
+    phase_of,
+)
 from tests.decide.examples import A, instance
 
 
 def test_the_table_has_every_state_of_the_api_and_no_other() -> None:
     shapes = Loader().load_service_model("autoscaling", "service-2")["shapes"]
-    assert set(shapes["LifecycleState"]["enum"]) == set(COURSES)
+    assert set(shapes["LifecycleState"]["enum"]) == set(PHASES)
 
 
 @pytest.mark.parametrize(
@@ -43,25 +50,25 @@ def test_the_table_has_every_state_of_the_api_and_no_other() -> None:
 )
 def test_who_leaves_and_who_is_pooled(state: str, leaves: bool, pooled: bool) -> None:
     """Of a state that AWS may add one day nothing is concluded."""
-    assert ((course_of(state) in ON_THE_WAY_OUT), (course_of(state) in IN_THE_POOL)) == (leaves, pooled)
+    assert ((phase_of(state) in TERMINATING_OR_IN_WARM_POOL), (phase_of(state) in IN_WARM_POOL)) == (leaves, pooled)
     found = instance(A, lifecycle=state)
-    assert (found.leaving, found.warmed) == (leaves, pooled)
+    assert (found.leaving, found.in_warm_pool) == (leaves, pooled)
 
 
 def test_no_state_has_no_meaning() -> None:
-    assert course_of(None) is None
-    assert course_of(NOT_ASKED) is None
+    assert phase_of(None) is None
+    assert phase_of(NOT_ASKED) is None
     assert not replace(instance(A), lifecycle=None).leaving
 
 
 def test_hooks_wait_in_five_states_and_one_of_them_is_that_of_a_root_volume() -> None:
-    waiting = {state: COURSES[state] for state in COURSES if awaits_a_hook(state)}
+    waiting = {state: PHASES[state] for state in PHASES if awaits_a_hook(state)}
     assert waiting == {
-        "Pending:Wait": Course.ARRIVING,
-        "Terminating:Wait": Course.LEAVING,
-        "ReplacingRootVolume:Wait": Course.REPLACING,
-        "Warmed:Pending:Wait": Course.POOLED,
-        "Warmed:Terminating:Wait": Course.DISCARDED,
+        "Pending:Wait": LifecyclePhase.LAUNCHING,
+        "Terminating:Wait": LifecyclePhase.TERMINATING,
+        "ReplacingRootVolume:Wait": LifecyclePhase.REPLACING,
+        "Warmed:Pending:Wait": LifecyclePhase.WARMED,
+        "Warmed:Terminating:Wait": LifecyclePhase.WARMED_TERMINATING,
     }
     assert not awaits_a_hook(None)
     assert not awaits_a_hook("Unheard:Wait")

@@ -31,19 +31,19 @@ from agent.model.actions import (
 )
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage, StartFailure, StartFailureKind
 from agent.model.fleet import InstanceState, Transition
-from agent.model.generation import FIRST, Holding, Report
+from agent.model.generation import FIRST_GENERATION, Report, ReportedData
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.members import MemberEntry
 from agent.model.memory import (
-    COPYING,
+    AWAIT_COPY_RULE,
     LONGEST_ROUND,
-    PROVEN_LOST,
+    RECOVER_RULE,
     Memory,
     Progress,
-    forget_asking,
     groups_are_due,
     is_settled,
+    make_reads_due,
     remember,
     remember_result,
 )
@@ -51,7 +51,7 @@ from agent.model.observation import BucketSound
 from agent.model.policy import Policy
 from agent.model.snapshot import Rescued, RestoreTestRecord, RestoreTestResult
 from agent.model.spot import SpotAction, SpotNotice
-from agent.model.work import Ended, FetchSource, RescueLog, RestoreTest, TakeSnapshot, Task, Working
+from agent.model.work import FetchSource, RescueLog, RestoreTest, TakeSnapshot, Task, TaskEnded, TaskRunning
 from tests.decide.examples import (
     A_MINUTE_AGO,
     LONG_AGO,
@@ -302,13 +302,15 @@ class TestLeaving:
     def test_a_spot_notice_outlasts_a_silent_imds_and_ends_with_its_word(self) -> None:
         notice = SpotNotice(SpotAction.TERMINATE, LATER)
         heard = after(a_healthy_three(), Memory(), spot=notice)
-        assert (heard.spot, heard.spot_since, heard.going_since) == (notice, NOW, NOW)
+        assert (heard.spot, heard.spot_since, heard.terminating_since) == (notice, NOW, NOW)
         silent = after(a_healthy_three(), heard, now=LATER, spot=TIMEOUT)
         assert (silent.spot, silent.spot_since) == (notice, NOW)
         assert after(a_healthy_three(), heard, now=LATER, spot=notice).spot_since == NOW
-        assert after(a_healthy_three(), heard, now=LATER, spot=None).going_since is None
-        assert replace(heard, leaving_since=LONG_AGO).going_since == LONG_AGO, "whoever said it first"
-        assert after(a_healthy_three(), Memory(), spot=replace(notice, action=SpotAction.STOP)).going_since is None
+        assert after(a_healthy_three(), heard, now=LATER, spot=None).terminating_since is None
+        assert replace(heard, leaving_since=LONG_AGO).terminating_since == LONG_AGO, "whoever said it first"
+        assert (
+            after(a_healthy_three(), Memory(), spot=replace(notice, action=SpotAction.STOP)).terminating_since is None
+        )
 
     def test_when_the_lead_was_given_away(self) -> None:
         decision = Decision(MoveLeader(MEMBERS[B]), "x")
@@ -367,8 +369,8 @@ class TestSettled:
         assert stepped.unsettled_since == NOW
 
     def test_a_report_is_no_step(self) -> None:
-        report = Report(A, peer(A), "boot-1", Holding.NONE)
-        filed = Decision(FileReport(FIRST, report), "x")
+        report = Report(A, peer(A), "boot-1", ReportedData.NONE)
+        filed = Decision(FileReport(FIRST_GENERATION, report), "x")
         memory = remember_result(Memory(unsettled_since=LONG_AGO), filed, Result(Outcome.DONE), NOW)
         assert memory.unsettled_since == LONG_AGO
 
@@ -381,7 +383,7 @@ class TestAsking:
 
     def test_after_an_effect_everything_but_fleet_and_bucket_is_asked_anew(self) -> None:
         asked = Memory(asked_at={"fleet": NOW, "bucket": NOW, "head": NOW, "others": NOW})
-        assert forget_asking(asked).asked_at == {"fleet": NOW, "bucket": NOW}
+        assert make_reads_due(asked).asked_at == {"fleet": NOW, "bucket": NOW}
 
     @pytest.mark.parametrize("idle", [NoAction(), Wait(Blocker.SYNC), AlertOperator("look", Reason.DISK_FULL)])
     def test_after_none_nothing_is(self, idle: Any) -> None:
@@ -394,7 +396,7 @@ class TestAsking:
 
     @pytest.mark.parametrize(
         "action",
-        [FileReport(FIRST, Report(A, peer(A), "boot-1", Holding.NONE)), HeartbeatHook()],
+        [FileReport(FIRST_GENERATION, Report(A, peer(A), "boot-1", ReportedData.NONE)), HeartbeatHook()],
         ids=["report", "heartbeat"],
     )
     def test_a_fleet_that_was_read_while_a_report_or_a_heartbeat_was_due_is_asked_for_once_more(
@@ -409,8 +411,8 @@ class TestAsking:
         assert "fleet" not in remember_result(never, filing, Result(Outcome.DONE), NOW).asked_at
 
     def test_a_report_that_is_filed_is_known_to_be(self) -> None:
-        report = Report(A, peer(A), "boot-1", Holding.NONE)
-        filing = Decision(FileReport(FIRST, report), "x")
+        report = Report(A, peer(A), "boot-1", ReportedData.NONE)
+        filing = Decision(FileReport(FIRST_GENERATION, report), "x")
         done = remember_result(Memory(), filing, Result(Outcome.DONE), NOW)
         assert (done.reported, done.reported_at) == (report, NOW)
         assert remember_result(Memory(), filing, Result(Outcome.MAYBE), NOW).reported is None
@@ -483,17 +485,17 @@ class TestALostQuorum:
 
     def test_what_was_proven_is_remembered_with_its_generation(self) -> None:
         proven = remember_result(
-            self.fresh_start, Decision(Wait(Blocker.RESCUE), "x", PROVEN_LOST), Result(Outcome.DONE), NOW
+            self.fresh_start, Decision(Wait(Blocker.RESCUE), "x", RECOVER_RULE), Result(Outcome.DONE), NOW
         )
         assert (proven.proven_lost, proven.proven_lost_at) == (1, NOW)
         nothing_known = remember_result(
-            Memory(), Decision(Wait(Blocker.RESCUE), "x", PROVEN_LOST), Result(Outcome.DONE), NOW
+            Memory(), Decision(Wait(Blocker.RESCUE), "x", RECOVER_RULE), Result(Outcome.DONE), NOW
         )
         assert nothing_known.proven_lost_at is None
 
     def test_a_log_that_is_copied_proves_no_loss_and_keeps_the_proof_that_there_was(self) -> None:
         """The last voter copies its log, too, when it leaves: nothing may keep it from trying again."""
-        copying = Decision(Wait(Blocker.RESCUE), "x", COPYING)
+        copying = Decision(Wait(Blocker.RESCUE), "x", AWAIT_COPY_RULE)
         assert remember_result(self.fresh_start, copying, Result(Outcome.DONE), NOW).proven_lost_at is None
         proven = replace(self.fresh_start, proven_lost=record(A).generation, proven_lost_at=LONG_AGO)
         assert remember_result(proven, copying, Result(Outcome.DONE), NOW).proven_lost_at == NOW
@@ -531,8 +533,10 @@ class TestTasks:
     trouble = Unknown(UnknownReason.FAILED, "etcd panics")
     rescued = Rescued(A, MEMBERS[A], POSITION)
 
-    def ended(self, task: Task, *, final: bool = True, at: datetime = NOW, trouble: Unknown | None = trouble) -> Ended:
-        return Ended(task, LONG_AGO, at, trouble, final)
+    def ended(
+        self, task: Task, *, final: bool = True, at: datetime = NOW, trouble: Unknown | None = trouble
+    ) -> TaskEnded:
+        return TaskEnded(task, LONG_AGO, at, trouble, final)
 
     def test_failures_in_a_row_are_counted_once_each(self) -> None:
         work = self.ended(FetchSource(manifest()), final=False)
@@ -542,18 +546,22 @@ class TestTasks:
         assert again.failures == 2
         assert after(a_healthy_three(), again, work=self.ended(FetchSource(manifest()), trouble=None)).failures == 0
 
-    @pytest.mark.parametrize("task", [RescueLog(FIRST, rescued), TakeSnapshot(FIRST, rescued=rescued)])
+    @pytest.mark.parametrize(
+        "task", [RescueLog(FIRST_GENERATION, rescued), TakeSnapshot(FIRST_GENERATION, rescued=rescued)]
+    )
     def test_a_rescue_that_can_never_be_is_not_forgotten_when_the_next_task_begins(self, task: Task) -> None:
         """The survivor was the best one again, while it fetched the snapshot instead, and was rescued again."""
         told = after(a_lost_three(A), work=self.ended(task))
         assert told.rescue_trouble == "etcd panics"
-        assert after(a_lost_three(A), told, work=Working(FetchSource(manifest()), NOW)).rescue_trouble == "etcd panics"
+        assert (
+            after(a_lost_three(A), told, work=TaskRunning(FetchSource(manifest()), NOW)).rescue_trouble == "etcd panics"
+        )
 
     def test_what_may_pass_or_is_none_of_it_is_no_trouble_of_the_rescue(self) -> None:
         for work in (
-            self.ended(RescueLog(FIRST, self.rescued), final=False),
-            self.ended(RescueLog(FIRST, self.rescued), trouble=None),
-            self.ended(TakeSnapshot(FIRST)),
+            self.ended(RescueLog(FIRST_GENERATION, self.rescued), final=False),
+            self.ended(RescueLog(FIRST_GENERATION, self.rescued), trouble=None),
+            self.ended(TakeSnapshot(FIRST_GENERATION)),
             self.ended(FetchSource(manifest())),
         ):
             assert after(a_lost_three(A), work=work).rescue_trouble == ""
@@ -597,7 +605,7 @@ class TestTasks:
 
     def test_beginning_one_and_letting_snapshots_go_changes_nothing_that_is_worth_asking_for(self) -> None:
         asked = Memory(asked_at={"head": NOW, "snapshots": NOW}, unsettled_since=LONG_AGO)
-        for action in (BeginTask(TakeSnapshot(FIRST)), ExpireSnapshots((manifest().name,))):
+        for action in (BeginTask(TakeSnapshot(FIRST_GENERATION)), ExpireSnapshots((manifest().name,))):
             for outcome in Outcome:
                 assert remember_result(asked, Decision(action, "x"), Result(outcome), LATER) == asked
 

@@ -105,7 +105,7 @@ class TestFleet:
     def test_who_is_being_terminated_is_leaving(self, lifecycle: str, leaving: bool) -> None:
         assert instance(A, lifecycle=lifecycle).leaving is leaving
         assert not replace(instance(A), lifecycle=None).leaving
-        assert not replace(instance(A), lifecycle=None).warmed
+        assert not replace(instance(A), lifecycle=None).in_warm_pool
 
 
 class TestIgnorance:
@@ -122,9 +122,9 @@ class TestIgnorance:
         assert example.o.ignorance() == {"fleet": THROTTLED}
 
     def test_only_the_agent_beside_the_leader_knows_that_it_is(self) -> None:
-        assert a_healthy_three(seen_by=A).o.beside_the_leader
-        assert not a_healthy_three(seen_by=B).o.beside_the_leader
-        assert not a_healthy_three(seen_by=A).seeing(local=SILENT).o.beside_the_leader
+        assert a_healthy_three(seen_by=A).o.local_is_leader
+        assert not a_healthy_three(seen_by=B).o.local_is_leader
+        assert not a_healthy_three(seen_by=A).seeing(local=SILENT).o.local_is_leader
 
 
 class TestTrouble:

@@ -14,7 +14,7 @@ from agent.model.generation import GenerationRecord
 from agent.model.ids import GenerationNumber
 from agent.model.policy import Policy
 from agent.model.retention import KEEP_UNUSABLE_FOR, expired, kept_for
-from agent.model.snapshot import Listed, SnapshotName
+from agent.model.snapshot import ListedSnapshot, SnapshotName
 from tests.decide.examples import NOW, A, a_snapshot, manifest, record, seed, snapshot_name
 
 POLICY = Policy(cluster="prod")
@@ -29,7 +29,7 @@ names = st.builds(
     st.sampled_from(MINUTES),
 )
 snapshots = st.builds(
-    Listed,
+    ListedSnapshot,
     names,
     st.sampled_from([60.0 * each for each in MINUTES]),
     st.sampled_from([100, 100, 100, 100, None]),
@@ -50,7 +50,7 @@ MANY = settings(max_examples=300, deadline=None)
 @MANY
 @given(listings, heads, policies)
 def test_the_last_sound_one_that_was_stored_stays_whatever_its_takers_clock_said(
-    listed: list[Listed], head: GenerationRecord, policy: Policy
+    listed: list[ListedSnapshot], head: GenerationRecord, policy: Policy
 ) -> None:
     """The next one is due by its age: without it, that would be at once."""
     sound = [each for each in listed if each.usable]
@@ -61,7 +61,7 @@ def test_the_last_sound_one_that_was_stored_stays_whatever_its_takers_clock_said
 @MANY
 @given(listings, heads, policies)
 def test_the_newest_sound_one_of_every_generation_stays(
-    listed: list[Listed], head: GenerationRecord, policy: Policy
+    listed: list[ListedSnapshot], head: GenerationRecord, policy: Policy
 ) -> None:
     gone = expired(listed, head, policy)
     for generation in (1, 2, 3):
@@ -72,7 +72,7 @@ def test_the_newest_sound_one_of_every_generation_stays(
 @MANY
 @given(listings, heads, policies)
 def test_nothing_goes_that_no_newer_sound_one_stands_before(
-    listed: list[Listed], head: GenerationRecord, policy: Policy
+    listed: list[ListedSnapshot], head: GenerationRecord, policy: Policy
 ) -> None:
     gone = expired(listed, head, policy)
     stays = [each.name for each in listed if each.usable and each.name not in gone]
@@ -81,13 +81,13 @@ def test_nothing_goes_that_no_newer_sound_one_stands_before(
 
 @MANY
 @given(listings, names, policies)
-def test_the_heads_seed_stays(listed: list[Listed], name: SnapshotName, policy: Policy) -> None:
+def test_the_heads_seed_stays(listed: list[ListedSnapshot], name: SnapshotName, policy: Policy) -> None:
     assert name not in expired(listed, replace(HEAD, seed=seed(manifest(name))), policy)
 
 
 @MANY
 @given(listings, heads, policies)
-def test_once_is_enough(listed: list[Listed], head: GenerationRecord, policy: Policy) -> None:
+def test_once_is_enough(listed: list[ListedSnapshot], head: GenerationRecord, policy: Policy) -> None:
     gone = expired(listed, head, policy)
     assert expired([each for each in listed if each.name not in gone], head, policy) == ()
     assert list(gone) == sorted(gone), "oldest first: what breaks off has let go of the least"
@@ -96,7 +96,7 @@ def test_once_is_enough(listed: list[Listed], head: GenerationRecord, policy: Po
 @MANY
 @given(listings, heads, policies, st.integers(1, 500))
 def test_nothing_goes_by_the_passing_of_time(
-    listed: list[Listed], head: GenerationRecord, policy: Policy, days: int
+    listed: list[ListedSnapshot], head: GenerationRecord, policy: Policy, days: int
 ) -> None:
     """Where uploads fail, or an agent is idle, what is there stays."""
     gone = expired(listed, head, policy)
@@ -107,7 +107,7 @@ def test_nothing_goes_by_the_passing_of_time(
 
 @MANY
 @given(listings, heads, policies)
-def test_every_one_that_stays_says_why(listed: list[Listed], head: GenerationRecord, policy: Policy) -> None:
+def test_every_one_that_stays_says_why(listed: list[ListedSnapshot], head: GenerationRecord, policy: Policy) -> None:
     kept = kept_for(listed, head, policy)
     assert {each.name for each in listed} == {
         *(kept.keys() & {each.name for each in listed}),
@@ -116,7 +116,7 @@ def test_every_one_that_stays_says_why(listed: list[Listed], head: GenerationRec
     assert all(kept.values())
 
 
-def one_every_ten_minutes(count: int) -> list[Listed]:
+def one_every_ten_minutes(count: int) -> list[ListedSnapshot]:
     return [a_snapshot(snapshot_name(10_000 - n, generation=3, minutes_ago=10 * n)) for n in range(count)]
 
 

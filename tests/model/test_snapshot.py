@@ -12,7 +12,14 @@ import pytest
 from agent.model.cluster import is_newer_minor, minor_of
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.members import LogPosition
-from agent.model.snapshot import Fingerprint, Listed, Manifest, RestoreTestRecord, RestoreTestResult, SnapshotName
+from agent.model.snapshot import (
+    Fingerprint,
+    ListedSnapshot,
+    Manifest,
+    RestoreTestRecord,
+    RestoreTestResult,
+    SnapshotName,
+)
 from tests.decide.examples import A, holding, manifest, rescue_of
 
 NAME = SnapshotName(GenerationNumber(1), 123_456, datetime(2026, 11, 22, 7, tzinfo=UTC))
@@ -87,7 +94,7 @@ class TestDocuments:
     [({}, True), ({"bad": True}, False), ({"committed": False}, False), ({"stored_bytes": None}, False)],
 )
 def test_only_data_with_a_manifest_that_nobody_found_wanting_counts(changes: dict[str, Any], usable: bool) -> None:
-    assert replace(Listed(NAME, 1.0, 100, committed=True), **changes).usable is usable
+    assert replace(ListedSnapshot(NAME, 1.0, 100, committed=True), **changes).usable is usable
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model.versions import ADVICE, advice_on, can_bump_revisions, may_have_lost_promotions, never_use, number_of
+from agent.model.versions import ADVICE, advice_on, can_bump_revisions, fatal_bug, may_have_lost_promotions, number_of
 
 
 @pytest.mark.parametrize(
@@ -68,4 +68,4 @@ def test_revisions_are_bumped_since_3_5_10_and_by_what_nobody_knows() -> None:
 
 def test_the_versions_never_to_use() -> None:
     versions = [f"3.{minor}.{patch}" for minor in (5, 6, 7) for patch in range(6)]
-    assert list(filter(never_use, versions)) == ["3.5.0", "3.5.1", "3.5.2", "3.6.0", "3.6.1", "3.6.2", "3.6.3"]
+    assert list(filter(fatal_bug, versions)) == ["3.5.0", "3.5.1", "3.5.2", "3.6.0", "3.6.1", "3.6.2", "3.6.3"]

@@ -19,16 +19,16 @@ from typing import Any
 
 from agent.model.fleet import LIVE, Fleet, Group, Instance, InstanceState
 from agent.model.generation import (
-    FIRST,
+    FIRST_GENERATION,
     Cause,
     Exclusion,
     FiledReport,
     Formed,
     GenerationRecord,
-    Holding,
     InitialSlot,
     LeaderView,
     Report,
+    ReportedData,
 )
 from agent.model.ids import ClusterId, InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.members import LogEnd, LogPosition, MemberEntry
@@ -121,7 +121,7 @@ class Clients:
     founders: tuple[Machine, ...] = ()
     formed: Formed | None = None
     homes: dict[int, Machine] = field(default_factory=dict)  # where each member lives, or lived
-    written_off: set[int] = field(default_factory=set)  # members that an operator named, and that are nowhere
+    excluded_ids: set[int] = field(default_factory=set)  # members that an operator named, and that are nowhere
     committed: Log = ()  # the longest log that was ever known to be committed
     story: list[str] = field(default_factory=list)
 
@@ -382,14 +382,14 @@ class Clients:
         if member is None:
             entry = None if machine.entry is None else MemberId(machine.entry)
             return Report(
-                machine.name, machine.url, "boot", Holding.NONE, member_id=entry, seat=machine.seat, sight=sight
+                machine.name, machine.url, "boot", ReportedData.NONE, member_id=entry, seat=machine.seat, sight=sight
             )
         return Report(
             machine.name,
             machine.url,
             "boot",
-            Holding.DAMAGED if machine.damaged else Holding.INTACT,
-            generation=FIRST,
+            ReportedData.DAMAGED if machine.damaged else ReportedData.INTACT,
+            generation=FIRST_GENERATION,
             cluster_id=CLUSTER,
             member_id=MemberId(member.id),
             sight=sight,
@@ -522,7 +522,7 @@ class Clients:
         joined = [each for each in self.homes if each > len(self.founders)]
         ghosts = [each for each in joined if not self.homes[each].exists]
         if ghosts:
-            self.written_off.add(self.chance.choice(ghosts))
+            self.excluded_ids.add(self.chance.choice(ghosts))
 
     def launch_one(self) -> None:
         if len([each for each in self.machines if each.exists]) < MOST_MACHINES:
@@ -646,7 +646,7 @@ class Clients:
 
     @property
     def exclusions(self) -> list[InstanceId]:
-        ghosts = [InstanceId(str(MemberId(each))) for each in sorted(self.written_off)]
+        ghosts = [InstanceId(str(MemberId(each))) for each in sorted(self.excluded_ids)]
         return [each.name for each in self.machines if each.excluded] + ghosts
 
     def strangers(self) -> list[Machine]:
@@ -698,7 +698,7 @@ class Clients:
                 ended,
             ),
             head=GenerationRecord(
-                FIRST,
+                FIRST_GENERATION,
                 "prod",
                 "prod-000001-abcd",
                 self.founders[0].name,

@@ -39,12 +39,20 @@ from agent.model.actions import (
     WriteClaim,
     WriteFormed,
 )
-from agent.model.certificates import Issued
+from agent.model.certificates import IssuedCertificates
 from agent.model.cluster import AlarmKind, Member, Membership, MemberStatus, voter_target
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Identity, Stage, StartFailure, StartFailureKind
 from agent.model.dns import RecordType
 from agent.model.fleet import UP, Fleet, InstanceState, Transition
-from agent.model.generation import Claim, GenerationRecord, Holding, InitialSlot, LeaderView, Report, SourceSnapshot
+from agent.model.generation import (
+    Claim,
+    GenerationRecord,
+    InitialSlot,
+    LeaderView,
+    Report,
+    ReportedData,
+    SourceSnapshot,
+)
 from agent.model.ids import InstanceId, MemberId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.members import Damaged, DataInspection
@@ -56,13 +64,13 @@ from agent.model.spot import SpotAction, SpotNotice
 from agent.model.unlisted import Unlisted
 from agent.model.work import (
     Defragment,
-    Ended,
     FetchSource,
     RescueLog,
     RestoreSource,
     RestoreTest,
     TakeSnapshot,
-    Working,
+    TaskEnded,
+    TaskRunning,
 )
 from tests.decide.examples import Example
 
@@ -220,7 +228,7 @@ def promotion_is_sound(action: PromoteMember, example: Example) -> None:
     """A quorum of n voters stood behind the list, and the learner runs: that is a quorum of n + 1."""
     _, entry = entry_of(action, example.o)
     assert entry.is_learner
-    assert is_ours(entry, example.o) or (example.o.beside_the_leader and example.o.answers.answered(entry.id))
+    assert is_ours(entry, example.o) or (example.o.local_is_leader and example.o.answers.answered(entry.id))
     assert isinstance(example.o.process, EtcdRunning)
 
 
@@ -380,7 +388,7 @@ def reload_is_sound(o: Observation) -> None:
     """Nobody else is away; followers before the leader, and each has seen those before it trust the same."""
     assert isinstance(o.membership, Membership)
     assert isinstance(o.local, MemberStatus)
-    assert isinstance(o.issued, Issued)
+    assert isinstance(o.issued, IssuedCertificates)
     assert not isinstance(o.trusting, Unknown)
     for each in o.membership.members:
         said = o.answers.of.get(each.id)
@@ -399,7 +407,7 @@ def registering_is_sound(action: RegisterTarget | DeregisterTarget, example: Exa
     assert memory.targets is not None, "never read"
     groups = [each for each in memory.targets if each.arn == action.group]
     voters = {each.id for each in o.membership.members if not each.is_learner}
-    ending = memory.leaving_since is not None or (memory.spot is not None and memory.spot.takes_the_disk)
+    ending = memory.leaving_since is not None or (memory.spot is not None and memory.spot.is_termination)
     if isinstance(action, RegisterTarget):
         assert [each for each in groups if o.me.instance not in each.registered]
         assert isinstance(o.local, MemberStatus)
@@ -433,7 +441,7 @@ def _ends_in_the_bucket(o: Observation) -> bool:
     """Its instance goes, nobody can write to it, and a snapshot was made of this very log."""
     if not isinstance(o.process, EtcdStopped) or not isinstance(o.membership, Unknown):
         return False
-    made = [o.manifest, o.work.manifest if isinstance(o.work, Ended) else None]
+    made = [o.manifest, o.work.manifest if isinstance(o.work, TaskEnded) else None]
     logs = [each.rescued for each in made if isinstance(each, Manifest)]
     ours = (
         isinstance(o.survey, DataInspection) and Rescued(o.me.instance, o.survey.member_id, o.survey.position) in logs
@@ -501,7 +509,7 @@ def first_is_sound(
     assert not isinstance(o.reports, Unknown)
     states = {each.id: each.state for each in fleet.instances}
     for filed in o.reports:
-        if filed.report.data is not Holding.NONE:
+        if filed.report.data is not ReportedData.NONE:
             state = states.get(filed.report.instance)
             assert state in ENDED or (state is None and filed.age_seconds > 20), "data that can come back"
     wanted = sum(each.desired_capacity for each in fleet.groups)
@@ -536,7 +544,7 @@ def is_lost(example: Example) -> dict[MemberId | None, Report]:
         assert instance.id in heard or instance.id in over or warm, f"{instance.id} was not heard"
     for report in heard.values():
         assert report.sight is LeaderView.LONG_LEADERLESS
-    held = {each.member_id: each for each in heard.values() if each.data is not Holding.NONE}
+    held = {each.member_id: each for each in heard.values() if each.data is not ReportedData.NONE}
     for holder in held.values():
         for members in (holder.members, holder.restart_members):
             voters = [each.id for each in members if not each.is_learner]
@@ -559,7 +567,7 @@ def next_is_sound(record: GenerationRecord, example: Example) -> None:
     assert not isinstance(o.snapshots, Unknown)
     past = o.head.seed.manifest if o.head.seed is not None else ""
     mine = [each.name for each in o.snapshots if each.usable and each.name.generation == o.head.generation]
-    sound = [each for each in held.values() if each.data is Holding.INTACT and each.position and not each.trouble]
+    sound = [each for each in held.values() if each.data is ReportedData.INTACT and each.position and not each.trouble]
     if record.seed is None:
         assert o.formed is None
         assert not past
@@ -586,7 +594,7 @@ def next_is_sound(record: GenerationRecord, example: Example) -> None:
 def _rescue_is_sound(seed: SourceSnapshot, sound: Sequence[Report], o: Observation) -> None:
     """The log that raft would call the most complete, and a snapshot made of that very log."""
     ends = [(each.position.last_term, each.position.last_index) for each in sound if each.position]
-    made = [o.manifest, o.work.manifest if isinstance(o.work, Ended) else None]
+    made = [o.manifest, o.work.manifest if isinstance(o.work, TaskEnded) else None]
     (rescue, *_) = [each for each in made if isinstance(each, Manifest) and each.sha256 == seed.sha256]
     assert rescue.rescued is not None
     assert (rescue.rescued.position.last_term, rescue.rescued.position.last_index) == max(ends)
@@ -647,7 +655,7 @@ def expiry_is_sound(action: ExpireSnapshots, example: Example) -> None:
 
 def task_is_sound(action: BeginTask, example: Example) -> None:
     o, task = example.o, action.task
-    assert not isinstance(o.work, Working), "one at a time"
+    assert not isinstance(o.work, TaskRunning), "one at a time"
     match task:
         case RescueLog(rescued=rescued) if leaves_alone(example):
             assert isinstance(o.survey, DataInspection)
@@ -717,7 +725,7 @@ def bad_mark_is_sound(action: MarkBad, example: Example) -> None:
     """Only what was read and found wanting in this agent's own hands."""
     o = example.o
     is_lost(example)
-    fetched = isinstance(o.work, Ended) and o.work.final and isinstance(o.work.task, FetchSource)
+    fetched = isinstance(o.work, TaskEnded) and o.work.final and isinstance(o.work.task, FetchSource)
     garbled = isinstance(o.manifest, Unknown) and o.manifest.why is UnknownReason.MALFORMED
     assert fetched or garbled
 
@@ -744,7 +752,7 @@ def reboot_is_sound(o: Observation, memory: Memory) -> None:
     others = [each for each in voters if not is_ours(each, o)]
     if others != voters:
         assert all(isinstance(o.answers.of.get(each.id), MemberStatus) for each in others)
-        assert not others or not o.beside_the_leader
+        assert not others or not o.local_is_leader
 
 
 # ---- the operator's pause

@@ -30,14 +30,14 @@ from agent.model.actions import (
 from agent.model.cluster import Alarm, AlarmKind
 from agent.model.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.fleet import InstanceState
-from agent.model.generation import FIRST, Exclusion, Holding, InitialSlot, LeaderView
+from agent.model.generation import FIRST_GENERATION, Exclusion, InitialSlot, LeaderView, ReportedData
 from agent.model.ids import MemberId, Nonce
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.members import Damaged, LogEnd
 from agent.model.memory import Memory, remember
 from agent.model.observation import BucketUnsound, Observation
 from agent.model.snapshot import Rescued
-from agent.model.work import Ended, FetchSource, Idle, RescueLog, TakeSnapshot, Working
+from agent.model.work import FetchSource, NoTask, RescueLog, TakeSnapshot, TaskEnded, TaskRunning
 from tests.decide import examples as told
 from tests.decide.examples import LONG_AGO, NONCE, NOW, SILENT, A, B, C, D, E, Example
 from tests.properties.oracle import is_sound
@@ -126,7 +126,9 @@ MORE: dict[str, tuple[Any, ...]] = {
         told.fresh(told.holding(A, B, C), told.nothing(D, seat=InitialSlot.OPEN), told.nothing(E)),
         told.fresh(told.holding(A, B, C), told.nothing(D, sight=LeaderView.LEADER), told.nothing(E)),
         told.fresh(told.nothing(D), told.nothing(E)),
-        told.fresh(told.holding(A, data=Holding.DAMAGED, position=None, members=()), told.nothing(D), told.nothing(E)),
+        told.fresh(
+            told.holding(A, data=ReportedData.DAMAGED, position=None, members=()), told.nothing(D), told.nothing(E)
+        ),
     ),
     "exclusions": (
         (Exclusion(C, "burned", "admin", NOW, told.POSITION.end),),
@@ -140,13 +142,13 @@ MORE: dict[str, tuple[Any, ...]] = {
     ),
     "manifest": (None, BROKEN, MADE, told.manifest(raft_index=1004), told.manifest(etcd_version="3.6.1")),
     "work": (
-        Idle(),
-        Working(RescueLog(FIRST, OF_A), NOW),
-        Ended(TakeSnapshot(FIRST, rescued=OF_A), LONG_AGO, LONG_AGO, manifest=MADE),
-        Ended(RescueLog(FIRST, OF_A), LONG_AGO, LONG_AGO, BROKEN, final=True),
-        Ended(FetchSource(told.manifest()), LONG_AGO, LONG_AGO),
-        Ended(FetchSource(told.manifest()), LONG_AGO, LONG_AGO, BROKEN, final=True),
-        Ended(FetchSource(told.manifest()), LONG_AGO, NOW, SILENT),
+        NoTask(),
+        TaskRunning(RescueLog(FIRST_GENERATION, OF_A), NOW),
+        TaskEnded(TakeSnapshot(FIRST_GENERATION, rescued=OF_A), LONG_AGO, LONG_AGO, manifest=MADE),
+        TaskEnded(RescueLog(FIRST_GENERATION, OF_A), LONG_AGO, LONG_AGO, BROKEN, final=True),
+        TaskEnded(FetchSource(told.manifest()), LONG_AGO, LONG_AGO),
+        TaskEnded(FetchSource(told.manifest()), LONG_AGO, LONG_AGO, BROKEN, final=True),
+        TaskEnded(FetchSource(told.manifest()), LONG_AGO, NOW, SILENT),
     ),
     "survey": (Damaged("a checksum differs"),),
     "alarms": (
@@ -164,7 +166,7 @@ RECALLED: dict[str, tuple[Any, ...]] = {
     "assembling_since": (LONG_AGO,),
     "no_quorum_since": (LONG_AGO,),
     "ended_since": ({}, {B: NOW}, dict.fromkeys((A, B, C, D), LONG_AGO)),
-    "proven_lost": (FIRST,),
+    "proven_lost": (FIRST_GENERATION,),
     "proven_lost_at": (NOW,),
     "rescue_trouble": ("etcd panics",),
     "failures": (9,),
@@ -213,7 +215,9 @@ def with_several_things_changed(seed: int) -> Iterator[Example]:
 
 LOSSES = (
     told.a_lost_three(A),
-    told.a_lost_three(A).seeing(work=Ended(TakeSnapshot(FIRST, rescued=OF_A), LONG_AGO, LONG_AGO, manifest=MADE)),
+    told.a_lost_three(A).seeing(
+        work=TaskEnded(TakeSnapshot(FIRST_GENERATION, rescued=OF_A), LONG_AGO, LONG_AGO, manifest=MADE)
+    ),
     WITH_A_TAIL,
     told.a_lost_three(D),
     told.with_nobody_left(),
@@ -249,7 +253,7 @@ def reports_of_a_loss() -> list[Any]:
         replace(a, position=replace(told.POSITION, pending_changes=True)),
         replace(a, position=None),
         replace(a, trouble="etcd panics"),
-        replace(a, data=Holding.DAMAGED, position=None, members=()),
+        replace(a, data=ReportedData.DAMAGED, position=None, members=()),
         replace(a, members=(told.entry(A), told.entry(D)), member_id=told.MEMBERS[A]),
         replace(a, restart_members=(told.entry(A),)),
         told.holding(D, A, B),

@@ -11,8 +11,8 @@ from hypothesis import HealthCheck, Phase, event, find, given, settings
 
 from agent.decide import RULES, facts_to_read
 from agent.decide.holding import HOLD
-from agent.decide.table import UNSEEN
-from agent.loop.rounds import pace
+from agent.decide.table import LOCAL_STATE_UNKNOWN
+from agent.loop.rounds import pause_after
 from agent.model.actions import (
     AddLearner,
     AlertOperator,
@@ -45,7 +45,7 @@ MANY = settings(
 FOUND = settings(MANY, max_examples=3000, phases=(Phase.generate,), derandomize=True, database=None)
 SOME = settings(MANY, max_examples=100)
 pytestmark = pytest.mark.timeout(300)  # chance takes its time on a busy machine
-NAMES = {rule.name for rule in RULES} | {UNSEEN, HOLD}
+NAMES = {rule.name for rule in RULES} | {LOCAL_STATE_UNKNOWN, HOLD}
 
 
 @MANY
@@ -80,7 +80,7 @@ def test_a_round_can_always_be_remembered_paced_and_followed_by_another(example:
     decision = example.carried_out
     for outcome in Outcome:
         after = remember_result(memory, decision, Result(outcome), o.now)
-        assert timedelta(0) <= pace(decision, Result(outcome), o, after, POLICY) <= timedelta(minutes=1)
+        assert timedelta(0) <= pause_after(decision, Result(outcome), o, after, POLICY) <= timedelta(minutes=1)
         facts_to_read(replace(o, now=NOW + timedelta(seconds=7)), after, POLICY)
 
 

@@ -22,7 +22,7 @@ from agent.decide.recovery import loss
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss
 from agent.decide.recovery.source import best_survivor
 from agent.model.fleet import InstanceState
-from agent.model.generation import Holding, InitialSlot, Report
+from agent.model.generation import InitialSlot, Report, ReportedData
 from agent.model.ids import InstanceId, MemberId, PeerUrl
 from agent.model.known import Unknown
 from agent.model.members import LogPosition
@@ -215,7 +215,7 @@ def is_plain(world: Clients) -> bool:
     """Nothing of what the proof waits for although nothing will come of it; see the stories below."""
     told = [each.report for each in world.filed()]
     unnamed = any(not entry.name for report in told for entry in report.members)
-    holders = [each for each in told if each.data is not Holding.NONE]
+    holders = [each for each in told if each.data is not ReportedData.NONE]
     vague = any(each.restart_members or (each.position and each.position.pending_changes) for each in holders)
     return not unnamed and not vague
 
@@ -252,7 +252,7 @@ def test_the_best_survivor_has_all_that_was_ever_committed_and_is_left() -> None
 
 
 def sound(report: Report) -> bool:
-    return report.data is Holding.INTACT
+    return report.data is ReportedData.INTACT
 
 
 def common(one: Log, other: Log) -> int:
@@ -336,7 +336,7 @@ def only_the_longest_list_counts(facts: loss._Facts) -> Iterator[loss.Blocked]:
     """One holder's list, the newest, for all of them."""
     held: set[MemberId | None] = {each.member_id for each in facts.holders}
     for newest in sorted(facts.holders, key=lambda each: -(each.position.committed_index if each.position else 0))[:1]:
-        if loss._electable(newest, held):
+        if loss._why_electable(newest, held):
             yield loss.Blocked(newest.instance, "may be elected")
 
 
@@ -346,7 +346,7 @@ def only_members_count(facts: loss._Facts) -> Iterator[loss.Blocked]:
     newest = max(facts.holders, key=lambda each: each.position.committed_index if each.position else 0, default=None)
     listed = {each.id for each in newest.members} if newest else set()
     for holder in facts.holders:
-        if holder.member_id in listed and loss._electable(holder, held & listed):
+        if holder.member_id in listed and loss._why_electable(holder, held & listed):
             yield loss.Blocked(holder.instance, "may be elected")
 
 
@@ -358,14 +358,18 @@ def most_of_the_fleet_will_do(facts: loss._Facts) -> Iterator[loss.Blocked]:
 
 
 MUTATIONS: dict[str, Judge] = {
-    "nobody is asked whether the fleet is here": without_clauses(loss._accounts, loss._quorums),
-    "most of the fleet will do": without_clauses(most_of_the_fleet_will_do, loss._accounts, loss._quorums),
-    "nobody is accounted for": without_clauses(loss._attendance, loss._quorums),
-    "nobody counts quorums": without_clauses(loss._attendance, loss._accounts),
-    "quorums are counted in the newest list alone": without_clauses(
-        loss._attendance, loss._accounts, only_the_longest_list_counts
+    "nobody is asked whether the fleet is here": without_clauses(loss._member_blockers, loss._quorum_blockers),
+    "most of the fleet will do": without_clauses(
+        most_of_the_fleet_will_do, loss._member_blockers, loss._quorum_blockers
     ),
-    "whoever was removed counts for nothing": without_clauses(loss._attendance, loss._accounts, only_members_count),
+    "nobody is accounted for": without_clauses(loss._report_blockers, loss._quorum_blockers),
+    "nobody counts quorums": without_clauses(loss._report_blockers, loss._member_blockers),
+    "quorums are counted in the newest list alone": without_clauses(
+        loss._report_blockers, loss._member_blockers, only_the_longest_list_counts
+    ),
+    "whoever was removed counts for nothing": without_clauses(
+        loss._report_blockers, loss._member_blockers, only_members_count
+    ),
     "an open seat is as good as a spent one": reports_with(
         lambda each: replace(each, seat=InitialSlot.SPENT if each.seat is InitialSlot.OPEN else each.seat)
     ),
@@ -662,7 +666,7 @@ def test_a_learner_that_was_never_started_and_whose_instance_is_gone_is_written_
     found = verdict(world.example(clear=True))
     assert isinstance(found, NotProven)
     assert [each for each in found.blockers if "`--exclude 4`" not in each.why] == []
-    world.written_off.add(4)
+    world.excluded_ids.add(4)
     assert isinstance(verdict(world.example(clear=True)), Lost)
 
 
@@ -691,7 +695,7 @@ def surviving(member: Member) -> Report:
     position = LogPosition(
         member.log[last_index - 1].term, last_index, member.commit, ends=ends_of(member.log[:last_index])
     )
-    return Report(name, url, "boot", Holding.INTACT, member_id=MemberId(member.id), position=position)
+    return Report(name, url, "boot", ReportedData.INTACT, member_id=MemberId(member.id), position=position)
 
 
 def test_a_stale_branch_may_look_more_complete_than_what_was_committed() -> None:

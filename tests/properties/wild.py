@@ -13,7 +13,7 @@ from typing import Any
 from hypothesis import strategies as st
 
 from agent.model.actions import DeregisterTarget, RegisterTarget
-from agent.model.certificates import Authorities, Issued
+from agent.model.certificates import Authorities, IssuedCertificates
 from agent.model.cluster import Alarm, AlarmKind, Answers, Member, Membership, MemberStatus
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Identity, Stage, StartFailure, StartFailureKind
 from agent.model.dns import DnsNames, RecordSet
@@ -25,10 +25,10 @@ from agent.model.generation import (
     FiledReport,
     Formed,
     GenerationRecord,
-    Holding,
     InitialSlot,
     LeaderView,
     Report,
+    ReportedData,
     SourceSnapshot,
 )
 from agent.model.hold import Hold
@@ -43,14 +43,14 @@ from agent.model.spot import SpotAction, SpotNotice
 from agent.model.targets import TargetGroup
 from agent.model.work import (
     Defragment,
-    Ended,
     FetchSource,
-    Idle,
+    NoTask,
     RescueLog,
     RestoreSource,
     RestoreTest,
     TakeSnapshot,
-    Working,
+    TaskEnded,
+    TaskRunning,
 )
 from tests.decide import examples as told
 from tests.decide.examples import IPS, LONG_AGO, MEMBERS, NONCE, NOW, OLD_NONCE, Example
@@ -209,7 +209,7 @@ said = st.builds(
     instance=instances,
     peer_url=peers,
     boot_id=st.sampled_from(["boot-1", "boot-1", "boot-2"]),
-    data=st.sampled_from(Holding),
+    data=st.sampled_from(ReportedData),
     generation=st.one_of(st.none(), generations),
     cluster_id=st.one_of(st.none(), clusters),
     member_id=st.one_of(st.none(), member_ids),
@@ -283,10 +283,10 @@ tasks = st.one_of(
     st.builds(Defragment, member_ids, st.builds(told.client, instances)),
 )
 works = st.one_of(
-    st.just(Idle()),
-    st.builds(Working, tasks, times),
+    st.just(NoTask()),
+    st.builds(TaskRunning, tasks, times),
     st.builds(
-        Ended, tasks, times, times, st.one_of(st.none(), unknowns), st.booleans(), st.one_of(st.none(), manifests)
+        TaskEnded, tasks, times, times, st.one_of(st.none(), unknowns), st.booleans(), st.one_of(st.none(), manifests)
     ),
 )
 alarms = st.lists(st.builds(Alarm, member_ids, st.sampled_from(AlarmKind)), max_size=2).map(tuple)
@@ -314,7 +314,7 @@ notices = st.builds(
 
 authorities = st.sampled_from([Authorities((1,), 1), Authorities((1, 2), 1), Authorities((2,), 2)])
 issued = st.builds(
-    lambda made_for, who, age, left, names: Issued(
+    lambda made_for, who, age, left, names: IssuedCertificates(
         made_for, who, IPS[who], NOW - timedelta(hours=age), NOW + timedelta(hours=left), NOW + timedelta(days=9), names
     ),
     authorities,

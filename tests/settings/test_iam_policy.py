@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
-from agent.aws.errors import Asked, trouble
-from agent.aws.permissions import NEEDS, Scope, need_of, need_of_action, policy
+from agent.aws.errors import ApiCall, translate_error
+from agent.aws.permissions import PERMISSIONS, Scope, permission_for, permission_for_action, policy
 from agent.aws.session import BULK, METHODS
 from agent.cli.main import main
 
@@ -45,12 +45,12 @@ def printed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Printed:
 
 def test_every_call_that_the_agent_or_the_image_can_make_is_in_the_table_and_no_other() -> None:
     made = {*METHODS, *BULK}
-    allowed = {call.partition(":")[2] for need in NEEDS for call in need.calls if not call.startswith("kms:")}
+    allowed = {call.partition(":")[2] for need in PERMISSIONS for call in need.calls if not call.startswith("kms:")}
     assert allowed == made
 
 
 def test_every_statement_has_a_name_of_its_own() -> None:
-    names = [each.sid for each in NEEDS]
+    names = [each.sid for each in PERMISSIONS]
     assert len(set(names)) == len(names)
     assert all(each.isalnum() for each in names), "as IAM wants them"
 
@@ -68,16 +68,16 @@ def test_every_statement_has_a_name_of_its_own() -> None:
     ],
 )
 def test_what_is_written_where_is_allowed_by_one_statement(key: str, sid: str) -> None:
-    need = need_of("s3:PutObject", key)
+    need = permission_for("s3:PutObject", key)
     assert need is not None
     assert need.sid == sid
 
 
 def test_nothing_else_of_the_bucket_is_written_or_deleted() -> None:
-    assert need_of("s3:PutObject", "elsewhere.json") is None
-    assert need_of("s3:PutObject", "probe.json.old") is None
+    assert permission_for("s3:PutObject", "elsewhere.json") is None
+    assert permission_for("s3:PutObject", "probe.json.old") is None
     for key in ("generations/000001.json", "assembly/000001/i-0abc.json", "drills/x.json"):
-        assert need_of("s3:DeleteObject", key) is None
+        assert permission_for("s3:DeleteObject", key) is None
 
 
 # ---- what is printed ------------------------------------------------------------------------------------------------
@@ -185,13 +185,15 @@ def test_bad_settings_print_their_problems_and_no_policy(capsys: pytest.CaptureF
 # ---- the line about a denied call -----------------------------------------------------------------------------------
 
 
-def denied(asked: Asked, message: str) -> str:
+def denied(asked: ApiCall, message: str) -> str:
     answer: Any = {"Error": {"Code": "AccessDenied", "Message": message}, "ResponseMetadata": {"HTTPStatusCode": 403}}
-    return str(trouble(ClientError(answer, asked.operation), asked))
+    return str(translate_error(ClientError(answer, asked.operation), asked))
 
 
 def test_a_denied_call_names_its_statement_and_its_resource() -> None:
-    asked = Asked("s3", "PutObject", "s3://acme/etcd/prod/drills/x", "arn:aws:s3:::acme/etcd/prod/drills/*", "drills/x")
+    asked = ApiCall(
+        "s3", "PutObject", "s3://acme/etcd/prod/drills/x", "arn:aws:s3:::acme/etcd/prod/drills/*", "drills/x"
+    )
     said = denied(asked, "Access Denied")
     assert '{"Sid":"FileDrills","Effect":"Allow","Action":"s3:PutObject"' in said
     assert '"Resource":"arn:aws:s3:::acme/etcd/prod/drills/*"}' in said
@@ -199,7 +201,7 @@ def test_a_denied_call_names_its_statement_and_its_resource() -> None:
 
 
 def test_an_object_that_cannot_be_told_from_none_names_the_listing_as_aws_does() -> None:
-    asked = Asked("s3", "GetObject", "s3://acme/etcd/prod/x", "arn:aws:s3:::acme/etcd/prod/*", "x")
+    asked = ApiCall("s3", "GetObject", "s3://acme/etcd/prod/x", "arn:aws:s3:::acme/etcd/prod/*", "x")
     message = (
         "User: arn:aws:sts::1:assumed-role/etcd/i-0abc is not authorized to perform: s3:ListBucket on resource: "
         '"arn:aws:s3:::acme" because no identity-based policy allows the s3:ListBucket action'
@@ -209,7 +211,7 @@ def test_an_object_that_cannot_be_told_from_none_names_the_listing_as_aws_does()
 
 
 def test_a_key_of_kms_is_named_by_the_message_alone() -> None:
-    asked = Asked(
+    asked = ApiCall(
         "s3", "PutObject", "s3://acme/etcd/prod/probe.json", "arn:aws:s3:::acme/etcd/prod/probe.json", "probe.json"
     )
     message = "User: x is not authorized to perform: kms:GenerateDataKey on this resource because no policy allows it"
@@ -217,13 +219,15 @@ def test_a_key_of_kms_is_named_by_the_message_alone() -> None:
 
 
 def test_a_key_of_parameters_has_a_statement_of_its_own() -> None:
-    asked = Asked("ssm", "GetParametersByPath", "/etcd-asg-agent/prod", "arn:aws:ssm:*:*:parameter/etcd-asg-agent/prod")
+    asked = ApiCall(
+        "ssm", "GetParametersByPath", "/etcd-asg-agent/prod", "arn:aws:ssm:*:*:parameter/etcd-asg-agent/prod"
+    )
     message = "User: x is not authorized to perform: kms:Decrypt on resource: arn:aws:kms:eu-west-1:1:key/a because no"
     assert '{"Sid":"UseAuthorityKey","Effect":"Allow","Action":"kms:Decrypt"' in denied(asked, message)
     assert '{"Sid":"ReadAuthority"' in denied(asked, "no")
 
 
 def test_a_call_that_no_agent_makes_has_no_statement() -> None:
-    assert need_of_action("s3:DeleteBucket") is None
-    said = denied(Asked("s3", "DeleteBucket"), "Access Denied")
+    assert permission_for_action("s3:DeleteBucket") is None
+    said = denied(ApiCall("s3", "DeleteBucket"), "Access Denied")
     assert '{"Effect":"Allow","Action":"s3:DeleteBucket","Resource":"*"}' in said

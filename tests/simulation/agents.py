@@ -9,7 +9,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING
 
 from agent.interfaces import Clients
-from agent.loop.rounds import play
+from agent.loop.rounds import run_round
 from agent.model.ids import InstanceId
 from agent.model.memory import Memory
 from agent.model.names import external_name
@@ -119,7 +119,7 @@ class Agent:
 
     def _round(self) -> None:
         self.effects, began = 0, self.sim.now
-        self.last = play(self.clients, self.clients.metadata.me(), self.memory, self.policy)
+        self.last = run_round(self.clients, self.clients.metadata.me(), self.memory, self.policy)
         self.memory = self.last.memory
         self.wakes_at = self.sim.now + self.last.pause * (1 + self.sim.random.random() / 4) + self.s3.take_pauses()
         decision, result = self.last.decision, self.last.result

@@ -16,7 +16,7 @@ from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import UnknownReason
 from agent.model.location import Location
 from agent.model.observation import BucketSound, BucketUnsound, BucketVerdict
-from agent.model.snapshot import BAD, DATA, MANIFEST, Listed, Manifest, RestoreTestRecord, SnapshotName
+from agent.model.snapshot import BAD, DATA, MANIFEST, ListedSnapshot, Manifest, RestoreTestRecord, SnapshotName
 from tests.simulation.doors import Door
 
 T = TypeVar("T")
@@ -180,21 +180,21 @@ class SimBucket(Door):
 
     # ---- snapshots
 
-    def snapshots(self) -> tuple[Listed, ...]:
+    def snapshots(self) -> tuple[ListedSnapshot, ...]:
         self.read()
         return self.listing()
 
-    def listing(self) -> tuple[Listed, ...]:
+    def listing(self) -> tuple[ListedSnapshot, ...]:
         return tuple(self._listed(name) for name in self.sim.snapshot_names(self.agent.objects))
 
-    def _listed(self, name: SnapshotName) -> Listed:
+    def _listed(self, name: SnapshotName) -> ListedSnapshot:
         parts = {end: self.agent.objects.get(f"{name}{end}") for end in (DATA, MANIFEST, BAD)}
         data, age = parts[DATA], min(self._age(part[1]) for part in parts.values() if part is not None)
         moved = (self.sim.archived.get(key) for key in (name.data_key, name.manifest_key)) if self.sim.archived else ()
         archived = tuple(each for each in moved if each is not None)
         size = None if data is None else 1
         undone = parts[BAD] is not None and name.undone_key in self.agent.objects
-        return Listed(name, age, size, parts[MANIFEST] is not None, parts[BAD] is not None, archived, undone)
+        return ListedSnapshot(name, age, size, parts[MANIFEST] is not None, parts[BAD] is not None, archived, undone)
 
     def manifest(self, name: SnapshotName) -> Manifest | None:
         found = self._read(name.manifest_key, manifest_of)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from datetime import timedelta
 
-from agent.model.certificates import SOMEBODY_ELSE, Authorities, Issued
+from agent.model.certificates import UNKNOWN_AUTHORITY, Authorities, IssuedCertificates
 from agent.model.faults import Refused
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
@@ -18,7 +18,7 @@ AUTHORITY_LIFE = timedelta(days=3650)
 class SimCertificates(Door):
     name = "ssm"
 
-    def issued(self) -> Issued | None:
+    def issued(self) -> IssuedCertificates | None:
         if "certificates" in self.agent.faults.refuse:
             raise Refused("reading about.json: the disk failed", UnknownReason.OURS)
         return self.machine.issued
@@ -42,7 +42,7 @@ class SimCertificates(Door):
         def effect() -> None:
             now, machine = self.agent.clients.clock.wall(), self.machine
             until = now + AUTHORITY_LIFE
-            machine.issued = Issued(
+            machine.issued = IssuedCertificates(
                 authorities, machine.id, machine.ip, now, now + LIFE, until, self.agent.policy.certificate_names
             )
 
@@ -58,4 +58,4 @@ class SimCertificates(Door):
         other = self.sim.at(url)
         if other is None or not other.speaks or not other.reaches(self.machine):
             return Unknown(UnknownReason.UNREACHABLE, "no answer")
-        return frozenset(each if each in known else SOMEBODY_ELSE for each in other.trusts)
+        return frozenset(each if each in known else UNKNOWN_AUTHORITY for each in other.trusts)

@@ -116,7 +116,7 @@ class SimEtcd(Door):
         members = tuple(each for _, each in sorted(data.members.items()))
         return Membership(data.lineage.cluster_id, members, endpoint)
 
-    def members_locally(self, endpoint: ClientUrl) -> tuple[MemberEntry, ...]:
+    def local_member_list(self, endpoint: ClientUrl) -> tuple[MemberEntry, ...]:
         self.read()
         _, applied = self._voter(endpoint)
         return tuple(entry_of(each) for _, each in sorted(applied.members.items()))

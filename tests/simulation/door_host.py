@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from agent.model import rollback, versions
 from agent.model.actions import Launch
-from agent.model.disk import BROKEN, Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, StartFailure
+from agent.model.disk import BROKEN_SUFFIX, Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, StartFailure
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, MemberId, Nonce
 from agent.model.known import UnknownReason
@@ -18,17 +18,17 @@ from agent.model.names import external_name
 from agent.model.snapshot import Manifest, Origin, Rescued, RestoreTestRecord, RestoreTestResult, SnapshotName
 from agent.model.work import (
     Defragment,
-    Ended,
     FetchSource,
-    Idle,
+    NoTask,
     RescueLog,
     RestoreSource,
     RestoreTest,
     TakeSnapshot,
     Task,
-    Work,
-    Working,
-    in_the_way,
+    TaskEnded,
+    TaskRunning,
+    TaskState,
+    blocking_task,
 )
 from tests.simulation import putting_back
 from tests.simulation.door_bucket import SimBucket
@@ -83,7 +83,7 @@ class SimHost(Door):
                 raise Broken(f"{self.agent.name} moves data away under a running etcd")
             self.sim.promises.may_be_set_aside(self.machine, "moves away")
             self.machine.quarantine.append(self.machine.data)
-            if why.endswith(BROKEN):
+            if why.endswith(BROKEN_SUFFIX):
                 self.machine.broken_at.append(self.agent.clients.clock.wall())
             self.machine.identity, self.machine.data, self.machine.prepared = None, None, False
 
@@ -158,40 +158,40 @@ class SimWorkshop(Door):
 
     def __init__(self, agent: Agent) -> None:
         super().__init__(agent)
-        self.work: Work = Idle()
+        self.work: TaskState = NoTask()
         self.steps: Steps | None = None
         self.due = self.sim.now
 
-    def state(self) -> Work:
+    def state(self) -> TaskState:
         return self.work
 
     def begin(self, task: Task) -> None:
         def effect() -> None:
-            working = self.work if isinstance(task, RestoreTest) else in_the_way(self.work)
-            if isinstance(working, Working):
+            working = self.work if isinstance(task, RestoreTest) else blocking_task(self.work)
+            if isinstance(working, TaskRunning):
                 raise Refused(f"{external_name(working.task)} is under way")
-            self.work, self.steps = Working(task, self._now()), self._steps(task)
+            self.work, self.steps = TaskRunning(task, self._now()), self._steps(task)
             self.due = self.sim.now + timedelta(seconds=self._pause())
 
         self.write(effect)
 
     def step(self) -> None:
         """The next step of the task that is under way."""
-        assert isinstance(self.work, Working)
+        assert isinstance(self.work, TaskRunning)
         assert self.steps is not None
         task, since = self.work.task, self.work.since
         try:
             self._fate()
             self.due = self.sim.now + timedelta(seconds=next(self.steps))
         except StopIteration as done:
-            self._end(Ended(task, since, self._now(), manifest=done.value))
+            self._end(TaskEnded(task, since, self._now(), manifest=done.value))
         except Unavailable as trouble:
-            self._end(Ended(task, since, self._now(), trouble.unknown))
+            self._end(TaskEnded(task, since, self._now(), trouble.unknown))
         except Final as trouble:
             unknown = Refused(str(trouble)).unknown
-            self._end(Ended(task, since, self._now(), unknown, final=True))
+            self._end(TaskEnded(task, since, self._now(), unknown, final=True))
 
-    def _end(self, ended: Ended) -> None:
+    def _end(self, ended: TaskEnded) -> None:
         self.work, self.steps = ended, None
         what = f"fails: {ended.trouble}" if ended.trouble is not None else "is done"
         self.sim.tell(f"{self.agent.name}'s {external_name(ended.task)} {what}")
@@ -265,10 +265,12 @@ class SimWorkshop(Door):
             raise Final("etcdserver: rpc not supported for learner")
         listed = SimBucket(self.agent).listing() if task.rescued is None else ()
         content = (
-            self.sim.raft.read_linearizably(machine) if rollback.beyond(listed, task.generation, 0) else data.applied
+            self.sim.raft.read_linearizably(machine)
+            if rollback.above_revision(listed, task.generation, 0)
+            else data.applied
         )
         manifest = yield from self._upload(data, content, task.generation, task.origin, task.rescued)
-        for name in rollback.beyond(listed, task.generation, content.revision):
+        for name in rollback.above_revision(listed, task.generation, content.revision):
             putting_back.at_marking(self.sim, name, data.lineage)
             for key in (name.undone_key, name.bad_key):
                 if key not in self.sim.objects:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from agent.model.dns import RecordSet, RecordType
 from agent.model.faults import Refused, Unavailable
-from agent.model.fleet import Described, Fleet, Instance, InstanceState, Transition
+from agent.model.fleet import Fleet, FleetDescription, Instance, InstanceState, Transition
 from agent.model.ids import InstanceId, Nonce, PeerUrl
 from agent.model.known import UnknownReason
 from agent.model.observation import Me
@@ -271,8 +271,8 @@ class SimCloud(Door):
     def protect(self, protected: bool) -> None:
         self.write(lambda: self.sim.protect(self.agent.name, protected))
 
-    def call_unhealthy(self) -> None:
-        self.write(lambda: self.sim.call_unhealthy(self.agent.name))
+    def set_unhealthy(self) -> None:
+        self.write(lambda: self.sim.set_unhealthy(self.agent.name))
 
     def see_clearly(self) -> None:
         """Answers are complete and of now."""
@@ -302,7 +302,7 @@ class SimCloud(Door):
         found = [each for each in elsewhere if each.id in also | seen or each.state is not InstanceState.TERMINATED]
         there = [each for each in told.instances if each.zone in impaired and each.live]
         states = tuple((each.id, each.lifecycle) for each in there if each.lifecycle)
-        described = Described(tuple(found), told.groups, undescribed=states)
+        described = FleetDescription(tuple(found), told.groups, undescribed=states)
         return NoListing(UnknownReason.FAILED, "EC2 lists no instances", described)
 
     def _is_missed(self, name: InstanceId) -> bool:

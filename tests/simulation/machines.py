@@ -7,11 +7,11 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 
-from agent.model.certificates import Issued
+from agent.model.certificates import IssuedCertificates
 from agent.model.disk import Identity, StartFailure
-from agent.model.fleet import GOING, InstanceState, Transition
+from agent.model.fleet import SHUTTING_DOWN_OR_TERMINATED, InstanceState, Transition
 from agent.model.ids import InstanceId, MemberId, Nonce, PeerUrl
-from agent.model.lifecycle import ON_THE_WAY_OUT, Course, course_of
+from agent.model.lifecycle import TERMINATING_OR_IN_WARM_POOL, LifecyclePhase, phase_of
 from agent.model.spot import SpotNotice
 from agent.model.work import RestoreSource
 from tests.simulation.logs import DataDir
@@ -63,7 +63,7 @@ class Machine:
     quarantine: list[DataDir | None] = field(default_factory=list)
     broken_at: list[datetime] = field(default_factory=list)  # when data was put aside that etcd kept ending on
     obstacle: StartFailure | None = None  # no etcd runs here, whatever its data is
-    issued: Issued | None = None  # its certificates
+    issued: IssuedCertificates | None = None  # its certificates
     # ---- etcd
     peer_port: int = 2380  # by its agent's settings
     etcd: str = "3.5.30"  # which one is installed
@@ -102,13 +102,17 @@ class Machine:
     @property
     def ending(self) -> bool:
         """On its way to its end, which nothing stops any more."""
-        taken = self.notice is not None and self.notice.takes_the_disk
-        return taken or self.state in GOING or course_of(self.lifecycle) in ON_THE_WAY_OUT
+        taken = self.notice is not None and self.notice.is_termination
+        return (
+            taken
+            or self.state in SHUTTING_DOWN_OR_TERMINATED
+            or phase_of(self.lifecycle) in TERMINATING_OR_IN_WARM_POOL
+        )
 
     @property
     def leaving(self) -> bool:
         """It is, or only its disk is: that is on the root volume, which is about to be replaced."""
-        return self.ending or (self.on_root and course_of(self.lifecycle) is Course.REPLACING)
+        return self.ending or (self.on_root and phase_of(self.lifecycle) is LifecyclePhase.REPLACING)
 
     @property
     def exists(self) -> bool:

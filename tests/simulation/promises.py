@@ -27,12 +27,12 @@ from typing import TYPE_CHECKING
 from agent.model.cluster import Member
 from agent.model.disk import Data, Stage
 from agent.model.dns import RecordSet, RecordType
-from agent.model.fleet import GOING
+from agent.model.fleet import SHUTTING_DOWN_OR_TERMINATED
 from agent.model.generation import Claim, GenerationRecord
 from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
 from agent.model.known import NOT_ASKED, Unknown
-from agent.model.lifecycle import Course, course_of
+from agent.model.lifecycle import LifecyclePhase, phase_of
 from agent.model.names import external_name
 from agent.model.round import Round
 from agent.model.snapshot import MANIFEST, SnapshotName
@@ -50,7 +50,7 @@ class Promises:
     def __init__(self, sim: Sim) -> None:
         self.sim = sim
         self.written_once: dict[str, str] = {}
-        self.written_off: set[tuple[GenerationNumber, InstanceId]] = set()  # by an operator, who is believed
+        self.excluded_ids: set[tuple[GenerationNumber, InstanceId]] = set()  # by an operator, who is believed
         self.nobody_else_fails = True  # by itself, while a root volume is replaced
 
     # ---- (1) and (5): after every round
@@ -168,7 +168,7 @@ class Promises:
         lineage = self.sim.lineage_of(record)
         found = [each for _, each in sorted(self.sim.machines.items()) if each.exists and each.data is not None]
         mine = [each for each in found if each.data is not None and each.data.lineage is lineage]
-        mine = [each for each in mine if (record.generation, each.id) not in self.written_off]
+        mine = [each for each in mine if (record.generation, each.id) not in self.excluded_ids]
         return [each for each in mine if each.running or not _is_fenced(each)]
 
     def _open_seats(self, record: GenerationRecord) -> dict[MemberId, Members]:
@@ -292,7 +292,7 @@ class Promises:
         holders = [
             each
             for each in self.sim.machines.values()
-            if each.data is not None and each.data.member == entry.id and each.state not in GOING
+            if each.data is not None and each.data.member == entry.id and each.state not in SHUTTING_DOWN_OR_TERMINATED
         ]
         if late and any(self.sim.is_fresh(each) for each in holders):
             return
@@ -313,7 +313,7 @@ class Promises:
         agent = self.sim.agents.get(machine.id)
         if agent is None or machine.target is None or machine.target() != "Terminated":
             return False
-        return course_of(agent.memory.own_lifecycle) is not Course.REPLACING
+        return phase_of(agent.memory.own_lifecycle) is not LifecyclePhase.REPLACING
 
     def at_replacement(self, machine: Machine) -> None:
         """Its group ends it with its disk: the others serve without it."""
@@ -384,7 +384,7 @@ class Promises:
 
 def _goes(machine: Machine) -> bool:
     """Its group ends it, or EC2 takes it."""
-    return machine.leaving or (machine.notice is not None and machine.notice.takes_the_disk)
+    return machine.leaving or (machine.notice is not None and machine.notice.is_termination)
 
 
 def _is_fenced(machine: Machine) -> bool:

@@ -41,7 +41,7 @@ class S3Requests:
         try:
             self._attempt()
         except Unavailable:
-            seconds = self._retries.pause_in_a_transfer(attempt)
+            seconds = self._retries.transfer_retry_delay(attempt)
             if seconds is None:
                 raise
             self._pause(timedelta(seconds=seconds))

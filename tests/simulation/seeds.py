@@ -110,7 +110,7 @@ def _is_as_it_should_be(sim: Sim, walk: Walk) -> None:
     if len(sim.voters()) < voter_target(sim.desired):
         raise Broken(f"{len(sim.voters())} voters for a desired capacity of {sim.desired}")
     # Who was written off could not be elected any more.
-    lost_for_good = walk.took_a_quorum or bool(sim.promises.written_off)
+    lost_for_good = walk.took_a_quorum or bool(sim.promises.excluded_ids)
     if not lost_for_good and not walk.to_zero and len([each for each in sim.lineages.values() if each.writes]) != 1:
         raise Broken("a majority of the disks survived, and still there was a recovery")
     lost = set() if lost_for_good else sim.acknowledged() - sim.kept()

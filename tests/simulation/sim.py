@@ -23,14 +23,14 @@ from agent.model.cluster import Alarm, Member, minor_of, voter_target
 from agent.model.dns import DnsNames, RecordSet, RecordType
 from agent.model.faults import Refused
 from agent.model.fleet import Group, InstanceState
-from agent.model.generation import FIRST, Cause, Exclusion, GenerationRecord, Report
+from agent.model.generation import FIRST_GENERATION, Cause, Exclusion, GenerationRecord, Report
 from agent.model.hold import Hold, released
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.location import Location
 from agent.model.members import LogEnd
 from agent.model.snapshot import BAD, DATA, MANIFEST, Manifest, SnapshotName
 from agent.model.spot import SpotAction, SpotNotice
-from agent.model.work import RestoreSource, Working
+from agent.model.work import RestoreSource, TaskRunning
 from tests.simulation.agents import Agent
 from tests.simulation.doors import Faults
 from tests.simulation.logs import DataDir, Entry, Lineage, acknowledged
@@ -204,7 +204,7 @@ class Sim:
         going = machine.told_at is not None and self.now - machine.told_at >= HEALTH_CHECKS
         return machine.speaks and not machine.side and agent is not None and not going
 
-    def call_unhealthy(self, name: InstanceId) -> None:
+    def set_unhealthy(self, name: InstanceId) -> None:
         """Its group ends it, with a hook, and launches another."""
         if not self.machines[name].leaving:
             self.promises.at_replacement(self.machines[name])
@@ -391,7 +391,7 @@ class Sim:
         generation = max(self.records)
         word = Exclusion(name, "it burnt down", "a test", self.now, self._known_log_end(generation))
         self.objects[f"generations/{generation:06d}/excluded/{word.key}"] = (word.to_json(), self.now)
-        self.promises.written_off.add((generation, name))
+        self.promises.excluded_ids.add((generation, name))
         self.tell(f"{name} is written off")
 
     def _known_log_end(self, generation: GenerationNumber) -> LogEnd:
@@ -647,7 +647,7 @@ class Sim:
     def live(self) -> list[InstanceId]:
         return sorted(name for name, each in self.machines.items() if each.state is InstanceState.RUNNING)
 
-    def formed(self, generation: int = FIRST) -> bool:
+    def formed(self, generation: int = FIRST_GENERATION) -> bool:
         return f"generations/{generation:06d}/formed.json" in self.objects
 
     def whole(self) -> bool:
@@ -701,7 +701,7 @@ class Sim:
             if agent in self.in_turn:
                 continue
             yield agent.wakes_at, agent.turn
-            if isinstance(agent.task_runner.work, Working):
+            if isinstance(agent.task_runner.work, TaskRunning):
                 yield agent.task_runner.due, agent.step
         if self.agenda:
             yield self.agenda[0][0], self._next_of_the_agenda

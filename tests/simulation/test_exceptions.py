@@ -14,10 +14,10 @@ from types import FrameType
 
 import pytest
 
-from agent.decide.membership.removing import remove_a_departed_member
+from agent.decide.membership.removing import remove_terminated_member
 from agent.loop.act import act
 from agent.loop.observe import observe
-from agent.loop.rounds import MOST_FAILED_ROUNDS, GaveUp, play, run
+from agent.loop.rounds import MAX_FAILED_ROUNDS, TooManyFailedRounds, run, run_round
 from agent.model.actions import Blocker, Outcome, RemoveMember, StartEtcd, Wait
 from agent.model.containment import Where
 from agent.model.memory import remember
@@ -32,7 +32,7 @@ Function = Callable[..., object]
 PLACES: dict[Function, Where] = {
     observe: Where.ROUND,
     remember: Where.ROUND,
-    remove_a_departed_member: Where.RULE,
+    remove_terminated_member: Where.RULE,
     failed_checks: Where.SAFETY_CHECK,
     act: Where.ACTION,
 }
@@ -113,16 +113,16 @@ def sim(begin: Begin) -> Sim:
 @pytest.mark.parametrize("function", PLACES)
 def test_rounds_change_nothing_and_the_agent_gives_up_after_several(sim: Sim, function: Function) -> None:
     daemon = Daemon(sim.leader_agent())
-    with pytest.raises(GaveUp):
+    with pytest.raises(TooManyFailedRounds):
         daemon.run([function] * 20)
-    assert daemon.caught == [PLACES[function]] * MOST_FAILED_ROUNDS
+    assert daemon.caught == [PLACES[function]] * MAX_FAILED_ROUNDS
     assert len(sim.voters()) == 3
 
 
 @pytest.mark.parametrize("function", PLACES)
 def test_timers_are_kept_and_healing_goes_on(sim: Sim, function: Function) -> None:
     daemon, since = Daemon(sim.leader_agent()), sim.leader_agent().memory.serving_since
-    daemon.run(([function] * (MOST_FAILED_ROUNDS - 1) + [None]) * 2 + [None] * 20)
+    daemon.run(([function] * (MAX_FAILED_ROUNDS - 1) + [None]) * 2 + [None] * 20)
     assert since is not None
     assert {each.memory.serving_since for each in daemon.rounds} == {since}
     assert len(sim.voters()) == 2
@@ -130,15 +130,15 @@ def test_timers_are_kept_and_healing_goes_on(sim: Sim, function: Function) -> No
 
 def test_one_in_a_safety_check_is_a_veto(sim: Sim) -> None:
     daemon = Daemon(sim.leader_agent())
-    daemon.run([failed_checks] * (MOST_FAILED_ROUNDS - 1))
+    daemon.run([failed_checks] * (MAX_FAILED_ROUNDS - 1))
     removals = [each for each in daemon.rounds if isinstance(each.decided.action, RemoveMember)]
-    assert {each.decision.action for each in removals} == {Wait(Blocker.VETO)}
+    assert {each.decision.action for each in removals} == {Wait(Blocker.SAFETY_CHECK)}
 
 
 def test_one_in_a_read_costs_that_fact(sim: Sim) -> None:
     daemon = Daemon(sim.leader_agent())
     daemon.run([SimMetadata.spot_notice] * 60)
-    assert daemon.caught.count(Where.READ) == len(daemon.caught) > MOST_FAILED_ROUNDS
+    assert daemon.caught.count(Where.READ) == len(daemon.caught) > MAX_FAILED_ROUNDS
     assert "spot" in daemon.rounds[-1].observation.ignorance()
     assert len(sim.voters()) == 2
 
@@ -158,7 +158,9 @@ def test_an_effect_that_landed_before_the_exception_is_not_repeated(sim: Sim) ->
     with raising(type(agent.clients.etcd).remove, at="return"):
         for _ in range(20):
             sim.now, agent.effects = sim.now + timedelta(seconds=3), 0
-            played = play(agent.clients, agent.clients.metadata.me(), agent.memory, agent.policy, Daemon(agent).catch)
+            played = run_round(
+                agent.clients, agent.clients.metadata.me(), agent.memory, agent.policy, Daemon(agent).catch
+            )
             agent.memory = played.memory
             outcomes += [played.result.outcome] if isinstance(played.decision.action, RemoveMember) else []
     assert (outcomes, len(sim.voters())) == ([Outcome.MAYBE], 2)

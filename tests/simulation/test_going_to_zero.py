@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from agent.model.work import Working
+from agent.model.work import TaskRunning
 from tests.simulation.disasters import recovers, replace_the_lost, seeds, snapshots, whole
 from tests.simulation.sim import Sim
 
@@ -88,7 +88,7 @@ def test_a_hold_in_the_middle_of_the_last_save_keeps_the_cluster(begin: Begin, s
     sim.run(40)
     name, sim.desired = sim.live()[0], 0
     sim.let_go(name)
-    sim.run_until(lambda: isinstance(sim.agents[name].task_runner.work, Working), within=WITHIN)
+    sim.run_until(lambda: isinstance(sim.agents[name].task_runner.work, TaskRunning), within=WITHIN)
     sim.hold()
     sim.run(60)
     assert sim.machines[name].running

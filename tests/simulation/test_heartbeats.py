@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from agent.model.faults import Refused, Trouble, Unavailable
+from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.fleet import Transition
 from agent.model.known import UnknownReason
 from tests.simulation.disasters import Begin, lose, recovers, seeds, whole
@@ -21,7 +21,7 @@ NOT_ALLOWED = Refused("not authorized to perform: autoscaling:RecordLifecycleAct
 NO_REPLY = Unavailable(UnknownReason.TIMEOUT, "autoscaling does not answer")
 
 
-def fail_to_heartbeat(sim: Sim, fault: Trouble = NOT_ALLOWED) -> None:
+def fail_to_heartbeat(sim: Sim, fault: CallError = NOT_ALLOWED) -> None:
     def fail(_: object) -> None:
         raise fault
 
@@ -31,7 +31,7 @@ def fail_to_heartbeat(sim: Sim, fault: Trouble = NOT_ALLOWED) -> None:
 
 @pytest.mark.parametrize("fault", [NOT_ALLOWED, NO_REPLY], ids=["refused", "no-reply"])
 @pytest.mark.parametrize("seed", SEEDS)
-def test_whose_heartbeats_fail_still_leaves_once_it_can(begin: Begin, seed: int, fault: Trouble) -> None:
+def test_whose_heartbeats_fail_still_leaves_once_it_can(begin: Begin, seed: int, fault: CallError) -> None:
     """The others had no quorum without it for some minutes."""
     sim = whole(begin, seed)
     fail_to_heartbeat(sim, fault)

@@ -12,7 +12,7 @@ from agent.model.faults import Refused
 from agent.model.fleet import InstanceState, Transition
 from agent.model.ids import InstanceId
 from agent.model.spot import SpotAction, SpotNotice
-from agent.model.work import Ended
+from agent.model.work import TaskEnded
 from tests.simulation.disasters import AN_HOUR, Begin, every_seed, lose, recovers, seeds, snapshots, whole
 from tests.simulation.logs import acknowledged
 from tests.simulation.sim import Sim
@@ -278,7 +278,9 @@ def test_the_last_save_is_tried_again_while_there_is_time(begin: Begin, seed: in
     agent = sim.agents[name]
     sim.interrupt(name, 120)
     agent.faults.tasks_fail = 1.0
-    sim.run_until(lambda: isinstance(agent.task_runner.work, Ended) and agent.task_runner.work.trouble is not None, 90)
+    sim.run_until(
+        lambda: isinstance(agent.task_runner.work, TaskEnded) and agent.task_runner.work.trouble is not None, 90
+    )
     agent.faults.tasks_fail = 0.0
     sim.run_until(lambda: is_gone(sim, name), within=60)
     before = sim.acknowledged()

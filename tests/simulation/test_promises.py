@@ -130,7 +130,7 @@ def test_what_serves_is_stopped_moved_or_given_up(begin: Begin) -> None:
     with pytest.raises(Broken, match="moves away what is not fenced"):
         sim.promises.may_be_set_aside(machine, "moves away")
     with pytest.raises(Broken, match="asks to be replaced, and its etcd runs"):
-        sim.call_unhealthy(machine.id)
+        sim.set_unhealthy(machine.id)
     sim.records.clear()
     with pytest.raises(Broken, match="stops what no generation knows"):
         sim.promises.at_stop(machine)

@@ -13,7 +13,7 @@ from agent.model.disk import Identity, StartFailure, StartFailureKind
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import UnknownReason
-from agent.model.snapshot import Listed
+from agent.model.snapshot import ListedSnapshot
 from tests.simulation.disasters import (
     RECOVERY,
     Begin,
@@ -37,7 +37,7 @@ SEEDS = seeds(2)
 class Unlisted(SimBucket):
     """S3 answers everything but the listing of snapshots."""
 
-    def snapshots(self) -> tuple[Listed, ...]:
+    def snapshots(self) -> tuple[ListedSnapshot, ...]:
         raise Unavailable(UnknownReason.THROTTLED, "slow down")
 
 

@@ -20,7 +20,7 @@ from agent.model.cluster import Alarm, AlarmKind
 from agent.model.disk import StartFailure, StartFailureKind
 from agent.model.fleet import InstanceState
 from agent.model.ids import InstanceId
-from agent.model.lifecycle import Course, course_of
+from agent.model.lifecycle import LifecyclePhase, phase_of
 from tests.simulation import putting_back
 from tests.simulation.agents import Agent
 from tests.simulation.doors import SETTLED, Faults
@@ -701,6 +701,6 @@ class Walk:
 
 def _target_of(machine: Machine, meanwhile: str | None) -> str | None:
     """What IMDS says of an instance whose root volume is replaced, and of the same instance later."""
-    if course_of(machine.lifecycle) in (Course.REPLACING, Course.ARRIVING):
+    if phase_of(machine.lifecycle) in (LifecyclePhase.REPLACING, LifecyclePhase.LAUNCHING):
         return meanwhile
-    return "Terminated" if course_of(machine.lifecycle) is Course.LEAVING else "InService"
+    return "Terminated" if phase_of(machine.lifecycle) is LifecyclePhase.TERMINATING else "InService"

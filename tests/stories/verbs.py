@@ -414,7 +414,7 @@ def removed_by_hand(stage: Stage, who: str) -> None:
 
 
 @HAPPENS.means("an operator writes {who} off")
-def written_off(stage: Stage, who: str) -> None:
+def excluded_ids(stage: Stage, who: str) -> None:
     for name in stage.who(who):
         stage.sim.exclude(name)
 

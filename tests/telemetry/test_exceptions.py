@@ -72,6 +72,6 @@ def test_a_round_without_an_observation_ends_readiness_and_a_failed_rule_does_no
     for _ in range(2):
         teller.tell(replace(round_of(example.o), memory=example.memory, failed=True))
         assert teller.ready()[0]
-        teller.lost_a_round(KeyError())
+        teller.record_failed_round(KeyError())
         assert not teller.ready()[0]
     assert value(metrics, "last_successful_loop_timestamp_seconds") == 0

@@ -10,7 +10,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from agent.decide import RULES
 from agent.model.actions import Blocker
-from agent.telemetry.metrics import MEMBER_STATES, SNAPSHOT_STATES, TASKS, Metrics, Newest
+from agent.telemetry.metrics import MEMBER_STATES, SNAPSHOT_STATES, TASKS, Metrics, NewestSnapshot
 
 NOT_BASE_UNITS = ("milliseconds", "ms", "minutes", "hours", "kilobytes", "megabytes", "percent")
 
@@ -169,11 +169,11 @@ def test_what_nobody_has_read_is_unknown_and_what_cannot_have_happened_is_zero(m
 
 
 def test_the_newest_snapshot_and_how_many_there_are(metrics: Metrics) -> None:
-    metrics.set_snapshots(newest=Newest(1_700_000_000.0, 812, 10_000), states={"sound": 3, "bad": 1})
+    metrics.set_snapshots(newest=NewestSnapshot(1_700_000_000.0, 812, 10_000), states={"sound": 3, "bad": 1})
     assert value(metrics, "snapshot_newest_timestamp_seconds") == 1_700_000_000
     assert value(metrics, "snapshot_newest_revision") == 812
     assert [value(metrics, "snapshots", state=each) for each in SNAPSHOT_STATES] == [3, 1, 0]
-    metrics.set_snapshots(newest=Newest(), states={})
+    metrics.set_snapshots(newest=NewestSnapshot(), states={})
     assert value(metrics, "snapshot_newest_timestamp_seconds") == 0, "known to be none: an alert on its age holds"
 
 

@@ -25,11 +25,11 @@ from agent.model.actions import (
     StopEtcd,
     Wait,
 )
-from agent.model.generation import FIRST
+from agent.model.generation import FIRST_GENERATION
 from agent.model.ids import MemberId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
-from agent.model.work import Ended, TakeSnapshot
+from agent.model.work import TakeSnapshot, TaskEnded
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
 from tests.telemetry.test_teller import HEALTHY, NOW, POLICY, THROTTLED, round_of
@@ -93,7 +93,7 @@ def test_the_steps_of_a_start_are_logged_only_if_they_last(rounds: Rounds) -> No
     assert rounds() == ["all is well"]
 
 
-@pytest.mark.parametrize("action", [Wait(Blocker.QUORUM), AlertOperator("look", Reason.GARBLED_RECORD)])
+@pytest.mark.parametrize("action", [Wait(Blocker.QUORUM), AlertOperator("look", Reason.MALFORMED_RECORD)])
 def test_a_state_that_flaps_is_not_called_well_until_it_has_stopped(rounds: Rounds, action: Action) -> None:
     begins, well, again = (line for _ in range(20) for line in rounds(action) + rounds())
     assert (well, again) == ("all is well", begins)
@@ -110,7 +110,7 @@ def test_retries_are_one_line_and_each_distinct_effect_is_logged(rounds: Rounds)
 
 
 def test_a_task_that_keeps_failing_is_logged_once_and_again_when_it_succeeds(rounds: Rounds) -> None:
-    task = TakeSnapshot(FIRST)
+    task = TakeSnapshot(FIRST_GENERATION)
     troubles = (THROTTLED, TIMEOUT, THROTTLED, DENIED, None, None)
-    said = [rounds(BeginTask(task)) + rounds(work=Ended(task, NOW, rounds.now, each)) for each in troubles]
+    said = [rounds(BeginTask(task)) + rounds(work=TaskEnded(task, NOW, rounds.now, each)) for each in troubles]
     assert said == [["acted", "task ended"], [], [], ["task ended"], ["task ended"], ["acted", "task ended"]]

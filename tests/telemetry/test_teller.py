@@ -10,7 +10,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from agent.model.actions import AlertOperator, Blocker, Decision, FileReport, NoAction, Outcome, Reason, Result, Wait
-from agent.model.generation import FIRST, Holding, Report
+from agent.model.generation import FIRST_GENERATION, Report, ReportedData
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId, Nonce, PeerUrl
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
@@ -20,7 +20,7 @@ from agent.model.policy import Policy
 from agent.model.round import Round
 from agent.model.snapshot import RestoreTestRecord, RestoreTestResult
 from agent.model.spot import SpotAction, SpotNotice
-from agent.model.work import Ended, TakeSnapshot, Working
+from agent.model.work import TakeSnapshot, TaskEnded, TaskRunning
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
 from tests.decide import examples
@@ -45,9 +45,9 @@ def round_of(o: Observation) -> Round:
 def test_a_report_that_is_kept_fresh_is_one_line_and_so_is_what_is_waited_for(
     teller: Reporter, caplog: pytest.LogCaptureFixture
 ) -> None:
-    report = Report(ME.instance, ME.peer_url, ME.boot_id, Holding.NONE)
-    file_it = Decision(FileReport(FIRST, report), "telling the others", "file-report")
-    wait = Decision(Wait(Blocker.ASSEMBLY), "1 of 3", "found")
+    report = Report(ME.instance, ME.peer_url, ME.boot_id, ReportedData.NONE)
+    file_it = Decision(FileReport(FIRST_GENERATION, report), "telling the others", "file-report")
+    wait = Decision(Wait(Blocker.REPORTS), "1 of 3", "found")
     with caplog.at_level(logging.INFO):
         for decision in (file_it, wait, file_it, wait, file_it, wait):
             teller.tell(replace(round_of(HEALTHY), decision=decision))
@@ -59,12 +59,14 @@ def test_a_report_that_is_kept_fresh_ends_no_alert() -> None:
     metrics = Metrics(version="0", rules=["found", "file-report"], blockers=["assembly"])
     teller = Reporter(POLICY, metrics)
     file_it = Decision(
-        FileReport(FIRST, Report(ME.instance, ME.peer_url, ME.boot_id, Holding.NONE)), "telling", "file-report"
+        FileReport(FIRST_GENERATION, Report(ME.instance, ME.peer_url, ME.boot_id, ReportedData.NONE)),
+        "telling",
+        "file-report",
     )
     for decision, needs_human in (
         (Decision(AlertOperator("look", Reason.DISK_FULL), "it makes no sense", "found"), 1),
         (file_it, 1),
-        (Decision(Wait(Blocker.ASSEMBLY), "1 of 3", "found"), 0),
+        (Decision(Wait(Blocker.REPORTS), "1 of 3", "found"), 0),
         (file_it, 0),
     ):
         teller.tell(replace(round_of(HEALTHY), decision=decision))
@@ -124,11 +126,11 @@ def test_a_task_is_shown_while_it_runs_and_told_of_once_when_it_ended(
     metrics: Metrics, caplog: pytest.LogCaptureFixture
 ) -> None:
     teller = Reporter(POLICY, metrics)
-    task, late = TakeSnapshot(FIRST), NOW + timedelta(seconds=5)
-    failed = Ended(task, NOW, late, Unknown(UnknownReason.THROTTLED, "slow down"))
+    task, late = TakeSnapshot(FIRST_GENERATION), NOW + timedelta(seconds=5)
+    failed = TaskEnded(task, NOW, late, Unknown(UnknownReason.THROTTLED, "slow down"))
     done = replace(failed, at=late + timedelta(seconds=5), trouble=None, manifest=examples.manifest())
     with caplog.at_level(logging.INFO):
-        teller.tell(round_of(replace(HEALTHY, work=Working(task, NOW, 7))))
+        teller.tell(round_of(replace(HEALTHY, work=TaskRunning(task, NOW, 7))))
         assert value(metrics, "task", task="TakeSnapshot") == 1
         assert value(metrics, "task_done_bytes") == 7
         for work in (failed, failed, done, done):
@@ -268,7 +270,9 @@ def test_the_status_names_what_recovery_waits_for(metrics: Metrics) -> None:
     assert [each["who"] for each in recovery["blockers"]] == [examples.D, examples.E]
     assert recovery["since"] is not None
     other = replace(lost().memory, head=examples.the_next())
-    teller.tell(replace(round_of(replace(HEALTHY, work=Working(TakeSnapshot(FIRST), NOW, 7))), memory=other))
+    teller.tell(
+        replace(round_of(replace(HEALTHY, work=TaskRunning(TakeSnapshot(FIRST_GENERATION), NOW, 7))), memory=other)
+    )
     assert "recovery" not in teller.status(), "another generation is another question"
     assert teller.status()["observation"]["work"]["state"] == "working"
     assert teller.status()["observation"]["work"]["task"] == "TakeSnapshot"

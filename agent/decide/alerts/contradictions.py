@@ -18,41 +18,41 @@ from agent.model.observation import BucketUnsound
 from agent.model.versions import CORRUPTING_VERSIONS, what_to_install
 
 
-def refuse_an_unsound_bucket(s: Situation) -> Decision | None:
+def alert_on_unsafe_bucket(s: Situation) -> Decision | None:
     """Alert when the bucket ignores conditional writes or expires generation records, so that it cannot arbitrate."""
     if isinstance(s.o.bucket, BucketUnsound):
         return do(AlertOperator(s.o.bucket.hint, Reason.UNSOUND_BUCKET), s.o.bucket.why)
     return None
 
 
-def refuse_a_garbled_record(s: Situation) -> Decision | None:
+def alert_on_invalid_record(s: Situation) -> Decision | None:
     """Alert when a record in the bucket cannot be parsed. A newer agent or another program may have written it."""
-    return alert_if_garbled(s.o.head, s.o.formed, s.o.claim)
+    return alert_if_invalid(s.o.head, s.o.formed, s.o.claim)
 
 
 def alert_if_it_blocks_recovery(s: Situation) -> Decision | None:
     """Return the alert for an invalid document that the proof of a loss needs. It replaces a wait, never an action."""
-    return alert_if_garbled(s.o.reports, s.o.exclusions, s.o.location) if s.without_a_cluster else None
+    return alert_if_invalid(s.o.reports, s.o.exclusions, s.o.location) if s.without_a_cluster else None
 
 
-def alert_if_garbled(*documents: object) -> Decision | None:
+def alert_if_invalid(*documents: object) -> Decision | None:
     for what in documents:
         if isinstance(what, Unknown) and what.why is UnknownReason.MALFORMED:
             hint = "look at the object; restore its first version, or upgrade the agent"
-            return do(AlertOperator(hint, Reason.GARBLED_RECORD), what.detail)
+            return do(AlertOperator(hint, Reason.MALFORMED_RECORD), what.detail)
     return None
 
 
-def refuse_a_garbled_disk(s: Situation) -> Decision | None:
+def alert_on_missing_identity(s: Situation) -> Decision | None:
     """Alert when the disk has etcd data but no identity file. Its origin is unknown, and it may be the only copy."""
     if s.holds_data and s.identity is None:
         hint = "move the directory away, or restore its identity.json, and restart the agent"
         why = "there is etcd data on this disk, but no identity.json that says which member it belongs to"
-        return do(AlertOperator(hint, Reason.UNSIGNED_DATA), why)
+        return do(AlertOperator(hint, Reason.DATA_WITHOUT_IDENTITY), why)
     return None
 
 
-def refuse_a_foreign_cluster(s: Situation) -> Decision | None:
+def alert_on_foreign_cluster(s: Situation) -> Decision | None:
     """Alert when the disk belongs to a cluster with another name."""
     if s.identity is not None and s.identity.cluster != s.policy.cluster:
         why = f"the data here belongs to cluster {s.identity.cluster!r}, the settings name {s.policy.cluster!r}"
@@ -61,7 +61,7 @@ def refuse_a_foreign_cluster(s: Situation) -> Decision | None:
     return None
 
 
-def refuse_a_bucket_behind_the_disk(s: Situation) -> Decision | None:
+def alert_on_bucket_behind_disk(s: Situation) -> Decision | None:
     """Alert when the disk belongs to a generation that the bucket lacks: it is the wrong bucket, or was emptied."""
     if s.identity is None or isinstance(s.o.head, Unknown):
         return None
@@ -73,7 +73,7 @@ def refuse_a_bucket_behind_the_disk(s: Situation) -> Decision | None:
     return do(AlertOperator(hint, Reason.BUCKET_BEHIND_DISK), why)
 
 
-def refuse_a_strange_cluster_id(s: Situation) -> Decision | None:
+def alert_on_wrong_cluster_id(s: Situation) -> Decision | None:
     """Alert when the local etcd has another cluster ID than the one recorded for its generation."""
     formed, local, identity = s.memory.formed, s.o.local, s.identity
     if formed is None or identity is None or not isinstance(local, MemberStatus):
@@ -87,10 +87,10 @@ def refuse_a_strange_cluster_id(s: Situation) -> Decision | None:
         "to adopt data restored by hand: stop the writers, `snapshot take` here, then `recover --from` the name "
         "that it prints; if this data is not wanted, stop this etcd and keep its data directory"
     )
-    return do(AlertOperator(hint, Reason.STRANGE_CLUSTER_ID), why)
+    return do(AlertOperator(hint, Reason.WRONG_CLUSTER_ID), why)
 
 
-def refuse_corruption(s: Situation) -> Decision | None:
+def alert_on_corruption(s: Situation) -> Decision | None:
     """Alert when any member reports a CORRUPT alarm. An automatic repair could destroy the good copy."""
     statuses = [each for each in (s.o.local, *s.o.answers.of.values()) if isinstance(each, MemberStatus)]
     raised = [error for each in statuses for error in each.errors if "CORRUPT" in error]
@@ -113,7 +113,7 @@ def _member_named_in(error: str, s: Situation) -> str:
     return f"member {member}" if entry is None else str(entry)
 
 
-def refuse_a_corrupting_version(s: Situation) -> Decision | None:
+def alert_on_corrupting_version(s: Situation) -> Decision | None:
     """Alert when the installed etcd version is known to lose committed writes in a crash."""
     if isinstance(s.o.etcd_version, str) and s.o.etcd_version in CORRUPTING_VERSIONS:
         hint = what_to_install(s.o.etcd_version)

@@ -17,20 +17,20 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decide.alerts.contradictions import alert_if_garbled
+from agent.decide.alerts.contradictions import alert_if_invalid
 from agent.decide.alerts.location import ec2_knows_a_member
 from agent.decide.recovery.loss import sign_of_life
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import AlertOperator, Blocker, Decision, Reason, StampIdentity
 from agent.model.disk import Stage
 from agent.model.fleet import UNKNOWN_FOR, Fleet, InstanceState
-from agent.model.generation import Holding, Report, fresh_reports
+from agent.model.generation import Report, ReportedData, fresh_reports
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import Unknown
 from agent.model.observation import Observation
 
 
-def check_a_disk_from_elsewhere(s: Situation) -> Decision | None:
+def check_copied_disk(s: Situation) -> Decision | None:
     """When another instance wrote this data, fence a copy, or delay the start until the original is terminated."""
     identity, membership = s.identity, s.o.membership
     if identity is None or identity.instance == s.me.instance or not s.holds_data or s.running:
@@ -39,14 +39,19 @@ def check_a_disk_from_elsewhere(s: Situation) -> Decision | None:
     if entry is not None and s.o.answers.answered(entry.id):
         why = f"this disk is a copy: member {entry} runs on another instance"
         return do(StampIdentity(replace(identity, stage=Stage.FENCED)), why)
-    running = [each.id for each in s.described_lately.up] if s.described_lately else []
+    running = [each.id for each in s.recent_listing.up] if s.recent_listing else []
     if identity.instance in running and identity.maybe_copy_of != identity.instance:
         why = f"this disk may be a copy: it was written on {identity.instance}, which still runs"
         return do(StampIdentity(replace(identity, maybe_copy_of=identity.instance)), why)
     twins = {each.instance for each in _fresh(s) if each.member_id is not None and each.member_id == identity.member_id}
     owners = {identity.instance, InstanceId(entry.name if entry else ""), *twins} - {"", s.me.instance}
     doubt = next(filter(None, (_wait_for_termination(each, s) for each in sorted(owners))), None)
-    if doubt is not None and isinstance(doubt.action, AlertOperator) and entry is not None and s.hears_of_its_end:
+    if (
+        doubt is not None
+        and isinstance(doubt.action, AlertOperator)
+        and entry is not None
+        and s.imds_reports_termination
+    ):
         why = "this instance is terminating, and a quorum answers without this disk, which may be a copy"
         return do(StampIdentity(replace(identity, stage=Stage.FENCED)), why)
     return doubt or _wait_for_reports(s, set(running) - owners - {s.me.instance})
@@ -56,25 +61,27 @@ def _wait_for_reports(s: Situation, others: set[InstanceId]) -> Decision | None:
     if not others or not isinstance(s.o.membership, Unknown) or not isinstance(s.o.reports, Unknown):
         return None
     why = s.o.head if isinstance(s.o.head, Unknown) else s.o.reports
-    unread = wait(Blocker.IGNORANCE, f"another instance may have a copy of this disk: the reports are {why}")
-    return alert_if_garbled(s.o.reports) or unread
+    unread = wait(Blocker.UNKNOWN_FACT, f"another instance may have a copy of this disk: the reports are {why}")
+    return alert_if_invalid(s.o.reports) or unread
 
 
 def _wait_for_termination(owner: InstanceId, s: Situation) -> Decision | None:
-    listing, ran = s.described_lately, s.identity is not None and s.identity.maybe_copy_of == owner
+    listing, ran = s.recent_listing, s.identity is not None and s.identity.maybe_copy_of == owner
     instance = None if listing is None else listing.find(owner)
-    emptied = any(each.instance == owner and each.data is Holding.NONE for each in _fresh(s))
+    emptied = any(each.instance == owner and each.data is ReportedData.NONE for each in _fresh(s))
     if emptied or (_is_terminated(owner, s) and not ran):
         return None
     if not ran and (instance is None or not instance.live):
-        return wait(Blocker.IGNORANCE, f"this disk was written on {owner}, whose termination EC2 has not confirmed yet")
+        return wait(
+            Blocker.UNKNOWN_FACT, f"this disk was written on {owner}, whose termination EC2 has not confirmed yet"
+        )
     hint = "if it is a copy, terminate this instance; the runbook has the steps for a volume that was moved"
     why = f"this disk may be a copy: {owner} has or had the same member, and does not answer"
     return do(AlertOperator(hint, Reason.COPIED_DISK), why)
 
 
 def _is_terminated(owner: InstanceId, s: Situation) -> bool:
-    listing, fleet = s.described_lately, s.o.fleet
+    listing, fleet = s.recent_listing, s.o.fleet
     instance = None if listing is None else listing.find(owner)
     if instance is not None:
         return instance.state is InstanceState.TERMINATED

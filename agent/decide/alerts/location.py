@@ -11,30 +11,30 @@ from datetime import timedelta
 from agent.decide.situation import Situation, do
 from agent.model.actions import AlertOperator, Decision, FileReport, Reason, WriteLocation
 from agent.model.cluster import Membership
-from agent.model.fleet import Described
-from agent.model.generation import FOREIGN, Holding, Report
+from agent.model.fleet import FleetDescription
+from agent.model.generation import FOREIGN, Report, ReportedData
 from agent.model.memory import Memory, is_settled
 
 REPORT_EVERY = timedelta(minutes=1)
 RECENT_REPORT_SECONDS = 5 * REPORT_EVERY.total_seconds()
 
 
-def refuse_a_foreign_bucket(s: Situation) -> Decision | None:
+def alert_on_foreign_bucket(s: Situation) -> Decision | None:
     """File a report and alert when the newest generation belongs to another account or region."""
     if not s.o.is_foreign or (s.leaving and not s.holds_data):
         return None
     why = f"the cluster in this bucket belongs to {s.o.location}, and this instance runs in {s.me.location}"
     last = s.memory.reported_at
     if not s.memory.report_failed and (last is None or s.o.now - last >= REPORT_EVERY):
-        report = Report(s.me.instance, s.me.peer_url, s.me.boot_id, Holding.NONE, location=s.me.location)
+        report = Report(s.me.instance, s.me.peer_url, s.me.boot_id, ReportedData.NONE, location=s.me.location)
         return do(FileReport(FOREIGN, report), why)
     hint = "give this group its own storage.prefix; if that cluster is gone, `recover --from MANIFEST` moves it here"
     return do(AlertOperator(hint, Reason.FOREIGN_BUCKET), why)
 
 
-def ec2_knows_a_member(fleet: Described | None, membership: Membership) -> bool:
+def ec2_knows_a_member(fleet: FleetDescription | None, membership: Membership) -> bool:
     """Return whether EC2 knows a member. The cluster then runs in this account and region, whatever the bucket says."""
-    return fleet is not None and any(fleet.tells_of(each.name) for each in membership.members)
+    return fleet is not None and any(fleet.mentions(each.name) for each in membership.members)
 
 
 def write_location(s: Situation) -> Decision | None:
@@ -44,7 +44,7 @@ def write_location(s: Situation) -> Decision | None:
     return do(WriteLocation(s.identity.generation, s.me.location), f"this generation serves in {s.me.location}")
 
 
-def warn_of_a_shared_bucket(s: Situation) -> Decision | None:
+def alert_on_shared_bucket(s: Situation) -> Decision | None:
     """Alert when agents in another account or region have reported recently. Other rules go first, so healing runs."""
     recent = foreign_agents(s.memory)
     foreign = [f"{each.instance} ({each.location})" for each in recent if each.location != s.me.location]

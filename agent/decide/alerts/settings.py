@@ -19,23 +19,23 @@ REFUSED_FLAG = AlertOperator(
 )
 
 
-def check_the_settings(s: Situation) -> Decision | None:
+def alert_on_wrong_settings(s: Situation) -> Decision | None:
     """Alert instead of joining when etcd refuses the flags, or the cluster's name, TLS mode or client port differs."""
     if s.pooled:
         return None
-    if refuses_its_flags(s):
+    if etcd_refuses_flags(s):
         return do(REFUSED_FLAG, str(s.o.obstacle))
     if s.record is not None and s.me.instance in s.record.founders and not s.holds_data:
         return None  # the other initial members wait until this one has started or given up its slot
-    return alert_on_a_difference(s) if s.o.head is None or s.without_a_cluster else None
+    return alert_if_settings_differ(s) if s.o.head is None or s.without_a_cluster else None
 
 
-def refuses_its_flags(s: Situation) -> bool:
+def etcd_refuses_flags(s: Situation) -> bool:
     """Return whether etcd is stopped, and a trial run has shown that it does not start with these settings."""
     return not s.running and isinstance(s.o.obstacle, StartFailure) and s.o.obstacle.kind is StartFailureKind.FLAGS
 
 
-def alert_on_a_difference(s: Situation) -> Decision | None:
+def alert_if_settings_differ(s: Situation) -> Decision | None:
     """Return an alert that shows both values if this instance's settings match those of no known member."""
     local = SharedSettings.of(s.policy)
     compared = {where: local.differences(theirs) for where, theirs in _cluster_settings(s).items()}

@@ -19,10 +19,10 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from agent.decide.membership.promoting import staying
+from agent.decide.membership.promoting import remaining_voters
 from agent.decide.situation import Situation, do
 from agent.decide.standing_in import STAND_IN_AFTER
-from agent.decide.upkeep.snapshots import turn_of
+from agent.decide.upkeep.snapshots import snapshot_turn
 from agent.model.actions import Decision, PublishRecords
 from agent.model.cluster import Member, Membership, MemberStatus
 from agent.model.dns import DnsNames, RecordSet, endpoint_of
@@ -39,15 +39,20 @@ BETWEEN_FOLLOWERS = timedelta(seconds=10)
 """An UPSERT replaces all addresses, so followers take turns to read and write."""
 
 
-def publish_names(s: Situation) -> Decision | None:
+def publish_dns_records(s: Situation) -> Decision | None:
     """Update the DNS records when they do not match the serving voters. Followers stand in after membership changes."""
-    return _publish_as_leader(s) if s.o.beside_the_leader else _publish_as_follower(s)
+    return _publish_as_leader(s) if s.o.local_is_leader else _publish_as_follower(s)
 
 
 def unchecked_for(o: Observation, memory: Memory) -> timedelta | None:
     """Return the time since the last membership change if this follower's agent is due to check the records."""
-    changed, checked, turn = memory.members_since, memory.names_checked_at, turn_of(o.membership, o.local)
-    if changed is None or turn is None or memory.going_since is not None or (checked is not None and checked > changed):
+    changed, checked, turn = memory.members_since, memory.names_checked_at, snapshot_turn(o.membership, o.local)
+    if (
+        changed is None
+        or turn is None
+        or memory.terminating_since is not None
+        or (checked is not None and checked > changed)
+    ):
         return None
     waited = o.now - changed
     return waited if waited >= STAND_IN_AFTER + turn * BETWEEN_FOLLOWERS else None
@@ -88,7 +93,7 @@ def _addresses(published: frozenset[RecordSet], names: DnsNames) -> frozenset[st
 
 def _endpoints(s: Situation, membership: Membership, named: frozenset[str]) -> frozenset[tuple[str, int]]:
     fleet = s.memory.fleet
-    voters = membership.voters if fleet is None else staying(membership, fleet)
+    voters = membership.voters if fleet is None else remaining_voters(membership, fleet)
     found = ((each, endpoint_of(url)) for each in voters for url in each.client_urls[:1])
     return frozenset(where for each, where in found if where is not None and _serves(s, each, where[0] in named))
 

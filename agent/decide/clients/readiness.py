@@ -9,7 +9,7 @@ from agent.model.observation import Observation
 from agent.model.policy import Policy
 
 
-def unready(o: Observation, memory: Memory, policy: Policy) -> str | None:
+def why_not_ready(o: Observation, memory: Memory, policy: Policy) -> str | None:
     """Return why clients should go elsewhere, or None if this voter served a linearizable read in this round."""
     if not isinstance(o.local, MemberStatus):
         return f"the local etcd's status is {o.local}"
@@ -23,6 +23,6 @@ def unready(o: Observation, memory: Memory, policy: Policy) -> str | None:
         return "this member is not a voter in the current member list"
     if any("CORRUPT" in each for each in o.local.errors):
         return "etcd raised a CORRUPT alarm: what this member serves may be wrong"
-    if memory.going_since is not None:
+    if memory.terminating_since is not None:
         return "this instance is terminating: clients are drained before its member leaves"
     return None

@@ -28,8 +28,8 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from agent.decide.clients.readiness import unready
-from agent.decide.polling import is_spare
+from agent.decide.clients.readiness import why_not_ready
+from agent.decide.polling import is_standby
 from agent.decide.situation import Situation, do
 from agent.model.actions import Decision, DeregisterTarget, RegisterTarget
 from agent.model.cluster import Membership
@@ -56,7 +56,7 @@ def deregister(s: Situation) -> Decision | None:
 def register(s: Situation) -> Decision | None:
     """Register this instance when its member serves and a target group lacks it."""
     groups = s.memory.targets
-    if groups is None or unready(s.o, s.memory, s.policy) is not None:
+    if groups is None or why_not_ready(s.o, s.memory, s.policy) is not None:
         return None
     wanted = (RegisterTarget(each.arn) for each in groups if s.me.instance not in each.registered)
     action = next((each for each in wanted if _is_due(s, each)), None)
@@ -64,10 +64,10 @@ def register(s: Situation) -> Decision | None:
 
 
 def _why_deregister(s: Situation) -> str | None:
-    since, read_at = s.memory.going_since, s.memory.targets_read_at
+    since, read_at = s.memory.terminating_since, s.memory.targets_read_at
     if isinstance(s.o.membership, Unknown):
         return None
-    if is_spare(s.o, s.memory):
+    if is_standby(s.o, s.memory):
         return "this member is a standby learner: it serves no clients"
     if _has_no_member(s, s.o.membership):
         return "this instance has no member"
@@ -89,7 +89,7 @@ def _has_no_member(s: Situation, membership: Membership) -> bool:
 
 def _has_another_healthy_target(s: Situation, group: TargetGroup) -> bool:
     """Return whether this instance is registered, and another target is healthy and known to remain."""
-    fleet = s.fleet_lately
+    fleet = s.recent_fleet
     if fleet is None or s.me.instance not in group.registered:
         return False
     staying = {each.id for each in fleet.up if not each.leaving}  # the target group is an older read than the fleet

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from agent.decide.agentless import noted_in
+from agent.decide.agentless import agentless_groups_in
 from agent.decide.forming.initial_members import able_to_start, why_left_out
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import AlertOperator, Blocker, CreateGeneration, Decision, Reason
@@ -18,12 +18,12 @@ from agent.model.expected import missing
 from agent.model.fleet import Fleet, Instance
 from agent.model.generation import (
     AGENTLESS,
-    FIRST,
+    FIRST_GENERATION,
     Cause,
     FiledReport,
     GenerationRecord,
-    Holding,
     Report,
+    ReportedData,
     SourceSnapshot,
     fresh_reports,
 )
@@ -39,22 +39,22 @@ ELSEWHERE_HINT = "correct storage.bucket, storage.prefix and cluster.name here; 
 UNCOUNTED_HINT = "let the group count instances: DesiredCapacityType `units`, and no WeightedCapacity but 1"
 
 
-def found_the_first_generation(s: Situation) -> Decision | None:
+def form_first_generation(s: Situation) -> Decision | None:
     """Write generation 1 when the whole fleet has reported, or a majority after `founding_grace`."""
     if s.o.head is not None:
         return None
     if isinstance(s.o.snapshots, Unknown) or isinstance(s.o.reports, Unknown):
-        return wait(Blocker.IGNORANCE, "there is no generation yet, and the reports or snapshots are unknown")
+        return wait(Blocker.UNKNOWN_FACT, "there is no generation yet, and the reports or snapshots are unknown")
     if s.o.snapshots:
         why = "there are snapshots in the bucket, but no generation that made them"
         return do(AlertOperator(SETUP_HINT, Reason.RECORDS_MISSING), why)
-    fleet = s.fleet_lately
+    fleet = s.recent_fleet
     if fleet is None:
-        return wait(Blocker.IGNORANCE, "there is no generation yet, and there is no recent EC2 listing")
+        return wait(Blocker.UNKNOWN_FACT, "there is no generation yet, and there is no recent EC2 listing")
     with_data = [
         each.report.instance
         for each in s.o.reports
-        if each.report.data is not Holding.NONE and _may_come_back(s, fleet, each)
+        if each.report.data is not ReportedData.NONE and _may_come_back(s, fleet, each)
     ]
     if with_data:
         why = f"there is no generation, but {', '.join(with_data)} holds data"
@@ -67,11 +67,11 @@ def found_the_first_generation(s: Situation) -> Decision | None:
         why = f"there is no generation yet, and the number of instances wanted is not known: {fleet.uncounted}"
         return do(AlertOperator(UNCOUNTED_HINT, Reason.UNCOUNTED_CAPACITY), why)
     if fleet.desired_capacity < 1:
-        return wait(Blocker.IGNORANCE, "no Auto Scaling group says how many instances there should be")
+        return wait(Blocker.UNKNOWN_FACT, "no Auto Scaling group says how many instances there should be")
     reported = reporting_instances(s, fleet, s.o.reports)
     present = able_to_start(reported, None)
     if len(present) < _reports_needed(s, fleet):
-        return wait(Blocker.ASSEMBLY, _describe_missing(fleet, reported))
+        return wait(Blocker.REPORTS, _describe_missing(fleet, reported))
     return _wait_for_unknown_facts(s, fleet) or _create_first_generation(s, fleet, present)
 
 
@@ -79,11 +79,11 @@ def _wait_for_unknown_facts(s: Situation, fleet: Fleet) -> Decision | None:
     """Wait while a fact that could reveal another cluster is unknown. An unlisted instance cannot be probed."""
     unlisted = ", ".join(missing(s.memory.expected, fleet, s.memory.ended_since, s.o.now))
     if unlisted:
-        return wait(Blocker.IGNORANCE, f"there is no generation yet, and EC2's listing lacks {unlisted}")
+        return wait(Blocker.UNKNOWN_FACT, f"there is no generation yet, and EC2's listing lacks {unlisted}")
     if not isinstance(s.o.bucket, BucketSound):
-        return wait(Blocker.IGNORANCE, f"the bucket has not yet been proven to honour preconditions: {s.o.bucket}")
+        return wait(Blocker.UNKNOWN_FACT, f"the bucket has not yet been proven to honour preconditions: {s.o.bucket}")
     if isinstance(s.o.listening, Unknown):
-        return wait(Blocker.IGNORANCE, "the fleet has not been checked for a running etcd yet")
+        return wait(Blocker.UNKNOWN_FACT, "the fleet has not been checked for a running etcd yet")
     return None
 
 
@@ -97,7 +97,7 @@ def _may_come_back(s: Situation, fleet: Fleet, filed: FiledReport) -> bool:
     """Return whether the report's instance can come back. An unlisted one counts until it misses several reports."""
     instance = fleet.find(filed.report.instance)
     if instance is None:
-        return fleet.tells_of(filed.report.instance) or filed.age_seconds <= 3 * s.policy.report_max_age.total_seconds()
+        return fleet.mentions(filed.report.instance) or filed.age_seconds <= 3 * s.policy.report_max_age.total_seconds()
     return instance.live
 
 
@@ -115,7 +115,7 @@ def _reports_needed(s: Situation, fleet: Fleet) -> int:
 
 
 def _describe_missing(fleet: Fleet, present: dict[Instance, Report]) -> str:
-    absent = [instance.id for instance in fleet.own_up if instance not in present and not instance.leaving]
+    absent = [instance.id for instance in fleet.up_with_agent if instance not in present and not instance.leaving]
     names = f", waiting for {', '.join(absent)}" if absent else ""
     return f"{len(present)} of {fleet.desired_capacity} instances have reported{names}{why_left_out(present, None)}"
 
@@ -125,7 +125,7 @@ def _create_first_generation(s: Situation, fleet: Fleet, present: dict[Instance,
     if members is None:
         return wait(Blocker.ADDRESS, "two initial members report the same peer URL")
     cause = Cause("first", {"desired_capacity": fleet.desired_capacity, "reported": [i.id for i in present]})
-    record = new_record(s, FIRST, members, _with_agentless_groups(cause, fleet.agentless), None)
+    record = new_record(s, FIRST_GENERATION, members, _with_agentless_groups(cause, fleet.agentless), None)
     without = f"; no agent has reported from group {', '.join(fleet.agentless)}" if fleet.agentless else ""
     return do(CreateGeneration(record), f"{len(present)} instances are ready for generation 1{without}")
 
@@ -175,7 +175,7 @@ def record_of(
         agent=policy.agent_version,
         nonce=o.nonce,
         founders=dict(sorted(members.items())),
-        cause=_with_agentless_groups(cause, noted_in(o.head)),
+        cause=_with_agentless_groups(cause, agentless_groups_in(o.head)),
         seed=source,
         location=o.me.location,
     )

@@ -18,7 +18,7 @@ that has forgotten its vote and its log.
 from __future__ import annotations
 
 from agent.decide.recovery import archiving
-from agent.decide.recovery.source import seed_of
+from agent.decide.recovery.source import source_snapshot_of
 from agent.decide.recovery.stuck_tasks import alert_if_stuck
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import (
@@ -39,18 +39,18 @@ from agent.model.generation import Claim, GenerationRecord, SourceSnapshot
 from agent.model.ids import PeerUrl
 from agent.model.known import Unknown
 from agent.model.snapshot import Manifest
-from agent.model.work import Ended, FetchSource, RestoreSource, Work, Working
+from agent.model.work import FetchSource, RestoreSource, TaskEnded, TaskRunning, TaskState
 
 OTHER_SNAPSHOT_HINT = "run `recover --from MANIFEST` to start again from another snapshot"
 
 
-def start_as_a_founder(s: Situation) -> Decision | None:
+def start_initial_member(s: Situation) -> Decision | None:
     """Claim and start an initial member, once only, when the record names this instance and its disk is empty."""
     record = s.o.head
     if not isinstance(record, GenerationRecord) or s.running or s.holds_data or not _is_initial_member(s, record):
         return None
     if isinstance(s.o.claim, Unknown):
-        return wait(Blocker.IGNORANCE, f"this initial member may have started before: its claim is {s.o.claim}")
+        return wait(Blocker.UNKNOWN_FACT, f"this initial member may have started before: its claim is {s.o.claim}")
     if s.o.claim is None:
         return _claim_the_start(s, record)
     if not _may_start(s, record, s.o.claim):
@@ -85,7 +85,7 @@ def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> 
     if refused is not None:
         hint = "check the agent's log; run `recover --from MANIFEST` to start again from another snapshot"
         why = f"the source snapshot of generation {record.generation} cannot be restored: {refused}"
-        return do(AlertOperator(hint, Reason.BAD_SEED), why)
+        return do(AlertOperator(hint, Reason.BAD_SOURCE_SNAPSHOT), why)
     if not s.task_is_due:
         return alert_if_stuck(s.o.work) or wait(
             Blocker.RESTORE, f"restoring the source snapshot of generation {record.generation}{_describe_task(work)}"
@@ -98,14 +98,14 @@ def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> De
     manifest, work = s.o.manifest, s.o.work
     if manifest is None:
         return do(
-            AlertOperator(OTHER_SNAPSHOT_HINT, Reason.BAD_SEED),
+            AlertOperator(OTHER_SNAPSHOT_HINT, Reason.BAD_SOURCE_SNAPSHOT),
             f"source snapshot {source.manifest} is not in the bucket any more",
         )
-    archived = archiving.find(seed_of(record), s.memory.snapshots or ())
-    if archived is not None and not isinstance(work, Working):
-        return archiving.await_its_restore(archived)
+    archived = archiving.find(source_snapshot_of(record), s.memory.snapshots or ())
+    if archived is not None and not isinstance(work, TaskRunning):
+        return archiving.await_s3_restore(archived)
     if not isinstance(manifest, Manifest) or manifest.name.manifest_key != source.manifest:
-        return wait(Blocker.IGNORANCE, f"the manifest of source snapshot {source.manifest} is {manifest}")
+        return wait(Blocker.UNKNOWN_FACT, f"the manifest of source snapshot {source.manifest} is {manifest}")
     if isinstance(s.o.etcd_version, str) and is_newer_minor(manifest.etcd_version, s.o.etcd_version):
         hint = f"install etcd {manifest.etcd_version} or later, as on the other initial members"
         why = f"source snapshot {source.manifest} is from a newer etcd than {s.o.etcd_version}"
@@ -113,7 +113,7 @@ def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> De
     refused = s.refused(FetchSource(manifest)) if manifest.sha256 == source.sha256 else "its digest differs"
     if refused is not None:
         why = f"source snapshot {source.manifest} does not match the record: {refused}"
-        return do(AlertOperator(OTHER_SNAPSHOT_HINT, Reason.BAD_SEED), why)
+        return do(AlertOperator(OTHER_SNAPSHOT_HINT, Reason.BAD_SOURCE_SNAPSHOT), why)
     if not s.task_is_due:
         return alert_if_stuck(s.o.work) or wait(
             Blocker.RESTORE, f"fetching source snapshot {source.manifest}{_describe_task(work)}"
@@ -121,11 +121,11 @@ def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> De
     return do(BeginTask(FetchSource(manifest)), f"fetch and verify source snapshot {source.manifest}")
 
 
-def _describe_task(work: Work) -> str:
+def _describe_task(work: TaskState) -> str:
     """Return a message suffix on why the next task is not due: one is running, or the last one failed."""
-    if isinstance(work, Working):
+    if isinstance(work, TaskRunning):
         return f": {work.bytes_done / 1e6:.0f} MB so far"
-    return f", which failed and will be retried: {work.trouble if isinstance(work, Ended) else 'unknown'}"
+    return f", which failed and will be retried: {work.trouble if isinstance(work, TaskEnded) else 'unknown'}"
 
 
 def _is_initial_member(s: Situation, record: GenerationRecord) -> bool:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from agent.model.fleet import Instance
-from agent.model.generation import GenerationRecord, Holding, Report
+from agent.model.generation import GenerationRecord, Report, ReportedData
 from agent.model.ids import InstanceId
 from agent.model.shared_settings import SharedSettings, tls_modes_of
 
@@ -38,7 +38,7 @@ def left_out(reports: Collection[Report], before: GenerationRecord | None) -> di
 
     def rank(report: Report) -> tuple[bool, bool, int, str]:
         changed = tls_modes_of(report.peer_url) not in known
-        return changed, report.data is Holding.NONE, clashes[settings[report.instance]], report.instance
+        return changed, report.data is ReportedData.NONE, clashes[settings[report.instance]], report.instance
 
     chosen: dict[SharedSettings, InstanceId] = {}
     for name in (each.instance for each in sorted(able, key=rank)):

@@ -15,24 +15,25 @@ from agent.decide.situation import Situation, wait
 from agent.model.actions import Blocker, Decision
 from agent.model.known import Unknown
 
-SHORT = timedelta(seconds=60)
+LEAVE_NOW_BELOW = timedelta(seconds=60)
 """With less time left, the member starts to leave at once: it may need a promotion, a leader transfer and a removal."""
 
 
-def let_clients_go_first(s: Situation) -> Decision | None:
+def drain_clients(s: Situation) -> Decision | None:
     """Keep a voter serving for `timing.drain` when its instance is terminating or about to reboot."""
-    since = s.memory.going_since
+    since = s.memory.terminating_since
     goes = s.leaving or only_reboots(s.o, s.memory, s.disk)
     if not goes or since is None or not s.running or isinstance(s.o.membership, Unknown):
         return None
     entry = s.own_entry(s.o.membership)
     if entry is None or entry.is_learner:
         return None
-    if s.time_left is not None and s.time_left < SHORT:
+    if s.time_left is not None and s.time_left < LEAVE_NOW_BELOW:
         return None
     draining_for = s.o.now - since
     if draining_for and draining_for >= s.policy.drain:
         return None
     return wait(
-        Blocker.LEAVING, f"draining: this member reports not ready, and serves for {s.policy.drain.total_seconds():g} s"
+        Blocker.TERMINATING,
+        f"draining: this member reports not ready, and serves for {s.policy.drain.total_seconds():g} s",
     )

@@ -17,7 +17,7 @@ and all other volumes stay. If etcd's data is on the root volume, this is an ord
     voter, no data     -                                                  none: it starts or rejoins first
 
 So two voters are never down at once, however many instances the refresh replaces at a time. Waiting voters go in the
-order of their member IDs, the leader last. The fleet listing lags, so each voter first waits for `A_LOOK`; by then they
+order of their member IDs, the leader last. The fleet listing lags, so each voter first waits for `FLEET_READ_TIME`; by then they
 all know of each other. A cluster of one or two voters cannot write while one reboots.
 """
 
@@ -25,12 +25,12 @@ from __future__ import annotations
 
 from agent.decide.lifecycle.state import only_reboots
 from agent.decide.lifecycle.terminating import (
-    A_LOOK,
-    backed_up_meanwhile,
-    best_to_lead,
-    has_time_for_a_replacement,
+    FLEET_READ_TIME,
+    best_next_leader,
+    has_time_for_replacement,
     is_about_to_reboot,
     is_promotable,
+    snapshot_while_waiting,
     voters_to_keep,
     was_just_completed,
 )
@@ -40,20 +40,20 @@ from agent.model.cluster import Member, Membership, MemberStatus
 from agent.model.disk import Stage
 from agent.model.fleet import Fleet, Transition
 from agent.model.known import Unknown
-from agent.model.lifecycle import Course, awaits_a_hook, course_of
+from agent.model.lifecycle import LifecyclePhase, awaits_a_hook, phase_of
 
 
-def let_the_root_volume_go(s: Situation) -> Decision | None:
+def allow_root_replacement(s: Situation) -> Decision | None:
     """Allow a root volume replacement when the data is on another volume and the cluster can tolerate the reboot."""
     if s.leaving or not only_reboots(s.o, s.memory, s.disk):
         return None
     decision = _next_step(s)
-    return None if decision is None else backed_up_meanwhile(s, decision)
+    return None if decision is None else snapshot_while_waiting(s, decision)
 
 
 def _next_step(s: Situation) -> Decision | None:
     if s.disk.on_root is None:
-        return wait(Blocker.IGNORANCE, "root volume replacement waits: it is unknown whether etcd's data is on it")
+        return wait(Blocker.UNKNOWN_FACT, "root volume replacement waits: it is unknown whether etcd's data is on it")
     membership = s.o.membership
     if isinstance(membership, Unknown):
         return None
@@ -63,13 +63,13 @@ def _next_step(s: Situation) -> Decision | None:
     if entry is None or entry.is_learner:
         return _allow_replacement(s, "no vote depends on this instance")
     others = [each for each in membership.voters if each != entry]
-    if s.o.beside_the_leader and others:
-        best = best_to_lead(s, others)
+    if s.o.local_is_leader and others:
+        best = best_next_leader(s, others)
         if best is None:
-            return wait(Blocker.LEAVING, "root volume replacement waits: the leader goes after the other voters")
+            return wait(Blocker.TERMINATING, "root volume replacement waits: the leader goes after the other voters")
         return do(MoveLeader(best.id), f"this instance is about to reboot: leadership goes to {best}")
     reason = _reason_to_wait(s, entry, membership)
-    return _allow_replacement(s, "every other voter answers") if reason is None else wait(Blocker.LEAVING, reason)
+    return _allow_replacement(s, "every other voter answers") if reason is None else wait(Blocker.TERMINATING, reason)
 
 
 def _must_start_first(s: Situation, membership: Membership) -> bool:
@@ -81,8 +81,8 @@ def _must_start_first(s: Situation, membership: Membership) -> bool:
 def _reason_to_wait(s: Situation, entry: Member, membership: Membership) -> str | None:
     """Return why this voter may not go down yet, or None if it may."""
     others = [each for each in membership.voters if each != entry]
-    since = s.memory.going_since
-    if isinstance(s.o.fleet, Unknown) or since is None or s.o.now - since < A_LOOK:
+    since = s.memory.terminating_since
+    if isinstance(s.o.fleet, Unknown) or since is None or s.o.now - since < FLEET_READ_TIME:
         return "root volume replacement waits: the other instances' lifecycle states are not known yet"
     away = next((each for each in others if not _is_back(s, each)), None)
     if away is not None:
@@ -91,7 +91,7 @@ def _reason_to_wait(s: Situation, entry: Member, membership: Membership) -> str 
     if first is not None:
         return f"root volume replacement waits for that of {first}"
     wanted = voters_to_keep(s, membership)
-    if len(others) < wanted - 1 and has_time_for_a_replacement(s):
+    if len(others) < wanted - 1 and has_time_for_replacement(s):
         return f"waiting for a new voter: {len(others)} others vote, and {wanted} are wanted"
     return None
 
@@ -103,7 +103,7 @@ def _is_back(s: Situation, other: Member) -> bool:
 
 def _goes_first(s: Situation, fleet: Fleet, entry: Member, other: Member) -> bool:
     """Return whether the other voter's hook is completed, or it also waits and is a follower with a lower member ID."""
-    if course_of(fleet.lifecycle_of(other.name)) is not Course.REPLACING:
+    if phase_of(fleet.lifecycle_of(other.name)) is not LifecyclePhase.REPLACING:
         return False
     leads = not isinstance(s.o.local, Unknown) and s.o.local.leader == other.id
     return is_about_to_reboot(fleet, other) or (other.id < entry.id and not leads)
@@ -112,7 +112,7 @@ def _goes_first(s: Situation, fleet: Fleet, entry: Member, other: Member) -> boo
 def _allow_replacement(s: Situation, because: str) -> Decision:
     """Complete the hook only by this round's listing: a termination may have begun since, and it uses the same hook."""
     if isinstance(s.o.fleet, Unknown):
-        return wait(Blocker.IGNORANCE, f"{because}, but this instance's current lifecycle state is unknown")
+        return wait(Blocker.UNKNOWN_FACT, f"{because}, but this instance's current lifecycle state is unknown")
     if not awaits_a_hook(s.o.fleet.lifecycle_of(s.me.instance)) or was_just_completed(s, Transition.TERMINATING):
-        return wait(Blocker.LEAVING, f"{because}: Auto Scaling may replace the root volume")
+        return wait(Blocker.TERMINATING, f"{because}: Auto Scaling may replace the root volume")
     return do(LetRootBeReplaced(), f"{because}, and this member's data is on another volume")

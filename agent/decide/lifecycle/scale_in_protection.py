@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from agent.decide.membership.promoting import staying, voters_wanted
+from agent.decide.membership.promoting import remaining_voters, voters_wanted
 from agent.decide.situation import Situation, do
 from agent.model.actions import Decision, ProtectFromScaleIn
 from agent.model.cluster import Membership, quorum_of
@@ -33,7 +33,7 @@ SILENT_FOR = timedelta(seconds=10)
 TRY_AGAIN = timedelta(minutes=1)
 
 
-def protect_while_it_is_needed(s: Situation) -> Decision | None:
+def update_protection(s: Situation) -> Decision | None:
     """Turn this instance's scale-in protection on while one more loss would cost the quorum, and off afterwards."""
     fleet, protected, tried_at = s.memory.fleet, s.memory.protected, s.memory.protection_tried_at
     if not s.policy.protect_voters or s.leaving or fleet is None or protected is None:
@@ -48,7 +48,7 @@ def protect_while_it_is_needed(s: Situation) -> Decision | None:
     return do(ProtectFromScaleIn(wanted), why)
 
 
-def is_unsure(memory: Memory) -> bool:
+def may_be_protected(memory: Memory) -> bool:
     """Return whether this instance is or may be protected. After a request without a reply, only a listing can tell."""
     tried_at, read_at = memory.protection_tried_at, memory.fleet_read_at
     return bool(memory.protected) or (tried_at is not None and read_at is not None and read_at <= tried_at)
@@ -71,4 +71,4 @@ def _should_protect(s: Situation, fleet: Fleet) -> bool | None:
 def _count_serving(s: Situation, membership: Membership, fleet: Fleet) -> int:
     """Count the remaining voters that answer, or have been unresponsive for less than `SILENT_FOR`."""
     silent = {each for each, since in s.memory.silent_since.items() if s.o.now - since >= SILENT_FOR}
-    return sum(each.id not in silent for each in staying(membership, fleet))
+    return sum(each.id not in silent for each in remaining_voters(membership, fleet))

@@ -22,7 +22,7 @@ from dataclasses import replace
 from agent.model.disk import Disk
 from agent.model.fleet import Fleet
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.lifecycle import HERE_TO_STAY, Course, course_of
+from agent.model.lifecycle import LAUNCHING_OR_IN_SERVICE, LifecyclePhase, phase_of
 from agent.model.memory import Memory, groups_are_due, is_settled
 from agent.model.observation import Observation
 from agent.model.policy import Policy
@@ -32,7 +32,7 @@ TERMINATED = "Terminated"
 """IMDS's target state of an instance whose terminating hook is next."""
 
 
-def must_ask_its_group(o: Observation, memory: Memory, policy: Policy) -> bool:
+def must_read_own_group(o: Observation, memory: Memory, policy: Policy) -> bool:
     """Return whether this round needs an extra read of the groups for this instance's lifecycle state."""
     is_new = o.lifecycle_target == TERMINATED and memory.leaving_since is None
     if is_new and not groups_are_due(memory, o.now, policy):  # even a new listing has states that are minutes old
@@ -40,7 +40,7 @@ def must_ask_its_group(o: Observation, memory: Memory, policy: Policy) -> bool:
     if o.fleet != NOT_ASKED:
         return False
     if is_new:
-        listed_at = memory.told_of(o.me.instance)
+        listed_at = memory.last_described_at(o.me.instance)
         return listed_at is None or o.now - listed_at >= policy.trouble_interval
     read_at, every = memory.groups_read_at, max(policy.groups_interval, policy.head_interval)
     if not is_settled(o) or read_at is None or o.now - read_at < every:
@@ -53,23 +53,25 @@ def end_is_outdated(o: Observation, memory: Memory) -> bool:
     """Return whether IMDS has reported only `Terminated` since the group listed this instance as launching."""
     if isinstance(o.lifecycle_target, Unknown):
         return memory.end_is_outdated
-    course = course_of(_state(o, memory))
-    if o.lifecycle_target != TERMINATED or course not in HERE_TO_STAY:
+    course = phase_of(_state(o, memory))
+    if o.lifecycle_target != TERMINATED or course not in LAUNCHING_OR_IN_SERVICE:
         return False
-    return memory.end_is_outdated or (course is Course.ARRIVING and o.fleet != NOT_ASKED and _is_current(o, memory))
+    return memory.end_is_outdated or (
+        course is LifecyclePhase.LAUNCHING and o.fleet != NOT_ASKED and _is_current(o, memory)
+    )
 
 
-def as_its_group_says(o: Observation, memory: Memory) -> Observation:
+def with_lifecycle_from_group(o: Observation, memory: Memory) -> Observation:
     """Return the observation with `lifecycle_target` corrected by the group's listing."""
     if o.lifecycle_target == NOT_ASKED:
         return o
-    course = course_of(_state(o, memory))
-    if course is Course.REPLACING:
+    course = phase_of(_state(o, memory))
+    if course is LifecyclePhase.REPLACING:
         return replace(o, lifecycle_target=TERMINATED)
-    contradicted = course in HERE_TO_STAY and (memory.end_is_outdated or _is_current(o, memory))
+    contradicted = course in LAUNCHING_OR_IN_SERVICE and (memory.end_is_outdated or _is_current(o, memory))
     if o.lifecycle_target != TERMINATED or not contradicted:
         return o
-    if course is Course.ARRIVING:
+    if course is LifecyclePhase.LAUNCHING:
         return replace(o, lifecycle_target="InService")
     why = f"IMDS says {TERMINATED}, and the group lists this instance as {_state(o, memory)}"
     return replace(o, lifecycle_target=Unknown(UnknownReason.FAILED, why))
@@ -85,7 +87,7 @@ def _is_current(o: Observation, memory: Memory) -> bool:
 
 def _state(o: Observation, memory: Memory) -> str | None:
     """Return this instance's lifecycle state as Auto Scaling last reported it."""
-    states = (each.lifecycle_of(o.me.instance) for each in (described(o.fleet), memory.all_told) if each is not None)
+    states = (each.lifecycle_of(o.me.instance) for each in (described(o.fleet), memory.known_fleet) if each is not None)
     # An instance for which IMDS reports another state may have left its group.
     may_end = o.lifecycle_target == TERMINATED or isinstance(o.lifecycle_target, Unknown)
     return next(filter(None, states), memory.own_lifecycle if may_end else None)
@@ -93,4 +95,4 @@ def _state(o: Observation, memory: Memory) -> str | None:
 
 def only_reboots(o: Observation, memory: Memory, disk: Disk) -> bool:
     """Return whether the root volume is being replaced and etcd's data is not known to be on it: the member stays."""
-    return course_of(_state(o, memory)) is Course.REPLACING and disk.on_root is not True
+    return phase_of(_state(o, memory)) is LifecyclePhase.REPLACING and disk.on_root is not True

@@ -33,7 +33,7 @@ timeout if that is less), unless the group retains it (docs/terraform.md).
 A spot notice sets a deadline. As it approaches, the agent stops waiting for one thing after another:
 
     time left                 no longer waits for
-    60 s (`SHORT`)  a replacement voter
+    60 s (`LEAVE_NOW_BELOW`)  a replacement voter
     45 s (LAST_SAVE)          a second voter: without a standby learner in sync, the only voter saves its raft log
     10 s (PROMOTION_TIME)     the promotion of a standby learner: the other voters promote it later
     10 s (PROMOTION_TIME)     a remaining voter to take the leadership: a terminating one will do
@@ -52,14 +52,14 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from agent.decide.alerts.settings import check_the_settings
-from agent.decide.holding import hold_on
-from agent.decide.lifecycle.draining import SHORT
-from agent.decide.membership.promoting import has_its_voters, voters_wanted
+from agent.decide.alerts.settings import alert_on_wrong_settings
+from agent.decide.holding import current_hold
+from agent.decide.lifecycle.draining import LEAVE_NOW_BELOW
+from agent.decide.membership.promoting import has_enough_voters, voters_wanted
 from agent.decide.membership.removing import quorum_survives_without
 from agent.decide.recovery.stuck_tasks import alert_if_stuck
 from agent.decide.situation import Situation, do, wait
-from agent.decide.upgrade.rules import check_a_newcomer
+from agent.decide.upgrade.rules import check_join_version
 from agent.decide.upkeep.snapshots import take_snapshot
 from agent.model.actions import (
     BeginTask,
@@ -76,13 +76,13 @@ from agent.model.actions import (
 )
 from agent.model.cluster import Member, Membership, MemberStatus
 from agent.model.disk import Stage
-from agent.model.fleet import Described, Transition
+from agent.model.fleet import FleetDescription, Transition
 from agent.model.known import Unknown
-from agent.model.lifecycle import IN_THE_POOL, ON_THE_WAY_OUT, Course, awaits_a_hook, course_of
+from agent.model.lifecycle import IN_WARM_POOL, TERMINATING_OR_IN_WARM_POOL, LifecyclePhase, awaits_a_hook, phase_of
 from agent.model.members import DataInspection
 from agent.model.snapshot import Manifest, Rescued
-from agent.model.spot import NOTICE, SpotNotice
-from agent.model.work import Ended, RescueLog
+from agent.model.spot import LONGEST_NOTICE, SpotNotice
+from agent.model.work import RescueLog, TaskEnded
 
 HEARTBEAT_EVERY = timedelta(seconds=15)
 """Auto Scaling's shortest heartbeat timeout is 30 s (PutLifecycleHook), and one heartbeat may be lost."""
@@ -113,7 +113,7 @@ higher value prolongs the outage for a small database; a lower one risks not sav
 READY_SHARE = 0.9
 """etcd's `readyPercent`: below this share of the leader's index it refuses to promote."""
 
-A_LOOK = timedelta(seconds=5)
+FLEET_READ_TIME = timedelta(seconds=5)
 """Time to read the fleet: the round that learns of this termination does not yet know of the other ones."""
 
 CONFIRMATION_TIMEOUT = timedelta(minutes=1)
@@ -128,12 +128,12 @@ LAUNCHED = frozenset({"InService", "Pending:Proceed"})
 """Lifecycle states past the launching hook. For each such instance the group may terminate another one."""
 
 
-def keep_the_hook(s: Situation) -> Decision | None:
+def send_hook_heartbeat(s: Situation) -> Decision | None:
     """Send a heartbeat for the lifecycle hook while this instance is still terminating or launching."""
     since, sent_at = s.memory.leaving_since, s.memory.heartbeat_at
     if since is None:
         return _heartbeat_launching_hook(s)
-    hook = its_hook(s)
+    hook = pending_hook(s)
     if s.memory.completed.get(hook, since) > since:
         return None
     due = since + FIRST_HEARTBEAT if sent_at is None or sent_at < since else sent_at + HEARTBEAT_EVERY
@@ -155,18 +155,18 @@ def _heartbeat_launching_hook(s: Situation) -> Decision | None:
 
 def _why_launch_is_delayed(s: Situation) -> str | None:
     """Return why the launch is delayed. None: it is about to complete, or another instance may do better."""
-    hold, since = hold_on(s.o, s.memory), s.memory.unsettled_since
+    hold, since = current_hold(s.o, s.memory), s.memory.unsettled_since
     if hold is not None:
         return f"{hold}"
-    if check_the_settings(s) is not None:
+    if alert_on_wrong_settings(s) is not None:
         return "its settings do not fit"  # a hook that times out with CONTINUE would have a member terminated
     if isinstance(s.o.membership, Unknown):
         return "no quorum answers" if since is None or s.o.now - since < LAUNCH_TIMEOUT else None
-    if not s.running and _blocking_learners(s, s.o.membership) and arrive(s) is None:
+    if not s.running and _blocking_learners(s, s.o.membership) and complete_launch(s) is None:
         return "another instance joins first"
     arriving_since = s.memory.arriving_since
     hangs = s.memory.etcd_short_lives or (arriving_since is not None and s.o.now - arriving_since >= LAUNCH_TIMEOUT)
-    return "its member is catching up" if s.running and not hangs and arrive(s) is None else None
+    return "its member is catching up" if s.running and not hangs and complete_launch(s) is None else None
 
 
 def _was_just_tried(s: Situation) -> bool:
@@ -175,7 +175,7 @@ def _was_just_tried(s: Situation) -> bool:
     return tried_at is not None and s.o.now - tried_at < TRY_AGAIN
 
 
-def leave_once_removed(s: Situation) -> Decision | None:
+def fence_after_removal(s: Situation) -> Decision | None:
     """Fence the disk of a removed member when the fleet scales to zero, even if no quorum answers any more.
 
     The last voter may stop before a removed member's etcd has exited. If the fleet does not scale to zero, the data is
@@ -184,13 +184,13 @@ def leave_once_removed(s: Situation) -> Decision | None:
     identity = s.identity
     if identity is None or identity.member_id not in s.memory.removed or s.running:
         return None
-    if not s.hears_of_its_end or not _scales_to_zero(s):
+    if not s.imds_reports_termination or not _scales_to_zero(s):
         return None
     because = f"member {identity.member_id} was removed, and the fleet scales to zero"
     return do(StampIdentity(replace(identity, stage=Stage.FENCED)), because)
 
 
-def leave_what_is_saved(s: Situation) -> Decision | None:
+def fence_saved_disk(s: Situation) -> Decision | None:
     """Fence the disk of a terminating instance once all its data is in a verified snapshot, to prevent further writes.
 
     This precedes completing the hook, which cannot be undone. The instance may keep running while another hook waits,
@@ -199,12 +199,12 @@ def leave_what_is_saved(s: Situation) -> Decision | None:
     if s.identity is None or not s.leaving or s.running or not isinstance(s.o.membership, Unknown) or not _is_saved(s):
         return None
     because = "this disk's data is all in the bucket, and this instance is terminating"
-    if not s.hears_of_its_end:
-        return wait(Blocker.IGNORANCE, f"{because}, but IMDS does not answer now to confirm that")
+    if not s.imds_reports_termination:
+        return wait(Blocker.UNKNOWN_FACT, f"{because}, but IMDS does not answer now to confirm that")
     return do(StampIdentity(replace(s.identity, stage=Stage.FENCED), ends=True), because)
 
 
-def save_the_last_log(s: Situation) -> Decision | None:
+def save_last_voter_log(s: Situation) -> Decision | None:
     """Save the stopped last voter's raft log as a snapshot when the fleet scales to zero or its disk is about to go."""
     identity, inspection = s.identity, s.o.survey
     if not s.leaving or identity is None or identity.stage is Stage.FENCED or not s.holds_data or s.running:
@@ -217,7 +217,7 @@ def save_the_last_log(s: Situation) -> Decision | None:
     if [each.id for each in inspection.members if not each.is_learner] != [inspection.member_id]:
         return None
     if not s.task_is_due:
-        trouble = s.o.work.trouble if isinstance(s.o.work, Ended) else "another task is not over"
+        trouble = s.o.work.trouble if isinstance(s.o.work, TaskEnded) else "another task is not over"
         return alert_if_stuck(s.o.work) or wait(
             Blocker.RESCUE, f"the last voter's log could not be saved yet: {trouble}"
         )
@@ -236,14 +236,14 @@ def leave(s: Situation) -> Decision | None:
         return None
     entry = s.own_entry(membership)
     if entry is None:
-        return wait(Blocker.LEAVING, "this member is removed, and its etcd is about to exit")
-    if not s.hears_of_its_end:
+        return wait(Blocker.TERMINATING, "this member is removed, and its etcd is about to exit")
+    if not s.imds_reports_termination:
         why = "IMDS does not answer; its last answer was that this instance is terminating"
-        return backed_up_meanwhile(s, wait(Blocker.IGNORANCE, why))
-    return backed_up_meanwhile(s, _next_leave_step(s, entry, membership))
+        return snapshot_while_waiting(s, wait(Blocker.UNKNOWN_FACT, why))
+    return snapshot_while_waiting(s, _next_leave_step(s, entry, membership))
 
 
-def backed_up_meanwhile(s: Situation, decision: Decision) -> Decision:
+def snapshot_while_waiting(s: Situation, decision: Decision) -> Decision:
     """Take a due snapshot instead of waiting. The wait may last days, and its writes could end with the instance."""
     waits = isinstance(decision.action, Wait) and s.time_left is None
     return (take_snapshot(s) if waits else None) or decision
@@ -256,7 +256,7 @@ def _remove_unstarted_learner(s: Situation) -> Decision | None:
     return None if unused is None else do(RemoveMember(unused.id), f"terminating, and {unused} never started")
 
 
-def step_aside(s: Situation) -> Decision | None:
+def transfer_leadership_before_stop(s: Situation) -> Decision | None:
     """Transfer leadership when EC2 is about to stop or hibernate this spot instance. The member stays in the cluster.
 
     This happens once per notice: two members that both have a notice would pass the leadership back and forth.
@@ -264,35 +264,35 @@ def step_aside(s: Situation) -> Decision | None:
     notice, transferred_at = s.o.spot, s.memory.handed_over_at
     if not isinstance(notice, SpotNotice) or s.leaving:
         return None
-    if not s.o.beside_the_leader or isinstance(s.o.membership, Unknown):
+    if not s.o.local_is_leader or isinstance(s.o.membership, Unknown):
         return None
-    if transferred_at is not None and s.o.now - transferred_at < NOTICE:
+    if transferred_at is not None and s.o.now - transferred_at < LONGEST_NOTICE:
         return None
     others = [each for each in s.o.membership.voters if each != s.own_entry(s.o.membership)]
-    best = best_to_lead(s, others)
+    best = best_next_leader(s, others)
     if best is None:
         return None
     return do(MoveLeader(best.id), f"EC2 is about to {notice.action} this instance: leadership goes to {best}")
 
 
-def arrive(s: Situation) -> Decision | None:
+def complete_launch(s: Situation) -> Decision | None:
     """Complete the launching hook once this instance is a voter or a standby learner in sync.
 
     This keeps an instance refresh from outrunning the quorum. The hook is also completed if another standby learner
     occupies etcd's only learner slot, and at once for an instance that is moving to the warm pool.
     """
-    (fleet, _), membership = s.memory.last_told, s.o.membership
+    (fleet, _), membership = s.memory.last_described, s.o.membership
     state = None if fleet is None else fleet.lifecycle_of(s.me.instance)
     if state is None or was_just_completed(s, Transition.LAUNCHING):
         return None
-    if course_of(state) in IN_THE_POOL and awaits_a_hook(state) and not s.holds_data:
+    if phase_of(state) in IN_WARM_POOL and awaits_a_hook(state) and not s.holds_data:
         return _complete_warm_pool_hook(s, state)
     if state != "Pending:Wait" or isinstance(membership, Unknown):
         return None
     if not s.running:
         standby = _blocking_standby(s, membership)
         why = f"the cluster has all its voters and the standby learner {standby}: this instance joins when one leaves"
-        return None if standby is None else check_a_newcomer(s) or do(CompleteHook(Transition.LAUNCHING), why)
+        return None if standby is None else check_join_version(s) or do(CompleteHook(Transition.LAUNCHING), why)
     entry = s.own_entry(membership)
     if entry is None or not isinstance(s.o.local, MemberStatus) or s.o.local.leader is None:
         return None
@@ -303,8 +303,8 @@ def arrive(s: Situation) -> Decision | None:
 
 def _complete_warm_pool_hook(s: Situation, state: str) -> Decision | None:
     """Complete the hook of a warm pool instance at once: it has no data."""
-    if course_of(state) is Course.POOLED:
-        return do(CompleteHook(its_hook(s)), "this instance is moving to the warm pool, and does not join yet")
+    if phase_of(state) is LifecyclePhase.WARMED:
+        return do(CompleteHook(pending_hook(s)), "this instance is moving to the warm pool, and does not join yet")
     if was_just_completed(s, Transition.TERMINATING):
         return None
     return do(CompleteHook(Transition.TERMINATING), "this instance is terminating in the warm pool, and has no member")
@@ -322,12 +322,12 @@ def _blocking_standby(s: Situation, membership: Membership) -> Member | None:
     So launches complete one at a time, by instance ID, and none while more instances are in service than desired.
     """
     fleet, before = s.o.fleet, _blocking_learners(s, membership)
-    if isinstance(fleet, Unknown) or not before or not has_its_voters(membership, fleet):
+    if isinstance(fleet, Unknown) or not before or not has_enough_voters(membership, fleet):
         return None
     said = [s.o.answers.of.get(each.id) for each in membership.members]
     if not all(isinstance(each, MemberStatus) and is_promotable(s, each) for each in said):
         return None
-    up = fleet.own_up
+    up = fleet.up_with_agent
     waiting = [each.id for each in up if each.lifecycle == "Pending:Wait" and not membership.named(each.id)]
     in_service = [each for each in up if each.lifecycle in LAUNCHED]
     wanted = fleet.desired_capacity if fleet.uncounted is None else len(membership.members)
@@ -337,22 +337,22 @@ def _blocking_standby(s: Situation, membership: Membership) -> Member | None:
 
 def _is_known_standby(s: Situation, membership: Membership) -> bool:
     """Return whether the cluster is known to have enough voters. Otherwise the hook waits for the promotion."""
-    return s.described_lately is not None and has_its_voters(membership, s.described_lately)
+    return s.recent_listing is not None and has_enough_voters(membership, s.recent_listing)
 
 
 def _complete(s: Situation, because: str) -> Decision:
-    if the_hook_is_due(s):
-        return do(CompleteHook(its_hook(s)), because)
+    if hook_is_due(s):
+        return do(CompleteHook(pending_hook(s)), because)
     next_step = "Auto Scaling may terminate" if s.group_terminates else "AWS may reclaim"
-    return wait(Blocker.LEAVING, f"{because}: {next_step} it")
+    return wait(Blocker.TERMINATING, f"{because}: {next_step} it")
 
 
-def the_hook_is_due(s: Situation) -> bool:
+def hook_is_due(s: Situation) -> bool:
     """Return whether to complete the hook now. It may not be waiting yet, so this repeats while the instance runs."""
-    return s.group_terminates and not was_just_completed(s, its_hook(s))
+    return s.group_terminates and not was_just_completed(s, pending_hook(s))
 
 
-def its_hook(s: Situation) -> Transition:
+def pending_hook(s: Situation) -> Transition:
     """Return the lifecycle hook that Auto Scaling is waiting for.
 
     On the way to the warm pool, that is the terminating hook for an instance that was in service, and the launching
@@ -375,22 +375,22 @@ def _next_leave_step(s: Situation, entry: Member, membership: Membership) -> Dec
     if not others:
         return _leave_as_only_voter(s, membership)
     if not quorum_survives_without(entry, membership, s.o.answers):
-        return wait(Blocker.LEAVING, f"cannot leave: no quorum of the other {len(others)} voters answers")
-    if s.o.beside_the_leader:
+        return wait(Blocker.TERMINATING, f"cannot leave: no quorum of the other {len(others)} voters answers")
+    if s.o.local_is_leader:
         return _transfer_leadership(s, others)
     wanted = voters_to_keep(s, membership)
     standby = _standby_in_sync(s, membership) if _count_staying(s, others) < wanted and _can_promote(s) else None
     if standby is not None:
         return _promote_standby(standby)
-    if len(others) - _count_going_first(s, entry, others) < wanted - 1 and has_time_for_a_replacement(s):
-        return wait(Blocker.LEAVING, f"waiting for a new voter: {len(others)} others vote, and {wanted} are wanted")
+    if len(others) - _count_going_first(s, entry, others) < wanted - 1 and has_time_for_replacement(s):
+        return wait(Blocker.TERMINATING, f"waiting for a new voter: {len(others)} others vote, and {wanted} are wanted")
     return _remove(s, entry, "this instance is terminating, and the others have a quorum without it")
 
 
 def _remove(s: Situation, entry: Member, because: str) -> Decision:
     """Remove this member, but not on IMDS alone: the group may still report a mere root volume replacement."""
     if _is_unconfirmed(s) and s.time_left is None:
-        return wait(Blocker.IGNORANCE, "IMDS reports a termination, but the Auto Scaling group has not confirmed it")
+        return wait(Blocker.UNKNOWN_FACT, "IMDS reports a termination, but the Auto Scaling group has not confirmed it")
     return do(RemoveMember(entry.id), because)
 
 
@@ -414,15 +414,17 @@ def _leave_as_only_voter(s: Situation, membership: Membership) -> Decision:
     if s.group_terminates and _only_disk_is_replaced(s):
         return do(StopEtcd("leave"), "the only voter's disk is being replaced: stopping to save its raft log")
     if not s.group_terminates or not _scales_to_zero(s):
-        return wait(Blocker.LEAVING, "cannot leave: this is the only voter, and it waits for another")
+        return wait(Blocker.TERMINATING, "cannot leave: this is the only voter, and it waits for another")
     if membership.learners:
-        return wait(Blocker.LEAVING, "the fleet scales to zero: the only voter waits for the learners to leave first")
+        return wait(
+            Blocker.TERMINATING, "the fleet scales to zero: the only voter waits for the learners to leave first"
+        )
     return do(StopEtcd("leave"), "the fleet scales to zero: stopping the last voter for its final snapshot")
 
 
 def _was_refused_for_long(s: Situation) -> bool:
     """Return whether etcd has refused the promotion for so long that the remaining time must go to saving the log."""
-    since = s.memory.going_since
+    since = s.memory.terminating_since
     if s.time_left is None or since is None:
         return False
     return min(s.o.now - since, LAST_SAVE - s.time_left) >= PROMOTION_TIME
@@ -431,16 +433,16 @@ def _was_refused_for_long(s: Situation) -> bool:
 def _transfer_leadership(s: Situation, others: list[Member]) -> Decision:
     """Transfer leadership to a remaining voter. Two terminating voters would pass it back and forth forever."""
     if _awaits_fleet_read(s) and not _deadline_is_near(s):
-        return wait(Blocker.IGNORANCE, "cannot transfer leadership yet: other voters may be terminating too")
-    best = best_to_lead(s, others)
+        return wait(Blocker.UNKNOWN_FACT, "cannot transfer leadership yet: other voters may be terminating too")
+    best = best_next_leader(s, others)
     if best is None:
-        return wait(Blocker.LEAVING, "the leader leaves last: the other voters are terminating too")
+        return wait(Blocker.TERMINATING, "the leader leaves last: the other voters are terminating too")
     return do(MoveLeader(best.id), f"this instance is terminating: leadership goes to {best}")
 
 
-def best_to_lead(s: Situation, others: list[Member]) -> Member | None:
+def best_next_leader(s: Situation, others: list[Member]) -> Member | None:
     """Return the answering, remaining voter with the highest applied index. Near a deadline, terminating ones count."""
-    fleet, urgent = s.described_lately, _deadline_is_near(s)
+    fleet, urgent = s.recent_listing, _deadline_is_near(s)
     applied = {
         each: said.applied_index for each in others if isinstance(said := s.o.answers.of.get(each.id), MemberStatus)
     }
@@ -450,12 +452,12 @@ def best_to_lead(s: Situation, others: list[Member]) -> Member | None:
 
 def voters_to_keep(s: Situation, membership: Membership) -> int:
     """Return the voters wanted by the last listing, however old: a needless wait or an extra voter does no harm."""
-    fleet = s.described_lately or s.memory.fleet
+    fleet = s.recent_listing or s.memory.fleet
     return 0 if fleet is None else voters_wanted(membership, fleet)
 
 
 def _count_staying(s: Situation, others: list[Member]) -> int:
-    fleet = s.described_lately
+    fleet = s.recent_listing
     return sum(fleet is None or not _leaves(fleet, each) for each in others)
 
 
@@ -465,7 +467,7 @@ def _count_going_first(s: Situation, entry: Member, others: list[Member]) -> int
     Voters whose root volume is replaced are back soon, and go before terminating ones. Within each kind the lowest
     member ID goes first. The leader goes last.
     """
-    fleet, leader = s.described_lately, None if isinstance(s.o.local, Unknown) else s.o.local.leader
+    fleet, leader = s.recent_listing, None if isinstance(s.o.local, Unknown) else s.o.local.leader
     if fleet is None:
         return 0
     comes_back = _reboots(fleet, entry)
@@ -480,15 +482,17 @@ def _count_going_first(s: Situation, entry: Member, others: list[Member]) -> int
 
 
 def _can_promote(s: Situation) -> bool:
-    since = s.memory.going_since
+    since = s.memory.terminating_since
     return since is not None and s.o.now - since < PROMOTION_TIMEOUT and not _deadline_is_near(s)
 
 
-def has_time_for_a_replacement(s: Situation) -> bool:
-    since = s.memory.going_since
-    if since is None or (s.time_left is not None and s.time_left < SHORT):
+def has_time_for_replacement(s: Situation) -> bool:
+    since = s.memory.terminating_since
+    if since is None or (s.time_left is not None and s.time_left < LEAVE_NOW_BELOW):
         return False
-    return s.o.now - since < (REPLACEMENT_TIMEOUT if s.time_left is not None or _hook_is_waiting(s, since) else A_LOOK)
+    return s.o.now - since < (
+        REPLACEMENT_TIMEOUT if s.time_left is not None or _hook_is_waiting(s, since) else FLEET_READ_TIME
+    )
 
 
 def _hook_is_waiting(s: Situation, since: datetime) -> bool:
@@ -500,21 +504,21 @@ def _hook_is_waiting(s: Situation, since: datetime) -> bool:
     return not s.memory.heartbeat_refused or sent_at is None or sent_at < since
 
 
-def _leaves(fleet: Described, member: Member) -> bool:
-    return course_of(fleet.lifecycle_of(member.name)) in ON_THE_WAY_OUT
+def _leaves(fleet: FleetDescription, member: Member) -> bool:
+    return phase_of(fleet.lifecycle_of(member.name)) in TERMINATING_OR_IN_WARM_POOL
 
 
-def _reboots(fleet: Described, member: Member) -> bool:
-    return course_of(fleet.lifecycle_of(member.name)) is Course.REPLACING
+def _reboots(fleet: FleetDescription, member: Member) -> bool:
+    return phase_of(fleet.lifecycle_of(member.name)) is LifecyclePhase.REPLACING
 
 
-def is_about_to_reboot(fleet: Described, member: Member) -> bool:
+def is_about_to_reboot(fleet: FleetDescription, member: Member) -> bool:
     """Return whether the member's hook is completed, so that its root volume may be replaced at any moment."""
     return fleet.lifecycle_of(member.name) == "ReplacingRootVolume:Proceed"
 
 
 def _standby_in_sync(s: Situation, membership: Membership) -> Member | None:
-    fleet = s.described_lately
+    fleet = s.recent_listing
     stay = [each for each in membership.learners if fleet is None or not _leaves(fleet, each)]
     statuses = ((each, s.o.answers.of.get(each.id)) for each in stay)
     return next((each for each, said in statuses if isinstance(said, MemberStatus) and is_promotable(s, said)), None)
@@ -522,9 +526,9 @@ def _standby_in_sync(s: Situation, membership: Membership) -> Member | None:
 
 def _awaits_fleet_read(s: Situation) -> bool:
     """Return whether the termination is new and the fleet has not been read since. Others may be terminating too."""
-    since, read_at = s.memory.going_since, s.memory.fleet_read_at
+    since, read_at = s.memory.terminating_since, s.memory.fleet_read_at
     looked = since is None or (read_at is not None and read_at >= since)
-    return not looked and since is not None and s.o.now - since < A_LOOK
+    return not looked and since is not None and s.o.now - since < FLEET_READ_TIME
 
 
 def _deadline_is_near(s: Situation) -> bool:
@@ -550,15 +554,15 @@ def is_promotable(s: Situation, status: MemberStatus) -> bool:
 
 
 def _scales_to_zero(s: Situation) -> bool:
-    fleet = s.fleet_lately
+    fleet = s.recent_fleet
     return fleet is not None and bool(fleet.groups) and fleet.desired_capacity == 0
 
 
 def _only_disk_is_replaced(s: Situation) -> bool:
     """Return whether the root volume that holds the data is being replaced, and the desired capacity is 1."""
-    fleet = s.fleet_lately
+    fleet = s.recent_fleet
     here = None if fleet is None else fleet.find(s.me.instance)
-    replaced = here is not None and course_of(here.lifecycle) is Course.REPLACING
+    replaced = here is not None and phase_of(here.lifecycle) is LifecyclePhase.REPLACING
     return replaced and fleet is not None and fleet.desired_capacity == 1
 
 
@@ -568,5 +572,5 @@ def _is_saved(s: Situation) -> bool:
     if not isinstance(inspection, DataInspection):
         return False
     local = Rescued(s.me.instance, inspection.member_id, inspection.position)
-    uploaded = work.manifest if isinstance(work, Ended) and work.trouble is None else None
+    uploaded = work.manifest if isinstance(work, TaskEnded) and work.trouble is None else None
     return any(isinstance(each, Manifest) and each.rescued == local for each in (s.o.manifest, uploaded))

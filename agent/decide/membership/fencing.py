@@ -16,16 +16,16 @@ from datetime import timedelta
 from agent.decide.situation import Situation, do
 from agent.model.actions import Decision, Quarantine, StampIdentity, StopEtcd
 from agent.model.cluster import Membership, MemberStatus
-from agent.model.disk import BROKEN, Identity, Stage
+from agent.model.disk import BROKEN_SUFFIX, Identity, Stage
 from agent.model.generation import GenerationRecord
 from agent.model.known import Unknown
-from agent.model.memory import CRASHES
+from agent.model.memory import CRASH_LOOP_EXITS
 
 EXIT_GRACE = timedelta(seconds=30)
 """etcd exits within a second of its removal. A leader that removed itself stays one second to inform the others."""
 
 
-def fence_an_older_generation(s: Situation) -> Decision | None:
+def fence_older_generation(s: Situation) -> Decision | None:
     """Fence this disk when the bucket holds a newer generation."""
     identity, head = s.identity, s.o.head
     if identity is None or identity.stage is Stage.FENCED or not isinstance(head, GenerationRecord):
@@ -36,7 +36,7 @@ def fence_an_older_generation(s: Situation) -> Decision | None:
     return do(StampIdentity(replace(identity, stage=Stage.FENCED)), why)
 
 
-def fence_a_removed_member(s: Situation) -> Decision | None:
+def fence_removed_member(s: Situation) -> Decision | None:
     """Fence this disk when a quorum of its cluster no longer lists its member, and etcd is stopped or has no leader."""
     identity, membership = s.identity, s.o.membership
     if identity is None or identity.stage is Stage.FENCED or not s.holds_data:
@@ -68,17 +68,17 @@ def _has_unstarted_slot(identity: Identity, membership: Membership) -> bool:
     return identity.member_id is None and any(waiting)
 
 
-def stop_what_is_fenced(s: Situation) -> Decision | None:
+def stop_fenced_etcd(s: Situation) -> Decision | None:
     """Stop etcd when its disk is fenced."""
     if s.identity is None or s.identity.stage is not Stage.FENCED or not s.running:
         return None
     return do(StopEtcd("fenced"), "this disk is fenced and its etcd still runs")
 
 
-def quarantine_what_is_fenced(s: Situation) -> Decision | None:
+def quarantine_fenced_data(s: Situation) -> Decision | None:
     """Move the data and identity file of a fenced disk to quarantine once etcd has stopped. Nothing is deleted."""
     if s.identity is None or s.identity.stage is not Stage.FENCED:
         return None
     why = f"fenced: member {s.identity.member_id or 'unknown'} of generation {s.identity.generation}"
-    crashing = s.memory.etcd_short_lives >= CRASHES
-    return do(Quarantine(f"generation-{s.identity.generation}-{BROKEN if crashing else 'fenced'}"), why)
+    crashing = s.memory.etcd_short_lives >= CRASH_LOOP_EXITS
+    return do(Quarantine(f"generation-{s.identity.generation}-{BROKEN_SUFFIX if crashing else 'fenced'}"), why)

@@ -7,7 +7,7 @@
     2 or more              failing or read-only disk               quorum without it   ask for a new instance
     2 or more              damaged data files                      quorum without it   remove this member
     2 or more              raft reports lost log entries           quorum without it   remove this member
-    `LOOP` or more   none, and the data files look intact    quorum without it   remove this member
+    `CRASH_LOOP` or more   none, and the data files look intact    quorum without it   remove this member
     as the 3 rows above    and healed within RECENT_HEALING        quorum without it   ask for a new instance
     2 or more              any, and the instance is terminating    quorum without it   remove this member
     2 or more              bad data, and no member ID is recorded  quorum              alert
@@ -30,7 +30,7 @@ from __future__ import annotations
 from datetime import timedelta
 
 from agent.decide.alerts.settings import REFUSED_FLAG
-from agent.decide.lifecycle.terminating import its_hook, the_hook_is_due
+from agent.decide.lifecycle.terminating import hook_is_due, pending_hook
 from agent.decide.membership.removing import quorum_survives_without
 from agent.decide.membership.restarting import etcd_start_due_in
 from agent.decide.situation import Situation, do
@@ -40,9 +40,9 @@ from agent.model.disk import EtcdStopped, Stage, StartFailure, StartFailureKind
 from agent.model.generation import GenerationRecord
 from agent.model.known import Unknown
 from agent.model.members import Damaged
-from agent.model.memory import CRASHES
+from agent.model.memory import CRASH_LOOP_EXITS
 
-LOOP = 8
+CRASH_LOOP = 8
 """Early exits in a row before data files that look intact are blamed. That takes about 90 s of backoff."""
 
 RECENT_HEALING = timedelta(hours=1)
@@ -52,31 +52,31 @@ ASK_AGAIN = timedelta(minutes=10)
 """Auto Scaling acts on an unhealthy instance within minutes. A request that was lost or reverted is repeated."""
 
 
-def let_a_failed_disk_go(s: Situation) -> Decision | None:
+def complete_hook_for_failed_disk(s: Situation) -> Decision | None:
     """Complete the terminating hook when the member is removed and its disk has failed, so that it cannot be fenced."""
     failure, membership = s.o.obstacle, s.o.membership
     if not s.leaving or s.running or not isinstance(failure, StartFailure) or failure.kind is not StartFailureKind.DISK:
         return None
     if isinstance(membership, Unknown) or not _is_own_cluster(s, membership) or s.own_entry(membership) is not None:
         return None
-    if not the_hook_is_due(s):
+    if not hook_is_due(s):
         return None
-    return do(CompleteHook(its_hook(s)), f"this member is removed, and its disk cannot be used: {failure}")
+    return do(CompleteHook(pending_hook(s)), f"this member is removed, and its disk cannot be used: {failure}")
 
 
 def remove_own_broken_member(s: Situation) -> Decision | None:
     """Remove this member when etcd cannot run on its data and the other voters have a quorum without it."""
     broken, entry = _why_data_is_broken(s), _removable_entry(s)
-    if s.hears_of_its_end and broken is None:
+    if s.imds_reports_termination and broken is None:
         broken = _crash_loop(s)  # whatever the cause, etcd will not come up on this instance again
     if broken is None or entry is None:
         return None
-    if not s.hears_of_its_end and (healed_lately(s) or what_keeps_etcd_down(s) is not None):
+    if not s.imds_reports_termination and (healed_recently(s) or find_start_failure(s) is not None):
         return None
     return do(RemoveMember(entry.id), f"{broken}; the others have a quorum, and {entry} rejoins as a new member")
 
 
-def ask_to_be_replaced(s: Situation) -> Decision | None:
+def request_replacement(s: Situation) -> Decision | None:
     """Ask for a new instance when this one cannot run a member and the other voters have a quorum without it."""
     why = _why_instance_is_unfit(s)
     if why is None or s.leaving or _removable_entry(s) is None:
@@ -90,9 +90,9 @@ def ask_to_be_replaced(s: Situation) -> Decision | None:
     return _alert_during_backoff(s, AlertOperator(hint, Reason.UNFIT_INSTANCE), why)
 
 
-def name_what_keeps_etcd_down(s: Situation) -> Decision | None:
+def alert_on_start_failure(s: Situation) -> Decision | None:
     """Alert the operator when etcd keeps failing and a new member would fail too, or the member ID is unknown."""
-    failure, broken = what_keeps_etcd_down(s), _why_data_is_broken(s)
+    failure, broken = find_start_failure(s), _why_data_is_broken(s)
     unnamed = s.identity is not None and s.identity.member_id is None
     if failure is None and broken is not None and unnamed and not isinstance(s.o.membership, Unknown):
         return _alert_during_backoff(s, NO_MEMBER_ID_ALERT, f"{broken}; it exited before it reported its member ID")
@@ -131,7 +131,7 @@ def _alert_during_backoff(s: Situation, alert: AlertOperator, why: str) -> Decis
 
 def _crash_loop(s: Situation) -> str | None:
     exits = s.memory.etcd_short_lives
-    if s.running or not s.holds_data or exits < CRASHES:
+    if s.running or not s.holds_data or exits < CRASH_LOOP_EXITS:
         return None
     return f"etcd exited {exits} times soon after its start"
 
@@ -139,13 +139,13 @@ def _crash_loop(s: Situation) -> str | None:
 def _why_data_is_broken(s: Situation) -> str | None:
     """Return why the data is blamed for a crash loop, or None if it is not."""
     down, exits = _crash_loop(s), s.memory.etcd_unexplained
-    if down is None or exits < CRASHES or isinstance(s.o.obstacle, Unknown):
+    if down is None or exits < CRASH_LOOP_EXITS or isinstance(s.o.obstacle, Unknown):
         return None
     if isinstance(s.o.survey, Damaged):
         return f"{down}, and its data is damaged ({s.o.survey.why})"
     if isinstance(s.process, EtcdStopped) and s.process.lost_entries:
         return f"{down}, and its disk was rolled back to an older copy (etcd: {s.process.message})"
-    return f"{down}, and no other cause was found" if exits >= LOOP else None
+    return f"{down}, and no other cause was found" if exits >= CRASH_LOOP else None
 
 
 def _why_instance_is_unfit(s: Situation) -> str | None:
@@ -156,17 +156,17 @@ def _why_instance_is_unfit(s: Situation) -> str | None:
     if isinstance(failure, StartFailure) and failure.kind is StartFailureKind.DISK:
         return str(failure)
     broken = _why_data_is_broken(s)
-    if broken is None or what_keeps_etcd_down(s) is not None or not healed_lately(s):
+    if broken is None or find_start_failure(s) is not None or not healed_recently(s):
         return None
     return f"{broken}; this instance already rejoined as a new member within the last hour"
 
 
-def healed_lately(s: Situation) -> bool:
+def healed_recently(s: Situation) -> bool:
     """Return whether broken data was quarantined recently. `abs` keeps a clock step from blocking healing for long."""
     return any(abs(s.o.wall - at) < RECENT_HEALING for at in s.disk.broken_at)
 
 
-def what_keeps_etcd_down(s: Situation) -> StartFailure | None:
+def find_start_failure(s: Situation) -> StartFailure | None:
     """Return the start failure found on this host, or one for an installed etcd too old for the others' data format."""
     if isinstance(s.o.obstacle, StartFailure):
         return s.o.obstacle

@@ -14,7 +14,7 @@ from dataclasses import replace
 from agent.decide.alerts.contradictions import alert_if_it_blocks_recovery
 from agent.decide.alerts.location import ec2_knows_a_member
 from agent.decide.membership.removing import quorum_survives_without
-from agent.decide.recovery.recovering import what_blocks
+from agent.decide.recovery.recovering import describe_outage
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import (
     AddLearner,
@@ -42,29 +42,31 @@ def join(s: Situation) -> Decision | None:
     if s.running or s.holds_data or record is None:
         return None
     if isinstance(record, Unknown):
-        return wait(Blocker.IGNORANCE, f"cannot join yet: the newest generation is {record}")
+        return wait(Blocker.UNKNOWN_FACT, f"cannot join yet: the newest generation is {record}")
     if s.pooled:
-        return wait(Blocker.LEAVING, "not joining: this instance is in the warm pool, or moving there")
+        return wait(Blocker.TERMINATING, "not joining: this instance is in the warm pool, or moving there")
     if isinstance(s.o.formed, Unknown):
-        return wait(Blocker.IGNORANCE, f"whether generation {record.generation} has formed is {s.o.formed}")
+        return wait(Blocker.UNKNOWN_FACT, f"whether generation {record.generation} has formed is {s.o.formed}")
     if s.o.formed is None:
         return alert_if_it_blocks_recovery(s) or wait(
-            Blocker.FORMATION, f"generation {record.generation} has not formed yet{what_blocks(s)}"
+            Blocker.FORMATION, f"generation {record.generation} has not formed yet{describe_outage(s)}"
         )
     if isinstance(s.o.membership, Unknown):
         return alert_if_it_blocks_recovery(s) or wait(
-            Blocker.QUORUM, f"no quorum of generation {record.generation} answers: {s.o.membership}{what_blocks(s)}"
+            Blocker.QUORUM, f"no quorum of generation {record.generation} answers: {s.o.membership}{describe_outage(s)}"
         )
     if s.o.membership.cluster_id != s.o.formed.cluster_id:
         why = f"the cluster that answers has ID {s.o.membership.cluster_id}, not that of generation {record.generation}"
         hint = "find out which etcd answers at the members' addresses"
-        return do(AlertOperator(hint, Reason.STRANGERS_ANSWER), why)
+        return do(AlertOperator(hint, Reason.OTHER_CLUSTER_ANSWERS), why)
     return _join(s, record, s.o.membership)
 
 
 def _join(s: Situation, record: GenerationRecord, membership: Membership) -> Decision:
-    if "location" in s.o.ignorance() and not ec2_knows_a_member(s.memory.all_told, membership):
-        return wait(Blocker.IGNORANCE, f"EC2 knows no member, and the cluster's account and region are {s.o.location}")
+    if "location" in s.o.ignorance() and not ec2_knows_a_member(s.memory.known_fleet, membership):
+        return wait(
+            Blocker.UNKNOWN_FACT, f"EC2 knows no member, and the cluster's account and region are {s.o.location}"
+        )
     identity = s.identity
     if identity is not None and _is_current_attempt(s, identity, record):
         if identity.stage is Stage.JOINING:
@@ -85,7 +87,7 @@ def _give_up_initial_slot(s: Situation, identity: Identity, record: GenerationRe
     if s.me.instance not in record.founders or isinstance(s.o.claim, Claim):
         return None
     if isinstance(s.o.claim, Unknown):
-        return wait(Blocker.IGNORANCE, f"this initial member joins once its claim is read: it is {s.o.claim}")
+        return wait(Blocker.UNKNOWN_FACT, f"this initial member joins once its claim is read: it is {s.o.claim}")
     claim = Claim(s.me.instance, identity.nonce)
     return do(WriteClaim(record.generation, claim), "this initial member joins as a new member, and gives up its slot")
 
@@ -144,7 +146,7 @@ def _remove_stale_entry(s: Situation, membership: Membership) -> Decision | None
 def _free_own_address(s: Situation, entry: Member, membership: Membership) -> Decision:
     if not entry.started:
         return _remove_own(s, entry, membership, "it never started, and has this instance's address")
-    proof = s.proof_of_end(entry)
+    proof = s.proof_of_termination(entry)
     if proof is None:
         return wait(Blocker.ADDRESS, f"this address belongs to member {entry}, whose instance is not proven gone")
     return _remove_own(s, entry, membership, proof)

@@ -11,18 +11,20 @@ from agent.decide.standing_in import may_stand_in
 from agent.model.actions import Blocker, Decision, NoAction, PromoteMember
 from agent.model.cluster import Member, Membership, voter_target
 from agent.model.disk import Stage
-from agent.model.fleet import Described, Fleet
+from agent.model.fleet import Fleet, FleetDescription
 from agent.model.known import Unknown
-from agent.model.lifecycle import ON_THE_WAY_OUT, course_of
+from agent.model.lifecycle import TERMINATING_OR_IN_WARM_POOL, phase_of
 from agent.model.unlisted import described
 
 
-def staying(membership: Membership, fleet: Described) -> list[Member]:
+def remaining_voters(membership: Membership, fleet: FleetDescription) -> list[Member]:
     """Return the voters that are not terminating or moving to the warm pool. The others are replaced ahead of time."""
-    return [each for each in membership.voters if course_of(fleet.lifecycle_of(each.name)) not in ON_THE_WAY_OUT]
+    return [
+        each for each in membership.voters if phase_of(fleet.lifecycle_of(each.name)) not in TERMINATING_OR_IN_WARM_POOL
+    ]
 
 
-def voters_wanted(membership: Membership, fleet: Described) -> int:
+def voters_wanted(membership: Membership, fleet: FleetDescription) -> int:
     """Return the number of voters that the cluster should have.
 
     It follows from the desired capacity. If that is neither 0 nor a number of instances, it is the largest of:
@@ -35,16 +37,16 @@ def voters_wanted(membership: Membership, fleet: Described) -> int:
     voters = len(membership.voters)
     at_least = 3 if voters == 2 else voters - 1 + voters % 2  # of two, one may be terminating and a third one gone
     impaired = () if isinstance(fleet, Fleet) else dict(fleet.undescribed).values()
-    in_service = [*(each.lifecycle for each in fleet.own_up), *impaired].count("InService")
-    return max(at_least, len(staying(membership, fleet)) | 1, voter_target(in_service))
+    in_service = [*(each.lifecycle for each in fleet.up_with_agent), *impaired].count("InService")
+    return max(at_least, len(remaining_voters(membership, fleet)) | 1, voter_target(in_service))
 
 
-def has_its_voters(membership: Membership, fleet: Described) -> bool:
+def has_enough_voters(membership: Membership, fleet: FleetDescription) -> bool:
     """Return whether enough voters remain. Any learner is then a standby learner."""
-    return len(staying(membership, fleet)) >= voters_wanted(membership, fleet)
+    return len(remaining_voters(membership, fleet)) >= voters_wanted(membership, fleet)
 
 
-def promote_myself(s: Situation) -> Decision | None:
+def promote_local_learner(s: Situation) -> Decision | None:
     """Promote the local learner when the cluster needs another voter. Otherwise keep it as a standby learner."""
     identity, membership = s.identity, s.o.membership
     if identity is None or not s.running or isinstance(membership, Unknown):
@@ -54,27 +56,27 @@ def promote_myself(s: Situation) -> Decision | None:
     entry = s.own_entry(membership)
     if entry is None or not entry.is_learner:
         return None
-    recent = s.described_lately
+    recent = s.recent_listing
     fleet = recent or _cached_listing(s)
-    if fleet is not None and has_its_voters(membership, fleet):
-        voters = len(staying(membership, fleet))
+    if fleet is not None and has_enough_voters(membership, fleet):
+        voters = len(remaining_voters(membership, fleet))
         if fleet.uncounted is not None:
             return do(
                 NoAction(), f"standby learner: {voters} voters; the number wanted is not known: {fleet.uncounted}"
             )
         return do(NoAction(), f"standby learner: {voters} voters for a desired capacity of {fleet.desired_capacity}")
     if recent is None:
-        return wait(Blocker.IGNORANCE, "cannot promote: the desired capacity is unknown (EC2 did not answer)")
-    target, voters = voters_wanted(membership, recent), len(staying(membership, recent))
+        return wait(Blocker.UNKNOWN_FACT, "cannot promote: the desired capacity is unknown (EC2 did not answer)")
+    target, voters = voters_wanted(membership, recent), len(remaining_voters(membership, recent))
     return do(PromoteMember(entry.id), f"{voters} of {target} voters, and this member is a learner")
 
 
-def promote_a_waiting_learner(s: Situation) -> Decision | None:
+def promote_waiting_learner(s: Situation) -> Decision | None:
     """On the leader, promote a running learner when a voter is missing and the learner's own agent has not done so."""
     membership, fleet = s.o.membership, described(s.o.fleet)
-    if isinstance(membership, Unknown) or fleet is None or not s.o.beside_the_leader:
+    if isinstance(membership, Unknown) or fleet is None or not s.o.local_is_leader:
         return None
-    if has_its_voters(membership, fleet) or not may_stand_in(s.memory.members_since, s.o):
+    if has_enough_voters(membership, fleet) or not may_stand_in(s.memory.members_since, s.o):
         return None
     eligible = {str(each.id) for each in fleet.up if each.lifecycle == "InService" and each.hold is None}
     for learner in membership.learners:
@@ -83,7 +85,7 @@ def promote_a_waiting_learner(s: Situation) -> Decision | None:
     return None
 
 
-def _cached_listing(s: Situation) -> Described | None:
+def _cached_listing(s: Situation) -> FleetDescription | None:
     """Return the last listing if it is at most two `fleet_interval`s old. A standby learner reads one per interval."""
-    listing, read_at = s.memory.last_told
+    listing, read_at = s.memory.last_described
     return listing if read_at is not None and s.o.now - read_at <= 2 * s.policy.fleet_interval else None

@@ -22,27 +22,27 @@ SLOWEST_TRANSFER_BYTES_PER_SECOND = 10_000_000
 """A learner does not answer while it receives the database. At this rate it does not yet count as stalled."""
 
 
-def remove_a_departed_member(s: Situation) -> Decision | None:
+def remove_terminated_member(s: Situation) -> Decision | None:
     """Remove a member whose instance is proven to be terminated."""
     membership = s.o.membership
     if isinstance(membership, Unknown):
         return None
     for member in sorted(membership.members, key=lambda each: (not each.is_learner, each.id)):
-        proof = s.proof_of_end(member) if s.o.beside_the_leader or _stands_in(s, member, membership) else None
+        proof = s.proof_of_termination(member) if s.o.local_is_leader or _stands_in(s, member, membership) else None
         if proof is not None and quorum_survives_without(member, membership, s.o.answers):
             return do(RemoveMember(member.id), f"{member}: {proof}")
     return None
 
 
-def remove_a_stalled_learner(s: Situation) -> Decision | None:
+def remove_stalled_learner(s: Situation) -> Decision | None:
     """Remove a learner that never started or has stopped catching up, because it blocks all other joins."""
     membership = s.o.membership
     if isinstance(membership, Unknown):
         return None
     for learner in membership.learners:
         progress = s.memory.learners.get(learner.id)
-        judges = s.o.beside_the_leader or (progress is not None and _may_judge(s, learner, membership, progress))
-        if judges and progress is not None and s.o.now - progress.since >= patience_with_learners(s):
+        judges = s.o.local_is_leader or (progress is not None and _may_judge(s, learner, membership, progress))
+        if judges and progress is not None and s.o.now - progress.since >= learner_timeout(s):
             since = s.o.dated(progress.since)
             return do(RemoveMember(learner.id), f"learner {learner} has made no progress since {since:%X}")
     return None
@@ -58,7 +58,7 @@ def _may_judge(s: Situation, learner: Member, membership: Membership, progress: 
     listing = described(s.o.fleet)
     instance = None if listing is None else listing.find(InstanceId(learner.name))
     stopped = instance is not None and instance.state is InstanceState.STOPPED
-    overdue = may_stand_in(progress.since + patience_with_learners(s), s.o)
+    overdue = may_stand_in(progress.since + learner_timeout(s), s.o)
     return is_settled(s.o) and overdue and (stopped or s.o.answers.answered(learner.id))
 
 
@@ -68,7 +68,7 @@ def _stands_in(s: Situation, member: Member, membership: Membership) -> bool:
     return same and member != s.own_entry(membership) and may_stand_in(s.memory.silent_since.get(member.id), s.o)
 
 
-def patience_with_learners(s: Situation) -> timedelta:
+def learner_timeout(s: Situation) -> timedelta:
     """Return `join_timeout` plus the time to transfer the database over a slow network."""
     size = 0 if isinstance(s.o.local, Unknown) else s.o.local.db_size_bytes
     return s.policy.join_timeout + timedelta(seconds=size / SLOWEST_TRANSFER_BYTES_PER_SECOND)

@@ -14,14 +14,14 @@ from agent.model.actions import Blocker, Decision, Launch, StampIdentity, StartE
 from agent.model.disk import Stage
 from agent.model.ids import PeerUrl
 from agent.model.known import NOT_ASKED, Unknown
-from agent.model.memory import CRASHES
+from agent.model.memory import CRASH_LOOP_EXITS
 
 
-def wait_for_a_look_at_the_head(s: Situation) -> Decision | None:
+def wait_for_generation_read(s: Situation) -> Decision | None:
     """Wait while etcd is stopped and this round has not tried to read the newest generation."""
     if s.running or s.o.head != NOT_ASKED:
         return None
-    return wait(Blocker.IGNORANCE, "the newest generation was not read in this round")
+    return wait(Blocker.UNKNOWN_FACT, "the newest generation was not read in this round")
 
 
 def back_off(s: Situation) -> Decision | None:
@@ -41,7 +41,7 @@ def etcd_start_due_in(s: Situation) -> timedelta | None:
     return ended_at + pause - s.o.now
 
 
-def tell_the_quorum_of_a_move(s: Situation) -> Decision | None:
+def update_moved_peer_url(s: Situation) -> Decision | None:
     """Update this member's peer URL through the quorum when its address changed while etcd was down."""
     identity, membership = s.identity, s.o.membership
     if identity is None or not s.holds_data or s.running or identity.peer_url == s.me.peer_url:
@@ -86,7 +86,7 @@ def restart_in_place(s: Situation) -> Decision | None:
     if identity is None or not s.holds_data or s.running:
         return None
     alone = ((s.me.instance, s.me.peer_url),)
-    compare = not isinstance(s.o.membership, Unknown) and s.memory.etcd_short_lives < CRASHES
+    compare = not isinstance(s.o.membership, Unknown) and s.memory.etcd_short_lives < CRASH_LOOP_EXITS
     known_at = identity.peer_url if _differ_in_the_port(identity.peer_url, s.me.peer_url) else None
     launch = Launch(s.me.instance, s.me.peer_url, "existing", "", alone, compare=compare, known_at=known_at)
     head = "which is the newest" if not isinstance(s.o.head, Unknown) else f"the newest is {s.o.head}"

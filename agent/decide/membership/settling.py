@@ -13,7 +13,7 @@ from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 
 
-def stamp_membership(s: Situation) -> Decision | None:
+def record_member_id(s: Situation) -> Decision | None:
     """Write the member ID and cluster ID to the identity file when the local etcd answers for the first time."""
     identity, local = s.identity, s.o.local
     if identity is None or identity.stage not in (Stage.STARTING, Stage.JOINING) or not s.running:
@@ -22,7 +22,7 @@ def stamp_membership(s: Situation) -> Decision | None:
         return None
     if identity.member_id not in (None, local.member_id):
         why = f"this instance joined as member {identity.member_id}, but the local etcd runs as {local.member_id}"
-        return do(AlertOperator("another etcd runs at this address: stop it", Reason.STRANGE_MEMBER_ID), why)
+        return do(AlertOperator("another etcd runs at this address: stop it", Reason.WRONG_MEMBER_ID), why)
     settled = replace(
         identity,
         stage=Stage.MEMBER,
@@ -74,14 +74,14 @@ def correct_own_address(s: Situation) -> Decision | None:
     return None
 
 
-def clear_an_inherited_alarm(s: Situation) -> Decision | None:
+def clear_inherited_alarm(s: Situation) -> Decision | None:
     """On the leader, disarm a NOSPACE alarm raised by a member that is no longer in the cluster.
 
     A restored cluster inherits the alarms in its snapshot, and would refuse writes forever. If the database is still
     full, the next write raises the alarm again. A CORRUPT alarm is always left to the operator.
     """
     membership = s.o.membership
-    if not s.o.beside_the_leader or isinstance(membership, Unknown) or isinstance(s.o.alarms, Unknown):
+    if not s.o.local_is_leader or isinstance(membership, Unknown) or isinstance(s.o.alarms, Unknown):
         return None
     for alarm in s.o.alarms:
         if alarm.kind is AlarmKind.NOSPACE and membership.find(alarm.member) is None:

@@ -10,21 +10,21 @@ from __future__ import annotations
 from collections.abc import Iterable
 from datetime import timedelta
 
-from agent.decide.recovery.source import in_history, is_of_its_past
+from agent.decide.recovery.source import history_order, is_in_history
 from agent.decide.situation import do, wait
 from agent.model.actions import AlertOperator, Blocker, Decision, Reason
 from agent.model.archived import restore_commands
 from agent.model.generation import GenerationRecord
-from agent.model.rollback import standing
-from agent.model.snapshot import Listed, SnapshotName
+from agent.model.rollback import not_undone
+from agent.model.snapshot import ListedSnapshot, SnapshotName
 
 
-def find(name: SnapshotName | None, listed: Iterable[Listed]) -> Listed | None:
+def find(name: SnapshotName | None, listed: Iterable[ListedSnapshot]) -> ListedSnapshot | None:
     """Return the snapshot with this name if S3 has archived it and not restored it yet."""
     return next((each for each in listed if each.name == name and each.archived), None)
 
 
-def await_its_restore(archived: Listed) -> Decision:
+def await_s3_restore(archived: ListedSnapshot) -> Decision:
     """Alert the operator until a restore is requested for all of the snapshot's objects, then wait for S3."""
     commands = restore_commands(archived.archived)
     if not commands:
@@ -34,28 +34,28 @@ def await_its_restore(archived: Listed) -> Decision:
     return do(AlertOperator(hint, Reason.ARCHIVED_SNAPSHOT), because(archived))
 
 
-def because(archived: Listed) -> str:
+def because(archived: ListedSnapshot) -> str:
     """Explain that recovery needs this snapshot and cannot read it."""
     return f"{archived.name} is the snapshot to restore, and cannot be read: {state_of(archived)}"
 
 
-def state_of(listed: Listed) -> str:
+def state_of(listed: ListedSnapshot) -> str:
     """Describe the snapshot's archive state, or return "" if it is readable."""
     tiers = ", ".join(sorted({each.tier for each in listed.archived}))
     restoring = ", and is restoring it" if all(each.restoring for each in listed.archived) else ""
     return f"S3 has archived it ({tiers}){restoring}" if tiers else ""
 
 
-def what_to_do(archived: Listed) -> str:
+def what_to_do(archived: ListedSnapshot) -> str:
     """Tell the operator how to request the restore, or that it is in progress."""
     commands = restore_commands(archived.archived)
     return f"order its restore: {commands}" if commands else "S3 is restoring it: wait"
 
 
-def newest_readable(record: GenerationRecord, listed: Iterable[Listed]) -> Listed | None:
+def newest_readable(record: GenerationRecord, listed: Iterable[ListedSnapshot]) -> ListedSnapshot | None:
     """Return the newest snapshot that this generation can be restored from without waiting for S3."""
-    readable = (each for each in standing(listed) if not each.archived and is_of_its_past(each.name, record))
-    return max(readable, key=in_history, default=None)
+    readable = (each for each in not_undone(listed) if not each.archived and is_in_history(each.name, record))
+    return max(readable, key=history_order, default=None)
 
 
 def lost_by(older: SnapshotName, newest: SnapshotName) -> str:

@@ -58,17 +58,17 @@ from typing import Any
 from agent.model import rollback
 from agent.model.cluster import quorum_of
 from agent.model.expected import missing, unlisted
-from agent.model.fleet import OLD_ENOUGH, UNKNOWN_FOR, Fleet, Instance, InstanceState
+from agent.model.fleet import TERMINATED_LISTED_FOR, UNKNOWN_FOR, Fleet, Instance, InstanceState
 from agent.model.founders import instance_of
 from agent.model.generation import (
     Exclusion,
     FiledReport,
     Formed,
     GenerationRecord,
-    Holding,
     InitialSlot,
     LeaderView,
     Report,
+    ReportedData,
     fresh_reports,
 )
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
@@ -80,7 +80,7 @@ from agent.model.policy import Policy
 from agent.model.snapshot import Manifest, Origin
 
 OLD_ENOUGH_BY_OTHER_CLOCKS = timedelta(hours=2)
-"""`OLD_ENOUGH` for an age that depends on another machine's clock, which may be an hour off."""
+"""`TERMINATED_LISTED_FOR` for an age that depends on another machine's clock, which may be an hour off."""
 
 MAY_RUN_ELSEWHERE = "so the cluster may run in another account or region"
 
@@ -122,7 +122,7 @@ def judge_loss(o: Observation, memory: Memory, policy: Policy) -> Lost | NotProv
     facts = _facts(o, memory, policy)
     if isinstance(facts, NotProven):
         return facts
-    blockers = (*_attendance(facts), *_accounts(facts), *_quorums(facts))
+    blockers = (*_report_blockers(facts), *_member_blockers(facts), *_quorum_blockers(facts))
     return NotProven(blockers) if blockers else Lost(facts.holders, _evidence(facts))
 
 
@@ -140,7 +140,7 @@ class _Facts:
     formed: Formed | None
     fleet: Fleet
     filed: tuple[FiledReport, ...]
-    written_off: frozenset[InstanceId]
+    excluded_ids: frozenset[InstanceId]
 
     @cached_property
     def fresh(self) -> dict[InstanceId, Report]:
@@ -154,7 +154,7 @@ class _Facts:
 
     @cached_property
     def holders(self) -> tuple[Report, ...]:
-        return tuple(each for each in self.fresh.values() if each.data is not Holding.NONE)
+        return tuple(each for each in self.fresh.values() if each.data is not ReportedData.NONE)
 
     @cached_property
     def has_member_list(self) -> bool:
@@ -167,7 +167,7 @@ class _Facts:
 
     def is_excluded(self, report: Report) -> bool:
         """Return whether an exclusion applies. A report that sees a leader counts in spite of one."""
-        return report.instance in self.written_off and report.sight is not LeaderView.LEADER
+        return report.instance in self.excluded_ids and report.sight is not LeaderView.LEADER
 
     def termination(self, name: InstanceId) -> str | None:
         """Return why the instance can never come back, or None. A `shutting-down` instance may still serve."""
@@ -189,7 +189,7 @@ class _Facts:
 
     def _is_old_enough(self, name: InstanceId) -> bool:
         since = self.memory.named_since.get(name)
-        if since is not None and self.o.now - since >= OLD_ENOUGH:
+        if since is not None and self.o.now - since >= TERMINATED_LISTED_FOR:
             return True
         age = min(self.o.now, self.o.wall) - self.record.created_at  # a clock step must not add to the age
         return name in self.record.founders and age >= OLD_ENOUGH_BY_OTHER_CLOCKS
@@ -204,7 +204,7 @@ def _facts(o: Observation, memory: Memory, policy: Policy) -> _Facts | NotProven
         and not isinstance(exclusions, Unknown)
         and not isinstance(formed, Unknown)
     ):
-        return _Facts(o, memory, policy, head, formed, fleet, reports, written_off(exclusions, o))
+        return _Facts(o, memory, policy, head, formed, fleet, reports, excluded_ids(exclusions, o))
     asked: dict[str, object] = {"the newest generation": head, "EC2's instance listing": fleet, "the reports": reports}
     asked |= {"the operator's exclusions": exclusions, "formed.json": formed}
     unread = [Blocked(what, str(value)) for what, value in asked.items() if isinstance(value, Unknown)]
@@ -220,8 +220,8 @@ def sign_of_life(o: Observation, fleet: Fleet, generation: GenerationNumber) -> 
     if isinstance(o.location, Unknown) or isinstance(o.snapshots, Unknown) or isinstance(o.reports, Unknown):
         return "the cluster's location or its snapshots could not be read"
     unknown = fleet.unheard_of - fleet.ended_by_group
-    window = (UNKNOWN_FOR if o.location is not None else OLD_ENOUGH).total_seconds()
-    for filed in (each for each in o.reports if each.report.data is not Holding.NONE):
+    window = (UNKNOWN_FOR if o.location is not None else TERMINATED_LISTED_FOR).total_seconds()
+    for filed in (each for each in o.reports if each.report.data is not ReportedData.NONE):
         if filed.report.instance in unknown and filed.age_seconds < window:
             return f"{filed.report.instance} reported {filed.age_seconds:.0f} s ago, {MAY_RUN_ELSEWHERE}"
     ages = [each.age_seconds for each in o.snapshots if each.usable and each.name.generation == generation]
@@ -236,7 +236,7 @@ def _manifest_of(o: Observation, generation: GenerationNumber) -> Manifest | Non
     return o.manifest if isinstance(o.manifest, Manifest) and o.manifest.name.generation == generation else None
 
 
-def written_off(exclusions: tuple[Exclusion, ...], o: Observation) -> frozenset[InstanceId]:
+def excluded_ids(exclusions: tuple[Exclusion, ...], o: Observation) -> frozenset[InstanceId]:
     """Return the instances whose exclusion is still in force: no raft log is known to have grown since.
 
     A higher index ends an exclusion even in the same term, because the leader stays if no quorum was lost. A rollback
@@ -252,7 +252,7 @@ def written_off(exclusions: tuple[Exclusion, ...], o: Observation) -> frozenset[
 def _seconds_since_rollback(o: Observation) -> float:
     if isinstance(o.snapshots, Unknown) or not isinstance(o.head, GenerationRecord):
         return inf
-    return rollback.seconds_since(o.snapshots, o.head.generation)
+    return rollback.seconds_since_rollback(o.snapshots, o.head.generation)
 
 
 def known_log_end(o: Observation) -> LogEnd:
@@ -278,11 +278,11 @@ BLOCKING_LEADER_VIEWS = {
 }
 
 
-def _attendance(facts: _Facts) -> Iterator[Blocked]:
+def _report_blockers(facts: _Facts) -> Iterator[Blocked]:
     """Yield the blockers of (1) and (2). An instance that is shutting down counts: it may still serve unknown data."""
     expected = [each for each in facts.fleet.instances if facts.fleet.may_hold_data(each)]
     for instance in expected:
-        if instance.id not in facts.fresh and instance.id not in facts.written_off:
+        if instance.id not in facts.fresh and instance.id not in facts.excluded_ids:
             yield Blocked(instance.id, _describe_missing_report(facts, instance))
     listed = {each.id for each in expected}
     for filed in facts.filed:
@@ -290,7 +290,7 @@ def _attendance(facts: _Facts) -> Iterator[Blocked]:
             said = f"has data, is not listed as live, and last reported {filed.age_seconds:.0f} s ago"
             yield Blocked(filed.report.instance, said)
     for name in missing(facts.memory.expected, facts.fleet, facts.memory.ended_since, facts.o.now):
-        if name not in facts.fresh and name not in facts.written_off and facts.termination(name) is None:
+        if name not in facts.fresh and name not in facts.excluded_ids and facts.termination(name) is None:
             yield Blocked(name, "belonged to the fleet, has not reported, and EC2 does not give its state")
     for name, report in facts.fresh.items():
         if report.sight in BLOCKING_LEADER_VIEWS:
@@ -320,14 +320,14 @@ def _describe_missing_report(facts: _Facts, instance: Instance) -> str:
 def _may_return_with_data(facts: _Facts, report: Report) -> bool:
     """Return whether a stale report has data, and its instance (unlisted, or in a warm pool) may still exist."""
     name = report.instance
-    silent = name not in facts.fresh and name not in facts.written_off
-    return silent and report.data is not Holding.NONE and facts.termination(name) is None
+    silent = name not in facts.fresh and name not in facts.excluded_ids
+    return silent and report.data is not ReportedData.NONE and facts.termination(name) is None
 
 
 # ---- (3): every member is accounted for ------------------------------------------------------------------------------
 
 
-def _accounts(facts: _Facts) -> Iterator[Blocked]:
+def _member_blockers(facts: _Facts) -> Iterator[Blocked]:
     for entry in _known_members(facts):
         why = _why_unaccounted(facts, entry)
         if why is not None:
@@ -341,7 +341,7 @@ def _known_members(facts: _Facts) -> Sequence[MemberEntry]:
 
     A member appears once for each name that it has: a list may predate its first start, or a move of its volume.
     """
-    entries = [entry for each in facts.filed for members in lists_of(each.report) for entry in members]
+    entries = [entry for each in facts.filed for members in member_lists_of(each.report) for entry in members]
     entries += facts.manifest.members if facts.manifest is not None else ()
     if not facts.has_member_list:
         formed = facts.formed.voters if facts.formed is not None else {}
@@ -356,20 +356,20 @@ def _known_members(facts: _Facts) -> Sequence[MemberEntry]:
 
 def _why_unaccounted(facts: _Facts, entry: MemberEntry) -> str | None:
     """Return why this member's data is not accounted for, or None if it is."""
-    if any(each.member_id == entry.id for each in facts.holders) or str(entry.id) in facts.written_off:
+    if any(each.member_id == entry.id for each in facts.holders) or str(entry.id) in facts.excluded_ids:
         return None
     name = instance_of(entry, facts.record, facts.formed)
     if name:
         return _why_instance_unaccounted(facts, name)
     at_its_url = [each for each in facts.fresh.values() if each.peer_url in entry.peer_urls]
-    if any(each.data is Holding.NONE or each.member_id != entry.id for each in at_its_url):
+    if any(each.data is ReportedData.NONE or each.member_id != entry.id for each in at_its_url):
         return None
     return f"is not known to have started, and its instance is unknown (`--exclude {entry.id}` excludes it)"
 
 
 def _why_instance_unaccounted(facts: _Facts, name: InstanceId) -> str | None:
     """Return None if the instance is excluded, terminated, or reports that it cannot start; else the reason."""
-    if name in facts.written_off or facts.termination(name) is not None:
+    if name in facts.excluded_ids or facts.termination(name) is not None:
         return None
     report = facts.fresh.get(name)
     if report is None:
@@ -390,24 +390,24 @@ def _initial_member_blockers(facts: _Facts) -> Iterator[Blocked]:
 def _why_still_starting(facts: _Facts, name: InstanceId) -> str | None:
     """Block on an initial member with an empty raft log: etcd creates it before the entries that make it a voter."""
     report = facts.fresh.get(name)
-    started = report is not None and report.data is Holding.INTACT
+    started = report is not None and report.data is ReportedData.INTACT
     return "is an initial member with an empty raft log, so it may still be starting" if started else None
 
 
 # ---- (4): no surviving member can reach a quorum ---------------------------------------------------------------------
 
 
-def _quorums(facts: _Facts) -> Iterator[Blocked]:
+def _quorum_blockers(facts: _Facts) -> Iterator[Blocked]:
     with_data = {each.member_id for each in facts.holders}
     for report in facts.holders:
-        why = _electable(report, with_data)
+        why = _why_electable(report, with_data)
         if why is not None:
             yield Blocked(report.instance, why)
 
 
-def _electable(report: Report, with_data: set[MemberId | None]) -> str | None:
+def _why_electable(report: Report, with_data: set[MemberId | None]) -> str | None:
     """Return why this member may still be elected under one of its member lists, or None."""
-    if report.data is Holding.DAMAGED and not report.members:
+    if report.data is ReportedData.DAMAGED and not report.members:
         return None  # a member cannot campaign without a readable member list
     if report.position is not None and report.position.last_index == 0 and not report.members:
         return None  # a learner that has received nothing yet cannot campaign either
@@ -415,10 +415,10 @@ def _electable(report: Report, with_data: set[MemberId | None]) -> str | None:
         return f"has data, but its log end or members are unknown{f' ({report.trouble})' if report.trouble else ''}"
     if report.position.pending_changes:
         return "has membership changes that are committed and not applied yet"
-    return next(filter(None, (_describe_quorum(members, with_data) for members in lists_of(report))), None)
+    return next(filter(None, (_describe_quorum(members, with_data) for members in member_lists_of(report))), None)
 
 
-def lists_of(report: Report) -> Iterator[tuple[MemberEntry, ...]]:
+def member_lists_of(report: Report) -> Iterator[tuple[MemberEntry, ...]]:
     """Yield the applied member list and, if it differs, the one that the member would use after a restart."""
     yield report.members
     if report.restart_members:
@@ -448,7 +448,7 @@ def _evidence(facts: _Facts) -> dict[str, Any]:
         "members": [each.to_document() for each in members],
         "ended": {name: why for name, why in ended.items() if why is not None},
         "unlisted": unlisted(facts.memory.expected, facts.fleet),
-        "excluded": sorted(facts.written_off),
+        "excluded": sorted(facts.excluded_ids),
     }
 
 

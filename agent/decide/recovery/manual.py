@@ -2,7 +2,7 @@
 
 - Pure: a `RecoveryReport` goes in, and a `RecoveryPlan` or a `Refusal` comes out.
 - An operator's request does not override the facts. If the cluster answers, or may be serving where it cannot be
-  observed, the plan says so in `grave`. The caller must then warn the operator before carrying it out.
+  observed, the plan says so in `risk`. The caller must then warn the operator before carrying it out.
 """
 
 from __future__ import annotations
@@ -15,15 +15,15 @@ from typing import assert_never
 from agent.decide.forming.first_generation import choose_by_peer_url
 from agent.decide.forming.initial_members import left_out
 from agent.decide.recovery import archiving
-from agent.decide.recovery.loss import NotProven, lists_of
-from agent.decide.recovery.report import Life, RecoveryReport, life_of, silent
-from agent.decide.recovery.source import best_snapshot, best_survivor, bumps_between, holds_all_of, is_of_its_past
+from agent.decide.recovery.loss import NotProven, member_lists_of
+from agent.decide.recovery.report import Liveness, RecoveryReport, liveness_of, silent
+from agent.decide.recovery.source import best_snapshot, best_survivor, bumps_between, holds_all_of, is_in_history
 from agent.model.cluster import quorum_of
 from agent.model.generation import Exclusion
 from agent.model.ids import GenerationNumber, InstanceId, PeerUrl
 from agent.model.policy import Policy
 from agent.model.rollback import revisions_undone
-from agent.model.snapshot import ELSEWHERE, Listed, Manifest
+from agent.model.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest
 from agent.model.versions import can_bump_revisions
 
 # ---- requests and plans ----------------------------------------------------------------------------------------------
@@ -74,7 +74,7 @@ class RecoveryPlan:
     bump_revision: int = 0
     consequences: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
-    grave: str = ""  # why the plan may replace a living cluster; "" if it cannot
+    risk: str = ""  # why the plan may replace a living cluster; "" if it cannot
     serves: bool = False  # the cluster is known to be alive: a quorum answers, or a member sees a leader
 
     @property
@@ -83,7 +83,7 @@ class RecoveryPlan:
         return not self.founders and not self.exclusions
 
 
-def draft(
+def plan_recovery(
     facts: RecoveryReport, source: Source, exclude: tuple[Exclusion, ...], tool_bumps: bool | None
 ) -> RecoveryPlan | Refusal:
     """Return the plan for an operator's request, or refuse it.
@@ -101,7 +101,7 @@ def draft(
 def _is_known(facts: RecoveryReport, name: InstanceId) -> bool:
     """Return whether this names a known instance or member. A member that never started has only its ID."""
     initial = facts.head.founders if facts.head is not None else {}
-    entries = [entry for each in facts.filed for members in lists_of(each.report) for entry in members]
+    entries = [entry for each in facts.filed for members in member_lists_of(each.report) for entry in members]
     entries += facts.o.manifest.members if isinstance(facts.o.manifest, Manifest) else ()
     listed = {entry.name for entry in entries} | {str(entry.id) for entry in entries}
     reporters = {each.report.instance for each in facts.filed}
@@ -112,20 +112,20 @@ def _is_known(facts: RecoveryReport, name: InstanceId) -> bool:
 
 
 def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> RecoveryPlan | Refusal:
-    state, why = life_of(facts)
+    state, why = liveness_of(facts)
     if facts.head is None:
         return Refusal("there is no generation to recover: name a source with --from")
-    if state is Life.SERVES:
+    if state is Liveness.SERVES:
         return Refusal(f"generation {facts.head.generation} is serving ({why}): there is nothing to recover")
-    if state is Life.LOST:
-        return RecoveryPlan(facts.head.generation, consequences=(why, *outlook(facts)))
-    new = tuple(each for each in exclude if each.instance not in facts.written_off)
+    if state is Liveness.LOST:
+        return RecoveryPlan(facts.head.generation, consequences=(why, *describe_outlook(facts)))
+    new = tuple(each for each in exclude if each.instance not in facts.excluded_ids)
     if not new:
         return Refusal(
             "the agents wait for the blockers above; use --exclude INSTANCE for one that will never come back"
         )
-    after = facts.writing_off(new)
-    if not after.written_off.issuperset(each.instance for each in new):
+    after = facts.with_exclusions(new)
+    if not after.excluded_ids.issuperset(each.instance for each in new):
         return Refusal("a longer raft log has been reported since: run this command again and check its output")
     names = ", ".join(each.instance for each in new)
     return RecoveryPlan(
@@ -133,20 +133,20 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
         exclusions=new,
         consequences=(
             f"excluded from generation {facts.head.generation}: {names}; data that only their disks hold is lost",
-            *outlook(after),
+            *describe_outlook(after),
             "the agents continue automatically within a few rounds; nothing is deleted",
         ),
         warnings=tuple(_exclusion_warnings(facts, new)),
-        grave=_why_excluded_may_serve(facts, new),
+        risk=_why_excluded_may_serve(facts, new),
     )
 
 
-def outlook(facts: RecoveryReport) -> tuple[str, ...]:
+def describe_outlook(facts: RecoveryReport) -> tuple[str, ...]:
     """Describe what the agents do next, and the operator's alternative if they wait for an archived snapshot."""
-    return what_agents_do(facts), *_alternative_to_waiting(facts)
+    return describe_automatic_recovery(facts), *_alternative_to_waiting(facts)
 
 
-def what_agents_do(facts: RecoveryReport) -> str:
+def describe_automatic_recovery(facts: RecoveryReport) -> str:
     """Describe what the agents do with the current reports and exclusions."""
     verdict = facts.verdict
     if isinstance(verdict, NotProven):
@@ -169,7 +169,7 @@ def what_agents_do(facts: RecoveryReport) -> str:
     return f"the agents begin the next generation from {name}, {age:.0f} s old: what was written since is lost"
 
 
-def _awaited_archive(facts: RecoveryReport) -> Listed | None:
+def _awaited_archive(facts: RecoveryReport) -> ListedSnapshot | None:
     """Return the archived snapshot that the agents need, to restore it or to compare it with a surviving log."""
     if facts.head is None or isinstance(facts.verdict, NotProven):
         return None
@@ -207,7 +207,7 @@ def _why_excluded_may_serve(facts: RecoveryReport, exclude: tuple[Exclusion, ...
 # ---- replacing the generation ----------------------------------------------------------------------------------------
 
 
-def next_number(facts: RecoveryReport) -> GenerationNumber:
+def next_generation_number(facts: RecoveryReport) -> GenerationNumber:
     """Return the next generation's number. If the records are lost, continue after those in snapshots and reports."""
     known = [each.name.generation for each in facts.listed]
     known += [each.report.generation for each in facts.filed if each.report.generation is not None]
@@ -224,13 +224,15 @@ def _plan_replacement(
 ) -> RecoveryPlan | Refusal:
     if isinstance(source, FromSnapshot) and source.manifest.name not in {each.name for each in facts.listed}:
         return Refusal(f"{source.manifest.name} is not in the bucket any more: see `etcd-asg-agent snapshot list`")
-    members = _initial_members(facts, exclude | facts.written_off)
+    members = _initial_members(facts, exclude | facts.excluded_ids)
     if isinstance(members, Refusal):
         return members
-    state, why = life_of(facts)
-    number = next_number(facts)
-    bump = 0 if isinstance(source, FromNothing) else bump_for(facts.policy, source, tool_bumps)
-    bump *= bumps_between(source.manifest.name.generation if isinstance(source, FromSnapshot) else ELSEWHERE, number)
+    state, why = liveness_of(facts)
+    number = next_generation_number(facts)
+    bump = 0 if isinstance(source, FromNothing) else revision_bump_for(facts.policy, source, tool_bumps)
+    bump *= bumps_between(
+        source.manifest.name.generation if isinstance(source, FromSnapshot) else IMPORTED_GENERATION, number
+    )
     if bump and isinstance(source, FromSnapshot):
         bump += revisions_undone(facts.listed, source.manifest.name)
     return RecoveryPlan(
@@ -239,8 +241,8 @@ def _plan_replacement(
         bump_revision=bump,
         consequences=(*_losses(facts, source, number), *_next_steps(facts, number, members, bump, source)),
         warnings=tuple(_replacement_warnings(facts, source, members)),
-        grave=why if state in (Life.SERVES, Life.UNTOLD) else "",
-        serves=state is Life.SERVES,
+        risk=why if state in (Liveness.SERVES, Liveness.UNTOLD) else "",
+        serves=state is Liveness.SERVES,
     )
 
 
@@ -266,7 +268,7 @@ def _initial_members(facts: RecoveryReport, without: frozenset[InstanceId]) -> d
     return members or Refusal("two instances have the same peer URL: --exclude one of them")
 
 
-def bump_for(policy: Policy, source: FromSnapshot | FromUrl, tool_bumps: bool | None) -> int:
+def revision_bump_for(policy: Policy, source: FromSnapshot | FromUrl, tool_bumps: bool | None) -> int:
     """Return the configured revision bump, or 0 if the restore tool cannot bump revisions.
 
     If the tool cannot be checked, the manifest's etcd version decides. An imported file counts as a current version.
@@ -345,5 +347,5 @@ def _replacement_warnings(
             yield "this snapshot was undone when the disks were rolled back: everything written since then is lost"
         elif source.marked_bad:
             yield "this snapshot is marked as bad; it is verified again before anything is written"
-        if facts.head is not None and not is_of_its_past(source.manifest.name, facts.head):
+        if facts.head is not None and not is_in_history(source.manifest.name, facts.head):
             yield f"this snapshot is not in the history of generation {facts.head.generation}: check its contents"

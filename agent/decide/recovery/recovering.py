@@ -24,12 +24,12 @@ from dataclasses import replace
 from datetime import timedelta
 
 from agent.decide.alerts.contradictions import alert_if_it_blocks_recovery
-from agent.decide.alerts.settings import refuses_its_flags
+from agent.decide.alerts.settings import etcd_refuses_flags
 from agent.decide.forming.first_generation import choose_initial_members, new_record, reporting_instances
 from agent.decide.forming.initial_members import able_to_start, why_left_out
-from agent.decide.holding import hold_on
-from agent.decide.large_fleet import least_fleet_interval
-from agent.decide.lifecycle.terminating import its_hook, the_hook_is_due
+from agent.decide.holding import current_hold
+from agent.decide.large_fleet import min_fleet_interval
+from agent.decide.lifecycle.terminating import hook_is_due, pending_hook
 from agent.decide.recovery import archiving
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss
 from agent.decide.recovery.source import best_snapshot, best_survivor, bumps_between, holds_all_of
@@ -61,15 +61,15 @@ from agent.model.policy import Policy
 from agent.model.rollback import revisions_undone
 from agent.model.snapshot import Manifest, Origin, Rescued
 from agent.model.versions import can_bump_revisions
-from agent.model.work import Ended, FetchSource, RescueLog, TakeSnapshot, Work, Working, in_the_way
+from agent.model.work import FetchSource, RescueLog, TakeSnapshot, TaskEnded, TaskRunning, TaskState, blocking_task
 
 STAY_DOWN = timedelta(minutes=2)
 """How long etcd stays stopped after a proof of loss that cannot be repeated."""
 
 
-def await_the_copy(s: Situation) -> Decision | None:
+def await_log_rescue(s: Situation) -> Decision | None:
     """Keep etcd stopped while its raft log is saved as a snapshot, for a recovery or for the last voter."""
-    if not isinstance(s.o.work, Working) or not isinstance(s.o.work.task, RescueLog):
+    if not isinstance(s.o.work, TaskRunning) or not isinstance(s.o.work.task, RescueLog):
         return None
     return wait(Blocker.RESCUE, f"the local etcd stays stopped while its data is copied: {_progress(s.o.work)}")
 
@@ -99,14 +99,14 @@ def recover(s: Situation) -> Decision | None:
     return do(AlertOperator(hint, Reason.NOTHING_TO_RESTORE), why)
 
 
-def lacks_only_a_listing(o: Observation, memory: Memory, policy: Policy) -> bool:
+def proof_needs_fresh_listing(o: Observation, memory: Memory, policy: Policy) -> bool:
     """Return whether the last EC2 listing would prove the loss. If so, the caller reads a fresh one early.
 
     After a failed read, only the round after a report retries. A large fleet keeps its polling schedule.
     """
     if o.fleet != NOT_ASKED or memory.fleet is None or isinstance(o.exclusions, Unknown):
         return False
-    if hold_on(o, memory) is not None or least_fleet_interval(o, memory, policy):
+    if current_hold(o, memory) is not None or min_fleet_interval(o, memory, policy):
         return False
     just_reported = memory.reported_at is not None and memory.reported_at >= (memory.as_of or o.now)
     if memory.asked_at.get("fleet") != memory.fleet_read_at and not just_reported:
@@ -134,14 +134,14 @@ def _has_other_generation(s: Situation, record: GenerationRecord) -> bool:
     return s.identity is not None and s.identity.generation != record.generation and s.holds_data
 
 
-def _progress(work: Working) -> str:
+def _progress(work: TaskRunning) -> str:
     return f"{external_name(work.task)}, {work.bytes_done / 1e6:.0f} MB so far"
 
 
 def _newest_snapshot(s: Situation, record: GenerationRecord) -> Manifest | Decision | None:
     """Return the newest sound snapshot's manifest, None if there is none, or a decision if it cannot be read."""
     if isinstance(s.o.snapshots, Unknown):
-        return wait(Blocker.IGNORANCE, f"generation lost, and the snapshot listing is {s.o.snapshots}")
+        return wait(Blocker.UNKNOWN_FACT, f"generation lost, and the snapshot listing is {s.o.snapshots}")
     name, manifest = best_snapshot(record, s.o.snapshots), s.o.manifest
     if name is None:
         return None
@@ -149,10 +149,10 @@ def _newest_snapshot(s: Situation, record: GenerationRecord) -> Manifest | Decis
         return do(MarkBad(name, manifest.detail), f"the manifest of {name} is invalid: {manifest.detail}")
     archived = archiving.find(name, s.o.snapshots)
     if isinstance(manifest, Unknown) and archived is not None and archived.manifest_archived:
-        return archiving.await_its_restore(archived)
+        return archiving.await_s3_restore(archived)
     if not isinstance(manifest, Manifest) or manifest.name != name:
         found = "gone" if manifest is None else manifest if isinstance(manifest, Unknown) else manifest.name
-        return wait(Blocker.IGNORANCE, f"the newest snapshot is {name}, and its manifest is {found}")
+        return wait(Blocker.UNKNOWN_FACT, f"the newest snapshot is {name}, and its manifest is {found}")
     return manifest
 
 
@@ -184,7 +184,7 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
         if isinstance(source, Decision):
             return source
         return _create(s, record, lost, source, f"the local {log} is rescued", manifest.etcd_version)
-    working = in_the_way(s.o.work)
+    working = blocking_task(s.o.work)
     if working is not None:
         return wait(Blocker.RESCUE, f"the local {log} is the most complete; {_progress(working)}")
     if not s.task_is_due:
@@ -204,16 +204,16 @@ def _has_applied_all(local: MemberStatus | Unknown, position: LogPosition) -> bo
     return isinstance(local, MemberStatus) and not local.is_learner and local.applied_index >= position.last_index
 
 
-def _was_unauthenticated(work: Work) -> bool:
+def _was_unauthenticated(work: TaskState) -> bool:
     """Return whether etcd refused the snapshot, as it cannot check a password without a leader. A copy needs none."""
-    if not isinstance(work, Ended) or not isinstance(work.task, TakeSnapshot) or work.trouble is None:
+    if not isinstance(work, TaskEnded) or not isinstance(work.task, TakeSnapshot) or work.trouble is None:
         return False
     return work.trouble.why is UnknownReason.STRANGER
 
 
 def _snapshot_of_log(s: Situation, rescued: Rescued) -> Manifest | None:
     """Return the manifest of a snapshot made from exactly this raft log, by this agent or before its restart."""
-    ended = s.o.work.manifest if isinstance(s.o.work, Ended) and s.o.work.trouble is None else None
+    ended = s.o.work.manifest if isinstance(s.o.work, TaskEnded) and s.o.work.trouble is None else None
     for manifest in (ended, s.o.manifest):
         if isinstance(manifest, Manifest) and manifest.rescued is not None and _same_log(manifest.rescued, rescued):
             return manifest
@@ -230,7 +230,7 @@ def _same_log(one: Rescued, other: Rescued) -> bool:
 def _restore(s: Situation, record: GenerationRecord, lost: Lost, manifest: Manifest) -> Decision:
     """Recover from this snapshot. Never fall back to an older one because etcd is too old: that would lose writes."""
     if isinstance(s.o.etcd_version, Unknown):
-        return wait(Blocker.IGNORANCE, f"cannot restore {manifest.name} yet: the local etcd version is unknown")
+        return wait(Blocker.UNKNOWN_FACT, f"cannot restore {manifest.name} yet: the local etcd version is unknown")
     if is_newer_minor(manifest.etcd_version, s.o.etcd_version):
         hint = f"install etcd {manifest.etcd_version} or later; `recover --from MANIFEST` takes an older snapshot"
         why = f"{manifest.name} is from etcd {manifest.etcd_version}, but this instance has {s.o.etcd_version}"
@@ -244,7 +244,7 @@ def _restore(s: Situation, record: GenerationRecord, lost: Lost, manifest: Manif
 
 def _fetch(s: Situation, manifest: Manifest) -> Decision:
     """Fetch and verify the snapshot, or mark it as bad if it does not match its manifest."""
-    working, task = in_the_way(s.o.work), FetchSource(manifest)
+    working, task = blocking_task(s.o.work), FetchSource(manifest)
     if working is not None:
         return wait(Blocker.RESTORE, f"fetching {manifest.name}: {_progress(working)}")
     refused = s.refused(task)
@@ -252,7 +252,7 @@ def _fetch(s: Situation, manifest: Manifest) -> Decision:
         return do(MarkBad(manifest.name, refused), f"{manifest.name} cannot be used: {refused}")
     archived = None if isinstance(s.o.snapshots, Unknown) else archiving.find(manifest.name, s.o.snapshots)
     if archived is not None:
-        return archiving.await_its_restore(archived)
+        return archiving.await_s3_restore(archived)
     if not s.task_is_due:
         return alert_if_stuck(s.o.work) or wait(
             Blocker.RESTORE, f"{manifest.name} could not be fetched yet: {_task_problem(s)}"
@@ -261,7 +261,7 @@ def _fetch(s: Situation, manifest: Manifest) -> Decision:
 
 
 def _task_problem(s: Situation) -> str:
-    return str(s.o.work.trouble) if isinstance(s.o.work, Ended) else "another task is under way"
+    return str(s.o.work.trouble) if isinstance(s.o.work, TaskEnded) else "another task is under way"
 
 
 # ---- the next generation --------------------------------------------------------------------------------------------
@@ -273,7 +273,7 @@ def _source(s: Situation, record: GenerationRecord, manifest: Manifest, origin: 
     if bump and isinstance(can_bump, Unknown):
         because = f"whether the restore tool can bump revisions is {can_bump}"
         if can_bump.why in (UnknownReason.NOT_ASKED, UnknownReason.TIMEOUT):
-            return wait(Blocker.IGNORANCE, because)
+            return wait(Blocker.UNKNOWN_FACT, because)
         return do(AlertOperator("install etcdutl (etcdctl for 3.4) beside etcd", Reason.RESTORE_TOOL), because)
     key, revision = manifest.name.manifest_key, manifest.name.revision
     all_can_bump = can_bump is True and all(can_bump_revisions(each) for each in _versions_reported(s))
@@ -300,21 +300,21 @@ def _create(
     members = choose_initial_members(s.o.fleet, able_to_start(present, record))
     if members is None:
         return wait(Blocker.ADDRESS, "two initial members of the next generation report the same peer URL")
-    if not members and the_hook_is_due(s):
-        return do(CompleteHook(its_hook(s)), f"{why}: the next generation does not need this disk")
+    if not members and hook_is_due(s):
+        return do(CompleteHook(pending_hook(s)), f"{why}: the next generation does not need this disk")
     if not members and present:
-        return wait(Blocker.ASSEMBLY, f"no instance can start the next generation{why_left_out(present, record)}")
+        return wait(Blocker.REPORTS, f"no instance can start the next generation{why_left_out(present, record)}")
     if not members:
-        return wait(Blocker.ASSEMBLY, "no instance can form the next generation: all that are up are terminating")
+        return wait(Blocker.REPORTS, "no instance can form the next generation: all that are up are terminating")
     if not isinstance(s.o.bucket, BucketSound):
-        return wait(Blocker.IGNORANCE, f"the bucket has not yet been proven to honour preconditions: {s.o.bucket}")
+        return wait(Blocker.UNKNOWN_FACT, f"the bucket has not yet been proven to honour preconditions: {s.o.bucket}")
     number = GenerationNumber(record.generation + 1)
     cause = Cause("quorum-lost", lost.evidence)
     because = f"generation {record.generation} is proven lost; {why}"
     return do(CreateGeneration(new_record(s, number, members, cause, source)), because)
 
 
-def give_up_a_seat(s: Situation) -> Decision | None:
+def give_up_initial_slot(s: Situation) -> Decision | None:
     """Spend the claim of an initial member that cannot start: its address changed, or etcd refuses its flags.
 
     Until the claim is spent, the other agents must wait for this member.
@@ -342,7 +342,7 @@ def _why_it_cannot_start(s: Situation, record: GenerationRecord) -> str | None:
         return None
     if record.founders[s.me.instance] != s.me.peer_url:
         return f"the peer URL has changed: generation {record.generation} expects {record.founders[s.me.instance]}"
-    return f"generation {record.generation} cannot start here: {s.o.obstacle}" if refuses_its_flags(s) else None
+    return f"generation {record.generation} cannot start here: {s.o.obstacle}" if etcd_refuses_flags(s) else None
 
 
 def _invalidate_claim(claim: Claim, s: Situation, because: str) -> Decision | None:
@@ -365,7 +365,7 @@ def wait_for_quorum(s: Situation) -> Decision | None:
         return wait(Blocker.STARTUP, f"the local etcd runs but does not answer yet: {s.o.local}")
     return alert_if_it_blocks_recovery(s) or wait(
         Blocker.QUORUM,
-        f"no quorum answers: {_describe_local_etcd(s.o.local)}; the member list is {s.o.membership}{what_blocks(s)}",
+        f"no quorum answers: {_describe_local_etcd(s.o.local)}; the member list is {s.o.membership}{describe_outage(s)}",
     )
 
 
@@ -375,7 +375,7 @@ def _describe_local_etcd(local: MemberStatus | Unknown) -> str:
     return "the local etcd knows no leader" if local.leader is None else f"the local etcd sees leader {local.leader}"
 
 
-def what_blocks(s: Situation) -> str:
+def describe_outage(s: Situation) -> str:
     """Return a message suffix: when the quorum was lost, and what blocks the proof. "" during a short outage."""
     since = s.o.dated(s.memory.no_quorum_since)
     if not s.without_a_cluster or since is None:

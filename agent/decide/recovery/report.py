@@ -6,16 +6,24 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
-from agent.decide.recovery.loss import Lost, NotProven, judge_loss, written_off
+from agent.decide.recovery.loss import Lost, NotProven, excluded_ids, judge_loss
 from agent.model.cluster import Membership, MemberStatus
 from agent.model.expected import Expected, after_a_listing, after_reports, unlisted
 from agent.model.fleet import Fleet
-from agent.model.generation import Exclusion, FiledReport, GenerationRecord, Holding, LeaderView, Report, fresh_reports
+from agent.model.generation import (
+    Exclusion,
+    FiledReport,
+    GenerationRecord,
+    LeaderView,
+    Report,
+    ReportedData,
+    fresh_reports,
+)
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.model.policy import Policy
-from agent.model.snapshot import Listed
+from agent.model.snapshot import ListedSnapshot
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,7 +36,7 @@ class RecoveryReport:
     head: GenerationRecord | None
     fleet: Fleet
     filed: tuple[FiledReport, ...]
-    listed: tuple[Listed, ...]
+    listed: tuple[ListedSnapshot, ...]
     exclusions: tuple[Exclusion, ...]
     peer_urls: Mapping[InstanceId, PeerUrl]  # of every instance that is up, built from its address
     answers: Mapping[InstanceId, MemberStatus] = field(default_factory=dict)  # the members that answered
@@ -40,11 +48,11 @@ class RecoveryReport:
 
     @property
     def holders(self) -> tuple[Report, ...]:
-        return tuple(each for each in self.fresh if each.data is not Holding.NONE)
+        return tuple(each for each in self.fresh if each.data is not ReportedData.NONE)
 
     @property
-    def written_off(self) -> frozenset[InstanceId]:
-        return written_off(self.exclusions, self.o)
+    def excluded_ids(self) -> frozenset[InstanceId]:
+        return excluded_ids(self.exclusions, self.o)
 
     @property
     def verdict(self) -> Lost | NotProven:
@@ -59,9 +67,9 @@ class RecoveryReport:
     def _expected(self) -> Expected:
         return after_a_listing(after_reports({}, self.filed, self.o.now), self.fleet, self.o.now)
 
-    def writing_off(self, more: tuple[Exclusion, ...]) -> RecoveryReport:
+    def with_exclusions(self, more: tuple[Exclusion, ...]) -> RecoveryReport:
         """Return the report as it will be once these exclusions are in the bucket."""
-        new = tuple(each for each in more if each.instance not in self.written_off)
+        new = tuple(each for each in more if each.instance not in self.excluded_ids)
         combined = self.exclusions + new
         return replace(self, exclusions=combined, o=replace(self.o, exclusions=combined))
 
@@ -69,7 +77,7 @@ class RecoveryReport:
 # ---- is the cluster alive? -------------------------------------------------------------------------------------------
 
 
-class Life(StrEnum):
+class Liveness(StrEnum):
     """Whether the newest generation is serving."""
 
     NONE = "none"  # there is no generation, and no instance has data
@@ -79,38 +87,44 @@ class Life(StrEnum):
     LOST = "lost"  # proven: it can never have a leader again
 
 
-def life_of(facts: RecoveryReport) -> tuple[Life, str]:
+def liveness_of(facts: RecoveryReport) -> tuple[Liveness, str]:
     """Return whether the newest generation is serving, with a one-line reason."""
     if isinstance(facts.o.membership, Membership):
-        return Life.SERVES, f"a quorum answers at {facts.o.membership.via}"
+        return Liveness.SERVES, f"a quorum answers at {facts.o.membership.via}"
     with_leader = {name for name, status in facts.answers.items() if status.sees_a_leader}
     with_leader |= {each.instance for each in facts.fresh if each.sight is LeaderView.LEADER}
     if with_leader:
-        return Life.SERVES, f"a leader is seen by {', '.join(sorted(with_leader))}"
+        return Liveness.SERVES, f"a leader is seen by {', '.join(sorted(with_leader))}"
     if facts.head is None:
         return _state_without_record(facts)
     if facts.o.is_foreign:
-        return Life.UNTOLD, f"it belongs to {facts.o.location}, and may serve there"
+        return Liveness.UNTOLD, f"it belongs to {facts.o.location}, and may serve there"
     if isinstance(facts.verdict, Lost):
-        return Life.LOST, "it is proven that it can never have a leader again"
+        return Liveness.LOST, "it is proven that it can never have a leader again"
     if "location" in facts.o.ignorance():
-        return Life.UNTOLD, f"its account and region are {facts.o.location}: it may be serving in a different one"
-    missing = silent(facts) - facts.written_off
+        return Liveness.UNTOLD, f"its account and region are {facts.o.location}: it may be serving in a different one"
+    missing = silent(facts) - facts.excluded_ids
     if missing:
         names = ", ".join(sorted(missing))
-        return Life.UNTOLD, f"silent, and possibly running: {names}; they may be serving but unreachable from here"
-    return Life.LEADERLESS, "every instance that is up has answered, and none sees a leader"
+        return Liveness.UNTOLD, f"silent, and possibly running: {names}; they may be serving but unreachable from here"
+    return Liveness.LEADERLESS, "every instance that is up has answered, and none sees a leader"
 
 
-def _state_without_record(facts: RecoveryReport) -> tuple[Life, str]:
-    with_data = sorted({each.report.instance for each in facts.filed if each.report.data is not Holding.NONE})
+def _state_without_record(facts: RecoveryReport) -> tuple[Liveness, str]:
+    with_data = sorted({each.report.instance for each in facts.filed if each.report.data is not ReportedData.NONE})
     if with_data:
         names = ", ".join(with_data)
-        return Life.UNTOLD, f"there is no record of any generation, and there is data: a cluster may serve ({names})"
+        return (
+            Liveness.UNTOLD,
+            f"there is no record of any generation, and there is data: a cluster may serve ({names})",
+        )
     running = ", ".join(sorted(facts.listening | set(facts.answers)))
     if running:
-        return Life.UNTOLD, f"there is no record of any generation, and an etcd runs: a cluster may serve ({running})"
-    return Life.NONE, "there is no generation, and no instance is known to hold data"
+        return (
+            Liveness.UNTOLD,
+            f"there is no record of any generation, and an etcd runs: a cluster may serve ({running})",
+        )
+    return Liveness.NONE, "there is no generation, and no instance is known to hold data"
 
 
 def silent(facts: RecoveryReport) -> set[InstanceId]:
@@ -119,7 +133,7 @@ def silent(facts: RecoveryReport) -> set[InstanceId]:
     return {*(each.id for each in facts.fleet.up), *facts.unlisted} - known - set(facts.answers)
 
 
-def unheard(facts: RecoveryReport) -> tuple[InstanceId, ...]:
+def without_fresh_report(facts: RecoveryReport) -> tuple[InstanceId, ...]:
     """Return the instances that can come back and have no fresh report."""
     reported = {each.instance for each in facts.fresh}
     return tuple(sorted({*(each.id for each in facts.fleet.live), *facts.unlisted} - reported))

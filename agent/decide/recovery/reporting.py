@@ -1,7 +1,7 @@
 """The report that an agent without a working cluster writes: before the first generation, and after a quorum loss.
 
 - A healthy cluster writes no reports.
-- A report is a binding statement about one generation. `Holding.NONE` means that no data on this instance can ever
+- A report is a binding statement about one generation. `ReportedData.NONE` means that no data on this instance can ever
   serve that generation again.
 - An initial member that may still start reports `InitialSlot.OPEN`, because its start can restore the quorum.
 """
@@ -11,21 +11,21 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from agent.decide.large_fleet import SKIPPED
+from agent.decide.large_fleet import REPORTS_SKIPPED
 from agent.decide.situation import Situation, do
 from agent.model.actions import Decision, FileReport
 from agent.model.cluster import MemberStatus
 from agent.model.disk import Data, Stage, StartFailure, StartFailureKind
 from agent.model.expected import awaited
 from agent.model.generation import (
-    FIRST,
+    FIRST_GENERATION,
     Claim,
     FiledReport,
     GenerationRecord,
-    Holding,
     InitialSlot,
     LeaderView,
     Report,
+    ReportedData,
     fresh_reports,
 )
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
@@ -59,7 +59,7 @@ def file_report(s: Situation) -> Decision | None:
     filed = () if isinstance(s.o.reports, Unknown) else s.o.reports
     if s.o.head is None:
         because = "there is no generation yet: reporting this instance's state"
-        return _file_if_due(s, FIRST, _report_without_generation(s), because, filed)
+        return _file_if_due(s, FIRST_GENERATION, _report_without_generation(s), because, filed)
     record = s.record
     if record is None or not s.without_a_cluster:
         return None
@@ -94,12 +94,12 @@ def _report_without_generation(s: Situation) -> Report:
 
     It names the disk's generation: if the records were lost, the next record must have a higher number.
     """
-    data = Holding.INTACT if s.holds_data else Holding.NONE
+    data = ReportedData.INTACT if s.holds_data else ReportedData.NONE
     generation = None if s.identity is None else s.identity.generation
     return replace(_base_report(s, data), generation=generation, sight=LeaderView.UNTOLD)
 
 
-def _base_report(s: Situation, data: Holding) -> Report:
+def _base_report(s: Situation, data: ReportedData) -> Report:
     """Return a report with the fields by which initial members are chosen."""
     (tls_mode,) = SharedSettings.of(s.policy).tls_modes
     report = Report(s.me.instance, s.me.peer_url, s.me.boot_id, data)
@@ -122,7 +122,7 @@ def _awaited(s: Situation) -> tuple[InstanceId, ...]:
     """
     fresh = () if isinstance(s.o.reports, Unknown) else fresh_reports(s.o.reports, s.policy.report_max_age)
     silent = awaited(s.memory.expected, (s.me.instance, *(each.instance for each in fresh)))
-    if s.o.reports != SKIPPED:
+    if s.o.reports != REPORTS_SKIPPED:
         return silent
     before = () if s.memory.reported is None else s.memory.reported.awaited
     return tuple(name for name in silent if name in before)
@@ -134,13 +134,13 @@ def _report_on_generation(s: Situation, record: GenerationRecord) -> Report:
     without_data = replace(
         _base_report(s, data),
         member_id=identity.member_id if identity and identity.generation == record.generation else None,
-        seat=_initial_slot(s, record) if data is Holding.NONE else InitialSlot.NONE,
+        seat=_initial_slot(s, record) if data is ReportedData.NONE else InitialSlot.NONE,
         sight=_leader_view(s),
         leaderless_since=s.o.dated(s.memory.leaderless_since),
         etcd_version=s.memory.etcd_version if isinstance(s.o.etcd_version, Unknown) else s.o.etcd_version,
         awaited=_awaited(s),
     )
-    if data is Holding.NONE or identity is None:
+    if data is ReportedData.NONE or identity is None:
         return without_data
     files = inspection if isinstance(inspection, DataInspection) else None
     status = local if isinstance(local, MemberStatus) else None
@@ -159,14 +159,14 @@ def _report_on_generation(s: Situation, record: GenerationRecord) -> Report:
     )
 
 
-def _data_state(s: Situation, record: GenerationRecord) -> Holding:
+def _data_state(s: Situation, record: GenerationRecord) -> ReportedData:
     """Return what the disk holds of this generation. Fenced data and data of another generation count as none."""
     identity = s.identity
     if not s.holds_data or identity is None:
-        return Holding.NONE
+        return ReportedData.NONE
     if identity.generation != record.generation or identity.stage is Stage.FENCED:
-        return Holding.NONE
-    return Holding.DAMAGED if isinstance(s.o.survey, Damaged) and not s.running else Holding.INTACT
+        return ReportedData.NONE
+    return ReportedData.DAMAGED if isinstance(s.o.survey, Damaged) and not s.running else ReportedData.INTACT
 
 
 def _initial_slot(s: Situation, record: GenerationRecord) -> InitialSlot:

@@ -14,13 +14,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from agent.model.disk import Data, Disk
-from agent.model.generation import Claim, GenerationRecord, Holding, Report
+from agent.model.generation import Claim, GenerationRecord, Report, ReportedData
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown
 from agent.model.members import LogEnd
 from agent.model.observation import Observation
-from agent.model.rollback import standing
-from agent.model.snapshot import ELSEWHERE, MANIFEST, Listed, Manifest, SnapshotName
+from agent.model.rollback import not_undone
+from agent.model.snapshot import IMPORTED_GENERATION, MANIFEST, ListedSnapshot, Manifest, SnapshotName
 
 
 def best_survivor(reports: Iterable[Report]) -> Report | None:
@@ -29,7 +29,7 @@ def best_survivor(reports: Iterable[Report]) -> Report | None:
     A learner that never received data is skipped: etcd would serve an empty database. The ranking must not depend on
     anything that a rescue changes, or two equal members would take turns.
     """
-    usable = [each for each in reports if each.data is Holding.INTACT and not each.trouble]
+    usable = [each for each in reports if each.data is ReportedData.INTACT and not each.trouble]
     logs = {each.instance: each.position for each in usable if each.position and each.position.last_index}
     whole = [each for each in usable if each.instance in logs and all(map(logs[each.instance].covers, logs.values()))]
     return max(whole, key=_completeness, default=None)
@@ -62,25 +62,27 @@ def bumps_between(source: int, generation: int) -> int:
     return max(1, generation - source)
 
 
-def seed_of(record: GenerationRecord) -> SnapshotName | None:
+def source_snapshot_of(record: GenerationRecord) -> SnapshotName | None:
     """Return the name of the generation's source snapshot, or None if it has none or its key is no snapshot name."""
     return None if record.seed is None else SnapshotName.parse(record.seed.manifest.removesuffix(MANIFEST))
 
 
-def best_snapshot(record: GenerationRecord, listed: Iterable[Listed]) -> SnapshotName | None:
+def best_snapshot(record: GenerationRecord, listed: Iterable[ListedSnapshot]) -> SnapshotName | None:
     """Return the newest snapshot that this generation can be restored from.
 
     If an operator started it from an undone snapshot, the other snapshots of older generations are rejected history.
     """
-    listed, source = tuple(listed), seed_of(record)
-    if any(each.name == source and (each.undone or (each.usable and each not in standing(listed))) for each in listed):
+    listed, source = tuple(listed), source_snapshot_of(record)
+    if any(
+        each.name == source and (each.undone or (each.usable and each not in not_undone(listed))) for each in listed
+    ):
         listed = tuple(each for each in listed if each.name.generation == record.generation or each.name == source)
-    usable = (each for each in standing(listed) if is_of_its_past(each.name, record))
-    newest = max(usable, key=in_history, default=None)
+    usable = (each for each in not_undone(listed) if is_in_history(each.name, record))
+    newest = max(usable, key=history_order, default=None)
     return None if newest is None else newest.name
 
 
-def in_history(listed: Listed) -> tuple[GenerationNumber, int, float, SnapshotName]:
+def history_order(listed: ListedSnapshot) -> tuple[GenerationNumber, int, float, SnapshotName]:
     """Return a sort key: by generation, then by revision, then by the time of storage in the bucket.
 
     A later snapshot of the same revision can have newer leases, users and members. The time in its name is unreliable,
@@ -89,10 +91,10 @@ def in_history(listed: Listed) -> tuple[GenerationNumber, int, float, SnapshotNa
     return listed.name.generation, listed.name.revision, -listed.age_seconds, listed.name
 
 
-def is_of_its_past(name: SnapshotName, record: GenerationRecord) -> bool:
+def is_in_history(name: SnapshotName, record: GenerationRecord) -> bool:
     """Return whether the snapshot is in this generation's history. An unused import is not: it may be abandoned."""
-    source = seed_of(record)
-    older = source is not None and name <= source and name.generation != ELSEWHERE
+    source = source_snapshot_of(record)
+    older = source is not None and name <= source and name.generation != IMPORTED_GENERATION
     return name.generation == record.generation or name == source or older
 
 
@@ -100,7 +102,7 @@ def manifest_wanted(record: GenerationRecord, o: Observation) -> SnapshotName | 
     """Return the snapshot whose manifest to read: the source if this instance has to restore it, else the newest."""
     without_data = isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
     if without_data and o.me.instance in record.founders and isinstance(o.claim, Claim) and not _is_spent(o, o.claim):
-        return seed_of(record)
+        return source_snapshot_of(record)
     return None if isinstance(o.snapshots, Unknown) else best_snapshot(record, o.snapshots)
 
 

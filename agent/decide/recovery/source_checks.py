@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from agent.decide.recovery.manual import RecoveryPlan, Refusal
 from agent.model.known import Unknown
 from agent.model.limits import MIB
-from agent.model.snapshot import Inspection
+from agent.model.snapshot import BackupInspection
 
 MAX_USERS_SHOWN = 5
 
@@ -25,17 +25,19 @@ class Access:
     kms_key_id: str = ""
 
 
-def checked(plan: RecoveryPlan, found: Inspection | None, quota_bytes: int, access: Access) -> RecoveryPlan | Refusal:
+def check_backup(
+    plan: RecoveryPlan, found: BackupInspection | None, quota_bytes: int, access: Access
+) -> RecoveryPlan | Refusal:
     """Add warnings about the backup to the plan, or refuse the plan. `found` is None if it restores no backup."""
     if found is None:
         return plan
     failures = tuple(_failures(found, quota_bytes, access))
-    if failures and plan.grave:
+    if failures and plan.risk:
         return Refusal(f"refusing to replace the cluster with one that cannot work: {'; '.join(failures)}")
     return replace(plan, warnings=(*failures, *_warnings(found, access), *plan.warnings))
 
 
-def _failures(found: Inspection, quota_bytes: int, access: Access) -> Iterator[str]:
+def _failures(found: BackupInspection, quota_bytes: int, access: Access) -> Iterator[str]:
     if found.size_bytes is not None and found.size_bytes >= quota_bytes:
         yield (
             f"the backup's database has {found.size_bytes / MIB:.1f} MiB and the quota is {quota_bytes / MIB:.1f} MiB, "
@@ -48,7 +50,7 @@ def _failures(found: Inspection, quota_bytes: int, access: Access) -> Iterator[s
         )
 
 
-def _warnings(found: Inspection, access: Access) -> Iterator[str]:
+def _warnings(found: BackupInspection, access: Access) -> Iterator[str]:
     if isinstance(found.users, Unknown):
         yield f"the backup was not inspected for users and roles in TMPDIR: {found.users.detail}"
     elif found.users is not None and access.logs_in:

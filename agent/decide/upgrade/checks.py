@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
 
-from agent.decide.upkeep.snapshots import newest_of
+from agent.decide.upkeep.snapshots import newest_snapshot
 from agent.model.actions import Blocker, Reason
 from agent.model.cluster import MemberStatus, minor_of
 from agent.model.etcd_flags import UnfitFlag, unfit_flags
@@ -19,9 +19,9 @@ from agent.model.snapshot import Manifest
 from agent.model.versions import (
     Minor,
     dotted,
+    fatal_bug,
     is_below_minimum,
     minimum_of,
-    never_use,
     next_minor,
     panics_on_v2_requests,
     what_to_install,
@@ -56,13 +56,13 @@ def lines_of(members: Statuses) -> set[Minor]:
 
 
 def bad_version(version: str) -> Iterator[Problem]:
-    if fault := never_use(version):
+    if fault := fatal_bug(version):
         yield Problem(Reason.UNSAFE_VERSION, f"etcd {version} must not be used: it {fault}", what_to_install(version))
 
 
 def old_patch(version: str) -> Iterator[Problem]:
     """Require the target of an upgrade or downgrade to be at least the minimum patch of its line."""
-    if is_below_minimum(version) and not never_use(version):
+    if is_below_minimum(version) and not fatal_bug(version):
         yield Problem(
             Reason.UPGRADE_PATH, f"etcd {version} is below its line's minimum patch", what_to_install(version)
         )
@@ -115,7 +115,7 @@ def v2_requests_for_a_new_member(version: str, members: Statuses) -> Iterator[Pr
         yield Problem(Reason.UPGRADE_PATH, fact, fix)
 
 
-def unwell_members(members: Statuses) -> Iterator[Problem]:
+def unhealthy_members(members: Statuses) -> Iterator[Problem]:
     for name, status in members.items():
         if status is None or status.leader is None:
             fact = f"{name} does not answer" if status is None else f"{name} sees no leader"
@@ -133,7 +133,7 @@ def missing_snapshot(
     """Require a snapshot that was taken by the running line, and is recent or has no later write."""
     fix = "the version changes only after a fresh snapshot: `etcd-asg-agent snapshot take` makes one"
     listed, manifest = o.snapshots, o.manifest
-    newest = None if record is None or isinstance(listed, Unknown) else newest_of(record, listed)
+    newest = None if record is None or isinstance(listed, Unknown) else newest_snapshot(record, listed)
     if newest is None or not isinstance(manifest, Manifest) or manifest.name != newest.name:
         yield Problem(Blocker.UPGRADE, "no snapshot of this generation can be read", fix)
         return

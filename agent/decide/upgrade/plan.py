@@ -79,7 +79,7 @@ def _advised_patch(line: Minor) -> tuple[int, int, int]:
     return READS_V2_REQUESTS if line == READS_V2_REQUESTS[:2] else minimum_of(line)
 
 
-def against_the_target(version: str, line: Minor, policy: Policy) -> Iterator[Problem]:
+def target_problems(version: str, line: Minor, policy: Policy) -> Iterator[Problem]:
     """Yield the problems of this version that do not depend on what the cluster runs."""
     yield from checks.bad_version(version)
     yield from checks.old_patch(version)
@@ -87,7 +87,7 @@ def against_the_target(version: str, line: Minor, policy: Policy) -> Iterator[Pr
 
 
 def _problems(cluster: Running, old: Minor, line: Minor, version: str) -> Iterator[Problem]:
-    yield from against_the_target(version, line, cluster.policy)
+    yield from target_problems(version, line, cluster.policy)
     if line > old:
         yield from checks.old_members(version, old, cluster.members)
         yield from checks.lost_flags(old, line, cluster.policy)
@@ -97,7 +97,7 @@ def _problems(cluster: Running, old: Minor, line: Minor, version: str) -> Iterat
 
 def _not_ready(cluster: Running, old: Minor, line: Minor) -> Iterator[Problem]:
     """Yield the problems in the cluster's current state that block the first step."""
-    yield from checks.unwell_members(cluster.members)
+    yield from checks.unhealthy_members(cluster.members)
     yield from checks.alarms(cluster.members)
     if len(cluster.lines) == 1:
         yield from checks.missing_snapshot(old, cluster.members, cluster.head, cluster.o, cluster.policy)

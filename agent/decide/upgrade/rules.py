@@ -35,7 +35,7 @@ UNDETERMINED: Minor = (3, 0)
 """etcd's `version.MinClusterVersion`: the cluster's version until the leader has heard from every member."""
 
 
-def check_a_restart(s: Situation) -> Decision | None:
+def check_restart_version(s: Situation) -> Decision | None:
     """Check another etcd version before it starts on this data: one minor version up at most, after a fresh snapshot.
 
     A terminating instance starts etcd anyway: if it fails, the member is removed.
@@ -43,12 +43,12 @@ def check_a_restart(s: Situation) -> Decision | None:
     return None if s.running or not s.holds_data or s.leaving else _first(_restart_problems(s))
 
 
-def check_a_newcomer(s: Situation) -> Decision | None:
+def check_join_version(s: Situation) -> Decision | None:
     """Check the installed etcd before adding a member: one that cannot start would stay in the member list."""
     return None if s.running or s.holds_data or isinstance(s.o.membership, Unknown) else _first(_join_problems(s))
 
 
-def check_the_first_cluster(s: Situation) -> Decision | None:
+def check_initial_version(s: Situation) -> Decision | None:
     """Alert instead of forming the first cluster with an unsafe etcd version, which could never replace a member."""
     return _first(checks.bad_version(str(s.o.etcd_version))) if s.o.head is None else None
 
@@ -101,7 +101,7 @@ def _join_problems(s: Situation) -> Iterator[Problem]:
     if line < cluster:
         yield from _older_member_problems(version, line, cluster, voters)
     if line > cluster:
-        yield from checks.unwell_members(voters)
+        yield from checks.unhealthy_members(voters)
         yield from checks.v2_requests_for_a_new_member(version, voters)
         yield from _upgrade_problems(s, version, cluster)
 
@@ -129,7 +129,7 @@ def _upgrade_problems(s: Situation, version: str, cluster: Minor) -> Iterator[Pr
 
 def _older_member_problems(version: str, line: Minor, cluster: Minor, voters: Statuses) -> Iterator[Problem]:
     """Allow the join once a downgrade has converted every voter's data. An unreachable voter may run the older line."""
-    yield from checks.unwell_members(voters)
+    yield from checks.unhealthy_members(voters)
     replies = checks.answering(voters)
     if all(checks.is_ready_for(line, each) for each in replies):
         yield from checks.old_patch(version)
@@ -166,7 +166,7 @@ def _data_version(o: Observation) -> Minor | None:
     return None if minor == UNDETERMINED else minor
 
 
-def changes_the_version(o: Observation) -> bool:
+def changes_version(o: Observation) -> bool:
     """Return whether the next start on this instance's data uses another etcd version than the last one."""
     data = _data_version(o)
     return data is not None and _is_another_etcd(o, data)
@@ -177,7 +177,7 @@ def _is_another_etcd(o: Observation, cluster: Minor) -> bool:
     return o.last_run != o.etcd_version if isinstance(o.last_run, str) else _installed(o) != cluster
 
 
-def wants_a_snapshot_first(o: Observation) -> bool:
+def needs_snapshot_listing(o: Observation) -> bool:
     """Return whether this round must list the snapshots, because an upgrade needs a fresh one."""
     installed, cluster = _installed(o), cluster_version(o)
     newer = installed is not None and cluster is not None and installed > cluster

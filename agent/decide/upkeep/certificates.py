@@ -19,14 +19,14 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from agent.decide.alerts.settings import alert_on_a_difference
+from agent.decide.alerts.settings import alert_if_settings_differ
 from agent.decide.recovery.reporting import file_report
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import AlertOperator, Blocker, CreateAuthority, Decision, IssueCertificates, Reason, ReloadEtcd
-from agent.model.certificates import TRY_AGAIN, Authorities, Issued
+from agent.model.certificates import ISSUE_RETRY_INTERVAL, Authorities, IssuedCertificates
 from agent.model.cluster import Member, Membership, MemberStatus
 from agent.model.known import NOT_ASKED, Unknown
-from agent.model.work import Working
+from agent.model.work import TaskRunning
 
 HEALTHY_FOR = timedelta(seconds=10)
 """For membership changes, etcd itself treats a peer that connected less than 5 s ago as unavailable."""
@@ -54,18 +54,18 @@ def issue_certificates(s: Situation) -> Decision | None:
     return do(IssueCertificates(authorities), why)
 
 
-def _without_an_authority(s: Situation, issued: Issued | None) -> Decision | None:
+def _without_an_authority(s: Situation, issued: IssuedCertificates | None) -> Decision | None:
     """Create the first authority, or alert. A missing authority means "not yet" only before the first generation."""
     if isinstance(s.o.head, Unknown) or s.o.is_foreign:  # its authority is in that other account or region
         return None
     if s.o.head is None and issued is None and not s.holds_data:
         return None if _failed_recently(s, issued) else do(CreateAuthority(), "a new cluster needs its first authority")
     if issued is not None:
-        return None  # the existing certificates still work: see `miss_the_authority`
+        return None  # the existing certificates still work: see `alert_on_missing_authority`
     if _terminates_without_data(s) or file_report(s) is not None:
         return None  # a recovery waits for the report of every instance
     gone = do(AlertOperator(HINT, Reason.NO_AUTHORITY), "there is no certificate authority in Parameter Store")
-    return alert_on_a_difference(s) or gone
+    return alert_if_settings_differ(s) or gone
 
 
 def _terminates_without_data(s: Situation) -> bool:
@@ -73,23 +73,23 @@ def _terminates_without_data(s: Situation) -> bool:
     return s.leaving and not s.holds_data
 
 
-def miss_the_authority(s: Situation) -> Decision | None:
+def alert_on_missing_authority(s: Situation) -> Decision | None:
     """Alert when this instance's certificates are about to expire and there is no authority to renew them."""
     issued = s.o.issued
-    if not s.policy.issues_certificates or not isinstance(issued, Issued) or s.o.authorities is not None:
+    if not s.policy.issues_certificates or not isinstance(issued, IssuedCertificates) or s.o.authorities is not None:
         return None
-    if not issued.is_nearly_over(s.o.wall):
+    if not issued.is_nearly_expired(s.o.wall):
         return None
     why = f"this instance's certificates expire at {issued.expires_at:%FT%XZ}, and Parameter Store has no authority"
     return do(AlertOperator(HINT, Reason.NO_AUTHORITY), why)
 
 
-def miss_it_where_nobody_answers(s: Situation) -> Decision | None:
+def alert_on_missing_authority_without_quorum(s: Situation) -> Decision | None:
     """Raise the same alert while no quorum answers: with expired certificates, the later rule is never reached."""
-    return miss_the_authority(s) if s.running and isinstance(s.o.membership, Unknown) else None
+    return alert_on_missing_authority(s) if s.running and isinstance(s.o.membership, Unknown) else None
 
 
-def _why_issue(s: Situation, authorities: Authorities, issued: Issued | None) -> str | None:
+def _why_issue(s: Situation, authorities: Authorities, issued: IssuedCertificates | None) -> str | None:
     if issued is None:
         return "this instance has no certificates"
     if (issued.instance, issued.address) != (s.me.instance, s.me.private_ip):
@@ -99,15 +99,15 @@ def _why_issue(s: Situation, authorities: Authorities, issued: Issued | None) ->
         return f"its certificates must carry these names: {', '.join(s.policy.certificate_names) or 'none'}"
     if issued.authorities != authorities and not late:
         return f"the authorities have changed: now {authorities}"
-    if issued.is_worn(s.o.wall):
+    if issued.is_due_for_renewal(s.o.wall):
         return f"its certificates expire at {issued.expires_at:%Y-%m-%dT%H:%M:%SZ}"
     return None
 
 
-def _failed_recently(s: Situation, issued: Issued | None) -> bool:
+def _failed_recently(s: Situation, issued: IssuedCertificates | None) -> bool:
     """Return whether issuing failed recently. The pause keeps a failing store from starving all other rules."""
     failed_at = s.memory.issuing_failed_at
-    pause = s.policy.patient_interval if issued is None else TRY_AGAIN
+    pause = s.policy.patient_interval if issued is None else ISSUE_RETRY_INTERVAL
     return failed_at is not None and s.o.now - failed_at < pause
 
 
@@ -116,19 +116,19 @@ def await_certificates(s: Situation) -> Decision | None:
 
     Old certificates are enough to start: a peer that rejects them does so whether or not etcd runs.
     """
-    if not s.policy.issues_certificates or s.running or isinstance(s.o.issued, Issued):
+    if not s.policy.issues_certificates or s.running or isinstance(s.o.issued, IssuedCertificates):
         return None
     if _terminates_without_data(s):
         return None
     trouble = next((each for each in (s.o.issued, s.o.authorities) if isinstance(each, Unknown)), None)
     why = "none were issued" if trouble is None or trouble == NOT_ASKED else str(trouble)
-    return alert_on_a_difference(s) or wait(Blocker.CERTIFICATES, f"this instance has no certificates yet: {why}")
+    return alert_if_settings_differ(s) or wait(Blocker.CERTIFICATES, f"this instance has no certificates yet: {why}")
 
 
 def reload_authorities(s: Situation) -> Decision | None:
     """Restart the local etcd when it trusts outdated authorities and it is this member's turn."""
     membership, issued = s.o.membership, s.o.issued
-    if not s.policy.issues_certificates or not s.running or not isinstance(issued, Issued):
+    if not s.policy.issues_certificates or not s.running or not isinstance(issued, IssuedCertificates):
         return None
     if isinstance(membership, Unknown) or isinstance(s.o.trusting, Unknown) or isinstance(s.o.authorities, Unknown):
         return None
@@ -155,7 +155,7 @@ def _predecessors(s: Situation, membership: Membership) -> list[Member]:
 def _not_now(s: Situation, membership: Membership) -> bool:
     """Return whether a member is or recently was unhealthy, or this instance is terminating or running a task."""
     since = s.memory.whole_since
-    if since is None or s.o.now - since < HEALTHY_FOR or s.leaving or isinstance(s.o.work, Working):
+    if since is None or s.o.now - since < HEALTHY_FOR or s.leaving or isinstance(s.o.work, TaskRunning):
         return True
     return not all(_is_healthy(s.o.answers.of.get(each.id)) for each in membership.members)
 

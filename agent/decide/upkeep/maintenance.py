@@ -21,15 +21,15 @@ maintenance guide:
 
 from __future__ import annotations
 
-from agent.decide.membership.promoting import has_its_voters
+from agent.decide.membership.promoting import has_enough_voters
 from agent.decide.situation import Situation, do, wait
-from agent.decide.upkeep.snapshots import newest_of
+from agent.decide.upkeep.snapshots import newest_snapshot
 from agent.model.actions import AlertOperator, BeginTask, Blocker, Compact, Decision, Disarm, Reason
 from agent.model.cluster import Alarm, AlarmKind, Member, Membership, MemberStatus
 from agent.model.fleet import Fleet
 from agent.model.known import Unknown
-from agent.model.memory import DEFRAGMENTED_LATELY
-from agent.model.work import Defragment, Working
+from agent.model.memory import MIN_DEFRAGMENT_INTERVAL
+from agent.model.work import Defragment, TaskRunning
 
 CAUGHT_UP = 1000
 """Raft entries. A smaller lag is negligible. etcd sends a snapshot to a member that lags by 5,000, and defragmenting a
@@ -49,10 +49,10 @@ HINT = (
 HINT_STANDBY = "terminate the standby learner's instance: its replacement gets a database as small as the voters'"
 
 
-def make_room(s: Situation) -> Decision | None:
+def handle_full_database(s: Situation) -> Decision | None:
     """On the leader, alert when a member's database is full, or free space if `maintenance.nospace` is set."""
     membership = s.o.membership
-    if not s.o.beside_the_leader or isinstance(membership, Unknown) or isinstance(s.o.alarms, Unknown):
+    if not s.o.local_is_leader or isinstance(membership, Unknown) or isinstance(s.o.alarms, Unknown):
         return None
     full = [each for each in s.o.alarms if each.kind is AlarmKind.NOSPACE and membership.find(each.member)]
     if not full:
@@ -69,7 +69,7 @@ def make_room(s: Situation) -> Decision | None:
 def _make_room(s: Situation, membership: Membership, full: list[Alarm], why: str) -> Decision:
     """Return the next step: compact, defragment or disarm. The caller has checked that every member answers."""
     statuses = _statuses(s, membership)
-    newest = None if s.record is None else newest_of(s.record, s.memory.snapshots or ())
+    newest = None if s.record is None else newest_snapshot(s.record, s.memory.snapshots or ())
     if newest is None or newest.name.revision > max(each.revision for each in statuses.values()):  # or it was undone
         return wait(Blocker.MAINTENANCE, f"{why}; nothing is compacted before there is a snapshot")
     safe = min(newest.name.revision, *(each.revision for each in statuses.values()))
@@ -93,7 +93,7 @@ def _make_room(s: Situation, membership: Membership, full: list[Alarm], why: str
 def defragment(s: Situation) -> Decision | None:
     """On the leader, defragment voters whose databases have much unused space: one at a time, the leader last."""
     membership = s.o.membership
-    if not s.policy.defragment or not s.o.beside_the_leader or isinstance(membership, Unknown):
+    if not s.policy.defragment or not s.o.local_is_leader or isinstance(membership, Unknown):
         return None
     if _reason_to_wait(s, membership) is not None:
         return None
@@ -102,7 +102,7 @@ def defragment(s: Situation) -> Decision | None:
         return None
     for member in _leader_last(membership, statuses):
         status, last = statuses[member.id], s.memory.defragmented.get(member.id)
-        recently = last is not None and s.o.now - last < DEFRAGMENTED_LATELY
+        recently = last is not None and s.o.now - last < MIN_DEFRAGMENT_INTERVAL
         if not recently and _is_fragmented(s, status):
             return _defragment(member, status, "it is fragmented")
     return None
@@ -147,7 +147,7 @@ def _reason_to_wait(s: Situation, membership: Membership) -> str | None:
             return "this member has only just begun to serve, or the membership has just changed"
     if s.leaving:
         return "this instance is terminating"
-    if isinstance(s.o.work, Working) or not s.task_is_due:
+    if isinstance(s.o.work, TaskRunning) or not s.task_is_due:
         return "another task is not over"
     return _fleet_change(s.memory.fleet, membership)
 
@@ -156,8 +156,10 @@ def _fleet_change(fleet: Fleet | None, membership: Membership) -> str | None:
     if fleet is None:
         return "the fleet is not known"
     names = {each.name for each in membership.members}
-    full = bool(membership.learners) and has_its_voters(membership, fleet)  # other instances then only wait for a slot
-    moving = [each.id for each in fleet.own_up if each.leaving or (each.id not in names and not full)]
+    full = bool(membership.learners) and has_enough_voters(
+        membership, fleet
+    )  # other instances then only wait for a slot
+    moving = [each.id for each in fleet.up_with_agent if each.leaving or (each.id not in names and not full)]
     return f"{', '.join(moving)} is joining or terminating" if moving else None
 
 

@@ -16,7 +16,7 @@ from collections.abc import Collection
 from datetime import timedelta
 
 from agent.decide.recovery import archiving
-from agent.decide.recovery.source import best_snapshot, in_history
+from agent.decide.recovery.source import best_snapshot, history_order
 from agent.decide.situation import Situation, do
 from agent.decide.standing_in import STAND_IN_AFTER
 from agent.model.actions import BeginTask, Decision, ExpireSnapshots
@@ -28,17 +28,17 @@ from agent.model.memory import Memory, is_settled
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.retention import expired
-from agent.model.rollback import beyond, is_ahead, is_current, standing
-from agent.model.snapshot import Listed, Manifest, Origin
-from agent.model.work import RestoreTest, TakeSnapshot, Working
+from agent.model.rollback import above_revision, is_ahead, is_current, not_undone
+from agent.model.snapshot import ListedSnapshot, Manifest, Origin
+from agent.model.work import RestoreTest, TakeSnapshot, TaskRunning
 
-MOST_AT_ONCE = 5
+MAX_EXPIRED_PER_ROUND = 5
 """Snapshots deleted per round. Each takes four requests and blocks the round; the rest follow the next listing."""
 
 TRIES_OUT_OF_TURN = 3
 """Marking undone snapshots uploads the database. After this many failures in a row, a voter waits for its turn."""
 
-DRILL_AGAIN = timedelta(hours=6)
+RESTORE_TEST_RETRY = timedelta(hours=6)
 """The delay after a restore test that could not run. Each attempt downloads the whole database to etcd's disk."""
 
 
@@ -47,16 +47,16 @@ def take_snapshot(s: Situation) -> Decision | None:
     record, listed = s.record, s.o.snapshots
     if record is None or isinstance(listed, Unknown) or not _is_eligible(s, record) or not s.task_is_due:
         return None
-    turn = turn_of(s.o.membership, s.o.local)
+    turn = snapshot_turn(s.o.membership, s.o.local)
     if turn is None or not _is_due(s, record, listed, turn):
         return None
-    age = age_of_the_last(record, listed)
+    age = last_snapshot_age(record, listed)
     why = (
         f"generation {record.generation} has no snapshot yet"
         if age is None
         else f"the last snapshot is {age.total_seconds():.0f} s old"
     )
-    if looks_put_back(s.o, s.memory, s.o.manifest, record, listed):
+    if looks_rolled_back(s.o, s.memory, s.o.manifest, record, listed):
         why = "etcd is behind the newest snapshot: the disks may have been rolled back to an older copy"
     return do(BeginTask(TakeSnapshot(record.generation, Origin.SCHEDULE)), why)
 
@@ -67,7 +67,7 @@ def _is_eligible(s: Situation, record: GenerationRecord) -> bool:
     return identity is not None and identity.generation == record.generation and formed is not None and is_settled(s.o)
 
 
-def turn_of(membership: Membership | Unknown, local: MemberStatus | Unknown) -> int | None:
+def snapshot_turn(membership: Membership | Unknown, local: MemberStatus | Unknown) -> int | None:
     """Return this member's position in the snapshot order, counted from 0, or None if it takes no snapshots."""
     if isinstance(membership, Unknown) or isinstance(local, Unknown) or local.is_learner:
         return None
@@ -79,12 +79,12 @@ def turn_of(membership: Membership | Unknown, local: MemberStatus | Unknown) -> 
     return order.index(local.member_id) if local.member_id in order else None
 
 
-def newest_of(record: GenerationRecord, listed: tuple[Listed, ...]) -> Listed | None:
+def newest_snapshot(record: GenerationRecord, listed: tuple[ListedSnapshot, ...]) -> ListedSnapshot | None:
     """Return this generation's newest usable snapshot. Snapshots of other generations do not protect its writes."""
-    return max(_usable(record, listed), key=in_history, default=None)
+    return max(_usable(record, listed), key=history_order, default=None)
 
 
-def age_of_the_last(record: GenerationRecord, listed: tuple[Listed, ...]) -> timedelta | None:
+def last_snapshot_age(record: GenerationRecord, listed: tuple[ListedSnapshot, ...]) -> timedelta | None:
     """Return the age of this generation's last stored usable snapshot by the bucket's clock, or None if there is none.
 
     The last one stored need not be the newest, because a lagging voter may have taken it. If the age of the newest
@@ -93,28 +93,28 @@ def age_of_the_last(record: GenerationRecord, listed: tuple[Listed, ...]) -> tim
     return min((timedelta(seconds=each.age_seconds) for each in _usable(record, listed)), default=None)
 
 
-def _usable(record: GenerationRecord, listed: tuple[Listed, ...]) -> list[Listed]:
-    return [each for each in standing(listed) if each.name.generation == record.generation]
+def _usable(record: GenerationRecord, listed: tuple[ListedSnapshot, ...]) -> list[ListedSnapshot]:
+    return [each for each in not_undone(listed) if each.name.generation == record.generation]
 
 
-def _is_due(s: Situation, record: GenerationRecord, listed: tuple[Listed, ...], turn: int) -> bool:
-    newest, age = newest_of(record, listed), age_of_the_last(record, listed)
+def _is_due(s: Situation, record: GenerationRecord, listed: tuple[ListedSnapshot, ...], turn: int) -> bool:
+    newest, age = newest_snapshot(record, listed), last_snapshot_age(record, listed)
     if newest is None or age is None:
         since = s.memory.serving_since
-        return since is not None and s.o.now - since >= patience_of(turn, s.policy)
-    if is_too_new(s.o.manifest, s.o.answers.of.values()) and s.o.beside_the_leader:
+        return since is not None and s.o.now - since >= turn_delay(turn, s.policy)
+    if is_too_new(s.o.manifest, s.o.answers.of.values()) and s.o.local_is_leader:
         return True  # a downgrade has ended, and no member could restore the newest
-    if looks_put_back(s.o, s.memory, s.o.manifest, record, listed):
+    if looks_rolled_back(s.o, s.memory, s.o.manifest, record, listed):
         return True
     return is_turn(s.o, s.memory, s.policy, age, turn) and not is_up_to_date(s.o.local, s.o.manifest, newest, listed)
 
 
-def looks_put_back(
+def looks_rolled_back(
     o: Observation,
     memory: Memory,
     manifest: Manifest | Unknown | None,
     record: GenerationRecord,
-    listed: tuple[Listed, ...],
+    listed: tuple[ListedSnapshot, ...],
 ) -> bool:
     """Return whether the local etcd is behind a usable snapshot. That is no proof: its status may predate the listing.
 
@@ -122,10 +122,12 @@ def looks_put_back(
     """
     if not isinstance(o.local, MemberStatus) or not isinstance(manifest, Manifest):
         return False
-    lacks_revisions = memory.failures < TRIES_OUT_OF_TURN and bool(beyond(listed, record.generation, o.local.revision))
+    lacks_revisions = memory.failures < TRIES_OUT_OF_TURN and bool(
+        above_revision(listed, record.generation, o.local.revision)
+    )
     if o.local.leads:
         return manifest.name.generation == record.generation and (lacks_revisions or is_ahead(manifest, o.local))
-    served, turn = o.now - (memory.serving_since or o.now), turn_of(o.membership, o.local)
+    served, turn = o.now - (memory.serving_since or o.now), snapshot_turn(o.membership, o.local)
     return lacks_revisions and turn is not None and served >= STAND_IN_AFTER * (turn + 1)
 
 
@@ -138,20 +140,23 @@ def is_too_new(manifest: Manifest | Unknown | None, members: Collection[MemberSt
     )
 
 
-def patience_of(turn: int, policy: Policy) -> timedelta:
+def turn_delay(turn: int, policy: Policy) -> timedelta:
     """Return how long the voter at this position waits for the voters before it."""
     return policy.snapshot_interval * (turn / 2)
 
 
 def is_turn(o: Observation, memory: Memory, policy: Policy, age: timedelta, turn: int) -> bool:
     """Return whether the earlier voters have had their time, both since the snapshot got old and since new writes."""
-    delay, since = patience_of(turn, policy), memory.behind_since
+    delay, since = turn_delay(turn, policy), memory.behind_since
     waited = timedelta(0) if since is None else o.now - since
     return age >= policy.snapshot_interval + delay and waited >= delay
 
 
 def is_up_to_date(
-    local: MemberStatus | Unknown, manifest: Manifest | Unknown | None, newest: Listed, listed: tuple[Listed, ...]
+    local: MemberStatus | Unknown,
+    manifest: Manifest | Unknown | None,
+    newest: ListedSnapshot,
+    listed: tuple[ListedSnapshot, ...],
 ) -> bool:
     """Return whether no key, lease or member has changed since the newest snapshot. If in doubt, return False.
 
@@ -161,7 +166,7 @@ def is_up_to_date(
         return False
     if isinstance(local, Unknown) or not isinstance(manifest, Manifest) or manifest.name != newest.name:
         return False
-    if beyond(listed, newest.name.generation, local.revision):
+    if above_revision(listed, newest.name.generation, local.revision):
         return False  # undone, and only the next snapshot marks them
     return is_current(manifest, local)
 
@@ -175,16 +180,16 @@ def expire_snapshots(s: Situation) -> Decision | None:
     record, listed = s.o.head, s.o.snapshots
     if not isinstance(record, GenerationRecord) or isinstance(listed, Unknown) or not _is_eligible(s, record):
         return None
-    if turn_of(s.o.membership, s.o.local) != 0 or isinstance(s.o.work, Working):
+    if snapshot_turn(s.o.membership, s.o.local) != 0 or isinstance(s.o.work, TaskRunning):
         return None
     if _is_due(s, record, listed, turn=0):
         return None
     names = expired(listed, record, s.policy)
     because = f"{len(names)} snapshots are superseded by newer ones"
-    return do(ExpireSnapshots(names[:MOST_AT_ONCE]), because) if names else None
+    return do(ExpireSnapshots(names[:MAX_EXPIRED_PER_ROUND]), because) if names else None
 
 
-def drill(s: Situation) -> Decision | None:
+def run_restore_test(s: Situation) -> Decision | None:
     """Run a restore test when one is due: check that the newest snapshot restores and matches its manifest.
 
     The cached listing is used. The test is not urgent, and this saves a request.
@@ -193,11 +198,11 @@ def drill(s: Situation) -> Decision | None:
     if record is None or listed is None or not every or not _is_eligible(s, record) or not s.task_is_due:
         return None
     failed_at = s.memory.drill_failed_at
-    if isinstance(s.o.work, Working) or (failed_at is not None and s.o.now - failed_at < DRILL_AGAIN):
+    if isinstance(s.o.work, TaskRunning) or (failed_at is not None and s.o.now - failed_at < RESTORE_TEST_RETRY):
         return None
     # An invalid record counts as none: only the next restore test replaces it.
     unread = isinstance(s.o.last_drill, Unknown) and s.o.last_drill.why is not UnknownReason.MALFORMED
-    if turn_of(s.o.membership, s.o.local) != 0 or unread:
+    if snapshot_turn(s.o.membership, s.o.local) != 0 or unread:
         return None
     last = s.memory.last_drill_at  # from the record read in this round, or a later permanent failure here
     if last is not None and s.o.now - last < every:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
 
-from agent.aws.bucket_lifecycle import Harm, expiring_rule, rule_for_snapshots
+from agent.aws.bucket_lifecycle import RuleEffect, expiring_rule, rule_for_snapshots
 from agent.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.model.known import Unknown, UnknownReason
 
@@ -86,7 +86,9 @@ def _lifecycle(facts: BucketFacts) -> Iterator[Finding]:
         if_archived = "a recovery from an archived snapshot waits until an operator restores it: minutes to hours"
         if_deleted = "the newest snapshot is the only backup of an idle cluster, or of a group that is scaled to zero"
         fix = "remove that action: the agents delete old snapshots (snapshots.keep_*); noncurrent versions may expire"
-        yield warning("bucket-lifecycle-snapshots", found, if_archived if harm[1] is Harm.ARCHIVES else if_deleted, fix)
+        yield warning(
+            "bucket-lifecycle-snapshots", found, if_archived if harm[1] is RuleEffect.ARCHIVES else if_deleted, fix
+        )
 
 
 def _versioning(facts: BucketFacts) -> Iterator[Finding]:

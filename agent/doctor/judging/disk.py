@@ -14,7 +14,7 @@ from pathlib import Path
 
 from agent.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.doctor.judging.installation import Account, FileInfo
-from agent.host.start_failures import LEAST_FREE_BYTES
+from agent.host.start_failures import MIN_FREE_BYTES
 from agent.model.known import Unknown
 
 ADVISED_P99 = timedelta(milliseconds=10)
@@ -128,7 +128,7 @@ def _filesystem(found: Filesystem | Unknown, quota_bytes: int) -> Iterator[Findi
     summary = f"{found.kind} at {found.mount}, {_size(free)} of {_size(total)} free"
     if found.read_only:
         yield failure(check, f"{summary}, read-only", "etcd cannot write", "check the kernel log; replace the instance")
-    elif free < LEAST_FREE_BYTES:
+    elif free < MIN_FREE_BYTES:
         impact = "the raft log grows in steps of 64 MB, and etcd stops when the next does not fit"
         yield failure(check, summary, impact, "make the volume larger, or remove files that are not etcd's")
     elif found.kind in VOLATILE:

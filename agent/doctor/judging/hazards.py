@@ -6,13 +6,13 @@ from collections.abc import Iterator
 
 from agent.doctor.finding import Finding, Level, ok, unknown
 from agent.doctor.judging.permissions import remedy_for
-from agent.model.hazards import Seen, by_reason, found, unread
+from agent.model.hazards import AwsSettings, by_reason, found, unread
 from agent.model.known import Unknown, UnknownReason
 
 OVERLOOKED = "a setting that endangers the quorum may go unnoticed"
 
 
-def judge(seen: Seen | Unknown) -> Iterator[Finding]:
+def judge(seen: AwsSettings | Unknown) -> Iterator[Finding]:
     """Yield one finding for each harmful setting, with the hazard's name as the check."""
     if isinstance(seen, Unknown):
         yield _unread("AWS's settings", seen)

@@ -18,7 +18,7 @@ class Outcome(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Trial:
-    """A statement of `agent.aws.permissions.NEEDS`, and the result of a harmless call that needs it."""
+    """A statement of `agent.aws.permissions.PERMISSIONS`, and the result of a harmless call that needs it."""
 
     sid: str
     what_for: str

@@ -12,7 +12,7 @@ from agent.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.model.cluster import minor_of
 from agent.model.etcd_flags import Effect, FlagVerdict, fix_for
 from agent.model.known import Unknown, UnknownReason
-from agent.model.versions import LINES, Number, advice_on, never_use, number_of, what_to_install
+from agent.model.versions import LINES, Number, advice_on, fatal_bug, number_of, what_to_install
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +85,7 @@ def _etcd(version: str | Unknown) -> Iterator[Finding]:
     if number is None:
         yield unknown(check, f"etcd reports the version {version!r}", "it cannot be checked for known bugs", fix)
         return
-    if fault := never_use(version):
+    if fault := fatal_bug(version):
         yield failure(check, f"etcd {version}", f"it {fault}; the agent adds no member with it", fix)
         return
     if number[:2] > LINES[-1].minor:

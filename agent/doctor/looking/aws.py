@@ -18,16 +18,16 @@ from dataclasses import dataclass
 from typing import Any
 
 from agent.aws.ec2 import Ec2Cloud
-from agent.aws.errors import AlreadyThere, Asked, NotFound, NotSupported
+from agent.aws.errors import AlreadyExists, ApiCall, NotFound, NotSupported
 from agent.aws.imds import Imds
 from agent.aws.objects import Objects
-from agent.aws.permissions import IMAGE, NEEDS, Need, Scope
+from agent.aws.permissions import IMAGE_CALLS, PERMISSIONS, Permission, Scope
 from agent.aws.session import Aws
 from agent.doctor.judging.bucket import BucketFacts, Precondition
 from agent.doctor.judging.discovery import DiscoveryFacts, Reachability
 from agent.doctor.judging.permissions import Outcome, Trial
 from agent.doctor.looking.known import known
-from agent.model.faults import Refused, Trouble
+from agent.model.faults import CallError, Refused
 from agent.model.fleet import Fleet
 from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import Me
@@ -97,49 +97,50 @@ class TrialContext:
 
 def trials(context: TrialContext, scope: Scope) -> tuple[Trial, ...]:
     """Try each statement that this configuration needs, except those that only the hazard checks use."""
-    needs = [each for each in NEEDS if scope.has(each.only) and not each.shown_only]
+    needs = [each for each in PERMISSIONS if scope.has(each.only) and not each.informational]
     return tuple(
-        Trial(each.sid, each.what_for, _try(each, context), image_only={*each.calls} <= {*IMAGE}) for each in needs
+        Trial(each.sid, each.what_for, _try(each, context), image_only={*each.calls} <= {*IMAGE_CALLS})
+        for each in needs
     )
 
 
-def _try(need: Need, context: TrialContext) -> Outcome | Unknown:
+def _try(need: Permission, context: TrialContext) -> Outcome | Unknown:
     attempt = ATTEMPTS.get(need.sid)
     if attempt is None:
         return Outcome.UNTRIED
     try:
         return attempt(context)
-    except (AlreadyThere, NotFound):
+    except (AlreadyExists, NotFound):
         return Outcome.ALLOWED  # a denial would have come first
     except NotSupported:
         return Outcome.UNTRIED
     except Refused as refused:
         missing = "ValidationError" in str(refused)  # Auto Scaling's error for a missing resource
         return Outcome.ALLOWED if missing else refused.unknown
-    except Trouble as trouble:
+    except CallError as trouble:
         found = getattr(trouble, "unknown", None)
         return found if isinstance(found, Unknown) else Unknown(UnknownReason.FAILED, str(trouble))
 
 
 def _instances(context: TrialContext) -> Outcome:
-    context.aws.call(Asked("ec2", "DescribeInstances"), MaxResults=5)
+    context.aws.call(ApiCall("ec2", "DescribeInstances"), MaxResults=5)
     return Outcome.ALLOWED
 
 
 def _volumes(context: TrialContext) -> Outcome:
-    context.aws.call(Asked("ec2", "DescribeVolumes"), MaxResults=5)
+    context.aws.call(ApiCall("ec2", "DescribeVolumes"), MaxResults=5)
     return Outcome.ALLOWED
 
 
 def _groups(context: TrialContext) -> Outcome:
     if not context.group:
-        context.aws.call(Asked("autoscaling", "DescribeAutoScalingGroups"), MaxRecords=1)
+        context.aws.call(ApiCall("autoscaling", "DescribeAutoScalingGroups"), MaxRecords=1)
         return Outcome.ALLOWED
     where, resource = {"AutoScalingGroupName": context.group}, f"group {context.group}"
-    context.aws.call(Asked("autoscaling", "DescribeAutoScalingGroups"), AutoScalingGroupNames=[context.group])
-    context.aws.call(Asked("autoscaling", "DescribeLifecycleHooks", resource), **where)
-    context.aws.call(Asked("autoscaling", "DescribeScalingActivities", resource), **where, MaxRecords=1)
-    context.aws.call(Asked("autoscaling", "DescribeWarmPool", resource), **where, MaxRecords=1)
+    context.aws.call(ApiCall("autoscaling", "DescribeAutoScalingGroups"), AutoScalingGroupNames=[context.group])
+    context.aws.call(ApiCall("autoscaling", "DescribeLifecycleHooks", resource), **where)
+    context.aws.call(ApiCall("autoscaling", "DescribeScalingActivities", resource), **where, MaxRecords=1)
+    context.aws.call(ApiCall("autoscaling", "DescribeWarmPool", resource), **where, MaxRecords=1)
     return Outcome.ALLOWED
 
 
@@ -149,7 +150,7 @@ def _hooks(context: TrialContext) -> Outcome:
     where = {"AutoScalingGroupName": context.group, "InstanceId": context.instance, "LifecycleHookName": UNUSED_NAME}
     for operation, more in (("RecordLifecycleActionHeartbeat", {}), ("CompleteLifecycleAction", CONTINUE)):
         try:
-            context.aws.call(Asked("autoscaling", operation, f"group {context.group}"), **where, **more)
+            context.aws.call(ApiCall("autoscaling", operation, f"group {context.group}"), **where, **more)
         except Refused as refused:
             if "ValidationError" not in str(refused):
                 raise
@@ -162,7 +163,7 @@ CONTINUE = {"LifecycleActionResult": "CONTINUE"}
 def _protection(context: TrialContext) -> Outcome:
     if not context.group:
         return Outcome.UNTRIED
-    asked = Asked("autoscaling", "SetInstanceProtection", f"group {context.group}")
+    asked = ApiCall("autoscaling", "SetInstanceProtection", f"group {context.group}")
     missing = {"InstanceIds": [NO_INSTANCE], "ProtectedFromScaleIn": False}
     context.aws.call(asked, AutoScalingGroupName=context.group, **missing)
     return Outcome.ALLOWED
@@ -213,7 +214,7 @@ def _write_below(prefix: str) -> Callable[[TrialContext], Outcome]:
 
 
 def _uploads(context: TrialContext) -> Outcome:
-    asked = context.objects.asked_of_bucket("ListMultipartUploads")
+    asked = context.objects.bucket_request("ListMultipartUploads")
     where = {"Bucket": context.objects.bucket, "Prefix": context.objects.root + "snapshots/", "MaxUploads": 1}
     context.aws.call(asked, **where)
     return Outcome.ALLOWED
@@ -229,14 +230,14 @@ def _abort_upload(context: TrialContext) -> Outcome:
 def _authority(context: TrialContext) -> Outcome:
     if not context.parameters:
         return Outcome.UNTRIED
-    asked = Asked("ssm", "GetParametersByPath", context.parameters)
+    asked = ApiCall("ssm", "GetParametersByPath", context.parameters)
     context.aws.call(asked, Path=context.parameters, Recursive=True, WithDecryption=False, MaxResults=1)
     return Outcome.ALLOWED
 
 
 def _target_health(context: TrialContext) -> Outcome:
     for arn in context.target_groups:
-        context.aws.call(Asked("elbv2", "DescribeTargetHealth", arn.rpartition(":")[2]), TargetGroupArn=arn)
+        context.aws.call(ApiCall("elbv2", "DescribeTargetHealth", arn.rpartition(":")[2]), TargetGroupArn=arn)
     return Outcome.ALLOWED if context.target_groups else Outcome.UNTRIED
 
 
@@ -244,7 +245,7 @@ def _targets(context: TrialContext) -> Outcome:
     """Deregister an instance that does not exist. Registering needs the same statement."""
     for arn in context.target_groups:
         try:
-            asked = Asked("elbv2", "DeregisterTargets", arn.rpartition(":")[2], arn)
+            asked = ApiCall("elbv2", "DeregisterTargets", arn.rpartition(":")[2], arn)
             context.aws.call(asked, TargetGroupArn=arn, Targets=[{"Id": NO_INSTANCE}])
         except Refused as refused:
             if "InvalidTarget" not in str(refused):
@@ -299,7 +300,7 @@ def precondition(objects: Objects) -> Precondition:
         return Precondition.UNTRIED
     try:
         objects.put(PROBE, found["Body"].decode(errors="replace"), once=True)
-    except AlreadyThere:
+    except AlreadyExists:
         return Precondition.HONOURED
     except NotSupported:
         return Precondition.IGNORED
@@ -330,4 +331,4 @@ def _blocks(objects: Objects) -> Mapping[str, bool]:
 
 
 def _bucket_setting(objects: Objects, operation: str) -> Mapping[str, Any]:
-    return objects.aws.call(objects.asked_of_bucket(operation), Bucket=objects.bucket)
+    return objects.aws.call(objects.bucket_request(operation), Bucket=objects.bucket)

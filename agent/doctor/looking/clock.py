@@ -15,7 +15,7 @@ from botocore import UNSIGNED
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from agent.aws.errors import Asked, trouble
+from agent.aws.errors import ApiCall, translate_error
 from agent.doctor.judging.clock import ClockComparison, TimeService
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
@@ -38,17 +38,17 @@ def compare_with_s3(bucket: str, region: str, now: Callable[[], datetime]) -> Cl
         retries={"total_max_attempts": 1},
     )
     client: Any = session.client("s3", config=config)
-    asked, asked_at = Asked("s3", "HeadBucket", f"bucket {bucket}"), now()
+    asked, asked_at = ApiCall("s3", "HeadBucket", f"bucket {bucket}"), now()
     try:
         answer = client.head_bucket(Bucket=bucket)
     except ClientError as error:
         answer = error.response
     except BotoCoreError as error:
-        raise trouble(error, asked) from error
+        raise translate_error(error, asked) from error
     return ClockComparison("S3's Date header", asked_at, now(), _date(answer, asked))
 
 
-def _date(answer: Mapping[str, Any], asked: Asked) -> datetime:
+def _date(answer: Mapping[str, Any], asked: ApiCall) -> datetime:
     try:
         return parsedate_to_datetime(answer["ResponseMetadata"]["HTTPHeaders"]["date"])
     except (KeyError, TypeError, ValueError) as error:

@@ -40,7 +40,7 @@ STARTS_FROM_DATABASE: Final = (3, 7)
 STARTS_EITHER_WAY: Final = (3, 6)
 
 
-class SegmentMemory:
+class SegmentCache:
     """A cache of sealed segments. etcd writes only to the last segment. A file that changes anyway is read again."""
 
     def __init__(self) -> None:
@@ -57,7 +57,7 @@ class SegmentMemory:
         return found
 
 
-def survey(data_dir: Path, keep: wal.Keep = lambda _, make: make()) -> DataInspection | Damaged:
+def survey(data_dir: Path, keep: wal.SegmentLoader = lambda _, make: make()) -> DataInspection | Damaged:
     """Inspect a data directory, read-only. Damage counts only if two reads find it with no write in between.
 
     Raises Unavailable if a file cannot be read, or if etcd wrote during every attempt.
@@ -74,7 +74,7 @@ def survey(data_dir: Path, keep: wal.Keep = lambda _, make: make()) -> DataInspe
     raise Unavailable(UnknownReason.FAILED, f"{data_dir} changed during each of {ATTEMPTS} reads")
 
 
-def _inspect_once(data_dir: Path, keep: wal.Keep) -> DataInspection | Damaged | None:
+def _inspect_once(data_dir: Path, keep: wal.SegmentLoader) -> DataInspection | Damaged | None:
     """Inspect once. Returns None if etcd deleted a file meanwhile."""
     try:
         return _build_inspection(*read_files(data_dir, keep))
@@ -88,7 +88,7 @@ def _inspect_once(data_dir: Path, keep: wal.Keep) -> DataInspection | Damaged | 
         raise Unavailable(UnknownReason.OURS, f"reading {data_dir}: {durable.explained(error)}") from error
 
 
-def read_files(data_dir: Path, keep: wal.Keep) -> tuple[wal.Log, bolt.Contents]:
+def read_files(data_dir: Path, keep: wal.SegmentLoader) -> tuple[wal.Log, bolt.Contents]:
     """Return the raft log and the database that etcd would start from. Raises like `wal.read`.
 
     The database is read first, so everything that it has applied must be in the log. A shorter log has lost entries

@@ -16,7 +16,7 @@ import google_crc32c
 
 from agent.etcd.files.bolt import member_from
 from agent.etcd.files.damage import Damage
-from agent.etcd.protobuf_fields import as_varint, encoded, numbers, texts, varint
+from agent.etcd.protobuf_fields import bytes_fields, encode_ints, encode_varint, int_fields, varint
 from agent.model.documents import load
 from agent.model.ids import MemberId
 from agent.model.limits import RAFT_FILE
@@ -112,7 +112,7 @@ class _Builder:
         if kind == ENTRY:
             self._entry(data)
         elif kind == STATE:
-            values = numbers(data)
+            values = int_fields(data)
             self.state = HardState(values.get(1, 0), values.get(2, 0), values.get(3, 0))
         elif kind == METADATA:
             self.metadata.append(data)
@@ -122,7 +122,7 @@ class _Builder:
             self.begins_with = crc if self.begins_with is None else self.begins_with
             self.crc = crc
         elif kind == SNAPSHOT:
-            values = numbers(data)
+            values = int_fields(data)
             self.snapshots.append(Mark(term=values.get(2, 0), index=values.get(1, 0)))
         else:
             raise Damage(f"log: {self.name}: a record of the unknown type {kind}")
@@ -135,7 +135,7 @@ class _Builder:
             self.runs.append(run)
         run.last = index
         if entry_type:
-            run.changes.append(_change(index, entry_type, texts(data).get(4, b"")))
+            run.changes.append(_change(index, entry_type, bytes_fields(data).get(4, b"")))
         elif _is_v2_request(data, at):
             run.v2_requests.append(index)
 
@@ -168,7 +168,7 @@ def _is_v2_request(entry: bytes, at: int) -> bool:
     return length > 0 and entry[at] == 0x08 and entry.startswith(b"\x12", varint(entry, at + 1)[1])
 
 
-def parsed(data: bytes, name: str, last: bool) -> Segment:
+def parse_segment(data: bytes, name: str, last: bool) -> Segment:
     """Parse one segment. Only the last segment of a log may end in a torn record."""
     builder, at, size = _Builder(name), 0, len(data)
     while at < size:
@@ -189,7 +189,7 @@ def parsed(data: bytes, name: str, last: bool) -> Segment:
 
 
 def records(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield the type and data of each record of a segment that `parsed` has verified."""
+    """Yield the type and data of each record of a segment that `parse_segment` has verified."""
     at = 0
     while at < len(data) and not data.startswith(UNUSED, at):
         end, padded_end = _frame(data, at)
@@ -260,17 +260,17 @@ def _change(index: int, entry_type: int, data: bytes) -> Change:
     """Decode a raftpb.ConfChange {ID, Type, NodeID, Context as JSON}. etcd up to 3.7 writes no other kind."""
     if entry_type != 1:
         raise ValueError(f"a membership change of the unknown kind {entry_type}")
-    values = numbers(data)
-    context = texts(data).get(4, b"{}")
+    values = int_fields(data)
+    context = bytes_fields(data).get(4, b"{}")
     entry = member_from(MemberId(values.get(3, 0)), context)
     return Change(index, ChangeKind(values.get(2, 0)), entry, promotes=load(context).get("isPromote") is True)
 
 
-def promotion(index: int, term: int, learner: MemberId) -> bytes:
+def promotion_entry(index: int, term: int, learner: MemberId) -> bytes:
     """Encode an entry that promotes this learner, as etcd's MemberPromote does."""
     context = f'{{"id":{int(learner)},"isPromote":true}}'.encode()
-    change = encoded(0, ChangeKind.ADD, learner) + b"\x22" + as_varint(len(context)) + context
-    return encoded(1, term, index) + b"\x22" + as_varint(len(change)) + change
+    change = encode_ints(0, ChangeKind.ADD, learner) + b"\x22" + encode_varint(len(context)) + context
+    return encode_ints(1, term, index) + b"\x22" + encode_varint(len(change)) + change
 
 
 def without_v2_request(entry: bytes) -> bytes:
@@ -279,9 +279,9 @@ def without_v2_request(entry: bytes) -> bytes:
     return entry[:at] if not entry_type and _is_v2_request(entry, at) else entry
 
 
-def framed(kind: int, data: bytes, crc: int) -> bytes:
+def encode_record(kind: int, data: bytes, crc: int) -> bytes:
     """Encode a record and its frame, continuing from the checksum `crc`."""
-    record = encoded(kind, google_crc32c.extend(crc, data)) + b"\x1a" + as_varint(len(data)) + data
+    record = encode_ints(kind, google_crc32c.extend(crc, data)) + b"\x1a" + encode_varint(len(data)) + data
     padding = -len(record) % 8
     frame = len(record) | ((0x80 | padding) << 56 if padding else 0)
     return struct.pack("<Q", frame) + record + b"\0" * padding

@@ -11,10 +11,19 @@ from pathlib import Path
 
 import google_crc32c
 
-from agent.etcd.files.inspection import SegmentMemory, read_files
-from agent.etcd.files.records import ENTRY, METADATA, STATE, HardState, framed, promotion, records, without_v2_request
+from agent.etcd.files.inspection import SegmentCache, read_files
+from agent.etcd.files.records import (
+    ENTRY,
+    METADATA,
+    STATE,
+    HardState,
+    encode_record,
+    promotion_entry,
+    records,
+    without_v2_request,
+)
 from agent.etcd.files.wal import End, Log, rescuable_end, segment_paths, segments_before
-from agent.etcd.protobuf_fields import encoded
+from agent.etcd.protobuf_fields import encode_ints
 from agent.model.cluster import is_newer_minor
 from agent.system import durable
 
@@ -31,7 +40,7 @@ def prepare(copy: Path, etcd_version: str) -> None:
     log = mark_committed(copy)
     for path in segments_before(copy, log.start):
         path.unlink()  # rewriting one takes seconds, and a spot notice leaves few
-    metadata = encoded(log.member_id, secrets.randbits(64))
+    metadata = encode_ints(log.member_id, secrets.randbits(64))
     _rewrite(copy, metadata, drop_v2=is_newer_minor(etcd_version, than="3.5"))
 
 
@@ -44,14 +53,14 @@ def mark_committed(copy: Path) -> Log:
     - The member's own removal stays uncommitted: etcd would stop at it.
     - A learner gets one more entry, its promotion: without a voter etcd ends with `removed all voters`.
     """
-    cache = SegmentMemory()
+    cache = SegmentCache()
     log, _ = read_files(copy, cache)
     if log.member_id in log.membership_at(rescuable_end(log)).learners:
-        _append(log.end, ENTRY, promotion(rescuable_end(log) + 1, log.last_term, log.member_id))
+        _append(log.end, ENTRY, promotion_entry(rescuable_end(log) + 1, log.last_term, log.member_id))
         log, _ = read_files(copy, cache)
     state = HardState(max(log.state.term, log.last_term), _vote(log), max(log.state.commit, rescuable_end(log)))
     if state != log.state or log.torn:
-        _append(log.end, STATE, encoded(state.term, state.vote, state.commit))
+        _append(log.end, STATE, encode_ints(state.term, state.vote, state.commit))
     return log
 
 
@@ -62,7 +71,7 @@ def _vote(log: Log) -> int:
 
 def _append(end: End, kind: int, data: bytes) -> None:
     """Append one record, and zero the remains of a torn write after it, as etcd does (fileutil.ZeroToEnd)."""
-    written = framed(kind, data, end.crc)
+    written = encode_record(kind, data, end.crc)
     with end.path.open("r+b") as file:
         size = max(os.fstat(file.fileno()).st_size, end.offset + len(written))
         file.truncate(end.offset)
@@ -82,5 +91,5 @@ def _rewrite(copy: Path, metadata: bytes, *, drop_v2: bool) -> None:
         with path.open("wb") as file:
             for kind, old in found:
                 new = metadata if kind == METADATA else without_v2_request(old) if kind == ENTRY and drop_v2 else old
-                file.write(framed(kind, new, crc))
+                file.write(encode_record(kind, new, crc))
                 crc = google_crc32c.extend(crc, new)

@@ -42,9 +42,9 @@ from agent.etcd.files.records import (
     Mark,
     Run,
     Segment,
-    parsed,
+    parse_segment,
 )
-from agent.etcd.protobuf_fields import fields, numbers, texts, varint
+from agent.etcd.protobuf_fields import bytes_fields, fields, int_fields, varint
 from agent.model.faults import Unavailable
 from agent.model.ids import ClusterId, MemberId
 from agent.model.known import UnknownReason
@@ -128,11 +128,11 @@ class Log:
         return reduce(_apply_change, made, self.start_membership)
 
 
-Keep = Callable[[Path, Callable[[], Segment]], Segment]
+SegmentLoader = Callable[[Path, Callable[[], Segment]], Segment]
 """A cache of sealed segments. It returns the cached segment, or calls the given function to parse it."""
 
 
-def read(data_dir: Path, keep: Keep = lambda _, make: make(), *, snap_files: bool = True) -> Log:
+def read(data_dir: Path, keep: SegmentLoader = lambda _, make: make(), *, snap_files: bool = True) -> Log:
     """Read the raft log. Raises Damage or OSError; FileNotFoundError means that etcd purged a file meanwhile.
 
     Without `snap_files` the log starts where etcd 3.7 starts it, and has no membership until `Log.on_database`.
@@ -195,17 +195,17 @@ def _begins_at(path: Path) -> int:
     return int(path.name[17:33], 16)
 
 
-def _segment(path: Path, last: bool, keep: Keep) -> Segment:
+def _segment(path: Path, last: bool, keep: SegmentLoader) -> Segment:
     bounded.checked(path, RAFT_FILE)  # raises OSError, not Damage: etcd may still run on an oversized file
     if last:
         return _last_segment(path)
-    return keep(path, lambda: parsed(path.read_bytes(), path.name, last=False))
+    return keep(path, lambda: parse_segment(path.read_bytes(), path.name, last=False))
 
 
 def _last_segment(path: Path) -> Segment:
     """Parse the last segment up to its preallocated zeros. Read all of it if that ends within a record."""
-    segment = parsed(b"".join(_until_zeros(path)), path.name, last=True)
-    return parsed(path.read_bytes(), path.name, last=True) if segment.torn else segment
+    segment = parse_segment(b"".join(_until_zeros(path)), path.name, last=True)
+    return parse_segment(path.read_bytes(), path.name, last=True) if segment.torn else segment
 
 
 def _until_zeros(path: Path) -> Iterator[bytes]:
@@ -227,7 +227,7 @@ def _identity(metadata: list[bytes]) -> tuple[MemberId, ClusterId]:
     """Decode etcdserverpb.Metadata {NodeID, ClusterID}, which must be the same in all segments."""
     if len(set(metadata)) != 1:
         raise Damage("log: it names no member" if not metadata else "log: it names two different members")
-    values = numbers(metadata[0])
+    values = int_fields(metadata[0])
     return MemberId(values.get(1, 0)), ClusterId(values.get(2, 0))
 
 
@@ -262,18 +262,18 @@ def snapshot_membership(path: Path, mark: Mark) -> Membership | None:
     except FileNotFoundError:
         return None
     try:
-        content = texts(outer)[2]
-        metadata = texts(content)[2]
-        if google_crc32c.value(content) != numbers(outer)[1]:
+        content = bytes_fields(outer)[2]
+        metadata = bytes_fields(content)[2]
+        if google_crc32c.value(content) != int_fields(outer)[1]:
             return None
-        values = numbers(metadata)
+        values = int_fields(metadata)
         if (values.get(3, 0), values.get(2, 0)) != (mark.term, mark.index):
             return None
-        voters, learners = _conf_state(texts(metadata).get(1, b""))
+        voters, learners = _conf_state(bytes_fields(metadata).get(1, b""))
     except (IndexError, KeyError, ValueError):
         return None
     try:
-        return Membership(voters, learners, *_v2_store_members(texts(content).get(1, b"")))
+        return Membership(voters, learners, *_v2_store_members(bytes_fields(content).get(1, b"")))
     except (KeyError, ValueError, TypeError, AttributeError, RecursionError) as error:
         raise Unavailable(UnknownReason.MALFORMED, f"{path.name} lists the members in an unknown format") from error
 

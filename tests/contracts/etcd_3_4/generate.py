@@ -42,7 +42,7 @@ def generate(version: EtcdVersion, folder: Path) -> None:
         facts = {
             "cluster_id": status.cluster_id,
             "member_id": status.member_id,
-            "members": {each.name: each.id for each in client.members_locally(leader.client_url)},
+            "members": {each.name: each.id for each in client.local_member_list(leader.client_url)},
             "snapshot_hash": hash_by_etcdctl(version, leader.client_url, IN_SNAPSHOT + 1)[0],
         }
         behind.freeze()

@@ -19,13 +19,13 @@ MUTANTS = (
         "one-address-has-two-spellings",
         "A member that an operator added is not found in the member list, and joins a second time.",
         "tests/model/test_addresses.py",
-        replaces("_Url.__new__", "normal_url(...)", "..."),
+        replaces("_Url.__new__", "canonical_url(...)", "..."),
     ),
     Mutant(
         "a-move-is-not-told-first",
         "A member starts at a new address before the member list has it, and is unreachable.",
         "test_a_member_that_moved_keeps_its_id_and_is_told_of_before_it_starts",
-        returns("tell_the_quorum_of_a_move", "None"),
+        returns("update_moved_peer_url", "None"),
     ),
     Mutant(
         "a-quorum-is-waited-for-until-it-is-told",
@@ -56,7 +56,7 @@ MUTANTS = (
         "a-spare-votes-because-it-moved",
         "A learner's address is updated in the member list, which makes etcd turn it into a voter.",
         "test_a_spare_that_moves_gets_no_vote_by_it",
-        replaces("tell_the_quorum_of_a_move", "is_learner", "not entry.started"),
+        replaces("update_moved_peer_url", "is_learner", "not entry.started"),
         never("_check_update_peer_url", "is_learner"),
     ),
 )

@@ -26,13 +26,13 @@ MUTANTS = (
         "a-lost-authority-is-missed-too-late",
         "There is no alert when certificates are about to expire and no new ones can be issued.",
         "tests/decide/test_certifying.py",
-        never("miss_the_authority", "is_nearly_over"),
+        never("alert_on_missing_authority", "is_nearly_expired"),
     ),
     Mutant(
         "a-lost-authority-is-forgotten",
         "The alert about a lost authority ends when the certificates expire and the cluster stops.",
         "tests/decide/test_certifying.py",
-        returns("miss_it_where_nobody_answers", "None"),
+        returns("alert_on_missing_authority_without_quorum", "None"),
     ),
     Mutant(
         "an-authority-beside-a-founded-cluster",
@@ -45,7 +45,7 @@ MUTANTS = (
         "worn-certificates-are-kept",
         "Certificates are never renewed, so the cluster fails a week after it formed.",
         "test_certificates_are_renewed_in_time_although_parameter_store_is_out_for_a_quarter_of_it",
-        never("_why_issue", "is_worn"),
+        never("_why_issue", "is_due_for_renewal"),
     ),
     Mutant(
         "a-new-name-waits-for-the-renewal",

@@ -20,14 +20,14 @@ MUTANTS = (
         "learners-are-named",
         "DNS sends clients to a learner, which serves no reads.",
         "test_a_learner_serves_nobody",
-        replaces("dns._endpoints", "staying(...)", "membership.members"),
+        replaces("dns._endpoints", "remaining_voters(...)", "membership.members"),
         sets("_check_publish_records", "every_address_belongs_to_a_voter", "True"),
     ),
     Mutant(
         "everybody-keeps-the-names",
         "All agents write the records, each from its own view, so the records keep changing.",
         "tests/decide/test_naming.py",
-        always("publish_names", "beside_the_leader"),
+        always("publish_dns_records", "local_is_leader"),
     ),
     Mutant(
         "a-target-for-ever",
@@ -39,7 +39,7 @@ MUTANTS = (
         "a-spare-is-a-target",
         "A load balancer that checks only the port sends clients to a learner, which serves no reads.",
         "test_a_spare_is_no_target_until_it_takes_a_vote",
-        never("_why_deregister", "is_spare"),
+        never("_why_deregister", "is_standby"),
     ),
     Mutant(
         "the-last-target-goes",
@@ -59,7 +59,7 @@ MUTANTS = (
         "who-only-knows-a-quorum-is-a-target",
         "An instance is registered because the others answer, although its own etcd does not.",
         "tests/decide/test_registering.py",
-        replaces("register", "unready(...) is not None", "isinstance(s.o.membership, Unknown)"),
+        replaces("register", "why_not_ready(...) is not None", "isinstance(s.o.membership, Unknown)"),
     ),
     Mutant(
         "the-way-out-waits-for-a-balancer",
@@ -71,6 +71,6 @@ MUTANTS = (
         "the-member-goes-before-its-clients",
         "A member removes itself in the round that announces its termination, while clients still use it.",
         "tests/decide/test_draining.py",
-        replaces("let_clients_go_first", "draining_for and ...", "..."),
+        replaces("drain_clients", "draining_for and ...", "..."),
     ),
 )

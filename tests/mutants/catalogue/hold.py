@@ -13,7 +13,7 @@ MUTANTS = (
         "a-hold-is-only-shown",
         "Actions that a hold forbids are carried out.",
         "test_nothing_is_done_while_held_and_all_of_it_when_released",
-        returns("in_spite_of", "next(decisions)"),
+        returns("first_allowed", "next(decisions)"),
         sets("_check_hold", "the_cluster_is_not_on_hold", "True"),
     ),
     Mutant(

@@ -7,13 +7,13 @@ MUTANTS = (
         "a-hook-is-not-kept",
         "No heartbeat is sent, so work that takes longer than the hook's timeout is cut off.",
         "tests/decide/test_leaving.py",
-        replaces("keep_the_hook", "_was_just_tried(...)", "s.leaving or _was_just_tried(...)"),
+        replaces("send_hook_heartbeat", "_was_just_tried(...)", "s.leaving or _was_just_tried(...)"),
     ),
     Mutant(
         "a-new-agent-takes-its-time-with-the-hook",
         "An agent that restarts just before a heartbeat is due lets a short hook time out.",
         "tests/decide/test_leaving.py",
-        replaces("keep_the_hook", "FIRST_HEARTBEAT", "HEARTBEAT_EVERY"),
+        replaces("send_hook_heartbeat", "FIRST_HEARTBEAT", "HEARTBEAT_EVERY"),
     ),
     Mutant(
         "a-lost-heartbeat-comes-first",
@@ -48,13 +48,13 @@ MUTANTS = (
         "a-learner-that-is-behind-has-arrived",
         "An instance refresh terminates the next voter while the new learner has no data yet.",
         "tests/decide/test_leaving.py",
-        always("arrive", "_is_in_sync"),
+        always("complete_launch", "_is_in_sync"),
     ),
     Mutant(
         "a-learner-is-let-in-before-it-votes",
         "An instance refresh terminates the next voter before the new learner is promoted.",
         "tests/decide/test_leaving.py",
-        always("arrive", "_is_known_standby"),
+        always("complete_launch", "_is_known_standby"),
     ),
     Mutant(
         "a-spare-keeps-everybody-out",
@@ -90,12 +90,12 @@ MUTANTS = (
         "a-warm-pools-hook-is-not-completed",
         "Auto Scaling abandons every instance that is launched into the warm pool.",
         "test_what_waits_in_a_warm_pool_is_no_member_until_it_is_wanted",
-        replaces("arrive", "not s.holds_data", "s.holds_data"),
+        replaces("complete_launch", "not s.holds_data", "s.holds_data"),
     ),
     Mutant(
         "protection-is-never-released",
         "Scale-in protection is never removed, so the group cannot scale in.",
         "tests/simulation/test_protecting.py",
-        replaces("protect_while_it_is_needed", "wanted is None", "wanted is None or protected"),
+        replaces("update_protection", "wanted is None", "wanted is None or protected"),
     ),
 )

@@ -14,14 +14,14 @@ MUTANTS = (
         "a-foreign-disk-starts",
         "Copied disks run a second cluster in another region.",
         "tests/decide/test_locating.py",
-        replaces("refuse_a_foreign_bucket", "s.leaving and not s.holds_data", "s.leaving or s.holds_data"),
+        replaces("alert_on_foreign_bucket", "s.leaving and not s.holds_data", "s.leaving or s.holds_data"),
     ),
     Mutant(
         "a-shared-bucket-alerts-for-ever",
         "The alert about a shared bucket goes on after the copy has stopped using it.",
         "tests/decide/test_locating.py",
         replaces(
-            "warn_of_a_shared_bucket", "foreign_agents(...)", "[each.report for each in s.memory.foreign_reports]"
+            "alert_on_shared_bucket", "foreign_agents(...)", "[each.report for each in s.memory.foreign_reports]"
         ),
     ),
     Mutant(
@@ -34,7 +34,7 @@ MUTANTS = (
         "a-copy-is-a-moved-volume",
         "A second etcd starts from a cloned disk, under the ID of a running member.",
         "test_a_clone_joins_as_a_new_member_and_the_original_stays",
-        returns("check_a_disk_from_elsewhere", "None"),
+        returns("check_copied_disk", "None"),
         returns("_may_be_a_copy", "False"),
     ),
 )

@@ -28,7 +28,7 @@ MUTANTS = (
         "defragmented-all-day",
         "A database that fragments again at once keeps its member blocked.",
         "tests/decide/test_maintaining.py",
-        replaces("defragment", "... < DEFRAGMENTED_LATELY", "s.o.now < last"),
+        replaces("defragment", "... < MIN_DEFRAGMENT_INTERVAL", "s.o.now < last"),
     ),
     Mutant(
         "history-goes-nowhere",
@@ -41,7 +41,7 @@ MUTANTS = (
         "room-is-made-unasked",
         "History that the operator wanted to keep is compacted.",
         "test_a_full_database_calls_a_human_or_is_made_room_in",
-        always("make_room", "nospace"),
+        always("handle_full_database", "nospace"),
     ),
     Mutant(
         "disarmed-while-full",
@@ -53,13 +53,13 @@ MUTANTS = (
         "a-full-database-stays-full",
         "A restored cluster keeps the alarm of a former member, and refuses every write.",
         "test_a_full_database_that_was_restored_accepts_writes_again",
-        returns("clear_an_inherited_alarm", "None"),
+        returns("clear_inherited_alarm", "None"),
     ),
     Mutant(
         "a-members-own-alarm-is-taken-back",
         "A member whose database is full accepts writes until its disk is full too.",
         "tests/decide/test_settling.py",
-        always("clear_an_inherited_alarm", "find(...) is None"),
+        always("clear_inherited_alarm", "find(...) is None"),
         sets("_check_disarm", "the_alarmed_member_is_gone_or_space_was_freed", "True"),
     ),
 )

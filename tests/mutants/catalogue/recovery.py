@@ -72,7 +72,7 @@ MUTANTS = (
         "a-fast-clock-names-the-newest",
         "An older snapshot of the same revision wins over the last voter's, because a clock was ahead.",
         "test_an_idle_fleet_whose_clocks_were_ahead_goes_to_zero_as_soon",
-        replaces("in_history", "-listed.age_seconds", "0.0"),
+        replaces("history_order", "-listed.age_seconds", "0.0"),
     ),
     Mutant(
         "revisions-of-two-generations-are-compared",
@@ -84,13 +84,13 @@ MUTANTS = (
         "a-file-that-was-given-up-is-restored",
         "A file that an operator imported and then abandoned is restored once all snapshots are gone.",
         "tests/face/test_recover.py",
-        always("is_of_its_past", "ELSEWHERE"),
+        always("is_in_history", "IMPORTED_GENERATION"),
     ),
     Mutant(
         "what-the-fenced-wrote-on-is-our-past",
         "A replaced generation kept writing for a moment, and its snapshot replaces the new one's data.",
         "tests/decide/test_recovering.py tests/decide/test_seeding.py",
-        replaces("is_of_its_past", "name <= source", "name.generation <= source.generation"),
+        replaces("is_in_history", "name <= source", "name.generation <= source.generation"),
     ),
     Mutant(
         "etcd-restarts-in-the-middle-of-its-rescue",
@@ -102,7 +102,7 @@ MUTANTS = (
         "a-copy-is-not-waited-for",
         "Copying a raft log takes longer than the proof is remembered, and its etcd is started again.",
         "tests/decide/test_recovering.py",
-        replaces("await_the_copy", "not isinstance(..., RescueLog)", "s.holds_data"),
+        replaces("await_log_rescue", "not isinstance(..., RescueLog)", "s.holds_data"),
     ),
     Mutant(
         "a-log-is-copied-while-it-is-written",
@@ -142,7 +142,7 @@ MUTANTS = (
         "claims-of-the-moved-stay",
         "An initial member whose address changed before its start keeps its claim, and is waited for for ever.",
         "test_founders_that_moved_right_after_their_claim_let_go_of_it",
-        replaces("give_up_a_seat", "_invalidate_claim(...)", "None"),
+        replaces("give_up_initial_slot", "_invalidate_claim(...)", "None"),
     ),
     Mutant(
         "a-full-disk-is-waited-for",

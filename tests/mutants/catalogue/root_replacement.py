@@ -7,13 +7,13 @@ MUTANTS = (
         "a-new-root-volume-costs-the-member",
         "An etcd exits twice before its root volume is replaced, and is removed although the reboot may help.",
         "tests/decide/test_replacing.py",
-        never("situate", "only_reboots"),
+        never("build_situation", "only_reboots"),
     ),
     Mutant(
         "a-leader-reboots-with-its-lead",
         "Writes wait for an election each time the leader's root volume is replaced.",
         "tests/decide/test_replacing.py",
-        replaces("_next_step", "s.o.beside_the_leader and ...", "s.o.beside_the_leader and not ..."),
+        replaces("_next_step", "s.o.local_is_leader and ...", "s.o.local_is_leader and not ..."),
     ),
     Mutant(
         "two-voters-reboot-at-once",
@@ -32,7 +32,7 @@ MUTANTS = (
         "no-snapshots-while-a-root-volume-waits",
         "No snapshot is taken during a wait that can last hours.",
         "tests/decide/test_replacing.py",
-        replaces("let_the_root_volume_go", "backed_up_meanwhile(s, ...)", "..."),
+        replaces("allow_root_replacement", "snapshot_while_waiting(s, ...)", "..."),
     ),
     Mutant(
         "data-on-the-root-volume-is-taken-to-stay",
@@ -44,7 +44,7 @@ MUTANTS = (
         "imds-alone-removes-a-member",
         "IMDS says `Terminated` for a root volume replacement, AWS does not answer, and the member is removed.",
         "tests/decide/test_leaving.py",
-        replaces("_is_unconfirmed", "CONFIRMATION_TIMEOUT", "NOTICE * 0"),
+        replaces("_is_unconfirmed", "CONFIRMATION_TIMEOUT", "LONGEST_NOTICE * 0"),
     ),
     Mutant(
         "any-listing-confirms-an-end",
@@ -56,12 +56,12 @@ MUTANTS = (
         "an-old-answer-of-imds-ends-what-arrives",
         "A member is back with a new root volume, IMDS still says `Terminated`, and the member is removed.",
         "tests/decide/test_course.py",
-        replaces("as_its_group_says", "... is Course.ARRIVING", "... is None"),
+        replaces("with_lifecycle_from_group", "... is LifecyclePhase.LAUNCHING", "... is None"),
     ),
     Mutant(
         "a-follower-never-looks-at-its-group",
         "IMDS says `InService` while a root volume replacement waits, and the hook times out.",
         "tests/decide/test_course.py",
-        replaces("must_ask_its_group", "not is_settled(...)", "is_settled(...)"),
+        replaces("must_read_own_group", "not is_settled(...)", "is_settled(...)"),
     ),
 )

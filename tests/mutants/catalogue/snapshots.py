@@ -7,7 +7,7 @@ MUTANTS = (
         "all-take-snapshots",
         "Every member uploads the whole database at every interval.",
         "test_one_member_takes_them_and_never_the_leader",
-        replaces("turn_of", "index(...)", "0"),
+        replaces("snapshot_turn", "index(...)", "0"),
     ),
     Mutant(
         "all-take-one-after-a-rest",
@@ -25,7 +25,7 @@ MUTANTS = (
         "uploads-that-broke-off-count",
         "Data without a manifest counts as the newest snapshot, which delays the next one.",
         "tests/decide/test_snapshotting.py",
-        replaces("_usable", "standing(...)", "..."),
+        replaces("_usable", "not_undone(...)", "..."),
     ),
     Mutant(
         "a-failed-snapshot-is-tried-again-at-once",
@@ -37,7 +37,7 @@ MUTANTS = (
         "a-restart-is-a-drill",
         "Every start of an agent downloads the whole database for a restore test.",
         "tests/decide/test_snapshotting.py",
-        replaces("snapshots.drill", "... < every", "... < s.policy.snapshot_interval"),
+        replaces("run_restore_test", "... < every", "... < s.policy.snapshot_interval"),
     ),
     Mutant(
         "the-heads-seed-expires",
@@ -59,7 +59,7 @@ MUTANTS = (
         "tests/decide/test_archiving.py",
         replaces(
             "best_snapshot",
-            "(each for each in standing(listed) if ...)",
+            "(each for each in not_undone(listed) if ...)",
             "(each for each in listed if each.usable and not each.archived and ...)",
         ),
     ),
@@ -85,7 +85,7 @@ MUTANTS = (
         "a-rollback-waits-for-the-interval",
         "No snapshot follows a rollback of the disks, so a recovery soon after restores the undone state.",
         "tests/decide/test_rollback.py",
-        never("looks_put_back", "lacks_revisions", "is_ahead"),
+        never("looks_rolled_back", "lacks_revisions", "is_ahead"),
     ),
     Mutant(
         "one-clock-undoes-a-snapshot",

@@ -7,23 +7,23 @@ MUTANTS = (
         "an-unread-head-is-none",
         "All instances reboot while S3 is down. The bucket seems empty, so no etcd starts.",
         "test_all_rebooted_while_a_neighbour_is_down_start_in_place",
-        replaces("_head", "return ask(...)", "head = ask(...); return None if isinstance(head, Unknown) else head"),
+        replaces("_head", "return try_read(...)", "head = try_read(...); return None if isinstance(head, Unknown) else head"),
     ),
     Mutant(
         "an-unread-head-is-a-newer-one",
         "S3 fails, and every running etcd is stopped and its data quarantined.",
         WALKS,
         replaces(
-            "fence_an_older_generation",
+            "fence_older_generation",
             "not isinstance(head, GenerationRecord)",
             'head is None or "not-asked" in str(head)',
         ),
         replaces(
-            "fence_an_older_generation",
+            "fence_older_generation",
             "... >= head.generation",
             "isinstance(head, GenerationRecord) and ... >= head.generation",
         ),
-        replaces("fence_an_older_generation", "why = ...", "why = 'another generation exists'"),
+        replaces("fence_older_generation", "why = ...", "why = 'another generation exists'"),
         replaces(
             "_check_fence",
             "isinstance(o.head, GenerationRecord) and ...",
@@ -54,11 +54,11 @@ MUTANTS = (
         WALKS,
         replaces(
             "observe._fleet",
-            "return ask(...)",
-            "fleet = ask(...); return Fleet((), ()) if isinstance(fleet, Unknown) else fleet",
+            "return try_read(...)",
+            "fleet = try_read(...); return Fleet((), ()) if isinstance(fleet, Unknown) else fleet",
         ),
         replaces(
-            "Situation.proof_of_end", "if fleet.find(...) is None: ...", "if not fleet.instances: return 'not listed'"
+            "Situation.proof_of_termination", "if fleet.find(...) is None: ...", "if not fleet.instances: return 'not listed'"
         ),
         replaces(
             "_is_dead",

@@ -50,19 +50,19 @@ MUTANTS = (
         "who-leaves-is-kept-by-its-version",
         "A terminating member fails the version check, and its hook waits for an operator.",
         "tests/decide/test_upgrading.py",
-        never("check_a_restart", "leaving"),
+        never("check_restart_version", "leaving"),
     ),
     Mutant(
         "a-newcomer-is-checked-too-late",
         "An instance that cannot join still removes its old member and prepares its disk for a new one.",
         "tests/decide/test_upgrading.py",
-        replaces("check_a_newcomer", "holds_data", "s.identity is None"),
+        replaces("check_join_version", "holds_data", "s.identity is None"),
     ),
     Mutant(
         "a-bad-version-forms-a-cluster",
         "A cluster forms on etcd 3.6.2, and can never replace a member.",
         "tests/decide/test_upgrading.py",
-        returns("check_the_first_cluster", "None"),
+        returns("check_initial_version", "None"),
     ),
     Mutant(
         "a-downgrade-stops-healing",
@@ -81,6 +81,6 @@ MUTANTS = (
         "a-reboot-skips-the-version-check",
         "A rebooted agent does not look for the quorum, and so starts any version of etcd.",
         "test_a_reboot_into_a_bad_version_is_checked_where_no_initial_member_is_left",
-        never("_restarts_in_place", "changes_the_version"),
+        never("_restarts_in_place", "changes_version"),
     ),
 )
