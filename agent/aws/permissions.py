@@ -318,7 +318,7 @@ class Scope:
 
 
 def policy(scope: Scope) -> dict[str, Any]:
-    """Return the instance role's policy: the statements that this configuration needs, in the order of `PERMISSIONS`."""
+    """Return the instance role's policy: the statements that these settings need, in the order of `PERMISSIONS`."""
     return {
         "Version": "2012-10-17",
         "Statement": [statement(each, scope) for each in PERMISSIONS if scope.has(each.only)],

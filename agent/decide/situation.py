@@ -168,8 +168,8 @@ class Situation:
         Only EC2's answer of this round counts. Each of these is a proof:
         - The instance is shutting down or terminated.
         - Its Auto Scaling group reports that it terminated the instance.
-        - EC2 has not known the instance for `UNKNOWN_FOR`, and the member is older than `TERMINATED_LISTED_FOR`. That excludes an
-          instance too new to be listed (AWS lists a terminated one for "usually less than an hour").
+        - EC2 has not known the instance for `UNKNOWN_FOR`, and the member is older than `TERMINATED_LISTED_FOR`. That
+          excludes an instance too new to be listed (AWS lists a terminated one for "usually less than an hour").
 
         Unless the instance is shutting down, a member that answers is alive: its volume may have moved. A listing that
         lacks this instance comes from the wrong account or region. Without a listing, because a zone is impaired, only

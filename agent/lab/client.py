@@ -293,7 +293,7 @@ class Lab:
         return int(self._call("DELETE", f"/lab/faults/{fault_id}" if fault_id else "/lab/faults")["ended"])
 
     @contextmanager
-    def weather(self, **fault: Any) -> Iterator[str]:
+    def injecting(self, **fault: Any) -> Iterator[str]:
         """Inject a fault for the duration of a `with` block."""
         fault_id = self.fault(**fault)
         try:

@@ -30,7 +30,7 @@ PHASES: Mapping[str, LifecyclePhase] = {
     "Terminating": LifecyclePhase.TERMINATING,
     "Terminating:Wait": LifecyclePhase.TERMINATING,
     "Terminating:Proceed": LifecyclePhase.TERMINATING,
-    "Terminating:Retained": LifecyclePhase.TERMINATING,  # its hook was abandoned; it stays until an operator terminates it
+    "Terminating:Retained": LifecyclePhase.TERMINATING,  # its hook was abandoned; an operator must terminate it
     "Terminated": LifecyclePhase.TERMINATING,
     "Detaching": LifecyclePhase.IN_SERVICE,
     "Detached": LifecyclePhase.IN_SERVICE,

@@ -7,7 +7,8 @@ The proof needs no clock: list the snapshots, make a linearizable read, then ask
 snapshot with a higher revision holds writes that the cluster no longer has. The snapshot task stores the current state
 and then marks such snapshots as undone. Among the rest, the highest revision is the newest again.
 
-Marking may be interrupted. So a snapshot stays due while `above_revision` finds any, even those that `not_undone` omits.
+Marking may be interrupted. So a snapshot stays due while `above_revision` finds any, even those that `not_undone`
+omits.
 """
 
 from __future__ import annotations

@@ -159,7 +159,7 @@ class Scene:
         self.note(f"weather {faults}")
         with ExitStack() as stack:
             for fault in faults:
-                stack.enter_context(self.lab.weather(**fault))
+                stack.enter_context(self.lab.injecting(**fault))
             yield
         self.note("fair weather")
 

@@ -44,9 +44,9 @@ class Told(Aws):
         self.answers = answers
         self.heard: list[str] = []
 
-    def call(self, asked: ApiCall, **parameters: Any) -> Mapping[str, Any]:
-        self.heard.append(asked.operation)
-        answer = self.answers[asked.operation]
+    def call(self, request: ApiCall, **parameters: Any) -> Mapping[str, Any]:
+        self.heard.append(request.operation)
+        answer = self.answers[request.operation]
         if isinstance(answer, Exception):
             raise answer
         return answer(parameters) if callable(answer) else answer

@@ -157,7 +157,7 @@ def test_a_deep_membership_change_is_damage() -> None:
     change = encode_ints(0, 0, 7) + b"\x22" + encode_varint(50_000) + b"[" * 50_000
     entry = encode_ints(1, 1, 1) + b"\x22" + encode_varint(len(change)) + change
     with pytest.raises(Damage, match="limit of 32 levels"):
-        etcd_records.parsed(etcd_records.framed(etcd_records.ENTRY, entry, 0), "0.wal", last=True)
+        etcd_records.parse_segment(etcd_records.encode_record(etcd_records.ENTRY, entry, 0), "0.wal", last=True)
 
 
 def test_a_long_fact_is_cut_after_its_secrets_are_hidden() -> None:

@@ -224,22 +224,22 @@ class Told(Aws):
         self.answer = answer
         self.heard: list[tuple[str, Mapping[str, Any]]] = []
 
-    def call(self, asked: ApiCall, **parameters: Any) -> Mapping[str, Any]:
-        self.heard.append((asked.operation, parameters))
-        return self.answer(asked, parameters)
+    def call(self, request: ApiCall, **parameters: Any) -> Mapping[str, Any]:
+        self.heard.append((request.operation, parameters))
+        return self.answer(request, parameters)
 
 
-def as_aws(asked: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
+def as_aws(request: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
     """Everything is allowed, and nothing of what the doctor names is there."""
-    match asked.operation:
+    match request.operation:
         case "PutObject" if "IfNoneMatch" in parameters:
             raise AlreadyExists("412")
         case "PutObject" | "AbortMultipartUpload":
             raise NotFound("404")
         case "CompleteLifecycleAction" | "RecordLifecycleActionHeartbeat" | "SetInstanceProtection":
-            raise Refused(f"{asked}: ValidationError No active Lifecycle Action found", UnknownReason.OURS)
+            raise Refused(f"{request}: ValidationError No active Lifecycle Action found", UnknownReason.OURS)
         case "DeregisterTargets":
-            raise Refused(f"{asked}: InvalidTarget", UnknownReason.OURS)
+            raise Refused(f"{request}: InvalidTarget", UnknownReason.OURS)
         case "GetObject":
             return {"Body": b"{}"}
         case "ListObjectsV2":
@@ -311,10 +311,10 @@ def test_a_store_that_may_ignore_conditions_is_written_to_by_none(precondition: 
 
 
 def test_a_denial_is_told_apart_from_trouble() -> None:
-    def denied(asked: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
-        raise Refused(f"{asked} was denied")
+    def denied(request: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
+        raise Refused(f"{request} was denied")
 
-    def throttled(asked: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
+    def throttled(request: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
         raise Unavailable(UnknownReason.THROTTLED, "slow down")
 
     def why(outcome: Outcome | Unknown) -> UnknownReason | None:
@@ -336,10 +336,10 @@ def test_a_denial_is_told_apart_from_trouble() -> None:
 
 @pytest.mark.parametrize(("denied", "missing"), [("GetObject", "ReadObjects"), ("PutObject", "WriteOnce")])
 def test_a_probe_that_may_not_be_read_says_nothing_of_who_may_write_it(denied: str, missing: str) -> None:
-    def answer(asked: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
-        if asked.operation == denied:
-            raise Refused(f"{asked} was denied")
-        return as_aws(asked, parameters)
+    def answer(request: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
+        if request.operation == denied:
+            raise Refused(f"{request} was denied")
+        return as_aws(request, parameters)
 
     outcomes = tried(Told(answer), DENIED)
     assert {sid for sid, outcome in outcomes.items() if isinstance(outcome, Unknown)} == {missing}
@@ -354,8 +354,8 @@ def test_a_probe_that_may_not_be_read_says_nothing_of_who_may_write_it(denied: s
     ],
 )
 def test_the_probe_is_written_with_its_own_bytes(put: Exception | None, expected: Precondition) -> None:
-    def answer(asked: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
-        if asked.operation == "GetObject":
+    def answer(request: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
+        if request.operation == "GetObject":
             return {"Body": b'{"probe": 1}\n'}
         assert parameters["Body"] == b'{"probe": 1}\n'
         if put is not None:
@@ -366,15 +366,15 @@ def test_the_probe_is_written_with_its_own_bytes(put: Exception | None, expected
 
 
 def test_without_a_probe_nothing_is_written() -> None:
-    def answer(asked: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
-        assert asked.operation == "GetObject"
+    def answer(request: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
+        assert request.operation == "GetObject"
         raise NotFound("404")
 
     assert looking.precondition(Objects(Told(answer), "acme", "etcd", "prod")) is Precondition.UNTRIED
 
 
 def test_rules_that_are_not_there_are_none() -> None:
-    def answer(asked: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
+    def answer(request: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
         raise NotFound("404")
 
     seen = looking.bucket(Objects(Told(answer), "acme", "etcd", "prod"))

@@ -232,7 +232,7 @@ def test_commands_without_imds_are_one_line(command: str, calm: Lab) -> None:
 
 def test_plan_with_aws_down_says_what_is_unknown(calm: Lab) -> None:
     asker = the_leader(calm)
-    with calm.weather(status=403):
+    with calm.injecting(status=403):
         done = on(asker, "plan")
         assert done.returncode == 0
         assert "unknown" in done.stdout

@@ -57,7 +57,7 @@ def as_instance(lab: Lab, instance_id: str) -> Any:
 def test_an_error_is_worded_as_its_service_words_it(
     cloud: Lab, service: str, call: str, fault: dict[str, Any], code: str
 ) -> None:
-    with cloud.weather(service=service, **fault):
+    with cloud.injecting(service=service, **fault):
         assert failure(getattr(cloud.aws(service), call)) == (code, fault["status"])
     getattr(cloud.aws(service), call)()
 
@@ -93,7 +93,7 @@ def test_a_call_can_hang_and_is_released_when_the_weather_clears(cloud: Lab) -> 
 
 
 def test_a_call_can_be_slow(cloud: Lab) -> None:
-    with cloud.weather(service="ec2", delay_s=0.7):
+    with cloud.injecting(service="ec2", delay_s=0.7):
         began = time.monotonic()
         cloud.aws("ec2").describe_instances()
     assert time.monotonic() - began > 0.7
@@ -101,10 +101,10 @@ def test_a_call_can_be_slow(cloud: Lab) -> None:
 
 def test_a_listing_can_be_empty_or_partial(cloud: Lab) -> None:
     first, second = launch(cloud, 2)
-    with cloud.weather(service="ec2", operation="DescribeInstances", drop=[first]):
+    with cloud.injecting(service="ec2", operation="DescribeInstances", drop=[first]):
         assert first not in listed(cloud)
         assert second in listed(cloud)
-    with cloud.weather(operation="Describe*", empty=True):
+    with cloud.injecting(operation="Describe*", empty=True):
         assert listed(cloud) == []
         assert cloud.aws("autoscaling").describe_auto_scaling_groups()["AutoScalingGroups"] == []
     assert {first, second} <= set(listed(cloud))
@@ -114,17 +114,17 @@ def test_an_object_can_be_missing_from_one_listing(cloud: Lab) -> None:
     s3 = cloud.aws("s3")
     for key in ("part/a", "part/b"):
         s3.put_object(Bucket=BUCKET, Key=key, Body=b"")
-    with cloud.weather(service="s3", operation="ListObjectsV2", drop=["part/a"]):
+    with cloud.injecting(service="s3", operation="ListObjectsV2", drop=["part/a"]):
         found = s3.list_objects_v2(Bucket=BUCKET, Prefix="part/")["Contents"]
         assert [one["Key"] for one in found] == ["part/b"]
-    with cloud.weather(service="s3", operation="ListObjectsV2", empty=True):
+    with cloud.injecting(service="s3", operation="ListObjectsV2", empty=True):
         assert "Contents" not in s3.list_objects_v2(Bucket=BUCKET, Prefix="part/")
 
 
 def test_a_listing_can_be_old(cloud: Lab) -> None:
     before = launch(cloud, 1)
     assert set(before) <= set(listed(cloud))
-    with cloud.weather(service="ec2", operation="DescribeInstances", stale=True):
+    with cloud.injecting(service="ec2", operation="DescribeInstances", stale=True):
         (newcomer,) = set(launch(cloud, 2)) - set(before)
         assert newcomer not in listed(cloud)
     assert newcomer in listed(cloud)
@@ -140,14 +140,14 @@ def test_an_unfinished_upload_is_as_old_as_it_is_and_can_be_older(cloud: Lab) ->
         return datetime.now(UTC) - begun_at
 
     assert age() < timedelta(seconds=10)
-    with cloud.weather(service="s3", aged_s=86400):
+    with cloud.injecting(service="s3", aged_s=86400):
         assert timedelta(days=1) < age() < timedelta(days=1, seconds=10)
 
 
 def test_a_fault_can_mean_one_instance(cloud: Lab) -> None:
     first, second = launch(cloud, 2)
     clients = {instance_id: as_instance(cloud, instance_id) for instance_id in (first, second)}
-    with cloud.weather(service="ec2", status=503, caller=first):
+    with cloud.injecting(service="ec2", status=503, caller=first):
         assert failure(clients[first].describe_instances)[1] == 503
         clients[second].describe_instances()
         cloud.aws("ec2").describe_instances()
@@ -157,7 +157,7 @@ def test_every_call_is_logged_with_its_caller_and_its_fate(cloud: Lab) -> None:
     (instance,) = launch(cloud, 1)
     asking = as_instance(cloud, instance)
     since = cloud.last_call()
-    with cloud.weather(service="ec2", status=503, times=1) as fault:
+    with cloud.injecting(service="ec2", status=503, times=1) as fault:
         failure(asking.describe_instances)
     asking.describe_instances()
     calls = [(call["operation"], call["caller"], call["status"], call["fault"]) for call in cloud.calls(since)]

@@ -59,7 +59,7 @@ def test_a_voter_whose_agent_ends_after_a_step_goes_on(
     leaves, since = the_leader(lab), {each.id: log_size(each) for each in lab.instances()}
     with Writer(lab) as writer:
         silence = {"service": "autoscaling", "operation": "CompleteLifecycleAction", "caller": leaves.id}
-        with lab.weather(**silence, hang=True, times=OFTEN) as fault:
+        with lab.injecting(**silence, hang=True, times=OFTEN) as fault:
             let_go(lab, leaves)
             ends = wait_until(lambda: who_is_at(lab, deed, since, fault), 60, deed, every_s=0.01)
             assert ends is not None

@@ -162,7 +162,7 @@ def test_a_hook_that_is_completed_twice_is_no_error_and_the_other_hook_is_comple
             lab.fault(**completes, caller=leaves.id, status=500, after=True, times=1)
             let_go(lab, leaves)
         else:
-            with lab.weather(**completes, caller=leaves.id, status=500):
+            with lab.injecting(**completes, caller=leaves.id, status=500):
                 let_go(lab, leaves)
                 wait_until(lambda: lab.instance(leaves.id).lifecycle == "Terminating:Wait", 20, "the hooks to wait")
                 which = {**group, "LifecycleHookName": "terminating", "InstanceId": leaves.id}
@@ -189,7 +189,7 @@ def test_an_instance_that_never_joined_is_let_go_at_once(make_lab: MakeLab) -> N
     lab = lab_with_hooks(make_lab)
     before = {each.id for each in lab.instances()}
     with Writer(lab) as writer:
-        with lab.weather(service="s3"):  # it can join nothing, and founds nothing
+        with lab.injecting(service="s3"):  # it can join nothing, and founds nothing
             lab.scale(4)
             newcomer = wait_until(
                 lambda: next((each for each in lab.instances() if each.id not in before and each.agent_starts), None),
@@ -216,7 +216,7 @@ def test_a_survivor_of_a_lost_quorum_is_kept_until_its_rescue_is_in_the_bucket(
     with under_load(lab) as load:
         load.grows(100)
         terminate_for_good(lab, found.leader, found.other)
-        with lab.weather(service="s3", operation="PutObject", match=".db.zst", times=1_000_000, **trouble):
+        with lab.injecting(service="s3", operation="PutObject", match=".db.zst", times=1_000_000, **trouble):
             let_go(lab, survivor)
             time.sleep(SHORTEST_HOOK_S * 1.3)
             assert not is_gone(lab, survivor), "what it holds is nowhere else"

@@ -254,7 +254,7 @@ def test_a_replacement_joins_with_certificates_of_its_own(three: Lab, tmp_path: 
 
 def test_an_agent_without_parameter_store_goes_on_with_what_it_has(three: Lab, tmp_path: Path) -> None:
     client = issue(three, tmp_path / "client")
-    with three.weather(service="ssm", status=500):
+    with three.injecting(service="ssm", status=500):
         for each in three.instances():
             three.kill_agent(each.id)
         time.sleep(2)

@@ -81,7 +81,7 @@ def lose_everything(lab: Lab) -> set[str]:
 @contextmanager
 def before_everything_is_lost(lab: Lab) -> Iterator[None]:
     """No agent lists what is forged in the block: a serving member would mark a higher revision as undone."""
-    with lab.weather(service="s3", operation="ListObjectsV2", match="/snapshots/", status=403):
+    with lab.injecting(service="s3", operation="ListObjectsV2", match="/snapshots/", status=403):
         yield
         gone = lose_everything(lab)
         wait_until(lambda: not any(map(etcd_pids, gone)), 30, "the old members have ended")
@@ -116,7 +116,7 @@ def assert_everywhere(lab: Lab, key: str, value: str) -> None:
 def test_while_the_bucket_is_down_nothing_is_invented_and_recovery_starts_when_it_is_back(fleet: Lab) -> None:
     generation = Shelf(fleet).head()
     newest = saved(fleet, "story", "down")
-    with fleet.weather(service="s3", status=503):
+    with fleet.injecting(service="s3", status=503):
         gone = lose_everything(fleet)
         wait_until(lambda: replacements_run(fleet, gone), 30, "three replacements")
         since = fleet.last_call()
@@ -162,7 +162,7 @@ def test_a_snapshot_that_nobody_may_read_just_now_is_waited_for_and_never_called
     shelf = Shelf(fleet)
     generation = shelf.head()
     newest, began = saved(fleet, "story", "denied"), datetime.now(UTC)
-    with fleet.weather(service="s3", operation="GetObject", match=".db.zst", status=403):
+    with fleet.injecting(service="s3", operation="GetObject", match=".db.zst", status=403):
         lose_everything(fleet)
         line = wait_until(lambda: lines_about(fleet, "s3:GetObject on", began), 40, "a line about the denied call")[0]
         assert f'"Resource":"arn:aws:s3:::{shelf.bucket}/{shelf.root}*"' in line["detail"]
@@ -179,7 +179,7 @@ def test_a_log_that_cannot_be_uploaded_just_now_is_waited_for_and_never_given_up
     saved(fleet, "story", "in the snapshot")
     survivor, *others = fleet.instances()
     began, since = datetime.now(UTC), log_size(survivor)
-    with fleet.weather(service="s3", operation="PutObject", match="/snapshots/", status=403):
+    with fleet.injecting(service="s3", operation="PutObject", match="/snapshots/", status=403):
         assert members.put(survivor.address, "story", "in the log") is not None
         terminate_for_good(fleet, *others)
         wait_until(lambda: rescues(survivor, since), 40, "a try to rescue the log")

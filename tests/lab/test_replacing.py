@@ -113,7 +113,7 @@ def test_a_silent_member_is_removed_only_once_ec2_says_that_its_instance_is_gone
     lab = three
     dead = followers(lab)[0]
     with Watch(lab) as watch, Writer(lab) as writer:
-        with lab.weather(service="ec2", operation="DescribeInstances", stale=True):
+        with lab.injecting(service="ec2", operation="DescribeInstances", stale=True):
             terminated_at = datetime.now(UTC)
             lab.terminate(dead.id)
             stays(lambda: dead.id in (voters(lab) or {dead.id}), 8, "the dead is a member while EC2 says that it runs")
@@ -232,7 +232,7 @@ def test_a_silent_member_that_no_listing_shows_is_not_removed(three: Lab) -> Non
     away = followers(three)[0]
     with Writer(three) as writer:
         three.freeze(away.id)
-        with three.weather(drop=[away.id]):
+        with three.injecting(drop=[away.id]):
             stays_a_member(three, away)
         three.thaw(away.id)
         wait_kept_whole(three, 3)
@@ -247,7 +247,7 @@ def test_a_silent_member_that_one_listing_does_not_show_is_not_removed(operation
     before = kept(three)
     away = followers(three)[0]
     three.freeze(away.id)
-    with three.weather(operation=operation, drop=[away.id]):
+    with three.injecting(operation=operation, drop=[away.id]):
         stays_a_member(three, away, for_s=WAIT_S / 2)
     three.thaw(away.id)
     wait_kept_whole(three, 3)

@@ -142,7 +142,7 @@ def test_denied_is_a_line_that_names_the_statement_and_nothing_goes_while_nothin
     shelf = Shelf(three)
     began, before = datetime.now(UTC), shelf.keys("snapshots/")
     since = three.last_call()
-    with Writer(three) as writer, three.weather(service="s3", operation="PutObject", match="/snapshots/", status=403):
+    with Writer(three) as writer, three.injecting(service="s3", operation="PutObject", match="/snapshots/", status=403):
         wait_until(lambda: lines_about(three, "s3:PutObject", began), 3 * INTERVAL_S, "a line about the denied call")
         stays(lambda: shelf.keys("snapshots/") == before, 5, "what is there stays there, and nothing comes")
         assert not writer.failed
@@ -218,7 +218,7 @@ def test_an_upload_is_streamed_in_little_memory_and_without_a_file(big: Lab) -> 
     with Writer(big) as writer, ExitStack() as stack:
         largest = {each.id: stack.enter_context(largest_file(big, each.id)) for each in agents}
         memory = {each.id: stack.enter_context(peak_of(each.agent_pid or 0)) for each in agents}
-        stack.enter_context(big.weather(service="s3", operation="UploadPart", delay_s=0.5))
+        stack.enter_context(big.injecting(service="s3", operation="UploadPart", delay_s=0.5))
         taken = wait_until(lambda: taken_since(shelf, before), 3 * INTERVAL_S, "a snapshot of slow parts")
     assert all(each.size_bytes > MEGABYTES * 1_000_000 for each in taken)
     takers = {each.instance for each in taken}
@@ -234,7 +234,7 @@ def test_the_next_voter_takes_over_from_one_that_dies_half_way(big: Lab) -> None
     before = shelf.manifests()
     big.change(pace={"agent_restart_s": NEVER_S})
     with Writer(big) as writer:
-        with big.weather(service="s3", operation="UploadPart", delay_s=6):
+        with big.injecting(service="s3", operation="UploadPart", delay_s=6):
             taker, left = wait_uploading(shelf, since)
             big.kill_agent(taker)
             died = datetime.now(UTC)
@@ -244,7 +244,7 @@ def test_the_next_voter_takes_over_from_one_that_dies_half_way(big: Lab) -> None
     assert min(each.name.taken_at for each in taken) - died < timedelta(seconds=INTERVAL_S)
     wait_until(lambda: has_swept(big, since), 10, "a look at what was left behind")
     stays(lambda: left in unfinished(shelf), 2, "what is younger than a day, and may be under way")
-    with big.weather(**TWO_DAYS_LATER):
+    with big.injecting(**TWO_DAYS_LATER):
         wait_until(lambda: left not in unfinished(shelf), 6 * INTERVAL_S, "what was broken off to go")
     shelf.assert_all_that_counts_is_whole()
     assert not writer.failed
@@ -279,7 +279,7 @@ def test_a_bucket_that_refuses_again_and_again_never_has_a_manifest_without_its_
         big.clear_faults()
         before = shelf.manifests()
         wait_until(lambda: taken_since(shelf, before), 3 * INTERVAL_S, "a snapshot in fair weather")
-        with big.weather(**TWO_DAYS_LATER):
+        with big.injecting(**TWO_DAYS_LATER):
             wait_until(lambda: not shelf.uploads(), 2 * INTERVAL_S, "what was broken off to be swept")
     shelf.assert_all_that_counts_is_whole()
     assert not writer.failed

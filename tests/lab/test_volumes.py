@@ -35,7 +35,7 @@ def test_the_data_volume_is_new_encrypted_and_of_no_snapshot(cloud: Lab) -> None
     assert launched <= data["CreateTime"] <= attachment["AttachTime"]
     cloud.change(pace={"attaching_s": 0})
     wait_until(lambda: volumes(cloud, instance.id)[DATA]["Attachments"][0]["State"] == "attached", 60, "attached")
-    with cloud.weather(service="ec2", operation="DescribeVolumes", empty=True):
+    with cloud.injecting(service="ec2", operation="DescribeVolumes", empty=True):
         assert volumes(cloud, instance.id) == {}
 
 

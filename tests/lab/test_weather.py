@@ -83,7 +83,7 @@ def wait_met(lab: Lab, service: str, fault: dict[str, Any], ignorance: str, resu
     """Let it rain until an agent's metrics say that it got wet, and a few rounds longer."""
     calls = sample(lab, "aws_requests_total", service=service, result=result)
     blind = sample(lab, "unknown_reads_total", door=DOOR[service], ignorance=ignorance)
-    with lab.weather(service=service, **fault):
+    with lab.injecting(service=service, **fault):
         wait_until(
             lambda: (
                 sample(lab, "aws_requests_total", service=service, result=result) > calls
@@ -131,7 +131,7 @@ def test_an_empty_listing_of_instances_is_no_answer(healthy: Lab) -> None:
 def test_a_listing_without_the_asker_is_no_answer(healthy: Lab) -> None:
     asker = leader(healthy)
     assert asker is not None
-    with nothing_happens_to_etcd(healthy), healthy.weather(service="ec2", drop=[asker.id]):
+    with nothing_happens_to_etcd(healthy), healthy.injecting(service="ec2", drop=[asker.id]):
         blind = sample(healthy, "unknown_reads_total", door="ec2", ignorance="malformed")
         wait_until(
             lambda: sample(healthy, "unknown_reads_total", door="ec2", ignorance="malformed") > blind + 1,
@@ -144,7 +144,7 @@ def test_listings_without_the_others_remove_nobody(healthy: Lab) -> None:
     asker = leader(healthy)
     assert asker is not None
     others = [each.id for each in healthy.instances() if each.id != asker.id]
-    with nothing_happens_to_etcd(healthy), healthy.weather(drop=others):
+    with nothing_happens_to_etcd(healthy), healthy.injecting(drop=others):
         wait_asked(healthy, "ec2", "DescribeInstances", 6)
         wait_asked(healthy, "autoscaling", "DescribeAutoScalingGroups", 1)
 
@@ -153,7 +153,7 @@ def test_listings_without_the_others_remove_nobody(healthy: Lab) -> None:
 def test_an_empty_listing_of_groups_is_no_answer(healthy: Lab) -> None:
     with nothing_happens_to_etcd(healthy):
         blind = sample(healthy, "unknown_reads_total", door="ec2", ignorance="malformed")
-        with healthy.weather(service="autoscaling", empty=True):
+        with healthy.injecting(service="autoscaling", empty=True):
             wait_asked(healthy, "autoscaling", "DescribeAutoScalingGroups", 1)
             wait_until(
                 lambda: sample(healthy, "unknown_reads_total", door="ec2", ignorance="malformed") > blind,
@@ -165,7 +165,7 @@ def test_an_empty_listing_of_groups_is_no_answer(healthy: Lab) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("operation", ["DescribeInstances", "DescribeAutoScalingGroups"])
 def test_stale_answers_change_nothing(operation: str, healthy: Lab) -> None:
-    with nothing_happens_to_etcd(healthy), healthy.weather(operation=operation, stale=True):
+    with nothing_happens_to_etcd(healthy), healthy.injecting(operation=operation, stale=True):
         wait_asked(healthy, "ec2" if operation == "DescribeInstances" else "autoscaling", operation, 1)
 
 
@@ -176,7 +176,7 @@ def test_an_old_listing_in_which_the_others_still_boot_removes_nobody(healthy: L
     assert asker is not None
     others = [each.id for each in healthy.instances() if each.id != asker.id]
     absent, lagging = {"service": "autoscaling", "drop": others}, {"service": "ec2", "stale": True}
-    with nothing_happens_to_etcd(healthy), healthy.weather(**absent), healthy.weather(**lagging):
+    with nothing_happens_to_etcd(healthy), healthy.injecting(**absent), healthy.injecting(**lagging):
         wait_asked(healthy, "ec2", "DescribeInstances", 3)
 
 
@@ -202,7 +202,7 @@ def restart_agents(lab: Lab) -> None:
 def test_an_agent_that_starts_while_a_door_is_down_leaves_etcd_alone(
     service: str, fault: dict[str, Any], healthy: Lab
 ) -> None:
-    with nothing_happens_to_etcd(healthy), healthy.weather(service=service, **fault):
+    with nothing_happens_to_etcd(healthy), healthy.injecting(service=service, **fault):
         restart_agents(healthy)
         wait_until(
             lambda: all((agent_status(each) or {}).get("decision") for each in healthy.instances()),
@@ -213,7 +213,7 @@ def test_an_agent_that_starts_while_a_door_is_down_leaves_etcd_alone(
 
 
 def test_an_empty_listing_of_the_bucket_stops_nothing_and_calls_a_human(healthy: Lab) -> None:
-    with nothing_happens_to_etcd(healthy), healthy.weather(service="s3", empty=True):
+    with nothing_happens_to_etcd(healthy), healthy.injecting(service="s3", empty=True):
         restart_agents(healthy)
         wait_until(lambda: sample(healthy, "needs_human") == 3, 60, "every agent calls a human")
 

@@ -17,8 +17,8 @@ and all other volumes stay. If etcd's data is on the root volume, this is an ord
     voter, no data     -                                                  none: it starts or rejoins first
 
 So two voters are never down at once, however many instances the refresh replaces at a time. Waiting voters go in the
-order of their member IDs, the leader last. The fleet listing lags, so each voter first waits for `FLEET_READ_TIME`; by then they
-all know of each other. A cluster of one or two voters cannot write while one reboots.
+order of their member IDs, the leader last. The fleet listing lags, so each voter first waits for `FLEET_READ_TIME`; by
+then they all know of each other. A cluster of one or two voters cannot write while one reboots.
 """
 
 from __future__ import annotations

@@ -365,7 +365,8 @@ def wait_for_quorum(s: Situation) -> Decision | None:
         return wait(Blocker.STARTUP, f"the local etcd runs but does not answer yet: {s.o.local}")
     return alert_if_it_blocks_recovery(s) or wait(
         Blocker.QUORUM,
-        f"no quorum answers: {_describe_local_etcd(s.o.local)}; the member list is {s.o.membership}{describe_outage(s)}",
+        f"no quorum answers: {_describe_local_etcd(s.o.local)}; the member list is {s.o.membership}"
+        f"{describe_outage(s)}",
     )
 
 

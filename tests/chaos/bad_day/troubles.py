@@ -66,7 +66,7 @@ def aws(day: Day, *, leader_only: bool = False, **fault: Any) -> Iterator[None]:
     """A fault of the emulated AWS. It lasts at least until a call has met it."""
     lab = day.scene.lab
     since = lab.last_call()
-    with lab.weather(caller=day.leader.id if leader_only else "", **fault) as fault_id:
+    with lab.injecting(caller=day.leader.id if leader_only else "", **fault) as fault_id:
         yield
         if not fault.get("hang"):  # a call is listed when it has ended
             day.until(lambda: any(each["fault"] == fault_id for each in lab.calls(since)), f"a call meets {fault}")

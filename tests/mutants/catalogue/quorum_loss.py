@@ -139,7 +139,9 @@ MUTANTS = (
         "the-list-after-a-restart-is-forgotten",
         "An etcd that is killed after its report returns to an older member list, in which it has a quorum.",
         "test_a_reporter_that_is_killed_after_its_report_may_go_back_to_its_old_list",
-        replaces("member_lists_of", "if report.restart_members: ...", "if not report.members: yield report.restart_members"),
+        replaces(
+            "member_lists_of", "if report.restart_members: ...", "if not report.members: yield report.restart_members"
+        ),
     ),
     Mutant(
         "changes-that-are-not-applied-yet-are-overlooked",

@@ -21,7 +21,9 @@ MUTANTS = (
         "stopped-is-gone",
         "An instance that was stopped over the weekend is no longer a member when it starts.",
         "test_the_stopped_the_unreachable_and_the_unlisted_stay_members",
-        replaces("Situation.proof_of_termination", "... in SHUTTING_DOWN_OR_TERMINATED", "... is not InstanceState.RUNNING"),
+        replaces(
+            "Situation.proof_of_termination", "... in SHUTTING_DOWN_OR_TERMINATED", "... is not InstanceState.RUNNING"
+        ),
         replaces(
             "_is_dead",
             "... in (InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED)",
@@ -74,7 +76,9 @@ MUTANTS = (
         "objections-are-not-heeded",
         "The loop carries out what a safety check rejected, here the mistake of stopped-is-gone.",
         "test_the_stopped_the_unreachable_and_the_unlisted_stay_members",
-        replaces("Situation.proof_of_termination", "... in SHUTTING_DOWN_OR_TERMINATED", "... is not InstanceState.RUNNING"),
+        replaces(
+            "Situation.proof_of_termination", "... in SHUTTING_DOWN_OR_TERMINATED", "... is not InstanceState.RUNNING"
+        ),
         replaces("rounds.plan", "rejected(...)", "decided"),
         times=MANY,
     ),

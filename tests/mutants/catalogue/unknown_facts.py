@@ -7,7 +7,9 @@ MUTANTS = (
         "an-unread-head-is-none",
         "All instances reboot while S3 is down. The bucket seems empty, so no etcd starts.",
         "test_all_rebooted_while_a_neighbour_is_down_start_in_place",
-        replaces("_head", "return try_read(...)", "head = try_read(...); return None if isinstance(head, Unknown) else head"),
+        replaces(
+            "_head", "return try_read(...)", "head = try_read(...); return None if isinstance(head, Unknown) else head"
+        ),
     ),
     Mutant(
         "an-unread-head-is-a-newer-one",
@@ -58,7 +60,9 @@ MUTANTS = (
             "fleet = try_read(...); return Fleet((), ()) if isinstance(fleet, Unknown) else fleet",
         ),
         replaces(
-            "Situation.proof_of_termination", "if fleet.find(...) is None: ...", "if not fleet.instances: return 'not listed'"
+            "Situation.proof_of_termination",
+            "if fleet.find(...) is None: ...",
+            "if not fleet.instances: return 'not listed'",
         ),
         replaces(
             "_is_dead",
