@@ -64,7 +64,7 @@ def measure(etcd: EtcdVersion, rounds: int, all_mb: int, majority_mb: int) -> Ta
             )
         )
     return Table(
-        title="Recovering: everybody who is left is up, to the first acknowledged write",
+        title="Recovering: from the last agent's start to the first acknowledged write",
         how=f"{rounds} rounds in turn, the first dropped; median [least-most]. Without the grace of"
         f" {GRACE.total_seconds():.0f} s. By hand: copied, restored and started on three members at once.",
         command="python -m tests.bench recovering",

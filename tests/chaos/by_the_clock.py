@@ -83,7 +83,7 @@ CASES = (
     Case("clocks-apart", "agents' clocks jump an hour each way, while a follower is terminated", clocks_apart),
     with_one_disk(
         "clocks-apart-across-a-loss",
-        "leader and follower are terminated; the survivor's clock is an hour behind, and then one ahead",
+        "leader and follower are terminated; the third clock is an hour behind, then an hour ahead",
         clocks_apart_across_a_loss,
         within_s=90,
     ),

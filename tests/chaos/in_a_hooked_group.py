@@ -70,8 +70,8 @@ def hooked(name: str, what: str, do: Callable[[Scene], None], generation: Next =
 
 
 CASES = (
-    hooked("refresh-terminate-first", "with hooks: every instance is ended and then replaced", terminate_first),
-    hooked("refresh-launch-first", "with hooks: a spare is let in before each instance is ended", launch_first),
+    hooked("refresh-terminate-first", "with hooks: each instance is terminated, then replaced", terminate_first),
+    hooked("refresh-launch-first", "with hooks: each replacement joins before a termination", launch_first),
     hooked(
         "hooked-3-5-3-0-3",
         "with hooks: the group is scaled from 3 to 5, to 3, to none, and to 3",

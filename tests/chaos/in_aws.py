@@ -69,7 +69,7 @@ def everything_down(scene: Scene) -> None:
 
 
 CASES = (
-    Case("ec2-throttled", "EC2 answers nobody for 2 min, while the leader is terminated", throttled_ec2),
+    Case("ec2-throttled", "EC2 throttles all calls for 2 min, while the leader is terminated", throttled_ec2),
     Case(
         "listing-partial-and-stale",
         "one of three is listed and the groups are stale for 3 min, while a follower is killed",
@@ -77,7 +77,7 @@ CASES = (
     ),
     with_one_disk(
         "listing-empty-across-a-loss",
-        "EC2 lists nobody for 12 s, while leader and follower are terminated",
+        "EC2's listing is empty for 12 s, while leader and follower are terminated",
         empty_listing_across_a_loss,
     ),
     without_disks(
@@ -88,5 +88,5 @@ CASES = (
         "S3 is down for 15 s and again for 8 s, while leader and follower are terminated",
         outage_across_a_recovery,
     ),
-    Case("aws-down-kill-all", "all of AWS is down for 15 s, while everybody is killed", everything_down),
+    Case("aws-down-kill-all", "all of AWS is down for 15 s, while all processes are killed", everything_down),
 )

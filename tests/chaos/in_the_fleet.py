@@ -34,7 +34,7 @@ def two_replacements(scene: Scene) -> None:
 
 
 def rescuer_dies_at_every_step(scene: Scene) -> None:
-    """The two others end for good; the survivor's agent is killed at each step of its rescue."""
+    """The two others end for good; the third agent is killed at each step of its rescue."""
     survivor = scene.follower()
     scene.terminate(*(each for each in scene.everybody() if each.id != survivor.id))
     for step in (UPLOADING, UPLOADED, COMMITTED, ABOUT_TO_RECORD, RECORDED):
@@ -74,7 +74,7 @@ CASES = (
     Case("two-replacements", "two of five are terminated at once", two_replacements, size=5),
     with_one_disk(
         "rescuer-dies",
-        "leader and follower are terminated; the survivor's agent is killed at each step of its rescue",
+        "leader and follower are terminated; the third agent is killed at each step of its rescue",
         rescuer_dies_at_every_step,
         within_s=90,
     ),

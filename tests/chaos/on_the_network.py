@@ -80,10 +80,10 @@ def survivor_without_s3(scene: Scene) -> None:
 
 CASES = (
     Case("partition-leader", "the leader is cut off from members, AWS and clients for 15 s", partition_leader),
-    Case("partition-everybody", "each is cut off from all others and AWS for 15 s", partition_everybody),
+    Case("partition-all", "each is cut off from all others and AWS for 15 s", partition_everybody),
     Case(
         "asymmetric-partition",
-        "10 s in which the leader is heard and hears nobody, and 10 s of the reverse",
+        "the leader can only send for 10 s, then only receive for 10 s",
         deaf_then_mute_leader,
     ),
     Case("broken-link", "two followers, then leader and follower, do not reach each other for 10 s", broken_link),

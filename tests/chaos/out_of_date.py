@@ -133,7 +133,7 @@ CASES = (
     ),
     with_one_disk(
         "certificates-expire-across-a-loss",
-        "certificates run out for 25 s; leader and follower are terminated and the survivor's agent is killed",
+        "certificates run out for 25 s; leader and follower are terminated and the third agent is killed",
         expire_across_a_loss,
         within_s=90,
         tls=Tls.FILES,

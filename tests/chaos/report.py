@@ -96,85 +96,81 @@ def write() -> None:
     PLOT.write_text(plot(rows))
 
 
-HEAD = """# Chaos: what was broken, and what it cost
+HEAD = """# Chaos runs: faults and their cost
 
-Each run starts a lab of its own: real etcd and the unmodified agent on emulated AWS. A writer, a reader and a watcher
-start at every endpoint and record every request and reply in a ledger.
+Each run starts its own lab: real etcd and the unmodified agent on an emulated AWS. A writer, a reader and a watcher at
+every endpoint record each request and reply in a ledger.
 
     make chaos CASE=wipe-all TIMES=3           # on etcd 3.6; rewrites this page
-    ETCD_LINE=3.7 make chaos CASE=wipe-all     # on another line
+    ETCD_LINE=3.7 make chaos CASE=wipe-all     # on another minor version
 
 ## The two judges
 
 A run passes only if both judges accept its ledger. They share no code.
 
-**The checker** (`tests/chaos/checker.py`) compares the ledger with what the members hold at the end: acknowledged
-writes are present and in order, registers are linearizable, one cluster serves at a time, and all HashKV are equal.
+**The checker** compares the ledger with the members' final data. Acknowledged writes must be present and in order,
+registers linearizable and all HashKV equal. Only one cluster may serve at a time.
 
-**The outside judge** (`tests/chaos/judge`) is a Go program, built on first use. The search for a linearization is
-[Porcupine](https://github.com/anishathalye/porcupine)'s. The model of etcd and the watch check are this project's.
+**The outside judge** (`tests/chaos/judge`) is a Go program, built on first use. It searches for a linearization with
+[Porcupine](https://github.com/anishathalye/porcupine). Its model of etcd and its watch check are this project's.
 
 | subject | rule |
 | --- | --- |
 | writes, reads, listings, final keys | linearizable across all keys, revisions included, for each cluster ID |
 | a write without a reply | takes effect once, at any time after its call, or never |
-| a recovery | loses nothing; where the case allows loss, only a suffix of the writes after the last snapshot |
+| a recovery | loses nothing; if the case allows loss, only a suffix of the writes after the last snapshot |
 | watch events | none is missed, repeated or reordered |
 | a watcher after a recovery | gets the remaining events or a compaction error; the error if it saw a lost write |
 | a search that takes over 2 min | fails the run |
 
-A watcher lists the keys and watches from that revision. When its stream breaks, it resumes at a random member. It lists
-again only after a compaction error, and it never leaves a stream for being quiet.
+A watcher lists the keys and watches from that revision. If its stream breaks, it resumes at a random member. It lists
+again only after a compaction error, and never leaves a quiet stream.
 
-`make test` plants a stale read, a missed, a repeated and a reordered event and a silent watcher in the ledger of a real
-run, and the outside judge must name each. `make long` has real etcd produce two violations: a serializable read from a
-member that is cut off, and a restore with `snapshots.bump_revision = 0`.
+The outside judge is tested too. `make test` plants a stale read, a missed, a repeated and a reordered event and a
+silent watcher in a real ledger. `make long` has real etcd produce two violations: a serializable read from a
+partitioned member, and a restore with `snapshots.bump_revision = 0`.
 
 Limits: the clients use etcd's JSON gateway, and no deletes, leases, conditional transactions or progress notifications.
-"The last snapshot" is the newest before the case's fault, not one that is taken during it.
+"The last snapshot" is the newest one before the fault.
 
-A failed run keeps its files. The outside judge names lines of the ledger, and can be run again:
+A failed run keeps its files. To judge its ledger again:
 
     .cache/chaos-judge/judge [-durable REVISION] .cache/chaos/CASE-SEED/ledger.jsonl
 
+## How faults are injected
+
+- **Network.** An instance is a loopback address, so the lab also works without root. With root, the firewall matches
+  each instance's group ID to drop or delay its packets.
+- **Clocks.** `libfaketime` shifts only the agents' clocks. It needs a C compiler.
+- **Expired certificates** (`tls.mode = "files"`). etcd checks certificates only in the handshake, so open connections
+  keep the quorum and keep serving, which the case verifies. The ledger's clients reconnect for every request and reject
+  expired members. So their outage lasts until the files are renewed.
+- **The agents' own authority** (`tls.mode = "ca"`). Certificates last one minute, and clients follow [tls.md](tls.md).
+
 ## How to read the results
 
+- **loss allowed**: a larger loss fails the run. *Not on the best surviving disk* is checked against that disk's files.
+- **recovery**: whether the case must create a new generation.
 - **judges**: a run marked *checker only* had no watchers and no outside judge.
-- **RTO**: the longest time without an acknowledged write through any endpoint. The lab's agents call a leader lost
-  after 4 s, where the default is 30 s; its instances boot in half a second: add what yours take.
-- **RPO**: acknowledged writes that were gone in the end, and the seconds between the oldest and the newest of them.
-  Snapshots are taken every 10 s here, and right after a generation has formed.
-- **recovery**: whether the case must create a new generation of the cluster.
-- **allowed**: what the case may cost at most; more is a failure. *Not on the best surviving disk*: the run compares
-  with that disk's own bytes.
+- **RTO**: the longest time without an acknowledged write through any endpoint. Most cases use a
+  `timing.leaderless_grace` of 4 s instead of 30 s, and lab instances boot in half a second. Add your own times.
+- **RPO**: the acknowledged writes that were lost, and the seconds that they span. The lab takes a snapshot every 10 s,
+  and right after a generation forms.
+- **of**: all acknowledged writes of the run.
 
-At most the last three runs of a case on each etcd line are shown, the newest last. The runs shared their machine with
-other work, so the times do not compare etcd versions. A run also fails if the cluster is not whole in time (60 s in
-most cases), which an overloaded machine can cause. The RTO of such a run omits an outage that had not ended.
-
-A machine here is a loopback address, not a network namespace, so that a lab is the same with root and without. With
-root its processes have a group of their own, by which the firewall knows whose packet it is: a machine is cut off whole
-or in one direction, a tenth of its packets is lost, or peers hear each other late.
-
-The clocks of `clocks-apart` are the agents', by Debian's `libfaketime` and a C compiler; etcd, lab and ledger keep the
-machine's.
-
-In the cases of certificates (`tls.mode = "files"`) members, agents and clients speak mutual TLS. etcd reads its files
-for every handshake, and looks at no certificate afterwards. So once those of all members and agents have run out, peers
-that are connected remain a quorum, and clients that are connected are served: the case reads through such connections.
-But nobody new gets in. The clients of the ledger dial for every request, have a valid certificate throughout, and
-refuse members with an expired one: the RTO is the time until an operator renewed the files, and what it took then.
-With the agents' own authority (`tls.mode = "ca"`) they live for a minute here, and clients follow docs/tls.md.
+The table has the last three runs of each case on each minor version, the newest last. The runs shared their machine
+with other work, so the times do not compare etcd versions. A run also fails if the cluster is not healthy in time
+(60 s in most cases), which an overloaded machine can cause. The RTO of such a run omits the unfinished outage.
 
 ## Results
 """
 
 
-DRAWN = """## Drawn at random
+DRAWN = """## Random combinations
 
-One or two blows to machines (killed, rebooted, wiped, terminated; one, two or all) while one or two troubles last (EC2,
-Auto Scaling, S3, links, an agent or an etcd stopped), made by `make chaos RANDOM_MINUTES=60 SEED=1`. A seed draws the
-same script again.
+`make chaos RANDOM_MINUTES=60 SEED=1` kills, reboots, wipes or terminates one, two or all instances, once or twice.
+Meanwhile one or two other faults last: in EC2, Auto Scaling, S3 or the network, or a frozen agent or etcd. The same
+seed gives the same script.
 """
 
 
@@ -226,7 +222,7 @@ def _drawn(rows: list[Row]) -> str:
     longest = max(each.unavailable_s for each in rows)
     passed = sum(each.passed for each in rows)
     seen = f"{len(rows)} combinations, {passed} passed{f' (failed: {failed})' if failed else ''}."
-    cost = f"The longest time without an acknowledged write was {longest:.1f} s; {with_loss} lost some, as was allowed."
+    cost = f"The longest time without an acknowledged write was {longest:.1f} s; {with_loss} lost writes, as allowed."
     return f"- etcd {etcd} (judges: {judges}): {seen} {cost}"
 
 
