@@ -1,4 +1,4 @@
-"""What AWS says: discovery, permissions and the bucket's rules, judged; and that the trials cannot land."""
+"""The doctor's checks of discovery, the bucket, hazards and permissions. No trial call may change anything."""
 
 from __future__ import annotations
 
@@ -14,25 +14,23 @@ from agent.aws.errors import AlreadyExists, ApiCall, NotFound, NotSupported
 from agent.aws.objects import Objects
 from agent.aws.permissions import PERMISSIONS, Scope
 from agent.aws.session import Aws
-from agent.doctor.finding import Finding, Level
-from agent.doctor.judging import bucket, discovery, permissions
+from agent.doctor.finding import Level
+from agent.doctor.judging import bucket, discovery, hazards, permissions
 from agent.doctor.judging.bucket import BucketFacts, Precondition
 from agent.doctor.judging.discovery import DiscoveryFacts, Reachability
 from agent.doctor.judging.permissions import Outcome, Trial
 from agent.doctor.looking import aws as looking
 from agent.model.faults import Refused, Unavailable
 from agent.model.fleet import Fleet, Group, Instance, InstanceState
+from agent.model.hazards import AwsSettings, GroupSettings, HealthyRange
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import Me
 from agent.model.unlisted import Unlisted
+from tests.doctor.levels import not_ok
 
-DENIED = Unknown(UnknownReason.DENIED, "was denied: add …")
+DENIED = Unknown(UnknownReason.DENIED, 'was denied: add {"Sid":"SeeHazards"} to the instance role')
 THROTTLED = Unknown(UnknownReason.THROTTLED, "slow down")
-
-
-def bad(found: list[Finding]) -> dict[str, Level]:
-    return {each.check: each.level for each in found if each.level is not Level.OK}
 
 
 # ---- discovery ------------------------------------------------------------------------------------------------------
@@ -93,11 +91,11 @@ def of(desired: int) -> DiscoveryFacts:
         (replace(SEEN, fleet=replace(FLEET, groups=(Group("etcd", 2, uncounted="it counts weights"),))), {}),
     ],
 )  # fmt: skip
-def test_what_the_agent_would_see(seen: DiscoveryFacts, expected: dict[str, Level]) -> None:
-    assert bad(list(discovery.judge(seen))) == expected
+def test_discovery(seen: DiscoveryFacts, expected: dict[str, Level]) -> None:
+    assert not_ok(discovery.judge(seen)) == expected
 
 
-def test_what_a_capacity_counts_and_what_a_partial_listing_allows_is_said() -> None:
+def test_weighted_capacity_and_a_partial_listing_are_explained() -> None:
     weighted = replace(FLEET, groups=(Group("etcd", 6, uncounted="its desired capacity counts weights"),))
     found = {each.check: each for each in discovery.judge(replace(SEEN, fleet=weighted))}
     assert "etcd (6 desired, not in instances)" in found["discovery"].found
@@ -106,13 +104,13 @@ def test_what_a_capacity_counts_and_what_a_partial_listing_allows_is_said() -> N
     assert "dead members that EC2 describes are replaced" in found["discovery"].consequence
 
 
-def test_a_setting_that_no_address_fits_is_corrected_and_not_imds() -> None:
+def test_a_missing_address_is_not_blamed_on_imds() -> None:
     fixes = [next(iter(discovery.judge(replace(SEEN, me=why)))).fix for why in (THROTTLED, NO_ADDRESS)]
     assert ["http_endpoint" in each for each in fixes] == [True, False]
     assert "docs/network.md" in fixes[1]
 
 
-def test_ones_own_group_is_known_where_both_are() -> None:
+def test_the_own_group_needs_imds_and_the_fleet() -> None:
     assert SEEN.own_group == "etcd"
     assert replace(SEEN, fleet=DENIED).own_group == replace(SEEN, me=DENIED).own_group == ""
 
@@ -148,6 +146,10 @@ def to(storage_class: str) -> list[dict[str, object]]:
     return [{"Days": 30, "StorageClass": storage_class}]
 
 
+SNAPSHOTS_ENDANGERED = {"bucket-lifecycle-snapshots": Level.WARNING}
+NO_BUCKET = Unknown(UnknownReason.OURS, "there is no such bucket")
+
+
 @pytest.mark.parametrize(
     ("seen", "expected"),
     [
@@ -155,22 +157,10 @@ def to(storage_class: str) -> list[dict[str, object]]:
         (replace(BUCKET, precondition=Precondition.IGNORED), {"bucket-preconditions": Level.FAILURE}),
         (replace(BUCKET, precondition=Precondition.UNTRIED), {"bucket-preconditions": Level.UNKNOWN}),
         (replace(BUCKET, precondition=DENIED), {"bucket-preconditions": Level.UNKNOWN}),
-        (
-            replace(BUCKET, precondition=Unknown(UnknownReason.OURS, "there is no such bucket")),
-            {"bucket": Level.FAILURE},
-        ),
-        (
-            replace(BUCKET, lifecycle=[EXPIRING]),
-            {"bucket-lifecycle": Level.FAILURE, "bucket-lifecycle-snapshots": Level.WARNING},
-        ),
-        (
-            replace(BUCKET, lifecycle=[of_snapshots(Expiration={"Days": 14})]),
-            {"bucket-lifecycle-snapshots": Level.WARNING},
-        ),
-        (
-            replace(BUCKET, lifecycle=[of_snapshots(Transitions=to("GLACIER"))]),
-            {"bucket-lifecycle-snapshots": Level.WARNING},
-        ),
+        (replace(BUCKET, precondition=NO_BUCKET), {"bucket": Level.FAILURE}),
+        (replace(BUCKET, lifecycle=[EXPIRING]), {"bucket-lifecycle": Level.FAILURE, **SNAPSHOTS_ENDANGERED}),
+        (replace(BUCKET, lifecycle=[of_snapshots(Expiration={"Days": 14})]), SNAPSHOTS_ENDANGERED),
+        (replace(BUCKET, lifecycle=[of_snapshots(Transitions=to("GLACIER"))]), SNAPSHOTS_ENDANGERED),
         (replace(BUCKET, lifecycle=[of_snapshots(Transitions=to("GLACIER_IR"))]), {}),
         (replace(BUCKET, lifecycle=[of_snapshots(NoncurrentVersionExpiration={"NoncurrentDays": 7})]), {}),
         (replace(BUCKET, lifecycle=DENIED), {"bucket-lifecycle": Level.UNKNOWN}),
@@ -184,27 +174,63 @@ def to(storage_class: str) -> list[dict[str, object]]:
         (replace(BUCKET, blocks=DENIED), {"bucket-public-access": Level.UNKNOWN}),
     ],
 )
-def test_a_buckets_rules(seen: BucketFacts, expected: dict[str, Level]) -> None:
-    assert bad(list(bucket.judge(seen))) == expected
+def test_bucket_settings(seen: BucketFacts, expected: dict[str, Level]) -> None:
+    assert not_ok(bucket.judge(seen)) == expected
+
+
+def test_an_archiving_rule_does_not_hide_a_deleting_rule() -> None:
+    rules = [of_snapshots(Transitions=to("GLACIER")), of_snapshots(Expiration={"Days": 14})]
+    (found,) = (each for each in bucket.judge(replace(BUCKET, lifecycle=rules)) if each.level is Level.WARNING)
+    assert " deletes " in found.found
+
+
+# ---- hazards --------------------------------------------------------------------------------------------------------
+
+GROUP = GroupSettings("etcd", 3, deletion_protection="prevent-all-deletion")
+
+
+@pytest.mark.parametrize(
+    ("seen", "expected"),
+    [
+        (AwsSettings((GROUP,)), {"hazards": Level.OK}),
+        (AwsSettings((replace(GROUP, policy=HealthyRange(0, 100)),)), {"maintenance-policy": Level.FAILURE}),
+        (AwsSettings((replace(GROUP, deletion_protection="none"),)), {"deletion-protection": Level.WARNING}),
+        (AwsSettings((GROUP,), launches_first=DENIED), {"hazards-unknown": Level.UNKNOWN}),
+        (DENIED, {"hazards-unknown": Level.UNKNOWN}),
+        (
+            AwsSettings((replace(GROUP, deletion_protection="none", checks=DENIED),)),
+            {"deletion-protection": Level.WARNING, "hazards-unknown": Level.UNKNOWN},
+        ),
+    ],
+)
+def test_only_a_severe_hazard_fails(seen: AwsSettings | Unknown, expected: dict[str, Level]) -> None:
+    assert {each.check: each.level for each in hazards.judge(seen)} == expected
+
+
+def test_several_denied_reads_are_one_finding_that_names_the_statement() -> None:
+    (denied,) = hazards.judge(AwsSettings((replace(GROUP, checks=DENIED, refreshes=DENIED),), launches_first=DENIED))
+    assert "SeeHazards" in denied.found
+    assert "iam-policy" in denied.fix
+    for each in ("Auto Scaling's account settings", "the group's instance refreshes", "application status checks"):
+        assert each in denied.found
+    (throttled,) = hazards.judge(THROTTLED)
+    assert "iam-policy" not in throttled.fix
 
 
 # ---- permissions ----------------------------------------------------------------------------------------------------
 
 
-def test_a_denial_fails_and_what_was_not_tried_is_said() -> None:
-    found = list(
-        permissions.judge(
-            [
-                Trial("SeeGroups", "hooks", Outcome.ALLOWED),
-                Trial("WriteSnapshots", "snapshots", DENIED),
-                Trial("ListObjects", "the head", THROTTLED),
-                Trial("WriteHold", "a hold", Outcome.UNTRIED),
-                Trial("UseKey", "encryption", Outcome.UNTRIED),
-                Trial("SeeVolumes", "a new volume", DENIED, image_only=True),
-            ]
-        )
-    )
-    assert bad(found) == {
+def test_a_denial_fails_and_untried_statements_are_listed() -> None:
+    trials = [
+        Trial("SeeGroups", "hooks", Outcome.ALLOWED),
+        Trial("WriteSnapshots", "snapshots", DENIED),
+        Trial("ListObjects", "the head", THROTTLED),
+        Trial("WriteHold", "a hold", Outcome.UNTRIED),
+        Trial("UseKey", "encryption", Outcome.UNTRIED),
+        Trial("SeeVolumes", "a new volume", DENIED, image_only=True),
+    ]
+    found = list(permissions.judge(trials))
+    assert not_ok(found) == {
         "permission-WriteSnapshots": Level.FAILURE,
         "permission-SeeVolumes": Level.WARNING,
         "permissions-unknown": Level.UNKNOWN,
@@ -216,21 +242,28 @@ def test_a_denial_fails_and_what_was_not_tried_is_said() -> None:
 Answer = Callable[[ApiCall, Mapping[str, Any]], Mapping[str, Any]]
 
 
-class Told(Aws):
-    """Answers every call by a function, and remembers it."""
+class FakeAws(Aws):
+    """Answers every call with a function, and records the call."""
 
     def __init__(self, answer: Answer) -> None:
         super().__init__("eu-west-1")
         self.answer = answer
-        self.heard: list[tuple[str, Mapping[str, Any]]] = []
+        self.calls: list[tuple[str, Mapping[str, Any]]] = []
 
     def call(self, request: ApiCall, **parameters: Any) -> Mapping[str, Any]:
-        self.heard.append((request.operation, parameters))
+        self.calls.append((request.operation, parameters))
         return self.answer(request, parameters)
 
 
+def failing(error: Exception) -> FakeAws:
+    def answer(request: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
+        raise error
+
+    return FakeAws(answer)
+
+
 def as_aws(request: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Everything is allowed, and nothing of what the doctor names is there."""
+    """Everything is allowed, and nothing that the trials name exists."""
     match request.operation:
         case "PutObject" if "IfNoneMatch" in parameters:
             raise AlreadyExists("412")
@@ -261,19 +294,16 @@ EVERYTHING = Scope(
 )
 
 
-def tried(aws: Told, precondition: Precondition | Unknown = Precondition.HONOURED) -> dict[str, Outcome | Unknown]:
+def tried(aws: FakeAws, precondition: Precondition | Unknown = Precondition.HONOURED) -> dict[str, Outcome | Unknown]:
     objects = Objects(aws, "acme", "etcd", "prod")
-    patient = looking.TrialContext(
+    context = looking.TrialContext(
         aws, objects, "etcd", "i-00000001", precondition, EVERYTHING.parameters, EVERYTHING.target_groups
     )
-    return {each.sid: each.outcome for each in looking.trials(patient, EVERYTHING)}
+    return {each.sid: each.outcome for each in looking.trials(context, EVERYTHING)}
 
 
-SIGNING = {"CreateAuthority", "UseAuthorityKey"}
-
-
-def test_every_statement_is_tried_or_said_not_to_be() -> None:
-    outcomes = tried(Told(as_aws))
+def test_every_statement_is_tried_or_listed_as_untried() -> None:
+    outcomes = tried(FakeAws(as_aws))
     assert list(outcomes) == [each.sid for each in PERMISSIONS if EVERYTHING.has(each.only) and not each.informational]
     untried = {sid for sid, outcome in outcomes.items() if outcome is Outcome.UNTRIED}
     assert untried == set(outcomes) - set(looking.ATTEMPTS)
@@ -281,11 +311,11 @@ def test_every_statement_is_tried_or_said_not_to_be() -> None:
     assert {sid for sid, outcome in outcomes.items() if outcome is Outcome.ALLOWED} == set(outcomes) - untried
 
 
-def test_no_trial_can_land() -> None:
-    """Each write names an object, a hook, an instance or an upload that is not there."""
-    aws = Told(as_aws)
+def test_no_trial_can_change_anything() -> None:
+    """Each write names an object, a hook, an instance or an upload that does not exist."""
+    aws = FakeAws(as_aws)
     tried(aws)
-    for operation, parameters in aws.heard:
+    for operation, parameters in aws.calls:
         match operation:
             case "PutObject":
                 assert parameters["IfMatch"] == looking.NO_ETAG
@@ -303,45 +333,27 @@ def test_no_trial_can_land() -> None:
 
 
 @pytest.mark.parametrize("precondition", [Precondition.IGNORED, Precondition.UNTRIED, THROTTLED])
-def test_a_store_that_may_ignore_conditions_is_written_to_by_none(precondition: Precondition | Unknown) -> None:
-    aws = Told(as_aws)
+def test_a_store_that_may_ignore_conditions_gets_no_write(precondition: Precondition | Unknown) -> None:
+    aws = FakeAws(as_aws)
     outcomes = tried(aws, precondition)
-    assert "PutObject" not in {operation for operation, _ in aws.heard}
+    assert "PutObject" not in {operation for operation, _ in aws.calls}
     assert outcomes["WriteSnapshots"] is Outcome.UNTRIED
 
 
-def test_a_denial_is_told_apart_from_trouble() -> None:
-    def denied(request: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
-        raise Refused(f"{request} was denied")
-
-    def throttled(request: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
-        raise Unavailable(UnknownReason.THROTTLED, "slow down")
-
-    def why(outcome: Outcome | Unknown) -> UnknownReason | None:
-        return outcome.why if isinstance(outcome, Unknown) else None
-
-    by_denial, by_trouble = tried(Told(denied)), tried(Told(throttled))
-    for sid in (
-        "SeeInstances",
-        "AnswerHooks",
-        "ReadObjects",
-        "WriteReports",
-        "EndUploads",
-        "ProtectVoters",
-        "RegisterTargets",
-    ):
-        assert why(by_denial[sid]) is UnknownReason.DENIED, sid
-        assert why(by_trouble[sid]) is UnknownReason.THROTTLED, sid
+@pytest.mark.parametrize("error", [Refused("denied"), Unavailable(UnknownReason.THROTTLED, "slow down")], ids=str)
+def test_a_failed_trial_keeps_its_reason(error: Refused | Unavailable) -> None:
+    outcomes = tried(failing(error))
+    assert {outcomes[sid] for sid in looking.ATTEMPTS.keys() - {"WriteOnce"}} == {error.unknown}
 
 
 @pytest.mark.parametrize(("denied", "missing"), [("GetObject", "ReadObjects"), ("PutObject", "WriteOnce")])
-def test_a_probe_that_may_not_be_read_says_nothing_of_who_may_write_it(denied: str, missing: str) -> None:
+def test_a_probe_that_may_not_be_read_does_not_blame_the_write_permission(denied: str, missing: str) -> None:
     def answer(request: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
         if request.operation == denied:
             raise Refused(f"{request} was denied")
         return as_aws(request, parameters)
 
-    outcomes = tried(Told(answer), DENIED)
+    outcomes = tried(FakeAws(answer), DENIED)
     assert {sid for sid, outcome in outcomes.items() if isinstance(outcome, Unknown)} == {missing}
 
 
@@ -362,27 +374,16 @@ def test_the_probe_is_written_with_its_own_bytes(put: Exception | None, expected
             raise put
         return {"ETag": '"x"'}
 
-    assert looking.precondition(Objects(Told(answer), "acme", "etcd", "prod")) is expected
+    assert looking.precondition(Objects(FakeAws(answer), "acme", "etcd", "prod")) is expected
 
 
 def test_without_a_probe_nothing_is_written() -> None:
-    def answer(request: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
-        assert request.operation == "GetObject"
-        raise NotFound("404")
-
-    assert looking.precondition(Objects(Told(answer), "acme", "etcd", "prod")) is Precondition.UNTRIED
+    aws = failing(NotFound("404"))
+    assert looking.precondition(Objects(aws, "acme", "etcd", "prod")) is Precondition.UNTRIED
+    assert [operation for operation, _ in aws.calls] == ["GetObject"]
 
 
-def test_rules_that_are_not_there_are_none() -> None:
-    def answer(request: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
-        raise NotFound("404")
-
-    seen = looking.bucket(Objects(Told(answer), "acme", "etcd", "prod"))
+def test_missing_bucket_settings_are_empty() -> None:
+    seen = looking.bucket(Objects(failing(NotFound("404")), "acme", "etcd", "prod"))
     assert (seen.lifecycle, seen.encryption, seen.blocks) == ([], (), {})
     assert isinstance(seen.versioning, Unknown)
-
-
-def test_a_rule_that_archives_snapshots_does_not_hide_one_that_deletes_them() -> None:
-    rules = [of_snapshots(Transitions=to("GLACIER")), of_snapshots(Expiration={"Days": 14})]
-    (found,) = (each for each in bucket.judge(replace(BUCKET, lifecycle=rules)) if each.level is Level.WARNING)
-    assert " deletes " in found.found

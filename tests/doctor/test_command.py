@@ -1,4 +1,4 @@
-"""The command itself: its exit codes, its two forms, and what it says of settings."""
+"""`etcd-asg-agent doctor`: exit codes, text and JSON output, and the check of the settings."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def image(tmp_path: Path, text: str, *more: str) -> int:
 
 
 def baked(text: str) -> str:
-    """The package's settings: the names are the operator's."""
+    """Return the settings as packaged: without the cluster's name and the bucket."""
     return text.replace("\nname = ", "\n#name = ").replace("\nbucket = ", "\n#bucket = ")
 
 
@@ -43,7 +43,7 @@ def test_other_mistakes_in_the_settings_end_with_2(tmp_path: Path, capsys: pytes
     assert main(["doctor", "--config", str(tmp_path / "none.toml")]) == 2
 
 
-def test_people_are_told_in_lines(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_text_output(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "data").mkdir()
     (tmp_path / "data" / "identity.json").write_text("{}")
     assert image(tmp_path, baked(SHIPPED.read_text())) == 1
@@ -52,8 +52,8 @@ def test_people_are_told_in_lines(tmp_path: Path, capsys: pytest.CaptureFixture[
     assert f"{tmp_path}/data holds identity.json" in said
 
 
-def test_libraries_that_cannot_be_imported_are_a_finding_and_no_traceback(tmp_path: Path) -> None:
-    """As with a package for another Python: each of them is kept from being imported."""
+def test_a_failed_import_is_a_finding(tmp_path: Path) -> None:
+    """This happens with a package that was built for another Python."""
     blocked = f"import sys; sys.modules.update(dict.fromkeys({[*LIBRARIES]!r})); from agent.cli.main import main; "
     words = ["doctor", "--image", "--json", "--set", f"etcd.data_root={tmp_path}"]
     command = [sys.executable, "-c", f"{blocked} sys.exit(main({words!r}))"]
@@ -66,7 +66,7 @@ def test_libraries_that_cannot_be_imported_are_a_finding_and_no_traceback(tmp_pa
 
 
 def test_every_check_is_in_the_docs() -> None:
-    """Scripts and runbooks go by their names."""
+    """Scripts and runbooks rely on the names of the checks."""
     source = "".join(each.read_text() for each in (ROOT / "agent" / "doctor").rglob("*.py"))
     named = set(re.findall(r'check(?:, \w+)? = "([a-z0-9-]+)"', source))
     named |= set(re.findall(r'(?:ok|warning|failure|unknown)\(\s*"([a-z0-9-]+)"', source))

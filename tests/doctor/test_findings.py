@@ -1,4 +1,4 @@
-"""What a finding is, how it is told, and what the command ends with."""
+"""Findings as text and as JSON, and the exit code."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from agent.doctor.finding import document, exit_code, failure, lines, ok, unknow
 from agent.model.known import Unknown, UnknownReason
 
 WELL = ok("clock", "0.1 s off")
-DOUBTFUL = unknown("disk", Unknown(UnknownReason.DENIED, "not ours to write"), "it may be slow", "run it as etcd")
-WARNED = warning("tls", "expires in 3 days", "then nobody gets in", "renew it")
+DOUBTFUL = unknown("disk", Unknown(UnknownReason.DENIED, "is not writable"), "it may be slow", "run it as etcd")
+WARNED = warning("tls", "expires in 3 days", "clients are refused", "renew it")
 FAILED = failure("etcd-version", "etcd 3.5.1", "it loses writes", "install 3.5.30")
 
 
@@ -18,15 +18,15 @@ def test_only_a_failure_fails() -> None:
     assert exit_code([WELL, FAILED]) == 1
 
 
-def test_the_worst_comes_first_with_what_comes_of_it_and_what_to_do() -> None:
+def test_the_worst_finding_comes_first() -> None:
     assert list(lines([WELL, DOUBTFUL, WARNED, FAILED])) == [
         "FAILURE  etcd-version  etcd 3.5.1",
         "                       so:  it loses writes",
         "                       fix: install 3.5.30",
         "WARNING  tls           expires in 3 days",
-        "                       so:  then nobody gets in",
+        "                       so:  clients are refused",
         "                       fix: renew it",
-        "UNKNOWN  disk          not ours to write",
+        "UNKNOWN  disk          is not writable",
         "                       so:  it may be slow",
         "                       fix: run it as etcd",
         "ok       clock         0.1 s off",
@@ -34,24 +34,16 @@ def test_the_worst_comes_first_with_what_comes_of_it_and_what_to_do() -> None:
     ]
 
 
-def test_for_scripts_every_finding_is_whole() -> None:
-    said = document([DOUBTFUL])
-    assert said == {
+def test_json_has_every_field() -> None:
+    finding = {"check": "disk", "level": "unknown", "found": "is not writable"}
+    assert document([DOUBTFUL]) == {
         "ok": True,
         "counts": {"failure": 0, "warning": 0, "unknown": 1, "ok": 0},
-        "findings": [
-            {
-                "check": "disk",
-                "level": "unknown",
-                "found": "not ours to write",
-                "consequence": "it may be slow",
-                "fix": "run it as etcd",
-            }
-        ],
+        "findings": [finding | {"consequence": "it may be slow", "fix": "run it as etcd"}],
     }
 
 
-def test_what_is_not_ok_has_a_consequence_and_a_fix() -> None:
-    for half in (("", "mend it"), ("it breaks", "")):
+def test_a_problem_needs_a_consequence_and_a_fix() -> None:
+    for half in (("", "fix it"), ("it breaks", "")):
         with pytest.raises(AssertionError):
             failure("x", "broken", *half)

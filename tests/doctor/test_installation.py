@@ -1,15 +1,14 @@
-"""What the package and the image put on a machine: all well with the files of this repository, one thing changed."""
+"""The doctor's checks of the installation: the shipped files pass, and each defect fails exactly one check."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from agent.doctor.finding import Finding, Level
+from agent.doctor.finding import Level
 from agent.doctor.judging.installation import (
     AGENT,
     ETCD,
@@ -25,6 +24,7 @@ from agent.doctor.looking import installation as looking
 from agent.doctor.looking.known import known
 from agent.model.known import Unknown, UnknownReason
 from agent.settings.schema import Problem
+from tests.doctor.levels import levels, not_ok
 
 SHIPPED = Path(__file__).parents[2] / "systemd"
 ROOT = Path("/var/lib/etcd")
@@ -53,90 +53,59 @@ GOOD = Installation(
 )
 
 
-def findings(seen: Installation, *, root: Path = ROOT, by_systemd: bool = True) -> list[Finding]:
-    return list(judge(seen, root, by_systemd=by_systemd))
+def bad(seen: Installation, *, root: Path = ROOT, by_systemd: bool = True) -> dict[str, Level]:
+    return not_ok(judge(seen, root, by_systemd=by_systemd))
 
 
-def bad(seen: Installation, **more: Any) -> dict[str, Level]:
-    return {each.check: each.level for each in findings(seen, **more) if each.level is not Level.OK}
-
-
-def test_what_is_shipped_is_all_well() -> None:
+def test_the_shipped_files_pass() -> None:
     assert bad(GOOD) == {}
-    assert {each.check for each in findings(GOOD)} == {
+    assert {each.check for each in judge(GOOD, ROOT, by_systemd=True)} == {
         "libraries", "code", "command", "settings-file", "agent-unit", "etcd-unit", "file-limits", "user", "polkit"
     }  # fmt: skip
 
 
-def with_unit(name: str, **changed: Any) -> Installation:
-    return replace(GOOD, units={**GOOD.units, name: shipped(name, wanted=name == AGENT, **changed)})
+def with_unit(name: str, unit: Unit | Unknown | None) -> Installation:
+    return replace(GOOD, units={**GOOD.units, name: unit})
 
 
-def without(name: str, by: Unit | Unknown | None = None) -> Installation:
-    return replace(GOOD, units={**GOOD.units, name: by})
+def etcd_with(drop_in: str) -> Installation:
+    return with_unit(ETCD, shipped(ETCD, text=f"{shipped(ETCD).text}\n[Service]\n{drop_in}"))
 
 
-def edited(name: str, drop_in: str) -> Installation:
-    return with_unit(name, text=(SHIPPED / name).read_text() + "\n[Service]\n" + drop_in)
+def settings_with(mode: int) -> Installation:
+    return replace(GOOD, settings_file=entry("/etc/etcd-asg-agent/config.toml", mode))
 
 
-BROKEN: Mapping[str, tuple[Installation, dict[str, Level]]] = {
-    "a library of another Python": (
-        replace(GOOD, broken_imports={"grpc": "ImportError: cygrpc"}),
-        {"libraries": Level.FAILURE},
-    ),
-    "code that anybody may write": (
-        replace(GOOD, code=entry("/opt/etcd-asg-agent/lib/agent", 0o777)),
-        {"code": Level.WARNING},
-    ),
-    "no command": (replace(GOOD, command=None), {"command": Level.WARNING}),
-    "settings that anybody may write": (
-        replace(GOOD, settings_file=entry("/etc/etcd-asg-agent/config.toml", 0o666)),
-        {"settings-file": Level.WARNING},
-    ),
-    "settings that only root may read": (
-        replace(GOOD, settings_file=entry("/etc/etcd-asg-agent/config.toml", 0o600)),
-        {"settings-file": Level.WARNING},
-    ),
-    "settings that may not be looked at": (replace(GOOD, settings_file=DENIED), {"settings-file": Level.UNKNOWN}),
-    "no unit of the agent": (without(AGENT), {"agent-unit": Level.FAILURE}),
-    "a unit that may not be read": (without(ETCD, DENIED), {"etcd-unit": Level.UNKNOWN}),
-    "an agent that is not enabled": (
-        replace(GOOD, units={**GOOD.units, AGENT: shipped(AGENT)}),
-        {"agent-unit": Level.FAILURE},
-    ),
-    "a masked agent": (with_unit(AGENT, text="", masked=True), {"agent-unit": Level.FAILURE, }),
-    "an etcd that is enabled": (
-        replace(GOOD, units={**GOOD.units, ETCD: shipped(ETCD, wanted=True)}),
-        {"etcd-unit": Level.FAILURE},
-    ),
-    "an etcd that systemd restarts": (edited(ETCD, "Restart=always"), {"etcd-unit": Level.FAILURE}),
-    "the distribution's own etcd.service": (
-        with_unit(ETCD, text="[Service]\nUser=etcd\nExecStart=/usr/bin/etcd\nLimitNOFILE=65536\n"),
-        {"etcd-unit": Level.FAILURE},
-    ),
-    "too few descriptors": (edited(ETCD, "LimitNOFILE=1024"), {"file-limits": Level.WARNING}),
-    "what systemd does not understand": (
-        with_unit(ETCD, complaints=("etcd.service:7: Unknown key name",)),
-        {"etcd-unit": Level.FAILURE},
-    ),
-    "a data root that the unit may not write": (
-        edited(ETCD, "ReadWritePaths=\nReadWritePaths=/srv"),
-        {"etcd-unit": Level.FAILURE},
-    ),
-    "two users": (edited(ETCD, "User=nobody"), {"user": Level.FAILURE}),
-    "no user": (replace(GOOD, account=None), {"user": Level.FAILURE}),
-    "root": (replace(GOOD, account=Account("root", 0)), {"user": Level.WARNING}),
-    "no polkit": (replace(GOOD, polkit_daemon=False), {"polkit": Level.FAILURE}),
-    "no rule": (replace(GOOD, polkit_rules=()), {"polkit": Level.FAILURE}),
-    "rules that may not be read": (replace(GOOD, polkit_rules=DENIED), {"polkit": Level.UNKNOWN}),
-}  # fmt: skip
+DEBIANS_UNIT = "[Service]\nUser=etcd\nExecStart=/usr/bin/etcd\nLimitNOFILE=65536\n"
+DEFECTS = {
+    "a failed import": (replace(GOOD, broken_imports={"grpc": "ImportError: cygrpc"}), "libraries", Level.FAILURE),
+    "world-writable code": (replace(GOOD, code=entry("/opt/etcd-asg-agent/lib/agent", 0o777)), "code", Level.WARNING),
+    "no command": (replace(GOOD, command=None), "command", Level.WARNING),
+    "world-writable settings": (settings_with(0o666), "settings-file", Level.WARNING),
+    "settings that only root can read": (settings_with(0o600), "settings-file", Level.WARNING),
+    "inaccessible settings": (replace(GOOD, settings_file=DENIED), "settings-file", Level.UNKNOWN),
+    "no unit of the agent": (with_unit(AGENT, None), "agent-unit", Level.FAILURE),
+    "an unreadable unit": (with_unit(ETCD, DENIED), "etcd-unit", Level.UNKNOWN),
+    "a disabled agent": (with_unit(AGENT, shipped(AGENT)), "agent-unit", Level.FAILURE),
+    "masked": (with_unit(AGENT, shipped(AGENT, wanted=True, text="", masked=True)), "agent-unit", Level.FAILURE),
+    "an enabled etcd": (with_unit(ETCD, shipped(ETCD, wanted=True)), "etcd-unit", Level.FAILURE),
+    "an etcd that systemd restarts": (etcd_with("Restart=always"), "etcd-unit", Level.FAILURE),
+    "Debian's etcd.service": (with_unit(ETCD, shipped(ETCD, text=DEBIANS_UNIT)), "etcd-unit", Level.FAILURE),
+    "too few descriptors": (etcd_with("LimitNOFILE=1024"), "file-limits", Level.WARNING),
+    "an invalid unit": (with_unit(ETCD, shipped(ETCD, complaints=("Unknown key name",))), "etcd-unit", Level.FAILURE),
+    "a read-only data root": (etcd_with("ReadWritePaths=\nReadWritePaths=/srv"), "etcd-unit", Level.FAILURE),
+    "two users": (etcd_with("User=daemon"), "user", Level.FAILURE),
+    "no user": (replace(GOOD, account=None), "user", Level.FAILURE),
+    "root": (replace(GOOD, account=Account("root", 0)), "user", Level.WARNING),
+    "no polkit": (replace(GOOD, polkit_daemon=False), "polkit", Level.FAILURE),
+    "no rule": (replace(GOOD, polkit_rules=()), "polkit", Level.FAILURE),
+    "unreadable rules": (replace(GOOD, polkit_rules=DENIED), "polkit", Level.UNKNOWN),
+}
 
 
-@pytest.mark.parametrize("what", BROKEN)
-def test_one_thing_wrong_is_named_alone(what: str) -> None:
-    seen, expected = BROKEN[what]
-    assert bad(seen) == expected
+@pytest.mark.parametrize(("seen", "check", "level"), DEFECTS.values(), ids=DEFECTS)
+def test_one_defect_is_one_finding(seen: Installation, check: str, level: Level) -> None:
+    assert bad(seen) == {check: level}
 
 
 def test_another_data_root_takes_drop_ins() -> None:
@@ -148,7 +117,7 @@ def test_another_data_root_takes_drop_ins() -> None:
     assert bad(replace(GOOD, units=units), root=Path("/data/etcd")) == {}
 
 
-def test_without_systemd_nothing_is_asked_of_etcds_unit() -> None:
+def test_without_systemd_etcd_needs_no_unit() -> None:
     gone = replace(GOOD, units={AGENT: GOOD.units[AGENT], ETCD: None}, account=None, polkit_daemon=False)
     assert bad(gone, by_systemd=False) == {}
     dying = {AGENT: replace(shipped(AGENT, wanted=True), text=shipped(AGENT).text + "\nKillMode=mixed\n"), ETCD: None}
@@ -160,9 +129,9 @@ def test_without_systemd_nothing_is_asked_of_etcds_unit() -> None:
 
 def test_an_image_may_lack_what_user_data_sets() -> None:
     missing = Problem("storage.bucket", "required", "nothing", "a bucket's name")
-    told = [*judge_image_settings((missing,)), *judge_image_settings(())]
-    assert [each.level for each in told] == [Level.OK, Level.OK]
-    assert "storage.bucket" in told[0].found
+    found = [*judge_image_settings((missing,)), *judge_image_settings(())]
+    assert levels(found) == [Level.OK, Level.OK]
+    assert "storage.bucket" in found[0].found
 
 
 def folder(*names: str) -> FileInfo:
@@ -183,7 +152,7 @@ def folder(*names: str) -> FileInfo:
     ],
 )
 def test_nothing_is_baked_into_an_images_data_root(root: FileInfo | Unknown | None, level: Level) -> None:
-    assert [each.level for each in judge_image_data_root(root, ROOT)] == [level]
+    assert levels(judge_image_data_root(root, ROOT)) == [level]
 
 
 # ---- reading --------------------------------------------------------------------------------------------------------
@@ -214,7 +183,7 @@ def test_units_are_read_as_systemd_reads_them(tmp_path: Path) -> None:
     assert looking.unit("other.service", (ours, vendors)) is None
 
 
-def test_a_machine_without_any_of_it_is_read_too(tmp_path: Path) -> None:
+def test_a_machine_without_an_installation_is_read(tmp_path: Path) -> None:
     seen = looking.installation(
         tmp_path / "none.toml", tmp_path, looking.SearchPaths((tmp_path / "u",), (tmp_path / "r",), (tmp_path / "p",))
     )
@@ -225,11 +194,10 @@ def test_a_machine_without_any_of_it_is_read_too(tmp_path: Path) -> None:
     assert seen.data_root.is_folder
 
 
-def test_ignorance_is_carried_with_its_reason() -> None:
+def test_a_failed_read_keeps_its_reason() -> None:
     def denied() -> int:
         raise PermissionError(13, "Permission denied", "/etc/x")
 
-    read: Callable[[], int] = denied
-    assert known(read) == Unknown(
+    assert known(denied) == Unknown(
         UnknownReason.DENIED, "/etc/x: Permission denied: check the owner and mode of the folder"
     )

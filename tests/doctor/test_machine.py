@@ -1,4 +1,4 @@
-"""Disk, ports and clock: what was read, judged; and how it is read."""
+"""The doctor's checks of disk, ports and clock, and the code that reads them."""
 
 from __future__ import annotations
 
@@ -24,17 +24,11 @@ from agent.doctor.looking import ports as sockets
 from agent.model.disk import EtcdRunning, EtcdStopped
 from agent.model.faults import Refused
 from agent.model.known import Unknown, UnknownReason
+from agent.system.clock import SystemClock
+from tests.doctor.levels import not_ok
 
 DENIED = Unknown(UnknownReason.OURS, "may not be read")
 GIB = 1 << 30
-
-
-def levels(found: list[Finding]) -> dict[str, Level]:
-    return {each.check: each.level for each in found}
-
-
-def bad(found: list[Finding]) -> dict[str, Level]:
-    return {check: level for check, level in levels(found).items() if level is not Level.OK}
 
 
 # ---- disk -----------------------------------------------------------------------------------------------------------
@@ -94,10 +88,10 @@ def on(**changed: Any) -> DiskFacts:
     ],
 )
 def test_a_disk(seen: DiskFacts, expected: dict[str, Level]) -> None:
-    assert bad(of_disk(seen)) == expected
+    assert not_ok(of_disk(seen)) == expected
 
 
-def test_the_slowest_in_a_hundred_are_told() -> None:
+def test_sync_percentiles() -> None:
     syncs = Syncs([each / 1000 for each in range(1, 101)], 2300)
     assert [syncs.percentile(each) for each in (50, 99, 100)] == [0.05, 0.099, 0.1]
     assert (
@@ -111,15 +105,13 @@ def ticking(step: float) -> Callable[[], float]:
 
 
 def test_a_slow_disk_is_not_kept_busy_for_long() -> None:
-    """With a second from one look at the clock to the next, and so a second for each append."""
+    """The clock advances by a second per reading, so each append takes a second."""
     assert disks.timed(lambda: None, disks.MAX_DURATION, ticking(1.0), lambda: None) == [1.0, 1.0]
     fast = disks.timed(lambda: None, disks.MAX_DURATION, ticking(1e-6), lambda: None)
     assert len(fast) == disks.MAX_APPENDS
 
 
 def test_a_measurement_leaves_nothing_behind(tmp_path: Path) -> None:
-    from agent.system.clock import SystemClock
-
     found = disks.syncs(tmp_path, SystemClock(), timedelta(milliseconds=50))
     assert 1 <= len(found.seconds) <= disks.MAX_APPENDS
     assert list(tmp_path.iterdir()) == []
@@ -136,7 +128,7 @@ def test_the_filesystem_is_that_of_the_nearest_mount() -> None:
     assert there.size_bytes >= there.free_bytes > 0
 
 
-def test_etcds_own_histogram() -> None:
+def test_p99_of_etcds_histogram() -> None:
     assert disks.p99_bucket({0.001: 90, 0.002: 98, 0.004: 99, float("inf"): 100}) == EtcdSyncs(100, 0.004)
     assert disks.p99_bucket({0.001: 0, float("inf"): 0}) == EtcdSyncs(0, 0.001)
     assert disks.p99_bucket({0.001: 1, float("inf"): 2}).within_s == float("inf")
@@ -146,7 +138,7 @@ def test_etcds_own_histogram() -> None:
 
 MINE = Listener(77, "etcd", "etcd")
 AGENT = Listener(70, "etcd", "etcd-asg-agent")
-STRANGER = Listener(66, "root", "nginx")
+NGINX = Listener(66, "root", "nginx")
 HIDDEN = Listener(None, "root")
 PORTS = {"client": 2379, "peer": 2380, "metrics": 2381}
 RUNNING = PortFacts(
@@ -166,12 +158,12 @@ IDLE = PortFacts(PORTS, 9379, {}, EtcdStopped(), agent=Unknown(UnknownReason.UNR
     [
         (RUNNING, {}),
         (IDLE, {}),
-        (replace(IDLE, listeners={2379: (STRANGER,)}), {"etcd-ports": Level.FAILURE}),
-        (replace(RUNNING, listeners={**RUNNING.listeners, 2381: (STRANGER,)}), {"etcd-ports": Level.FAILURE}),  # type: ignore[dict-item]
+        (replace(IDLE, listeners={2379: (NGINX,)}), {"etcd-ports": Level.FAILURE}),
+        (replace(RUNNING, listeners={**RUNNING.listeners, 2381: (NGINX,)}), {"etcd-ports": Level.FAILURE}),  # type: ignore[dict-item]
         (replace(IDLE, listeners={2380: (HIDDEN,)}), {"etcd-ports": Level.UNKNOWN}),
         (replace(RUNNING, etcd=DENIED), {"etcd-ports": Level.UNKNOWN}),
         (replace(RUNNING, listeners={2381: (MINE,), 9379: (AGENT,)}), {"etcd-ports": Level.WARNING}),
-        (replace(IDLE, listeners={9379: (STRANGER,)}), {"agent-port": Level.FAILURE}),
+        (replace(IDLE, listeners={9379: (NGINX,)}), {"agent-port": Level.FAILURE}),
         (replace(RUNNING, agent="i-0b"), {"agent-port": Level.FAILURE}),
         (replace(RUNNING, agent=""), {}),
         (replace(RUNNING, listeners=DENIED), {"ports": Level.UNKNOWN}),
@@ -180,10 +172,10 @@ IDLE = PortFacts(PORTS, 9379, {}, EtcdStopped(), agent=Unknown(UnknownReason.UNR
     ],
 )
 def test_ports(seen: PortFacts, expected: dict[str, Level]) -> None:
-    assert bad(list(ports.judge(seen))) == expected
+    assert not_ok(ports.judge(seen)) == expected
 
 
-def test_who_listens_is_found_by_its_socket() -> None:
+def test_a_listener_is_found_by_its_socket() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server, socket.create_server(("0.0.0.0", 0)) as everywhere:
         one, other = server.getsockname()[1], everywhere.getsockname()[1]
         found = sockets.listeners(frozenset({"127.0.0.1"}), frozenset({one, other}))
@@ -211,7 +203,7 @@ SYNCHRONISED = TimeService("chronyd", synchronised=True, bound=timedelta(millise
 
 
 def ahead(seconds: float) -> ClockComparison:
-    """A clock so far ahead, with an answer after a tenth of a second."""
+    """Return a clock that is this far ahead, compared by a request of 0.1 s."""
     asked = NOON + timedelta(seconds=seconds)
     return ClockComparison("S3's Date header", asked, asked + timedelta(seconds=0.1), NOON)
 
@@ -229,22 +221,22 @@ def ahead(seconds: float) -> ClockComparison:
         (-301, Level.FAILURE),
     ],
 )
-def test_only_what_is_certain_counts(seconds: float, level: Level) -> None:
-    assert levels(list(clock.judge(ahead(seconds), SYNCHRONISED)))["clock"] is level
+def test_only_a_certain_clock_offset_counts(seconds: float, level: Level) -> None:
+    assert {each.check: each.level for each in clock.judge(ahead(seconds), SYNCHRONISED)}["clock"] is level
 
 
-def test_the_bound_is_that_of_whole_seconds_and_of_the_way_there_and_back() -> None:
+def test_the_bounds_allow_for_rounding_and_the_round_trip() -> None:
     assert ahead(0).bounds == (timedelta(seconds=-1), timedelta(seconds=0.1))
 
 
 def test_the_time_service() -> None:
-    assert bad(list(clock.judge(ahead(0), SYNCHRONISED))) == {}
+    assert not_ok(clock.judge(ahead(0), SYNCHRONISED)) == {}
     drifting = replace(SYNCHRONISED, synchronised=False)
-    assert bad(list(clock.judge(ahead(0), drifting))) == {"clock-service": Level.WARNING}
-    assert bad(list(clock.judge(DENIED, DENIED))) == {"clock": Level.UNKNOWN, "clock-service": Level.UNKNOWN}
+    assert not_ok(clock.judge(ahead(0), drifting)) == {"clock-service": Level.WARNING}
+    assert not_ok(clock.judge(DENIED, DENIED)) == {"clock": Level.UNKNOWN, "clock-service": Level.UNKNOWN}
 
 
-def test_chrony_is_believed_as_far_as_it_says() -> None:
+def test_chronys_report_is_parsed() -> None:
     said = "A9FEA97B,169.254.169.123,4,1764072000.1,0.000012,-1e-5,2e-5,-3.1,0.0,0.01,0.000400,0.000100,16.2,Normal\n"
     kept = clocks.parse_chrony(said)
     assert (kept.by, kept.synchronised) == ("chronyd", True)

@@ -1,4 +1,4 @@
-"""Versions of etcd and of the tool beside it."""
+"""The doctor's checks of etcd's version, its flags and the restore tool."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def found(installed: Installed, check: str) -> Finding:
     return next(each for each in judge(installed) if each.check == check)
 
 
-def test_the_advised_release_is_all_well() -> None:
+def test_the_advised_release_passes() -> None:
     assert [each.level for each in judge(GOOD)] == [Level.OK, Level.OK]
 
 
@@ -39,7 +39,7 @@ def test_the_advised_release_is_all_well() -> None:
         ("3.7.5", Level.OK, ""),
     ],
 )
-def test_what_a_version_does_wrong(version: str, level: Level, said: str) -> None:
+def test_known_bugs_of_a_version(version: str, level: Level, said: str) -> None:
     seen = found(replace(GOOD, etcd=version), "etcd-version")
     assert seen.level is level
     assert said in seen.consequence
@@ -52,7 +52,7 @@ def test_no_etcd_fails_and_one_that_does_not_answer_is_unknown() -> None:
     assert found(silent, "etcd-version").level is Level.UNKNOWN
 
 
-def test_the_tool_that_restores() -> None:
+def test_the_restore_tool() -> None:
     no_tool = Unknown(UnknownReason.OURS, "there is none")
     silent = Unknown(UnknownReason.TIMEOUT, "it did not end")
     assert found(replace(GOOD, tool=no_tool), "restore-tool").level is Level.FAILURE

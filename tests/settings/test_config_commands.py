@@ -1,4 +1,4 @@
-"""`config check`, `config show` and `config example` as a person and as a script see them."""
+"""The output of `config check`, `config show` and `config example`, as text and as JSON."""
 
 import argparse
 import json
@@ -26,9 +26,11 @@ def config(tmp_path: Path) -> Path:
 def test_good_settings(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert config_check(arguments(config=config)) == 0
     assert capsys.readouterr().out.startswith("The settings are good: 2 given")
+    assert config_check(arguments(config=config, as_json=True)) == 0
+    assert json.loads(capsys.readouterr().out) == {"ok": True, "problems": []}
 
 
-def test_bad_settings_exit_2_and_say_everything(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_bad_settings_exit_2_and_list_every_problem(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
     given = ("--set", "log.level=loud", "--set", "nonsense", "--set", "etcd.client_port=0")
     assert config_check(arguments(*given, config=config)) == 2
     out, err = capsys.readouterr()
@@ -51,15 +53,15 @@ def test_bad_settings_exit_2_and_say_everything(config: Path, capsys: pytest.Cap
         ("acme-amzn-s3-demo-1", True),
     ],
 )
-def test_a_name_that_s3_reserves_now(bucket: str, good: bool, config: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """A bucket that is older than the rule serves on: its agent loads the same settings."""
+def test_reserved_bucket_names(bucket: str, good: bool, config: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """Only `config check` refuses it: the agent must keep working with a bucket that is older than the rule."""
     given = arguments("--set", f"storage.bucket={bucket}", config=config)
     assert load_settings(given).storage.bucket == bucket
     assert config_check(given) == (0 if good else 2)
     assert ("storage.bucket (flag): got" in capsys.readouterr().err) is not good
 
 
-def test_bad_settings_for_scripts(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_bad_settings_as_json(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert config_show(arguments("--set", "log.level=loud", config=config, as_json=True)) == 2
     answer = json.loads(capsys.readouterr().out)
     assert answer["ok"] is False
@@ -74,7 +76,7 @@ def test_show_says_where_each_value_comes_from(config: Path, capsys: pytest.Capt
     assert lines["cluster.name"].endswith(f"# {config}")
 
 
-def test_show_for_scripts(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_show_as_json(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert config_show(arguments(config=config, as_json=True)) == 0
     answer = json.loads(capsys.readouterr().out)
     assert answer["timing.loop_interval"] == {"value": "3s", "source": "default"}
@@ -82,13 +84,8 @@ def test_show_for_scripts(config: Path, capsys: pytest.CaptureFixture[str]) -> N
     assert answer["discovery.tags"] == {"value": {}, "source": "default"}
 
 
-def test_only_a_broken_flag(config: Path) -> None:
+def test_a_malformed_flag_alone_exits_2(config: Path) -> None:
     assert config_check(arguments("--set", "x", config=config)) == 2
-
-
-def test_check_for_scripts(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert config_check(arguments(config=config, as_json=True)) == 0
-    assert json.loads(capsys.readouterr().out) == {"ok": True, "problems": []}
 
 
 def test_example(config: Path, capsys: pytest.CaptureFixture[str]) -> None:

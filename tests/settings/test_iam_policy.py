@@ -1,4 +1,4 @@
-"""`etcd-asg-agent iam-policy`: what it prints for which settings, and that every call is in it and nothing else."""
+"""`etcd-asg-agent iam-policy`: the statements for each setting, and the message about a denied call."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from agent.aws.errors import ApiCall, translate_error
-from agent.aws.permissions import PERMISSIONS, Scope, permission_for, permission_for_action, policy
+from agent.aws.permissions import PERMISSIONS, Scope, permission_for, policy
 from agent.aws.session import BULK, METHODS
 from agent.cli.main import main
 
@@ -43,47 +43,44 @@ def printed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Printed:
 # ---- the table and the calls ----------------------------------------------------------------------------------------
 
 
-def test_every_call_that_the_agent_or_the_image_can_make_is_in_the_table_and_no_other() -> None:
+def test_the_table_has_exactly_the_calls_that_are_made() -> None:
     made = {*METHODS, *BULK}
     allowed = {call.partition(":")[2] for need in PERMISSIONS for call in need.calls if not call.startswith("kms:")}
     assert allowed == made
 
 
-def test_every_statement_has_a_name_of_its_own() -> None:
+def test_statement_names_are_unique() -> None:
     names = [each.sid for each in PERMISSIONS]
     assert len(set(names)) == len(names)
-    assert all(each.isalnum() for each in names), "as IAM wants them"
+    assert all(each.isalnum() for each in names), "IAM allows no other characters"
 
 
 @pytest.mark.parametrize(
-    ("key", "sid"),
+    ("action", "key", "sid"),
     [
-        ("generations/000001.json", "WriteOnce"),
-        ("generations/000001/claims/i-0abc.json", "WriteOnce"),
-        ("probe.json", "WriteOnce"),
-        ("assembly/000001/i-0abc.json", "WriteReports"),
-        ("snapshots/000001/x.json", "WriteSnapshots"),
-        ("drills/x.json", "FileDrills"),
-        ("hold.json", "WriteHold"),
+        ("s3:PutObject", "generations/000001.json", "WriteOnce"),
+        ("s3:PutObject", "generations/000001/claims/i-0abc.json", "WriteOnce"),
+        ("s3:PutObject", "probe.json", "WriteOnce"),
+        ("s3:PutObject", "assembly/000001/i-0abc.json", "WriteReports"),
+        ("s3:PutObject", "snapshots/000001/x.json", "WriteSnapshots"),
+        ("s3:PutObject", "drills/x.json", "FileDrills"),
+        ("s3:PutObject", "hold.json", "WriteHold"),
+        ("s3:PutObject", "elsewhere.json", None),
+        ("s3:PutObject", "probe.json.old", None),
+        ("s3:DeleteObject", "generations/000001.json", None),
+        ("s3:DeleteObject", "assembly/000001/i-0abc.json", None),
+        ("s3:DeleteObject", "drills/x.json", None),
     ],
 )
-def test_what_is_written_where_is_allowed_by_one_statement(key: str, sid: str) -> None:
-    need = permission_for("s3:PutObject", key)
-    assert need is not None
-    assert need.sid == sid
-
-
-def test_nothing_else_of_the_bucket_is_written_or_deleted() -> None:
-    assert permission_for("s3:PutObject", "elsewhere.json") is None
-    assert permission_for("s3:PutObject", "probe.json.old") is None
-    for key in ("generations/000001.json", "assembly/000001/i-0abc.json", "drills/x.json"):
-        assert permission_for("s3:DeleteObject", key) is None
+def test_the_statement_that_allows_a_write(action: str, key: str, sid: str | None) -> None:
+    need = permission_for(action, key)
+    assert (need and need.sid) == sid
 
 
 # ---- what is printed ------------------------------------------------------------------------------------------------
 
 
-def test_everything_of_s3_is_in_this_bucket_and_below_this_cluster() -> None:
+def test_s3_access_is_limited_to_the_clusters_prefix() -> None:
     for each in statements(SCOPE).values():
         if each["Action"][0].startswith("s3:"):
             assert all(
@@ -92,7 +89,7 @@ def test_everything_of_s3_is_in_this_bucket_and_below_this_cluster() -> None:
             assert "*" not in each["Action"][0]
 
 
-def test_what_decides_may_only_be_written_once() -> None:
+def test_records_may_only_be_written_once() -> None:
     assert statements(SCOPE)["WriteOnce"] == {
         "Sid": "WriteOnce",
         "Effect": "Allow",
@@ -102,7 +99,7 @@ def test_what_decides_may_only_be_written_once() -> None:
     }
 
 
-def test_hooks_are_answered_for_groups_with_the_tags_or_for_those_that_are_named() -> None:
+def test_hooks_are_limited_to_tagged_or_named_groups() -> None:
     tagged = statements(SCOPE)["AnswerHooks"]
     assert tagged["Resource"] == ["arn:aws:autoscaling:*:*:autoScalingGroup:*:autoScalingGroupName/*"]
     assert tagged["Condition"] == {"StringEquals": {"aws:ResourceTag/etcd-cluster": "prod"}}
@@ -127,7 +124,7 @@ def test_a_key_is_used_through_s3_only(key: str, resource: str, alias: str | Non
     assert use["Condition"].get("ForAnyValue:StringEquals") == (alias and {"kms:ResourceAliases": alias})
 
 
-def test_what_is_off_is_not_asked_for(printed: Printed) -> None:
+def test_a_disabled_feature_gets_no_statement(printed: Printed) -> None:
     assert "UseKey" not in printed()
     assert "UseKey" in printed("--set", "storage.kms_key_id=abc")
     assert "FileDrills" in printed()
@@ -145,10 +142,10 @@ def test_what_is_off_is_not_asked_for(printed: Printed) -> None:
         "elasticloadbalancing:RegisterTargets",
     ]
     assert targets["RegisterTargets"]["Resource"] == [group]
-    assert targets["SeeTargets"]["Resource"] == ["*"], "AWS knows no narrower resource"
+    assert targets["SeeTargets"]["Resource"] == ["*"], "AWS offers no narrower resource"
 
 
-def test_an_authority_may_be_read_and_the_first_made_once_and_nothing_else(printed: Printed) -> None:
+def test_authorities_are_read_only_except_for_creating_the_first(printed: Printed) -> None:
     assert not {"ReadAuthority", "CreateAuthority", "UseAuthorityKey"} & set(printed())
     found = printed("--set", "tls.mode=ca", "--set", "tls.kms_key_id=abc")
     assert found["ReadAuthority"]["Action"] == ["ssm:GetParametersByPath"]
@@ -158,17 +155,11 @@ def test_an_authority_may_be_read_and_the_first_made_once_and_nothing_else(print
     assert found["CreateAuthority"]["Condition"] == {"StringNotEquals": {"ssm:Overwrite": "true"}}
     assert found["UseAuthorityKey"]["Condition"] == {"StringLike": {"kms:ViaService": "ssm.*.amazonaws.com"}}
     assert "UseAuthorityKey" not in printed("--set", "tls.mode=ca")
-    assert "ReadAuthority" not in printed("--set", "tls.mode=files", *FILES)
+    files = [f"--set=tls.{name}=/{name}.pem" for name in ("ca", "cert", "key", "peer_ca", "peer_cert", "peer_key")]
+    assert "ReadAuthority" not in printed("--set", "tls.mode=files", *files)
 
 
-FILES = [
-    word
-    for name in ("ca", "cert", "key", "peer_ca", "peer_cert", "peer_key")
-    for word in ("--set", f"tls.{name}=/{name}.pem")
-]
-
-
-def test_the_settings_and_the_flags_say_what_it_is_about(printed: Printed) -> None:
+def test_settings_and_flags_set_the_scope(printed: Printed) -> None:
     found = printed("--set", 'discovery.tags={ team = "db" }', "--partition", "aws-cn")
     assert found["ReadObjects"]["Resource"] == ["arn:aws-cn:s3:::acme/etcd/prod/*"]
     assert found["AnswerHooks"]["Condition"] == {"StringEquals": {"aws:ResourceTag/team": "db"}}
@@ -177,7 +168,7 @@ def test_the_settings_and_the_flags_say_what_it_is_about(printed: Printed) -> No
     assert named["Resource"] == ["arn:aws:autoscaling:*:*:autoScalingGroup:*:autoScalingGroupName/etcd"]
 
 
-def test_bad_settings_print_their_problems_and_no_policy(capsys: pytest.CaptureFixture[str]) -> None:
+def test_bad_settings_print_no_policy(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["iam-policy", "--config", "/nonexistent"]) == 2
     assert capsys.readouterr().out == ""
 
@@ -185,49 +176,44 @@ def test_bad_settings_print_their_problems_and_no_policy(capsys: pytest.CaptureF
 # ---- the line about a denied call -----------------------------------------------------------------------------------
 
 
-def denied(asked: ApiCall, message: str) -> str:
+DRILLS = "arn:aws:s3:::acme/etcd/prod/drills/*"
+PUT = ApiCall("s3", "PutObject", "s3://acme/etcd/prod/drills/x", DRILLS, "drills/x")
+GET = ApiCall("s3", "GetObject", "s3://acme/etcd/prod/x", "arn:aws:s3:::acme/etcd/prod/*", "x")
+SSM = ApiCall("ssm", "GetParametersByPath", "/etcd-asg-agent/prod", "arn:aws:ssm:*:*:parameter/etcd-asg-agent/prod")
+NOT_AUTHORIZED = "User: arn:aws:sts::1:assumed-role/etcd/i-0abc is not authorized to perform:"
+DENIALS = {
+    "the call's own action": (
+        PUT,
+        "Access Denied",
+        f'{{"Sid":"FileDrills","Effect":"Allow","Action":"s3:PutObject","Resource":"{DRILLS}"}}',
+    ),
+    "a missing object needs the listing": (
+        GET,
+        f'{NOT_AUTHORIZED} s3:ListBucket on resource: "arn:aws:s3:::acme" because no identity-based policy allows it',
+        '{"Sid":"ListObjects","Effect":"Allow","Action":"s3:ListBucket","Resource":"arn:aws:s3:::acme"}',
+    ),
+    "the bucket's KMS key": (
+        PUT,
+        f"{NOT_AUTHORIZED} kms:GenerateDataKey on this resource because no policy allows it",
+        '{"Sid":"UseKey","Effect":"Allow","Action":"kms:GenerateDataKey","Resource":"*"}',
+    ),
+    "the parameters' KMS key": (
+        SSM,
+        f"{NOT_AUTHORIZED} kms:Decrypt on resource: arn:aws:kms:eu-west-1:1:key/a because no",
+        '{"Sid":"UseAuthorityKey","Effect":"Allow","Action":"kms:Decrypt"',
+    ),
+    "the parameters": (SSM, "no", '{"Sid":"ReadAuthority"'),
+    "a call that no statement allows": (
+        ApiCall("s3", "DeleteBucket"),
+        "Access Denied",
+        '{"Effect":"Allow","Action":"s3:DeleteBucket","Resource":"*"}',
+    ),
+}
+
+
+@pytest.mark.parametrize(("call", "message", "statement"), DENIALS.values(), ids=DENIALS)
+def test_a_denied_call_names_the_missing_statement(call: ApiCall, message: str, statement: str) -> None:
     answer: Any = {"Error": {"Code": "AccessDenied", "Message": message}, "ResponseMetadata": {"HTTPStatusCode": 403}}
-    return str(translate_error(ClientError(answer, asked.operation), asked))
-
-
-def test_a_denied_call_names_its_statement_and_its_resource() -> None:
-    asked = ApiCall(
-        "s3", "PutObject", "s3://acme/etcd/prod/drills/x", "arn:aws:s3:::acme/etcd/prod/drills/*", "drills/x"
-    )
-    said = denied(asked, "Access Denied")
-    assert '{"Sid":"FileDrills","Effect":"Allow","Action":"s3:PutObject"' in said
-    assert '"Resource":"arn:aws:s3:::acme/etcd/prod/drills/*"}' in said
-    assert "\n" not in said
-
-
-def test_an_object_that_cannot_be_told_from_none_names_the_listing_as_aws_does() -> None:
-    asked = ApiCall("s3", "GetObject", "s3://acme/etcd/prod/x", "arn:aws:s3:::acme/etcd/prod/*", "x")
-    message = (
-        "User: arn:aws:sts::1:assumed-role/etcd/i-0abc is not authorized to perform: s3:ListBucket on resource: "
-        '"arn:aws:s3:::acme" because no identity-based policy allows the s3:ListBucket action'
-    )
-    said = denied(asked, message)
-    assert '{"Sid":"ListObjects","Effect":"Allow","Action":"s3:ListBucket","Resource":"arn:aws:s3:::acme"}' in said
-
-
-def test_a_key_of_kms_is_named_by_the_message_alone() -> None:
-    asked = ApiCall(
-        "s3", "PutObject", "s3://acme/etcd/prod/probe.json", "arn:aws:s3:::acme/etcd/prod/probe.json", "probe.json"
-    )
-    message = "User: x is not authorized to perform: kms:GenerateDataKey on this resource because no policy allows it"
-    assert '{"Sid":"UseKey","Effect":"Allow","Action":"kms:GenerateDataKey","Resource":"*"}' in denied(asked, message)
-
-
-def test_a_key_of_parameters_has_a_statement_of_its_own() -> None:
-    asked = ApiCall(
-        "ssm", "GetParametersByPath", "/etcd-asg-agent/prod", "arn:aws:ssm:*:*:parameter/etcd-asg-agent/prod"
-    )
-    message = "User: x is not authorized to perform: kms:Decrypt on resource: arn:aws:kms:eu-west-1:1:key/a because no"
-    assert '{"Sid":"UseAuthorityKey","Effect":"Allow","Action":"kms:Decrypt"' in denied(asked, message)
-    assert '{"Sid":"ReadAuthority"' in denied(asked, "no")
-
-
-def test_a_call_that_no_agent_makes_has_no_statement() -> None:
-    assert permission_for_action("s3:DeleteBucket") is None
-    said = denied(ApiCall("s3", "DeleteBucket"), "Access Denied")
-    assert '{"Effect":"Allow","Action":"s3:DeleteBucket","Resource":"*"}' in said
+    text = str(translate_error(ClientError(answer, call.operation), call))
+    assert statement in text
+    assert "\n" not in text

@@ -1,9 +1,11 @@
-"""Good settings: where values come from, what they become, and what is made from the declarations."""
+"""Valid settings: their sources, their values, and the files generated from the declarations."""
 
 import dataclasses
+import json
 import tomllib
 from datetime import timedelta
 from hashlib import sha256
+from operator import attrgetter
 from pathlib import Path
 
 import pytest
@@ -41,31 +43,33 @@ def test_later_sources_win(tmp_path: Path) -> None:
     assert settings.origins["storage.bucket"] == "flag"
 
 
-@pytest.mark.parametrize("text", ["etcd-cluster=prod,team=a b", '{ etcd-cluster = "prod", team = "a b" }'])
-def test_tags_from_the_environment(text: str) -> None:
-    settings = Settings.load(None, {f"{ENVIRONMENT_PREFIX}DISCOVERY__TAGS": text}, MINIMUM)
-    assert dict(settings.discovery.tags) == {"etcd-cluster": "prod", "team": "a b"}
+ARNS = tuple(f"arn:aws:elasticloadbalancing:eu-west-1:123456789012:targetgroup/{name}/0123abcd" for name in "ba")
+TAGS = (("etcd-cluster", "prod"), ("team", "a b"))
 
 
-@pytest.mark.parametrize("text", ["{0},{1}", '["{0}", "{1}"]', "{0}, {1}, {0}"])
-def test_target_groups_from_the_environment(text: str) -> None:
-    arns = [f"arn:aws:elasticloadbalancing:eu-west-1:123456789012:targetgroup/{name}/0123abcd" for name in ("b", "a")]
-    variable = f"{ENVIRONMENT_PREFIX}LOAD_BALANCER__TARGET_GROUPS"
-    settings = Settings.load(None, {variable: text.format(*arns)}, MINIMUM)
-    assert settings.load_balancer.target_groups == tuple(arns), "in the operator's order, none twice"
+@pytest.mark.parametrize(
+    ("key", "text", "value"),
+    [
+        ("discovery.tags", "etcd-cluster=prod,team=a b", TAGS),
+        ("discovery.tags", '{ etcd-cluster = "prod", team = "a b" }', TAGS),
+        ("load_balancer.target_groups", ",".join(ARNS), ARNS),
+        ("load_balancer.target_groups", json.dumps(ARNS), ARNS),
+        ("load_balancer.target_groups", ", ".join(ARNS * 2), ARNS),
+        ("etcd.quota_backend_bytes", "8GiB", 8 * 2**30),
+        ("etcd.extra", "snapshot-count=5000", (("snapshot-count", "5000"),)),
+        ("http.listen", "[::1]:9000", Address("::1", 9000)),
+    ],
+)
+def test_values_from_the_environment(key: str, text: str, value: object) -> None:
+    assert attrgetter(key)(Settings.load(None, {_variable(key): text}, MINIMUM)) == value
 
 
-def test_sizes_and_flags_of_etcd() -> None:
-    flags = {**MINIMUM, "etcd.quota_backend_bytes": "8GiB", "etcd.extra": "snapshot-count=5000"}
-    settings = Settings.load(None, flags=flags)
-    assert settings.etcd.quota_backend_bytes == 8 * 2**30
-    assert dict(settings.etcd.extra) == {"snapshot-count": "5000"}
+def _variable(key: str) -> str:
+    return ENVIRONMENT_PREFIX + key.upper().replace(".", "__")
 
 
-def test_ipv6() -> None:
-    listen = Settings.load(None, flags={**MINIMUM, "http.listen": "[::1]:9000"}).http.listen
-    assert listen == Address("::1", 9000)
-    assert str(listen) == "[::1]:9000"
+def test_an_ipv6_address_is_written_in_brackets() -> None:
+    assert str(Address("::1", 9000)) == "[::1]:9000"
 
 
 @given(st.integers(0, 366 * 86_400_000).map(lambda ms: timedelta(milliseconds=ms)))
@@ -80,7 +84,7 @@ def test_every_default_survives_being_written() -> None:
 
 
 def test_the_packages_file_stays_as_it_was_released() -> None:
-    """Every operator has edited it: were ours another one, dpkg would ask which to keep, and wait for an answer.
+    """Every operator has edited it. If it changed, dpkg would stop an upgrade to ask which version to keep.
 
     `config example` has the later settings and the current descriptions. The file's keys and defaults must stay true.
     """
@@ -101,7 +105,7 @@ def _assignments(config: str) -> set[tuple[str, str]]:
     return found
 
 
-def test_the_example_file_loads_as_it_stands_and_with_every_line_on(tmp_path: Path) -> None:
+def test_the_example_loads_with_and_without_its_commented_lines(tmp_path: Path) -> None:
     path = tmp_path / "c.toml"
     path.write_text(example())
     plain = Settings.load(path)
@@ -119,8 +123,8 @@ def test_every_setting_is_documented_in_one_line() -> None:
     assert list(SECTIONS) == list(dict.fromkeys(one.section for one in DECLARED.values()))
 
 
-def test_defaults_are_the_policys_own() -> None:
-    """Two places must not disagree: what decisions assume without settings, and what settings say by default."""
+def test_defaults_equal_those_of_the_policy() -> None:
+    """Otherwise the tests of the rules would run with other values than the agent."""
     sections = ("timing", "etcd", "snapshots", "maintenance", "autoscaling")
     ours = {one.name: one.default for one in DECLARED.values() if one.section in sections}
     renamed = {
@@ -144,7 +148,7 @@ def test_a_setting_reaches_the_policy_field_of_the_same_name() -> None:
     assert (found.drain, found.keep_daily, found.nospace, found.client_port) == (timedelta(seconds=7), 3, True, 99)
 
 
-# ---- whatever it is, it never raises anything but SettingsError ---------------------------------------------------
+# ---- no input raises anything but SettingsError -------------------------------------------------------------------
 
 _keys = st.sampled_from([*DECLARED, *SECTIONS, "x.y", ""]) | st.text()
 _values = st.recursive(
@@ -165,14 +169,13 @@ def _load(path: Path | None, env: dict[str, str], flags: dict[str, str]) -> None
     except SettingsError as error:
         problems = error.problems
     else:
-        return
-    for problem in problems:
-        assert str(problem).isprintable()
+        problems = ()
+    assert all(str(problem).isprintable() for problem in problems)
 
 
 @given(st.dictionaries(_keys, st.text() | st.sampled_from(["5s", "{a='b'}", "1"])), st.dictionaries(_keys, st.text()))
 def test_garbage_in_environment_and_flags(env: dict[str, str], flags: dict[str, str]) -> None:
-    _load(None, {ENVIRONMENT_PREFIX + key.upper().replace(".", "__"): text for key, text in env.items()}, flags)
+    _load(None, {_variable(key): text for key, text in env.items()}, flags)
 
 
 @given(st.binary() | st.text().map(lambda text: text.encode("utf-8", "surrogatepass")))

@@ -1,5 +1,7 @@
-"""Every mistake we can think of: each gives a problem with its key, what was found and what was expected."""
+"""Invalid settings: each mistake is one problem, with its key, the value found and what was expected."""
 
+from collections.abc import Callable
+from operator import attrgetter
 from pathlib import Path
 
 import pytest
@@ -16,17 +18,28 @@ bucket = "acme-etcd"
 """
 
 
-def problems_of(
-    toml: str | bytes = GOOD, env: dict[str, str] | None = None, flags: dict[str, str] | None = None, *, tmp_path: Path
+Problems = Callable[..., tuple[Problem, ...]]
+
+
+def refused(
+    path: Path | None, env: dict[str, str] | None = None, flags: dict[str, str] | None = None
 ) -> tuple[Problem, ...]:
-    path = tmp_path / "config.toml"
-    path.write_bytes(toml if isinstance(toml, bytes) else toml.encode())
     with pytest.raises(SettingsError) as raised:
         Settings.load(path, env or {}, flags or {})
     return raised.value.problems
 
 
-# One mistake each: what stands below the good settings, the key, and a part of what was expected.
+@pytest.fixture
+def problems_of(tmp_path: Path) -> Problems:
+    def load(toml: str | bytes = GOOD, **sources: dict[str, str]) -> tuple[Problem, ...]:
+        path = tmp_path / "config.toml"
+        path.write_bytes(toml if isinstance(toml, bytes) else toml.encode())
+        return refused(path, **sources)
+
+    return load
+
+
+# One mistake each: the text added to GOOD, the key, and a part of what was expected.
 IN_THE_FILE = [
     ('[etcd]\nclient_port = "2379"', "etcd.client_port", "a whole number from 1 to 65535"),
     ("[etcd]\nclient_port = 0", "etcd.client_port", "from 1 to 65535"),
@@ -124,97 +137,54 @@ IN_THE_FILE = [
 
 
 @pytest.mark.parametrize(("toml", "key", "expected"), IN_THE_FILE)
-def test_one_mistake_in_the_file_is_one_problem(toml: str, key: str, expected: str, tmp_path: Path) -> None:
-    (problem,) = problems_of(GOOD + toml, tmp_path=tmp_path)
+def test_one_mistake_in_the_file_is_one_problem(toml: str, key: str, expected: str, problems_of: Problems) -> None:
+    (problem,) = problems_of(GOOD + toml)
     assert problem.key == key
     assert expected in problem.expected
     assert problem.source == "default" or problem.source.endswith("config.toml")
 
 
-NAMES = [
-    ('name = "Prod"', False),
-    ('name = ""', False),
-    ('name = "-prod"', False),
-    ('name = "prod-"', False),
-    ('name = "a.b"', False),
-    ('name = "a/b"', False),
-    (f'name = "{"a" * 64}"', False),
-    ("name = 3", False),
-    (f'name = "{"a" * 63}"', True),
-    ('name = "a"', True),
-    ('name = "prod-2"', True),
-]
+REQUIRED = {"cluster.name": "prod", "storage.bucket": "acme"}
+VALID_NAMES = {"cluster.name": ["a", "prod-2", "a" * 63], "storage.bucket": ["acme.etcd", "acme-etcd-2", "a" * 63]}
+INVALID_NAMES = {
+    "cluster.name": ["Prod", "", "-prod", "prod-", "a.b", "a/b", "a" * 64],
+    "storage.bucket": [
+        *("ab", "a" * 64, "Acme", "acme_etcd", "acme..etcd", "-acme", "acme-", "s3://acme", "acme/etcd"),
+        *("192.168.1.1", "xn--acme", "sthree-acme", "acme-s3alias", "acme--ol-s3"),  # reserved by S3
+    ],
+    "storage.prefix": ["/etcd", "etcd/", "a//b", "a/../b", ".", "a b", "é", "x" * 513, "s3://x"],
+}
 
 
-@pytest.mark.parametrize(("line", "good"), NAMES)
-def test_cluster_names(line: str, good: bool, tmp_path: Path) -> None:
-    toml = GOOD.replace('name = "prod"', line)
-    if good:
-        (tmp_path / "c.toml").write_text(toml)
-        Settings.load(tmp_path / "c.toml")
-    else:
-        (problem,) = problems_of(toml, tmp_path=tmp_path)
-        assert problem.key == "cluster.name"
+@pytest.mark.parametrize(("key", "name"), [(key, name) for key, names in VALID_NAMES.items() for name in names])
+def test_valid_names(key: str, name: str) -> None:
+    assert attrgetter(key)(Settings.load(None, flags=REQUIRED | {key: name})) == name
 
 
-BUCKETS = [
-    ("ab", False),
-    ("Acme", False),
-    ("acme_etcd", False),
-    ("acme..etcd", False),
-    ("-acme", False),
-    ("acme-", False),
-    ("192.168.1.1", False),
-    ("xn--acme", False),
-    ("sthree-acme", False),
-    ("acme-s3alias", False),
-    ("acme--ol-s3", False),
-    ("s3://acme", False),
-    ("acme/etcd", False),
-    ("a" * 64, False),
-    ("acme.etcd", True),
-    ("acme-etcd-2", True),
-    ("a" * 63, True),
-]
+@pytest.mark.parametrize(("key", "name"), [(key, name) for key, names in INVALID_NAMES.items() for name in names])
+def test_invalid_names(key: str, name: str) -> None:
+    assert [each.key for each in refused(None, flags=REQUIRED | {key: name})] == [key]
 
 
-@pytest.mark.parametrize(("bucket", "good"), BUCKETS)
-def test_bucket_names(bucket: str, good: bool) -> None:
-    flags = {"cluster.name": "prod", "storage.bucket": bucket}
-    if good:
-        assert Settings.load(None, flags=flags).storage.bucket == bucket
-        return
-    with pytest.raises(SettingsError) as raised:
-        Settings.load(None, flags=flags)
-    assert [p.key for p in raised.value.problems] == ["storage.bucket"]
+def test_a_name_must_be_a_string(problems_of: Problems) -> None:
+    assert [each.key for each in problems_of(GOOD.replace('"prod"', "3"))] == ["cluster.name"]
 
 
-@pytest.mark.parametrize("prefix", ["/etcd", "etcd/", "a//b", "a/../b", ".", "a b", "é", "x" * 513, "s3://x"])
-def test_bad_prefixes(prefix: str) -> None:
-    flags = {"cluster.name": "prod", "storage.bucket": "acme", "storage.prefix": prefix}
-    with pytest.raises(SettingsError) as raised:
-        Settings.load(None, flags=flags)
-    assert [p.key for p in raised.value.problems] == ["storage.prefix"]
-
-
-def test_tls_files_are_all_needed(tmp_path: Path) -> None:
-    found = problems_of(GOOD + '[tls]\nmode = "files"\nca = "/ca.pem"\ncert = "cert.pem"', tmp_path=tmp_path)
+def test_tls_files_are_all_needed(problems_of: Problems) -> None:
+    found = problems_of(GOOD + '[tls]\nmode = "files"\nca = "/ca.pem"\ncert = "cert.pem"')
     assert {p.key for p in found} == {"tls.cert", "tls.key", "tls.peer_ca", "tls.peer_cert", "tls.peer_key"}
 
 
-def test_nothing_at_all_names_what_must_be_given() -> None:
-    with pytest.raises(SettingsError) as raised:
-        Settings.load(None)
-    assert {p.key: p.got for p in raised.value.problems} == {"cluster.name": "nothing", "storage.bucket": "nothing"}
+def test_required_settings_are_named() -> None:
+    assert {each.key: each.got for each in refused(None)} == {"cluster.name": "nothing", "storage.bucket": "nothing"}
 
 
-def test_all_problems_at_once(tmp_path: Path) -> None:
+def test_all_problems_at_once(problems_of: Problems) -> None:
     """From file, environment and flags, contradictions included, although a required setting is missing."""
     found = problems_of(
         '[cluster]\nname = "PROD"\n[etcd]\nclient_port = "x"\nelection_ms = 300\n[nonsense]\n',
-        {f"{ENVIRONMENT_PREFIX}LOG__LEVEL": "loud", f"{ENVIRONMENT_PREFIX}LOG__COLOUR": "red", "UNRELATED": "1"},
-        {"timing.loop_interval": "never", "no.such": "1"},
-        tmp_path=tmp_path,
+        env={f"{ENVIRONMENT_PREFIX}LOG__LEVEL": "loud", f"{ENVIRONMENT_PREFIX}LOG__COLOUR": "red", "UNRELATED": "1"},
+        flags={"timing.loop_interval": "never", "no.such": "1"},
     )
     assert [p.key for p in found] == [
         "cluster.name",
@@ -229,48 +199,37 @@ def test_all_problems_at_once(tmp_path: Path) -> None:
     ]
 
 
-def test_a_mistake_is_a_mistake_even_when_a_flag_overrides_it(tmp_path: Path) -> None:
-    (problem,) = problems_of(GOOD + "[etcd]\nclient_port = 0", flags={"etcd.client_port": "2379"}, tmp_path=tmp_path)
+def test_a_flag_does_not_hide_a_mistake_in_the_file(problems_of: Problems) -> None:
+    (problem,) = problems_of(GOOD + "[etcd]\nclient_port = 0", flags={"etcd.client_port": "2379"})
     assert problem.key == "etcd.client_port"
 
 
-def test_a_misspelt_required_setting_is_one_problem(tmp_path: Path) -> None:
-    (problem,) = problems_of('[cluster]\nnmae = "prod"\n[storage]\nbucket = "acme"', tmp_path=tmp_path)
+def test_a_misspelt_required_setting_is_one_problem(problems_of: Problems) -> None:
+    (problem,) = problems_of('[cluster]\nnmae = "prod"\n[storage]\nbucket = "acme"')
     assert problem.expected == "a known setting: did you mean cluster.name?"
 
 
-def test_a_variable_that_names_nothing(tmp_path: Path) -> None:
-    (problem,) = problems_of(env={f"{ENVIRONMENT_PREFIX}ETCD__CLIENT_PROT": "1"}, tmp_path=tmp_path)
+def test_an_unknown_variable_gets_a_suggestion(problems_of: Problems) -> None:
+    (problem,) = problems_of(env={f"{ENVIRONMENT_PREFIX}ETCD__CLIENT_PROT": "1"})
     assert problem.expected.endswith(f"did you mean {ENVIRONMENT_PREFIX}ETCD__CLIENT_PORT?")
 
 
-ENVIRONMENT_MISTAKES = [
-    ("ETCD__CLIENT_PORT", "port", "etcd.client_port"),
-    ("ETCD__CLIENT_PORT", "", "etcd.client_port"),
-    ("ETCD__CLIENT_PORT", "٣", "etcd.client_port"),
-    ("ETCD__CLIENT_PORT", "9" * 5000, "etcd.client_port"),
-    ("TIMING__LOOP_INTERVAL", "5", "timing.loop_interval"),
-    ("DISCOVERY__TAGS", "prod", "discovery.tags"),
-    ("LOAD_BALANCER__TARGET_GROUPS", "etcd", "load_balancer.target_groups"),
-    ("LOAD_BALANCER__TARGET_GROUPS", "[1]", "load_balancer.target_groups"),
-    ("LOAD_BALANCER__TARGET_GROUPS", "[", "load_balancer.target_groups"),
-    (
-        "LOAD_BALANCER__TARGET_GROUPS",
-        "arn:aws:elasticloadbalancing:eu-west-1:1:loadbalancer/x",
-        "load_balancer.target_groups",
-    ),
-    ("AUTOSCALING__HOOKS", "a hook", "autoscaling.hooks"),
-    ("DISCOVERY__TAGS", "{ a = 1 }", "discovery.tags"),
-    ("DISCOVERY__TAGS", "{ a = ", "discovery.tags"),
-    ("STORAGE__BUCKET", "\udc80", "storage.bucket"),
-]
+IN_THE_ENVIRONMENT = {
+    "etcd.client_port": ["port", "", "٣", "9" * 5000],
+    "timing.loop_interval": ["5"],
+    "discovery.tags": ["prod", "{ a = 1 }", "{ a = "],
+    "load_balancer.target_groups": ["etcd", "[1]", "[", "arn:aws:elasticloadbalancing:eu-west-1:1:loadbalancer/x"],
+    "autoscaling.hooks": ["a hook"],
+    "storage.bucket": ["\udc80"],
+}
 
 
-@pytest.mark.parametrize(("variable", "text", "key"), ENVIRONMENT_MISTAKES)
-def test_mistakes_in_the_environment(variable: str, text: str, key: str, tmp_path: Path) -> None:
-    (problem,) = problems_of(env={ENVIRONMENT_PREFIX + variable: text}, tmp_path=tmp_path)
-    assert problem.key == key
-    assert problem.source == f"environment {ENVIRONMENT_PREFIX}{variable}"
+@pytest.mark.parametrize("key", IN_THE_ENVIRONMENT)
+def test_mistakes_in_the_environment(key: str, problems_of: Problems) -> None:
+    variable = ENVIRONMENT_PREFIX + key.upper().replace(".", "__")
+    for text in IN_THE_ENVIRONMENT[key]:
+        found = problems_of(env={variable: text})
+        assert [(each.key, each.source) for each in found] == [(key, f"environment {variable}")], text
 
 
 UNREADABLE = [
@@ -282,27 +241,25 @@ UNREADABLE = [
 ]
 
 
-@pytest.mark.parametrize(("content", "got"), UNREADABLE)
-def test_a_broken_file_is_the_only_problem(content: bytes, got: str, tmp_path: Path) -> None:
-    """What is missing from it may well be in it: nothing more is said than where it breaks."""
-    (problem,) = problems_of(content, tmp_path=tmp_path)
+@pytest.mark.parametrize(("content", "got"), UNREADABLE, ids=["syntax", "twice", "encoding", "deep", "huge"])
+def test_a_broken_file_is_the_only_problem(content: bytes, got: str, problems_of: Problems) -> None:
+    """Required settings may be in the unreadable part, so they are not reported as missing."""
+    (problem,) = problems_of(content)
     assert got in problem.got
     assert "\n" not in str(problem)
 
 
-def test_a_missing_file_and_a_folder(tmp_path: Path) -> None:
-    for path, got in ((tmp_path / "none.toml", "no such file"), (tmp_path, "Is a directory")):
-        with pytest.raises(SettingsError) as raised:
-            Settings.load(path)
-        assert [p.got for p in raised.value.problems] == [got]
+def test_a_missing_file_and_a_folder() -> None:
+    assert [each.got for each in refused(Path(__file__).with_name("none.toml"))] == ["no such file"]
+    assert [each.got for each in refused(Path(__file__).parent)] == ["Is a directory"]
 
 
-def test_a_section_that_is_no_table(tmp_path: Path) -> None:
-    (problem,) = problems_of('cluster = "prod"\n[storage]\nbucket = "acme"', tmp_path=tmp_path)
+def test_a_section_that_is_no_table(problems_of: Problems) -> None:
+    (problem,) = problems_of('cluster = "prod"\n[storage]\nbucket = "acme"')
     assert str(problem).endswith("config.toml): got 'prod'; expected a table: [cluster]")
 
 
-def test_aes256_takes_no_kms_key(tmp_path: Path) -> None:
+def test_aes256_takes_no_kms_key(problems_of: Problems) -> None:
     toml = GOOD.replace("[storage]", '[storage]\nencryption = "AES256"\nkms_key_id = "abc"')
-    (problem,) = problems_of(toml, tmp_path=tmp_path)
+    (problem,) = problems_of(toml)
     assert problem.key == "storage.encryption"
