@@ -2,9 +2,19 @@
 
 from __future__ import annotations
 
+from agent.lab.client import Lab
 from agent.lab.spec import LabSpec
 from tests import etcd_versions
 from tests.lab.losing import PACE, QUICK
+
+
+def assert_nothing_left(lab: Lab) -> None:
+    """Fail unless the account is as `strict_account` made it."""
+    assert not [each for each in lab.instances() if each.living]
+    assert [each["Name"] for each in lab.aws("s3").list_buckets()["Buckets"]] == [LabSpec.bucket]
+    assert not lab.aws("ssm").describe_parameters()["Parameters"]
+    groups = lab.aws("autoscaling").describe_auto_scaling_groups()["AutoScalingGroups"]
+    assert [each["AutoScalingGroupName"] for each in groups] == ["other"]
 
 
 def strict_account() -> LabSpec:

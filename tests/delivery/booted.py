@@ -1,7 +1,7 @@
 """A Debian tree booted with systemd as its PID 1, in a container that shares this process's network.
 
-House rules. Needs root and `systemd-nspawn`. Each container has a cgroup of its own, or systemd inside would signal
-what is not its; it is powered off with its test, and killed where that takes too long.
+Needs root and `systemd-nspawn`. Each container has its own cgroup, so that its systemd signals no other process.
+It is powered off with its test, and killed if that takes too long.
 """
 
 from __future__ import annotations
@@ -80,10 +80,10 @@ class Booted:
     def run(
         self, *command: str, check: bool = True, user: str = "", timeout: float = 100
     ) -> subprocess.CompletedProcess[str]:
-        """A command on the machine, as root or somebody; `timeout` in seconds."""
-        somebody = ["runuser", "-u", user, "--"] if user else []
+        """Run a command on the machine, as root or as `user`. `timeout` is in seconds."""
+        as_user = ["runuser", "-u", user, "--"] if user else []
         done = subprocess.run(
-            ["nsenter", "-t", str(self.init), "-m", "-u", "-i", "-p", "-C", "-r", "-w", *somebody, *command],
+            ["nsenter", "-t", str(self.init), "-m", "-u", "-i", "-p", "-C", "-r", "-w", *as_user, *command],
             env={"PATH": "/usr/local/bin:/usr/sbin:/usr/bin", "LANG": "C.UTF-8", "SYSTEMD_PAGER": ""},
             stdin=subprocess.DEVNULL,
             capture_output=True,

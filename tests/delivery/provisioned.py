@@ -51,8 +51,8 @@ source "null" "debian" {{
     return text.replace("build {\n", there + '\nbuild {\n  source "null.debian" {\n    name = "amd64"\n  }\n', 1)
 
 
-class TaskRunner:
-    """Where it is made: `cache` has the bare tree, the package and Packer; `here` gets what is needed for a while."""
+class ImageBuilder:
+    """Runs Packer. `cache` has the bare tree, the package and Packer; `here` gets the temporary files."""
 
     def __init__(self, cache: Path, here: Path) -> None:
         self.cache = cache
@@ -69,7 +69,7 @@ class TaskRunner:
         self.from_release = f"--etcd {etcd} --sha256 {checksum} --etcd-mirror file:///{MIRROR}"
 
     def base(self, name: str) -> Path:
-        """A bare Debian with what Packer needs: an SSH server, and `admin`, who may do everything by sudo."""
+        """A bare Debian with what Packer needs: an SSH server, and the user `admin` with sudo."""
         root = copied(self.cache / "tree", self.here / name)
         (root / "etc/hosts").write_text(f"127.0.0.1 localhost {NAME}\n")
         for command in (
@@ -118,11 +118,11 @@ def main() -> None:
     here = cache.resolve() / "image.making"
     subprocess.run(["rm", "-rf", here, cache / "image"], check=True)
     here.mkdir()
-    task_runner = TaskRunner(cache, here)
+    builder = ImageBuilder(cache, here)
     for name, runs in (("machine", ("first", "second")), ("another", ("anew", "debian"))):
-        with booted(task_runner.base(name), NAME) as machine:
+        with booted(builder.base(name), NAME) as machine:
             for run in runs:
-                task_runner.build(machine, run)
+                builder.build(machine, run)
     (here / "machine").rename(cache / "image")
     subprocess.run(["rm", "-rf", here], check=True)
 

@@ -16,7 +16,7 @@ import pytest
 
 from agent.lab.client import Lab
 from agent.lab.spec import ACCOUNT, REGION, LabSpec
-from tests.delivery.account import strict_account
+from tests.delivery.account import assert_nothing_left, strict_account
 from tests.lab.harness import running_lab, wait_until
 from tests.terraform import EXAMPLE, copied_to, emulated, network_of
 
@@ -61,21 +61,13 @@ class Check:
         self.process.stdin.close()
 
 
-def nothing_left(lab: Lab) -> None:
-    assert not [each for each in lab.instances() if each.living]
-    assert [each["Name"] for each in lab.aws("s3").list_buckets()["Buckets"]] == [LabSpec.bucket]
-    assert not lab.aws("ssm").describe_parameters()["Parameters"]
-    groups = lab.aws("autoscaling").describe_auto_scaling_groups()["AutoScalingGroups"]
-    assert [each["AutoScalingGroupName"] for each in groups] == ["other"]
-
-
 def test_without_a_yes_nothing_is_made(lab: Lab, tmp_path: Path) -> None:
     check = Check(lab, tmp_path)
     check.answer("y\n")
     assert check.process.wait() == 2
     assert "costs about" in check.log.read_text()
     assert not check.report.exists()
-    nothing_left(lab)
+    assert_nothing_left(lab)
 
 
 def test_it_lives_its_whole_life_and_leaves_nothing(lab: Lab, tmp_path: Path) -> None:
@@ -87,7 +79,7 @@ def test_it_lives_its_whole_life_and_leaves_nothing(lab: Lab, tmp_path: Path) ->
     assert "# AWS check: passed" in report
     assert "| every write is still there |" in report
     assert ACCOUNT not in report
-    nothing_left(lab)
+    assert_nothing_left(lab)
 
 
 def test_the_state_of_an_operators_own_cluster_is_out_of_its_reach(tmp_path: Path) -> None:
@@ -114,4 +106,4 @@ def test_an_interrupt_destroys_everything_too(lab: Lab, tmp_path: Path, number: 
     assert check.process.wait() == 130
     assert "interrupted" in check.report.read_text()
     assert not list(check.work.iterdir())
-    nothing_left(lab)
+    assert_nothing_left(lab)

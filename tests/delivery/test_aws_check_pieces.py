@@ -1,4 +1,4 @@
-"""What `make aws-check` knows before it spends money, and what its report keeps to itself."""
+"""The parts of `make aws-check` that need no AWS: the checks before it spends money, and its report."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ PAGE = Path(__file__).parents[2] / "docs" / "aws-quickstart.md"
 
 
 @pytest.mark.parametrize(("source", "block"), [("10.8.1.2", "10.8.1.2/32"), ("127.0.0.1", "127.0.0.1/32")])
-def test_a_machine_in_the_vpc_is_let_in_alone(source: str, block: str) -> None:
+def test_only_this_machines_address_is_allowed(source: str, block: str) -> None:
     assert seen_as(IPv4Address(source), VPC) == block
 
 
-def test_a_machine_elsewhere_is_told_what_to_do() -> None:
+def test_a_machine_outside_the_vpc_gets_a_hint() -> None:
     with pytest.raises(NotHere, match=r"Run it on an instance in the VPC.*--client"):
         seen_as(IPv4Address("192.168.1.5"), VPC)
 

@@ -14,9 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.spec import LabSpec
 from tests import etcd_versions
-from tests.delivery.account import strict_account
+from tests.delivery.account import assert_nothing_left, strict_account
 from tests.lab.harness import running_lab
 from tests.pages import ROOT, blocks
 from tests.terraform import EXAMPLE, emulated, network_of
@@ -91,6 +90,4 @@ def test_every_command_of_the_page(tmp_path: Path) -> None:
         assert done.returncode == 0, said
         assert re.search(r"^hello\nworld$", said, re.MULTILINE)
         assert re.search(r"^etcd_asg_agent_has_leader\S* 1", said, re.MULTILINE)
-        assert not [each for each in lab.instances() if each.living]
-        assert [each["Name"] for each in lab.aws("s3").list_buckets()["Buckets"]] == [LabSpec.bucket]
-        assert not lab.aws("ssm").describe_parameters()["Parameters"]
+        assert_nothing_left(lab)

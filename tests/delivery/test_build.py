@@ -1,4 +1,4 @@
-"""What a stranger types first: make, the CI entry, and lock files that work anywhere."""
+"""The build: the Makefile, the shell scripts, and lock files that work with any package index."""
 
 import os
 import re
@@ -17,16 +17,16 @@ def pinned(lock: str) -> dict[str, str]:
     return dict(re.findall(r"^([a-z0-9][a-z0-9._-]*)==(\S+)", (ROOT / lock).read_text(), re.MULTILINE))
 
 
-@pytest.mark.parametrize("lock", LOCKS)
+@pytest.mark.parametrize("lock", [*LOCKS, "packer/package/tools.lock"])
 def test_locks_name_no_host_and_hash_everything(lock: str) -> None:
     text = (ROOT / lock).read_text()
     assert "://" not in text
     assert not re.search(r"^--", text, re.MULTILINE), "no option of an index"
     for entry in re.split(r"\n(?=[a-z])", text.strip()):
-        assert "--hash=sha256:" in entry, entry.splitlines()[0]
+        assert re.match(r"[^\n]+==[^\n]+ \\\n    --hash=sha256:[0-9a-f]{64}", entry), entry.splitlines()[0]
 
 
-def test_the_locks_agree_and_hold_what_we_ask_for() -> None:
+def test_the_locks_agree_with_each_other_and_pyproject() -> None:
     runtime, dev = pinned(LOCKS[0]), pinned(LOCKS[1])
     assert runtime.items() <= dev.items()
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
@@ -36,7 +36,7 @@ def test_the_locks_agree_and_hold_what_we_ask_for() -> None:
     assert tuple(map(int, pinned(LOCKS[0])["protobuf"].split("."))) >= (6, 33, 5)
 
 
-def test_no_boto3_is_allowed_that_is_older_than_the_tested_one() -> None:
+def test_the_oldest_allowed_boto3_is_the_tested_one() -> None:
     """An older one lacks AWS's newer calls, and silently drops newer fields from answers."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     assert f"boto3>={pinned(LOCKS[0])['boto3']}" in project["dependencies"], "raise it in pyproject.toml"
@@ -50,13 +50,13 @@ def test_make_alone_lists_every_target() -> None:
         assert f"make {target} " in listed
 
 
-def test_scripts_can_be_run_and_parse() -> None:
-    for script in (ROOT / ".ci" / "run", ROOT / "packer" / "install-etcd"):
-        assert os.access(script, os.X_OK)
-        subprocess.run(["bash", "-n", script], check=True)
+COMMANDS = (".ci/run", "packer/install-etcd", "packer/image/provision", "packer/package/build")
+HOOKS = ("packer/image/check", *(f"packer/package/{name}" for name in ("postinstall", "preremove", "postremove")))
 
 
-def test_shell_scripts_pass_shellcheck() -> None:
-    if not shutil.which("shellcheck"):
-        pytest.skip("no shellcheck here")
-    subprocess.run(["shellcheck", ROOT / ".ci" / "run", ROOT / "packer" / "install-etcd"], check=True)
+@pytest.mark.parametrize("script", [*COMMANDS, *HOOKS])
+def test_shell_scripts_parse_and_pass_shellcheck(script: str) -> None:
+    assert script not in COMMANDS or os.access(ROOT / script, os.X_OK)
+    subprocess.run(["bash", "-n", ROOT / script], check=True)
+    if shutil.which("shellcheck"):
+        subprocess.run(["shellcheck", ROOT / script], check=True)

@@ -75,7 +75,7 @@ class Volume:
             while (start := _next(file.fileno(), end, os.SEEK_DATA)) is not None:
                 end = _next(file.fileno(), start, os.SEEK_HOLE) or self.file.stat().st_size
                 data = os.pread(file.fileno(), end - start, start)
-                found.update(b"".join(_told(start, data)))
+                found.update(b"".join(_nonzero_pages(start, data)))
         return found.hexdigest()
 
     def tag(self, name: str) -> str:
@@ -107,7 +107,7 @@ def _next(fd: int, offset: int, whence: int) -> int | None:
         return None
 
 
-def _told(start: int, data: bytes) -> Iterator[bytes]:
+def _nonzero_pages(start: int, data: bytes) -> Iterator[bytes]:
     """Pages that are not zero, each with its place: a hole that became a page of zeros is no change."""
     for offset in range(0, len(data), PAGE):
         page = data[offset : offset + PAGE]
@@ -143,7 +143,7 @@ def test_a_blank_volume_is_formatted_and_can_be_mounted(volume: Volume) -> None:
     assert os.path.ismount(volume.mounted)
 
 
-def test_ours_is_never_formatted_again(volume: Volume) -> None:
+def test_etcds_volume_is_never_formatted_again(volume: Volume) -> None:
     prepare(volume.folder, volume.device)
     run("mount", volume.device, volume.mounted)
     (volume.mounted / "member").write_text("data")
@@ -156,14 +156,14 @@ def test_ours_is_never_formatted_again(volume: Volume) -> None:
     assert (volume.tag("UUID"), volume.digest()) == (uuid, before)
 
 
-def test_ours_may_be_mounted_already(volume: Volume) -> None:
+def test_etcds_volume_may_be_mounted_already(volume: Volume) -> None:
     """The unit was restarted by hand."""
     prepare(volume.folder, volume.device)
     run("mount", volume.device, volume.mounted)
     assert prepare(volume.folder, volume.device).returncode == 0
 
 
-def test_ours_with_a_journal_to_replay_is_ours(volume: Volume) -> None:
+def test_etcds_volume_is_recognised_with_a_journal_to_replay(volume: Volume) -> None:
     """As after a power cut: copied while it was mounted and written to."""
     prepare(volume.folder, volume.device)
     run("mount", volume.device, volume.mounted)
@@ -183,8 +183,8 @@ def test_ours_with_a_journal_to_replay_is_ours(volume: Volume) -> None:
         crashed.detach()
 
 
-def test_what_a_human_may_do_about_a_refusal(volume: Volume) -> None:
-    """By the hints' own words: an ext4 gets our label, and anything else is emptied."""
+def test_the_hints_resolve_a_refusal(volume: Volume) -> None:
+    """Following the hints works: an ext4 gets the label, and anything else is zeroed."""
     ext4()(volume)
     assert "e2label" in prepare(volume.folder, volume.device).stderr
     run("e2label", volume.device, LABEL)
@@ -203,12 +203,12 @@ def test_a_dry_run_changes_nothing(volume: Volume) -> None:
     assert not (volume.folder / "run/device").exists()
 
 
-def test_what_no_look_has_seen_outlives_the_formatting(volume: Volume) -> None:
-    """It is not discarded: where a rescue is still possible afterwards, it stays so."""
+def test_unsampled_data_survives_formatting(volume: Volume) -> None:
+    """Formatting does not discard blocks, so data outside the sampled regions can still be rescued."""
     hidden = 2 * STRIDE + 77 * MIB
-    volume.put(hidden, b"somebody's" * 100)
+    volume.put(hidden, b"0123456789" * 100)
     assert prepare(volume.folder, volume.device).returncode == 0
-    assert volume.get(hidden, 1000) == b"somebody's" * 100
+    assert volume.get(hidden, 1000) == b"0123456789" * 100
 
 
 # ---- neither: every way in which a volume is not blank ---------------------------------------------------------------
@@ -297,7 +297,7 @@ def test_what_holds_something_is_left_as_it_is(volume: Volume, name: str) -> Non
 
 
 @pytest.mark.parametrize("name", ["an ext4 without our label", "swap", "an MBR without a partition"])
-def test_each_look_would_be_enough(volume: Volume, name: str) -> None:
+def test_each_check_alone_finds_the_data(volume: Volume, name: str) -> None:
     """None counts on another: by its bytes, by blkid, and by wipefs."""
     HOLDS[name](volume)
     with volume.device.open("rb") as opened, pytest.raises(NotBlank, match="it holds data"):
@@ -376,7 +376,7 @@ def test_a_volume_that_is_swapped_to(volume: Volume) -> None:
         run("swapoff", volume.device)
 
 
-def test_a_volume_that_somebody_has_claimed(volume: Volume) -> None:
+def test_a_volume_that_is_opened_exclusively(volume: Volume) -> None:
     """As mkfs of any kind, LVM and RAID do; it is blank."""
     claimed = os.open(volume.device, os.O_RDONLY | os.O_EXCL)
     try:
@@ -385,7 +385,7 @@ def test_a_volume_that_somebody_has_claimed(volume: Volume) -> None:
         os.close(claimed)
 
 
-def test_a_volume_that_another_of_us_works_on(volume: Volume) -> None:
+def test_a_volume_that_another_run_has_locked(volume: Volume) -> None:
     before = volume.digest()
     with volume.device.open("rb") as held:
         fcntl.flock(held, fcntl.LOCK_EX)
@@ -420,7 +420,7 @@ def test_a_volume_of_an_odd_size(tmp_path: Path) -> None:
 
 
 def test_a_formatting_that_was_cut_off(volume: Volume) -> None:
-    """Nobody can tell it from somebody's data any more, and nobody guesses."""
+    """It cannot be distinguished from real data, so it is refused."""
     ext4("-L", LABEL)(volume)
     without(volume, (0, 64 * 1024))
     refused_and_unchanged(volume, volume.device)
@@ -520,7 +520,7 @@ def test_random_bytes_of_a_volume_without_an_id_are_left(volume: Volume) -> None
     refused_and_unchanged(volume, volume.device, "which may be encrypted data")
 
 
-TEXT = (b"2026-12-21 04:05:06 somebody's log line\n" * MIB)[:MIB]
+TEXT = (b"2026-12-21 04:05:06 an unrelated log line\n" * MIB)[:MIB]
 
 OVER_RANDOM_BYTES: dict[str, tuple[Callable[[Volume], None], str]] = {
     "an ext4": (ext4("-L", "photos"), "holds"),

@@ -51,7 +51,7 @@ def test_provisioned_twice_and_on_another_machine_it_is_the_same() -> None:
     assert sorted(set(first) ^ set(anew)) == []
 
 
-def test_its_self_check_was_the_last_word_and_a_good_one() -> None:
+def test_its_self_check_ran_last_and_passed() -> None:
     for run in RUNS:
         _, check = (CACHE / f"image.{run}.log").read_text().split("provision: the self-check\n")
         assert "etcd-version" in check, "etcd-asg-agent doctor --image"
@@ -156,8 +156,8 @@ def out(*command: str) -> str:
     return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
 
 
-def tell(root: Path, device: str) -> None:
-    """As user data does, before the boot; an agent that finds no volume is not waited for a minute."""
+def name_device(root: Path, device: str) -> None:
+    """As user data does, before the boot; the wait for a missing volume is 1 s instead of a minute."""
     (root / "etc/etcd-asg-agent/data-volume").write_text(f"DEVICE={device}\n")
     hurried = root / f"etc/systemd/system/{VOLUME}.d/hurried.conf"
     hurried.parent.mkdir(exist_ok=True)
@@ -184,11 +184,11 @@ def said(machine: Booted) -> str:
     return "\n".join(str(event["MESSAGE"]) for event in machine.journal(f"--unit={VOLUME}", "--boot"))
 
 
-def test_until_it_is_told_where_nothing_is_touched(root: Path, disk: str) -> None:
+def test_without_a_device_setting_nothing_is_touched(root: Path, disk: str) -> None:
     """A blank volume is there; then user data names it, as the Terraform module's does."""
     with booted(root, "etcd-image-untold", f"--bind={disk}:{NAME}") as machine:
         assert not ran(machine)
-        assert "nobody said where etcd's data goes" in said(machine)
+        assert "DEVICE=/dev/xvdb, or DEVICE=none" in said(machine)
         assert out("blkid", "--probe", disk) == ""
         assert machine.run("systemctl", "start", ETCD, check=False).returncode != 0, "nor does etcd start"
         machine.run("sh", "-c", USER_DATA.read_text().replace("${config_toml}", "").replace("${data_volume}", NAME))
@@ -197,10 +197,10 @@ def test_until_it_is_told_where_nothing_is_touched(root: Path, disk: str) -> Non
         assert "was blank" in said(machine)
 
 
-def test_a_volume_that_holds_something_is_left_and_the_agent_with_it(root: Path, disk: str) -> None:
+def test_a_volume_with_data_is_untouched_and_the_agent_does_not_start(root: Path, disk: str) -> None:
     subprocess.run(["mke2fs", "-q", "-t", "ext4", "-L", "photos", disk], check=True)
     before = out("sha256sum", disk)
-    tell(root, NAME)
+    name_device(root, NAME)
     with booted(root, "etcd-image-foreign", f"--bind={disk}:{NAME}") as machine:
         assert not ran(machine)
         assert machine.show(MOUNT, "ActiveState") == "inactive"
@@ -212,7 +212,7 @@ def test_a_volume_that_holds_something_is_left_and_the_agent_with_it(root: Path,
 
 
 def test_a_volume_that_is_missing_keeps_the_agent_from_the_root_disk(root: Path) -> None:
-    tell(root, NAME)
+    name_device(root, NAME)
     with booted(root, "etcd-image-missing") as machine:
         assert not ran(machine)
         assert "is not attached" in said(machine)
@@ -225,7 +225,7 @@ def test_a_volume_that_is_missing_keeps_the_agent_from_the_root_disk(root: Path)
 
 
 def test_metrics_limits_and_order(root: Path, disk: str) -> None:
-    tell(root, NAME)
+    name_device(root, NAME)
     with booted(root, "etcd-image-facts", f"--bind={disk}:{NAME}") as machine:
         assert not [event for event in machine.journal("--boot") if "ordering cycle" in str(event["MESSAGE"])]
         metrics = machine.run("curl", "--silent", "--fail", "http://127.0.0.1:9100/metrics").stdout
@@ -247,10 +247,10 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
 
 
 def test_a_member_lives_on_its_volume_through_reboots(lab: Lab, disk: str, tmp_path: Path) -> None:
-    """And it needs its volume: without it the instance does not come up as somebody new."""
+    """Without its volume, the instance must not start as a new member."""
     root = copied(CACHE / "image", tmp_path / "root")
     configure(root, lab, lab.instances()[0])
-    tell(root, NAME)
+    name_device(root, NAME)
     with booted(root, "etcd-image-member", f"--bind={disk}:{NAME}") as machine:
         wait_until(lambda: serves(machine), 60, "a cluster that serves")
         uuid, identity = out("blkid", "--probe", "-o", "value", "-s", "UUID", disk), identity_on(machine)
@@ -314,7 +314,7 @@ def test_a_member_lives_on_a_new_volume_of_random_bytes_and_ciphertext_is_left(t
         lab = there.enter_context(group_of_one(tmp_path / "lab"))
         instance, ec2 = lab.instances()[0], client("ec2", lab.endpoint)
         configure(root, lab, instance)
-        tell(root, NAME)
+        name_device(root, NAME)
         drop_in = root / f"etc/systemd/system/{VOLUME}.d/lab.conf"
         way = {"region": REGION, "endpoint": lab.endpoint, "address": instance.address, "port": IMDS_PORT}
         drop_in.write_text(TO_THE_LAB.format(**way) + IN_A_CONTAINER)
@@ -323,7 +323,7 @@ def test_a_member_lives_on_a_new_volume_of_random_bytes_and_ciphertext_is_left(t
         new = volumes.pop("")
         ((snapshot, old),) = volumes.items()
 
-        encrypted(tmp_path / "old", b"somebody's letters\n")
+        encrypted(tmp_path / "old", b"some plain text\n")
         device = there.enter_context(attached(tmp_path / "old"))
         before = out("sha256sum", device)
         shown = as_nitro_shows_it(tmp_path / "sys-old", device, old)

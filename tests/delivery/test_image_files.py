@@ -1,8 +1,7 @@
-"""The image as it is written: its template, its files, and what the data volume's script makes of names and bytes."""
+"""The image's sources: the Packer template, its files, and the logic of data_volume.py without block devices."""
 
 from __future__ import annotations
 
-import configparser
 import os
 import random
 import re
@@ -13,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.settings.schema import Settings
 from packer.image import data_volume, manifest
 from packer.image.data_volume import EDGE, MIB, SAMPLE, STRIDE, GivenUp, NotBlank, Signature
+from tests.delivery.test_units import DEFAULTS, unit
 
 ROOT = Path(__file__).parents[2]
 PACKER = ROOT / "packer"
@@ -28,13 +27,6 @@ PACKAGE = "dist/packages/etcd-asg-agent_1.0~debian12_amd64.deb"
 
 NEWER_THAN_1_6 = re.compile(r"^  imds_support [^\n]*\n|^  metadata_options \{.*?^  \}\n", re.DOTALL | re.MULTILINE)
 """What Debian's Packer (1.6.6) does not know yet: it validates everything else."""
-
-
-def unit(path: Path) -> configparser.ConfigParser:
-    parsed = configparser.ConfigParser(strict=False, interpolation=None)
-    parsed.optionxform = str  # type: ignore[assignment, method-assign]
-    parsed.read_string(path.read_text())
-    return parsed
 
 
 # ---- the template ----------------------------------------------------------------------------------------------------
@@ -88,7 +80,7 @@ def test_packer_validates_it(checkout: Checkout) -> None:
     text, ours = checkout.text, ("-var", SSH_FROM)
     for written, arguments, fine in (
         (text, ours, True),
-        (text, (), False),  # nobody's SSH port is open to everybody because a variable was forgotten
+        (text, (), False),  # a forgotten variable must not open SSH to the world
         (text.replace("encrypt_boot ", "encrypted_boot "), ours, False),
         (text.replace("local.uploaded", "local.upload"), ours, False),
     ):
@@ -106,8 +98,8 @@ def test_packages_are_taken_from_where_they_are_made_and_without_any_nothing_is_
     assert "There is no package for Debian 12 in that folder" in done.stdout + done.stderr
 
 
-def test_the_template_makes_what_is_promised() -> None:
-    """What no Packer at hand can validate is at least there."""
+def test_the_template_has_its_security_settings() -> None:
+    """Debian's Packer is too old to validate these settings."""
     text = (PACKER / "etcd.pkr.hcl").read_text()
     (options,) = re.findall(r"^  metadata_options \{(.*?)^  \}", text, re.DOTALL | re.MULTILINE)
     assert re.search(r'http_tokens\s+= "required"', options)
@@ -119,13 +111,6 @@ def test_the_template_makes_what_is_promised() -> None:
     assert "access_key" not in text
     assert 'source  = "github.com/hashicorp/amazon"' in (PACKER / "plugins.pkr.hcl").read_text()
     assert text.rindex("/provision") > text.rindex("install-etcd"), "everything is there before it is provisioned"
-
-
-@pytest.mark.parametrize("script", ["provision", "check"])
-def test_scripts_parse(script: str) -> None:
-    subprocess.run(["bash", "-n", IMAGE / script], check=True)
-    if shutil.which("shellcheck"):
-        subprocess.run(["shellcheck", IMAGE / script], check=True)
 
 
 @pytest.mark.parametrize(
@@ -141,14 +126,13 @@ def test_mistaken_arguments_change_nothing(arguments: list[str]) -> None:
 
 
 def test_neither_agent_nor_etcd_runs_without_the_mount() -> None:
-    settings = Settings.load(None, flags={"cluster.name": "prod", "storage.bucket": "acme"})
     mount = unit(UNITS / "var-lib-etcd.mount")
-    assert mount["Mount"]["Where"] == str(settings.etcd.data_root)
+    assert mount["Mount"]["Where"] == str(DEFAULTS.etcd.data_root)
     assert mount["Mount"]["What"] == str(data_volume.RUN / "device")
     assert mount["Unit"]["ConditionPathExists"] == f"!{data_volume.RUN / 'root-disk'}"
     assert mount["Unit"]["Requires"] == mount["Unit"]["After"] == "etcd-data-volume.service"
     for name in ("etcd-asg-agent", "etcd"):
-        assert unit(ROOT / "systemd" / f"{name}.service")["Unit"]["RequiresMountsFor"] == str(settings.etcd.data_root)
+        assert unit(f"{name}.service")["Unit"]["RequiresMountsFor"] == str(DEFAULTS.etcd.data_root)
     service = unit(UNITS / "etcd-data-volume.service")["Service"]
     assert service["RuntimeDirectory"] == data_volume.RUN.name
     assert service["RemainAfterExit"] == "yes"
@@ -160,7 +144,7 @@ def test_the_image_names_no_volume() -> None:
     assert data_volume.asked_for(IMAGE / "root/etc/etcd-asg-agent/data-volume") is None
 
 
-def test_what_is_no_part_of_the_image_is_said_with_a_reason() -> None:
+def test_every_path_that_the_manifest_skips_has_a_reason() -> None:
     assert all(manifest.SKIPPED.values())
     assert not [path for path in manifest.SKIPPED if path.startswith(("/etc/etcd", "/etc/systemd", "/usr", "/opt"))]
 
@@ -181,32 +165,32 @@ def test_what_is_no_part_of_the_image_is_said_with_a_reason() -> None:
         ("DEVICE=none\n", "none"),
     ],
 )
-def test_what_the_settings_say(tmp_path: Path, text: str, device: str | None) -> None:
+def test_the_device_setting_is_parsed(tmp_path: Path, text: str, device: str | None) -> None:
     (tmp_path / "data-volume").write_text(text)
     assert data_volume.asked_for(tmp_path / "data-volume") == device
 
 
-def test_settings_that_are_not_there_name_nothing_and_those_that_cannot_be_read_are_an_error(tmp_path: Path) -> None:
+def test_a_missing_settings_file_names_no_device_and_an_unreadable_one_fails(tmp_path: Path) -> None:
     assert data_volume.asked_for(tmp_path / "absent") is None
     (tmp_path / "folder").mkdir()
     with pytest.raises(GivenUp, match="cannot be read"):
         data_volume.asked_for(tmp_path / "folder")
 
 
-def test_a_volume_is_looked_for_by_every_name_that_it_may_have() -> None:
+def test_a_volume_is_searched_under_both_device_names() -> None:
     names = [str(each) for each in data_volume.names_of("/dev/sdf")]
     assert names == ["/dev/sdf", "/dev/xvdf"]
     assert [str(each) for each in data_volume.names_of("/dev/xvdb")] == ["/dev/xvdb", "/dev/sdb"]
     assert len(data_volume.names_of("/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_vol0abc")) == 1
 
 
-def test_one_that_is_not_attached_is_not_guessed() -> None:
+def test_a_missing_volume_is_an_error() -> None:
     with pytest.raises(GivenUp, match="/dev/xvdzz is not attached after 0 s"):
         data_volume.found("/dev/xvdzz", wait_seconds=0)
 
 
 def test_without_a_name_nothing_is_done(tmp_path: Path) -> None:
-    with pytest.raises(GivenUp, match="nobody said"):
+    with pytest.raises(GivenUp, match="DEVICE=/dev/xvdb, or DEVICE=none"):
         data_volume.prepare(tmp_path / "absent", tmp_path, wait_seconds=0, dry_run=False)
     assert list(tmp_path.iterdir()) == []
 
@@ -223,7 +207,7 @@ def test_the_root_disk_is_used_where_it_is_asked_for(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("size", [2 * EDGE, 2 * EDGE + 512, 3 * STRIDE, 20 << 30, 64 << 40])
-def test_both_ends_are_read_whole_and_what_is_read_lies_within(size: int) -> None:
+def test_the_regions_cover_both_ends_and_stay_within_the_volume(size: int) -> None:
     regions = list(data_volume.regions(size))
     assert all(offset >= 0 and offset + length <= size for offset, length in regions)
     assert {offset for offset, _ in regions} >= {*range(0, EDGE, MIB), *range(size - EDGE, size, MIB)}
@@ -239,7 +223,7 @@ def test_every_copy_of_an_ext4s_superblock_is_looked_for() -> None:
     assert {STRIDE * group for group in (1, 3, 5, 7, 9, 25, 27, 49, 81, 125)} <= read
 
 
-def test_a_volume_that_is_zero_is_blank_and_one_byte_is_enough_against_it(tmp_path: Path) -> None:
+def test_one_byte_makes_a_zeroed_volume_not_blank(tmp_path: Path) -> None:
     size = 2 * EDGE + MIB
     path = tmp_path / "volume"
     with path.open("w+b") as file:
@@ -251,7 +235,7 @@ def test_a_volume_that_is_zero_is_blank_and_one_byte_is_enough_against_it(tmp_pa
 
 
 def test_a_read_that_fails_proves_nothing() -> None:
-    """Linux answers EIO for the first page of a process, which nobody has."""
+    """Linux answers EIO for the first page of a process, which is never mapped."""
     with Path("/proc/self/mem").open("rb", buffering=0) as nothing, pytest.raises(NotBlank, match="cannot be read"):
         data_volume.is_zero(nothing.fileno(), 4 * EDGE)
 
@@ -276,7 +260,7 @@ def test_a_read_that_ends_early_proves_nothing(tmp_path: Path) -> None:
         ({}, False),
     ],
 )
-def test_ours_is_an_ext4_with_our_label_and_nothing_beside_it(tags: dict[str, str], ours: bool) -> None:
+def test_etcds_volume_is_an_ext4_with_the_label_and_no_other_signature(tags: dict[str, str], ours: bool) -> None:
     assert Signature(tuple(tags.items())).is_ours() == ours
 
 
@@ -304,11 +288,11 @@ def page(**at: bytes) -> bytes:
         (bytes(data_volume.PAGE), False),
     ],
 )
-def test_what_somebody_wrote_is_no_random_page(content: bytes, is_random: bool) -> None:
+def test_written_data_is_not_a_random_page(content: bytes, is_random: bool) -> None:
     assert data_volume.is_random(content[: data_volume.PAGE]) == is_random
 
 
-def test_a_volume_of_random_bytes_is_not_zero_and_holds_no_data_that_shows(tmp_path: Path) -> None:
+def test_text_among_random_bytes_is_found(tmp_path: Path) -> None:
     path, size = tmp_path / "volume", 2 * EDGE
     path.write_bytes(random.Random(2).randbytes(size))
     with path.open("r+b") as file:
@@ -337,7 +321,7 @@ BEYOND = b"\x01GEM" + (2).to_bytes(4, "big") + (999).to_bytes(4, "big")
         (page(_450=DISK + bytes(48), _1024=b"BD"), set()),
     ],
 )
-def test_a_signature_is_there_by_chance_only_where_its_own_fields_rule_it_out(front: bytes, chance: set[str]) -> None:
+def test_a_signature_with_impossible_fields_is_a_chance_hit(front: bytes, chance: set[str]) -> None:
     assert data_volume.chance_hits(front) == chance
 
 

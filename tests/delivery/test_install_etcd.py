@@ -1,4 +1,4 @@
-"""packer/install-etcd, with releases made up in a folder: what it takes, what it refuses, and what it leaves alone."""
+"""packer/install-etcd against fake releases in a folder: what it installs and what it refuses."""
 
 import os
 import re
@@ -52,36 +52,32 @@ def test_a_release_with_its_checksum_is_taken(tmp_path: Path, releases: Releases
     assert (tmp_path / "into" / "etcd").stat().st_mtime_ns == before, "the second run changes nothing"
 
 
-def test_a_release_that_somebody_changed_is_refused(tmp_path: Path, releases: Releases) -> None:
-    """Not even the next source is tried: this is no outage."""
+@pytest.mark.parametrize("options", [("--from", "release,package"), ("--from", "release", "--sha256", "published")])
+def test_a_modified_release_is_refused(options: tuple[str, ...], tmp_path: Path, releases: Releases) -> None:
+    """Neither the next source nor a published checksum overrides the pinned checksum."""
     releases.publish(newest_pinned(PRODUCTION_LINE))
-    done = install("--into", str(tmp_path / "into"), "--from", "release,package", releases=releases)
+    done = install("--into", str(tmp_path / "into"), *options, releases=releases)
     assert done.returncode == 1
     assert "NOT installed" in done.stderr
     assert not (tmp_path / "into" / "etcd").exists()
 
 
-def test_a_release_without_a_known_checksum_is_refused(tmp_path: Path, releases: Releases) -> None:
-    releases.publish("3.6.99")
-    done = install("--version", "3.6.99", "--from", "release", "--into", str(tmp_path / "into"), releases=releases)
+@pytest.mark.parametrize(
+    ("version", "really", "with_checksum", "message"),
+    [
+        ("3.6.99", None, False, "give --sha256"),
+        ("3.5.1", None, True, "loses acknowledged writes"),
+        ("3.6.99", "3.6.98", True, "found etcd 3.6.98, wanted 3.6.99"),
+    ],
+)
+def test_an_unverified_or_unsafe_release_is_refused(
+    version: str, really: str | None, with_checksum: bool, message: str, releases: Releases
+) -> None:
+    checksum = releases.publish(version, really)
+    options = ("--into", str(releases.root / "into"), *(("--sha256", checksum) if with_checksum else ()))
+    done = install("--version", version, "--from", "release", *options, releases=releases)
     assert done.returncode == 1
-    assert "give --sha256" in done.stderr
-
-
-def test_a_version_that_loses_data_is_refused(tmp_path: Path, releases: Releases) -> None:
-    checksum = releases.publish("3.5.1")
-    arguments = ("--version", "3.5.1", "--sha256", checksum, "--from", "release", "--into", str(tmp_path / "into"))
-    done = install(*arguments, releases=releases)
-    assert done.returncode == 1
-    assert "loses acknowledged writes" in done.stderr
-
-
-def test_a_binary_that_is_not_what_it_is_called_is_refused(tmp_path: Path, releases: Releases) -> None:
-    checksum = releases.publish("3.6.99", really="3.6.98")
-    arguments = ("--version", "3.6.99", "--sha256", checksum, "--from", "release", "--into", str(tmp_path / "into"))
-    done = install(*arguments, releases=releases)
-    assert done.returncode == 1
-    assert "found etcd 3.6.98, wanted 3.6.99" in done.stderr
+    assert message in done.stderr
 
 
 @pytest.mark.parametrize(
@@ -126,13 +122,6 @@ def test_an_installed_etcd_gets_the_smallest_upgrade(
     done = install(*arguments, releases=releases, path=fake_etcd(tmp_path / "bin", "3.7.5"))
     assert done.returncode == 0, done.stderr
     assert newest_pinned(line) in (into / "etcd").read_text()
-
-
-def test_a_published_checksum_does_not_override_a_pinned_one(tmp_path: Path, releases: Releases) -> None:
-    releases.publish(newest_pinned(PRODUCTION_LINE))
-    done = install("--sha256", "published", "--from", "release", "--into", str(tmp_path / "into"), releases=releases)
-    assert done.returncode == 1
-    assert "NOT installed" in done.stderr
 
 
 @pytest.mark.parametrize(

@@ -14,23 +14,8 @@ from agent import __version__
 ROOT = Path(__file__).parents[2]
 PACKAGE = ROOT / "packer" / "package"
 BUILT = ROOT / ".cache" / "delivery"
-SCRIPTS = ("build", "postinstall", "preremove", "postremove")
 
 # ---- as they are written -------------------------------------------------------------------------------------------
-
-
-@pytest.mark.parametrize("script", SCRIPTS)
-def test_scripts_parse(script: str) -> None:
-    subprocess.run(["bash", "-n", PACKAGE / script], check=True)
-    if shutil.which("shellcheck"):
-        subprocess.run(["shellcheck", PACKAGE / script], check=True)
-
-
-def test_the_tools_are_locked_with_hashes_and_name_no_host() -> None:
-    text = (PACKAGE / "tools.lock").read_text()
-    assert "://" not in text
-    for entry in re.split(r"\n(?=[a-z])", text.strip()):
-        assert re.match(r"[a-z-]+==\S+ \\\n    --hash=sha256:[0-9a-f]{64}", entry), entry
 
 
 def test_mistaken_arguments_are_one_line() -> None:
@@ -40,7 +25,7 @@ def test_mistaken_arguments_are_one_line() -> None:
         assert len(done.stderr.splitlines()) == 1
 
 
-def test_the_package_puts_the_units_where_they_say_that_things_are() -> None:
+def test_the_package_has_the_paths_that_the_unit_names() -> None:
     nfpm = (PACKAGE / "nfpm.yaml").read_text()
     unit = (ROOT / "systemd" / "etcd-asg-agent.service").read_text()
     binary = re.search(r"^ExecStart=(\S+)", unit, re.MULTILINE)
@@ -96,7 +81,7 @@ def test_dependencies_are_those_of_the_lock(built: Path) -> None:
 
 @pytest.mark.delivery
 def test_its_settings_name_no_bucket(built: Path) -> None:
-    """Whoever forgets to edit them is told so; nobody's bucket is taken for theirs."""
+    """Unedited settings must fail, and must not point to a bucket of another account."""
     settings = (built / "etc/etcd-asg-agent/config.toml").read_text()
     assert "\n#name = " in settings
     assert "\n#bucket = " in settings
@@ -104,10 +89,5 @@ def test_its_settings_name_no_bucket(built: Path) -> None:
 
 
 def _commit_time() -> int:
-    said = (
-        os.environ.get("SOURCE_DATE_EPOCH")
-        or subprocess.run(
-            ["git", "log", "-1", "--format=%ct"], cwd=ROOT, capture_output=True, text=True, check=True
-        ).stdout
-    )
-    return int(said)
+    command = ["git", "log", "-1", "--format=%ct"]
+    return int(os.environ.get("SOURCE_DATE_EPOCH") or subprocess.check_output(command, cwd=ROOT))

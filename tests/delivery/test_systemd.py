@@ -95,7 +95,7 @@ def shared_machine(image: Path) -> Iterator[Booted]:
 
 @pytest.fixture
 def machine(shared_machine: Booted) -> Iterator[Booted]:
-    """Up, with a cluster that serves; if a test fails, its journal is told."""
+    """Up, with a cluster that serves; if a test fails, its journal is printed."""
     with ExitStack() as told:
         told.callback(lambda: print(shared_machine.run("journalctl", "--no-pager", "-n60", check=False).stdout))  # noqa: T201
         wait_until(lambda: serves(shared_machine), 60, "a cluster that serves")
@@ -152,7 +152,7 @@ def test_after_a_reboot_it_is_the_same_member(machine: Booted, instance: Instanc
     assert machine.run("cat", "/var/lib/etcd/identity.json").stdout == before
 
 
-def test_both_are_etcds_user_and_may_nothing(machine: Booted) -> None:
+def test_both_run_as_etcds_user_without_privileges(machine: Booted) -> None:
     for unit in (AGENT, ETCD):
         status = machine.run("cat", f"/proc/{pid(machine, unit)}/status").stdout
         owner = machine.run("stat", "-c", "%U %G", f"/proc/{pid(machine, unit)}").stdout.split()
@@ -164,7 +164,7 @@ def test_both_are_etcds_user_and_may_nothing(machine: Booted) -> None:
     assert machine.run("stat", "-c", "%U %G %a", "/var/lib/etcd").stdout.split() == ["etcd", "etcd", "700"]
 
 
-def test_polkit_lets_that_user_do_that_and_nothing_else(machine: Booted) -> None:
+def test_polkit_allows_nothing_else(machine: Booted) -> None:
     before = pid(machine, ETCD)
     for user, asked in (
         ("etcd", ("stop", "dbus.service")),
@@ -173,7 +173,7 @@ def test_polkit_lets_that_user_do_that_and_nothing_else(machine: Booted) -> None
         ("etcd", ("stop", AGENT)),
         ("etcd", ("daemon-reload",)),
         ("etcd", ("enable", ETCD)),
-        ("nobody", ("stop", ETCD)),
+        ("daemon", ("stop", ETCD)),
     ):
         done = machine.run("systemctl", "--no-ask-password", *asked, user=user, check=False)
         assert done.returncode != 0, asked
@@ -184,7 +184,7 @@ def test_polkit_lets_that_user_do_that_and_nothing_else(machine: Booted) -> None
 
 
 def doctor(machine: Booted, lab: Lab, instance: Instance, *words: str, user: str = "", code: int = 0) -> dict[str, str]:
-    """What it finds, and how bad: nothing is said of what is well, nor of what is this machine's."""
+    """Return the level of each check that did not pass, except those in `HERE`."""
     variables = DROP_IN.format(region=REGION, endpoint=lab.endpoint, address=instance.address, port=IMDS_PORT)
     environment = variables.partition("Environment=")[2].splitlines()[0].split()
     asked = ["env", *environment, "etcd-asg-agent", "doctor", "--json", *words]
@@ -198,11 +198,11 @@ def doctor(machine: Booted, lab: Lab, instance: Instance, *words: str, user: str
 
 
 HERE = {"disk-latency", "etcd-fsync", "filesystem", "etcd-files"}
-"""What is this machine's, and may be too little."""
+"""Checks of the test machine's own disk and limits, which may fail."""
 
 
-def test_the_doctor_finds_a_healthy_instance_well(machine: Booted, lab: Lab, instance: Instance) -> None:
-    """As root, and as etcd's user, who may not look at polkit's rules. One member is warned of."""
+def test_the_doctor_passes_a_healthy_instance(machine: Booted, lab: Lab, instance: Instance) -> None:
+    """As root, and as etcd's user, which cannot read polkit's rules. A cluster of one member gives a warning."""
     before = pid(machine, ETCD), contents(machine)
     unsaid = {"permissions-untried": "unknown", "capacity": "warning"}
     buckets = {"bucket-versioning": "warning", "bucket-public-access": "warning", "bucket-encryption": "warning"}
@@ -220,9 +220,7 @@ def contents(machine: Booted) -> set[str]:
     return set(machine.run("ls", "-A", "/var/lib/etcd").stdout.split()) - {"scratch"}
 
 
-def test_the_doctor_names_what_an_instance_and_an_image_must_not_have(
-    machine: Booted, lab: Lab, instance: Instance
-) -> None:
+def test_the_doctor_names_defects_of_an_instance_and_an_image(machine: Booted, lab: Lab, instance: Instance) -> None:
     well = doctor(machine, lab, instance)
     drop_in = machine.root / f"etc/systemd/system/{ETCD}.d/worse.conf"
     drop_in.parent.mkdir(exist_ok=True)
@@ -278,7 +276,7 @@ def test_a_stop_is_clean_and_etcd_serves_on(machine: Booted) -> None:
 
 
 def test_etcd_that_dies_is_started_again_by_the_agent(machine: Booted) -> None:
-    """Through polkit: the agent is nobody."""
+    """The agent has no privileges, so this goes through polkit."""
     etcd = pid(machine, ETCD)
     os.kill(outside(machine, etcd), signal.SIGKILL)
     wait_until(lambda: pid(machine, ETCD) not in (0, etcd) and serves(machine), 90, "another etcd")
@@ -326,7 +324,7 @@ def test_a_stuck_loop_is_ended_by_the_watchdog(machine: Booted) -> None:
     os.mkfifo(data / "pipe", 0o644)
     (data / "pipe").rename(data / "identity.json")
     try:
-        stays(lambda: restarts(machine) == before, 8, "the loop is stuck, and the watchdog patient")
+        stays(lambda: restarts(machine) == before, 8, "the loop is stuck, and the watchdog has not fired yet")
     finally:
         (data / "kept").rename(data / "identity.json")
     wait_until(lambda: restarts(machine) == before + 1, 120, "a restart by the watchdog")
@@ -334,7 +332,7 @@ def test_a_stuck_loop_is_ended_by_the_watchdog(machine: Booted) -> None:
     assert pid(machine, ETCD) == etcd
     said = "\n".join(str(event["MESSAGE"]) for event in machine.journal(f"--unit={AGENT}", "--lines=200"))
     assert "Watchdog timeout" in said
-    assert "world/disk.py" in said, "the journal shows where it was stuck"
+    assert "host/disk.py" in said, "the journal shows where it was stuck"
 
 
 def test_a_stopped_process_is_ended_by_the_watchdog(machine: Booted) -> None:

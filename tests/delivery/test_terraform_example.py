@@ -31,7 +31,7 @@ NAME = "prod"
 
 MOTO_SAYS_OTHERWISE = {
     ("aws_autoscaling_group", "instance_maintenance_policy"): "it keeps none",
-    ("aws_autoscaling_group", "capacity_reservation_specification"): "it answers one that nobody gave",
+    ("aws_autoscaling_group", "capacity_reservation_specification"): "it answers one that was not set",
     ("aws_autoscaling_lifecycle_hook", "notification_target_arn"): "it makes one up",
     ("aws_autoscaling_lifecycle_hook", "role_arn"): "it makes one up",
     ("aws_vpc_security_group_ingress_rule", "referenced_security_group_id"): "it answers the account in front",
@@ -47,7 +47,7 @@ def terraform(tmp_path_factory: pytest.TempPathFactory) -> Terraform:
     return example_in(tmp_path_factory.mktemp("terraform"))
 
 
-def test_it_is_formatted_and_valid_and_keeps_its_promises_with_everything_made_up(terraform: Terraform) -> None:
+def test_it_is_formatted_valid_and_passes_its_own_tests(terraform: Terraform) -> None:
     terraform("fmt", "-check", "-recursive")
     terraform("validate", "-no-color")
     said = terraform("test", "-no-color")
@@ -68,7 +68,7 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
 
 @pytest.fixture(scope="module")
 def applied(terraform: Terraform, lab: Lab) -> Iterator[Terraform]:
-    """`apply` returns when every instance is in service, and the launching hook lets in nobody who does not serve."""
+    """`apply` returns when every instance is in service. The launching hook completes only for a serving member."""
     variables = network_of(lab) | {
         "name": NAME,
         "client_cidr_blocks": ["10.0.0.0/8", "2001:db8::/48"],
@@ -84,7 +84,7 @@ def applied(terraform: Terraform, lab: Lab) -> Iterator[Terraform]:
     assert [each["Name"] for each in lab.aws("s3").list_buckets()["Buckets"]] == [LabSpec.bucket]
 
 
-def test_its_instances_are_a_cluster_with_what_it_gave_them(applied: Terraform, lab: Lab) -> None:
+def test_its_instances_form_a_cluster(applied: Terraform, lab: Lab) -> None:
     wait_whole(lab, 3)
     assert {each.zone for each in lab.instances()} == {f"{REGION}{zone}" for zone in "abc"}
     assert {each.group for each in lab.instances()} == {NAME}
@@ -125,7 +125,7 @@ def test_the_role_has_exactly_the_policy_that_iam_policy_prints_on_an_instance(
     assert (json.loads(found) if isinstance(found, str) else found) == printed
 
 
-def test_nobody_overwrites_or_deletes_what_decides(applied: Terraform, lab: Lab) -> None:
+def test_the_bucket_policy_protects_records(applied: Terraform, lab: Lab) -> None:
     s3, bucket = lab.aws("s3"), applied.outputs()["bucket"]
     record = f"etcd/{NAME}/generations/000001.json"
     denied = "explicit deny in a resource-based policy"
@@ -145,7 +145,7 @@ def test_a_second_apply_changes_nothing(applied: Terraform) -> None:
     assert found <= set(MOTO_SAYS_OTHERWISE)
 
 
-def test_other_timeouts_make_no_group_anew(applied: Terraform) -> None:
+def test_changed_timeouts_replace_no_group(applied: Terraform) -> None:
     """The provider replaces a group for any change of the hooks that it was made with."""
     longer = applied.folder / "longer_override.tf"
     longer.write_text('module "etcd" {\n  launch_timeout_s = 2400\n  leave_timeout_s  = 900\n}\n')
@@ -157,7 +157,7 @@ def test_other_timeouts_make_no_group_anew(applied: Terraform) -> None:
 
 
 def test_the_terminating_hook_goes_with_its_group(applied: Terraform) -> None:
-    """Were it a resource of its own, `destroy` would take it away first, and the members would be ended unheard."""
+    """Were it a resource of its own, `destroy` would take it away first, and members would end without a handover."""
     hooks = made(applied, "aws_autoscaling_lifecycle_hook")
     assert [each["lifecycle_transition"] for each in hooks] == ["autoscaling:EC2_INSTANCE_LAUNCHING"]
 

@@ -1,12 +1,10 @@
-"""The Terraform module's files against the agent's own words, without Terraform."""
+"""Compares the Terraform module's templates with the agent's settings and policy, without Terraform."""
 
 from __future__ import annotations
 
 import json
 import re
-import tomllib
 from pathlib import Path
-from typing import Any
 
 from agent.aws.bucket_lifecycle import expiring_rule
 from agent.aws.permissions import policy
@@ -34,19 +32,19 @@ def filled(text: str) -> str:
     return re.sub(r"\$\{(\w+)\}", lambda found: GIVEN[found[1]], text)
 
 
-def test_the_template_is_what_the_table_says() -> None:
+def test_the_template_matches_the_permission_table() -> None:
     assert TEMPLATE.read_text() == rendered(), "python -m tests.render_policy writes it anew"
 
 
-def test_the_roles_policy_is_what_iam_policy_prints_for_the_instances_settings(tmp_path: Path) -> None:
+def test_the_roles_policy_equals_iam_policy(tmp_path: Path) -> None:
     config = tmp_path / "config.toml"
     config.write_text(filled((MODULE / "config.toml.tftpl").read_text()))
     settings = Settings.load(config)
-    theirs: dict[str, Any] = json.loads(filled(TEMPLATE.read_text()))
-    assert theirs == policy(iam_scope(settings))
+    assert json.loads(filled(TEMPLATE.read_text())) == policy(iam_scope(settings))
+    assert dict(settings.discovery.tags) == {"etcd-cluster": "prod"}
 
 
-def test_with_an_authority_the_role_has_two_policies_which_are_what_iam_policy_prints(tmp_path: Path) -> None:
+def test_with_an_authority_both_policies_equal_iam_policy(tmp_path: Path) -> None:
     assert AUTHORITY.read_text() == rendered_for_an_authority(), "python -m tests.render_policy writes it anew"
     config = tmp_path / "config.toml"
     template = (MODULE / "config.toml.tftpl").read_text()
@@ -59,17 +57,7 @@ def test_with_an_authority_the_role_has_two_policies_which_are_what_iam_policy_p
     assert [*both[0], *both[1]] == policy(iam_scope(settings))["Statement"]
 
 
-def test_the_instances_settings_are_settings_of_the_agents() -> None:
-    found = tomllib.loads(filled((MODULE / "config.toml.tftpl").read_text()))
-    assert found["discovery"]["tags"] == {"etcd-cluster": "prod"}
-    assert found["storage"] == {
-        "bucket": "acme-etcd",
-        "prefix": "team/etcd",
-        "kms_key_id": "arn:aws:kms:eu-west-1:123456789012:key/abc",
-    }
-
-
-def test_no_lifecycle_rule_of_the_module_may_take_away_what_decides() -> None:
+def test_no_lifecycle_rule_expires_records() -> None:
     text = (MODULE / "bucket.tf").read_text()
     prefixes = re.findall(r'prefix = "\$\{local\.root\}([^"]*)"', text)
     rules = [
