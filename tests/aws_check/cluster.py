@@ -1,6 +1,6 @@
 """The cluster as its operator sees it: EC2 and Auto Scaling by their APIs, etcd by `etcdctl`.
 
-What did not answer is None or missing, never a guess; whoever waits asks again.
+A read that got no answer returns None, and the caller retries.
 """
 
 from __future__ import annotations

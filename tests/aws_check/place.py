@@ -17,7 +17,7 @@ class NotHere(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """The example's variables about the network, and who writes."""
+    """The example's network variables, and the client's address."""
 
     vpc_id: str
     subnets: Mapping[str, str]

@@ -39,38 +39,39 @@ def first_write(addresses: list[str], within_s: float = 120.0) -> float:
             if members.put(address, "bench", "first", 1.0) is not None:
                 return time.monotonic()
         time.sleep(0.01)
-    raise AssertionError(f"nobody took a write within {within_s:g} s")
+    raise AssertionError(f"no write was acknowledged within {within_s:g} s")
 
 
-def fill(address: str, size_mb: int) -> None:
-    """So many megabytes of random values of 4 KiB, in transactions."""
-    written = 0
-    while written < size_mb * 1_000_000:
-        puts = [_put(f"fill/{written + number:012d}") for number in range(PUTS_PER_TXN)]
-        answer = members.ask(address, "/v3/kv/txn", {"success": puts}, 30.0)
+def random_value() -> bytes:
+    return os.urandom(VALUE_BYTES)
+
+
+def fill(address: str, size_mb: int, value: Callable[[], bytes] = random_value) -> None:
+    """Write this many megabytes of 4 KiB values, each under its own key, in transactions."""
+    for first in range(0, size_mb * 1_000_000 // VALUE_BYTES, PUTS_PER_TXN):
+        puts = [_put(f"fill/{first + number:012d}", value()) for number in range(PUTS_PER_TXN)]
+        answer = members.ask(address, "/v3/kv/txn", {"success": puts}, 60.0)
         assert answer is not None, "a transaction was not acknowledged"
         assert "header" in answer, answer
-        written += PUTS_PER_TXN * VALUE_BYTES
 
 
-def _put(key: str) -> dict[str, object]:
-    value = base64.b64encode(os.urandom(VALUE_BYTES)).decode()
-    return {"request_put": {"key": base64.b64encode(key.encode()).decode(), "value": value}}
+def _put(key: str, value: bytes) -> dict[str, object]:
+    return {"request_put": {"key": base64.b64encode(key.encode()).decode(), "value": base64.b64encode(value).decode()}}
 
 
-def replace(cluster: Cluster, door: EtcdClient, dead: Server) -> float:
+def replace(cluster: Cluster, client: EtcdClient, dead: Server) -> float:
     """Kill a member and bring in another as a learner, then a voter; the seconds from its start to its promotion."""
     alive = [each for each in cluster.servers if each is not dead]
     dead.kill()
     survivor = alive[0].client_url
-    entry = next(each for each in _retry(lambda: door.membership(survivor)).members if each.name == dead.name)
-    _retry(lambda: door.remove(survivor, entry.id))
+    entry = next(each for each in _retry(lambda: client.membership(survivor)).members if each.name == dead.name)
+    _retry(lambda: client.remove(survivor, entry.id))
     new = cluster.spare()
-    member = _retry(lambda: door.add_learner(survivor, new.peer_url))
+    member = _retry(lambda: client.add_learner(survivor, new.peer_url))
     cluster.servers = alive
     began = time.monotonic()
     cluster.join(new)
-    _retry(lambda: door.promote(survivor, member))
+    _retry(lambda: client.promote(survivor, member))
     cluster.servers = [*alive, new]
     return time.monotonic() - began
 

@@ -1,4 +1,4 @@
-"""Three founders on empty disks to the first acknowledged write: our agents, a bare static etcd, and perhaps a peer.
+"""From three empty disks to the first acknowledged write: the agents, a static etcd, and optionally a peer.
 
 The lower bound for any agent on boto3 is `tests.bench.least_agent`, in the same lab and with our description of EC2.
 etcd's first election takes a random time, so the ratios settle only after some dozens of rounds.

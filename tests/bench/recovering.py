@@ -1,10 +1,9 @@
-"""A cluster that is lost: from the moment at which everybody who is left is up to the first acknowledged write.
+"""Recovery of a lost cluster: from the start of the last agent to the first acknowledged write.
 
-Ours waits out its grace, proves the loss, rescues or fetches, writes the next generation and restores it on three
-members; the grace (`leaderless_grace`) is taken off what was measured, because it is the operator's choice. By hand,
-with perfect knowledge and without a moment's thought, three etcds in three folders: `aws s3 cp`, `etcdutl snapshot
-restore` and a start, all three at once; where a survivor is left, `etcdctl snapshot save` and `aws s3 cp` come first.
-They take turns, on the same store (`tests.bench.sink`).
+The agents prove the loss, rescue or fetch a snapshot, write the next generation and restore it on three members.
+`leaderless_grace` is subtracted from their time, because the operator chooses it. By hand, without any delay, three
+members run `aws s3 cp`, `etcdutl snapshot restore` and etcd in parallel. If a member survives, `etcdctl snapshot save`
+and `aws s3 cp` come first. The two sides alternate on the same store (`tests.bench.sink`).
 """
 
 from __future__ import annotations
@@ -24,8 +23,7 @@ from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec, Pace
 from tests.bench import bare, processes, sink
 from tests.bench.report import Table, spread
-from tests.bench.resident import BUCKET
-from tests.bench.snapshotting import Bench, _aws, _environment, _run
+from tests.bench.snapshotting import Bench, _aws, _environment, restore_by_hand, save_by_hand
 from tests.contracts.etcd_cluster import Cluster, Server
 from tests.etcd_versions import EtcdVersion
 
@@ -121,12 +119,12 @@ def lose_all(bench: Bench, lab: Lab, cluster: Cluster) -> Taken:
         PATIENCE_S,
     )
     ours = _recovered(lab)
-    _save_by_hand(bench, cluster.servers[0])
+    save_by_hand(bench, cluster.servers[0]).unlink()
     for server in cluster.servers:
         server.kill()
         shutil.rmtree(server.folder / server.name)
     began = time.monotonic()
-    by_hand = _restore_by_hand(bench, cluster.servers) - began
+    by_hand = _restore_all(bench, cluster.servers) - began
     lab.wait_for("three voters", lambda lab: len(_voters(lab)) == 3, PATIENCE_S)
     return Taken(ours, by_hand)
 
@@ -148,11 +146,11 @@ def lose_two(bench: Bench, lab: Lab, cluster: Cluster) -> Taken:
         server.kill()
     time.sleep(2)  # the survivor sees that it is alone
     began = time.monotonic()
-    _save_by_hand(bench, last)
+    save_by_hand(bench, last).unlink()
     last.kill()
     for server in cluster.servers:
         shutil.rmtree(server.folder / server.name)
-    by_hand = _restore_by_hand(bench, cluster.servers) - began
+    by_hand = _restore_all(bench, cluster.servers) - began
     lab.wait_for("three voters", lambda lab: len(_voters(lab)) == 3, PATIENCE_S)
     return Taken(ours, by_hand)
 
@@ -161,14 +159,14 @@ def lose_two(bench: Bench, lab: Lab, cluster: Cluster) -> Taken:
 
 
 def _recovered(lab: Lab) -> float:
-    """Seconds from the start of the last agent to a write that somebody acknowledged, without the grace."""
+    """Seconds from the start of the last agent to an acknowledged write, without the grace."""
     began = max(processes.began(each.agent_pid) for each in lab.instances() if each.agent_pid)
     deadline = time.monotonic() + PATIENCE_S
     while time.monotonic() < deadline:
         for each in lab.instances():
             if members.put(each.address, "bench", "recovered", 0.5) is not None:
                 return time.monotonic() - began - GRACE.total_seconds()
-    raise AssertionError("nobody took a write")
+    raise AssertionError("no write was acknowledged")
 
 
 def _write(lab: Lab) -> None:
@@ -221,26 +219,13 @@ def _find_leader(lab: Lab) -> Instance | None:
 # ---- by hand --------------------------------------------------------------------------------------------------------
 
 
-def _save_by_hand(bench: Bench, server: Server) -> None:
-    saved = bench.folder / "saved.db"
-    _run(bench, str(bench.etcd.etcdctl), f"--endpoints={server.client_url}", "snapshot", "save", str(saved))
-    _run(bench, str(bench.aws), "s3", "cp", "--only-show-errors", str(saved), f"s3://{BUCKET}/by-hand.db")
-    saved.unlink()
-
-
-def _restore_by_hand(bench: Bench, servers: Sequence[Server]) -> float:
+def _restore_all(bench: Bench, servers: Sequence[Server]) -> float:
     """On all three at once; returns the moment of the first acknowledged write."""
-    cluster = ",".join(f"{each.name}={each.peer_url}" for each in servers)
     token = f"restored-{time.monotonic_ns()}"
 
     def restore(server: Server) -> None:
         fetched = bench.folder / f"{server.name}.db"
-        source = f"s3://{BUCKET}/by-hand.db"
-        _run(bench, str(bench.aws), "s3", "cp", "--only-show-errors", source, str(fetched))
-        flags = {"data-dir": server.folder / server.name, "name": server.name, "initial-cluster": cluster,
-                 "initial-cluster-token": token, "initial-advertise-peer-urls": server.peer_url}  # fmt: skip
-        spelt = [f"--{name}={value}" for name, value in flags.items()]
-        _run(bench, str(bench.etcd.etcdutl), "snapshot", "restore", str(fetched), *spelt)
+        restore_by_hand(bench, server, servers, token, fetched)
         fetched.unlink()
         server.start(servers)
 

@@ -1,11 +1,10 @@
-"""The agent's way with snapshots in a process that is there already, as the agent is: what it takes is measured from
-the order to the answer.
+"""Runs the agent's snapshot tasks in a long-lived process, so that start-up is not part of the measured time.
 
-    python -m tests.bench.resident ENDPOINT ETCD       one order a line on standard input, one JSON answer a line
+    python -m tests.bench.resident ENDPOINT ETCD       one order per line on stdin, one JSON answer per line
 
-House rules. What is measured are the agent's own errands, with every look and every sync that they make. Orders are
-`take N`, `gzip N` (the same with zlib at level 6 for zstd), `restore N ROOT NAME PEER_URL TOKEN` and `drop N`; N is any
-number. The memory in an answer is the most that this process held since the last one.
+The tasks are the agent's own, with all their checks and syncs. The orders are `take N`, `gzip N` (zlib at level 6
+instead of zstd), `restore N ROOT NAME PEER_URL TOKEN` and `drop N`, where N is any number. The memory in an answer is
+the peak since the previous answer.
 """
 
 from __future__ import annotations
@@ -70,7 +69,7 @@ def running(endpoint: ClientUrl, etcd: Path, environment: dict[str, str]) -> Ite
 
 
 class GzipStore(SnapshotStore):
-    """As the peers pack."""
+    """Compresses as comparable tools do."""
 
     def _upload(self, name: Any, stream: CompressedSnapshot) -> Uploaded:
         stream._compressor = zlib.compressobj(6, zlib.DEFLATED, 31)  # type: ignore[assignment]
@@ -93,8 +92,8 @@ class Worker:
     def do(self, order: str, number: int, *more: str) -> None:
         match order:
             case "take" | "gzip":
-                errands, _ = self.errands(order, Path("/nonexistent"))
-                made = errands.take(FIRST, Origin.SCHEDULE, None, lambda _: None)
+                tasks, _ = self.tasks(order, Path("/nonexistent"))
+                made = tasks.take(FIRST, Origin.SCHEDULE, None, lambda _: None)
                 self.taken[number] = (order, made)
             case "restore":
                 self.restore(self.taken[number][1], *more)
@@ -104,19 +103,19 @@ class Worker:
             case _:
                 raise ValueError(order)
 
-    def errands(self, how: str, root: Path) -> tuple[Tasks, DataRoot]:
+    def tasks(self, how: str, root: Path) -> tuple[Tasks, DataRoot]:
         clock = SystemClock()
         disk = DataRoot(root, clock, "b1")
         return Tasks(self.place, clock, self.bucket, self.stores[how], EtcdClient(), disk), disk
 
     def restore(self, manifest: Manifest, root: str, name: str, peer_url: str, token: str) -> None:
-        """The steps of a founder, up to where its etcd may start on `ROOT/data`."""
-        errands, disk = self.errands("take", Path(root))
-        who, where, nonce = InstanceId(name), PeerUrl(peer_url), SystemClock().nonce()
-        disk.stamp(Identity(CLUSTER, who, FIRST, Stage.STARTING, nonce, where), prepare=True)
-        errands.run(FetchSource(manifest), lambda _: None)
+        """Run the steps of an initial member, up to where its etcd may start on `ROOT/data`."""
+        tasks, disk = self.tasks("take", Path(root))
+        instance, where, nonce = InstanceId(name), PeerUrl(peer_url), SystemClock().nonce()
+        disk.stamp(Identity(CLUSTER, instance, FIRST, Stage.STARTING, nonce, where), prepare=True)
+        tasks.run(FetchSource(manifest), lambda _: None)
         seed = SourceSnapshot(manifest.name.manifest_key, manifest.name.revision, manifest.sha256, "snapshot")
-        errands.run(RestoreSource(seed, nonce, who, where, token, ((who, where),)), lambda _: None)
+        tasks.run(RestoreSource(seed, nonce, instance, where, token, ((instance, where),)), lambda _: None)
         disk.put_in_place(nonce)
 
 

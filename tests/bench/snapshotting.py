@@ -7,7 +7,6 @@ restore` and etcd. They take turns. `aws` is `.cache/awscli/bin/aws` (`make awsc
 
 from __future__ import annotations
 
-import base64
 import contextlib
 import json
 import os
@@ -17,11 +16,10 @@ import shutil
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from agent.lab import members
 from tests.bench import bare, resident, sink
 from tests.bench.report import Table, spread
 from tests.bench.resident import BUCKET, Resident
@@ -68,7 +66,7 @@ def measure(etcd: EtcdVersion, rounds: int, size_mb: int) -> Table:
     """Both databases, rounds in turn; the first round of each is dropped."""
     with tempfile.TemporaryDirectory(prefix="bench-") as name, sink.running() as (url, _):
         bench = Bench(etcd, _aws(), Path(name), _environment(url))
-        noise = _measure(bench, rounds, size_mb, "random", lambda: os.urandom(bare.VALUE_BYTES), _round)
+        noise = _measure(bench, rounds, size_mb, "random", bare.random_value, _round)
         text = _measure(bench, rounds, size_mb, "json", pod_like, _compression_round)
     return _table(rounds, size_mb, noise, text)
 
@@ -103,7 +101,7 @@ def _measure(
     folder = bench.folder / name
     folder.mkdir()
     with running(bench.etcd.etcd, folder, 1) as cluster:
-        fill(cluster.servers[0].address, size_mb, value)
+        bare.fill(cluster.servers[0].address, size_mb, value)
         with resident.running(cluster.servers[0].client_url, bench.etcd.etcd, bench.environment) as ours:
             for number in range(rounds + 1):
                 if number == 1:
@@ -118,19 +116,6 @@ def _last(taken: Taken) -> str:
     pairs = {"snapshot": taken.snapshots, "restore": taken.restores, "zstd/gzip": taken.compressions}
     said = [f"{what} {each[-1].ours:.2f}/{each[-1].theirs:.2f} s" for what, each in pairs.items() if each]
     return f"{', '.join(said)}, peak {taken.peaks_mb[-1]:.0f} MB"
-
-
-def fill(address: str, size_mb: int, value: Value) -> None:
-    """So many megabytes of values under keys of their own, in transactions."""
-    for first in range(0, size_mb * 1_000_000 // bare.VALUE_BYTES, bare.PUTS_PER_TXN):
-        puts = [_put(f"fill/{first + number:012d}", value()) for number in range(bare.PUTS_PER_TXN)]
-        answer = members.ask(address, "/v3/kv/txn", {"success": puts}, 60.0)
-        assert answer is not None, "a transaction was not acknowledged"
-        assert "header" in answer, answer
-
-
-def _put(key: str, value: bytes) -> dict[str, object]:
-    return {"request_put": {"key": base64.b64encode(key.encode()).decode(), "value": base64.b64encode(value).decode()}}
 
 
 def pod_like() -> bytes:
@@ -160,11 +145,9 @@ def pod_like() -> bytes:
 def _round(bench: Bench, cluster: Cluster, ours: Resident, taken: Taken) -> None:
     """A snapshot each, and each restored."""
     number = random.randrange(1, 10**9)
-    endpoint, saved = cluster.servers[0].client_url, bench.folder / "saved.db"
     mine = ours.order("take", number)
     with _timed() as theirs:
-        _run(bench, str(bench.etcd.etcdctl), f"--endpoints={endpoint}", "snapshot", "save", str(saved))
-        _run(bench, str(bench.aws), "s3", "cp", "--only-show-errors", str(saved), f"s3://{BUCKET}/by-hand.db")
+        saved = save_by_hand(bench, cluster.servers[0])
     saved.unlink()
     taken.snapshots.append(Pair(mine["s"], theirs[0], mine["cpu_s"], theirs[1]))
     taken.peaks_mb.append(mine["peak_mb"])
@@ -174,7 +157,7 @@ def _round(bench: Bench, cluster: Cluster, ours: Resident, taken: Taken) -> None
 
 
 def _restore_round(bench: Bench, ours: Resident, number: int, taken: Taken) -> None:
-    """The snapshots of this round, each restored; who goes second finds the machine's memory warm: that alternates."""
+    """Restore both snapshots of this round. The order alternates, because the second finds the page cache warm."""
     down: list[dict[str, float]] = []
 
     def by_us(folder: Path, server: Server) -> None:
@@ -182,13 +165,7 @@ def _restore_round(bench: Bench, ours: Resident, number: int, taken: Taken) -> N
         (folder / "agent" / "data").rename(folder / server.name)
 
     def by_hand(folder: Path, server: Server) -> None:
-        saved = folder / "seed.db"
-        _run(bench, str(bench.aws), "s3", "cp", "--only-show-errors", f"s3://{BUCKET}/by-hand.db", str(saved))
-        flags = {"data-dir": folder / server.name, "name": server.name, "initial-cluster-token": folder.name,
-                 "initial-cluster": f"{server.name}={server.peer_url}",
-                 "initial-advertise-peer-urls": server.peer_url}  # fmt: skip
-        spelt = [f"--{name}={value}" for name, value in flags.items()]
-        _run(bench, str(bench.etcd.etcdutl), "snapshot", "restore", str(saved), *spelt)
+        restore_by_hand(bench, server, [server], folder.name, folder / "seed.db")
 
     sides = {"us": lambda: _restored(bench, by_us), "them": lambda: _restored(bench, by_hand)}
     first_and_second = ("us", "them") if len(taken.restores) % 2 else ("them", "us")
@@ -207,6 +184,27 @@ def _compression_round(bench: Bench, cluster: Cluster, ours: Resident, taken: Ta
     taken.sizes = (int(mine["stored_bytes"]), int(theirs["stored_bytes"]))
     ours.order("drop", number)
     ours.order("drop", number + 1)
+
+
+def save_by_hand(bench: Bench, server: Server) -> Path:
+    """Save a snapshot with etcdctl and upload it with the AWS CLI. Return the local file."""
+    saved = bench.folder / "saved.db"
+    _run(bench, str(bench.etcd.etcdctl), f"--endpoints={server.client_url}", "snapshot", "save", str(saved))
+    _run(bench, str(bench.aws), "s3", "cp", "--only-show-errors", str(saved), f"s3://{BUCKET}/by-hand.db")
+    return saved
+
+
+def restore_by_hand(bench: Bench, server: Server, servers: Sequence[Server], token: str, file: Path) -> None:
+    """Download that snapshot to `file` with the AWS CLI, and restore it for one of `servers` with etcdutl."""
+    _run(bench, str(bench.aws), "s3", "cp", "--only-show-errors", f"s3://{BUCKET}/by-hand.db", str(file))
+    flags = [
+        f"--data-dir={server.folder / server.name}",
+        f"--name={server.name}",
+        "--initial-cluster=" + ",".join(f"{each.name}={each.peer_url}" for each in servers),
+        f"--initial-cluster-token={token}",
+        f"--initial-advertise-peer-urls={server.peer_url}",
+    ]
+    _run(bench, str(bench.etcd.etcdutl), "snapshot", "restore", str(file), *flags)
 
 
 def _run(bench: Bench, *command: str) -> None:

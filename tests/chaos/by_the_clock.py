@@ -41,7 +41,7 @@ def clocks_apart_across_a_loss(scene: Scene) -> None:
     """The survivor is an hour behind and then one ahead, in the middle of what it proves and rescues."""
     survivor = _lied_to(scene)[0]
     _sets(scene, survivor, -HOUR)
-    scene.terminate(*(each for each in scene.everybody() if each.id != survivor.id))
+    scene.terminate(*(each for each in scene.instances() if each.id != survivor.id))
     scene.wait(4)
     _sets(scene, survivor, HOUR)
 
@@ -56,10 +56,10 @@ def _lied_to(scene: Scene) -> tuple[Instance, ...]:
         environment={"LD_PRELOAD": preloaded, "FAKETIME_DONT_FAKE_MONOTONIC": "1", "FAKETIME_CACHE_DURATION": "1"}
     )
     scene.note("agents start again, with clocks of their own")
-    for each in scene.everybody():
+    for each in scene.instances():
         scene.lab.kill_agent(each.id)
-    for each in scene.everybody():
-        _sets(scene, each, 60)  # nobody believes the machine's any more
+    for each in scene.instances():
+        _sets(scene, each, 60)  # no agent has the machine's time any more
     scene.whole()
     return scene.followers()
 

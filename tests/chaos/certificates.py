@@ -1,8 +1,7 @@
 """Certificates of a lab whose members, agents and clients speak mutual TLS: an operator's files, or the agents' own.
 
-House rules: with `tls.mode = "files"` all machines share the members' files, as they would a volume on which an
-operator rotates them; the clients have a certificate of their own, which is valid throughout, so that whatever is
-refused is refused for the members' sake.
+With `tls.mode = "files"` all machines share the members' files, like a volume on which an operator rotates them.
+The clients' certificate is always valid, so every refusal is caused by a member's certificate.
 """
 
 from __future__ import annotations
@@ -62,7 +61,7 @@ class Certificates:
 
 
 def issued(lab: Lab, folder: Path) -> ClientTls:
-    """With `tls.mode = "ca"`: what an operator gives to a client, as soon as there is somebody to ask."""
+    """With `tls.mode = "ca"`: issue a client's certificate, as soon as an agent runs."""
 
     def is_issued() -> bool:
         instance = next((each for each in lab.instances() if each.agent_pid), None)

@@ -1,14 +1,16 @@
-"""The judge of a chaos run: from the history alone, what was promised and not kept.
+"""The checker of a chaos run: finds violated guarantees in the history alone.
 
-etcd tells the revision of every write and the store's revision at every read, and a revision orders all keys. So no
-search for an order is needed: the order is told, and linearizability comes down to three questions. Does it agree with
-real time (who ended before another began has the smaller revision)? Does every read show, of its register, the newest
-version up to its revision? Is every version the effect of one write that may have happened?
+etcd returns the revision of every write and the store's revision at every read, and revisions order all keys. So no
+search for an order is needed, and the history is linearizable if:
 
-A lineage is a cluster ID; the next generation begins with what the one before held up to some revision, the horizon,
-and is bumped past its revisions. Whatever came after the horizon is lost as one piece: a hole is never right.
+- the order agrees with real time: an attempt that ended before another began has no greater revision;
+- every read shows the newest version of its register up to its revision;
+- every version is the effect of one write that may have happened.
 
-House rules: pure; every violation is a sentence; silence is no violation, but whoever calls must ask for enough writes.
+A lineage is a cluster ID. The next generation starts with the previous one's data up to some revision, the horizon,
+and is bumped past its revisions. Everything after the horizon is lost as one piece: a hole is always a violation.
+
+The checker is pure. A history without writes has no violations, so the caller must require enough writes.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ from itertools import pairwise
 from tests.chaos.history import Attempt, Held, History, Outcome, Read, Write
 
 SHOWN = 3
-"""So many examples of one kind of violation are told."""
+"""So many examples of one kind of violation are shown."""
 
 
 class Loss(Enum):
@@ -93,7 +95,7 @@ def lost_writes(history: History) -> tuple[Write, ...]:
 def members_disagree(history: History) -> Iterator[str]:
     """At the end all members are of one lineage, the newest, and hold the same."""
     if not history.holdings:
-        yield "no member tells what it holds"
+        yield "no member returned its keys"
         return
     first = history.holdings[0]
     for other in history.holdings[1:]:
@@ -114,14 +116,14 @@ def two_lineages(history: History) -> Iterator[str]:
         older = set(order[:index])
         served_s = min(each.ended_s for each in answered if each.lineage == lineage)
         late = [each for each in answered if each.lineage in older and each.began_s > served_s]
-        yield from _told(f"answered by a lineage after {lineage:x} had served", late)
+        yield from _violation(f"answered by a lineage after {lineage:x} had served", late)
 
 
 # ---- linearizable ----------------------------------------------------------------------------------------------------
 
 
 def out_of_order(history: History) -> Iterator[str]:
-    """Who ended before another began is before it in the revisions' order, too; no two writes have one revision."""
+    """Check that revisions agree with real time, and that no two writes have one revision."""
     for lineage in lineages(history.answered):
         yield from _out_of_order(_positions(history, lineage))
 
@@ -175,12 +177,12 @@ def _out_of_order(positions: list[_Position]) -> Iterator[str]:
         before = bisect_left(moments, each.began_s)
         if before and _contradicts(highest[before - 1], each):
             bad.append(each.attempt)
-    yield from _told("out of order: something that had ended before it began has a later revision", bad)
+    yield from _violation("out of order: something that had ended before it began has a later revision", bad)
     writes = sorted(
         (each for each in positions if isinstance(each.attempt, Write)), key=lambda each: (each.revision, each.began_s)
     )
     twice = [later.attempt for earlier, later in pairwise(writes) if earlier.revision == later.revision]
-    yield from _told("two writes have one revision", twice)
+    yield from _violation("two writes have one revision", twice)
 
 
 def _contradicts(earlier: _Position, later: _Position) -> bool:
@@ -194,13 +196,13 @@ def wrong_reads(history: History) -> Iterator[str]:
     writes = {each.value: each for each in history.writes}
     reads = [each for each in history.reads if each.outcome is Outcome.OK]
     made_up = [each for each in reads if each.value and not _may_show(each, writes.get(each.value))]
-    yield from _told("read what nobody wrote there", made_up)
-    yield from _told("read a version of the future", [each for each in reads if each.written_at > each.revision])
-    yield from _told("seen under two revisions", _seen_twice(history))
+    yield from _violation("read a value that was never written there", made_up)
+    yield from _violation("read a version of the future", [each for each in reads if each.written_at > each.revision])
+    yield from _violation("seen under two revisions", _seen_twice(history))
     for lineage in lineages(history.answered):
         versions = _versions(history, lineage)
         own = [each for each in reads if each.lineage == lineage]
-        yield from _told("stale or foreign read", [each for each in own if not _shows_newest(each, versions)])
+        yield from _violation("stale or foreign read", [each for each in own if not _shows_newest(each, versions)])
 
 
 def _may_show(read: Read, write: Write | None) -> bool:
@@ -255,12 +257,12 @@ def _horizon(history: History, lineage: int, since: int) -> int:
 
 
 def wrong_entries(history: History) -> Iterator[str]:
-    """Whatever the ledger holds was written by somebody, did not fail, and is where its acknowledgement said."""
+    """Check that each ledger entry comes from a write that did not fail, and has its acknowledged revision."""
     writes = {each.key: each for each in history.writes}
     for holding in history.holdings:
         bad = [key for key, held in holding.ledger.items() if not _may_hold(held, writes.get(key))]
         if bad:
-            yield f"{holding.member} holds {len(bad)} entries that nobody can have written so: {sorted(bad)[:SHOWN]}"
+            yield f"{holding.member} holds {len(bad)} entries that match no write: {sorted(bad)[:SHOWN]}"
 
 
 def _may_hold(held: Held, write: Write | None) -> bool:
@@ -275,21 +277,23 @@ def holes(history: History, lost: Collection[Write]) -> Iterator[str]:
         gone = {each for each in lost if each.lineage == lineage}
         kept = [each.revision for each in history.acknowledged if each.lineage == lineage and each not in gone]
         if gone and kept:
-            yield from _told("lost, and a later one is there", [each for each in gone if each.revision < max(kept)])
+            yield from _violation(
+                "lost, and a later one is there", [each for each in gone if each.revision < max(kept)]
+            )
 
 
 def too_much_lost(history: History, lost: Collection[Write], allowed: Loss, snapshot_revision: int) -> Iterator[str]:
     """Never what the newest lineage acknowledged; and of the older ones what the case allows."""
     newest = lineages(history.answered)[-1:]
-    yield from _told("lost by the lineage that serves", [each for each in lost if each.lineage in newest])
+    yield from _violation("lost by the lineage that serves", [each for each in lost if each.lineage in newest])
     if allowed is Loss.NOTHING:
-        yield from _told("lost", lost)
+        yield from _violation("lost", lost)
     if allowed is Loss.SNAPSHOT:
         held = [each for each in lost if each.revision <= snapshot_revision]
-        yield from _told("lost, and in the last snapshot", held)
+        yield from _violation("lost, and in the last snapshot", held)
 
 
-def _told(what: str, attempts: Collection[Attempt]) -> Iterator[str]:
+def _violation(what: str, attempts: Collection[Attempt]) -> Iterator[str]:
     if attempts:
         yield f"{what} ({len(attempts)}): {'; '.join(str(each) for each in list(attempts)[:SHOWN])}"
 

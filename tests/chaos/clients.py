@@ -1,8 +1,9 @@
-"""The clients of a chaos run: a writer and a reader at every endpoint, and the ledger of all they tried.
+"""The clients of a chaos run: a writer and a reader at every endpoint, and the ledger of all their attempts.
 
-House rules: a client belongs to one address and never turns to another, so that every member is asked all the time; it
-tries nothing twice; whether a failure was definite is decided here and nowhere else. Machines come and go: the crowd
-follows the lab's list.
+- A client uses one address only, so that every member gets requests all the time.
+- A client never retries.
+- Only this module decides whether a failure was definite.
+- The crowd starts and stops clients as the lab's machines come and go.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ REFUSALS = ("too many requests", "not supported for learner")
 
 @dataclass
 class Crowd:
-    """All clients of one lab. Use it in a `with`; afterwards nobody asks anything any more."""
+    """All clients of one lab. They run for the length of a `with` block."""
 
     lab: Lab
     chance: random.Random
@@ -58,7 +59,7 @@ class Crowd:
         for thread in [each for pair in self._threads.values() for each in pair]:
             thread.join(2 * PATIENCE_S)
 
-    # ---- who is there ----
+    # ---- starting and stopping clients ----
 
     def _follow_the_lab(self) -> None:
         while not self._stop.is_set():

@@ -43,11 +43,11 @@ class Trouble:
 def every(scene: Scene) -> Sequence[Instance]:
     """All that there shall be, once they have power: what an earlier blow ended has been replaced by then."""
     scene.until(lambda: len(scene.lab.addresses()) == scene.size, 30, f"{scene.size} machines with power")
-    return scene.everybody()
+    return scene.instances()
 
 
 def one(scene: Scene) -> Instance:
-    """Anybody, leader or not: there may be none."""
+    """Return any instance, without asking for a leader: there may be none."""
     return scene.chance.choice(every(scene))
 
 
@@ -69,12 +69,12 @@ BLOWS = (
 )
 
 TROUBLES = (
-    Trouble("EC2 throttled", lambda scene: scene.weather(*in_aws.THROTTLED)),
-    Trouble("EC2 lists nobody", lambda scene: scene.weather({"service": "ec2", "empty": True})),
-    Trouble("Auto Scaling stale", lambda scene: scene.weather({"service": "autoscaling", "stale": True})),
-    Trouble("S3 down", lambda scene: scene.weather(in_aws.S3_DOWN)),
-    Trouble("S3 loses answers", lambda scene: scene.weather(LOST_ANSWERS)),
-    Trouble("S3 in conflict", lambda scene: scene.weather(CONFLICT)),
+    Trouble("EC2 throttled", lambda scene: scene.aws_faults(*in_aws.THROTTLED)),
+    Trouble("EC2 lists nothing", lambda scene: scene.aws_faults({"service": "ec2", "empty": True})),
+    Trouble("Auto Scaling stale", lambda scene: scene.aws_faults({"service": "autoscaling", "stale": True})),
+    Trouble("S3 down", lambda scene: scene.aws_faults(in_aws.S3_DOWN)),
+    Trouble("S3 loses answers", lambda scene: scene.aws_faults(LOST_ANSWERS)),
+    Trouble("S3 in conflict", lambda scene: scene.aws_faults(CONFLICT)),
     Trouble("S3 mute to one", lambda scene: scene.mute_from_s3(one(scene))),
     Trouble("one isolated", lambda scene: scene.isolated(one(scene))),
     Trouble("one link one-way", lambda scene: network.one_way(scene.lab, [(a, b) for a, b in [two(scene)]])),

@@ -1,8 +1,8 @@
-"""What a chaos run leaves to be judged: every attempt to write or read, how it ended, and what is held in the end.
+"""The record of a chaos run: every attempt to write or read, its outcome, and the members' final data.
 
-House rules: values only. Times are monotonic seconds of the one process that hosts all clients. Every write is one
-transaction that puts its value to a register, which others overwrite, and to a ledger key of its own, which nobody
-else ever writes: so each acknowledged write has a trace at the end, under the revision of its acknowledgement.
+Times are monotonic seconds of the one process that hosts all clients. Every write is one transaction that puts its
+value to a shared register and to a ledger key that no other write uses. So each acknowledged write leaves a trace
+under the revision of its acknowledgement.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ class Outcome(Enum):
 
     OK = "ok"
     FAILED = "failed"
-    """Definitely without effect: nobody accepted the connection, or etcd refused by a rule."""
+    """Definitely without effect: the connection failed, or etcd refused before it proposed the write."""
     UNKNOWN = "unknown"
     """It may have happened, or still happen."""
 

@@ -1,7 +1,7 @@
-"""Cases in a group whose hooks wait for the agents: refreshes in both orders, and scaling to nothing and back.
+"""Cases in a group with lifecycle hooks: refreshes in both orders, and scaling to zero and back.
 
-Whoever leaves has time to hand over, so none of these may cost a write: not even at zero, where the last voter's log
-is in the bucket before its instance goes.
+A terminating member has time to hand over, so no case may lose a write. At zero, the last voter's log reaches the
+bucket before its instance is terminated.
 """
 
 from __future__ import annotations
@@ -21,15 +21,15 @@ LET_GO_S, LET_IN_S = 60.0, 60.0
 def terminate_first(scene: Scene) -> None:
     """An instance refresh that ends an instance and then replaces it, the leader last."""
     leader = scene.leader()
-    for each in sorted(scene.everybody(), key=lambda each: each.id == leader.id):
+    for each in sorted(scene.instances(), key=lambda each: each.id == leader.id):
         _let_go(scene, each, and_replace=True)
         _let_in(scene, scene.size)
 
 
 def launch_first(scene: Scene) -> None:
-    """An instance refresh that lets a spare in before it ends whom the spare is for, the leader first."""
+    """An instance refresh that launches each replacement before it terminates an instance, the leader first."""
     leader = scene.leader()
-    for each in sorted(scene.everybody(), key=lambda each: each.id != leader.id):
+    for each in sorted(scene.instances(), key=lambda each: each.id != leader.id):
         scene.note("launch one more")
         scene.lab.scale(scene.size + 1)
         _let_in(scene, scene.size + 1)
@@ -40,11 +40,11 @@ def launch_first(scene: Scene) -> None:
 def up_down_to_zero_and_up(scene: Scene) -> None:
     for size in (5, 3):
         scene.scale(size)
-        scene.until(lambda: len(scene.everybody()) == scene.size, LET_GO_S, f"{size} instances")
+        scene.until(lambda: len(scene.instances()) == scene.size, LET_GO_S, f"{size} instances")
         scene.whole(LET_IN_S)
         scene.wait(3)
     scene.scale(0)
-    scene.until(lambda: not scene.everybody(), LET_GO_S, "nobody is left")
+    scene.until(lambda: not scene.instances(), LET_GO_S, "no instance is left")
     scene.scale(3)
 
 
@@ -58,7 +58,7 @@ def _let_go(scene: Scene, target: Instance, *, and_replace: bool) -> None:
 
 def _let_in(scene: Scene, size: int) -> None:
     def all_are_in() -> bool:
-        found = scene.everybody()
+        found = scene.instances()
         return len(found) == size and all(each.lifecycle == "InService" for each in found)
 
     scene.until(all_are_in, LET_IN_S, f"{size} instances in service")

@@ -20,23 +20,23 @@ from tests.lab.test_rescuers_die import (
 def slow_replacement(scene: Scene) -> None:
     """All are terminated; the replacements boot slowly and one of them ends while the others wait for it."""
     scene.lab.change(pace={"boot_s": 6.0})
-    before = {each.id for each in scene.everybody()}
-    scene.terminate(*scene.everybody())
+    before = {each.id for each in scene.instances()}
+    scene.terminate(*scene.instances())
     scene.until(lambda: len(scene.ids() - before) == 3, 30, "three replacements")
     scene.wait(4)
-    scene.terminate(next(each for each in scene.everybody() if each.id not in before))
+    scene.terminate(next(each for each in scene.instances() if each.id not in before))
     scene.lab.change(pace={"boot_s": 0.5})
 
 
 def two_replacements(scene: Scene) -> None:
-    """Two of five end at once, and their replacements race for the two seats."""
+    """Two of five end at once, and their replacements race to join."""
     scene.terminate(*scene.followers()[:2])
 
 
 def rescuer_dies_at_every_step(scene: Scene) -> None:
     """The two others end for good; the third agent is killed at each step of its rescue."""
     survivor = scene.follower()
-    scene.terminate(*(each for each in scene.everybody() if each.id != survivor.id))
+    scene.terminate(*(each for each in scene.instances() if each.id != survivor.id))
     for step in (UPLOADING, UPLOADED, COMMITTED, ABOUT_TO_RECORD, RECORDED):
         scene.note(f"the rescuer dies: {step.name}")
         die_at(scene.lab, survivor, step, 1, kill_agent)
@@ -50,7 +50,7 @@ def scale_up_down_to_zero_and_up(scene: Scene) -> None:
     wait_snapshot(scene.lab, 1)
     scene.note_snapshot()
     scene.scale(0)
-    scene.until(lambda: not scene.everybody(), 30, "nobody is left")
+    scene.until(lambda: not scene.instances(), 30, "no instance is left")
     scene.wait(5)
     scene.scale(3)
 
@@ -58,7 +58,7 @@ def scale_up_down_to_zero_and_up(scene: Scene) -> None:
 def instance_refresh(scene: Scene) -> None:
     """One after another, each when the one before has been replaced by a voter."""
     autoscaling = scene.lab.aws("autoscaling")
-    for each in scene.everybody():
+    for each in scene.instances():
         scene.note(f"refresh {each.id}")
         autoscaling.terminate_instance_in_auto_scaling_group(InstanceId=each.id, ShouldDecrementDesiredCapacity=False)
         scene.gone(each)

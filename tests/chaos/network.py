@@ -5,7 +5,7 @@ it is (the lab marks every connection with the machine that opened it, see `agen
 forth in A's connections to B and back in B's connections to A. Delay is a relay into which new connections of peers are
 led (`tests.chaos.relay`). Clients are no machines and are never met: what a cut-off member says to them is heard.
 
-House rules: an nft table of its own for each block, gone at the end of the block; root and nft, or LabError.
+Each `with` block has its own nft table, which is deleted at its end. Raises LabError without root and nft.
 """
 
 from __future__ import annotations

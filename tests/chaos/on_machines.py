@@ -33,7 +33,7 @@ def kill_majority(scene: Scene) -> None:
 
 
 def kill_all(scene: Scene) -> None:
-    scene.kill(*scene.everybody())
+    scene.kill(*scene.instances())
 
 
 def wipe_follower(scene: Scene) -> None:
@@ -45,15 +45,15 @@ def wipe_majority(scene: Scene) -> None:
 
 
 def wipe_all(scene: Scene) -> None:
-    scene.wipe(*scene.everybody())
+    scene.wipe(*scene.instances())
 
 
 def stop_and_wipe_all(scene: Scene) -> None:
-    everybody = scene.everybody()
-    scene.stop(*everybody)
-    for each in everybody:
+    instances = scene.instances()
+    scene.stop(*instances)
+    for each in instances:
         shutil.rmtree(each.disk)
-    scene.start(*everybody)
+    scene.start(*instances)
 
 
 # ---- restored from a snapshot under load -----------------------------------------------------------------------------
@@ -70,7 +70,7 @@ def wipe_all_after_snapshot(scene: Scene) -> None:
 def wipe_all_twice(scene: Scene) -> None:
     """Generations 2 and 3 are restored from the same snapshot. Watchers must get a compaction error both times."""
     no_uploads = {"service": "s3", "operation": "Put*", "match": "snapshots/", "status": 503, "code": "SlowDown"}
-    with scene.weather(no_uploads):
+    with scene.aws_faults(no_uploads):
         wipe_all(scene)
         scene.whole(120)
         scene.crowd.grows(200)
@@ -90,14 +90,14 @@ def terminate_majority(scene: Scene) -> None:
 
 
 def terminate_all(scene: Scene) -> None:
-    scene.terminate(*scene.everybody())
+    scene.terminate(*scene.instances())
 
 
 # ---- power -----------------------------------------------------------------------------------------------------------
 
 
 def reboot_all(scene: Scene) -> None:
-    scene.reboot(*scene.everybody())
+    scene.reboot(*scene.instances())
 
 
 def move_follower(scene: Scene) -> None:
@@ -129,18 +129,18 @@ def pause_agent(scene: Scene) -> None:
 
 
 def pause_agent_across_a_loss(scene: Scene) -> None:
-    """The only survivor's agent stands still while its generation is lost; nobody can prove that without it."""
+    """The only surviving member's agent is stopped while its generation is lost. The proof needs its report."""
     survivor = scene.follower()
     with scene.stopped_agent(survivor):
-        scene.terminate(*(each for each in scene.everybody() if each.id != survivor.id))
+        scene.terminate(*(each for each in scene.instances() if each.id != survivor.id))
         scene.wait(20)
-        assert scene.generations() == [1], "somebody proved a loss without the survivor's word"
+        assert scene.generations() == [1], "a loss was proved without the surviving member's report"
 
 
 def pause_agents_in_turn_during_a_recovery(scene: Scene) -> None:
     """Every disk is lost; each agent stands still for longer than a report is fresh, one after another."""
-    scene.wipe(*scene.everybody())
-    for each in scene.everybody():
+    scene.wipe(*scene.instances())
+    for each in scene.instances():
         with scene.stopped_agent(each):
             scene.wait(6)
 
@@ -182,15 +182,15 @@ def full_quota(scene: Scene) -> None:
 
     By etcd's own instructions: compact, defragment, disarm.
     """
-    pids = {each.id: each.etcd_pids for each in scene.everybody()}
+    pids = {each.id: each.etcd_pids for each in scene.instances()}
     scene.note("the database grows to its quota")
-    scene.until(lambda: not any(members.put(each.address, "ballast", "x" * 500_000) for each in scene.everybody()), 60,
+    scene.until(lambda: not any(members.put(each.address, "ballast", "x" * 500_000) for each in scene.instances()), 60,
                 "a refused write")  # fmt: skip
     since_s = time.monotonic()
     scene.wait(10)
     assert not scene.crowd.acknowledged(since_s), "there was room left"
     assert scene.generations() == [1], "a full database was taken for a lost one"
-    assert {each.id: each.etcd_pids for each in scene.everybody()} == pids, "an etcd was stopped"
+    assert {each.id: each.etcd_pids for each in scene.instances()} == pids, "an etcd was stopped"
     scene.note("an operator makes room")
     revision = max(each.revision for each in statuses(scene.lab).values())
     for words in (("compact", str(revision), "--physical"), ("defrag",), ("alarm", "disarm")):

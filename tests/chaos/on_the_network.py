@@ -8,14 +8,14 @@ from tests.chaos.scene import Scene
 
 
 def partition_leader(scene: Scene) -> None:
-    """From everybody: members, AWS, clients."""
+    """From members, AWS and clients."""
     with scene.isolated(scene.leader()):
         scene.wait(15)
 
 
-def partition_everybody(scene: Scene) -> None:
-    """Nobody has a quorum, each is cut off from the bucket, and nobody calls it a loss."""
-    with scene.isolated(*scene.everybody()):
+def partition_all(scene: Scene) -> None:
+    """No member has a quorum or reaches the bucket. That must not count as a loss."""
+    with scene.isolated(*scene.instances()):
         scene.wait(15)
 
 
@@ -73,14 +73,14 @@ def survivor_without_s3(scene: Scene) -> None:
     """A follower does not reach S3 while the two others are terminated: its log is waited for."""
     survivor = scene.follower()
     with scene.mute_from_s3(survivor):
-        scene.terminate(*(each for each in scene.everybody() if each.id != survivor.id))
+        scene.terminate(*(each for each in scene.instances() if each.id != survivor.id))
         scene.wait(15)
-        assert scene.generations() == [1], "a generation was called lost without the survivor's word"
+        assert scene.generations() == [1], "a loss was proved without the surviving member's report"
 
 
 CASES = (
     Case("partition-leader", "the leader is cut off from members, AWS and clients for 15 s", partition_leader),
-    Case("partition-all", "each is cut off from all others and AWS for 15 s", partition_everybody),
+    Case("partition-all", "each is cut off from all others and AWS for 15 s", partition_all),
     Case(
         "asymmetric-partition",
         "the leader can only send for 10 s, then only receive for 10 s",

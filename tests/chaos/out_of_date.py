@@ -1,11 +1,10 @@
-"""Cases of certificates that run out everywhere at once, in use, until an operator renews them.
+"""Cases in which the certificates of all members and agents expire at once, until an operator renews them.
 
-Both ports of every member, and its agent: etcd reads its files anew for every handshake, and looks at no certificate
-afterwards. So what is connected stays so, streams between peers among them, and nobody new gets in: neither a client,
-nor a peer that was away, nor an agent that was restarted.
+etcd reads its files for every handshake and checks no certificate afterwards. So open connections keep working,
+including those between peers, and every new one fails: of a client, a restarted peer or a restarted agent.
 
-The clients' own certificate is valid throughout: they are the ones who refuse, as no client should take an expired
-certificate. They dial for every request; a case's RTO holds all the time in which that is in vain.
+The clients' certificate is always valid, and they refuse the members' expired ones. They connect for every request,
+so a case's RTO includes the whole time until the renewal.
 """
 
 from __future__ import annotations
@@ -28,12 +27,12 @@ LAST = timedelta(seconds=4)
 """The validity of the last ones: long enough for every agent to take them up."""
 
 CONNECTED_S, EXPIRED_S, LONG_EXPIRED_S = 5, 15, 25
-"""Several graces; the longer, so that the founders of a next generation wait for several, too."""
+"""Several graces; the longer, so that the initial members of the next generation wait for several, too."""
 
 
 @contextmanager
 def run_out(scene: Scene) -> Iterator[None]:
-    """Nobody who dials is served for the length of a block; then there are new certificates."""
+    """Let the certificates expire for the length of a block, then renew them."""
     certificates = scene.certificates
     assert certificates is not None, "this case has no TLS"
     scene.note(f"the last certificates, for {LAST}")
@@ -51,28 +50,28 @@ def run_out(scene: Scene) -> Iterator[None]:
 
 
 def expire(scene: Scene) -> None:
-    """Who is connected is served by a quorum, and agents see that all is well; then they start anew and see nothing."""
-    pids = {each.id: each.etcd_pids for each in scene.everybody()}
+    """Open connections are served and agents stay ready. Then the agents restart and cannot connect."""
+    pids = {each.id: each.etcd_pids for each in scene.instances()}
     with ExitStack() as stack:
         kept = [
             stack.enter_context(closing(connection(each.address, PATIENCE_S, scene.lab.tls)))
-            for each in scene.everybody()
+            for each in scene.instances()
         ]
         _read_over_each(scene, kept)
         with run_out(scene):
             for second in range(EXPIRED_S):
                 if second == CONNECTED_S:
-                    assert all(map(ready, scene.everybody())), "an agent that is connected takes that for a failure"
+                    assert all(map(ready, scene.instances())), "an agent that is connected takes that for a failure"
                     _kill_every_agent(scene)
                 scene.wait(1)
                 _read_over_each(scene, kept)
             assert scene.generations() == [1], "agents that could not ask took that for a lost quorum"
-    assert {each.id: each.etcd_pids for each in scene.everybody()} == pids, "an etcd was stopped"
+    assert {each.id: each.etcd_pids for each in scene.instances()} == pids, "an etcd was stopped"
 
 
 def _kill_every_agent(scene: Scene) -> None:
     scene.note("kill every agent")
-    for each in scene.everybody():
+    for each in scene.instances():
         scene.lab.kill_agent(each.id)
 
 
@@ -80,13 +79,13 @@ def _read_over_each(scene: Scene, kept: list[HTTPConnection]) -> None:
     for opened in kept:
         found = read_over(opened, f"kept {opened.host}", scene.chance.choice(REGISTERS))
         scene.crowd.reads.append(found)
-        assert found.outcome is Outcome.OK, f"{opened.host} does not serve who is connected"
+        assert found.outcome is Outcome.OK, f"{opened.host} does not serve an open connection"
 
 
 def expire_and_kill_all(scene: Scene) -> None:
-    """None meets a peer any more, no agent can ask its etcd, and nobody calls that a loss."""
+    """No member reaches a peer and no agent reaches its etcd. That must not count as a loss."""
     with run_out(scene):
-        scene.kill(*scene.everybody())
+        scene.kill(*scene.instances())
         scene.wait(EXPIRED_S)
         assert scene.generations() == [1], "expired certificates were taken for a lost quorum"
 
@@ -101,9 +100,9 @@ def expire_and_terminate_follower(scene: Scene) -> None:
 
 
 def expire_across_a_loss(scene: Scene) -> None:
-    """No agent remembers a better time, and founders of the next generation do not meet: that is no second loss."""
-    victims = scene.majority()  # while they can still be asked who leads
-    (survivor,) = (each for each in scene.everybody() if each not in victims)
+    """The next generation's initial members cannot reach each other. That must not count as a second loss."""
+    victims = scene.majority()  # while the leader can still be found
+    (survivor,) = (each for each in scene.instances() if each not in victims)
     with run_out(scene):
         scene.terminate(*victims)
         scene.lab.kill_agent(survivor.id)

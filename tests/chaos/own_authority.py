@@ -56,7 +56,7 @@ def _until_all(scene: Scene, **wanted: list[int]) -> None:
 
 
 def _patient(asked: Callable[[], bool]) -> Callable[[], bool]:
-    """Whoever is asked may be just about to restart."""
+    """Treat a failed command as False: the member that it asks may be restarting."""
 
     def answer() -> bool:
         try:

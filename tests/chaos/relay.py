@@ -2,7 +2,7 @@
 
     python -m tests.chaos.relay ADDRESS PORT MILLISECONDS
 
-Prints a line when it listens. The kernel tells it for whom a redirected connection was meant.
+Prints a line when it listens. It gets the original destination of a redirected connection from the kernel.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
-"""What was seen, kept from run to run, and shown: a table and a plot in docs/chaos.md.
+"""Keeps the results of chaos runs, and renders them as docs/chaos.md and its plot.
 
-House rule: the document shows the last runs of every case that was ever run here, failed or not, and the command that
-made each row; nothing is written there by hand.
+The page shows the last runs of every case, failed or not. Nothing in it is written by hand.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
-"""One case on a lab of its own: form, load, do harm, wait until all is well, judge.
+"""Runs one case in its own lab: form a cluster, load it, inject the faults, wait for recovery, and judge.
 
-House rules: the agents, etcd and everything between them are the real ones; a run that fails keeps its lab's files and
-its ledger; nothing is retried.
+The agents and etcd are real. A failed run keeps its lab's files and its ledger. Nothing is retried.
 """
 
 from __future__ import annotations
@@ -113,7 +112,7 @@ def _scene(case: Case, folder: Path, seed: int) -> Iterator[Scene]:
         scene = Scene(lab, Crowd(lab, chance), chance, case.size)
         afterwards.callback(lambda: [undo() for undo in scene.afterwards])
         afterwards.callback(lambda: lab.down(keep_files=True))
-        if case.tls is Tls.FILES:  # they name the lab's addresses, which nobody knew before
+        if case.tls is Tls.FILES:  # they name the lab's addresses, which are known only now
             scene.certificates = Certificates.made(lab, files)
             lab.tls = scene.certificates.client
             lab.scale(case.size)
@@ -179,7 +178,7 @@ def _history(scene: Scene, trouble: list[str]) -> History:
 
 def _hashes(lab: Lab) -> dict[str, int]:
     """Every member's HashKV at one revision that all have, by its address."""
-    revision = wait_until(lambda: _common_revision(lab), 20, "all members at one revision, with nobody writing")
+    revision = wait_until(lambda: _common_revision(lab), 20, "all members at one revision, after the last write")
     said = lab.etcdctl("endpoint", "hashkv", f"--rev={revision}", "--write-out=json")
     assert said.returncode == 0, said.stderr
     return {_host(each["Endpoint"]): int(each["HashKV"]["hash"]) for each in json.loads(said.stdout)}
@@ -199,7 +198,7 @@ def _host(endpoint: str) -> str:
 
 
 def _lineage_trouble(case: Case, lab: Lab, history: History, lost: tuple[Write, ...]) -> Iterator[str]:
-    """Only what has a birth certificate answered, as many were born as may be, and no disk held what is lost."""
+    """Check that only formed generations answered, that their number is allowed, and that no disk held a lost write."""
     born = generations(lab)
     if born != list(range(1, len(born) + 1)):
         yield f"the generations are {born}"
@@ -211,9 +210,9 @@ def _lineage_trouble(case: Case, lab: Lab, history: History, lost: tuple[Write, 
             formed.add(int(document(lab, formed_key(number))["cluster_id"], 16))
         except lab.aws("s3").exceptions.NoSuchKey:
             yield f"generation {number} never formed"
-    strangers = {each.lineage for each in history.answered} - formed
-    if strangers:
-        yield f"answered without a birth certificate: {strangers}"
+    unformed = {each.lineage for each in history.answered} - formed
+    if unformed:
+        yield f"answered without a formed.json: {unformed}"
     for number in born[1:]:
         yield from _held_by_the_survivor(case, lab, number, lost)
 

@@ -1,7 +1,7 @@
-"""What a case may do: the verbs of the lab, all at once where a story says so, and waiting.
+"""The operations that a case can use: faults on one or several machines at once, and waits.
 
-House rules: a verb returns when it is done, not when the cluster has recovered; whatever a case breaks around the
-cluster (weather, networks, stopped processes) it mends itself; a note says when something happened.
+An operation returns when it is done, not when the cluster has recovered. A case undoes the faults that it injects
+around the cluster: in AWS, in the network, and stopped processes.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class Scene:
     size: int = 3
     """How many voters there shall be in the end."""
     certificates: Certificates | None = None
-    """Where everybody speaks TLS."""
+    """Set in cases with `Tls.FILES`."""
     snapshot_revision: int = 0
     """What the newest snapshot held when the disks were last in danger."""
     notes: list[tuple[float, str]] = field(default_factory=list)
@@ -52,9 +52,9 @@ class Scene:
         """The numbers of all records in the bucket."""
         return generations(self.lab)
 
-    # ---- who ----
+    # ---- instances ----
 
-    def everybody(self) -> tuple[Instance, ...]:
+    def instances(self) -> tuple[Instance, ...]:
         return self.lab.instances()
 
     def leader(self) -> Instance:
@@ -65,7 +65,7 @@ class Scene:
     def followers(self) -> tuple[Instance, ...]:
         """In a random order, so that repeated runs differ."""
         leading = self.leader().id
-        found = [each for each in self.everybody() if each.id != leading]
+        found = [each for each in self.instances() if each.id != leading]
         self.chance.shuffle(found)
         return tuple(found)
 
@@ -74,7 +74,7 @@ class Scene:
 
     def majority(self) -> tuple[Instance, ...]:
         """The leader and as many followers as it takes."""
-        return (self.leader(), *self.followers()[: len(self.everybody()) // 2])
+        return (self.leader(), *self.followers()[: len(self.instances()) // 2])
 
     # ---- time ----
 
@@ -114,7 +114,7 @@ class Scene:
         for each in targets:
             self.lab.stop(each.id)
         ids = {each.id for each in targets}
-        self.until(lambda: not any(each.powered for each in self.everybody() if each.id in ids), 20, "no power")
+        self.until(lambda: not any(each.powered for each in self.instances() if each.id in ids), 20, "no power")
 
     def reboot(self, *targets: Instance, address_changed: bool = False) -> None:
         """All lose their power in one moment, and come back with their disks."""
@@ -154,19 +154,19 @@ class Scene:
     # ---- around it ----
 
     @contextmanager
-    def weather(self, *faults: dict[str, Any]) -> Iterator[None]:
+    def aws_faults(self, *faults: dict[str, Any]) -> Iterator[None]:
         """Faults of AWS for the length of a block."""
-        self.note(f"weather {faults}")
+        self.note(f"AWS faults {faults}")
         with ExitStack() as stack:
             for fault in faults:
                 stack.enter_context(self.lab.injecting(**fault))
             yield
-        self.note("fair weather")
+        self.note("AWS faults cleared")
 
     @contextmanager
     def mute_from_s3(self, *targets: Instance) -> Iterator[None]:
         """S3 does not answer these, as behind a broken link."""
-        with self.weather(*({"service": "s3", "caller": each.id, "hang": True} for each in targets)):
+        with self.aws_faults(*({"service": "s3", "caller": each.id, "hang": True} for each in targets)):
             yield
 
     @contextmanager
@@ -193,7 +193,7 @@ class Scene:
     # ---- the fleet ----
 
     def ids(self) -> set[str]:
-        return {each.id for each in self.everybody()}
+        return {each.id for each in self.instances()}
 
     def gone(self, target: Instance) -> None:
         """Wait until EC2 has ended it."""

@@ -54,7 +54,7 @@ def test_a_restore_without_a_revision_bump_misleads_every_watcher(tmp_path: Path
 
 def read_from_a_member_that_is_cut_off(scene: Scene) -> None:
     victim = scene.follower()
-    with network.one_way(scene.lab, [(each, victim) for each in scene.everybody() if each.id != victim.id]):
+    with network.one_way(scene.lab, [(each, victim) for each in scene.instances() if each.id != victim.id]):
         scene.crowd.grows(100)
         with closing(connection(victim.address, HOLDING_PATIENCE_S)) as opened:
             stale = read_over(opened, "serializable", REGISTERS[0], serializable=True)

@@ -115,7 +115,7 @@ def test_the_plot_has_a_bar_for_every_case_that_was_run() -> None:
 HOUR = timedelta(hours=1)
 
 
-def test_a_member_that_is_not_believed_was_asked_nothing(tmp_path: Path) -> None:
+def test_an_untrusted_member_is_a_definite_failure(tmp_path: Path) -> None:
     """So the failure is definite. Expired an hour ago, or for another address."""
     authority = Authority(tmp_path, "authority")
     own = authority.issue("client")
@@ -127,11 +127,11 @@ def test_a_member_that_is_not_believed_was_asked_nothing(tmp_path: Path) -> None
             assert came_of_a_read(port, tls) is Outcome.FAILED, name
 
 
-def test_a_client_that_is_not_believed_does_not_know_what_came_of_it(tmp_path: Path) -> None:
+def test_an_untrusted_client_gets_an_unknown_outcome(tmp_path: Path) -> None:
     authority = Authority(tmp_path, "authority")
-    stranger = Authority(tmp_path, "another").issue("client")
+    foreign = Authority(tmp_path, "another").issue("client")
     with a_member(authority.issue("good", ("127.0.0.1",)), authority) as port:
-        assert came_of_a_read(port, ClientTls(authority.cert, stranger.cert, stranger.key)) is Outcome.UNKNOWN
+        assert came_of_a_read(port, ClientTls(authority.cert, foreign.cert, foreign.key)) is Outcome.UNKNOWN
 
 
 def came_of_a_read(port: int, tls: ClientTls) -> Outcome:
@@ -149,12 +149,12 @@ class Answer(BaseHTTPRequestHandler):
         self.wfile.write(b'{"header": {"revision": "7", "cluster_id": "1"}}')
 
     def log_message(self, *_: object) -> None:
-        """Nobody reads it."""
+        """Log nothing."""
 
 
 @contextmanager
 def a_member(shown: Pair, authority: Authority) -> Iterator[int]:
-    """The port of somebody who speaks mutual TLS as etcd does."""
+    """Yield the port of a server with mutual TLS, like etcd."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(shown.cert, shown.key)
     context.load_verify_locations(authority.cert)

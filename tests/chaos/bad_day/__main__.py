@@ -106,7 +106,7 @@ def _warm_up(day: Day, veteran: Instance) -> None:
     """Make it take a snapshot: the code and clients that this loads are not growth."""
     taken = 'etcd_asg_agent_tasks_total{outcome="done",task="TakeSnapshot"}'
     refused = {"service": "s3", "operation": "Put*", "match": "snapshots/", "status": 503}
-    with day.scene.weather(*({**refused, "caller": other} for other in day.scene.ids() - {veteran.id})):
+    with day.scene.aws_faults(*({**refused, "caller": other} for other in day.scene.ids() - {veteran.id})):
         day.until(lambda: (metrics(veteran) or {}).get(taken), f"{veteran.id} takes a snapshot")
 
 
@@ -114,7 +114,7 @@ def _settle(day: Day) -> None:
     """Wait for a healthy cluster with the same leader as before: the leader's agent holds more connections."""
     day.until(lambda: is_whole(day.scene.lab, 3), "three voters answer")
     day.lead(day.leader)
-    day.until(lambda: all(map(_rests, day.scene.everybody())), "no agent has anything to do")
+    day.until(lambda: all(map(_rests, day.scene.instances())), "no agent has anything to do")
 
 
 def _rests(instance: Instance) -> bool:

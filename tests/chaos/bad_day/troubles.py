@@ -34,7 +34,7 @@ class Day:
 
     def third(self) -> Instance:
         """The instance that may be lost."""
-        return next(each for each in self.scene.everybody() if each.id not in (self.leader.id, self.follower.id))
+        return next(each for each in self.scene.instances() if each.id not in (self.leader.id, self.follower.id))
 
     def until(self, holds: Callable[[], object], what: str) -> None:
         """Wait, and ask only once a second: asking the lab costs processor time."""
@@ -74,11 +74,11 @@ def aws(day: Day, *, leader_only: bool = False, **fault: Any) -> Iterator[None]:
 
 @contextmanager
 def imds(day: Day, fault: str) -> Iterator[None]:
-    everybody = day.scene.everybody()
-    for each in everybody:
+    instances = day.scene.instances()
+    for each in instances:
         day.scene.lab.imds_fault(each.id, fault)
     yield
-    for each in everybody:
+    for each in instances:
         day.scene.lab.imds_fault(each.id, None)
 
 
