@@ -4,33 +4,33 @@
 #   packer init packer
 #   packer build -var region=eu-west-1 -var 'ssh_from=["203.0.113.7/32"]' packer
 #
-# Nothing secret goes in, and no cluster is named: an instance gets both from its role and its user data.
+# The image contains no secret and no cluster name. An instance gets both from its role and its user data.
 
 variable "region" {
-  description = "Where the image is made."
+  description = "The region to build the image in."
   type        = string
   default     = "eu-west-1"
 }
 
 variable "subnet_id" {
-  description = "Where the machine runs on which it is made; it must reach Debian's mirrors and GitHub. Empty: the default VPC."
+  description = "The build instance's subnet; it must reach Debian's mirrors and GitHub. Empty: the default VPC."
   type        = string
   default     = ""
 }
 
 variable "ssh_from" {
-  description = "Who may reach that machine's SSH port while it runs: your own address."
+  description = "CIDR blocks that may reach the build instance's SSH port: your own address."
   type        = list(string)
 }
 
 variable "base_image_version" {
-  description = "Which of Debian's images it is made of: the end of its name, such as 20250520-2118. *: the newest one."
+  description = "The Debian base image, by the end of its name, such as 20250520-2118. *: the newest."
   type        = string
   default     = "*"
 }
 
 variable "kms_key_id" {
-  description = "The KMS key that the image is encrypted with. Empty: the account's own for EBS."
+  description = "The KMS key that encrypts the image. Empty: the account's default EBS key."
   type        = string
   default     = ""
 }
@@ -47,7 +47,7 @@ variable "packages" {
 }
 
 variable "etcd" {
-  description = "Arguments of provision about etcd, such as --etcd 3.5.33; none: the release that install-etcd pins."
+  description = "etcd arguments for the provision script, such as --etcd 3.5.33. Empty: the release that install-etcd pins."
   type        = string
   default     = ""
 }
@@ -55,12 +55,12 @@ variable "etcd" {
 locals {
   at = regex_replace(timestamp(), "[- TZ:]", "")
 
-  # Debian's own account, from which its images come (wiki.debian.org/Cloud/AmazonEC2Image)
+  # The account of Debian's official images (wiki.debian.org/Cloud/AmazonEC2Image)
   debian = "136693071363"
 
   uploaded = "/tmp/etcd-image"
 
-  # abspath: fileset alone looks beside this template, and everything else where Packer was started
+  # abspath: fileset resolves paths relative to this template, everything else relative to Packer's working directory
   packages = [for each in fileset(abspath(var.packages), "*~debian12_*.deb") : "${var.packages}/${each}"]
 }
 
@@ -72,7 +72,7 @@ source "amazon-ebs" "debian" {
   ssh_clear_authorized_keys             = true
   temporary_security_group_source_cidrs = var.ssh_from
 
-  # The machine that it is made on, and the image itself: IMDSv2 only.
+  # IMDSv2 only, for both the build instance and the image.
   imds_support = "v2.0"
   metadata_options {
     http_endpoint               = "enabled"
@@ -147,12 +147,12 @@ build {
     destination = "${local.uploaded}/"
   }
 
-  # Installs everything, removes what is this machine's own, and checks what has come of it: the build fails if that does.
+  # Installs everything, removes machine-specific state, and runs the self-check. A failed check fails the build.
   provisioner "shell" {
     inline = ["sudo bash ${local.uploaded}/provision --packages ${local.uploaded} ${var.etcd}"]
   }
 
-  # What is in the image, to keep: two images with the same lines are the same.
+  # Records the image's contents. Two images with equal manifests are identical.
   provisioner "shell" {
     inline = ["sudo python3 -IS ${local.uploaded}/manifest.py > ${local.uploaded}.manifest", "sudo rm -rf ${local.uploaded}"]
   }

@@ -1,15 +1,15 @@
-# An example: one etcd cluster in a VPC that is there already.
+# An example: one etcd cluster in an existing VPC.
 #
 #   terraform init
 #   terraform apply -var vpc_id=vpc-0abc -var 'subnets={"eu-west-1a"="subnet-0a","eu-west-1b"="subnet-0b","eu-west-1c"="subnet-0c"}' \
 #     -var image_id=ami-0abc -var 'client_cidr_blocks=["10.0.0.0/16"]'
 #
-# `apply` returns when every member serves: the launching hook lets nobody in before.
+# `apply` returns when every member serves, because the launching hook holds each instance until then.
 
 provider "aws" {
   region = var.region
 
-  # Only for an emulator: nothing of these is set on AWS.
+  # Only for an emulator: none of these is set on AWS.
   skip_credentials_validation = var.aws_endpoint != ""
   skip_metadata_api_check     = var.aws_endpoint != ""
   skip_requesting_account_id  = var.aws_endpoint != ""

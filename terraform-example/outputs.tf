@@ -1,5 +1,5 @@
 output "etcdctl" {
-  description = "Paste it into a client's shell."
+  description = "Commands to paste into a client's shell."
   value       = module.etcd.etcdctl
 }
 
@@ -9,7 +9,7 @@ output "endpoint" {
 }
 
 output "bucket" {
-  description = "Generations and snapshots."
+  description = "The bucket with the generation records and snapshots."
   value       = module.etcd.bucket
 }
 
@@ -29,6 +29,6 @@ output "security_group_id" {
 }
 
 output "config_toml" {
-  description = "The agent's settings on every instance: for `etcd-asg-agent --config` on an operator's machine, too."
+  description = "The agent's settings on every instance. Also use them with `etcd-asg-agent --config` on an operator's machine."
   value       = module.etcd.config_toml
 }

@@ -1,15 +1,15 @@
 #!/usr/bin/env python3
-"""etcd's volume, at boot: found by the name it was given, formatted only where it is proven blank, never otherwise.
+"""Prepares etcd's volume at boot: finds it by name, and formats it only if it is provably blank.
 
-This is the one place of an instance where data could be wiped, so it is written for doubt. House rules: what is not
-named is not touched; what cannot be read is not blank; whoever looks for traces looks from several sides, and one trace
-is enough; what is neither blank nor ours is left as it is, with a word on what a human can do, and no agent starts.
+This is the only code on an instance that could wipe data, so:
 
-It changes nothing but this: `mke2fs` on a blank volume, and links in /run for var-lib-etcd.mount, which mounts it.
+- Only the configured device is touched. The only changes are `mke2fs`, and files in /run for var-lib-etcd.mount.
+- Several independent checks look for data. One finding, or one failed read, means that the volume is not blank.
+- A volume that is neither blank nor etcd's is left unchanged. The error says what to do, and the agent does not start.
 
-A new EBS volume reads as zeros or as random bytes. Encrypted data reads as random bytes, too, so that such a volume is
-blank only if nothing has written to it since this boot began, and EC2 says that it was created for this launch.
-Standard library only; EC2 is asked by the agent's command `new-volume`.
+A new EBS volume reads as zeros or as random bytes, and so does encrypted data. Random bytes count as blank only if
+nothing was written since this boot began, and EC2 confirms that the volume was created for this launch.
+This script uses only the standard library; the agent's command `new-volume` queries EC2.
 """
 
 from __future__ import annotations
@@ -33,47 +33,47 @@ RUN = Path("/run/etcd-data-volume")
 AGENT = Path("/usr/bin/etcd-asg-agent")
 LABEL = "etcd-data"
 ROOT_DISK = "none"
-"""What CONFIG says where etcd is meant to live on the root disk."""
+"""The value of DEVICE that selects the root disk."""
 
 MIB = 1 << 20
 EDGE = 16 * MIB
-"""So much must be zero at each end: superblocks, partition tables, and the labels of LVM, RAID, LUKS and ZFS lie there,
-at the front, at the back, or (GPT, ZFS, RAID) at both."""
+"""Bytes checked at each end. Superblocks, partition tables and the labels of LVM, RAID, LUKS and ZFS are at the front,
+at the back, or at both (GPT, ZFS, RAID)."""
 
 SAMPLE = 64 * 1024
 STRIDE = 128 * MIB
-"""Between the ends, so much is read at every multiple of this. It is ext4's block group, at whose beginnings the copies
-of its superblock lie: a filesystem whose front was overwritten by accident can be rescued from them."""
+"""The distance between samples: ext4's block group size. Superblock copies are at the start of block groups, and can
+restore a filesystem whose front was overwritten by accident."""
 
 SAMPLES = 4096
-"""At most, or a volume of many TiB would be looked at for minutes: the stride grows."""
+"""The most samples to read. On a volume of many TiB the stride grows, or the check would take minutes."""
 
 PAGE = 4096
 
 TOP_BITS = int.from_bytes(b"\x80" * PAGE, "little")
 SIGMAS = 9
-"""So many standard deviations from "as many ones as zeros" are no chance: once in 10^18 pages."""
+"""The tolerated deviation from "as many ones as zeros". Random bytes exceed it once in 10^18 pages."""
 
 EC2_SECONDS = 180
-"""For an answer from EC2. A new role's policy takes a moment to be in force."""
+"""The time to wait for EC2's answer. A new role's policy takes a moment to apply."""
 
 WAIT_SECONDS = 60.0
-"""EBS volumes of a launch template are there before the kernel is; udev may take a moment to name them."""
+"""The time to wait for the device. The volume is attached before the boot, but udev may take a moment to name it."""
 
 
 class NotBlank(Exception):
-    """It holds something, or that could not be ruled out: nobody formats it."""
+    """The volume holds data, or that could not be ruled out. It must not be formatted."""
 
 
 class GivenUp(Exception):
-    """There is no volume to mount, and why."""
+    """There is no volume to mount. The message gives the reason."""
 
 
-# ---- which one -------------------------------------------------------------------------------------------------------
+# ---- finding the volume ----------------------------------------------------------------------------------------------
 
 
 def asked_for(config: Path) -> str | None:
-    """The volume's name, by the last line of the form DEVICE=NAME; None where nobody has said anything yet."""
+    """Return the name in the last line of the form DEVICE=NAME, or None if none is configured."""
     try:
         text = config.read_text()
     except FileNotFoundError:
@@ -85,10 +85,10 @@ def asked_for(config: Path) -> str | None:
 
 
 def names_of(device: str) -> tuple[Path, ...]:
-    """Under which names the kernel and udev may know what a launch template calls /dev/sdb or /dev/xvdb.
+    """Return the names that the kernel and udev may use for a launch template's /dev/sdb or /dev/xvdb.
 
-    On Nitro instances volumes are nvme1n1, nvme2n1 … in no promised order; udev (amazon-ec2-utils) asks each EBS volume
-    for the name that it was attached by, and links that. On Xen the kernel itself says xvd for sd.
+    On Nitro instances, volumes are nvme1n1, nvme2n1 … in no fixed order, and udev (amazon-ec2-utils) links each EBS
+    volume under its attachment name. On Xen the kernel uses xvd for sd.
     """
     found = re.fullmatch(r"/dev/(?:sd|xvd)([a-z]+)", device)
     others = (f"/dev/{kind}{found[1]}" for kind in ("xvd", "sd")) if found else ()
@@ -96,7 +96,7 @@ def names_of(device: str) -> tuple[Path, ...]:
 
 
 def found(device: str, wait_seconds: float) -> Path:
-    """The block device of that name, once it is there."""
+    """Wait for the block device of that name, and return its real path."""
     deadline = time.monotonic() + wait_seconds
     while True:
         there = [path for path in names_of(device) if path.exists()]
@@ -116,17 +116,17 @@ def _listed(paths: tuple[Path, ...]) -> str:
     return ", ".join(map(str, paths))
 
 
-# ---- what is on it ---------------------------------------------------------------------------------------------------
+# ---- checking its contents -------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True)
 class Signature:
-    """What blkid's own probe (no cache) says: nothing is an empty one."""
+    """The result of an uncached blkid probe. It has no tags if blkid found nothing."""
 
     tags: tuple[tuple[str, str], ...]
 
     def is_ours(self) -> bool:
-        """One ext4 with our label on the whole volume, and nothing beside it."""
+        """Return whether the volume holds only an ext4 filesystem with etcd's label."""
         tags = dict(self.tags)
         return (tags.get("TYPE"), tags.get("LABEL"), tags.get("USAGE")) == ("ext4", LABEL, "filesystem") and (
             "PTTYPE" not in tags
@@ -137,32 +137,32 @@ class Signature:
 
 
 def signature_of(device: Path) -> Signature:
-    """blkid(8): 0 is something, 2 is nothing *or* something unreadable, 8 is several that contradict each other."""
+    """Probe the device. blkid exits with 0 for a signature, 2 for none *or* a read error, 8 for conflicting ones."""
     done = _run("blkid", "--probe", "--output", "export", str(device))
     if done.returncode == 2 and not done.stdout.strip():
         return Signature(())
     if done.returncode != 0:
         raise NotBlank(
-            f"blkid ends with {done.returncode}: {_told(done) or 'several signatures, or none that is clear'}"
+            f"blkid exits with {done.returncode}: {_told(done) or 'several signatures, or none that is clear'}"
         )
     tags = tuple(tuple(line.split("=", 1)) for line in done.stdout.splitlines() if "=" in line)
     return Signature(tuple((each[0], each[1]) for each in tags))
 
 
 def sysfs_of(device: Path) -> Path:
-    """Where the kernel tells of a block device."""
+    """Return the sysfs directory of a block device."""
     number = device.stat().st_rdev
     return Path(f"/sys/dev/block/{os.major(number)}:{os.minor(number)}")
 
 
 def must_be_free(device: Path) -> None:
-    """A whole disk that nobody uses. O_EXCL asks the kernel: mounted in any namespace, swap, RAID, LVM, a mkfs."""
+    """Require a whole, unused disk. O_EXCL detects a mount in any namespace, swap, RAID, LVM and a running mkfs."""
     about = device.stat()
     if not stat.S_ISBLK(about.st_mode):
         raise NotBlank("it is no block device")
     known = sysfs_of(device)
     if not known.is_dir():
-        raise NotBlank(f"the kernel tells nothing of it ({known})")
+        raise NotBlank(f"it has no entry in sysfs ({known})")
     if (known / "partition").exists():
         raise NotBlank("it is a partition of a disk: name the disk")
     if (known / "ro").read_text().strip() != "0":
@@ -178,9 +178,9 @@ def must_be_free(device: Path) -> None:
 
 
 def is_zero(fd: int, size_bytes: int) -> bool:
-    """Whether both ends and every sample are zero. False: each page of them is zero or random bytes.
+    """Return True if both ends and all samples are zero, False if each of their pages is zero or random bytes.
 
-    Raises NotBlank for anything else. A read that fails, or ends early, proves nothing.
+    Raises NotBlank for anything else, including a failed or short read.
     """
     zero = True
     for offset, length in regions(size_bytes):
@@ -201,14 +201,14 @@ def is_zero(fd: int, size_bytes: int) -> bool:
 
 
 def is_random(page: bytes) -> bool:
-    """Whether half of its bits are ones, and half of the bytes' top bits: not so in text, tables and superblocks."""
+    """Return whether about half of all bits, and of the top bits, are ones. Text, tables and superblocks fail this."""
     bits = int.from_bytes(page, "little")
     counted = ((bits.bit_count(), 8 * PAGE), ((bits & TOP_BITS).bit_count(), PAGE))
     return all(abs(2 * ones - of) < SIGMAS * math.sqrt(of) for ones, of in counted)
 
 
 def regions(size_bytes: int) -> Iterator[tuple[int, int]]:
-    """What is read of a volume: offset and length, without overlap of the ends."""
+    """Yield the offset and length of each region to read. No sample overlaps the ends."""
     if size_bytes < 2 * EDGE:
         raise NotBlank(f"it has {size_bytes} bytes: no volume for etcd")
     for offset in range(0, EDGE, MIB):
@@ -227,7 +227,7 @@ def _between(size_bytes: int) -> set[int]:
 
 
 def must_be_blank(device: Path, agent: Path) -> None:
-    """Returns where every look says so; raises NotBlank with the first that does not."""
+    """Raise NotBlank at the first check that fails."""
     must_be_free(device)
     try:
         fd = os.open(device, os.O_RDONLY | os.O_CLOEXEC)
@@ -245,9 +245,9 @@ def must_be_blank(device: Path, agent: Path) -> None:
 
 
 def must_be_unsigned(device: Path, chance: frozenset[str] = frozenset()) -> None:
-    """blkid and wipefs know where some hundred kinds of filesystems, tables and labels sign.
+    """Require that blkid and wipefs, which know some hundred formats, find no signature.
 
-    `chance`: the kinds that this volume only seems to hold.
+    `chance` lists the formats whose signatures are false positives on this volume.
     """
     signature = signature_of(device)
     kinds = {value for name, value in signature.tags if name in ("TYPE", "PTTYPE")}
@@ -259,17 +259,17 @@ def must_be_unsigned(device: Path, chance: frozenset[str] = frozenset()) -> None
 
 
 def chance_hits(front: bytes) -> frozenset[str]:
-    """The kinds of signatures that random bytes have now and then, and that are impossible here by their own fields.
+    """Return the formats that random bytes sometimes match, and that this volume's header fields rule out.
 
-    libblkid knows an Atari partition table by a few plausible fields (1 in 2,500 volumes of 1 TiB), and HFS+ by two
-    bytes (1 in 33,000). Other kinds are too rare to be told apart: such a volume is refused.
+    libblkid detects an Atari partition table by a few plausible fields (1 in 2,500 volumes of 1 TiB), and HFS+ by two
+    bytes (1 in 33,000). Other false positives are too rare to handle: such a volume is refused.
     """
     impossible = {"atari": not _may_be_atari(front), "hfsplus": not _may_be_hfsplus(front)}
     return frozenset(kind for kind, is_impossible in impossible.items() if is_impossible)
 
 
 def _may_be_atari(front: bytes) -> bool:
-    """Each of the four entries is unused, or a partition with a name that lies on the disk. Big-endian, AHDI 3.0."""
+    """Return whether each of the four entries is unused, or a named partition on the disk (big-endian, AHDI 3.0)."""
     sectors = int.from_bytes(front[0x1C2:0x1C6], "big")
     for at in range(0x1C6, 0x1F6, 12):
         flags, name = front[at], front[at + 1 : at + 4]
@@ -281,15 +281,15 @@ def _may_be_atari(front: bytes) -> bool:
 
 
 def _may_be_hfsplus(front: bytes) -> bool:
-    """Its header has version 4 or 5 (Apple's TN1150). One that is wrapped in an HFS is not looked into."""
+    """Return False for an HFS+ header whose version is not 4 or 5 (Apple's TN1150). HFS wrappers are not examined."""
     return front[1024:1026] not in (b"H+", b"HX") or int.from_bytes(front[1026:1028], "big") in (4, 5)
 
 
-# ---- whether it is new -----------------------------------------------------------------------------------------------
+# ---- checking that it is new -----------------------------------------------------------------------------------------
 
 
 def must_be_new(device: Path, agent: Path) -> None:
-    """Nothing has written to it since this boot began, and EC2 says that it was created for this launch."""
+    """Require no write since this boot began, and EC2's confirmation that the volume was created for this launch."""
     random = "it reads as random bytes, which may be encrypted data"
     known = sysfs_of(device)
     try:
@@ -313,7 +313,7 @@ def must_be_new(device: Path, agent: Path) -> None:
 
 
 def volume_id(known: Path) -> str | None:
-    """By the serial number of the NVMe disk, which is the volume's ID without its hyphen."""
+    """Return the volume ID from the NVMe serial number, which is the ID without its hyphen."""
     try:
         serial = (known / "device/serial").read_text().strip()
     except (OSError, UnicodeDecodeError):
@@ -322,12 +322,12 @@ def volume_id(known: Path) -> str | None:
     return f"vol-{found[1]}" if found else None
 
 
-# ---- what is done ----------------------------------------------------------------------------------------------------
+# ---- formatting ------------------------------------------------------------------------------------------------------
 
 
 @contextmanager
 def locked(device: Path) -> Iterator[None]:
-    """Against another of us; udev, too, leaves a locked disk alone (systemd.io/BLOCK_DEVICE_LOCKING)."""
+    """Lock out a second run of this script. udev also respects the lock (systemd.io/BLOCK_DEVICE_LOCKING)."""
     try:
         fd = os.open(device, os.O_RDONLY | os.O_CLOEXEC)
     except OSError as error:
@@ -336,13 +336,13 @@ def locked(device: Path) -> Iterator[None]:
         fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         yield
     except BlockingIOError as error:
-        raise GivenUp(f"{device} is being worked on by another process") from error
+        raise GivenUp(f"{device} is locked by another process") from error
     finally:
         os.close(fd)
 
 
 def made_ready(device: Path, agent: Path, dry_run: bool) -> str:
-    """What was found or done, in words. Raises GivenUp where the volume is neither ours nor proven blank."""
+    """Format the volume if it is blank, and describe the result. Raises GivenUp if it is neither blank nor etcd's."""
     with locked(device):
         try:
             if signature_of(device).is_ours():
@@ -361,12 +361,12 @@ def made_ready(device: Path, agent: Path, dry_run: bool) -> str:
 
 
 def _format(device: Path) -> None:
-    """nodiscard: whatever no look has seen stays where it is. Only etcd writes there: nothing is kept for root."""
+    """Create the filesystem. nodiscard preserves data that the checks missed. Root needs no reserved blocks."""
     done = _run("mke2fs", "-q", "-t", "ext4", "-L", LABEL, "-m", "0", "-E", "nodiscard", str(device))
     if done.returncode != 0:
         raise GivenUp(f"mke2fs {device}: {_told(done)}")
     if not signature_of(device).is_ours():
-        raise GivenUp(f"{device} was formatted, and does not look like it")
+        raise GivenUp(f"{device} was formatted, but blkid does not find the new filesystem")
 
 
 def _run(*command: str) -> subprocess.CompletedProcess[str]:
@@ -379,14 +379,14 @@ def _told(done: subprocess.CompletedProcess[str]) -> str:
 
 
 def prepare(config: Path, run: Path, wait_seconds: float, dry_run: bool, agent: Path = AGENT) -> str:
-    """`run`/device is what var-lib-etcd.mount mounts; `run`/root-disk tells it that nothing is to be mounted."""
+    """Link `run`/device to the volume for var-lib-etcd.mount, or create `run`/root-disk if nothing is to be mounted."""
     device = asked_for(config)
     if device is None:
-        raise GivenUp(f"nobody said where etcd's data goes: DEVICE=/dev/xvdb, or DEVICE={ROOT_DISK}, in {config}")
+        raise GivenUp(f"no data volume is configured: set DEVICE=/dev/xvdb or DEVICE={ROOT_DISK} in {config}")
     if device == ROOT_DISK:
         if not dry_run:
             (run / "root-disk").touch()
-        return "etcd's data goes to the root disk, as it was asked for"
+        return "etcd's data goes to the root disk, as configured"
     volume = found(device, wait_seconds)
     said = made_ready(volume, agent, dry_run)
     if not dry_run:
@@ -397,12 +397,12 @@ def prepare(config: Path, run: Path, wait_seconds: float, dry_run: bool, agent: 
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description="Makes etcd's volume ready to be mounted; formats it only if blank.")
+    parser = argparse.ArgumentParser(description="Prepares etcd's volume for mounting; formats it only if blank.")
     parser.add_argument("--dry-run", action="store_true", help="say what would be done, and change nothing")
-    parser.add_argument("--config", type=Path, default=CONFIG, help=f"where DEVICE= is (default {CONFIG})")
+    parser.add_argument("--config", type=Path, default=CONFIG, help=f"file with DEVICE= (default {CONFIG})")
     parser.add_argument("--run", type=Path, default=RUN, help=argparse.SUPPRESS)
     parser.add_argument("--agent", type=Path, default=AGENT, help=argparse.SUPPRESS)
-    parser.add_argument("--wait", type=float, default=WAIT_SECONDS, metavar="SECONDS", help="for it to be attached")
+    parser.add_argument("--wait", type=float, default=WAIT_SECONDS, metavar="SECONDS", help="wait for the device")
     asked = parser.parse_args()
     try:
         print(prepare(asked.config, asked.run, asked.wait, asked.dry_run, asked.agent))

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""What an image is, one line a fact: packages, units, and every file with its kind, mode, owner and digest.
+"""Prints an image's manifest: one line per package, and one per file with its kind, mode, owner and digest.
 
-Two images with the same lines are the same image. Times are none of it, and so is what lies below SKIPPED, with a
-reason each: what a running system writes down about itself, and what is made anew wherever the image is booted.
+Two images with equal manifests are identical. The manifest omits times and the paths in SKIPPED, which hold runtime
+state or are recreated at boot.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ from collections.abc import Iterator
 from pathlib import Path
 
 SKIPPED = {
-    "/dev": "the kernel's",
-    "/proc": "the kernel's",
-    "/run": "of this boot",
-    "/sys": "the kernel's",
-    "/tmp": "of this boot",  # noqa: S108
-    "/var/tmp": "nothing of the image's is put there",  # noqa: S108
-    "/etc/machine-id": "empty in the image; systemd writes this boot's into it",
-    "/var/log": "what was said while it was made; emptied at the end, and written to since",
-    "/var/cache/apt": "emptied; apt's caches are made anew",
+    "/dev": "virtual filesystem",
+    "/proc": "virtual filesystem",
+    "/run": "runtime state",
+    "/sys": "virtual filesystem",
+    "/tmp": "runtime state",  # noqa: S108
+    "/var/tmp": "the image puts nothing there",  # noqa: S108
+    "/etc/machine-id": "empty in the image; systemd writes a new ID at boot",
+    "/var/log": "build logs; emptied at the end, and written to since",
+    "/var/cache/apt": "emptied; apt recreates its caches",
     "/var/lib/apt": "lists and states of downloads",
     "/var/cache/debconf": "its backups and their times",
     "/var/cache/ldconfig": "has inode numbers and times in it",
@@ -34,13 +34,13 @@ SKIPPED = {
     "/var/lib/dpkg/lock": "a lock",
     "/var/lib/dpkg/lock-frontend": "a lock",
     "/var/lib/dpkg/triggers/Lock": "a lock",
-    "/var/lib/dpkg/status-old": "the backup of what `package` lines say",
-    "/var/lib/dpkg/status": "what `package` lines say, in an order of its own",
+    "/var/lib/dpkg/status-old": "a backup of dpkg's status",
+    "/var/lib/dpkg/status": "repeats the `package` lines in another order",
 }
 
 
 def files(root: Path) -> Iterator[str]:
-    """On the root filesystem, in the order of their paths."""
+    """Yield one line for each file of the root filesystem, sorted by path."""
     device = root.lstat().st_dev
     waiting = [root]
     while waiting:
@@ -72,7 +72,7 @@ def _content(path: Path, about: os.stat_result) -> str:
 
 
 def packages() -> Iterator[str]:
-    """What dpkg holds to be installed."""
+    """Return one line for each package that dpkg lists."""
     shown = "${Package}:${Architecture} ${Version} ${db:Status-Status}\n"
     asked = ["dpkg-query", "--show", f"--showformat={shown}"]
     said = subprocess.run(asked, capture_output=True, text=True, check=True).stdout

@@ -1,4 +1,4 @@
-# What is in the packages. `build` puts the files together and fills in @…@; see docs/install.md.
+# The contents of the packages. `build` assembles the files and fills in @…@; see docs/install.md.
 name: etcd-asg-agent
 arch: @ARCH@
 platform: linux
@@ -28,10 +28,10 @@ scripts:
   postremove: root/postremove
 
 rpm:
-  buildhost: localhost # not the name of the machine that made it
+  buildhost: localhost # hides the build machine's name
 
-# One Python minor each, because gRPC, zstandard and CRC-32C are compiled for one; polkit with rules in JavaScript.
-# The distributions' own etcd has a unit of the same name, and starts a cluster of its own when it is installed.
+# One minor version of Python, because gRPC, zstandard and CRC-32C are compiled for it. polkit must run JavaScript rules.
+# The distributions' etcd packages have a unit of the same name, and start their own cluster when installed.
 overrides:
   deb:
     depends: [python@PYTHON@, systemd, dbus, polkitd, ca-certificates]

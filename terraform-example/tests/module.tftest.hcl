@@ -1,4 +1,4 @@
-# What the module promises, without AWS: `terraform test` with every resource made up.
+# Tests of the module without AWS: `terraform test` with all resources mocked.
 
 mock_provider "aws" {
   mock_data "aws_caller_identity" {
@@ -133,7 +133,7 @@ run "operators_can_log_in" {
 
   assert {
     condition     = aws_launch_template.this.key_name == "operators" && one([for each in aws_vpc_security_group_ingress_rule.ssh : each.from_port]) == 22
-    error_message = "with a key, and from where they are"
+    error_message = "a key and CIDR blocks must open SSH"
   }
 }
 
@@ -173,7 +173,7 @@ run "group" {
 
   assert {
     condition     = aws_autoscaling_group.this["prod"].health_check_type == "EC2"
-    error_message = "readiness must never decide who is terminated"
+    error_message = "readiness must never decide which instance is terminated"
   }
 
   assert {
@@ -216,7 +216,7 @@ run "one_group_per_zone" {
 
   assert {
     condition     = length(aws_autoscaling_lifecycle_hook.launching) == 3 && alltrue([for each in aws_autoscaling_group.this : length(each.initial_lifecycle_hook) == 2])
-    error_message = "two hooks a group"
+    error_message = "two hooks per group"
   }
 }
 
@@ -267,7 +267,7 @@ run "role" {
 
   assert {
     condition     = one([for each in jsondecode(aws_iam_role_policy.agent.policy).Statement : each.Condition if each.Sid == "WriteOnce"]).Null["s3:if-none-match"] == "false"
-    error_message = "the role may write what decides only once"
+    error_message = "the role may write generation records only once"
   }
 
   assert {
@@ -289,7 +289,7 @@ run "clients" {
 
   assert {
     condition     = aws_lb.this[0].internal && aws_lb_target_group.this[0].health_check[0].path == "/readyz"
-    error_message = "an internal load balancer that asks /readyz"
+    error_message = "an internal load balancer that checks /readyz"
   }
 
   assert {
@@ -299,7 +299,7 @@ run "clients" {
 
   assert {
     condition     = aws_cloudwatch_metric_alarm.no_quorum[0].threshold == 1 && aws_cloudwatch_metric_alarm.member_missing[0].threshold == 3
-    error_message = "without a quorum nobody is ready, and three are wanted"
+    error_message = "without a quorum no member is ready, and the target is three"
   }
 }
 
@@ -316,17 +316,17 @@ run "without_a_load_balancer" {
 
   assert {
     condition     = length(aws_lb.this) == 0 && output.endpoint == null && length(aws_cloudwatch_metric_alarm.no_quorum) + length(aws_cloudwatch_metric_alarm.member_missing) == 0
-    error_message = "nothing of it may be left"
+    error_message = "no load balancer resource may remain"
   }
 
   assert {
     condition     = aws_autoscaling_group.this["prod"].instance_refresh[0].preferences[0].instance_warmup == "0" && !strcontains(output.config_toml, "drain")
-    error_message = "nobody waits for a load balancer that is not there"
+    error_message = "without a load balancer there must be no warmup or drain"
   }
 
   assert {
     condition     = strcontains(output.etcdctl, "describe-instances")
-    error_message = "a client must still be told how to find the members"
+    error_message = "the output must still show how to find the members"
   }
 }
 
@@ -358,7 +358,7 @@ run "another_name_of_the_data_volume" {
 
   assert {
     condition     = strcontains(base64decode(aws_launch_template.this.user_data), "echo 'DEVICE=/dev/sdf' >") && one([for each in aws_launch_template.this.block_device_mappings : each.ebs[0].volume_size if each.device_name == "/dev/sdf"]) == 50
-    error_message = "the volume must be attached by the name that the image is told"
+    error_message = "the volume must be attached under the name in the user data"
   }
 
   assert {
@@ -454,7 +454,7 @@ run "timing_of_the_operators_gets_it_too" {
 
   assert {
     condition     = strcontains(output.config_toml, "# ours\ndrain = \"180s\"\nhead_interval = \"1m\"") && length(split("timing", output.config_toml)) == 2
-    error_message = "TOML allows one section of a name"
+    error_message = "TOML allows each section only once"
   }
 }
 
@@ -471,7 +471,7 @@ run "drain_of_the_operators_stays" {
 
   assert {
     condition     = length(split("drain", output.config_toml)) == 2 && strcontains(output.config_toml, "drain = \"20s\"")
-    error_message = "what the operator says wins"
+    error_message = "the operator's setting takes precedence"
   }
 }
 
@@ -586,6 +586,6 @@ run "the_example" {
 
   assert {
     condition     = strcontains(output.config_toml, "name = \"prod\"")
-    error_message = "the example must hand over what clients and operators need"
+    error_message = "the example must pass on what clients and operators need"
   }
 }

@@ -1,9 +1,9 @@
-# What CloudWatch can see by itself. The agent's own metrics (/metrics, for Prometheus) say more, and earlier: the rules in
-# docs/alerts.yaml have these four under the same names, with the same patience (a test keeps them equal), and more.
+# Alarms on CloudWatch's own metrics. The agent's Prometheus metrics show more, and earlier. docs/alerts.yaml includes
+# these four alarms with the same names and durations; a test keeps them equal.
 
 locals {
-  # Each node of a load balancer counts targets for itself, and AWS does not say whether one counts those of other zones.
-  # So no number of them is compared with the size: only whether any is healthy, and whether any is not.
+  # Each load balancer node counts targets separately, and AWS does not document whether it counts those of other zones.
+  # So the alarms do not compare counts with the size. They test only whether any target is healthy, or any unhealthy.
   load_balancer_alarms = {
     no-quorum = {
       description = "No member serves, as without a quorum none does: the cluster takes no writes. See docs/operate.md#etcdnoquorum"
@@ -59,7 +59,7 @@ resource "aws_cloudwatch_metric_alarm" "no_quorum" {
   dimensions          = local.targets
 }
 
-# Instances in service, less those that are not ready. A spare is not, and is one more than the size.
+# Instances in service, minus those that are not ready. A standby learner is not ready, and does not count in the size.
 resource "aws_cloudwatch_metric_alarm" "member_missing" {
   count = var.load_balancer ? 1 : 0
 

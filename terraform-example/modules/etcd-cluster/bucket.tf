@@ -1,5 +1,5 @@
-# The bucket is the arbiter: what lies in generations/ decides which cluster is the cluster. It is written once, by
-# S3's conditional writes, and nobody changes or deletes it.
+# The bucket arbitrates: the records in generations/ decide which cluster is current. Each is written once, with a
+# conditional write, and is never changed or deleted.
 
 locals {
   bucket_name = var.bucket_name != "" ? var.bucket_name : "${var.name}-etcd-${data.aws_caller_identity.this.account_id}"
@@ -27,7 +27,7 @@ resource "aws_kms_alias" "this" {
   target_key_id = aws_kms_key.this[0].key_id
 }
 
-# Where the cluster was founded. Its members would lose their records and snapshots if the role's policy named another place.
+# Where the cluster was formed. If the role's policy named another place, agents would lose their records and snapshots.
 resource "terraform_data" "founded_in" {
   input = "${local.bucket_name}/${local.root}"
 
@@ -41,7 +41,7 @@ resource "aws_s3_bucket" "this" {
   force_destroy = var.force_destroy
   tags          = var.tags
 
-  # A bucket that `terraform destroy` cannot delete, since it holds snapshots, keeps the key to them.
+  # If `terraform destroy` cannot delete the bucket because it holds snapshots, their key must remain too.
   depends_on = [aws_kms_key.this]
 
   lifecycle {
@@ -90,8 +90,8 @@ resource "aws_s3_bucket_ownership_controls" "this" {
   }
 }
 
-# Every rule is limited to what may go: the agent refuses a bucket in which a rule could take away generations/.
-# Snapshots are let go by the agent, which knows which one is still needed; here only what is left of them goes.
+# Every rule has a prefix, because the agent refuses a bucket with a rule that could expire generations/.
+# The agent expires snapshots itself, because it knows which are still needed. These rules only remove the leftovers.
 resource "aws_s3_bucket_lifecycle_configuration" "this" {
   bucket     = aws_s3_bucket.this.id
   depends_on = [aws_s3_bucket_versioning.this]

@@ -1,7 +1,7 @@
 locals {
   zones = sort(keys(var.subnets))
 
-  # One group over all zones, or one a zone with its share of the members, larger shares first.
+  # One group across all zones, or one per zone with its share of the members, larger shares first.
   groups = var.one_group_per_zone ? {
     for index, zone in local.zones : "${var.name}-${zone}" => {
       subnets = [var.subnets[zone]]
@@ -11,7 +11,7 @@ locals {
     (var.name) = { subnets = [for zone in local.zones : var.subnets[zone]], size = var.size }
   }
 
-  # A termination goes on either way. ABANDON lets a group that retains such instances keep them: docs/terraform.md.
+  # A termination proceeds with either result. With ABANDON, a group can retain the instance: docs/terraform.md.
   hooks = {
     launching   = { transition = "autoscaling:EC2_INSTANCE_LAUNCHING", timeout = var.launch_timeout_s, result = "ABANDON" }
     terminating = { transition = "autoscaling:EC2_INSTANCE_TERMINATING", timeout = var.leave_timeout_s, result = "ABANDON" }
@@ -35,7 +35,7 @@ locals {
   })
 }
 
-# Where image_id names a parameter the AMI is not known here. Amazon Linux stands for it: its root disk has the usual name.
+# If image_id names a parameter, the AMI is unknown here. Amazon Linux stands in, as its root disk has the usual name.
 data "aws_ami" "this" {
   count = var.root_device == "" ? 1 : 0
 
@@ -77,8 +77,8 @@ resource "aws_launch_template" "this" {
     arn = aws_iam_instance_profile.this.arn
   }
 
-  # IMDSv2 only, and not from containers: whoever reads the metadata has the role's credentials. The agent reads no tags
-  # there; with them EC2 would launch nothing that has a tag like "Cost Center" or "team/name".
+  # IMDSv2 only, and not from containers, because the metadata includes the role's credentials. The agent reads no tags
+  # there. With metadata tags on, EC2 would refuse to launch with a tag like "Cost Center" or "team/name".
   metadata_options {
     http_endpoint               = "enabled"
     http_tokens                 = "required"
@@ -87,7 +87,7 @@ resource "aws_launch_template" "this" {
     http_protocol_ipv6          = local.ipv6_only ? "enabled" : null
   }
 
-  # By the AMI's own name of it: under another one this would be a second disk, and the root disk would not be encrypted.
+  # Use the AMI's name for the root disk. Any other name would add a second disk and leave the root disk unencrypted.
   block_device_mappings {
     device_name = local.root_device
 
@@ -99,7 +99,7 @@ resource "aws_launch_template" "this" {
     }
   }
 
-  # User data tells the image its name; the image formats it only when it is blank, and mounts it at etcd's data_root.
+  # The user data passes this name to the image, which formats the volume only if it is blank and mounts it at data_root.
   block_device_mappings {
     device_name = var.data_volume.device
 
@@ -134,7 +134,7 @@ resource "aws_autoscaling_group" "this" {
   for_each = local.groups
 
   name                      = each.key
-  min_size                  = 0 # scaling to nothing and back is a way to stop: the last one leaves its log in the bucket
+  min_size                  = 0 # scaling to zero stops the cluster: the last member saves its raft log to the bucket
   max_size                  = each.value.size + 1
   desired_capacity          = each.value.size
   vpc_zone_identifier       = each.value.subnets
@@ -142,11 +142,11 @@ resource "aws_autoscaling_group" "this" {
   target_group_arns         = aws_lb_target_group.this[*].arn
   enabled_metrics           = ["GroupDesiredCapacity", "GroupInServiceInstances", "GroupPendingInstances", "GroupTerminatingInstances"]
 
-  # Auto Scaling tries again after a launch that failed; Terraform would give the new group up, and make it anew next time.
+  # Auto Scaling retries a failed launch. Terraform would taint the new group instead, and replace it on the next apply.
   ignore_failed_scaling_activities = true
 
-  # EC2's checks only. /readyz decides who gets clients, never who lives: a cluster without a quorum has nobody that is
-  # ready, and terminating all of them would make a loss of data out of an outage.
+  # EC2's checks only. /readyz must not decide terminations: without a quorum no member is ready, and terminating all of
+  # them would turn an outage into data loss.
   health_check_type = "EC2"
 
   launch_template {
@@ -154,7 +154,7 @@ resource "aws_autoscaling_group" "this" {
     version = aws_launch_template.this.latest_version
   }
 
-  # Launch first, then terminate, one at a time: 110 % of up to ten instances is one more, also where AWS rounds up. A
+  # Launch first, then terminate, one at a time: 110 % of up to ten instances is one more, even if AWS rounds up. A
   # group with a policy does not depend on the account's setting launchBeforeTerminate. The launching hook holds each new
   # instance until its member is in sync, so that a refresh cannot outrun the quorum.
   instance_maintenance_policy {
@@ -175,8 +175,8 @@ resource "aws_autoscaling_group" "this" {
     }
   }
 
-  # There before the first instance is, and until the last one has gone: a terminating hook that is a resource of its own
-  # is destroyed before its group, and then nothing holds the members while the group is drained.
+  # Inline hooks exist before the first instance and until the last is gone. A terminating hook that is a separate
+  # resource is destroyed before its group, and then nothing holds the members while the group drains.
   dynamic "initial_lifecycle_hook" {
     for_each = local.hooks
     content {
@@ -196,7 +196,7 @@ resource "aws_autoscaling_group" "this" {
     }
   }
 
-  # An instance that comes up before these are there finds a bucket that it must refuse, or a role that allows nothing.
+  # An instance that starts before these exist would refuse the bucket, or have a role without permissions.
   depends_on = [
     aws_iam_role_policy.agent,
     aws_iam_role_policy.authority,
@@ -208,7 +208,7 @@ resource "aws_autoscaling_group" "this" {
     aws_vpc_security_group_ingress_rule.members,
   ]
 
-  # The provider knows no other way to change these hooks than a new group, and would terminate every member for it.
+  # The provider can change these hooks only by replacing the group, which would terminate every member.
   lifecycle {
     ignore_changes = [initial_lifecycle_hook]
   }
@@ -218,7 +218,7 @@ resource "aws_autoscaling_group" "this" {
   }
 }
 
-# Only so that a live group gets another launch_timeout_s. For leave_timeout_s see docs/terraform.md.
+# Lets launch_timeout_s change on a live group. For leave_timeout_s, see docs/terraform.md.
 resource "aws_autoscaling_lifecycle_hook" "launching" {
   for_each = local.groups
 
@@ -229,7 +229,7 @@ resource "aws_autoscaling_lifecycle_hook" "launching" {
   default_result         = local.hooks.launching.result
 }
 
-# Both hooks were resources once. Forgotten, not destroyed: a live group needs them.
+# Older states have both hooks as resources. Remove them from the state only, because a live group needs them.
 removed {
   from = aws_autoscaling_lifecycle_hook.this
 

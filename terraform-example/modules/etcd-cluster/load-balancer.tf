@@ -1,13 +1,13 @@
-# Clients reach the members that serve linearizable reads. The load balancer asks the agent (/readyz); etcd's own
+# Clients reach the members that serve linearizable reads. The load balancer checks the agent's /readyz, because etcd's
 # /health is 503 on every member under any alarm.
 
-# A Network Load Balancer needs minutes to send clients to a new target, and minutes to stop sending them to an old one:
-# a refresh waits for the first after each instance, and a member that leaves serves on for the second.
+# A Network Load Balancer takes minutes to start or stop sending clients to a target. So a refresh waits after each
+# instance, and a leaving member keeps serving for a while.
 locals {
   instance_warmup_s = var.load_balancer ? 300 : 0
   drain             = "drain = \"180s\""
 
-  # TOML allows one [timing] section, and one `drain` in it: what var.settings says stays, and wins.
+  # TOML allows only one [timing] section and one `drain` in it. A value in var.settings takes precedence.
   timing_section = "/(?m)^([ \\t]*\\[[ \\t]*[\"']?timing[\"']?[ \\t]*\\][ \\t]*(?:#[^\\n]*)?\\r?)$/"
   has_drain      = can(regex("(?m)^[ \\t]*[\"']?drain[\"']?[ \\t]*=", var.settings))
   with_drain     = replace(var.settings, local.timing_section, "$1\n${local.drain}")
@@ -91,7 +91,7 @@ resource "aws_lb_target_group" "this" {
   protocol               = "TCP"
   port                   = local.client_port
   deregistration_delay   = 30
-  connection_termination = true # watchers of a member that went must look for another one
+  connection_termination = true # watchers of a removed member must reconnect to another
   tags                   = var.tags
 
   health_check {
@@ -105,7 +105,7 @@ resource "aws_lb_target_group" "this" {
     unhealthy_threshold = 2
   }
 
-  # Without a load balancer any more, the groups let go of it before it is deleted.
+  # When the load balancer is turned off, the groups must detach from it before it is deleted.
   lifecycle {
     create_before_destroy = true
   }

@@ -18,7 +18,7 @@ resource "aws_security_group" "members" {
   }
 }
 
-# Members ask one another on both of etcd's ports, and agents read one another's status.
+# Members connect to each other on both of etcd's ports, and agents read each other's status.
 resource "aws_vpc_security_group_ingress_rule" "members" {
   for_each = { client = local.client_port, peer = local.peer_port, agent = local.agent_port }
 
@@ -75,7 +75,7 @@ resource "aws_vpc_security_group_egress_rule" "members" {
   ip_protocol       = "-1"
 }
 
-# In two halves: somebody may have given the group a rule for all of it already, and AWS refuses the same one twice.
+# Two halves, because the group may already have a rule for the whole range, and AWS rejects duplicates.
 resource "aws_vpc_security_group_egress_rule" "members_ipv6" {
   for_each = toset(["::/1", "8000::/1"])
 

@@ -9,7 +9,7 @@ output "endpoint" {
 }
 
 output "etcdctl" {
-  description = "Paste it into a client's shell."
+  description = "Commands to paste into a client's shell."
   value = local.endpoint == null ? join(" ", [
     "aws ec2 describe-instances --filters Name=tag:etcd-cluster,Values=${var.name} Name=instance-state-name,Values=running",
     "--query 'Reservations[].Instances[].PrivateIpAddress' --output text # without a load balancer: each on port ${local.client_port}",
@@ -17,7 +17,7 @@ output "etcdctl" {
 }
 
 output "bucket" {
-  description = "Generations and snapshots."
+  description = "The bucket with the generation records and snapshots."
   value       = aws_s3_bucket.this.id
 }
 
@@ -42,6 +42,6 @@ output "security_group_id" {
 }
 
 output "config_toml" {
-  description = "The agent's settings on every instance: for `etcd-asg-agent --config` on an operator's machine, too."
+  description = "The agent's settings on every instance. Also use them with `etcd-asg-agent --config` on an operator's machine."
   value       = local.config_toml
 }

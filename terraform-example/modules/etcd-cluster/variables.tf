@@ -1,5 +1,5 @@
 variable "name" {
-  description = "The cluster's name: of everything that is made, of the tag etcd-cluster, and of the folder in the bucket."
+  description = "The cluster's name. It names all resources, the value of the tag etcd-cluster, and the folder in the bucket."
   type        = string
 
   validation {
@@ -9,12 +9,12 @@ variable "name" {
 }
 
 variable "vpc_id" {
-  description = "The VPC to live in."
+  description = "The ID of an existing VPC."
   type        = string
 }
 
 variable "subnets" {
-  description = "Private subnets by availability zone: { \"eu-west-1a\" = \"subnet-0abc\", … }. They need a way to S3, EC2 and Auto Scaling, with tls = \"ca\" to SSM: docs/terraform.md."
+  description = "Private subnets by availability zone: { \"eu-west-1a\" = \"subnet-0abc\", … }. They need a route to S3, EC2 and Auto Scaling, and with tls = \"ca\" to SSM: docs/terraform.md."
   type        = map(string)
 
   validation {
@@ -29,7 +29,7 @@ variable "image_id" {
 }
 
 variable "size" {
-  description = "How many members. An even number tolerates no more failures than the odd one below it."
+  description = "The number of members. An even number tolerates no more failures than the odd one below it."
   type        = number
   default     = 3
 
@@ -40,19 +40,19 @@ variable "size" {
 }
 
 variable "one_group_per_zone" {
-  description = "One Auto Scaling group a zone: each zone keeps its share whatever happens to the others. All of them are one cluster."
+  description = "One Auto Scaling group per zone: each zone keeps its share whatever happens to the others. Together they form one cluster."
   type        = bool
   default     = false
 }
 
 variable "instance_type" {
-  description = "etcd wants a disk and a network that do not stall rather than many cores."
+  description = "The EC2 instance type. For etcd, steady disk and network latency matter more than cores."
   type        = string
   default     = "m6i.large"
 }
 
 variable "data_volume" {
-  description = "The disk of etcd's data. It goes with its instance: a replacement joins anew."
+  description = "The volume for etcd's data. It is deleted with its instance; a replacement joins as a new member."
   type = object({
     device     = optional(string, "/dev/xvdb")
     size_gib   = optional(number, 20)
@@ -68,19 +68,19 @@ variable "data_volume" {
 }
 
 variable "root_device" {
-  description = "The root disk's device name in the AMI. Empty: as the AMI says, or /dev/xvda where image_id is resolve:ssm:…. Give it where the AMI is gone."
+  description = "The root disk's device name in the AMI. Empty: read from the AMI, or /dev/xvda if image_id is resolve:ssm:…. Set it if the AMI is deregistered."
   type        = string
   default     = ""
 }
 
 variable "bucket_name" {
-  description = "The bucket's name. Empty: NAME-etcd-ACCOUNT. It cannot be changed once the cluster is founded."
+  description = "The bucket's name. Empty: NAME-etcd-ACCOUNT. It cannot be changed once the cluster is formed."
   type        = string
   default     = ""
 }
 
 variable "prefix" {
-  description = "Everything is written below PREFIX/NAME/ in the bucket. It cannot be changed once the cluster is founded."
+  description = "Everything is written below PREFIX/NAME/ in the bucket. It cannot be changed once the cluster is formed."
   type        = string
   default     = "etcd"
 
@@ -91,48 +91,48 @@ variable "prefix" {
 }
 
 variable "kms_key_arn" {
-  description = "The KMS key that the bucket is encrypted with. Empty: a new one. Choose before the cluster is founded: set later, it deletes the key to every snapshot that there is."
+  description = "The KMS key that the bucket is encrypted with. Empty: a new one. Choose before the cluster is formed: setting it later deletes the key of all existing snapshots."
   type        = string
   default     = ""
 }
 
 variable "tls" {
-  description = "off; or ca: the agents issue their own certificates from an authority in Parameter Store, clients need one, too (docs/tls.md). Choose before the cluster is founded."
+  description = "off; or ca: the agents issue their own certificates from an authority in Parameter Store, and clients need certificates too (docs/tls.md). Choose before the cluster is formed."
   type        = string
   default     = "off"
 
   validation {
     condition     = contains(["off", "ca"], var.tls)
-    error_message = "tls must be off or ca; for files of your own use settings."
+    error_message = "tls must be off or ca; for your own certificate files, use settings."
   }
 }
 
 variable "settings" {
-  description = "More of the agent's settings, as TOML: whole sections other than cluster, discovery, storage and, unless var.tls is off, tls."
+  description = "Additional agent settings, as TOML: whole sections other than cluster, discovery, storage and, unless var.tls is off, tls."
   type        = string
   default     = ""
 }
 
 variable "client_cidr_blocks" {
-  description = "Who may reach etcd's client port."
+  description = "CIDR blocks that may reach etcd's client port."
   type        = list(string)
   default     = []
 }
 
 variable "metrics_cidr_blocks" {
-  description = "Who may reach the agent's port (metrics, status), etcd's metrics, and the node exporter."
+  description = "CIDR blocks that may reach the agent's port (metrics, status), etcd's metrics, and the node exporter."
   type        = list(string)
   default     = []
 }
 
 variable "key_name" {
-  description = "The EC2 key pair with which operators log in, as admin. Empty: none, and nobody can."
+  description = "The EC2 key pair with which operators log in, as admin. Empty: no login."
   type        = string
   default     = ""
 }
 
 variable "ssh_cidr_blocks" {
-  description = "Who may reach the instances' SSH port."
+  description = "CIDR blocks that may reach the instances' SSH port."
   type        = list(string)
   default     = []
 }
@@ -150,19 +150,19 @@ variable "zone_id" {
 }
 
 variable "alarm_topic_arns" {
-  description = "SNS topics that hear of alarms."
+  description = "SNS topics that receive the alarms."
   type        = list(string)
   default     = []
 }
 
 variable "launch_timeout_s" {
-  description = "How long a new instance may take to become a member that serves, before it is given up and another one is launched; its agent asks for more time while the member catches up."
+  description = "How long a new instance may take to become a serving member before it is replaced. Its agent extends the time while the member catches up."
   type        = number
   default     = 1800
 }
 
 variable "leave_timeout_s" {
-  description = "How long the agent of a leaving instance may be silent before it is terminated regardless; it sends heartbeats while it has something to do. Groups that are there already keep theirs: docs/terraform.md."
+  description = "How long the agent of a terminating instance may be silent before AWS proceeds. The agent sends heartbeats while it has work to do. Existing groups keep their value: docs/terraform.md."
   type        = number
   default     = 600
 }
@@ -174,7 +174,7 @@ variable "wait_for_capacity_timeout" {
 }
 
 variable "policy_arns" {
-  description = "More policies for the instances' role. The agent needs none of them, unless var.settings turns on what docs/terraform.md names."
+  description = "Additional policies for the instance role. The agent needs none of them, unless var.settings enables a feature that docs/terraform.md lists."
   type        = set(string)
   default     = []
 }
@@ -186,7 +186,7 @@ variable "force_destroy" {
 }
 
 variable "tags" {
-  description = "For everything that is made."
+  description = "Tags for all resources."
   type        = map(string)
   default     = {}
 }
