@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from functools import cache
 from pathlib import Path
 
-from agent.model.actions import Blocker, Reason
+from agent.model.reasons import Blocker, Reason
 from tests import sayings
 from tests.sayings import FILLED_IN, Saying
 

@@ -21,6 +21,7 @@ from agent.model.generation import GenerationRecord
 from agent.model.hold import Hold
 from agent.model.known import Unknown
 from agent.model.memory import Memory, remember
+from agent.model.memory.polling import PollingMemory
 from agent.model.names import external_name
 from agent.model.observation import Observation
 from agent.model.policy import Policy
@@ -91,21 +92,25 @@ def plan_round(wired: Wired) -> Round:
     """Plan a round. Without a quorum, plan again as if it had been lost long ago, so that recovery is evaluated."""
     now = wired.clients.clock.now()
     asked_at: dict[str, datetime] = {Reads.BUCKET: now + A_DAY}  # skip the bucket check, which writes a probe
-    first = plan(wired.clients, wired.me, Memory(asked_at=asked_at), wired.policy)
+    first = plan(wired.clients, wired.me, Memory(polling=PollingMemory(asked_at=asked_at)), wired.policy)
     o = first.observation
     if not isinstance(o.membership, Unknown) or not isinstance(o.head, GenerationRecord):
         return first
     long_ago = now - A_DAY  # the running agents have known these facts for a while, so skip the grace periods
-    backdated = replace(
-        first.memory,
-        asked_at=asked_at,
-        no_quorum_since=long_ago,
-        leaderless_since=None,
-        ended_since=dict.fromkeys(first.memory.ended_since, long_ago),
+    ec2 = replace(
+        first.memory.ec2,
+        ended_since=dict.fromkeys(first.memory.ec2.ended_since, long_ago),
         listed_at=tuple(now - timedelta(seconds=ago) for ago in range(300, 0, -30)),
     )
+    backdated = replace(first.memory, polling=replace(first.memory.polling, asked_at=asked_at), ec2=ec2)
+    backdated = _with_outage(backdated, no_quorum_since=long_ago, leaderless_since=None)
     second = plan(wired.clients, wired.me, backdated, wired.policy)
     return with_reported_leader_loss(second, backdated, wired.policy)
+
+
+def _with_outage(memory: Memory, no_quorum_since: datetime | None, leaderless_since: datetime | None) -> Memory:
+    cluster = replace(memory.cluster, no_quorum_since=no_quorum_since)
+    return replace(memory, cluster=cluster, recovery=replace(memory.recovery, leaderless_since=leaderless_since))
 
 
 def with_reported_leader_loss(second: Round, backdated: Memory, policy: Policy) -> Round:
@@ -114,7 +119,7 @@ def with_reported_leader_loss(second: Round, backdated: Memory, policy: Policy) 
     if not isinstance(o.membership, Unknown):
         return second
     since = _leaderless_since(o)
-    known = remember(replace(backdated, no_quorum_since=since, leaderless_since=since), o, policy)
+    known = remember(_with_outage(backdated, no_quorum_since=since, leaderless_since=since), o, policy)
     decided = decide(o, known, policy)
     objections = failed_checks(decided, o, known)
     decision = rejected(decided, objections) if objections else decided

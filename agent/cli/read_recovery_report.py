@@ -24,6 +24,7 @@ from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.location import Location
 from agent.model.memory import Memory
+from agent.model.memory.bucket import BucketMemory
 from agent.model.observation import Me, Observation
 from agent.model.policy import Policy
 from agent.model.snapshot import ListedSnapshot, Manifest, SnapshotName
@@ -113,7 +114,9 @@ def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
     )
     return RecoveryReport(
         o=o,
-        memory=Memory(head=head, formed=formed),  # one read of EC2 cannot prove that an unlisted instance is gone
+        memory=Memory(
+            bucket=BucketMemory(head=head, formed=formed)
+        ),  # one read of EC2 cannot prove that an unlisted instance is gone
         policy=policy,
         head=head,
         fleet=fleet,

@@ -198,7 +198,7 @@ def recover(
         plan = _plan_or_raise(check_backup(plan, found, report.policy.quota_bytes, request.access))
     except Refused as refused:
         if request.source is None and liveness_of(report)[0] is Liveness.LOST:
-            output.write(("\nwithout this command:", *(f"  - {line}" for line in describe_outlook(report))))
+            output.write(("", "without this command:", *(f"  - {line}" for line in describe_outlook(report))))
         if request.as_json:
             _print_json(report, None, (), str(refused))
         raise
@@ -391,7 +391,7 @@ class _Output:
 
 
 def _plan_lines(plan: RecoveryPlan) -> Iterator[str]:
-    yield "\nwhat this does:"
+    yield from ("", "what this does:")
     yield from (f"  - {line}" for line in plan.consequences)
     yield from (f"  ! {line}" for line in plan.warnings)
 

@@ -23,6 +23,7 @@ from agent.model.certificates import Authorities, IssuedCertificates
 from agent.model.cluster import Membership
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.known import Unknown, UnknownReason
+from agent.model.memory.polling import PollingMemory
 from agent.settings.kinds import Duration, InvalidValue
 
 if TYPE_CHECKING:
@@ -345,7 +346,9 @@ def _membership(settings: Settings) -> Membership:
 
     wired = wire(settings)
     tomorrow = wired.clients.clock.wall() + timedelta(days=1)
-    found = plan(wired.clients, wired.me, Memory(asked_at={"bucket": tomorrow}), wired.policy).observation.membership
+    found = plan(
+        wired.clients, wired.me, Memory(polling=PollingMemory(asked_at={"bucket": tomorrow})), wired.policy
+    ).observation.membership
     if isinstance(found, Unknown):
         raise Unavailable(found.why, f"no quorum answers, so the member list is unknown: {found}")
     return found

@@ -95,7 +95,7 @@ def _back(args: argparse.Namespace) -> int:
 def read_cluster(clients: RecoveryClients) -> Running:
     """Return the members of the newest generation with their statuses. Raises Unavailable without a quorum."""
     found = read_recovery_report(clients)
-    membership, formed = found.o.membership, found.memory.formed
+    membership, formed = found.o.membership, found.memory.bucket.formed
     if found.head and formed and isinstance(membership, Membership) and membership.cluster_id == formed.cluster_id:
         statuses = {each.member_id: each for each in found.answers.values() if each.cluster_id == formed.cluster_id}
         members = {each.name or str(each): statuses.get(each.id) for each in membership.members}

@@ -28,12 +28,13 @@ from agent.host import version_note
 from agent.loop.contained import for_reading
 from agent.loop.rounds import TooManyFailedRounds
 from agent.loop.rounds import run as loop
-from agent.model.actions import Blocker
 from agent.model.cluster import MemberStatus
 from agent.model.containment import Where, attempt
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.memory import Memory
+from agent.model.memory.bucket import BucketMemory
 from agent.model.observation import BucketUnsound, BucketVerdict
+from agent.model.reasons import Blocker
 from agent.model.round import Round
 from agent.settings.policy import policy
 from agent.settings.schema import Settings, Timing
@@ -180,7 +181,7 @@ def _run_loop(startup: _Startup, reporter: Reporter) -> int:
         wired.me,
         on_round,
         startup.stop.is_set,
-        Memory(bucket=verdict),
+        Memory(bucket=BucketMemory(verdict)),
         on_exception=log_exception,
     )
     startup.notifier.stopping()

@@ -39,7 +39,7 @@ def with_agentless_groups(o: Observation, memory: Memory, policy: Policy) -> Obs
     if o.head is None:
         found = silent if _cannot_form(fleet, agents, o, memory, policy) else set()
     else:
-        noted = agentless_groups_in(memory.head if isinstance(o.head, Unknown) else o.head)
+        noted = agentless_groups_in(memory.bucket.head if isinstance(o.head, Unknown) else o.head)
         found = silent.intersection(noted) if with_agent.isdisjoint(noted) else set()
     groups = tuple(replace(each, agentless=each.name in found) for each in fleet.groups)
     return replace(o, fleet=replace(fleet, groups=groups))
@@ -47,7 +47,7 @@ def with_agentless_groups(o: Observation, memory: Memory, policy: Policy) -> Obs
 
 def _instances_with_an_agent(o: Observation, memory: Memory) -> set[str]:
     """Return this instance, the members, and every instance that has filed a report, however old."""
-    membership = o.membership if isinstance(o.membership, Membership) else memory.membership
+    membership = o.membership if isinstance(o.membership, Membership) else memory.cluster.membership
     members = () if membership is None else membership.members
     reports = () if isinstance(o.reports, Unknown) else o.reports
     return {o.me.instance, *(each.name for each in members), *(each.report.instance for each in reports)}
@@ -66,7 +66,7 @@ def _long_running_groups(fleet: Fleet, o: Observation, policy: Policy) -> set[st
 
 def _cannot_form(fleet: Fleet, agents: set[str], o: Observation, memory: Memory, policy: Policy) -> bool:
     """Return whether `founding_grace` is over and the instances with an agent are no majority of the total capacity."""
-    since = memory.assembling_since
+    since = memory.bucket.no_generation_since
     if isinstance(o.reports, Unknown) or since is None or o.now - since < policy.founding_grace:
         return False
     if isinstance(o.agent_ports, Unknown) and o.agent_ports != NOT_ASKED:

@@ -18,56 +18,20 @@ the bucket starts such an action.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import assert_never
 
 from agent.model.actions import (
-    Action,
-    AddLearner,
-    AlertOperator,
-    AskToBeReplaced,
-    BeginTask,
-    Blocker,
-    Compact,
-    CompleteHook,
-    CreateAuthority,
-    CreateGeneration,
     Decision,
-    DeregisterTarget,
-    Disarm,
-    EndDowngrade,
-    ExpireSnapshots,
-    FileReport,
-    HeartbeatHook,
-    IssueCertificates,
-    LetRootBeReplaced,
-    MarkBad,
-    MoveLeader,
     NoAction,
-    PromoteMember,
-    ProtectFromScaleIn,
-    PublishRecords,
-    PutInPlace,
-    Quarantine,
-    RegisterTarget,
-    ReloadEtcd,
-    RemoveMember,
-    StampIdentity,
-    StartEtcd,
-    StopEtcd,
-    UpdatePeerUrl,
     Wait,
-    WriteClaim,
-    WriteFormed,
-    WriteLocation,
 )
-from agent.model.disk import Data, Disk, Stage
+from agent.model.disk import Disk
 from agent.model.fleet import FleetDescription
 from agent.model.hold import Hold
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
 from agent.model.names import external_name
 from agent.model.observation import Observation
-from agent.model.work import RestoreTest, TakeSnapshot
+from agent.model.reasons import Blocker
 
 HOLD = "hold"
 """The rule name reported when an action is suspended and nothing else is to be done."""
@@ -77,10 +41,10 @@ TAGS_UNREAD = Unknown(UnknownReason.FAILED, "EC2 does not describe this instance
 
 def current_hold(o: Observation, memory: Memory) -> Hold | Unknown | None:
     """Return the last known hold from the bucket, a group's tag or this instance's tag."""
-    in_bucket = memory.hold if isinstance(o.hold, Unknown) else o.hold
+    in_bucket = memory.bucket.hold if isinstance(o.hold, Unknown) else o.hold
     if isinstance(in_bucket, Hold):
         return in_bucket
-    fleet = memory.known_fleet if isinstance(o.fleet, Unknown) else o.fleet
+    fleet = memory.ec2.known_fleet if isinstance(o.fleet, Unknown) else o.fleet
     tagged = None if fleet is None else _hold_from_tags(fleet, o)
     return in_bucket if tagged is None else tagged
 
@@ -90,8 +54,8 @@ def reason_to_pause(o: Observation, memory: Memory) -> Hold | Unknown | None:
 
     A terminating instance does not wait for EC2: if it ends as a voter, the quorum may be lost.
     """
-    hold, never_read = current_hold(o, memory), isinstance(o.fleet, Unknown) and memory.known_fleet is None
-    return TAGS_UNREAD if hold is None and never_read and memory.terminating_since is None else hold
+    hold, never_read = current_hold(o, memory), isinstance(o.fleet, Unknown) and memory.ec2.known_fleet is None
+    return TAGS_UNREAD if hold is None and never_read and memory.lifecycle.terminating_since is None else hold
 
 
 def _hold_from_tags(fleet: FleetDescription, o: Observation) -> Hold | Unknown | None:
@@ -107,40 +71,11 @@ def first_allowed(hold: Hold | Unknown, decisions: Iterator[Decision], disk: Dis
     There is always an allowed decision: the last rule always applies, and is never suspended.
     """
     first = next(decisions)
-    if not is_held_back(first.action, disk):
+    if not first.action.is_held_back(disk):
         return first
-    allowed = next(each for each in decisions if not is_held_back(each.action, disk))
+    allowed = next(each for each in decisions if not each.action.is_held_back(disk))
     if not isinstance(allowed.action, NoAction | Wait):
         return allowed
     reason = f"the cluster may be on hold: that could not be read yet ({hold})" if isinstance(hold, Unknown) else hold
     suspended = f"{external_name(first.action)} (rule {first.rule}: {first.because})"
     return Decision(Wait(Blocker.HOLD), f"{reason}; held back: {suspended}", rule=HOLD)
-
-
-def is_held_back(action: Action, disk: Disk) -> bool:
-    """Return whether a hold suspends this action."""
-    match action:
-        case AddLearner() | PromoteMember() | RemoveMember() | UpdatePeerUrl() | MoveLeader() | Disarm() | Compact():
-            return True
-        case CreateGeneration() | WriteClaim() | PutInPlace() | MarkBad() | CompleteHook() | AskToBeReplaced():
-            return True
-        case CreateAuthority() | ReloadEtcd() | LetRootBeReplaced() | EndDowngrade():
-            return True
-        case StampIdentity(identity=identity, ends=ends):
-            return ends or identity.stage not in (Stage.MEMBER, Stage.FENCED)  # a step of forming, joining or leaving
-        case StartEtcd():
-            return disk.data is not Data.PRESENT  # the first start of an initial member or a learner
-        case StopEtcd(why=why):
-            return why != "fenced"
-        case BeginTask(task=TakeSnapshot(rescued=None) | RestoreTest()):
-            return False
-        case BeginTask():
-            return True
-        case NoAction() | Wait() | AlertOperator() | FileReport() | HeartbeatHook() | WriteFormed() | WriteLocation():
-            return False
-        case ExpireSnapshots() | Quarantine() | IssueCertificates():
-            return False
-        case ProtectFromScaleIn() | PublishRecords() | RegisterTarget() | DeregisterTarget():
-            return False
-        case _:
-            assert_never(action)

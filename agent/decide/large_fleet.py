@@ -31,7 +31,7 @@ def queue_position(o: Observation, memory: Memory) -> int | None:
     An instance that has or is starting a member gets 0. Each group has its own queue, because another group may run no
     agent. So does each lifecycle state, because launching hooks are completed one at a time in the same order.
     """
-    fleet = memory.known_fleet
+    fleet = memory.ec2.known_fleet
     if fleet is None or len(fleet.instances) <= SMALL_FLEET or len(up := fleet.up_with_agent) <= SMALL_FLEET:
         return None
     here = fleet.find(o.me.instance)
@@ -39,7 +39,9 @@ def queue_position(o: Observation, memory: Memory) -> int | None:
         return 0
     if o.disk.identity is not None and o.disk.identity.stage is not Stage.ADDING:
         return 0
-    members = {each.name for each in memory.membership.members} if memory.membership is not None else set()
+    members = (
+        {each.name for each in memory.cluster.membership.members} if memory.cluster.membership is not None else set()
+    )
     alike = (each.id for each in up if (each.group, each.lifecycle) == (here.group, here.lifecycle))
     return sum(each < here.id and each not in members for each in alike)
 

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from agent.decide.alerts.contradictions import alert_if_invalid
 from agent.decide.situation import Situation, do
-from agent.model.actions import Blocker, Decision, NoAction, Wait
+from agent.model.actions import Decision, NoAction, Wait
 from agent.model.cluster import quorum_of
 from agent.model.disk import EtcdRunning
 from agent.model.known import Unknown
+from agent.model.reasons import Blocker
 
 
 def keep_invalid_record_alert(s: Situation) -> Decision | None:
     """Keep alerting on an invalid generation record between two reads of it. Healing and snapshots come first."""
-    return alert_if_invalid(s.memory.head_unread)
+    return alert_if_invalid(s.memory.bucket.head_unread)
 
 
 def do_nothing(s: Situation) -> Decision:

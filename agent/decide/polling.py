@@ -31,12 +31,15 @@ from agent.decide.upkeep.snapshots import (
     newest_snapshot,
     snapshot_turn,
 )
+from agent.model.actions import Outcome, StartEtcd
 from agent.model.certificates import IssuedCertificates
 from agent.model.cluster import Membership, MemberStatus, quorum_of
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
 from agent.model.known import Unknown, UnknownReason
-from agent.model.memory import CRASH_LOOP_EXITS, LONGEST_EC2_GAP, Memory, is_settled
-from agent.model.observation import Observation
+from agent.model.memory import Memory
+from agent.model.memory.ec2 import LONGEST_EC2_GAP
+from agent.model.memory.local_etcd import CRASH_LOOP_EXITS
+from agent.model.observation import Observation, is_settled
 from agent.model.policy import Policy
 from agent.model.work import TaskEnded, TaskRunning, blocking_task
 
@@ -86,14 +89,14 @@ def facts_to_read(o: Observation, memory: Memory, policy: Policy) -> frozenset[R
     fleet_every = _fleet_every(o, memory, policy)
     wanted = {
         Reads.HEAD: _head_every(o, memory, policy),
-        Reads.BUCKET: None if memory.bucket is not None else policy.patient_interval,
+        Reads.BUCKET: None if memory.bucket.verdict is not None else policy.patient_interval,
         Reads.FLEET: None if fleet_every is None else max(fleet_every, min_fleet_interval(o, memory, policy)),
         Reads.LIFECYCLE: policy.loop_interval
-        if _has_data(o) and not memory.terminating_since
+        if _has_data(o) and not memory.lifecycle.terminating_since
         else policy.busy_interval,
         Reads.REBALANCE: REBALANCE_EVERY,
         Reads.LISTENING: timedelta(0) if _may_form(o, memory) else None,
-        Reads.OTHERS: timedelta(0) if _needs_others(o) or memory.terminating_since else None,
+        Reads.OTHERS: timedelta(0) if _needs_others(o) or memory.lifecycle.terminating_since else None,
         Reads.REPORTS: timedelta(0) if without_a_cluster(o, memory, policy) else None,
         Reads.SNAPSHOTS: _snapshots_every(o, memory, policy),
         Reads.DRILL: _restore_test_every(o, memory, policy),
@@ -116,15 +119,15 @@ def facts_to_read(o: Observation, memory: Memory, policy: Policy) -> frozenset[R
 
 def _absence_timer_at_risk(o: Observation, memory: Memory, policy: Policy) -> bool:
     """Return whether to read the fleet despite a backoff: a longer gap would reset the timer of a missing instance."""
-    if not memory.listed_at or is_far_back_in_queue(o, memory):
+    if not memory.ec2.listed_at or is_far_back_in_queue(o, memory):
         return False
-    tried_at = memory.asked_at.get(Reads.FLEET)  # None after a round that filed a report
+    tried_at = memory.polling.asked_at.get(Reads.FLEET)  # None after a round that filed a report
     paused = tried_at is None or o.now - tried_at >= min(policy.trouble_interval, policy.loop_interval)
-    return paused and LONGEST_EC2_GAP / 4 < o.now - memory.listed_at[-1] <= LONGEST_EC2_GAP
+    return paused and LONGEST_EC2_GAP / 4 < o.now - memory.ec2.listed_at[-1] <= LONGEST_EC2_GAP
 
 
 def _due(read: Reads, every: timedelta, o: Observation, memory: Memory) -> bool:
-    last, backoff = memory.asked_at.get(read), memory.backoffs.get(read)
+    last, backoff = memory.polling.asked_at.get(read), memory.polling.backoffs.get(read)
     if backoff is not None and o.now < backoff.until:
         return False
     return last is None or o.now - last >= every
@@ -133,9 +136,11 @@ def _due(read: Reads, every: timedelta, o: Observation, memory: Memory) -> bool:
 def _head_every(o: Observation, memory: Memory, policy: Policy) -> timedelta:
     if _long_without_a_leader(o, memory, policy):
         return timedelta(0)  # the generation may be proven lost in any round, or be replaced already
-    formed = memory.head is not None and memory.formed is not None  # else joining instances wait for formed.json
+    formed = (
+        memory.bucket.head is not None and memory.bucket.formed is not None
+    )  # else joining instances wait for formed.json
     if formed and (is_settled(o) or is_standby(o, memory)):
-        invalid = memory.head_unread is not None and memory.head_unread.why is UnknownReason.MALFORMED
+        invalid = memory.bucket.head_unread is not None and memory.bucket.head_unread.why is UnknownReason.MALFORMED
         return min(INVALID_RECORD_EVERY, policy.head_interval) if invalid else policy.head_interval
     if isinstance(o.process, EtcdRunning) and not _is_not_yet_a_member(o):
         return policy.patient_interval  # serving or trying to: a newer generation would fence this member
@@ -144,7 +149,7 @@ def _head_every(o: Observation, memory: Memory, policy: Policy) -> timedelta:
 
 def without_a_cluster(o: Observation, memory: Memory, policy: Policy) -> bool:
     """Return whether no quorum has answered for longer than an election takes. Agents then exchange reports."""
-    since = memory.no_quorum_since
+    since = memory.cluster.no_quorum_since
     if since is None or isinstance(o.membership, Membership):
         return False
     return o.now - since >= policy.report_interval
@@ -152,8 +157,8 @@ def without_a_cluster(o: Observation, memory: Memory, policy: Policy) -> bool:
 
 def _recovering(o: Observation, memory: Memory) -> bool:
     """Return whether the generation was just proven lost. Every round must then read all facts of the proof again."""
-    at, head = memory.proven_lost_at, memory.head
-    if at is None or head is None or head.generation != memory.proven_lost:
+    at, head = memory.recovery.proven_lost_at, memory.bucket.head
+    if at is None or head is None or head.generation != memory.recovery.proven_lost:
         return False
     return o.now - at <= STAY_DOWN
 
@@ -172,22 +177,22 @@ def _snapshots_every(o: Observation, memory: Memory, policy: Policy) -> timedelt
     turn = snapshot_turn(o.membership, o.local)
     if turn is None or blocking_task(o.work) is not None:
         return None
-    head, listed = memory.head, memory.snapshots
-    if head is None or listed is None or memory.snapshots_read_at is None:
+    head, listed = memory.bucket.head, memory.snapshots.listed
+    if head is None or listed is None or memory.snapshots.read_at is None:
         return policy.patient_interval
     newest, age = newest_snapshot(head, listed), last_snapshot_age(head, listed)
     if newest is None or age is None:
         return policy.patient_interval
     if policy.nospace and _reports_nospace(o):
         return policy.patient_interval  # compaction may go up to the newest snapshot
-    if isinstance(o.work, TaskEnded) and memory.snapshots_read_at < o.work.at <= o.now:
+    if isinstance(o.work, TaskEnded) and memory.snapshots.read_at < o.work.at <= o.now:
         return timedelta(0)  # to see the task's snapshot, and the older ones that can now expire
-    if looks_rolled_back(o, memory, memory.manifest, head, listed):
+    if looks_rolled_back(o, memory, memory.snapshots.manifest, head, listed):
         return policy.patient_interval
-    if is_too_new(memory.manifest, [o.local]):
+    if is_too_new(memory.snapshots.manifest, [o.local]):
         return policy.patient_trouble_interval  # `status` warns of it until an older version has taken one
-    age += o.now - memory.snapshots_read_at
-    if not is_turn(o, memory, policy, age, turn) or is_up_to_date(o.local, memory.manifest, newest, listed):
+    age += o.now - memory.snapshots.read_at
+    if not is_turn(o, memory, policy, age, turn) or is_up_to_date(o.local, memory.snapshots.manifest, newest, listed):
         return IDLE_CHECK_EVERY if turn == 0 else None
     return policy.patient_interval
 
@@ -195,7 +200,7 @@ def _snapshots_every(o: Observation, memory: Memory, policy: Policy) -> timedelt
 def _restores_a_snapshot(o: Observation, memory: Memory) -> bool:
     identity = o.disk.identity if isinstance(o.disk, Disk) else None
     starts = identity is not None and identity.stage is Stage.STARTING and not _has_data(o)
-    return starts and memory.head is not None and memory.head.seed is not None
+    return starts and memory.bucket.head is not None and memory.bucket.head.seed is not None
 
 
 def _restore_test_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
@@ -205,13 +210,13 @@ def _restore_test_every(o: Observation, memory: Memory, policy: Policy) -> timed
     not pass keeps reading, first or not: its alert lasts until it sees a passed test, which the operator may have run.
     """
     every = policy.drill_interval
-    if not every or not memory.snapshots or isinstance(o.work, TaskRunning):
+    if not every or not memory.snapshots.listed or isinstance(o.work, TaskRunning):
         return None
-    if memory.drill_in_doubt:
+    if memory.snapshots.restore_test_in_doubt:
         return policy.head_interval
     if not is_settled(o) or snapshot_turn(o.membership, o.local) != 0:
         return None
-    last, failed_at = memory.last_drill_at, memory.drill_failed_at
+    last, failed_at = memory.snapshots.restore_test_at, memory.snapshots.restore_test_failed_at
     if failed_at is not None and o.now - failed_at < RESTORE_TEST_RETRY:
         return None
     return policy.patient_interval if last is None or o.now - last >= every else None
@@ -224,7 +229,9 @@ def _dns_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | No
     if not o.local_is_leader:
         waited = unchecked_for(o, memory)
         return None if waited is None else min(waited / 2, policy.groups_interval)
-    unsure = memory.published is None or memory.silent_since  # an unreachable voter's agent may publish it again
+    unsure = (
+        memory.routing.published is None or memory.cluster.silent_since
+    )  # an unreachable voter's agent may publish it again
     return policy.patient_trouble_interval if unsure else policy.groups_interval
 
 
@@ -237,28 +244,33 @@ def _authorities_every(o: Observation, memory: Memory, policy: Policy) -> timede
     fresh = fresh and isinstance(o.issued, IssuedCertificates) and (o.issued.address, o.issued.names) == wanted
     if not fresh:
         return policy.patient_interval
-    return policy.patient_trouble_interval if memory.must_reload else policy.head_interval
+    return policy.patient_trouble_interval if memory.etcd.must_reload else policy.head_interval
 
 
 def _trusting_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """The handshakes take a few milliseconds. They run in every round while a reload is due, else periodically."""
     if not policy.issues_certificates or not isinstance(o.local, MemberStatus):
         return None
-    return timedelta(0) if memory.must_reload else TRUST_EVERY
+    return timedelta(0) if memory.etcd.must_reload else TRUST_EVERY
 
 
 def _targets_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """Target groups are read at once when this member starts to serve or to leave, else to detect outside changes."""
-    waits = memory.membership is not None and not _has_data(o)
+    waits = memory.cluster.membership is not None and not _has_data(o)
     if not policy.target_groups or not (is_settled(o) or is_standby(o, memory) or waits):
         return None
-    ending = memory.spot if memory.spot is not None and memory.spot.is_termination else None
+    ending = (
+        memory.lifecycle.spot if memory.lifecycle.spot is not None and memory.lifecycle.spot.is_termination else None
+    )
     if ending is not None and ending.at - o.wall < LEAVE_NOW_BELOW:
         return None
-    last, turned = memory.asked_at.get(Reads.TARGETS), (memory.serving_since, memory.terminating_since)
+    last, turned = (
+        memory.polling.asked_at.get(Reads.TARGETS),
+        (memory.etcd.serving_since, memory.lifecycle.terminating_since),
+    )
     if last is not None and any(each is not None and last < each for each in turned):
         return timedelta(0)
-    steady = memory.targets is not None and memory.terminating_since is None
+    steady = memory.routing.targets is not None and memory.lifecycle.terminating_since is None
     return policy.groups_interval if steady else policy.patient_trouble_interval
 
 
@@ -274,16 +286,16 @@ def _foreign_every(memory: Memory, policy: Policy) -> timedelta:
 
 
 def _hold_every(memory: Memory, policy: Policy) -> timedelta:
-    if isinstance(memory.hold, Unknown):
+    if isinstance(memory.bucket.hold, Unknown):
         return policy.patient_interval
-    return HOLD_HEAD_INTERVALS * policy.head_interval if memory.hold is None else policy.patient_trouble_interval
+    return HOLD_HEAD_INTERVALS * policy.head_interval if memory.bucket.hold is None else policy.patient_trouble_interval
 
 
 def waiting_interval(o: Observation, memory: Memory, policy: Policy) -> timedelta:
     """Return the time between rounds while something is in progress. It grows with the duration of the wait."""
     if is_far_back_in_queue(o, memory):
         return policy.patient_interval
-    since = memory.unsettled_since or memory.terminating_since
+    since = memory.etcd.unsettled_since or memory.lifecycle.terminating_since
     return growing_interval(since, o.now, policy.busy_interval, policy.patient_interval)
 
 
@@ -294,7 +306,7 @@ def growing_interval(since: datetime | None, now: datetime, least: timedelta, mo
 
 
 def _long_without_a_leader(o: Observation, memory: Memory, policy: Policy) -> bool:
-    since = memory.leaderless_since
+    since = memory.recovery.leaderless_since
     long = since is not None and o.now - since >= policy.leaderless_grace
     return long and not isinstance(o.membership, Membership)
 
@@ -302,10 +314,10 @@ def _long_without_a_leader(o: Observation, memory: Memory, policy: Policy) -> bo
 def _fleet_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     if _recovering(o, memory):
         return timedelta(0)
-    if memory.terminating_since is not None:
-        return _trouble_interval(memory.terminating_since, o, policy)
+    if memory.lifecycle.terminating_since is not None:
+        return _trouble_interval(memory.lifecycle.terminating_since, o, policy)
     if is_settled(o):
-        if memory.fleet is None or memory.arriving_since is not None:  # a launching hook may wait
+        if memory.ec2.fleet is None or memory.lifecycle.launching_since is not None:  # a launching hook may wait
             return policy.patient_trouble_interval
         if not o.local_is_leader and has_unresponsive_member(o, memory):
             return policy.patient_trouble_interval
@@ -314,9 +326,9 @@ def _fleet_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | 
         return _interval_if_unresponsive(memory, o, policy) or policy.fleet_interval
     if is_standby(o, memory):
         return policy.fleet_interval
-    if _restarts_in_place(o) and memory.etcd_short_lives == 0 and not without_a_cluster(o, memory, policy):
+    if _restarts_in_place(o) and memory.etcd.quick_exits == 0 and not without_a_cluster(o, memory, policy):
         return None  # a crash-looping member may have been removed, and only EC2 knows where to ask
-    return _trouble_interval(memory.unsettled_since, o, policy)
+    return _trouble_interval(memory.etcd.unsettled_since, o, policy)
 
 
 def _may_need_protection(o: Observation, memory: Memory, policy: Policy) -> bool:
@@ -330,7 +342,7 @@ def _may_need_protection(o: Observation, memory: Memory, policy: Policy) -> bool
 
 def _interval_if_unresponsive(memory: Memory, o: Observation, policy: Policy) -> timedelta | None:
     """Return the leader's interval for fleet reads while a member does not answer: EC2 may know why by now."""
-    silent = [memory.silent_since.get(each, o.now) for each in o.answers.of if not o.answers.answered(each)]
+    silent = [memory.cluster.silent_since.get(each, o.now) for each in o.answers.of if not o.answers.answered(each)]
     return _trouble_interval(min(silent), o, policy) if silent else None
 
 
@@ -342,9 +354,9 @@ def is_standby(o: Observation, memory: Memory) -> bool:
     """Return whether the local etcd is a learner in a cluster that last had a quorum and all the voters it needs."""
     if not isinstance(o.local, MemberStatus) or not o.local.is_learner or o.local.leader is None:
         return False
-    if memory.membership is None or memory.fleet is None or memory.no_quorum_since is not None:
+    if memory.cluster.membership is None or memory.ec2.fleet is None or memory.cluster.no_quorum_since is not None:
         return False
-    return len(memory.membership.voters) >= voters_wanted(memory.membership, memory.fleet)
+    return len(memory.cluster.membership.voters) >= voters_wanted(memory.cluster.membership, memory.ec2.fleet)
 
 
 def _restarts_in_place(o: Observation) -> bool:
@@ -365,7 +377,7 @@ def _has_data(o: Observation) -> bool:
 
 def _may_form(o: Observation, memory: Memory) -> bool:
     """Return whether this instance may create the first generation: the bucket had none, and the disk has no data."""
-    return memory.assembling_since is not None and not _has_data(o)
+    return memory.bucket.no_generation_since is not None and not _has_data(o)
 
 
 def _is_not_yet_a_member(o: Observation) -> bool:
@@ -377,13 +389,14 @@ def keeps_failing(o: Observation, memory: Memory) -> bool:
     """Return whether etcd keeps failing to start, so that the round inspects its data files and the host."""
     if not isinstance(o.process, EtcdStopped) or not _has_data(o):
         return False
-    return memory.etcd_short_lives >= CRASH_LOOP_EXITS or memory.etcd_refused
+    start = memory.attempts.last(StartEtcd)
+    return memory.etcd.quick_exits >= CRASH_LOOP_EXITS or (start is not None and start.outcome is Outcome.REFUSED)
 
 
 def may_be_last_voter(o: Observation, memory: Memory) -> bool:
     """Return whether this terminating instance has a stopped etcd and no quorum. Its raft log must be saved at once."""
     stopped = isinstance(o.process, EtcdStopped) and _has_data(o)
-    return stopped and memory.terminating_since is not None and isinstance(o.membership, Unknown)
+    return stopped and memory.lifecycle.terminating_since is not None and isinstance(o.membership, Unknown)
 
 
 def _needs_others(o: Observation) -> bool:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import timedelta
 
-from agent.model.actions import Action, Blocker, Decision, Wait
+from agent.model.actions import Action, Decision, Wait
 from agent.model.cluster import Member, Membership
 from agent.model.disk import Data, Disk, EtcdProcess, EtcdRunning, Identity
 from agent.model.fleet import (
@@ -26,6 +26,7 @@ from agent.model.known import Unknown
 from agent.model.memory import Memory
 from agent.model.observation import Me, Observation
 from agent.model.policy import Policy
+from agent.model.reasons import Blocker
 from agent.model.spot import LONGEST_NOTICE, SpotNotice
 from agent.model.unlisted import described
 from agent.model.work import Task, TaskEnded, blocking_task
@@ -61,10 +62,14 @@ class Situation:
     def holds_data(self) -> bool:
         return self.disk.data is Data.PRESENT
 
+    def may_try(self, action: Action | type[Action]) -> bool:
+        """Return whether the action's pause after its last attempt is over."""
+        return not self.memory.attempts.is_paused(action, self.o.now)
+
     @property
     def record(self) -> GenerationRecord | None:
         """The newest known generation record, even if it was not read in this round. Records never change."""
-        return self.memory.head if isinstance(self.o.head, Unknown) else self.o.head
+        return self.memory.bucket.head if isinstance(self.o.head, Unknown) else self.o.head
 
     @property
     def recent_fleet(self) -> Fleet | None:
@@ -81,7 +86,7 @@ class Situation:
         now = described(self.o.fleet)
         if now is not None:
             return now
-        (listing, read_at), window = self.memory.last_described, 3 * self.policy.patient_trouble_interval
+        (listing, read_at), window = self.memory.ec2.last_described, 3 * self.policy.patient_trouble_interval
         return listing if read_at and self.o.now - read_at <= window else None
 
     @property
@@ -98,7 +103,7 @@ class Situation:
     @property
     def spot(self) -> SpotNotice | None:
         """The spot interruption notice, if any. The last answer counts while IMDS does not respond."""
-        return self.memory.spot if isinstance(self.o.spot, Unknown) else self.o.spot
+        return self.memory.lifecycle.spot if isinstance(self.o.spot, Unknown) else self.o.spot
 
     @property
     def time_left(self) -> timedelta | None:
@@ -109,7 +114,7 @@ class Situation:
         """
         if self.spot is None or not self.spot.is_termination:
             return None
-        heard = self.memory.spot_since or self.o.now
+        heard = self.memory.lifecycle.spot_since or self.o.now
         return min(self.spot.at - self.o.wall, heard + LONGEST_NOTICE - self.o.now)
 
     @property
@@ -119,18 +124,18 @@ class Situation:
         Auto Scaling never reverses that, so the last answer counts while IMDS does not respond.
         """
         if isinstance(self.o.lifecycle_target, Unknown):
-            return self.memory.leaving_since is not None
+            return self.memory.lifecycle.leaving_since is not None
         return self.o.leaving
 
     @property
     def pooled(self) -> bool:
         """Whether this instance is in the warm pool or moving there, according to the last answer of IMDS."""
-        return self.memory.pooled if isinstance(self.o.lifecycle_target, Unknown) else self.o.pooled
+        return self.memory.lifecycle.pooled if isinstance(self.o.lifecycle_target, Unknown) else self.o.pooled
 
     @property
     def without_a_cluster(self) -> bool:
         """Whether no quorum has answered for longer than an election takes."""
-        since = self.memory.no_quorum_since
+        since = self.memory.cluster.no_quorum_since
         if since is None or not isinstance(self.o.membership, Unknown):
             return False
         return self.o.now - since >= self.policy.report_interval
@@ -143,7 +148,7 @@ class Situation:
             return False
         if not isinstance(work, TaskEnded) or work.trouble is None:
             return True
-        doublings = max(0, min(self.memory.failures - 1, 10))
+        doublings = max(0, min(self.memory.tasks.failures - 1, 10))
         return self.o.now - work.at >= min(RETRY * 2.0**doublings, RETRY_AT_MOST)
 
     def refused(self, task: Task) -> str | None:
@@ -176,7 +181,7 @@ class Situation:
         the instance's own state is a proof.
         """
         listing, fleet = described(self.o.fleet), self.o.fleet
-        name = instance_of(member, self.record, self.memory.formed)
+        name = instance_of(member, self.record, self.memory.bucket.formed)
         if listing is None or name in ("", self.me.instance):
             return None
         instance = listing.find(name)
@@ -197,8 +202,8 @@ class Situation:
             )
         if name in fleet.ended_by_group:
             return f"its Auto Scaling group reports that it terminated {name}"
-        unknown_for = self.o.now - self.memory.ended_since.get(name, self.o.now)
-        seen_since = self.memory.seen_since.get(member.id, self.o.now)
+        unknown_for = self.o.now - self.memory.ec2.ended_since.get(name, self.o.now)
+        seen_since = self.memory.cluster.seen_since.get(member.id, self.o.now)
         old = self.o.now - seen_since >= TERMINATED_LISTED_FOR
         if name in fleet.unheard_of and unknown_for >= UNKNOWN_FOR and old:
             return f"EC2 has not known {name} for minutes, and the member is older than an hour"

@@ -37,10 +37,12 @@ def may_stand_in(since: datetime | None, o: Observation) -> bool:
 
 def polls_other_members(o: Observation, memory: Memory) -> bool:
     """Return whether a follower's agent polls the other members in this round."""
-    last = memory.as_of or o.now
-    stalls = any(each.since < last for each in memory.learners.values())
+    last = memory.polling.as_of or o.now
+    stalls = any(each.since < last for each in memory.cluster.learners.values())
     return (
-        bool(memory.silent_since) or stalls or o.now.timestamp() // CHECK_SECONDS != last.timestamp() // CHECK_SECONDS
+        bool(memory.cluster.silent_since)
+        or stalls
+        or o.now.timestamp() // CHECK_SECONDS != last.timestamp() // CHECK_SECONDS
     )
 
 
@@ -55,4 +57,4 @@ def has_unhealthy_member(answers: Answers) -> bool:
 
 def has_unresponsive_member(o: Observation, memory: Memory) -> bool:
     """Return whether a member has been unresponsive for so long that a follower's agent asks EC2 about it."""
-    return _is_overdue(min(memory.silent_since.values(), default=None), o)
+    return _is_overdue(min(memory.cluster.silent_since.values(), default=None), o)

@@ -17,11 +17,13 @@ from agent.decide.recovery import recovering, reporting
 from agent.decide.situation import Situation, wait
 from agent.decide.upgrade import rules as upgrade
 from agent.decide.upkeep import certificates, maintenance, snapshots
-from agent.model.actions import Blocker, Decision
+from agent.model.actions import Decision
 from agent.model.known import Unknown
-from agent.model.memory import AWAIT_COPY_RULE, RECOVER_RULE, Memory
+from agent.model.memory import Memory
+from agent.model.memory.recovery import AWAIT_COPY_RULE, RECOVER_RULE
 from agent.model.observation import Observation
 from agent.model.policy import Policy
+from agent.model.reasons import Blocker
 
 RuleFunction = Callable[[Situation], Decision | None]
 

@@ -6,10 +6,9 @@ next round observes what happened, with the same code as after a restart of the 
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import assert_never
+from typing import TypeVar, assert_never
 
-from agent.interfaces import Bucket, Certificates, Clients, Cloud, Etcd, Host
+from agent.interfaces import Clients, Etcd
 from agent.model.actions import (
     Action,
     AddLearner,
@@ -56,168 +55,125 @@ from agent.model.fleet import Transition
 from agent.model.ids import MemberId
 from agent.model.observation import Observation
 
-DONE = Result(Outcome.DONE)
+T = TypeVar("T")
 
-ClusterAction = AddLearner | PromoteMember | UpdatePeerUrl | MoveLeader | Disarm | Compact | EndDowngrade
-HostAction = StampIdentity | StartEtcd | StopEtcd | Quarantine | PutInPlace | ReloadEtcd
-GroupAction = CompleteHook | LetRootBeReplaced | HeartbeatHook | AskToBeReplaced | ProtectFromScaleIn
-BucketAction = FileReport | CreateGeneration | WriteClaim | WriteFormed | WriteLocation | MarkBad | ExpireSnapshots
+DONE = Result(Outcome.DONE)
 
 
 def act(clients: Clients, action: Action, o: Observation) -> Result:
     """Carry out an action that was decided on this observation."""
     try:
-        return _dispatch(clients, action, o)
+        return _effect(clients, action, o) or DONE
     except Unavailable as trouble:
         return Result(Outcome.MAYBE, str(trouble))
     except Refused as refusal:
         return Result(Outcome.REFUSED, str(refusal))
 
 
-def _dispatch(clients: Clients, action: Action, o: Observation) -> Result:
+def _effect(clients: Clients, action: Action, o: Observation) -> Result | None:  # noqa: C901, PLR0915 - a table
+    """Make the action's call. Return a result only if it may be other than DONE."""
+    bucket, cloud, etcd, host = clients.bucket, clients.cloud, clients.etcd, clients.host
     match action:
         case NoAction() | Wait() | AlertOperator():
-            return DONE
-        case _ if isinstance(action, BucketAction):
-            return _act_on_bucket(clients.bucket, action)
-        case StampIdentity() | StartEtcd() | StopEtcd() | Quarantine() | PutInPlace() | ReloadEtcd():
-            return _done(lambda: _act_on_host(clients.host, action))
-        case RemoveMember(member=member):
-            return _remove(clients.etcd, member, o)
-        case AddLearner() | PromoteMember() | UpdatePeerUrl() | MoveLeader() | Disarm() | Compact() | EndDowngrade():
-            return _done(lambda: _act_on_cluster(clients.etcd, action, o))
-        case CompleteHook() | LetRootBeReplaced() | HeartbeatHook() | AskToBeReplaced() | ProtectFromScaleIn():
-            return _done(lambda: _act_on_group(clients.cloud, action))
-        case CreateAuthority() | IssueCertificates():
-            assert clients.certificates is not None, 'tls.mode = "ca" always has a certificates client'
-            return _act_on_certificates(clients.certificates, action)
-        case PublishRecords() | RegisterTarget() | DeregisterTarget():
-            return _done(lambda: _act_on_routing(clients, action))
-        case BeginTask(task=task):
-            return _done(lambda: clients.task_runner.begin(task))
-        case _:
-            assert_never(action)
+            pass
+        case BeginTask():
+            clients.task_runner.begin(action.task)
 
+        case FileReport():
+            bucket.file_report(action.generation, action.report)
+        case CreateGeneration():
+            return _done_or_stale(bucket.create_generation(action.record), "another agent's record came first")
+        case WriteClaim():
+            won = bucket.write_claim(action.generation, action.claim)
+            return _done_or_stale(won, "a claim with another nonce exists")
+        case WriteFormed():
+            won = bucket.write_formed(action.generation, action.formed)
+            return _done_or_stale(won, "formed.json exists with other content")
+        case WriteLocation():
+            won = bucket.write_location(action.generation, action.location)
+            return _done_or_stale(won, "location.json names another location")
+        case MarkBad():
+            bucket.mark_bad(action.name, action.why)
+        case ExpireSnapshots():
+            bucket.expire(action.names)
 
-def _act_on_bucket(bucket: Bucket, action: BucketAction) -> Result:
-    """Write to the bucket. Losing the race for a write-once document gives STALE, not an error."""
-    match action:
-        case FileReport(generation=generation, report=report):
-            return _done(lambda: bucket.file_report(generation, report))
-        case CreateGeneration(record=record):
-            return _done_or_stale(bucket.create_generation(record), "another agent's record came first")
-        case WriteClaim(generation=generation, claim=claim):
-            return _done_or_stale(bucket.write_claim(generation, claim), "a claim with another nonce exists")
-        case WriteFormed(generation=generation, formed=formed):
-            return _done_or_stale(bucket.write_formed(generation, formed), "formed.json exists with other content")
-        case WriteLocation(generation=generation, location=location):
-            return _done_or_stale(bucket.write_location(generation, location), "location.json names another location")
-        case MarkBad(name=name, why=why):
-            return _done(lambda: bucket.mark_bad(name, why))
-        case ExpireSnapshots(names=names):
-            return _done(lambda: bucket.expire(names))
-        case _:
-            assert_never(action)
-
-
-def _act_on_routing(clients: Clients, action: PublishRecords | RegisterTarget | DeregisterTarget) -> None:
-    """Change the DNS records or a target group. The wiring creates each client whenever its setting is used."""
-    match action:
-        case PublishRecords(records=records):
-            assert clients.dns is not None
-            clients.dns.upsert(records)
-        case RegisterTarget(group=group):
-            assert clients.targets is not None
-            clients.targets.register(group)
-        case DeregisterTarget(group=group):
-            assert clients.targets is not None
-            clients.targets.deregister(group)
-        case _:
-            assert_never(action)
-
-
-def _act_on_host(host: Host, action: HostAction) -> None:
-    """Change this instance's disk or its etcd process."""
-    match action:
-        case StampIdentity(identity=identity, prepare=prepare):
-            host.stamp(identity, prepare)
-        case StartEtcd(launch=launch):
-            host.start(launch)
+        case StampIdentity():
+            host.stamp(action.identity, action.prepare)
+        case StartEtcd():
+            host.start(action.launch)
         case StopEtcd() | ReloadEtcd():  # after ReloadEtcd, the next round restarts it
             host.stop()
-        case Quarantine(why=why):
-            host.quarantine(why)
-        case PutInPlace(nonce=nonce):
-            host.put_in_place(nonce)
-        case _:
-            assert_never(action)
+        case Quarantine():
+            host.quarantine(action.why)
+        case PutInPlace():
+            host.put_in_place(action.nonce)
 
+        case AddLearner():
+            etcd.add_learner(_members(o).via, action.peer_url)
+        case PromoteMember():
+            etcd.promote(_members(o).via, action.member)
+        case RemoveMember():
+            return _remove(etcd, action.member, _members(o))
+        case UpdatePeerUrl():
+            etcd.update_peer_url(_members(o).via, action.member, action.peer_url)
+        case MoveLeader():
+            etcd.move_leader(_members(o).via, action.to)
+        case EndDowngrade():
+            etcd.cancel_downgrade(_members(o).via)
+        case Disarm():
+            etcd.disarm(_members(o).via, action.alarm)
+        case Compact():
+            etcd.compact(_members(o).via, action.revision)
 
-def _act_on_group(cloud: Cloud, action: GroupAction) -> None:
-    match action:
-        case CompleteHook(transition=transition):
-            cloud.complete_hook(transition)
+        case CompleteHook():
+            cloud.complete_hook(action.transition)
         case LetRootBeReplaced():
             cloud.complete_hook(Transition.TERMINATING)
-        case HeartbeatHook(transition=transition):
-            cloud.heartbeat_hook(transition)
+        case HeartbeatHook():
+            cloud.heartbeat_hook(action.transition)
         case AskToBeReplaced():
             cloud.set_unhealthy()
-        case ProtectFromScaleIn(protected=protected):
-            cloud.protect(protected)
-        case _:
-            assert_never(action)
+        case ProtectFromScaleIn():
+            cloud.protect(action.protected)
 
-
-def _act_on_certificates(certificates: Certificates, action: CreateAuthority | IssueCertificates) -> Result:
-    match action:
+        case PublishRecords():
+            _wired(clients.dns).upsert(action.records)
+        case RegisterTarget():
+            _wired(clients.targets).register(action.group)
+        case DeregisterTarget():
+            _wired(clients.targets).deregister(action.group)
         case CreateAuthority():
-            return _done_or_stale(certificates.create_authority(), "another agent's authority came first")
-        case IssueCertificates(authorities=authorities):
-            return _done(lambda: certificates.issue(authorities))
+            won = _wired(clients.certificates).create_authority()
+            return _done_or_stale(won, "another agent's authority came first")
+        case IssueCertificates():
+            _wired(clients.certificates).issue(action.authorities)
         case _:
             assert_never(action)
+    return None
 
 
-def _remove(etcd: Etcd, member: MemberId, o: Observation) -> Result:
+def _members(o: Observation) -> Membership:
+    """Return the member list. Changes go to the member that returned it, because that member reaches a quorum."""
+    assert isinstance(o.membership, Membership), "the safety checks require a member list"
+    return o.membership
+
+
+def _wired(client: T | None) -> T:
+    assert client is not None, "the wiring creates each client whenever its setting is used"
+    return client
+
+
+def _remove(etcd: Etcd, member: MemberId, members: Membership) -> Result:
     """Remove a member, unless its entry has changed since the decision: it moved, started or was promoted.
 
     etcd removes by ID alone, and the round may have waited a long time for AWS after it read the member list.
     """
-    assert isinstance(o.membership, Membership), "the safety checks require a member list"
-    endpoint = o.membership.via
-    if etcd.membership(endpoint).find(member) != o.membership.find(member):
+    if etcd.membership(members.via).find(member) != members.find(member):
         return Result(Outcome.STALE, "its entry in the member list has changed since the decision")
-    return _done(lambda: etcd.remove(endpoint, member))
-
-
-def _act_on_cluster(etcd: Etcd, action: ClusterAction, o: Observation) -> None:
-    """Change the cluster through the member that returned the member list, because that member reaches a quorum."""
-    assert isinstance(o.membership, Membership), "the safety checks require a member list"
-    endpoint = o.membership.via
-    match action:
-        case AddLearner(peer_url=url):
-            etcd.add_learner(endpoint, url)
-        case PromoteMember(member=member):
-            etcd.promote(endpoint, member)
-        case UpdatePeerUrl(member=member, peer_url=url):
-            etcd.update_peer_url(endpoint, member, url)
-        case MoveLeader(to=member):
-            etcd.move_leader(endpoint, member)
-        case EndDowngrade():
-            etcd.cancel_downgrade(endpoint)
-        case Disarm(alarm=alarm):
-            etcd.disarm(endpoint, alarm)
-        case Compact(revision=revision):
-            etcd.compact(endpoint, revision)
-        case _:
-            assert_never(action)
-
-
-def _done(effect: Callable[[], object]) -> Result:
-    effect()
+    etcd.remove(members.via, member)
     return DONE
 
 
 def _done_or_stale(won: bool, lost: str) -> Result:
+    """Return STALE, not an error, if another agent won the race for something that is written once."""
     return DONE if won else Result(Outcome.STALE, lost)

@@ -131,7 +131,7 @@ def _with_member_check(clients: Clients, near: Observation, memory: Memory, poli
 
     Otherwise the metrics derived from the answers would appear and disappear with each check.
     """
-    always = near.local_is_leader or policy.protect_voters or memory.must_reload
+    always = near.local_is_leader or policy.protect_voters or memory.etcd.must_reload
     if not isinstance(near.membership, Membership) or not (always or polls_other_members(near, memory)):
         return near
     o = _with_others(clients, near, memory, policy)
@@ -171,9 +171,9 @@ def _with_listeners(clients: Clients, o: Observation, memory: Memory, policy: Po
     An etcd starts only after its generation record is written. So if one listens, the newest generation is read again:
     the record may just have been written to this bucket.
     """
-    if memory.fleet is None:
+    if memory.ec2.fleet is None:
         return o
-    urls = {policy.client_url(each.private_ip): each.id for each in memory.fleet.up if each.private_ip}
+    urls = {policy.client_url(each.private_ip): each.id for each in memory.ec2.fleet.up if each.private_ip}
     found = try_read(lambda: clients.etcd.listening(sorted(urls)))
     if isinstance(found, Unknown):
         return replace(o, listening=found)
@@ -183,15 +183,15 @@ def _with_listeners(clients: Clients, o: Observation, memory: Memory, policy: Po
 
 def _without_outdated_probe(o: Observation, memory: Memory) -> Observation:
     """Discard "no etcd listens" if EC2 now lists instances that were not probed: the old listing may be outdated."""
-    if o.listening != frozenset() or not isinstance(o.fleet, Fleet) or memory.fleet is None:
+    if o.listening != frozenset() or not isinstance(o.fleet, Fleet) or memory.ec2.fleet is None:
         return o
-    untried = {each.private_ip for each in o.fleet.up} - {each.private_ip for each in memory.fleet.up}
+    untried = {each.private_ip for each in o.fleet.up} - {each.private_ip for each in memory.ec2.fleet.up}
     return replace(o, listening=NOT_ASKED) if untried else o
 
 
 def _bucket(clients: Clients, reads: frozenset[Reads], memory: Memory) -> BucketVerdict | Unknown:
-    if memory.bucket is not None:
-        return memory.bucket
+    if memory.bucket.verdict is not None:
+        return memory.bucket.verdict
     return try_read(clients.bucket.verdict) if Reads.BUCKET in reads else NOT_ASKED
 
 
@@ -208,13 +208,13 @@ def _head(
     voter = isinstance(near.local, MemberStatus) and not near.local.is_learner
     lost = voter and isinstance(near.membership, Unknown)
     afresh = lost or near.local_is_leader
-    return try_read(lambda: clients.bucket.head(None if afresh else memory.head))
+    return try_read(lambda: clients.bucket.head(None if afresh else memory.bucket.head))
 
 
 def _fleet(clients: Clients, near: Observation, memory: Memory, groups_too: bool) -> Fleet | Unknown:
-    known = near.membership if isinstance(near.membership, Membership) else memory.membership
-    named = {instance_of(each, memory.head, memory.formed) for each in known.members} if known else set()
-    named |= {*memory.named_since, *ids_to_look_up(memory.expected)}
+    known = near.membership if isinstance(near.membership, Membership) else memory.cluster.membership
+    named = {instance_of(each, memory.bucket.head, memory.bucket.formed) for each in known.members} if known else set()
+    named |= {*memory.recovery.named_since, *ids_to_look_up(memory.recovery.expected)}
     if isinstance(near.disk, Disk) and near.disk.identity is not None:
         named |= {near.disk.identity.instance} - {near.me.instance}  # the disk was moved or copied from there
     names = frozenset(filter(None, named))
@@ -223,14 +223,14 @@ def _fleet(clients: Clients, near: Observation, memory: Memory, groups_too: bool
 
 def _with_documents(clients: Clients, o: Observation, memory: Memory) -> Observation:
     """Add `formed.json`, the location and this instance's claim. The first two never change, and are read only once."""
-    record = memory.head if isinstance(o.head, Unknown) else o.head
+    record = memory.bucket.head if isinstance(o.head, Unknown) else o.head
     if record is None:
         return o
-    if memory.formed is not None and memory.head == record:
-        o = replace(o, formed=memory.formed)
+    if memory.bucket.formed is not None and memory.bucket.head == record:
+        o = replace(o, formed=memory.bucket.formed)
     elif not isinstance(o.head, Unknown):
         o = replace(o, formed=try_read(lambda: clients.bucket.formed(record.generation)))
-    location = record.location or (memory.location if memory.head == record else None)
+    location = record.location or (memory.bucket.location if memory.bucket.head == record else None)
     if location is not None or not isinstance(o.head, Unknown):
         o = replace(o, location=location or try_read(lambda: clients.bucket.location(record.generation)))
     idle = not isinstance(o.process, EtcdRunning) and isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
@@ -245,7 +245,7 @@ def _with_start_checks(clients: Clients, o: Observation, reads: frozenset[Reads]
     alone = isinstance(o.membership, Unknown) and (o.head is None or Reads.REPORTS in reads or o.issued is None)
     if (new or alone) and o.obstacle == NOT_ASKED:
         o = replace(o, obstacle=try_read(clients.host.obstacle))
-    fleet = described(o.fleet) or memory.known_fleet
+    fleet = described(o.fleet) or memory.ec2.known_fleet
     if not alone or fleet is None or clients.agents is None:
         return o
     return replace(
@@ -264,12 +264,12 @@ def _with_snapshots(clients: Clients, o: Observation, reads: frozenset[Reads], m
     """Add the list of snapshots and the relevant manifest. A manifest never changes, so it is read only once."""
     if o.head is None or Reads.SNAPSHOTS in reads or needs_snapshot_listing(o):
         o = replace(o, snapshots=try_read(clients.bucket.snapshots))
-    record = memory.head if isinstance(o.head, Unknown) else o.head
+    record = memory.bucket.head if isinstance(o.head, Unknown) else o.head
     name = None if record is None else manifest_wanted(record, o)
     if name is None:
         return o
-    if memory.manifest is not None and memory.manifest.name == name:
-        return replace(o, manifest=memory.manifest)
+    if memory.snapshots.manifest is not None and memory.snapshots.manifest.name == name:
+        return replace(o, manifest=memory.snapshots.manifest)
     return replace(o, manifest=try_read(lambda: clients.bucket.manifest(name)))
 
 
@@ -321,7 +321,7 @@ def _with_reports(
     """Add the reports and the other facts for forming or recovering a cluster, if no quorum answers."""
     if o.head is None:
         return replace(o, reports=_reports(clients, FIRST_GENERATION, o, memory))
-    record = memory.head if isinstance(o.head, Unknown) else o.head
+    record = memory.bucket.head if isinstance(o.head, Unknown) else o.head
     if record is None or isinstance(o.membership, Membership):
         return o
     if record.seed is not None or Reads.REPORTS in reads:
@@ -375,9 +375,9 @@ def _any_voter_sees_a_leader(statuses: Statuses, cluster_id: ClusterId | None) -
 
 def _endpoints(o: Observation, memory: Memory, policy: Policy) -> Sequence[ClientUrl]:
     """Return where other members may answer, according to the member list, the fleet and the initial members."""
-    membership = o.membership if isinstance(o.membership, Membership) else memory.membership
-    fleet = o.fleet if isinstance(o.fleet, Fleet) else memory.fleet or described(o.fleet) or memory.described
-    record = o.head if isinstance(o.head, GenerationRecord) else memory.head
+    membership = o.membership if isinstance(o.membership, Membership) else memory.cluster.membership
+    fleet = o.fleet if isinstance(o.fleet, Fleet) else memory.ec2.fleet or described(o.fleet) or memory.ec2.described
+    record = o.head if isinstance(o.head, GenerationRecord) else memory.bucket.head
     found: set[ClientUrl] = set()
     if membership is not None:
         found.update(url for each in membership.members for url in each.client_urls[:1])
@@ -417,7 +417,7 @@ def _cluster_id(o: Observation, memory: Memory) -> ClusterId | None:
     identity = o.disk.identity if isinstance(o.disk, Disk) else None
     if identity is not None and identity.cluster_id is not None:
         return identity.cluster_id
-    formed = o.formed if isinstance(o.formed, Formed) else memory.formed
+    formed = o.formed if isinstance(o.formed, Formed) else memory.bucket.formed
     return None if formed is None else formed.cluster_id
 
 

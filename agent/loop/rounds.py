@@ -13,7 +13,6 @@ from functools import partial
 
 from agent.decide import decide
 from agent.decide.agentless import with_agentless_groups
-from agent.decide.holding import is_held_back
 from agent.decide.lifecycle.state import end_is_outdated, must_read_own_group, with_lifecycle_from_group
 from agent.decide.polling import growing_interval, waiting_interval
 from agent.decide.recovery.recovering import proof_needs_fresh_listing
@@ -23,7 +22,6 @@ from agent.loop.contained import for_reading
 from agent.loop.observe import observe, with_groups, with_hold
 from agent.model.actions import (
     AlertOperator,
-    Blocker,
     CreateGeneration,
     Decision,
     HeartbeatHook,
@@ -35,9 +33,10 @@ from agent.model.actions import (
 from agent.model.containment import OnException, Where, attempt, describe_exception, reraise
 from agent.model.disk import Disk
 from agent.model.known import NOT_ASKED
-from agent.model.memory import Memory, make_reads_due, remember, remember_hold, remember_result
+from agent.model.memory import Memory, remember, remember_hold, remember_result
 from agent.model.observation import Me, Observation
 from agent.model.policy import Policy
+from agent.model.reasons import Blocker
 from agent.model.round import Round
 from agent.model.work import TaskRunning
 from agent.safety.checks import failed_checks, rejected
@@ -60,7 +59,7 @@ def plan(clients: Clients, me: Me, memory: Memory, policy: Policy, on_exception:
     o, memory = _with_group_lifecycle(with_agentless_groups(o, memory, policy), memory)
     memory = remember(memory, o, policy)
     decided = _decide(o, memory, policy, on_exception)
-    if o.hold == NOT_ASKED and isinstance(o.disk, Disk) and is_held_back(decided.action, o.disk):
+    if o.hold == NOT_ASKED and isinstance(o.disk, Disk) and decided.action.is_held_back(o.disk):
         o = with_hold(clients, o)  # a hold would block this action, so an earlier read is not enough
         memory = remember_hold(memory, o)
         decided = _decide(o, memory, policy, on_exception)
@@ -85,8 +84,8 @@ def _decide(o: Observation, memory: Memory, policy: Policy, on_exception: OnExce
 def _with_group_lifecycle(o: Observation, memory: Memory) -> tuple[Observation, Memory]:
     """Correct the lifecycle target from IMDS with the state that the group lists: IMDS alone is ambiguous."""
     outdated = end_is_outdated(o, memory)
-    if outdated != memory.end_is_outdated:
-        memory = replace(memory, end_is_outdated=outdated)
+    if outdated != memory.lifecycle.termination_outdated:
+        memory = replace(memory, lifecycle=replace(memory.lifecycle, termination_outdated=outdated))
     return with_lifecycle_from_group(o, memory), memory
 
 
@@ -97,7 +96,8 @@ def run_round(clients: Clients, me: Me, memory: Memory, policy: Policy, on_excep
     if isinstance(played, Exception):
         # The attempt is not remembered: a start that raised would count as a crash of etcd, and so against its data.
         result = Result(Outcome.MAYBE, describe_exception(played))
-        return replace(planned, result=result, memory=make_reads_due(planned.memory), failed=True)
+        memory = replace(planned.memory, polling=planned.memory.polling.with_all_due())
+        return replace(planned, result=result, memory=memory, failed=True)
     return played
 
 
@@ -117,7 +117,7 @@ def pause_after(decision: Decision, result: Result, o: Observation, memory: Memo
     formed or proven lost only while the reports of all agents are fresh at the same time.
     """
     pause = _pause(decision, result, o, memory, policy)
-    return pause if memory.no_quorum_since is None else min(pause, policy.report_interval)
+    return pause if memory.cluster.no_quorum_since is None else min(pause, policy.report_interval)
 
 
 def _pause(decision: Decision, result: Result, o: Observation, memory: Memory, policy: Policy) -> timedelta:
@@ -128,7 +128,7 @@ def _pause(decision: Decision, result: Result, o: Observation, memory: Memory, p
     if decision.action in (Wait(Blocker.HOLD), Wait(Blocker.MAINTENANCE)):
         return policy.loop_interval
     if decision.action == Wait(Blocker.BACKOFF):  # each start would reset the usual growing interval
-        return min(policy.patient_interval, memory.etcd_short_lives * policy.busy_interval)
+        return min(policy.patient_interval, memory.etcd.quick_exits * policy.busy_interval)
     if isinstance(o.work, TaskRunning) and isinstance(decision.action, Wait):
         return growing_interval(o.work.since, o.now, policy.busy_interval, policy.patient_interval)
     if isinstance(decision.action, HeartbeatHook) and result.outcome is not Outcome.DONE:
@@ -142,9 +142,11 @@ def _pause(decision: Decision, result: Result, o: Observation, memory: Memory, p
 
 def _idle_pause(o: Observation, memory: Memory, policy: Policy) -> timedelta:
     """Return the idle pause. The leader's agent shortens it while a member is silent, to see its termination early."""
-    if not memory.silent_since or not o.local_is_leader:
+    if not memory.cluster.silent_since or not o.local_is_leader:
         return policy.loop_interval
-    return growing_interval(min(memory.silent_since.values()), o.now, policy.busy_interval, policy.loop_interval)
+    return growing_interval(
+        min(memory.cluster.silent_since.values()), o.now, policy.busy_interval, policy.loop_interval
+    )
 
 
 def run(

@@ -3,120 +3,108 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from datetime import timedelta
 from enum import StrEnum
+from typing import ClassVar
 
 from agent.model.certificates import Authorities
 from agent.model.cluster import Alarm
-from agent.model.disk import Identity
+from agent.model.disk import Data, Disk, Identity, Stage
 from agent.model.dns import RecordSet
 from agent.model.fleet import Transition
 from agent.model.generation import Claim, Formed, GenerationRecord, Report
 from agent.model.ids import GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.location import Location
+from agent.model.reasons import Blocker, Reason
 from agent.model.snapshot import SnapshotName
-from agent.model.work import Task
+from agent.model.work import RestoreTest, TakeSnapshot, Task
 
 
-class Blocker(StrEnum):
-    """What a waiting agent is waiting for. A metric label, so the set is fixed."""
+class Outcome(StrEnum):
+    """The outcome of an action."""
 
-    UNKNOWN_FACT = "ignorance"  # a fact that the decision needs, which is unknown now
-    REPORTS = "assembly"  # the reports of other instances
-    FORMATION = "formation"  # the initial members to form the newest generation
-    QUORUM = "quorum"  # a quorum to answer
-    LEARNER_SLOT = "learner-slot"  # another learner to be promoted: etcd allows one at a time
-    SYNC = "sync"  # the local learner to catch up with the leader
-    STARTUP = "startup"  # the first answer of the local etcd
-    BACKOFF = "backoff"  # the next start of an etcd that keeps exiting
-    ADDRESS = "address"  # a conflict to end: two members or instances have the same peer URL
-    SAFETY_CHECK = "veto"  # a decision that passes the safety checks
-    EXCEPTION = "exception"  # a round in which no rule raises an unexpected exception
-    RESCUE = "rescue"  # a surviving member's raft log, or the newest snapshot, to become the source snapshot
-    RESTORE = "restore"  # the data directory to be restored from the source snapshot
-    TERMINATING = "leaving"  # the next step out of the cluster: the instance is terminating
-    HOLD = "hold"  # the operator to release the hold
-    MAINTENANCE = "maintenance"  # every member to be healthy, before maintenance blocks one of them
-    UPGRADE = "upgrade"  # every member to be healthy and a fresh snapshot, before a newer etcd starts or joins
-    CERTIFICATES = "certificates"  # this instance's certificates: etcd is not started without them
-
-
-class Reason(StrEnum):
-    """Why the operator is alerted. A metric label, so the set is fixed. Each has an entry in docs/operate.md."""
-
-    UNSOUND_BUCKET = "unsound-bucket"  # the bucket ignores preconditions, or expires the generation records
-    MALFORMED_RECORD = "garbled-record"  # a document in the bucket is malformed
-    DATA_WITHOUT_IDENTITY = "unsigned-data"  # etcd's data has no valid identity file
-    FOREIGN_CLUSTER = "foreign-cluster"  # the data belongs to a cluster with another name
-    FOREIGN_BUCKET = "foreign-bucket"  # the cluster in this bucket belongs to another account or region
-    SHARED_BUCKET = "shared-bucket"  # agents in another account or region use the same bucket, prefix and name
-    COPIED_DISK = "copied-disk"  # the data comes from an instance that may still run the same member
-    BUCKET_BEHIND_DISK = "bucket-behind-disk"  # the identity file names a generation that the bucket lacks
-    RECORDS_MISSING = "records-missing"  # snapshots or data exist, but no generation record
-    CLUSTER_ELSEWHERE = "cluster-elsewhere"  # the bucket has no generation, but an etcd runs in the fleet
-    UNCOUNTED_CAPACITY = "uncounted-capacity"  # a group's desired capacity is not a number of instances
-    WRONG_CLUSTER_ID = "strange-cluster-id"  # the local etcd has another cluster ID than its generation
-    OTHER_CLUSTER_ANSWERS = "strangers-answer"  # another cluster answers at the members' addresses
-    WRONG_MEMBER_ID = "strange-member-id"  # another member's etcd answers at this instance's address
-    CORRUPTION = "corruption"  # etcd raised its CORRUPT alarm
-    CORRUPTING_VERSION = "corrupting-version"  # this etcd version loses writes in a crash
-    NOTHING_TO_RESTORE = "nothing-to-restore"  # a lost generation left no surviving member and no snapshot
-    NEWER_SNAPSHOT = "newer-snapshot"  # a newer etcd wrote the snapshot to restore
-    ARCHIVED_SNAPSHOT = "archived-snapshot"  # S3 has archived the snapshot to restore; no S3 restore is requested
-    BAD_SOURCE_SNAPSHOT = "bad-seed"  # the source snapshot cannot be restored
-    RESTORE_TOOL = "restore-tool"  # the restore tool is missing, or cannot restore as the other members do
-    RECOVERY_STUCK = "recovery-stuck"  # a rescue or a restore lacks disk space or a permission
-    DATABASE_FULL = "database-full"  # etcd raised its NOSPACE alarm
-    DISK_FULL = "disk-full"
-    DISK_FAILS = "disk-fails"  # writes to the disk fail, or it is read-only
-    PORT_TAKEN = "port-taken"  # another process listens on one of etcd's ports
-    WRONG_ETCD = "wrong-etcd"  # etcd is not installed, or is too old for the data
-    NO_AUTHORITY = "no-authority"  # tls.mode = "ca" and the cluster exists, but Parameter Store has no authority
-    SETTINGS_DIFFER = "settings-differ"  # the cluster has another name, TLS mode or client port than this instance
-    UNNAMED_DATA = "unnamed-data"  # the data was damaged before etcd reported its member ID
-    UNFIT_INSTANCE = "unfit-instance"  # every member on this instance soon fails
-    DOWNGRADE = "downgrade"  # the installed etcd is older than the cluster's version
-    UPGRADE_PATH = "upgrade-path"  # the installed etcd is newer, and another upgrade step must come first
-    UNSAFE_VERSION = "unsafe-version"  # this etcd version must not be used
-    UNFIT_FLAG = "unfit-flag"  # the installed etcd refuses a flag of `[etcd] extra`, or an upgrade would lose one
+    DONE = "done"  # it took effect
+    REFUSED = "refused"  # it was definitely refused, and had no effect
+    MAYBE = "maybe"  # no answer: it may have taken effect, so observe again
+    STALE = "stale"  # the facts changed after the decision: decide again
 
 
 @dataclass(frozen=True, slots=True)
-class NoAction:
+class Pause:
+    """How long a rule waits before it tries an action again, and after which outcomes. A success ends other pauses."""
+
+    duration: timedelta
+    after: tuple[Outcome, ...] = tuple(Outcome)
+
+
+class ActionTraits:
+    """How the loop treats an action. The defaults are the cautious ones, and each action overrides what differs."""
+
+    __slots__ = ()
+
+    runs_on_hold: ClassVar[bool] = False
+    """Whether it goes on while the operator holds the cluster. The safety checks keep their own list."""
+    changes_member: ClassVar[bool] = True
+    """Whether it may change the state of a member. The next round then reads the facts again, due or not."""
+    pause: ClassVar[Pause | None] = None
+    """For `Situation.may_try`. Without a pause, a failed action is tried again in the next round."""
+    tracked_by_value: ClassVar[bool] = False
+    """Whether attempts with different fields are remembered separately."""
+
+    def is_held_back(self, _disk: Disk, /) -> bool:
+        """Return whether a hold suspends this action."""
+        return not self.runs_on_hold
+
+
+@dataclass(frozen=True, slots=True)
+class NoAction(ActionTraits):
     """Do nothing: no action is needed."""
 
+    runs_on_hold = True
+    changes_member = False
+
 
 @dataclass(frozen=True, slots=True)
-class Wait:
+class Wait(ActionTraits):
     """Do nothing yet: an action is needed, but `blocker` prevents it."""
 
     blocker: Blocker
 
+    runs_on_hold = True
+    changes_member = False
+
 
 @dataclass(frozen=True, slots=True)
-class AlertOperator:
+class AlertOperator(ActionTraits):
     """Alert the operator and change nothing: the facts contradict each other, or the setup is wrong."""
 
     hint: str  # what the operator should do
     reason: Reason
 
+    runs_on_hold = True
+    changes_member = False
+
 
 @dataclass(frozen=True, slots=True)
-class FileReport:
+class FileReport(ActionTraits):
     """Write this instance's report about a generation to the bucket."""
 
     generation: GenerationNumber
     report: Report
 
+    runs_on_hold = True
+    changes_member = False
+
 
 @dataclass(frozen=True, slots=True)
-class CreateGeneration:
+class CreateGeneration(ActionTraits):
     """Write a generation record, unless one with that number exists."""
 
     record: GenerationRecord
 
 
 @dataclass(frozen=True, slots=True)
-class WriteClaim:
+class WriteClaim(ActionTraits):
     """Write an initial member's claim: its permission to start, once."""
 
     generation: GenerationNumber
@@ -124,28 +112,36 @@ class WriteClaim:
 
 
 @dataclass(frozen=True, slots=True)
-class WriteFormed:
+class WriteFormed(ActionTraits):
     """Record that a quorum of the generation answered."""
 
     generation: GenerationNumber
     formed: Formed
 
+    runs_on_hold = True
+
 
 @dataclass(frozen=True, slots=True)
-class WriteLocation:
+class WriteLocation(ActionTraits):
     """Record the account and region of a generation whose record names none."""
 
     generation: GenerationNumber
     location: Location
 
+    runs_on_hold = True
+    changes_member = False
+
 
 @dataclass(frozen=True, slots=True)
-class StampIdentity:
+class StampIdentity(ActionTraits):
     """Replace the identity file."""
 
     identity: Identity
     prepare: bool = False  # also create the empty data directory
     ends: bool = False  # fences a terminating instance's data, which a snapshot has and no generation replaced yet
+
+    def is_held_back(self, _disk: Disk, /) -> bool:
+        return self.ends or self.identity.stage not in (Stage.MEMBER, Stage.FENCED)  # forming, joining or leaving
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,113 +160,159 @@ class Launch:
 
 
 @dataclass(frozen=True, slots=True)
-class StartEtcd:
+class StartEtcd(ActionTraits):
     """Start etcd. The outcome is DONE when the process runs, not when it serves."""
 
     launch: Launch
 
+    def is_held_back(self, disk: Disk, /) -> bool:
+        return disk.data is not Data.PRESENT  # the first start of an initial member or a learner
+
+
+class StopReason(StrEnum):
+    """Why etcd is stopped. Each reason has its own safety checks."""
+
+    FENCED = "fenced"  # this disk's member must not serve any more
+    RESCUE = "rescue"  # the quorum is lost, and this member's raft log becomes the source snapshot
+    LEAVE = "leave"  # the last voter is terminating, and its raft log is saved
+
 
 @dataclass(frozen=True, slots=True)
-class StopEtcd:
+class StopEtcd(ActionTraits):
     """Stop etcd with SIGTERM and wait for it to exit."""
 
-    why: str
+    why: StopReason
+
+    def is_held_back(self, _disk: Disk, /) -> bool:
+        return self.why is not StopReason.FENCED
 
 
 @dataclass(frozen=True, slots=True)
-class Quarantine:
+class Quarantine(ActionTraits):
     """Move the data directory and the identity file to quarantine. Nothing is deleted."""
 
     why: str
 
+    runs_on_hold = True
+
 
 @dataclass(frozen=True, slots=True)
-class AddLearner:
+class AddLearner(ActionTraits):
     """Add a learner with this peer URL to the member list."""
 
     peer_url: PeerUrl
 
 
 @dataclass(frozen=True, slots=True)
-class PromoteMember:
+class PromoteMember(ActionTraits):
     """Promote a learner that has caught up to a voter."""
 
     member: MemberId
 
 
 @dataclass(frozen=True, slots=True)
-class RemoveMember:
+class RemoveMember(ActionTraits):
     """Remove a member from the member list."""
 
     member: MemberId
 
 
 @dataclass(frozen=True, slots=True)
-class MoveLeader:
+class MoveLeader(ActionTraits):
     """Transfer leadership to this voter."""
 
     to: MemberId
 
 
 @dataclass(frozen=True, slots=True)
-class EndDowngrade:
+class EndDowngrade(ActionTraits):
     """Cancel etcd's downgrade: no member can join while it is enabled."""
 
 
 @dataclass(frozen=True, slots=True)
-class CompleteHook:
+class CompleteHook(ActionTraits):
     """Complete this instance's lifecycle hook with CONTINUE."""
 
     transition: Transition
 
+    changes_member = False
+    tracked_by_value = True
+
 
 @dataclass(frozen=True, slots=True)
-class LetRootBeReplaced:
+class LetRootBeReplaced(ActionTraits):
     """Complete the terminating hook that precedes a root volume replacement. The member keeps its data."""
 
+    changes_member = False
+
 
 @dataclass(frozen=True, slots=True)
-class HeartbeatHook:
+class HeartbeatHook(ActionTraits):
     """Keep this instance's lifecycle hook from timing out."""
 
     transition: Transition = Transition.TERMINATING
 
+    runs_on_hold = True
+    changes_member = False
+    pause = Pause(timedelta(seconds=5), after=(Outcome.MAYBE,))  # it may have been lost; other rules act in between
+
 
 @dataclass(frozen=True, slots=True)
-class AskToBeReplaced:
+class AskToBeReplaced(ActionTraits):
     """Mark this instance unhealthy. Auto Scaling terminates it, with the usual hooks, and launches another."""
 
+    changes_member = False
+    pause = Pause(timedelta(minutes=10))  # Auto Scaling acts within minutes; a lost or reverted request is repeated
+
 
 @dataclass(frozen=True, slots=True)
-class ProtectFromScaleIn:
+class ProtectFromScaleIn(ActionTraits):
     """Set or clear this instance's scale-in protection."""
 
     protected: bool
 
+    runs_on_hold = True
+    changes_member = False
+    pause = Pause(timedelta(minutes=1), after=(Outcome.REFUSED, Outcome.MAYBE))
+
 
 @dataclass(frozen=True, slots=True)
-class PublishRecords:
+class PublishRecords(ActionTraits):
     """Write these record sets to the hosted zone atomically. Other record sets stay unchanged."""
 
     records: frozenset[RecordSet]
 
+    runs_on_hold = True
+    changes_member = False
+    pause = Pause(timedelta(minutes=1), after=(Outcome.REFUSED,))
+
 
 @dataclass(frozen=True, slots=True)
-class RegisterTarget:
+class RegisterTarget(ActionTraits):
     """Register this instance with a load balancer's target group."""
 
     group: str  # the ARN
 
+    runs_on_hold = True
+    changes_member = False
+    tracked_by_value = True
+    pause = Pause(timedelta(minutes=1))
+
 
 @dataclass(frozen=True, slots=True)
-class DeregisterTarget:
+class DeregisterTarget(ActionTraits):
     """Deregister this instance from a load balancer's target group."""
 
     group: str  # the ARN
 
+    runs_on_hold = True
+    changes_member = False
+    tracked_by_value = True
+    pause = Pause(timedelta(minutes=1))
+
 
 @dataclass(frozen=True, slots=True)
-class UpdatePeerUrl:
+class UpdatePeerUrl(ActionTraits):
     """Update a member's peer URL after its address has changed."""
 
     member: MemberId
@@ -278,21 +320,27 @@ class UpdatePeerUrl:
 
 
 @dataclass(frozen=True, slots=True)
-class BeginTask:
+class BeginTask(ActionTraits):
     """Start a background task. Later rounds observe its result."""
 
     task: Task
 
+    changes_member = False
+
+    def is_held_back(self, _disk: Disk, /) -> bool:
+        is_backup = isinstance(self.task, TakeSnapshot) and self.task.rescued is None
+        return not is_backup and not isinstance(self.task, RestoreTest)
+
 
 @dataclass(frozen=True, slots=True)
-class PutInPlace:
+class PutInPlace(ActionTraits):
     """Rename the data directory that was restored for this nonce to `data/`, which must be empty."""
 
     nonce: Nonce
 
 
 @dataclass(frozen=True, slots=True)
-class MarkBad:
+class MarkBad(ActionTraits):
     """Mark a snapshot that failed verification as bad in the bucket."""
 
     name: SnapshotName
@@ -300,40 +348,48 @@ class MarkBad:
 
 
 @dataclass(frozen=True, slots=True)
-class ExpireSnapshots:
+class ExpireSnapshots(ActionTraits):
     """Delete these snapshots: manifest first, then data."""
 
     names: tuple[SnapshotName, ...]
 
+    runs_on_hold = True
+    changes_member = False
+
 
 @dataclass(frozen=True, slots=True)
-class Disarm:
+class Disarm(ActionTraits):
     """Clear an alarm, such as one that a restore inherited from a member of an older generation."""
 
     alarm: Alarm
 
 
 @dataclass(frozen=True, slots=True)
-class Compact:
+class Compact(ActionTraits):
     """Compact the history before this revision on every member. Current values stay."""
 
     revision: int
 
 
 @dataclass(frozen=True, slots=True)
-class CreateAuthority:
+class CreateAuthority(ActionTraits):
     """Create the cluster's first certificate authority, unless one exists."""
+
+    changes_member = False
 
 
 @dataclass(frozen=True, slots=True)
-class IssueCertificates:
+class IssueCertificates(ActionTraits):
     """Create new keys and signed certificates for this instance, and replace the old ones."""
 
     authorities: Authorities
 
+    runs_on_hold = True
+    changes_member = False
+
 
 @dataclass(frozen=True, slots=True)
-class ReloadEtcd:
+class ReloadEtcd(ActionTraits):
     """Stop etcd so that the next round restarts it: etcd reads its trusted authorities only at startup."""
 
 
@@ -384,15 +440,6 @@ class Decision:
     action: Action
     because: str  # one sentence for the operator
     rule: str = ""  # filled in from the rule table
-
-
-class Outcome(StrEnum):
-    """The outcome of an action."""
-
-    DONE = "done"  # it took effect
-    REFUSED = "refused"  # it was definitely refused, and had no effect
-    MAYBE = "maybe"  # no answer: it may have taken effect, so observe again
-    STALE = "stale"  # the facts changed after the decision: decide again
 
 
 @dataclass(frozen=True, slots=True)

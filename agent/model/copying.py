@@ -1,4 +1,4 @@
-"""A faster `dataclasses.replace` for Memory and Observation, which have dozens of fields and are copied all the time.
+"""A faster `dataclasses.replace` for the Observation and the parts of Memory, which are copied in every round.
 
 It does not call `__init__`, so the class must have no slots and no `__post_init__`.
 """

@@ -8,6 +8,7 @@ etcd creates its write-ahead log before it contacts a peer. So if this instance'
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from enum import StrEnum
@@ -34,6 +35,21 @@ class Stage(StrEnum):
     JOINING = "joining"  # was added as `member_id`, which has never been started
     MEMBER = "member"  # the local etcd has answered with `member_id` and `cluster_id`
     FENCED = "fenced"  # the data must never be started again, and goes to quarantine
+
+
+NEXT_STAGES: Mapping[Stage | None, frozenset[Stage]] = {
+    None: frozenset({Stage.STARTING, Stage.ADDING}),
+    Stage.STARTING: frozenset({Stage.STARTING, Stage.ADDING, Stage.MEMBER, Stage.FENCED}),
+    Stage.ADDING: frozenset({Stage.STARTING, Stage.ADDING, Stage.JOINING, Stage.FENCED}),
+    Stage.JOINING: frozenset({Stage.STARTING, Stage.ADDING, Stage.JOINING, Stage.MEMBER, Stage.FENCED}),
+    Stage.MEMBER: frozenset({Stage.STARTING, Stage.ADDING, Stage.MEMBER, Stage.FENCED}),
+    Stage.FENCED: frozenset(),  # only quarantine follows, and leaves no identity file
+}
+"""The stages that may be written over each stage. None: there is no identity file.
+
+An initial member goes STARTING, MEMBER. Any other goes ADDING, JOINING, MEMBER. A disk without data may begin again
+with STARTING or ADDING. A stage is written over itself when the address or the generation changes.
+"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import NoReturn
+from typing import NoReturn, TypeVar
+
+T = TypeVar("T")
 
 
 class UnknownReason(StrEnum):
@@ -41,3 +43,8 @@ class Unknown:
 
 
 NOT_ASKED = Unknown(UnknownReason.NOT_ASKED)
+
+
+def known_or(fact: T | Unknown, default: T) -> T:
+    """Return the fact, or `default` if it is unknown."""
+    return default if isinstance(fact, Unknown) else fact

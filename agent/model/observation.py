@@ -12,7 +12,7 @@ from datetime import datetime, timedelta
 
 from agent.model.certificates import Authorities, IssuedCertificates
 from agent.model.cluster import Alarm, Answers, Membership, MemberStatus
-from agent.model.disk import Data, Disk, EtcdProcess, StartFailure
+from agent.model.disk import Data, Disk, EtcdProcess, Stage, StartFailure
 from agent.model.dns import RecordSet
 from agent.model.fleet import Fleet
 from agent.model.generation import Claim, Exclusion, FiledReport, Formed, GenerationRecord
@@ -148,3 +148,11 @@ class Observation:
             for name, value in found.items()
             if isinstance(value, Unknown) and value.why is not UnknownReason.NOT_ASKED
         }
+
+
+def is_settled(o: Observation) -> bool:
+    """Return whether the local etcd is a working voter: it has a leader, a quorum answers, and its stage is MEMBER."""
+    if isinstance(o.disk, Unknown) or isinstance(o.local, Unknown) or isinstance(o.membership, Unknown):
+        return False
+    stage = o.disk.identity and o.disk.identity.stage
+    return stage is Stage.MEMBER and o.local.leader is not None and not o.local.is_learner

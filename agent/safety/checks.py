@@ -16,7 +16,6 @@ from agent.model.actions import (
     AlertOperator,
     AskToBeReplaced,
     BeginTask,
-    Blocker,
     Compact,
     CompleteHook,
     CreateAuthority,
@@ -44,6 +43,7 @@ from agent.model.actions import (
     StampIdentity,
     StartEtcd,
     StopEtcd,
+    StopReason,
     UpdatePeerUrl,
     Wait,
     WriteClaim,
@@ -53,7 +53,17 @@ from agent.model.actions import (
 from agent.model.addresses import url_host
 from agent.model.certificates import IssuedCertificates
 from agent.model.cluster import Alarm, AlarmKind, Member, Membership, MemberStatus
-from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Identity, Stage, StartFailure, StartFailureKind
+from agent.model.disk import (
+    NEXT_STAGES,
+    Data,
+    Disk,
+    EtcdRunning,
+    EtcdStopped,
+    Identity,
+    Stage,
+    StartFailure,
+    StartFailureKind,
+)
 from agent.model.dns import RecordSet, RecordType
 from agent.model.fleet import Fleet, InstanceState, Transition
 from agent.model.generation import Claim, GenerationRecord, ReportedData
@@ -62,6 +72,7 @@ from agent.model.known import Unknown
 from agent.model.members import Damaged, DataInspection
 from agent.model.memory import Memory
 from agent.model.observation import Observation
+from agent.model.reasons import Blocker
 from agent.model.snapshot import Manifest, Rescued, SnapshotName
 from agent.model.spot import SpotAction, SpotNotice
 from agent.model.unlisted import NOTHING, Unlisted, described
@@ -153,9 +164,9 @@ def _check_cluster_action(action: ClusterAction, o: Observation, memory: Memory)
 
 def _check_local_action(action: LocalAction, o: Observation, memory: Memory) -> tuple[str, ...]:
     match action:
-        case StopEtcd(why="rescue"):
+        case StopEtcd(why=StopReason.RESCUE):
             return check_stop_for_rescue(o, memory)
-        case StopEtcd(why="leave"):
+        case StopEtcd(why=StopReason.LEAVE):
             return _check_stop_last_voter(o, memory)
         case StopEtcd() | Quarantine():
             return _check_stop_or_quarantine(action, o)
@@ -179,9 +190,9 @@ def _check_hold(action: Action, o: Observation, memory: Memory) -> tuple[str, ..
     """During a hold, allow only actions that observe, preserve or fence."""
     if isinstance(action, ALLOWED_ON_HOLD) or _preserves_state(action, o):
         return ()
-    hold = memory.hold if isinstance(o.hold, Unknown) else o.hold
-    listing = memory.fleet if isinstance(o.fleet, Unknown) else o.fleet
-    by_id = o.fleet.described if isinstance(o.fleet, Unlisted) else memory.described
+    hold = memory.bucket.hold if isinstance(o.hold, Unknown) else o.hold
+    listing = memory.ec2.fleet if isinstance(o.fleet, Unknown) else o.fleet
+    by_id = o.fleet.described if isinstance(o.fleet, Unlisted) else memory.ec2.described
     tagged = any(
         any(each.hold is not None for each in source.groups)
         or any(each.hold is not None for each in source.instances if each.id == o.me.instance)
@@ -192,7 +203,9 @@ def _check_hold(action: Action, o: Observation, memory: Memory) -> tuple[str, ..
         the_hold_state_is_known=not isinstance(hold, Unknown),
         the_cluster_is_not_on_hold=isinstance(hold, Unknown) or hold is None,
         no_hold_tag_is_set=not tagged,
-        tags_were_read_unless_terminating=any(each is not None for each in (listing, by_id, memory.terminating_since)),
+        tags_were_read_unless_terminating=any(
+            each is not None for each in (listing, by_id, memory.lifecycle.terminating_since)
+        ),
     )
 
 
@@ -203,7 +216,7 @@ def _preserves_state(action: Action, o: Observation) -> bool:
         case StampIdentity(identity=identity, ends=ends):
             return not ends and identity.stage in (Stage.MEMBER, Stage.FENCED)
         case StopEtcd(why=why):
-            return why == "fenced"
+            return why is StopReason.FENCED
         case BeginTask(task=task):
             return isinstance(task, RestoreTest) or (isinstance(task, TakeSnapshot) and task.rescued is None)
         case _:
@@ -229,7 +242,7 @@ def _check_remove_member(member: MemberId, o: Observation, memory: Memory) -> tu
     is_local = _instance_of(entry, memory) == o.me.instance or (entry.name == "" and o.me.peer_url in entry.peer_urls)
     lost_its_data = is_local and isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
     stopped = isinstance(o.process, EtcdStopped)
-    reboots = _is_replacing_root(o, memory) or (memory.own_lifecycle or "").startswith("ReplacingRootVolume")
+    reboots = _is_replacing_root(o, memory) or (memory.lifecycle.state or "").startswith("ReplacingRootVolume")
     stays = reboots and isinstance(o.disk, Disk) and not o.disk.on_root
     terminating = entry.name == o.me.instance and ((_is_terminating(o) and not stays) or _is_reclaimed(o))
     dead = _is_dead(entry, o, memory) or _cannot_run(entry, o, memory)
@@ -245,7 +258,7 @@ def _check_remove_member(member: MemberId, o: Observation, memory: Memory) -> tu
 
 def _instance_of(entry: Member, memory: Memory) -> InstanceId:
     """Return the member's name or, before its first start, the initial member that the record has at its peer URL."""
-    initial = {} if memory.head is None else memory.head.founders
+    initial = {} if memory.bucket.head is None else memory.bucket.head.founders
     return InstanceId(entry.name or next((each for each in initial if entry.peer_urls == (initial[each],)), ""))
 
 
@@ -264,7 +277,7 @@ def _is_dead(entry: Member, o: Observation, memory: Memory) -> bool:
         return False  # the member answers, or EC2 describes another account
     if name in states:
         return states[name] in (InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED)
-    aged = o.now - memory.seen_since.get(entry.id, o.now) >= timedelta(hours=1)
+    aged = o.now - memory.cluster.seen_since.get(entry.id, o.now) >= timedelta(hours=1)
     forgotten = name in long_unknown(o, memory) and aged
     return name in o.fleet.ended_by_group or forgotten
 
@@ -275,7 +288,7 @@ def _cannot_run(entry: Member, o: Observation, memory: Memory) -> bool:
         return False
     is_local = (o.disk.identity.member_id, o.disk.identity.cluster_id) == (entry.id, o.membership.cluster_id)
     silent = not isinstance(o.answers.of.get(entry.id), MemberStatus)
-    exits = memory.etcd_short_lives if _is_terminating(o) else memory.etcd_unexplained
+    exits = memory.etcd.quick_exits if _is_terminating(o) else memory.etcd.unexplained_exits
     terminating = _is_terminating(o)
     rolled_back = isinstance(o.process, EtcdStopped) and "is out of range [lastIndex(" in o.process.message
     bad_data = o.obstacle is None and (exits >= 8 or isinstance(o.survey, Damaged) or rolled_back)
@@ -333,14 +346,16 @@ def _check_target_change(action: RegisterTarget | DeregisterTarget, o: Observati
         return ("changing a target group needs a member list from a quorum",)
     me, local_id = o.me.instance, o.local.member_id if isinstance(o.local, MemberStatus) else None
     voters = [each for each in o.membership.members if not each.is_learner]
-    terminating = memory.terminating_since is not None
+    terminating = memory.lifecycle.terminating_since is not None
     if isinstance(action, RegisterTarget):
         votes = isinstance(o.local, MemberStatus) and not o.local.is_learner
         return failing(
             the_local_member_is_a_voter=votes and local_id in {each.id for each in voters},
             this_instance_is_not_terminating=not terminating,
         )
-    others = {target for each in memory.targets or () if each.arn == action.group for target in each.healthy} - {me}
+    others = {
+        target for each in memory.routing.targets or () if each.arn == action.group for target in each.healthy
+    } - {me}
     return failing(
         this_instance_is_terminating_or_not_a_voter=terminating
         or not any(each.name == me or each.id == local_id for each in voters),
@@ -409,7 +424,7 @@ def _may_be_a_copy(o: Observation, memory: Memory) -> bool:
     if identity is None or identity.instance == o.me.instance or not isinstance(o.process, EtcdStopped):
         return False
     answering = [each.member_id for each in o.answers.of.values() if isinstance(each, MemberStatus)]
-    fleet = described(o.fleet) or memory.known_fleet or NOTHING
+    fleet = described(o.fleet) or memory.ec2.known_fleet or NOTHING
     ended = {each.id for each in fleet.instances if each.state is InstanceState.TERMINATED} | long_unknown(o, memory)
     ended |= fleet.ended_by_group if isinstance(fleet, Fleet) else set()
     filed = () if isinstance(o.reports, Unknown) else o.reports
@@ -467,7 +482,7 @@ def _check_reboot(o: Observation, memory: Memory) -> tuple[str, ...]:
 
 
 def _is_replacing_root(o: Observation, memory: Memory) -> bool:
-    seen = o.fleet if isinstance(o.fleet, Fleet) else memory.fleet or memory.described
+    seen = o.fleet if isinstance(o.fleet, Fleet) else memory.ec2.fleet or memory.ec2.described
     return seen is not None and (seen.lifecycle_of(o.me.instance) or "").startswith("ReplacingRootVolume")
 
 
@@ -538,7 +553,7 @@ def _is_reclaimed_soon(o: Observation, memory: Memory) -> bool:
     """Return whether at most a minute is left: by the notice's time, or because the two-minute notice is 60 s old."""
     if not isinstance(o.spot, SpotNotice) or not _is_reclaimed(o):
         return False
-    minute, first_seen = timedelta(minutes=1), memory.spot_since or o.now
+    minute, first_seen = timedelta(minutes=1), memory.lifecycle.spot_since or o.now
     return o.spot.at - o.wall <= minute or o.now - first_seen >= minute
 
 
@@ -561,9 +576,9 @@ def _check_stamp_identity(action: StampIdentity, o: Observation, memory: Memory)
     same_identity = before is not None and (identity.nonce, identity.generation) == (before.nonce, before.generation)
     return failing(
         existing_data_keeps_its_identity=same_identity or o.disk.data is not Data.PRESENT,
-        no_fenced_identity_is_reused=before is None or before.stage is not Stage.FENCED,
-        the_generation_is_the_newest_or_unchanged=memory.head is None
-        or identity.generation == memory.head.generation
+        this_stage_may_follow_the_current_one=identity.stage in NEXT_STAGES[None if before is None else before.stage],
+        the_generation_is_the_newest_or_unchanged=memory.bucket.head is None
+        or identity.generation == memory.bucket.head.generation
         or (before is not None and before.generation == identity.generation),
     )
 
@@ -581,7 +596,7 @@ def _check_fence(before: Identity | None, o: Observation, memory: Memory) -> tup
         learner = stopped and bool(entries) and all(each.is_learner for each in entries)
         answers = any(isinstance(o.answers.of.get(each.id), MemberStatus) for each in entries)
         copy = stopped and (answers or _is_terminating(o) or _is_reclaimed(o)) and before.instance != o.me.instance
-    left = stopped and before.member_id in memory.removed and (_is_terminating(o) or _is_reclaimed(o))
+    left = stopped and before.member_id in memory.cluster.removed and (_is_terminating(o) or _is_reclaimed(o))
     return failing(a_newer_generation_or_a_quorum_has_replaced_this_member=newer or absent or learner or left or copy)
 
 
@@ -597,7 +612,7 @@ def _check_fence_before_termination(o: Observation) -> tuple[str, ...]:
 def _is_left_without_leader(o: Observation, memory: Memory) -> bool:
     """Return whether the local etcd is no voter with a leader, although the member list is unchanged for 30 s."""
     leader = o.local.leader if isinstance(o.local, MemberStatus) and not o.local.is_learner else None
-    return leader is None and o.now - (memory.members_since or o.now) >= timedelta(seconds=30)
+    return leader is None and o.now - (memory.cluster.members_since or o.now) >= timedelta(seconds=30)
 
 
 def _check_start_new(o: Observation) -> tuple[str, ...]:
@@ -663,7 +678,7 @@ def _check_compact(revision: int, o: Observation, memory: Memory) -> tuple[str, 
     """Compact only a full database, and only to a revision that a snapshot and every member have."""
     members = o.membership.members if isinstance(o.membership, Membership) else ()
     statuses = [found for each in members if isinstance(found := o.answers.of.get(each.id), MemberStatus)]
-    sound = [each.name.revision for each in memory.snapshots or () if each.usable]
+    sound = [each.name.revision for each in memory.snapshots.listed or () if each.usable]
     return failing(
         every_member_has_this_revision=len(statuses) == len(members) > 0
         and all(each.revision >= revision for each in statuses),
@@ -676,7 +691,7 @@ def _check_compact(revision: int, o: Observation, memory: Memory) -> tuple[str, 
 def _check_disarm(alarm: Alarm, o: Observation, memory: Memory) -> tuple[str, ...]:
     gone = isinstance(o.membership, Membership) and _entry(alarm.member, o) is None
     return failing(
-        the_alarmed_member_is_gone_or_space_was_freed=gone or memory.compacted is not None,
+        the_alarmed_member_is_gone_or_space_was_freed=gone or memory.attempts.compacted_revision is not None,
         no_corruption_alarm_is_involved=alarm.kind is not AlarmKind.CORRUPT,
     )
 

@@ -43,15 +43,15 @@ def long_unknown(o: Observation, memory: Memory) -> set[InstanceId]:
 
 
 def _unknown_for_five_minutes(names: Iterable[InstanceId], o: Observation, memory: Memory) -> set[InstanceId]:
-    ages = [(o.now - at) / timedelta(minutes=1) for at in memory.listed_at]
+    ages = [(o.now - at) / timedelta(minutes=1) for at in memory.ec2.listed_at]
     answered = all(any(minute <= age <= minute + 1 for age in ages) for minute in range(5))
     unknown = names if answered else ()
-    return {name for name in unknown if o.now - memory.ended_since.get(name, o.now) >= timedelta(minutes=5)}
+    return {name for name in unknown if o.now - memory.ec2.ended_since.get(name, o.now) >= timedelta(minutes=5)}
 
 
 def _missing_from_listing(fleet: Fleet, o: Observation, memory: Memory) -> set[InstanceId]:
     """Return the expected instances that the listing lacks, until EC2 has not known them for five minutes."""
-    earlier = {name for name, each in memory.expected.items() if each.standing is not Standing.RULED_OUT}
+    earlier = {name for name, each in memory.recovery.expected.items() if each.standing is not Standing.RULED_OUT}
     grouped = {name for name, state in fleet.undescribed if not state.startswith("Warmed:")}
     lacking = (earlier | grouped) - {each.id for each in fleet.instances}
     return lacking - _unknown_for_five_minutes(lacking, o, memory)
@@ -70,13 +70,13 @@ def check_create_generation(record: GenerationRecord, o: Observation, memory: Me
 
 
 def _check_first(record: GenerationRecord, o: Observation, memory: Memory) -> tuple[str, ...]:
-    fleet = memory.fleet if isinstance(o.fleet, Unknown) else o.fleet
+    fleet = memory.ec2.fleet if isinstance(o.fleet, Unknown) else o.fleet
     assert not isinstance(o.reports, Unknown)
     return failing(
         there_is_no_generation=record.generation == 1 and record.seed is None,
         there_are_no_snapshots=o.snapshots == (),
         the_desired_capacity_is_known=fleet is None or not any(each.uncounted for each in fleet.agent_groups),
-        ec2_lists_the_whole_fleet=not isinstance(o.fleet, Unlisted) and memory.described is None,
+        ec2_lists_the_whole_fleet=not isinstance(o.fleet, Unlisted) and memory.ec2.described is None,
         the_listing_is_complete=fleet is None or not _missing_from_listing(fleet, o, memory),
         no_instance_reports_data=not any(_holds_data(each, fleet) for each in o.reports),
         no_etcd_runs_in_the_fleet=o.listening == frozenset(),

@@ -10,7 +10,6 @@ from agent.model.actions import (
     AddLearner,
     AlertOperator,
     BeginTask,
-    Blocker,
     Decision,
     FileReport,
     HeartbeatHook,
@@ -22,6 +21,7 @@ from agent.model.actions import (
     Wait,
 )
 from agent.model.names import external_name
+from agent.model.reasons import Blocker
 from agent.model.round import Round
 from agent.model.work import Task, TaskEnded
 from agent.telemetry import describe

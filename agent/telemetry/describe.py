@@ -100,7 +100,7 @@ def hazards(seen: AwsSettings | Unknown) -> dict[str, Any]:
 
 def round_status(round_: Round, proof: Lost | NotProven | None) -> dict[str, Any]:
     """Return a round's observation, decision, safety checks and outcome. Without a quorum, add the recovery state."""
-    since = round_.observation.dated(round_.memory.no_quorum_since)
+    since = round_.observation.dated(round_.memory.cluster.no_quorum_since)
     recovery = {} if proof is None else {"recovery": {"since": plain(since), **verdict(proof)}}
     return {
         "instance": round_.observation.me.instance,

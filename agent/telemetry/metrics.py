@@ -22,10 +22,10 @@ from prometheus_client import (
 )
 from prometheus_client.exposition import CONTENT_TYPE_LATEST, generate_latest
 
-from agent.model.actions import Reason
 from agent.model.containment import OnException, Where, attempt, reraise
 from agent.model.hazards import Hazard
 from agent.model.names import external_name
+from agent.model.reasons import Reason
 from agent.model.snapshot import RestoreTestResult
 from agent.model.spot import SpotAction
 from agent.model.versions import ADVICE

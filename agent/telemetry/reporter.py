@@ -22,9 +22,9 @@ from agent.model.generation import GenerationRecord, fresh_reports
 from agent.model.hazards import AwsSettings, HazardFinding, by_reason, found, unread, verdicts
 from agent.model.hold import Hold
 from agent.model.known import NOT_ASKED, Unknown
-from agent.model.memory import Memory, is_settled
+from agent.model.memory import Memory
 from agent.model.names import external_name
-from agent.model.observation import Observation
+from agent.model.observation import Observation, is_settled
 from agent.model.policy import Policy
 from agent.model.round import Round
 from agent.model.snapshot import ListedSnapshot, RestoreTestRecord
@@ -73,7 +73,7 @@ class Reporter:
         self._last, self._round_error = round_, ""
         o, memory = round_.observation, round_.memory
         steps: tuple[Callable[[], None], ...] = (
-            lambda: self._outages.log_changes(o, memory.etcd_running_since),
+            lambda: self._outages.log_changes(o, memory.etcd.running_since),
             lambda: self._report_hold(current_hold(o, memory)),
             lambda: self._report_version(o.etcd_version),
             lambda: self._decisions.log_round(round_),
@@ -116,7 +116,7 @@ class Reporter:
 
     def groups(self) -> tuple[Group, ...] | None:
         """Return the fleet's Auto Scaling groups, or None if the fleet has not been read yet."""
-        fleet = None if self._last is None else self._last.memory.fleet
+        fleet = None if self._last is None else self._last.memory.ec2.fleet
         return None if fleet is None else fleet.groups
 
     def looked(self, seen: AwsSettings | Unknown) -> None:
@@ -172,8 +172,8 @@ class Reporter:
         """
         o, proof, before = round_.observation, judge(round_, self._policy), self._proof
         answered = isinstance(o.membership, Membership)
-        if answered or proof is not None or self._head != round_.memory.head:
-            self._proof, self._head = proof, round_.memory.head
+        if answered or proof is not None or self._head != round_.memory.bucket.head:
+            self._proof, self._head = proof, round_.memory.bucket.head
         if proof is not None:
             self._log_recovery(proof, before, round_)
         known = answered or self._proof is not None
@@ -192,7 +192,7 @@ class Reporter:
             if not isinstance(before, Lost) and self._repeats.is_first((Lost, generation), now, LONG_GAP, times=2):
                 log.warning("the generation is proven lost", extra=facts(blockers=[]))
             return
-        since = round_.memory.no_quorum_since or now
+        since = round_.memory.cluster.no_quorum_since or now
         if now - since < self._policy.leaderless_grace:
             return
         if self._repeats.is_first((NotProven, generation, since), now, LONG_GAP):
@@ -257,18 +257,22 @@ class Reporter:
         self._metrics.set_certificates(
             until=None if issued is None else issued.expires_at.timestamp(),
             authority_until=None if issued is None else issued.authority_expires_at.timestamp(),
-            reload_due=None if issued is None else memory.must_reload,
+            reload_due=None if issued is None else memory.etcd.must_reload,
         )
 
     def _count_snapshots(self, o: Observation, memory: Memory) -> None:
         """Set the snapshot gauges from the remembered listing. Restore test gauges stand until the next read."""
-        self._metrics.set_cause(None if memory.head is None else memory.head.cause.kind)
-        if memory.snapshots is not None and memory.snapshots_read_at is not None:
-            newest = None if memory.head is None else newest_snapshot(memory.head, memory.snapshots)
-            read_at = memory.snapshots_read_at + o.clock_step
-            self._metrics.set_snapshots(newest=_newest(newest, read_at), states=_snapshot_states(memory.snapshots))
+        self._metrics.set_cause(None if memory.bucket.head is None else memory.bucket.head.cause.kind)
+        if memory.snapshots.listed is not None and memory.snapshots.read_at is not None:
+            newest = (
+                None if memory.bucket.head is None else newest_snapshot(memory.bucket.head, memory.snapshots.listed)
+            )
+            read_at = memory.snapshots.read_at + o.clock_step
+            self._metrics.set_snapshots(
+                newest=_newest(newest, read_at), states=_snapshot_states(memory.snapshots.listed)
+            )
         # A member that is cut off sees no writes, and a learner's agent lists no snapshots.
-        self._metrics.set_behind_since(_timestamp(o.dated(memory.behind_since)) if is_settled(o) else None)
+        self._metrics.set_behind_since(_timestamp(o.dated(memory.snapshots.behind_since)) if is_settled(o) else None)
         if o.last_drill is None:
             self._metrics.set_restore_test(at=0, seconds=None, result=None)
         elif isinstance(o.last_drill, RestoreTestRecord):

@@ -38,6 +38,6 @@ def _running_notes(local: MemberStatus, round_: Round) -> Iterator[str]:
 
 
 def _snapshot_notes(version: str, round_: Round) -> Iterator[str]:
-    manifest = round_.memory.manifest
+    manifest = round_.memory.snapshots.manifest
     if manifest is not None and is_newer_minor(manifest.etcd_version, version):
         yield f"a lost quorum needs etcd {manifest.etcd_version}: that version took the newest snapshot"

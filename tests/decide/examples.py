@@ -30,13 +30,15 @@ from agent.model.generation import (
 from agent.model.ids import ClientUrl, ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.members import Damaged, DataInspection, LogPosition, MemberEntry
-from agent.model.memory import Memory, Progress
+from agent.model.memory import Memory
+from agent.model.memory.cluster import Progress
 from agent.model.observation import BucketSound, Me, Observation
 from agent.model.policy import Policy
 from agent.model.snapshot import ListedSnapshot, Manifest, Origin, Rescued, SnapshotName
 from agent.model.spot import SpotAction, SpotNotice
 from agent.model.work import FetchSource, TaskEnded
 from agent.safety.checks import failed_checks, rejected
+from tests.memories import memory_with
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
 A, B, C, D, E = (InstanceId(f"i-{letter}") for letter in "abcde")
@@ -67,7 +69,7 @@ class Example:
         return replace(self, o=replace(self.o, **changes))
 
     def remembering(self, **changes: Any) -> Example:
-        return replace(self, memory=replace(self.memory, **changes))
+        return replace(self, memory=memory_with(self.memory, **changes))
 
     @property
     def values(self) -> tuple[Observation, Memory, Policy]:
@@ -305,14 +307,14 @@ def a_healthy_three(seen_by: InstanceId = A) -> Example:
         claim=NOT_ASKED,
         lifecycle_target="InService",
     )
-    memory = Memory(
+    memory = memory_with(
         hold=None,  # that is what the bucket said when it was last asked
         head=record(A, B, C),
         formed=formed(A, B, C),
         fleet=listed,
         fleet_read_at=NOW,
         groups_read_at=NOW,
-        bucket=BucketSound(),
+        bucket_verdict=BucketSound(),
         membership=members,
         members_since=LONG_AGO,
         seen_since=dict.fromkeys((MEMBERS[A], MEMBERS[B], MEMBERS[C]), LONG_AGO),
@@ -321,7 +323,7 @@ def a_healthy_three(seen_by: InstanceId = A) -> Example:
         snapshots=(a_snapshot(),),
         snapshots_read_at=NOW,
         manifest=manifest(),
-        last_drill_at=LONG_AGO,
+        restore_test_at=LONG_AGO,
     )
     return Example(o, memory)
 
@@ -370,10 +372,10 @@ def a_broken_member(name: InstanceId = B, lives: int = 2, damaged: bool = True) 
             obstacle=None,
         )
         .remembering(
-            etcd_short_lives=lives,
-            etcd_unexplained=lives,
+            quick_exits=lives,
+            unexplained_exits=lives,
             etcd_version="3.5.30",
-            etcd_ended_at=NOW - timedelta(seconds=1),
+            etcd_exited_at=NOW - timedelta(seconds=1),
         )
     )
 
@@ -455,8 +457,13 @@ def before_the_first_generation(name: InstanceId = A, *reported: InstanceId) -> 
         snapshots=(),
         lifecycle_target="InService",
     )
-    memory = Memory(
-        fleet=listed, fleet_read_at=NOW, groups_read_at=NOW, bucket=BucketSound(), assembling_since=NOW, hold=None
+    memory = memory_with(
+        fleet=listed,
+        fleet_read_at=NOW,
+        groups_read_at=NOW,
+        bucket_verdict=BucketSound(),
+        no_generation_since=NOW,
+        hold=None,
     )
     return Example(o, memory)
 
@@ -466,7 +473,7 @@ def a_founder(name: InstanceId = A) -> Example:
     example = before_the_first_generation(name)
     return example.seeing(
         head=record(A, B, C), formed=None, claim=None, reports=NOT_ASKED, snapshots=NOT_ASKED
-    ).remembering(head=record(A, B, C), assembling_since=None)
+    ).remembering(head=record(A, B, C), no_generation_since=None)
 
 
 def a_prepared_founder(name: InstanceId = A) -> Example:

@@ -11,10 +11,11 @@ import pytest
 from agent.decide.agentless import agentless_groups_in, with_agentless_groups
 from agent.decide.forming.first_generation import record_of
 from agent.decide.recovery.loss import NotProven, judge_loss
-from agent.model.actions import Blocker, CreateGeneration, Wait
+from agent.model.actions import CreateGeneration, Wait
 from agent.model.fleet import Fleet, Group, InstanceState
 from agent.model.generation import Cause
 from agent.model.ids import GenerationNumber
+from agent.model.reasons import Blocker
 from tests.decide.examples import (
     LONG_AGO,
     NOW,
@@ -50,7 +51,7 @@ def wanted(example: Example) -> int:
 
 
 def after_the_grace(*reported: Any) -> Example:
-    return before_the_first_generation(A, *reported).remembering(assembling_since=LONG_AGO)
+    return before_the_first_generation(A, *reported).remembering(no_generation_since=LONG_AGO)
 
 
 def noting(example: Example, *groups: str) -> Example:
@@ -69,7 +70,7 @@ def test_silent_instances_of_a_group_with_an_agent_are_waited_for() -> None:
 
 
 COUNTS = {
-    "the grace is not over": beside(after_the_grace().remembering(assembling_since=NOW)),
+    "the grace is not over": beside(after_the_grace().remembering(no_generation_since=NOW)),
     "its instances are new": beside(after_the_grace(), launched_at=NOW),
     "its instances are stopped": beside(after_the_grace(), state=InstanceState.STOPPED),
     "one reported long ago": beside(after_the_grace().seeing(reports=(filed(D, age_seconds=9999),)), id=D),

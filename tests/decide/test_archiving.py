@@ -12,11 +12,12 @@ from agent.decide import Reads, facts_to_read
 from agent.decide.recovery import archiving
 from agent.decide.recovery.manual import FromSnapshot, FromSurvivor, RecoveryPlan, Source, plan_recovery
 from agent.decide.recovery.report import RecoveryReport
-from agent.model.actions import AlertOperator, BeginTask, Blocker, NoAction, Reason, Wait
+from agent.model.actions import AlertOperator, BeginTask, NoAction, Wait
 from agent.model.archived import Archived
 from agent.model.disk import Data, Disk
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown, UnknownReason
+from agent.model.reasons import Blocker, Reason
 from agent.model.snapshot import ListedSnapshot
 from agent.model.work import FetchSource, RestoreTest, TakeSnapshot, TaskEnded, TaskRunning
 from tests.decide.examples import (
@@ -38,6 +39,7 @@ from tests.decide.examples import (
     with_nobody_left,
 )
 from tests.decide.test_case import case_of
+from tests.memories import memory_with
 
 NEWEST, OLDER = snapshot_name(), snapshot_name(700, minutes_ago=64)
 REFUSED = Unknown(UnknownReason.OURS, "s3:GetObject on s3://acme/x.json: InvalidObjectState")
@@ -135,7 +137,7 @@ def test_an_initial_member_names_the_command_for_a_seed_that_was_archived_again(
 
 def test_it_lists_the_snapshots_now_and_then_until_it_has_restored_one() -> None:
     def asks(example: Example, seconds: float) -> bool:
-        memory = replace(example.memory, asked_at={"snapshots": NOW - timedelta(seconds=seconds)})
+        memory = memory_with(example.memory, asked_at={"snapshots": NOW - timedelta(seconds=seconds)})
         return Reads.SNAPSHOTS in facts_to_read(example.o, memory, example.policy)
 
     restores, serves = late(a_snapshot()), a_founder_with_its_claim()
@@ -152,7 +154,7 @@ def serving(newest: ListedSnapshot) -> Example:
     """Nothing was written since the newest snapshot."""
     made = manifest(newest.name, raft_index=1000)
     example = a_healthy_three(B).seeing(snapshots=(newest,), manifest=made, last_drill=None)
-    remembered = {"snapshots": (newest,), "snapshots_read_at": NOW, "manifest": made, "last_drill_at": None}
+    remembered = {"snapshots": (newest,), "snapshots_read_at": NOW, "manifest": made, "restore_test_at": None}
     return example.remembering(**remembered, serving_since=LONG_AGO)
 
 

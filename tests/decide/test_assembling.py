@@ -8,11 +8,12 @@ from datetime import timedelta
 import pytest
 
 from agent.loop.rounds import pause_after
-from agent.model.actions import AlertOperator, Blocker, CreateGeneration, FileReport, Outcome, Reason, Result, Wait
+from agent.model.actions import AlertOperator, CreateGeneration, FileReport, Outcome, Result, Wait
 from agent.model.disk import Data, Disk
 from agent.model.fleet import InstanceState
 from agent.model.generation import FIRST_GENERATION
 from agent.model.known import NOT_ASKED
+from agent.model.reasons import Blocker, Reason
 from tests.decide.examples import (
     NONCE,
     NOW,
@@ -74,12 +75,12 @@ def test_one_is_missing_so_the_others_wait_and_name_it() -> None:
 
 
 def test_after_the_grace_a_majority_founds() -> None:
-    example = before_the_first_generation(A, A, B).remembering(assembling_since=GRACE_OVER)
+    example = before_the_first_generation(A, A, B).remembering(no_generation_since=GRACE_OVER)
     assert founders_of(example) == [A, B]
 
 
 def test_even_after_the_grace_a_minority_waits() -> None:
-    example = before_the_first_generation(A, A).remembering(assembling_since=GRACE_OVER)
+    example = before_the_first_generation(A, A).remembering(no_generation_since=GRACE_OVER)
     assert waiting_for(example) is Blocker.REPORTS
 
 
@@ -166,7 +167,7 @@ class TestAnEtcdThatRunsInTheFleet:
 
     def test_keeps_everybody_from_founding(self) -> None:
         example = before_the_first_generation(A).seeing(listening=frozenset({D}))
-        example = example.remembering(heard_elsewhere={D: NOW})
+        example = example.remembering(listening_at={D: NOW})
         action = example.action
         assert isinstance(action, AlertOperator)
         assert action.reason is Reason.CLUSTER_ELSEWHERE
@@ -174,8 +175,8 @@ class TestAnEtcdThatRunsInTheFleet:
 
     def test_may_be_slow_for_a_moment(self) -> None:
         silent = before_the_first_generation(A)
-        assert isinstance(silent.remembering(heard_elsewhere={D: NOW - timedelta(minutes=1)}).action, AlertOperator)
-        assert founders_of(silent.remembering(heard_elsewhere={D: GRACE_OVER})) == [A, B, C]
+        assert isinstance(silent.remembering(listening_at={D: NOW - timedelta(minutes=1)}).action, AlertOperator)
+        assert founders_of(silent.remembering(listening_at={D: GRACE_OVER})) == [A, B, C]
 
 
 @pytest.mark.parametrize("unread", ["reports", "snapshots", "fleet", "bucket", "listening"])

@@ -43,6 +43,7 @@ from tests.decide.examples import (
     the_next,
     voter,
 )
+from tests.memories import memory_with
 
 EVERYTHING = tuple(Reads)
 
@@ -50,7 +51,7 @@ EVERYTHING = tuple(Reads)
 def asked(example: Example, seconds_ago: float | None = 0.0) -> frozenset[Reads]:
     """What is asked where all of it was asked so many seconds ago (None: never); IMDS is always asked, and near."""
     at = {} if seconds_ago is None else dict.fromkeys(map(str, EVERYTHING), NOW - timedelta(seconds=seconds_ago))
-    return facts_to_read(example.o, replace(example.memory, asked_at=at), example.policy) - {
+    return facts_to_read(example.o, memory_with(example.memory, asked_at=at), example.policy) - {
         Reads.LIFECYCLE,
         Reads.REBALANCE,
     }
@@ -59,7 +60,7 @@ def asked(example: Example, seconds_ago: float | None = 0.0) -> frozenset[Reads]
 def test_an_instance_asks_every_few_seconds_whether_it_is_leaving_and_without_data_in_every_round() -> None:
     for example, every in ((a_healthy_three(seen_by=B), 3), (a_newcomer(), 0.25)):
         for seconds, due in ((every - 0.1, False), (every, True)):
-            memory = replace(example.memory, asked_at={Reads.LIFECYCLE: NOW - timedelta(seconds=seconds)})
+            memory = memory_with(example.memory, asked_at={Reads.LIFECYCLE: NOW - timedelta(seconds=seconds)})
             assert (Reads.LIFECYCLE in facts_to_read(example.o, memory, example.policy)) is due
 
 
@@ -75,7 +76,7 @@ def test_a_follower_looks_at_the_fleet_once_lest_its_launching_hook_waits() -> N
 
 
 def test_while_its_group_launches_it_it_looks_whether_the_hook_waits_by_now() -> None:
-    assert asked(a_healthy_three(seen_by=B).remembering(arriving_since=NOW), 15) == {Reads.FLEET}
+    assert asked(a_healthy_three(seen_by=B).remembering(launching_since=NOW), 15) == {Reads.FLEET}
 
 
 def test_a_healthy_follower_looks_for_a_newer_generation_every_five_minutes_and_for_nothing_else() -> None:
@@ -104,20 +105,20 @@ def test_and_less_often_the_longer_it_is_silent() -> None:
 
 def test_at_first_everything_is_asked_that_is_not_at_hand() -> None:
     """But for the others, while our own etcd lists them."""
-    first = a_healthy_three().remembering(bucket=None, head=None, snapshots=None, hold=NOT_ASKED)
+    first = a_healthy_three().remembering(bucket_verdict=None, head=None, snapshots=None, hold=NOT_ASKED)
     assert asked(first, None) == {Reads.HEAD, Reads.BUCKET, Reads.FLEET, Reads.SNAPSHOTS, Reads.HOLD, Reads.FOREIGN}
 
 
 def test_whether_an_etcd_runs_in_the_fleet_is_looked_at_only_before_the_first_generation() -> None:
     assembling = before_the_first_generation()
     assert Reads.LISTENING in asked(assembling, 0)
-    assert Reads.LISTENING not in asked(assembling.remembering(assembling_since=None), None)
+    assert Reads.LISTENING not in asked(assembling.remembering(no_generation_since=None), None)
     assert Reads.LISTENING not in asked(assembling.seeing(disk=Disk(identity(A), Data.PRESENT)), 0)
 
 
 def test_a_bucket_that_was_judged_is_not_judged_again() -> None:
     assert Reads.BUCKET not in asked(a_newcomer(), None)
-    assert Reads.BUCKET in asked(a_newcomer().remembering(bucket=None), 5)
+    assert Reads.BUCKET in asked(a_newcomer().remembering(bucket_verdict=None), 5)
 
 
 def test_an_empty_disk_asks_for_everything_it_joins_by() -> None:
@@ -134,7 +135,7 @@ def test_unless_it_moved_or_keeps_ending_or_cannot_tell(why: str) -> None:
     """An etcd that was removed while everybody else moved finds the others only through EC2."""
     example = {
         "moved": a_moved_member(),
-        "ends early": a_stopped_member().remembering(etcd_short_lives=1),
+        "ends early": a_stopped_member().remembering(quick_exits=1),
         "learns": a_learner().seeing(membership=NOT_ASKED),
         "unread": a_stopped_member().seeing(disk=TIMEOUT),
         "unsigned": a_stopped_member().seeing(disk=Disk(None, Data.EMPTY)),
@@ -211,7 +212,7 @@ class TestSnapshots:
             snapshots_read_at=NOW - timedelta(minutes=read),
             manifest=manifest(name, raft_index=index),
             behind_since=LONG_AGO,
-            last_drill_at=NOW,
+            restore_test_at=NOW,
         )
 
     @pytest.mark.parametrize(("seen_by", "minutes"), [(B, 5), (C, 7.5), (A, 10)])
@@ -238,8 +239,12 @@ class TestSnapshots:
 
     @pytest.mark.parametrize("seen_by", [A, B, C])
     def test_without_any_all_voters_look_until_there_is_one(self, seen_by: InstanceId) -> None:
-        none = a_healthy_three(seen_by).remembering(snapshots=(), last_drill_at=NOW)
-        for example in (none, none.remembering(snapshots=None, snapshots_read_at=None), none.remembering(head=None)):
+        none = a_healthy_three(seen_by).remembering(snapshots=(), restore_test_at=NOW)
+        for example in (
+            none,
+            none.remembering(snapshots=None, snapshots_read_at=None),
+            none.remembering(head=None),
+        ):
             assert Reads.SNAPSHOTS in asked(example, 5)
             assert Reads.SNAPSHOTS not in asked(example, 4)
 
@@ -267,35 +272,35 @@ class TestSnapshots:
 
 
 class TestDrills:
-    due = TestSnapshots.listed(4).remembering(last_drill_at=None)
+    due = TestSnapshots.listed(4).remembering(restore_test_at=None)
 
     def test_where_one_is_due_the_first_asks_when_the_last_was(self) -> None:
-        for example in (self.due, self.due.remembering(last_drill_at=NOW - timedelta(days=1))):
+        for example in (self.due, self.due.remembering(restore_test_at=NOW - timedelta(days=1))):
             assert asked(example, 5) == {Reads.DRILL}
             assert asked(example, 4) == frozenset()
 
     def test_and_then_not_for_a_day(self) -> None:
         """It asked every five seconds for ever once it had done one, in an idle cluster."""
         done = TaskEnded(RestoreTest(snapshot_name()), LONG_AGO, NOW - timedelta(minutes=1))
-        lately = self.due.remembering(last_drill_at=NOW - timedelta(hours=23)).seeing(work=done)
+        lately = self.due.remembering(restore_test_at=NOW - timedelta(hours=23)).seeing(work=done)
         assert Reads.DRILL not in asked(lately.remembering(snapshots_read_at=NOW), 9999)
 
     def test_nor_while_the_next_try_is_hours_away(self) -> None:
-        failed = self.due.remembering(drill_failed_at=NOW - RESTORE_TEST_RETRY + timedelta(seconds=1))
+        failed = self.due.remembering(restore_test_failed_at=NOW - RESTORE_TEST_RETRY + timedelta(seconds=1))
         assert Reads.DRILL not in asked(failed, 9999)
-        assert Reads.DRILL in asked(failed.remembering(drill_failed_at=NOW - RESTORE_TEST_RETRY), 5)
+        assert Reads.DRILL in asked(failed.remembering(restore_test_failed_at=NOW - RESTORE_TEST_RETRY), 5)
 
     @pytest.mark.parametrize("seen_by", [B, C])
     def test_but_whoever_told_of_one_that_failed_looks_for_a_better_one(self, seen_by: InstanceId) -> None:
         """An operator's own drill ends the alert in minutes, and so does another agent's."""
-        in_doubt = TestSnapshots.listed(4, seen_by).remembering(drill_in_doubt=True)
+        in_doubt = TestSnapshots.listed(4, seen_by).remembering(restore_test_in_doubt=True)
         assert Reads.DRILL not in asked(in_doubt, 299)
         assert Reads.DRILL in asked(in_doubt, 300)
 
     def test_nobody_else_asks_and_nobody_without_need(self) -> None:
         unwanted = replace(self.due, policy=replace(self.due.policy, drill_interval=timedelta(0)))
         for example in (
-            TestSnapshots.listed(4, C).remembering(last_drill_at=None),
+            TestSnapshots.listed(4, C).remembering(restore_test_at=None),
             self.due.remembering(snapshots=()),
             self.due.seeing(work=TaskRunning(RestoreTest(snapshot_name()), NOW)),
             self.due.seeing(local=TIMEOUT),

@@ -13,7 +13,6 @@ from agent.model.fleet import Fleet, InstanceState
 from agent.model.generation import Exclusion, LeaderView, Report
 from agent.model.ids import InstanceId
 from agent.model.location import Location
-from agent.model.memory import Memory
 from agent.model.policy import Policy
 from tests.decide.examples import (
     NOW,
@@ -40,6 +39,7 @@ from tests.decide.examples import (
     status,
     voter,
 )
+from tests.memories import memory_with
 
 STOPPED, TERMINATED = InstanceState.STOPPED, InstanceState.TERMINATED
 
@@ -51,10 +51,10 @@ def case_of(example: Example, **changes: Any) -> RecoveryReport:
     assert isinstance(o.reports, tuple)
     assert isinstance(o.snapshots, tuple)
     assert isinstance(o.exclusions, tuple)
-    head = example.memory.head
+    head = example.memory.bucket.head
     found = RecoveryReport(
         o=replace(o, head=head),
-        memory=Memory(head=head, formed=example.memory.formed),
+        memory=memory_with(head=head, formed=example.memory.bucket.formed),
         policy=Policy(cluster="prod"),
         head=head,
         fleet=o.fleet,
@@ -154,7 +154,7 @@ def test_the_examples_are_what_they_say() -> None:
     """What the tests of by_hand stand on."""
     case = case_of(a_lost_three(A), listed=(a_snapshot(),))
     assert case.head == record(A, B, C)
-    assert case.memory.formed == formed(A, B, C)
+    assert case.memory.bucket.formed == formed(A, B, C)
     assert case.o.manifest == manifest()
     assert case.fleet.find(B) == instance(B, TERMINATED)
 

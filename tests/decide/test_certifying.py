@@ -14,13 +14,11 @@ from agent.decide.upkeep.certificates import HEALTHY_FOR
 from agent.model.actions import (
     Action,
     AlertOperator,
-    Blocker,
     CreateAuthority,
     Decision,
     IssueCertificates,
     NoAction,
     Outcome,
-    Reason,
     ReloadEtcd,
     Result,
     StartEtcd,
@@ -32,6 +30,7 @@ from agent.model.hold import Hold
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory, remember, remember_result
+from agent.model.reasons import Blocker, Reason
 from agent.model.work import RestoreTest, TaskRunning
 from tests.decide.examples import (
     IPS,
@@ -62,6 +61,7 @@ from tests.decide.examples import (
     status,
     voter,
 )
+from tests.memories import memory_with
 
 OLD, BOTH, NEW = Authorities((1,), 1), Authorities((1, 2), 1), Authorities((2,), 2)
 DAY = timedelta(days=1)
@@ -239,7 +239,7 @@ def test_a_member_that_moved_gets_its_certificates_first() -> None:
 def rotating(name: InstanceId, **trusting: int | tuple[int, ...]) -> Example:
     """Authority 2 is trusted, too, and every agent has been issued that; these are what the etcds trust."""
     example = certified(a_healthy_three(name), issued=issued(name, BOTH), authorities=BOTH, trusting=trusts(**trusting))
-    return example.remembering(whole_since=NOW - HEALTHY_FOR, must_reload=True)
+    return example.remembering(all_answer_since=NOW - HEALTHY_FOR, must_reload=True)
 
 
 def reloads(example: Example) -> bool:
@@ -291,7 +291,7 @@ def test_a_hot_spare_has_its_turn_too() -> None:
         answers=answers(*names),
         trusting={MEMBERS[each]: frozenset((1,) if each == D else (1, 2)) for each in names},
     )
-    assert reloads(spare.remembering(whole_since=NOW - HEALTHY_FOR, must_reload=True))
+    assert reloads(spare.remembering(all_answer_since=NOW - HEALTHY_FOR, must_reload=True))
 
 
 def test_nobody_reloads_beside_a_member_that_is_behind_or_leaderless() -> None:
@@ -302,7 +302,7 @@ def test_nobody_reloads_beside_a_member_that_is_behind_or_leaderless() -> None:
 
 def test_all_is_well_for_a_while_before_the_next_one_goes() -> None:
     for since in (None, NOW, NOW - HEALTHY_FOR + timedelta(seconds=1)):
-        assert not reloads(rotating(B, a=1, b=1, c=1).remembering(whole_since=since))
+        assert not reloads(rotating(B, a=1, b=1, c=1).remembering(all_answer_since=since))
 
 
 def test_a_hold_keeps_every_etcd_running() -> None:
@@ -348,12 +348,12 @@ def test_whom_to_trust_is_asked_seldom_while_all_is_well_and_often_while_it_is_n
 
 def test_what_our_etcd_trusts_is_remembered_and_the_wait_begins_anew() -> None:
     o, memory, policy = rotating(B, a=1, b=1, c=1).values
-    begins = remember(replace(memory, must_reload=False), o, policy)
-    assert (begins.must_reload, begins.whole_since) == (True, None)
+    begins = remember(memory_with(memory, must_reload=False), o, policy)
+    assert (begins.etcd.must_reload, begins.cluster.all_answer_since) == (True, None)
     then = remember(begins, o, policy)
-    assert then.whole_since == NOW
+    assert then.cluster.all_answer_since == NOW
     silent = remember(then, replace(o, answers=answers(A, B, silent=(C,))), policy)
-    assert silent.whole_since is None
+    assert silent.cluster.all_answer_since is None
     unknown: tuple[dict[str, Any], ...] = (
         {"trusting": TIMEOUT},
         {"trusting": {}},
@@ -362,8 +362,8 @@ def test_what_our_etcd_trusts_is_remembered_and_the_wait_begins_anew() -> None:
         {"local": TIMEOUT},
     )
     for changes in unknown:
-        assert remember(then, replace(o, **changes), policy).must_reload, "as last seen"
-    assert not remember(then, replace(o, trusting=trusts(b=(1, 2))), policy).must_reload
+        assert remember(then, replace(o, **changes), policy).etcd.must_reload, "as last seen"
+    assert not remember(then, replace(o, trusting=trusts(b=(1, 2))), policy).etcd.must_reload
 
 
 @pytest.mark.parametrize("action", [CreateAuthority(), IssueCertificates(OLD)])
@@ -372,11 +372,11 @@ def test_a_failed_issue_is_remembered_until_one_goes_well(action: Action) -> Non
     failed = Memory()
     for outcome in (Outcome.REFUSED, Outcome.MAYBE, Outcome.STALE):
         failed = remember_result(Memory(), decision, Result(outcome), NOW)
-        assert failed.issuing_failed_at == NOW
-    assert remember_result(failed, decision, Result(Outcome.DONE), NOW).issuing_failed_at is None
+        assert failed.attempts.failed_at(action) == NOW
+    assert remember_result(failed, decision, Result(Outcome.DONE), NOW).attempts.failed_at(action) is None
 
 
 def test_a_reload_is_no_life_that_was_too_short() -> None:
-    before = Memory(etcd_running_since=NOW)
+    before = memory_with(etcd_running_since=NOW)
     after = remember_result(before, Decision(ReloadEtcd(), "because"), Result(Outcome.DONE), NOW)
-    assert after.etcd_running_since is None
+    assert after.etcd.running_since is None

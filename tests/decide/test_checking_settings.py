@@ -9,21 +9,13 @@ from typing import Any
 import pytest
 
 from agent.decide.forming.initial_members import left_out
-from agent.model.actions import (
-    AlertOperator,
-    Blocker,
-    CompleteHook,
-    CreateGeneration,
-    FileReport,
-    HeartbeatHook,
-    Reason,
-    Wait,
-)
+from agent.model.actions import AlertOperator, CompleteHook, CreateGeneration, FileReport, HeartbeatHook, Wait
 from agent.model.disk import StartFailure, StartFailureKind
 from agent.model.fleet import Transition
 from agent.model.generation import Report
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
+from agent.model.reasons import Blocker, Reason
 from agent.model.shared_settings import ServingMember, SharedSettings
 from tests.decide.examples import (
     LONG_AGO,
@@ -98,7 +90,7 @@ class TestANewInstance:
         assert example.seeing(lifecycle_target="Terminated").action == CompleteHook(Transition.TERMINATING)
 
     def test_keeps_its_launching_hook_however_long(self) -> None:
-        example = cut_off(a_newcomer(), PLAIN).remembering(arriving_since=LONG_AGO, unsettled_since=LONG_AGO)
+        example = cut_off(a_newcomer(), PLAIN).remembering(launching_since=LONG_AGO, unsettled_since=LONG_AGO)
         assert example.action == Wait(Blocker.QUORUM)
         assert having(example, **FILES).action == HeartbeatHook(Transition.LAUNCHING)
 
@@ -188,6 +180,6 @@ class TestInitialMembers:
     def test_the_first_cluster_forms_without_it_after_the_grace(self) -> None:
         example = before_the_first_generation(B).seeing(reports=(*fresh(over_tls(A)), filed(B), filed(C)))
         assert f"{A} is left out: its tls.mode" in example.decided.because
-        action = example.remembering(assembling_since=LONG_AGO).action
+        action = example.remembering(no_generation_since=LONG_AGO).action
         assert isinstance(action, CreateGeneration)
         assert A not in action.record.founders

@@ -7,16 +7,10 @@ from dataclasses import replace
 import pytest
 
 from agent.host import identity_file
-from agent.model.actions import (
-    AlertOperator,
-    Blocker,
-    Reason,
-    StampIdentity,
-    UpdatePeerUrl,
-    Wait,
-)
+from agent.model.actions import AlertOperator, StampIdentity, UpdatePeerUrl, Wait
 from agent.model.disk import Data, Disk, Stage
 from agent.model.fleet import InstanceState
+from agent.model.reasons import Blocker, Reason
 from tests.decide.examples import (
     EVERY_MINUTE,
     LONG_AGO,

@@ -7,10 +7,11 @@ from datetime import timedelta
 import pytest
 
 from agent.decide.lifecycle.state import end_is_outdated, must_read_own_group, with_lifecycle_from_group
-from agent.model.actions import Blocker, CompleteHook, Wait
+from agent.model.actions import CompleteHook, Wait
 from agent.model.fleet import FleetDescription, Transition
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import remember
+from agent.model.reasons import Blocker
 from agent.model.unlisted import Unlisted
 from tests.decide.examples import LONG_AGO, NOW, TIMEOUT, A, B, C, Example, a_healthy_three, a_newcomer, fleet, instance
 
@@ -51,7 +52,7 @@ def test_what_arrives_does_not_leave_by_an_old_answer_of_imds(lifecycle: str) ->
 
 
 def test_an_instance_that_has_left_its_group_stays() -> None:
-    detached = listed(None, "Detached").remembering(fleet=None, own_lifecycle="ReplacingRootVolume:Wait")
+    detached = listed(None, "Detached").remembering(fleet=None, lifecycle_state="ReplacingRootVolume:Wait")
     assert meant(detached) == "Detached"
 
 
@@ -62,7 +63,7 @@ def test_an_arrival_that_is_only_remembered_hides_no_termination() -> None:
 
 def test_an_end_from_before_an_arrival_is_outdated_until_imds_or_the_group_says_something_else() -> None:
     def outdated(example: Example, before: bool) -> bool:
-        return end_is_outdated(example.o, example.remembering(end_is_outdated=before).memory)
+        return end_is_outdated(example.o, example.remembering(termination_outdated=before).memory)
 
     arrives = listed("RootVolumeReplaced")
     assert outdated(arrives, before=False)
@@ -80,7 +81,7 @@ def test_the_group_refutes_an_end_unless_it_has_confirmed_it(before: str, leaves
     memory = listed(before).remembering(leaving_since=LONG_AGO).memory
     for seen in map(listed, (before, "InService", "InService", "InService")):
         memory = remember(memory, with_lifecycle_from_group(seen.o, memory), seen.policy)
-    assert memory.leaving_since == (LONG_AGO if leaves else None)
+    assert memory.lifecycle.leaving_since == (LONG_AGO if leaves else None)
 
 
 @pytest.mark.parametrize("lifecycle", ["Terminating", "Terminating:Wait", "Terminating:Retained", None])

@@ -7,8 +7,9 @@ from datetime import timedelta
 
 import pytest
 
-from agent.model.actions import Blocker, RemoveMember, Wait
+from agent.model.actions import RemoveMember, Wait
 from agent.model.disk import EtcdStopped
+from agent.model.reasons import Blocker
 from agent.model.spot import SpotAction, SpotNotice
 from tests.decide.examples import (
     MEMBERS,

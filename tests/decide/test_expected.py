@@ -10,14 +10,16 @@ import pytest
 
 from agent.decide.large_fleet import REPORTS_SKIPPED
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss
-from agent.model.actions import Blocker, CreateGeneration, FileReport, StopEtcd, Wait
+from agent.model.actions import CreateGeneration, FileReport, StopEtcd, StopReason, Wait
 from agent.model.expected import Sighting, Standing
 from agent.model.fleet import Fleet, Group, Instance, InstanceState
 from agent.model.generation import Exclusion, Report
 from agent.model.members import LogEnd
 from agent.model.memory import remember
+from agent.model.reasons import Blocker
 from tests.decide.examples import (
     EVERY_MINUTE,
+    LONG_AGO,
     NOW,
     THROTTLED,
     A,
@@ -54,7 +56,10 @@ IN_THE_POOL = listing(undescribed=((E, "Warmed:Stopped"),))
 
 def expecting(standing: Standing, minutes: int = 1, unknown_minutes: int = 0, example: Example = WITHOUT_E) -> Example:
     """E has had this standing for so long, and EC2 has not known it for so long."""
-    ended = {**example.memory.ended_since, **({E: NOW - timedelta(minutes=unknown_minutes)} if unknown_minutes else {})}
+    ended = {
+        **example.memory.ec2.ended_since,
+        **({E: NOW - timedelta(minutes=unknown_minutes)} if unknown_minutes else {}),
+    }
     expected = {E: Sighting(standing, NOW - timedelta(minutes=minutes))}
     return example.remembering(expected=expected, ended_since=ended, listed_at=EVERY_MINUTE)
 
@@ -85,7 +90,7 @@ def blockers(example: Example) -> list[str]:
 
 
 def rejections(example: Example) -> tuple[str, ...]:
-    return example.objections_to(StopEtcd("rescue"))
+    return example.objections_to(StopEtcd(StopReason.RESCUE))
 
 
 @pytest.mark.parametrize("case", AWAITED)
@@ -143,7 +148,7 @@ def test_an_old_report_of_data_counts_while_the_group_lists_its_instance() -> No
 
 
 def standing_after(example: Example) -> Standing | None:
-    found = remember(example.memory, example.o, example.policy).expected.get(E)
+    found = remember(example.memory, example.o, example.policy).recovery.expected.get(E)
     return None if found is None else found.standing
 
 
@@ -179,7 +184,9 @@ def test_an_instance_that_only_its_group_lists_is_expected(answer: Fleet, standi
 
 def test_further_listings_do_not_make_it_younger() -> None:
     example = LISTED_EARLIER.seeing(fleet=listing(instance(E)))
-    assert remember(example.memory, example.o, example.policy).expected[E] == example.memory.expected[E]
+    assert (
+        remember(example.memory, example.o, example.policy).recovery.expected[E] == example.memory.recovery.expected[E]
+    )
 
 
 @pytest.mark.parametrize(("minutes", "standing"), [(59, Standing.DESCRIBED), (60, None)])
@@ -209,7 +216,7 @@ def test_a_quorum_or_the_next_generation_ends_the_wait() -> None:
 
 
 def report_of(example: Example, reports: Any = ()) -> Report:
-    action = example.seeing(reports=reports).remembering(reported_at=None).action
+    action = example.seeing(reports=reports).remembering(reported_at=LONG_AGO).action
     assert isinstance(action, FileReport)
     return Report.from_json(action.report.to_json())
 

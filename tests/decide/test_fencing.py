@@ -8,7 +8,17 @@ from typing import Any
 
 import pytest
 
-from agent.model.actions import Decision, NoAction, Outcome, Quarantine, RemoveMember, Result, StampIdentity, StopEtcd
+from agent.model.actions import (
+    Decision,
+    NoAction,
+    Outcome,
+    Quarantine,
+    RemoveMember,
+    Result,
+    StampIdentity,
+    StopEtcd,
+    StopReason,
+)
 from agent.model.disk import Data, Disk, Stage
 from agent.model.fleet import Group
 from agent.model.known import NOT_ASKED
@@ -58,7 +68,7 @@ def test_a_disk_of_an_older_generation_is_stamped_first(running: bool) -> None:
 
 
 def test_then_its_etcd_is_stopped() -> None:
-    assert fenced(running=True).action == StopEtcd("fenced")
+    assert fenced(running=True).action == StopEtcd(StopReason.FENCED)
 
 
 def test_then_its_data_is_moved_aside() -> None:
@@ -157,11 +167,11 @@ def test_a_fenced_identity_without_data_is_moved_aside_too() -> None:
 def test_a_removal_is_remembered_where_etcd_acknowledged_it_or_its_quorum_shows_it() -> None:
     for outcome in Outcome:
         after = remember_result(Memory(), Decision(RemoveMember(MEMBERS[B]), "it leaves"), Result(outcome), NOW)
-        assert after.removed == ({MEMBERS[B]} if outcome is Outcome.DONE else set())
+        assert after.cluster.removed == ({MEMBERS[B]} if outcome is Outcome.DONE else set())
     three, two = a_healthy_three(B), membership(voter(A), voter(C))
     before = remember(three.memory, three.o, three.policy)
     for listed, removed in ((two, {MEMBERS[B]}), (replace(two, cluster_id=OTHER_CLUSTER), set()), (TIMEOUT, set())):
-        assert remember(before, three.seeing(membership=listed).o, three.policy).removed == removed
+        assert remember(before, three.seeing(membership=listed).o, three.policy).cluster.removed == removed
 
 
 def test_a_remembered_removal_fences_only_what_leaves_a_fleet_that_goes_to_zero() -> None:

@@ -9,12 +9,11 @@ from typing import Any
 import pytest
 
 from agent.decide.lifecycle.terminating import COMPLETE_EVERY
-from agent.decide.membership.healing import ASK_AGAIN, CRASH_LOOP, RECENT_HEALING
+from agent.decide.membership.healing import CRASH_LOOP, RECENT_HEALING
 from agent.decide.polling import keeps_failing
 from agent.model.actions import (
     AlertOperator,
     AskToBeReplaced,
-    Blocker,
     CompleteHook,
     Quarantine,
     RemoveMember,
@@ -25,6 +24,7 @@ from agent.model.cluster import Answers
 from agent.model.disk import BROKEN_SUFFIX, Data, Disk, EtcdRunning, EtcdStopped, Stage, StartFailure, StartFailureKind
 from agent.model.fleet import Transition
 from agent.model.known import Unknown
+from agent.model.reasons import Blocker
 from agent.model.spot import SpotAction, SpotNotice
 from tests.decide.examples import (
     LONG_AGO,
@@ -50,6 +50,7 @@ from tests.decide.examples import (
     voter,
 )
 
+ASK_AGAIN = timedelta(minutes=10)
 REMOVE_B = RemoveMember(MEMBERS[B])
 FAILS = StartFailure(StartFailureKind.DISK, "the filesystem is read-only")
 
@@ -141,7 +142,7 @@ class TestHealing:
         assert "identity.json" in called.action.hint
         assert "checksum" in called.carried_out.because
         assert not isinstance(a_broken_member(lives=1).seeing(disk=unnamed).action, AlertOperator)
-        due = called.remembering(etcd_ended_at=LONG_AGO)
+        due = called.remembering(etcd_exited_at=LONG_AGO)
         assert not isinstance(due.action, AlertOperator), "it is started again all the same"
         assert not isinstance(called.seeing(membership=TIMEOUT).action, AlertOperator), "what is here may be needed"
 
@@ -165,7 +166,7 @@ class TestHealing:
         assert unread.decided.action != REMOVE_B
 
     def test_what_was_mended_is_given_its_tries(self) -> None:
-        mended = a_broken_member(lives=CRASH_LOOP).remembering(etcd_unexplained=1)
+        mended = a_broken_member(lives=CRASH_LOOP).remembering(unexplained_exits=1)
         assert mended.rule == "restart-in-place" or mended.rule == "back-off"
 
 
@@ -182,7 +183,7 @@ class TestOnceAnHour:
         assert lately(a_broken_member(), minutes_ago=-61).action == REMOVE_B
 
     def test_etcd_is_still_started_when_it_is_due(self) -> None:
-        due = lately(a_broken_member()).remembering(etcd_ended_at=LONG_AGO)
+        due = lately(a_broken_member()).remembering(etcd_exited_at=LONG_AGO)
         assert due.rule == "restart-in-place"
 
 
@@ -196,7 +197,7 @@ class TestReplacement:
         example = a_broken_member().seeing(obstacle=FAILS)
         assert isinstance(example.action, AlertOperator)
         assert replaceable(example).action == AskToBeReplaced()
-        assert replaceable(example).remembering(etcd_short_lives=0, etcd_refused=True).action == AskToBeReplaced()
+        assert replaceable(example).remembering(quick_exits=0, etcd_refused=True).action == AskToBeReplaced()
 
     def test_it_is_asked_for_again_after_a_while(self) -> None:
         example = replaceable(a_broken_member().seeing(obstacle=FAILS))
@@ -240,11 +241,11 @@ class TestWhatAnyEtcdWouldMeet:
 
     def test_it_is_started_again_all_the_same(self) -> None:
         example = a_broken_member(lives=CRASH_LOOP).seeing(obstacle=FAILS)
-        assert example.remembering(etcd_ended_at=LONG_AGO).rule == "restart-in-place"
+        assert example.remembering(etcd_exited_at=LONG_AGO).rule == "restart-in-place"
 
     def test_one_life_is_too_few_to_say(self) -> None:
         full = StartFailure(StartFailureKind.FULL, "the disk is full")
-        assert a_broken_member(lives=1).seeing(obstacle=full).remembering(etcd_ended_at=NOW).rule == "back-off"
+        assert a_broken_member(lives=1).seeing(obstacle=full).remembering(etcd_exited_at=NOW).rule == "back-off"
 
 
 class TestLeaving:

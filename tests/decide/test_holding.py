@@ -13,7 +13,6 @@ from agent.loop.rounds import pause_after
 from agent.model.actions import (
     AddLearner,
     BeginTask,
-    Blocker,
     CompleteHook,
     CreateGeneration,
     Disarm,
@@ -31,6 +30,7 @@ from agent.model.actions import (
     StampIdentity,
     StartEtcd,
     StopEtcd,
+    StopReason,
     UpdatePeerUrl,
     Wait,
     WriteClaim,
@@ -41,10 +41,12 @@ from agent.model.fleet import Fleet, Group, InstanceState, Transition
 from agent.model.hold import Hold
 from agent.model.ids import MemberId
 from agent.model.known import NOT_ASKED
+from agent.model.reasons import Blocker
 from agent.model.snapshot import Rescued
 from agent.model.work import RescueLog, RestoreTest, TakeSnapshot
 from tests.decide import examples as told
 from tests.decide.examples import MEMBERS, NOW, TIMEOUT, A, B, C, D, Example
+from tests.memories import memory_with
 
 HELD = Hold("anna", "we move the volumes", NOW - timedelta(minutes=5))
 TERMINATING = {"lifecycle_target": "Terminated"}
@@ -74,7 +76,7 @@ def let_in() -> Example:
     waiting = told.instance(B, lifecycle="Pending:Wait")
     fleet = told.fleet(told.instance(A), waiting, told.instance(C))
     example = told.a_healthy_three(seen_by=B).seeing(fleet=fleet, local=told.status(B))
-    return example.remembering(fleet=fleet, arriving_since=NOW, heartbeat_at=NOW)
+    return example.remembering(fleet=fleet, launching_since=NOW, heartbeat_at=NOW)
 
 
 CASES: dict[str, tuple[Example, type]] = {
@@ -125,7 +127,7 @@ def test_an_etcd_that_ended_is_started_on_its_own_data() -> None:
 
 def test_what_a_newer_generation_replaced_is_fenced_stopped_and_moved_aside() -> None:
     running, still = told.a_fenced_member(B, running=True), told.a_fenced_member(B, running=False)
-    assert held(running).action == StopEtcd("fenced")
+    assert held(running).action == StopEtcd(StopReason.FENCED)
     assert isinstance(held(still).action, Quarantine)
 
 
@@ -154,8 +156,8 @@ def test_a_healthy_cluster_rests_although_it_is_held() -> None:
         PutInPlace(told.NONCE),
         MarkBad(told.snapshot_name(), "no"),
         CompleteHook(Transition.TERMINATING),
-        StopEtcd("rescue"),
-        StopEtcd("leave"),
+        StopEtcd(StopReason.RESCUE),
+        StopEtcd(StopReason.LEAVE),
         StampIdentity(told.identity(A, Stage.JOINING)),
     ],
     ids=lambda action: type(action).__name__,
@@ -242,7 +244,7 @@ def test_a_round_that_is_held_back_is_followed_by_another_in_a_while() -> None:
 )
 def test_how_often_it_is_read_where_nothing_is_to_be_done(hold: Any, seconds: int, asked: bool) -> None:
     example = told.a_healthy_three()
-    memory = replace(example.memory, hold=hold, asked_at={"hold": NOW - timedelta(seconds=seconds)})
+    memory = memory_with(example.memory, hold=hold, asked_at={"hold": NOW - timedelta(seconds=seconds)})
     assert (Reads.HOLD in facts_to_read(example.o, memory, example.policy)) is asked
 
 

@@ -21,7 +21,6 @@ from agent.decide.lifecycle.terminating import (
 )
 from agent.model.actions import (
     BeginTask,
-    Blocker,
     CompleteHook,
     HeartbeatHook,
     MoveLeader,
@@ -32,6 +31,7 @@ from agent.model.actions import (
     StampIdentity,
     StartEtcd,
     StopEtcd,
+    StopReason,
     Wait,
 )
 from agent.model.cluster import Answers
@@ -41,6 +41,7 @@ from agent.model.hold import Hold
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.members import DataInspection
+from agent.model.reasons import Blocker
 from agent.model.snapshot import Origin, Rescued
 from agent.model.spot import LONGEST_NOTICE, SpotAction
 from agent.model.unlisted import Unlisted
@@ -253,7 +254,7 @@ class TestTheGroupsWord:
         assert told(self.unread, patience).remembering(heartbeat_at=NOW).action == RemoveMember(MEMBERS[B])
 
     def test_and_at_once_where_nothing_keeps_the_instance(self) -> None:
-        ends = self.unread.remembering(heartbeat_at=NOW, heartbeat_refused=True)
+        ends = self.unread.remembering(heartbeat_refused_at=NOW)
         assert ends.action == RemoveMember(MEMBERS[B])
 
     def test_nor_is_a_learner(self) -> None:
@@ -300,7 +301,7 @@ class TestTheOnlyVoter:
         )
 
     def test_of_a_fleet_that_goes_to_zero_it_stops_before_its_log_is_saved(self) -> None:
-        assert self.alone.seeing(fleet=self.nobody_wanted).action == StopEtcd("leave")
+        assert self.alone.seeing(fleet=self.nobody_wanted).action == StopEtcd(StopReason.LEAVE)
 
     def test_but_not_while_there_are_learners(self) -> None:
         example = self.alone.seeing(fleet=self.nobody_wanted, membership=membership(voter(A), learner(D)))
@@ -309,11 +310,11 @@ class TestTheOnlyVoter:
     def test_nor_where_no_group_says_how_many_are_wanted(self) -> None:
         nobody_said = replace(self.nobody_wanted, groups=())
         assert self.alone.seeing(fleet=nobody_said).action == Wait(Blocker.TERMINATING)
-        assert self.alone.seeing(fleet=nobody_said).objections_to(StopEtcd("leave"))
+        assert self.alone.seeing(fleet=nobody_said).objections_to(StopEtcd(StopReason.LEAVE))
 
     def test_nor_on_an_old_listing(self) -> None:
         example = self.alone.seeing(fleet=TIMEOUT).remembering(fleet=self.nobody_wanted, fleet_read_at=NOW)
-        assert example.decided.action == StopEtcd("leave")
+        assert example.decided.action == StopEtcd(StopReason.LEAVE)
         assert example.action == Wait(Blocker.SAFETY_CHECK)
 
 
@@ -556,7 +557,7 @@ class TestArriving:
         return (
             a_newcomer(E)
             .seeing(fleet=listed, membership=members, answers=answers(A, B, C, D))
-            .remembering(fleet=listed, arriving_since=NOW)
+            .remembering(fleet=listed, launching_since=NOW)
         )
 
     def test_who_cannot_join_beside_a_spare_is_let_in(self) -> None:
@@ -617,7 +618,7 @@ class TestTheLaunchingHook:
 
     @staticmethod
     def arriving(example: Example) -> Example:
-        return TestArriving.waiting(example).remembering(arriving_since=NOW)
+        return TestArriving.waiting(example).remembering(launching_since=NOW)
 
     def test_while_its_member_catches_up(self) -> None:
         learning = self.arriving(a_learner())
@@ -641,21 +642,21 @@ class TestTheLaunchingHook:
 
     def test_nor_where_another_instance_may_do_better(self) -> None:
         assert self.arriving(a_newcomer()).action != self.KEPT
-        assert self.arriving(a_learner()).remembering(etcd_short_lives=1).action != self.KEPT
-        hangs = self.arriving(a_learner()).remembering(arriving_since=NOW - LAUNCH_TIMEOUT)
+        assert self.arriving(a_learner()).remembering(quick_exits=1).action != self.KEPT
+        hangs = self.arriving(a_learner()).remembering(launching_since=NOW - LAUNCH_TIMEOUT)
         assert hangs.action != self.KEPT, "whatever it is that it catches up with"
 
 
 def test_only_who_is_leaving_moves_the_lead_or_stops_a_member_that_serves() -> None:
     leads = a_healthy_three()
     assert leads.objections_to(MoveLeader(MEMBERS[B]))
-    assert leads.objections_to(StopEtcd("leave"))
+    assert leads.objections_to(StopEtcd(StopReason.LEAVE))
     assert leaving(A).objections_to(MoveLeader(MEMBERS[A])), "to itself"
     assert with_a_spare(leaving(A)).objections_to(MoveLeader(MEMBERS[D])), "to a learner"
     assert leaving(A).seeing(answers=answers(A, B)).objections_to(MoveLeader(MEMBERS[C])), "to one that is silent"
-    assert leaving(A).objections_to(StopEtcd("leave")), "there are others"
+    assert leaving(A).objections_to(StopEtcd(StopReason.LEAVE)), "there are others"
     gone = fleet(instance(A, InstanceState.RUNNING), desired=0)
-    assert TestTheOnlyVoter.alone.seeing(fleet=gone).objections_to(StopEtcd("leave")) == ()
+    assert TestTheOnlyVoter.alone.seeing(fleet=gone).objections_to(StopEtcd(StopReason.LEAVE)) == ()
 
 
 def interrupted(name: InstanceId = B, left: float = 120, ago: float = 1) -> Example:
@@ -723,7 +724,7 @@ class TestTheOnlyVoterOfASpotFleet:
     def test_it_serves_as_long_as_somebody_may_take_over(self) -> None:
         with_time = self.alone(LAST_SAVE.total_seconds() + 1)
         assert with_time.seeing(answers=self.NO_SPARE).action == Wait(Blocker.TERMINATING)
-        assert self.alone(100).objections_to(StopEtcd("leave"))
+        assert self.alone(100).objections_to(StopEtcd(StopReason.LEAVE))
 
     @pytest.mark.parametrize(
         "left", [LAST_SAVE.total_seconds() + 1, LAST_SAVE.total_seconds(), PROMOTION_TIME.total_seconds(), 1]
@@ -736,13 +737,13 @@ class TestTheOnlyVoterOfASpotFleet:
         """etcd would refuse, again and again, while the time to save the log runs out."""
         cut_off = replace(status(D), is_learner=True, applied_index=899, committed_index=899)
         said = replace(answers(A, D), of={**answers(A).of, MEMBERS[D]: cut_off})
-        assert self.alone(40).seeing(answers=said).action == StopEtcd("leave")
+        assert self.alone(40).seeing(answers=said).action == StopEtcd(StopReason.LEAVE)
 
     @pytest.mark.parametrize(("left", "ago"), [(LAST_SAVE.total_seconds(), 0), (5, 0), (3600, 80)])
     def test_else_it_stops_so_that_nothing_is_acknowledged_that_is_not_saved(self, left: float, ago: float) -> None:
-        assert self.alone(left, ago).seeing(answers=self.NO_SPARE).action == StopEtcd("leave")
+        assert self.alone(left, ago).seeing(answers=self.NO_SPARE).action == StopEtcd(StopReason.LEAVE)
         with_another = self.alone(left, ago).seeing(membership=membership(voter(A), voter(B)))
-        assert with_another.objections_to(StopEtcd("leave"))
+        assert with_another.objections_to(StopEtcd(StopReason.LEAVE))
 
     def test_its_whole_log_is_saved_and_it_is_not_started_again(self) -> None:
         stopped = taken(stopped_for_good(), 40).seeing(lifecycle_target="InService", fleet=fleet(instance(A)))

@@ -14,6 +14,7 @@ from agent.model.actions import (
     Outcome,
     Result,
     StopEtcd,
+    StopReason,
     WriteLocation,
 )
 from agent.model.generation import FIRST_GENERATION, FOREIGN, GenerationRecord, Report
@@ -79,8 +80,8 @@ def test_a_members_report_is_a_sign_of_life(seconds: int, lost: bool) -> None:
 
 
 def test_the_safety_check_compares_the_locations_too() -> None:
-    assert not here(a_lost_three()).seeing(location=HERE).objections_to(StopEtcd("rescue"))
-    assert here(a_lost_three()).seeing(location=THERE).objections_to(StopEtcd("rescue"))
+    assert not here(a_lost_three()).seeing(location=HERE).objections_to(StopEtcd(StopReason.RESCUE))
+    assert here(a_lost_three()).seeing(location=THERE).objections_to(StopEtcd(StopReason.RESCUE))
 
 
 @pytest.mark.parametrize("example", [a_newcomer(), a_stopped_member()], ids=["empty disk", "copied disk"])
@@ -133,4 +134,6 @@ def test_an_invalid_location_raises_an_alert() -> None:
 
 def test_a_failed_write_of_the_location_waits_for_the_next_read() -> None:
     example = here(a_healthy_three()).remembering(asked_at={"head": NOW})
-    assert remember_result(example.memory, example.decided, Result(Outcome.MAYBE), NOW).asked_at == {"head": NOW}
+    assert remember_result(example.memory, example.decided, Result(Outcome.MAYBE), NOW).polling.asked_at == {
+        "head": NOW
+    }

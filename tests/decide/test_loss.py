@@ -134,7 +134,7 @@ def test_a_fact_that_was_not_read_in_this_round_blocks_alone(field: str, who: st
 
 
 def test_what_is_remembered_of_the_fleet_proves_nothing() -> None:
-    assert LOST.memory.fleet is not None
+    assert LOST.memory.ec2.fleet is not None
     assert not proven(LOST.seeing(fleet=NOT_ASKED))
 
 

@@ -11,12 +11,13 @@ import pytest
 from agent.decide import Reads, facts_to_read
 from agent.decide.upkeep.maintenance import is_safe_to_defragment
 from agent.loop.rounds import pause_after
-from agent.model.actions import AlertOperator, BeginTask, Blocker, Compact, Disarm, NoAction, Outcome, Result, Wait
+from agent.model.actions import AlertOperator, BeginTask, Compact, Disarm, NoAction, Outcome, Result, Wait
 from agent.model.cluster import Alarm, AlarmKind, Answers
 from agent.model.fleet import InstanceState
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.model.memory import Memory, remember, remember_result
+from agent.model.reasons import Blocker
 from agent.model.work import Defragment, NoTask, RestoreTest, TaskEnded, TaskRunning
 from tests.decide import examples as told
 from tests.decide.examples import (
@@ -34,6 +35,7 @@ from tests.decide.examples import (
     a_snapshot,
     snapshot_name,
 )
+from tests.memories import memory_with
 
 MB = 1_000_000
 NOSPACE = Alarm(MEMBERS[B], AlarmKind.NOSPACE)
@@ -138,7 +140,7 @@ class TestDefragmenting:
         example = databases(500, 100)
         o = replace(example.o, now=NOW + timedelta(minutes=10), work=begun)
         memory = remember(example.memory, o, example.policy)
-        assert memory.defragmented == {MEMBERS[B]: NOW}
+        assert memory.tasks.defragmented == {MEMBERS[B]: NOW}
         assert replace(example, o=o, memory=memory).action == defragments(C)
         later = replace(example, o=replace(o, now=NOW + timedelta(hours=1)), memory=memory)
         assert later.action == defragments(B)
@@ -191,18 +193,18 @@ class TestAFullDatabase:
         example = full()
         assert example.action == Compact(800), "what came before is in a snapshot"
         memory = remember_result(example.memory, example.carried_out, Result(Outcome.DONE), NOW)
-        assert (memory.compacted, memory.defragmented) == (800, {})
+        assert (memory.attempts.compacted_revision, memory.tasks.defragmented) == (800, {})
         example = replace(example, memory=memory)
         for name in (B, C, A):
             assert example.action == defragments(name)
-            example = example.remembering(defragmented={**example.memory.defragmented, MEMBERS[name]: NOW})
+            example = example.remembering(defragmented={**example.memory.tasks.defragmented, MEMBERS[name]: NOW})
             example = except_for(example, name, sized(name, 101, 100, errors=("memberID:11 alarm:NOSPACE",)))
         assert example.action == Disarm(NOSPACE)
 
     def test_a_compaction_that_may_not_have_happened_is_asked_for_again(self) -> None:
         for outcome in (Outcome.MAYBE, Outcome.REFUSED):
             memory = remember_result(full().memory, full().carried_out, Result(outcome), NOW)
-            assert memory.compacted is None
+            assert memory.attempts.compacted_revision is None
 
     def test_nothing_beyond_what_every_member_has(self) -> None:
         behind = except_for(full(), C, sized(C, 2100, 100, revision=700))
@@ -254,10 +256,10 @@ class TestAFullDatabase:
         example = full(nospace=nospace).remembering(snapshots_read_at=NOW)
         local = sized(A, 2100, 100, errors=("memberID:11 alarm:NOSPACE",))
         o, asked_at = replace(example.o, local=local), {"snapshots": NOW - timedelta(seconds=5)}
-        asked = facts_to_read(o, replace(example.memory, asked_at=asked_at), example.policy)
+        asked = facts_to_read(o, memory_with(example.memory, asked_at=asked_at), example.policy)
         assert (Reads.SNAPSHOTS in asked) is nospace
 
 
 def test_idle_work_is_remembered_as_nothing() -> None:
     example = databases(500, 100).seeing(work=NoTask())
-    assert remember(Memory(), example.o, example.policy).defragmented == {}
+    assert remember(Memory(), example.o, example.policy).tasks.defragmented == {}

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from agent.decide import Reads, facts_to_read
-from agent.decide.clients.dns import SILENT_FOR, TRY_AGAIN
+from agent.decide.clients.dns import SILENT_FOR
 from agent.model.actions import Decision, NoAction, Outcome, PublishRecords, Result
 from agent.model.cluster import Answers
 from agent.model.dns import DnsNames, RecordSet, RecordType, endpoint_of
@@ -35,7 +35,9 @@ from tests.decide.examples import (
     status,
     voter,
 )
+from tests.memories import memory_with
 
+TRY_AGAIN = timedelta(minutes=1)
 NAMES = DnsNames("etcd.example.internal.", timedelta(seconds=30))
 
 
@@ -118,7 +120,7 @@ def test_a_follower_does_not_undo_what_the_leaders_agent_decided() -> None:
     assert following(B, 60, A, B).seeing(answers=answers(A, B, C)).action == NoAction()
     assert following(B, 60, A, B, C).seeing(answers=answers(A, B, silent=(C,))).action == NoAction()
     dropped = following(B, 60, A, C)
-    assert dropped.remembering(names_checked_at=NOW).action == NoAction()
+    assert dropped.remembering(dns_checked_at=NOW).action == NoAction()
     assert not isinstance(dropped.remembering(leaving_since=NOW).action, PublishRecords)
     longer = frozenset(replace(each, ttl_seconds=300) for each in known(A, B, C))
     assert dropped.seeing(dns=longer).action == NoAction()
@@ -204,7 +206,7 @@ class TestWhenItIsRead:
     @staticmethod
     def asks(example: Example, seconds_ago: float) -> bool:
         asked_at = {"dns": NOW - timedelta(seconds=seconds_ago)}
-        return Reads.DNS in facts_to_read(example.o, replace(example.memory, asked_at=asked_at), example.policy)
+        return Reads.DNS in facts_to_read(example.o, memory_with(example.memory, asked_at=asked_at), example.policy)
 
     def test_seldom_once_it_is_known(self) -> None:
         example = publishing(a_healthy_three(A), A, B, C)
@@ -217,11 +219,13 @@ class TestWhenItIsRead:
             example = following(B, 60, *published)
             after = replace(example, memory=remember(example.memory, example.o, example.policy))
             assert (self.asks(after, 29), self.asks(after, 30)) == (False, again)
-            assert after.memory.published is None
+            assert after.memory.routing.published is None
 
     def test_a_follower_pauses_after_a_write_without_a_reply(self) -> None:
         example = following(B, 60, A).remembering(published=None, asked_at={"dns": NOW})
-        assert remember_result(example.memory, example.decided, Result(Outcome.MAYBE), NOW).asked_at == {"dns": NOW}
+        assert remember_result(example.memory, example.decided, Result(Outcome.MAYBE), NOW).polling.asked_at == {
+            "dns": NOW
+        }
 
     def test_by_nobody_else(self) -> None:
         assert not self.asks(a_healthy_three(A), 9999)
@@ -229,16 +233,16 @@ class TestWhenItIsRead:
 
     def test_what_was_read_is_kept(self) -> None:
         example = publishing(a_healthy_three(A))
-        assert remember(example.memory, example.seeing(dns=known(A)).o, example.policy).published == known(A)
-        assert remember(example.memory, example.seeing(dns=TIMEOUT).o, example.policy).published == frozenset()
+        assert remember(example.memory, example.seeing(dns=known(A)).o, example.policy).routing.published == known(A)
+        assert remember(example.memory, example.seeing(dns=TIMEOUT).o, example.policy).routing.published == frozenset()
 
     def test_after_a_change_it_is_read_at_once_and_after_a_refusal_tried_again_later(self) -> None:
         example = publishing(a_healthy_three(A), A)
         wrote = Decision(PublishRecords(records(A, B)), "because")
-        memory = replace(example.memory, asked_at={"dns": NOW, "fleet": NOW})
+        memory = memory_with(example.memory, asked_at={"dns": NOW, "fleet": NOW})
         for outcome in (Outcome.DONE, Outcome.MAYBE):
             after = remember_result(memory, wrote, Result(outcome), NOW)
-            assert (after.published, after.asked_at) == (None, {"fleet": NOW})
+            assert (after.routing.published, after.polling.asked_at) == (None, {"fleet": NOW})
         refused = replace(example, memory=remember_result(memory, wrote, Result(Outcome.REFUSED), NOW))
         assert refused.action == NoAction()
         assert isinstance(refused.remembering(publishing_refused_at=NOW - TRY_AGAIN).action, PublishRecords)

@@ -12,7 +12,6 @@ from agent.model.actions import (
     Action,
     AddLearner,
     BeginTask,
-    Blocker,
     CreateGeneration,
     Decision,
     Disarm,
@@ -27,6 +26,7 @@ from agent.model.actions import (
     StampIdentity,
     StartEtcd,
     StopEtcd,
+    StopReason,
     UpdatePeerUrl,
     Wait,
     WriteClaim,
@@ -39,6 +39,7 @@ from agent.model.ids import InstanceId, MemberId
 from agent.model.known import NOT_ASKED
 from agent.model.members import MemberEntry
 from agent.model.observation import BucketUnsound
+from agent.model.reasons import Blocker
 from agent.model.snapshot import Manifest, Rescued
 from agent.model.work import FetchSource, RescueLog, RestoreTest, TakeSnapshot, TaskEnded
 from agent.safety.checks import failed_checks, rejected
@@ -213,9 +214,9 @@ class TestSettingAside:
 
     def test_only_what_is_fenced_is_stopped_or_moved(self) -> None:
         assert not vetoed(Quarantine("fenced"), self.fenced)
-        assert not vetoed(StopEtcd("fenced"), self.fenced.seeing(process=EtcdRunning(1)))
+        assert not vetoed(StopEtcd(StopReason.FENCED), self.fenced.seeing(process=EtcdRunning(1)))
         for example in (a_healthy_three(), a_stopped_member(), self.fenced.seeing(disk=TIMEOUT)):
-            assert vetoed(StopEtcd("why not"), example)
+            assert vetoed(StopEtcd(StopReason.FENCED), example)
             assert vetoed(Quarantine("why not"), example)
 
     def test_nothing_is_moved_under_a_running_or_unknown_etcd(self) -> None:
@@ -505,7 +506,7 @@ class TestTheSource:
 
 
 class TestStoppingASurvivor:
-    stop = StopEtcd("rescue")
+    stop = StopEtcd(StopReason.RESCUE)
 
     def test_of_a_lost_generation_for_its_log(self) -> None:
         assert not vetoed(self.stop, a_lost_three(A))

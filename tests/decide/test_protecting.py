@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from agent.decide import Reads, facts_to_read
-from agent.decide.lifecycle.scale_in_protection import SILENT_FOR, TRY_AGAIN, update_protection
+from agent.decide.lifecycle.scale_in_protection import SILENT_FOR, update_protection
 from agent.decide.situation import Situation
 from agent.decide.table import build_situation
 from agent.model.actions import Decision, NoAction, Outcome, ProtectFromScaleIn, Result
@@ -35,7 +35,9 @@ from tests.decide.examples import (
     membership,
     voter,
 )
+from tests.memories import memory_with
 
+TRY_AGAIN = timedelta(minutes=1)
 PROTECT, RELEASE = ProtectFromScaleIn(True), ProtectFromScaleIn(False)
 
 
@@ -147,22 +149,22 @@ def test_what_was_refused_is_tried_again_after_a_while() -> None:
     asked = Decision(PROTECT, "because")
     refused = remember_result(thin().memory, asked, Result(Outcome.REFUSED), NOW)
     assert replace(thin(), memory=refused).action == NoAction()
-    assert replace(thin(), memory=replace(refused, protection_tried_at=NOW - TRY_AGAIN)).action == PROTECT
+    assert replace(thin(), memory=memory_with(refused, protection_tried_at=NOW - TRY_AGAIN)).action == PROTECT
     done = remember_result(thin().memory, asked, Result(Outcome.DONE), NOW)
     assert replace(thin(), memory=done).action == NoAction()
-    assert done.protected
+    assert done.lifecycle.protected
 
 
 def test_what_the_group_says_counts() -> None:
     protected = replace(instance(B), protected=True)
     read = thin().seeing(fleet=fleet(instance(A), protected, instance(C)))
-    assert remember(read.memory, read.o, read.policy).protected is True
+    assert remember(read.memory, read.o, read.policy).lifecycle.protected is True
 
 
 def test_how_many_are_wanted_is_looked_up_while_it_matters() -> None:
     def fleet_is_asked(example: Example) -> bool:
         before = NOW - timedelta(minutes=1)
-        memory = replace(example.memory, asked_at={"fleet": before}, groups_read_at=before)
+        memory = memory_with(example.memory, asked_at={"fleet": before}, groups_read_at=before)
         return Reads.FLEET in facts_to_read(example.o, memory, example.policy)
 
     assert fleet_is_asked(thin())
@@ -178,9 +180,9 @@ def test_after_a_try_without_an_answer_the_group_is_asked_what_came_of_it() -> N
     tried = remember_result(thin().memory, Decision(PROTECT, "because"), Result(Outcome.MAYBE), NOW)
     whole = minding(a_healthy_three(B))
     later = replace(whole.o, now=NOW + timedelta(minutes=1))
-    memory = replace(tried, asked_at={"fleet": NOW}, fleet_read_at=NOW, silent_since={})
+    memory = memory_with(tried, asked_at={"fleet": NOW}, fleet_read_at=NOW, silent_since={})
     assert Reads.FLEET in facts_to_read(later, memory, whole.policy)
-    read = replace(memory, fleet_read_at=NOW + timedelta(seconds=1))
+    read = memory_with(memory, fleet_read_at=NOW + timedelta(seconds=1))
     assert Reads.FLEET not in facts_to_read(later, read, whole.policy), "it said that nothing had come of it"
 
 

@@ -60,8 +60,8 @@ def behind(example: Example, count: int, **changes: Any) -> Example:
 
 def test_300_instances_that_wait_read_the_fleet_less_than_three_times_a_second() -> None:
     example = behind(a_newcomer(), 0)
-    assert example.memory.fleet is not None
-    agents = (example.seeing(me=replace(example.o.me, instance=each.id)) for each in example.memory.fleet.instances)
+    assert example.memory.ec2.fleet is not None
+    agents = (example.seeing(me=replace(example.o.me, instance=each.id)) for each in example.memory.ec2.fleet.instances)
     seconds = [min_fleet_interval(*each.values).total_seconds() for each in agents]
     assert (min(seconds), max(seconds)) == (2, 300)
     assert sum(1 / each for each in seconds) < 3
@@ -80,7 +80,7 @@ def test_each_group_and_lifecycle_state_has_its_own_queue(changes: dict[str, str
 
 def test_far_back_an_agent_reports_and_does_little_else() -> None:
     founding = before_the_first_generation(A).remembering(
-        assembling_since=NOW, asked_at={"fleet": NOW - timedelta(seconds=20)}
+        no_generation_since=NOW, asked_at={"fleet": NOW - timedelta(seconds=20)}
     )
     first, last = behind(founding, 0), behind(founding, 299)
     assert facts_to_read(*first.values) - facts_to_read(*last.values) == {Reads.FLEET, Reads.LISTENING}

@@ -12,13 +12,13 @@ from agent.decide.recovery.recovering import STAY_DOWN, proof_needs_fresh_listin
 from agent.model.actions import (
     AlertOperator,
     BeginTask,
-    Blocker,
     CompleteHook,
     CreateGeneration,
     MarkBad,
     Quarantine,
     StampIdentity,
     StopEtcd,
+    StopReason,
     Wait,
     WriteClaim,
 )
@@ -30,6 +30,7 @@ from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.members import LogEnd, LogPosition
 from agent.model.observation import BucketUnsound
+from agent.model.reasons import Blocker
 from agent.model.snapshot import Origin, Rescued, SnapshotName
 from agent.model.work import FetchSource, RescueLog, RestoreTest, TakeSnapshot, Task, TaskEnded, TaskRunning
 from tests.decide.examples import (
@@ -122,13 +123,13 @@ class TestTheSurvivor:
 
     def test_one_whose_log_has_more_is_stopped_first(self) -> None:
         """With SIGTERM: a kill would lose what etcd keeps in its buffers."""
-        assert with_a_tail().action == StopEtcd("rescue")
+        assert with_a_tail().action == StopEtcd(StopReason.RESCUE)
 
     def test_one_that_does_not_know_us_any_more_is_stopped_too(self) -> None:
         """With a password, and a token that died after the quorum: nobody gives another."""
         task = TakeSnapshot(GenerationNumber(1), Origin.RESCUE, OF_A)
         stranger = Unknown(UnknownReason.STRANGER, "Authenticate: request timed out")
-        assert a_lost_three(A).seeing(work=ended(task, stranger)).action == StopEtcd("rescue")
+        assert a_lost_three(A).seeing(work=ended(task, stranger)).action == StopEtcd(StopReason.RESCUE)
         expired = Unknown(UnknownReason.OURS, "S3 says ExpiredToken")
         assert task_of(a_lost_three(A).seeing(work=ended(task, expired))) == task, "etcd knows us"
         assert task_of(a_lost_three(A).seeing(work=ended(FetchSource(manifest()), stranger))) == task
@@ -136,7 +137,7 @@ class TestTheSurvivor:
     def test_a_learner_is_stopped_however_much_it_serves(self) -> None:
         """It refuses whoever runs it half of what a snapshot needs, and names its last leader for ever."""
         learner = replace(status(A, leader=B), is_learner=True)
-        assert a_lost_three(A).seeing(local=learner).action == StopEtcd("rescue")
+        assert a_lost_three(A).seeing(local=learner).action == StopEtcd(StopReason.RESCUE)
 
     def test_then_a_copy_of_its_data_is_run_alone(self) -> None:
         assert task_of(with_a_tail(running=False)) == RescueLog(GenerationNumber(1), replace(OF_A, position=TAIL))
@@ -145,7 +146,7 @@ class TestTheSurvivor:
         report = holding(A, B, C, running=False)
         example = a_lost_three(A).seeing(local=TIMEOUT, own_list=NOT_ASKED, reports=fresh(report, nothing(D)))
         both_here = fleet(instance(A), *(instance(each, InstanceState.TERMINATED) for each in (B, C)), instance(D))
-        assert example.seeing(fleet=both_here).action == StopEtcd("rescue")
+        assert example.seeing(fleet=both_here).action == StopEtcd(StopReason.RESCUE)
 
     def test_while_the_copy_runs_the_original_stays_stopped_whatever_else_is_unknown(self) -> None:
         working = TaskRunning(RescueLog(GenerationNumber(1), OF_A), A_MINUTE_AGO, 3_000_000)
@@ -218,7 +219,7 @@ class TestWhoseLog:
         a = holding(A, B, C, D, E)
         b = holding(B, A, C, D, E, position=replace(POSITION, last_index=1001))
         assert waiting(self.five(a, b), Blocker.RESCUE, "i-b has the most complete log", "index 1001")
-        assert self.five(a, b, seen_by=B).action == StopEtcd("rescue")
+        assert self.five(a, b, seen_by=B).action == StopEtcd(StopReason.RESCUE)
 
     def test_a_higher_last_term_counts_for_more_than_length(self) -> None:
         a = holding(A, B, C, D, E)
@@ -631,7 +632,7 @@ class TestTheOthersFollow:
         told = fresh(nothing(A, seat=InitialSlot.OPEN, member_id=None), nothing(D), nothing(E))
         assert isinstance(self.survivor(reports=told).action, StampIdentity)
         fenced = Disk(identity(A, Stage.FENCED), Data.PRESENT)
-        assert self.survivor(reports=told, disk=fenced).action == StopEtcd("fenced")
+        assert self.survivor(reports=told, disk=fenced).action == StopEtcd(StopReason.FENCED)
         stopped = self.survivor(reports=told, disk=fenced, process=EtcdStopped(), local=NOT_ASKED, own_list=NOT_ASKED)
         assert stopped.action == Quarantine("generation-1-fenced")
 

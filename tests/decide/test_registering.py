@@ -9,9 +9,7 @@ from typing import Any
 import pytest
 
 from agent.decide import Reads, facts_to_read
-from agent.decide.clients.target_groups import TRY_AGAIN
 from agent.model.actions import (
-    Blocker,
     Decision,
     DeregisterTarget,
     NoAction,
@@ -25,6 +23,7 @@ from agent.model.fleet import InstanceState
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId
 from agent.model.memory import remember, remember_result
+from agent.model.reasons import Blocker
 from agent.model.spot import SpotAction, SpotNotice
 from agent.model.targets import TargetGroup
 from tests.decide.examples import (
@@ -48,7 +47,9 @@ from tests.decide.examples import (
     status,
     voter,
 )
+from tests.memories import memory_with
 
+TRY_AGAIN = timedelta(minutes=1)
 GROUP, SECOND = "arn:first", "arn:second"
 A_MOMENT = timedelta(seconds=1)
 
@@ -222,8 +223,8 @@ class TestAgain:
         example = serving(group(A)).remembering(asked_at={"targets": NOW, "fleet": NOW})
         decided = Decision(RegisterTarget(GROUP), "because")
         after = remember_result(example.memory, decided, Result(outcome), NOW)
-        assert (after.targets, after.asked_at) == (None, {"fleet": NOW})
-        assert after.registering_tried_at == {RegisterTarget(GROUP): NOW}
+        assert (after.routing.targets, after.polling.asked_at) == (None, {"fleet": NOW})
+        assert after.attempts.last_at(RegisterTarget(GROUP)) == NOW
 
 
 class TestTheSecondLook:
@@ -254,7 +255,7 @@ class TestWhenItIsRead:
     @staticmethod
     def asks(example: Example, seconds_ago: float | None) -> bool:
         asked_at = {} if seconds_ago is None else {"targets": NOW - timedelta(seconds=seconds_ago)}
-        return Reads.TARGETS in facts_to_read(example.o, replace(example.memory, asked_at=asked_at), example.policy)
+        return Reads.TARGETS in facts_to_read(example.o, memory_with(example.memory, asked_at=asked_at), example.policy)
 
     def test_seldom_by_each_voter_and_each_spare(self) -> None:
         waiting = homeless(minutes=5).remembering(membership=membership(voter(A), voter(B)))
@@ -271,9 +272,9 @@ class TestWhenItIsRead:
     def test_what_was_read_is_kept(self) -> None:
         example = serving(group(A)).remembering(targets_read_at=None)
         read = remember(example.memory, example.seeing(targets=(group(B),)).o, example.policy)
-        assert (read.targets, read.targets_read_at) == ((group(B),), NOW)
+        assert (read.routing.targets, read.routing.targets_read_at) == ((group(B),), NOW)
         unread = remember(example.memory, example.seeing(targets=TIMEOUT).o, example.policy)
-        assert (unread.targets, unread.targets_read_at) == ((group(A),), None)
+        assert (unread.routing.targets, unread.routing.targets_read_at) == ((group(A),), None)
 
     def test_by_nobody_else(self) -> None:
         assert not self.asks(a_healthy_three(B), None)

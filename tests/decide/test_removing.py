@@ -9,9 +9,10 @@ from typing import Any
 import pytest
 
 from agent.decide.polling import Reads, facts_to_read
-from agent.model.actions import Blocker, NoAction, RemoveMember, Wait
+from agent.model.actions import NoAction, RemoveMember, Wait
 from agent.model.fleet import LIVE, SHUTTING_DOWN_OR_TERMINATED, InstanceState
 from agent.model.memory import remember
+from agent.model.reasons import Blocker
 from agent.model.throttling import Backoff
 from tests.decide.examples import (
     LONG_AGO,

@@ -11,7 +11,6 @@ import pytest
 from agent.decide.lifecycle.terminating import COMPLETE_EVERY, FLEET_READ_TIME, HEARTBEAT_EVERY, REPLACEMENT_TIMEOUT
 from agent.model.actions import (
     BeginTask,
-    Blocker,
     HeartbeatHook,
     LetRootBeReplaced,
     MoveLeader,
@@ -19,6 +18,7 @@ from agent.model.actions import (
     RemoveMember,
     StartEtcd,
     StopEtcd,
+    StopReason,
     Wait,
 )
 from agent.model.disk import Data, Disk, EtcdStopped
@@ -28,6 +28,7 @@ from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
 from agent.model.members import DataInspection
 from agent.model.memory import remember
+from agent.model.reasons import Blocker
 from agent.model.snapshot import Origin, Rescued
 from agent.model.work import RescueLog, TakeSnapshot
 from tests.decide.examples import (
@@ -217,7 +218,7 @@ class TestWithItsDataOnAnotherVolume:
     def test_a_member_whose_etcd_keeps_ending_is_not_given_up_for_a_reboot(self) -> None:
         """What is in the new image may be what it lacks."""
         ailing = replaced(a_stopped_member(B)).seeing(answers=answers(A, C, silent=(B,)))
-        ailing = ailing.remembering(etcd_short_lives=2, etcd_ended_at=NOW)
+        ailing = ailing.remembering(quick_exits=2, etcd_exited_at=NOW)
         assert ailing.decided.action == Wait(Blocker.BACKOFF)
 
     def test_an_operators_hold_keeps_it(self) -> None:
@@ -254,7 +255,7 @@ class TestWithItsDataOnTheRootVolume:
     def test_the_only_voter_that_is_wanted_saves_its_log(self) -> None:
         listed = fleet(instance(A, lifecycle=WAITS), desired=1)
         alone = self.on_root(of(A)).seeing(membership=membership(voter(A)), answers=answers(A), fleet=listed)
-        assert alone.action == StopEtcd("leave")
+        assert alone.action == StopEtcd(StopReason.LEAVE)
         more = fleet(instance(A, lifecycle=WAITS), desired=3)
         assert alone.seeing(fleet=more).decided.action == WAIT
         survey = DataInspection(CLUSTER, MEMBERS[A], (entry(A),), POSITION, 900)

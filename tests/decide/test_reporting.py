@@ -9,11 +9,12 @@ from typing import Any
 import pytest
 
 from agent.loop.rounds import pause_after
-from agent.model.actions import AlertOperator, Blocker, Decision, FileReport, Outcome, Reason, Result, Wait
+from agent.model.actions import AlertOperator, Decision, FileReport, Outcome, Result, Wait
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
 from agent.model.generation import InitialSlot, LeaderView, Report, ReportedData
 from agent.model.known import NOT_ASKED
 from agent.model.members import Damaged, DataInspection, LogPosition
+from agent.model.reasons import Blocker, Reason
 from tests.decide.examples import (
     A_MINUTE_AGO,
     CLUSTER,

@@ -9,11 +9,12 @@ from typing import Any
 import pytest
 
 from agent.loop.rounds import pause_after
-from agent.model.actions import Blocker, Outcome, Result, StampIdentity, StartEtcd, UpdatePeerUrl, Wait
+from agent.model.actions import Outcome, Result, StampIdentity, StartEtcd, UpdatePeerUrl, Wait
 from agent.model.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.ids import PeerUrl
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.memory import CRASH_LOOP_EXITS
+from agent.model.memory.local_etcd import CRASH_LOOP_EXITS
+from agent.model.reasons import Blocker
 from tests.decide.examples import (
     LONG_AGO,
     MEMBERS,
@@ -61,7 +62,7 @@ def test_data_is_compared_with_the_others_only_where_a_quorum_answers() -> None:
 def test_an_etcd_that_keeps_ending_is_no_more_compared() -> None:
     """It ends where any peer's data differ from its own, and the peer's may be the odd ones."""
     stopped = a_stopped_member(B).seeing(membership=membership(voter(A), voter(B), voter(C)))
-    action = stopped.remembering(etcd_short_lives=CRASH_LOOP_EXITS, etcd_ended_at=LONG_AGO).action
+    action = stopped.remembering(quick_exits=CRASH_LOOP_EXITS, etcd_exited_at=LONG_AGO).action
     assert isinstance(action, StartEtcd)
     assert not action.launch.compare
 
@@ -79,7 +80,7 @@ class TestBackOff:
     @staticmethod
     def ended(lives: int, seconds_ago: float) -> Example:
         ended_at = NOW - timedelta(seconds=seconds_ago)
-        return a_stopped_member(B).remembering(etcd_short_lives=lives, etcd_ended_at=ended_at)
+        return a_stopped_member(B).remembering(quick_exits=lives, etcd_exited_at=ended_at)
 
     def test_an_etcd_that_just_ended_early_has_a_pause(self) -> None:
         assert self.ended(1, 0.5).action == Wait(Blocker.BACKOFF)

@@ -10,7 +10,6 @@ import pytest
 
 from agent.model.actions import (
     AlertOperator,
-    Blocker,
     Disarm,
     NoAction,
     PromoteMember,
@@ -23,6 +22,7 @@ from agent.model.cluster import Alarm, AlarmKind
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
 from agent.model.ids import InstanceId, MemberId
 from agent.model.known import NOT_ASKED
+from agent.model.reasons import Blocker
 from tests.decide.examples import (
     CLUSTER,
     MEMBERS,

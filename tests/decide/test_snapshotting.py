@@ -217,7 +217,7 @@ class TestDrills:
             last = RestoreTestRecord(snapshot_name(), A, RestoreTestResult.PASSED, "", 3.0, hours_ago * 3600)
             at = NOW - timedelta(hours=hours_ago)
         example = newest(4, seen_by=changes.pop("seen_by", B)).seeing(last_drill=last, **changes)
-        return example.remembering(last_drill_at=at)
+        return example.remembering(restore_test_at=at)
 
     @pytest.mark.parametrize("hours_ago", [None, 24])
     def test_the_newest_is_put_to_the_test_once_a_day(self, hours_ago: float | None) -> None:
@@ -225,12 +225,14 @@ class TestDrills:
 
     def test_after_one_that_could_not_be_carried_out_in_some_hours(self) -> None:
         """Each try fetches the whole database."""
-        assert self.drilled(None).remembering(drill_failed_at=NOW - timedelta(hours=5)).action == NoAction()
-        assert isinstance(self.drilled(None).remembering(drill_failed_at=NOW - RESTORE_TEST_RETRY).action, BeginTask)
+        assert self.drilled(None).remembering(restore_test_failed_at=NOW - timedelta(hours=5)).action == NoAction()
+        assert isinstance(
+            self.drilled(None).remembering(restore_test_failed_at=NOW - RESTORE_TEST_RETRY).action, BeginTask
+        )
 
     def test_not_more_often(self) -> None:
         assert self.drilled(23.9).action == NoAction()
-        failed_here_for_good = self.drilled(30).remembering(last_drill_at=NOW - timedelta(hours=1))
+        failed_here_for_good = self.drilled(30).remembering(restore_test_at=NOW - timedelta(hours=1))
         assert failed_here_for_good.action == NoAction(), "though the record that was read is older"
 
     def test_a_listing_of_before_will_do(self) -> None:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model.actions import AlertOperator, BeginTask, Reason, Wait
+from agent.model.actions import AlertOperator, BeginTask, Wait
 from agent.model.disk import EtcdStopped
 from agent.model.known import Unknown, UnknownReason
+from agent.model.reasons import Reason
 from agent.model.work import TaskEnded
 from tests.decide.examples import LONG_AGO, NOW, Example, a_lost_three, with_nobody_left
 

@@ -5,9 +5,11 @@ from __future__ import annotations
 import inspect
 
 from agent.decide import RULES
+from agent.decide.alerts import contradictions
 from agent.decide.no_action import do_nothing
 from agent.decide.table import build_situation
-from agent.model.actions import Blocker, Wait
+from agent.model.actions import Wait
+from agent.model.reasons import Blocker
 from tests.decide.examples import A, B, a_newcomer, membership, voter
 from tests.render_docs import PAGE, rendered
 
@@ -28,11 +30,9 @@ def test_the_last_rule_is_the_one_that_always_speaks() -> None:
 
 
 def test_contradictions_are_named_before_anything_is_started_or_changed() -> None:
-    rooms = [rule.judge.__module__.rpartition(".")[2] for rule in RULES]
-    first_effect = next(
-        place for place, room in enumerate(rooms) if room not in ("contradicting", "reporting", "leaving", "certifying")
-    )
-    assert "contradicting" not in rooms[first_effect:]
+    alerts = [place for place, rule in enumerate(RULES) if inspect.getmodule(rule.judge) is contradictions]
+    others = {rule.name for place, rule in enumerate(RULES[: max(alerts)]) if place not in alerts}
+    assert others == {"keep-hook", "issue-certificates", "file-report"}
 
 
 def test_a_rule_claims_nothing_that_it_does_not_know() -> None:

@@ -8,18 +8,11 @@ from datetime import timedelta
 import pytest
 
 from agent.decide.membership.promoting import voters_wanted
-from agent.model.actions import (
-    AlertOperator,
-    CompleteHook,
-    CreateGeneration,
-    NoAction,
-    PromoteMember,
-    Reason,
-    RemoveMember,
-)
+from agent.model.actions import AlertOperator, CompleteHook, CreateGeneration, NoAction, PromoteMember, RemoveMember
 from agent.model.cluster import Member
 from agent.model.fleet import Fleet, FleetDescription, Group, Transition
 from agent.model.ids import InstanceId, MemberId
+from agent.model.reasons import Reason
 from tests.decide.examples import (
     MEMBERS,
     NOW,
@@ -121,7 +114,7 @@ def test_one_newcomer_at_a_time_is_let_in_beside_a_spare() -> None:
         there = (replace(instance(A), id=each) for each in (A, B, C, D, *let_in))
         listed = weighted(fleet(*there, instance(E, lifecycle="Pending:Wait")))
         waits = a_newcomer(E).seeing(membership=four, answers=said, fleet=listed)
-        return waits.remembering(fleet=listed, fleet_read_at=NOW, arriving_since=NOW, heartbeat_at=NOW)
+        return waits.remembering(fleet=listed, fleet_read_at=NOW, launching_since=NOW, heartbeat_at=NOW)
 
     assert seen().action == CompleteHook(Transition.LAUNCHING)
     assert not isinstance(seen(InstanceId("i-another")).action, CompleteHook)

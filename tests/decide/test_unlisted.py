@@ -7,11 +7,12 @@ from dataclasses import replace
 import pytest
 
 from agent.decide.recovery.loss import NotProven, judge_loss
-from agent.model.actions import Blocker, CreateGeneration, PromoteMember, RemoveMember, Wait
+from agent.model.actions import CreateGeneration, PromoteMember, RemoveMember, Wait
 from agent.model.fleet import FleetDescription, Group, Instance, InstanceState
 from agent.model.hold import Hold
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory, remember
+from agent.model.reasons import Blocker
 from agent.model.unlisted import NoListing, Unlisted, described
 from tests.decide.examples import (
     A_MINUTE_AGO,
@@ -107,21 +108,21 @@ def after(memory: Memory, told: Unlisted) -> Memory:
 def test_news_of_some_is_added_to_the_last_whole_listing() -> None:
     before = a_healthy_three().remembering(fleet_read_at=A_MINUTE_AGO, ended_since={D: LONG_AGO, E: LONG_AGO}).memory
     memory = after(before, unlisted(instance(A), instance(B, TERMINATED), instance(D), desired=5))
-    assert memory.fleet is not None
-    assert [each.id for each in memory.fleet.instances] == [A, B, C, D]
-    assert memory.fleet.find(B) == instance(B, TERMINATED)
-    assert memory.fleet.desired_capacity == 5
-    assert memory.fleet_read_at == A_MINUTE_AGO, "that was the last whole one"
-    assert memory.ended_since == {B: NOW, E: LONG_AGO}, "EC2 knows D again, and says nothing of E"
-    assert memory.last_described == (memory.described, NOW)
+    assert memory.ec2.fleet is not None
+    assert [each.id for each in memory.ec2.fleet.instances] == [A, B, C, D]
+    assert memory.ec2.fleet.find(B) == instance(B, TERMINATED)
+    assert memory.ec2.fleet.desired_capacity == 5
+    assert memory.ec2.fleet_read_at == A_MINUTE_AGO, "that was the last whole one"
+    assert memory.ec2.ended_since == {B: NOW, E: LONG_AGO}, "EC2 knows D again, and says nothing of E"
+    assert memory.ec2.last_described == (memory.ec2.described, NOW)
 
 
 def test_some_instances_never_become_a_fleet() -> None:
     memory = after(Memory(), unlisted(instance(B)))
-    assert memory.fleet is None
-    assert memory.protected is None
+    assert memory.ec2.fleet is None
+    assert memory.lifecycle.protected is None
     whole = a_healthy_three()
-    assert remember(memory, whole.o, whole.policy).described is None
+    assert remember(memory, whole.o, whole.policy).ec2.described is None
 
 
 def test_a_hold_by_a_tag_of_the_group_counts() -> None:
@@ -135,7 +136,7 @@ def test_a_hold_by_a_tag_of_the_group_counts() -> None:
 
 def test_no_first_generation_is_written() -> None:
     example = a_healthy_three().seeing(head=None, reports=(), snapshots=(), listening=frozenset())
-    record = example.memory.head
+    record = example.memory.bucket.head
     assert record is not None
     why = "cannot confirm that ec2 lists the whole fleet"
     assert why not in example.objections_to(CreateGeneration(record))

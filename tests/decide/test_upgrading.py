@@ -12,11 +12,9 @@ from agent.decide.upgrade.rules import changes_version, needs_snapshot_listing
 from agent.model.actions import (
     AddLearner,
     AlertOperator,
-    Blocker,
     EndDowngrade,
     Launch,
     Outcome,
-    Reason,
     Result,
     StampIdentity,
     StartEtcd,
@@ -27,8 +25,10 @@ from agent.model.disk import Data, Disk, Stage
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
 from agent.model.memory import remember_result
+from agent.model.reasons import Blocker, Reason
 from tests.decide import examples as told
 from tests.decide.examples import MEMBERS, SILENT, TIMEOUT, A, B, C, D, Example
+from tests.memories import memory_with
 
 OLD, NEW, NEWER, NEXT = "3.4.23", "3.5.37", "3.6.18", "3.7.5"
 FRESH = told.a_snapshot()
@@ -342,13 +342,14 @@ class TestADowngrade:
             assert (Reads.SNAPSHOTS in facts_to_read(example.o, example.memory, example.policy)) is listed
 
     def test_a_failed_join_cancels_once_what_3_5_does_not_report(self) -> None:
-        failed = told.with_an_entry().remembering(etcd_short_lives=1)
+        failed = told.with_an_entry().remembering(quick_exits=1)
         assert failed.action == EndDowngrade()
         tried = replace(
             failed, memory=remember_result(failed.memory, failed.decided, Result(Outcome.REFUSED), told.NOW)
         )
         assert isinstance(tried.action, StartEtcd)
-        assert not remember_result(tried.memory, tried.decided, Result(Outcome.DONE), told.NOW).downgrade_cancelled
+        started = remember_result(tried.memory, tried.decided, Result(Outcome.DONE), told.NOW)
+        assert replace(tried, memory=memory_with(started, running_since=None)).action == EndDowngrade()
 
     @pytest.mark.parametrize("status", [{"downgrade_to": "3.5.0"}, {"storage_version": "3.5.0"}])
     def test_it_puts_the_next_line_two_steps_ahead(self, status: dict[str, str]) -> None:

@@ -13,8 +13,8 @@ import pytest
 import yaml  # type: ignore[import-untyped]
 from prometheus_client.parser import text_string_to_metric_families
 
-from agent.model.actions import Blocker, Reason
 from agent.model.known import UnknownReason
+from agent.model.reasons import Blocker, Reason
 from agent.telemetry.metrics import Metrics
 from tests.render_runbook import PAGE, entries
 

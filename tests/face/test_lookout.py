@@ -15,11 +15,11 @@ from agent.model.faults import Refused
 from agent.model.fleet import Fleet, Group
 from agent.model.hazards import AwsSettings, GroupSettings, Hazard, HealthyRange
 from agent.model.known import Unknown, UnknownReason
-from agent.model.memory import Memory
 from agent.system.clock import SystemClock
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.plain import plain
 from agent.telemetry.reporter import Reporter
+from tests.memories import memory_with
 from tests.telemetry.test_teller import HEALTHY, POLICY, round_of, value
 
 ETCD = Group("etcd", 3)
@@ -169,5 +169,5 @@ def test_the_groups_are_those_of_the_fleet_that_the_agent_read(teller: Reporter)
     assert Reporter(POLICY, Metrics(version="0", rules=[], blockers=[])).groups() is None
     assert teller.groups() is None
     fleet = Fleet((), (Group("etcd-a", 1), Group("etcd-b", 2)))
-    teller.tell(replace(round_of(HEALTHY), memory=Memory(fleet=fleet)))
+    teller.tell(replace(round_of(HEALTHY), memory=memory_with(fleet=fleet)))
     assert teller.groups() == fleet.groups

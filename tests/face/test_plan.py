@@ -38,6 +38,7 @@ from tests.decide.examples import (
     nothing,
     snapshot_name,
 )
+from tests.memories import memory_with
 
 HOURS_AGO = NOW - timedelta(hours=2)
 
@@ -51,7 +52,7 @@ def seen(example: Example) -> Round:
 def planned(*reports: Report, example: Example | None = None) -> Round:
     example = example or a_lost_three(A)
     second = seen(example.seeing(reports=fresh(*reports)))
-    seeded = replace(example.memory, no_quorum_since=NOW - timedelta(days=1), leaderless_since=None)
+    seeded = memory_with(example.memory, no_quorum_since=NOW - timedelta(days=1), leaderless_since=None)
     return with_reported_leader_loss(second, seeded, example.policy)
 
 
@@ -64,14 +65,14 @@ def lines(played: Round) -> list[str]:
 
 def test_since_when_is_what_our_own_report_says() -> None:
     played = planned(OURS, nothing(D, leaderless_since=NOW - timedelta(hours=9)))
-    assert (played.memory.no_quorum_since, played.memory.leaderless_since) == (HOURS_AGO, HOURS_AGO)
+    assert (played.memory.cluster.no_quorum_since, played.memory.recovery.leaderless_since) == (HOURS_AGO, HOURS_AGO)
     assert "this began at 2026-01-01T10:00:00Z" in played.decided.because
 
 
 def test_without_a_report_of_our_own_the_earliest_counts() -> None:
     played = planned(nothing(D, leaderless_since=HOURS_AGO), nothing(E))
-    assert played.memory.no_quorum_since == HOURS_AGO
-    assert planned().memory.no_quorum_since == NOW, "nobody says anything: it is so now"
+    assert played.memory.cluster.no_quorum_since == HOURS_AGO
+    assert planned().memory.cluster.no_quorum_since == NOW, "nobody says anything: it is so now"
 
 
 def test_a_quorum_that_answers_needs_no_second_thought() -> None:

@@ -11,6 +11,7 @@ from agent.model.hold import Hold, from_tag, released
 from agent.model.known import NOT_ASKED
 from agent.model.memory import remember_hold
 from tests.decide.examples import NOW, TIMEOUT, a_healthy_three
+from tests.memories import memory_with
 
 HOLD = Hold("anna@bastion", "we move the volumes", datetime(2026, 11, 22, 7, tzinfo=UTC))
 
@@ -42,12 +43,12 @@ def test_any_other_tag_holds(value: str) -> None:
 
 def test_the_last_answer_is_remembered() -> None:
     example = a_healthy_three()
-    nothing = replace(example.memory, hold=NOT_ASKED)
+    nothing = memory_with(example.memory, hold=NOT_ASKED)
     assert remember_hold(nothing, example.o) == nothing
     failed = remember_hold(nothing, replace(example.o, hold=TIMEOUT))
-    assert (failed.hold, failed.asked_at["hold"]) == (TIMEOUT, NOW)
+    assert (failed.bucket.hold, failed.polling.asked_at["hold"]) == (TIMEOUT, NOW)
     told = remember_hold(failed, replace(example.o, hold=HOLD, now=NOW + timedelta(seconds=5)))
-    assert told.hold == HOLD
+    assert told.bucket.hold == HOLD
     again = remember_hold(told, replace(example.o, hold=TIMEOUT, now=NOW + timedelta(seconds=9)))
-    assert (again.hold, again.asked_at["hold"]) == (HOLD, NOW + timedelta(seconds=9))
-    assert remember_hold(again, replace(example.o, hold=None)).hold is None
+    assert (again.bucket.hold, again.polling.asked_at["hold"]) == (HOLD, NOW + timedelta(seconds=9))
+    assert remember_hold(again, replace(example.o, hold=None)).bucket.hold is None

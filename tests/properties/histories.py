@@ -32,10 +32,10 @@ from agent.model.generation import (
 )
 from agent.model.ids import ClusterId, InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.members import LogEnd, LogPosition, MemberEntry
-from agent.model.memory import Memory
 from agent.model.observation import Me, Observation
 from agent.model.policy import Policy
 from tests.decide.examples import Example
+from tests.memories import memory_with
 from tests.properties.raft import (
     Kind,
     Log,
@@ -714,7 +714,7 @@ class Clients:
             snapshots=(),
             exclusions=tuple(Exclusion(each, "", "", now, FOR_GOOD) for each in self.exclusions),
         )
-        memory = Memory(named_since=named_since, ended_since=ended_since)
+        memory = memory_with(named_since=named_since, ended_since=ended_since)
         return Example(o, memory, POLICY)
 
     def filed(self) -> tuple[FiledReport, ...]:

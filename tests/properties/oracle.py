@@ -144,7 +144,7 @@ def _does_not_run(entry: Member, o: Observation, memory: Memory) -> bool:
         return False
     leaves = is_told_to_go(o)
     enough = 2 if isinstance(o.survey, Damaged) or leaves else 8
-    lives = memory.etcd_short_lives if leaves else memory.etcd_unexplained
+    lives = memory.etcd.quick_exits if leaves else memory.etcd.unexplained_exits
     return isinstance(o.process, EtcdStopped) and lives >= enough and (leaves or o.obstacle is None)
 
 
@@ -160,15 +160,17 @@ def replacement_is_sound(example: Example) -> None:
     _others_have_a_quorum(entry, o.membership, o)
     failing = isinstance(o.obstacle, StartFailure) and o.obstacle.kind is StartFailureKind.DISK
     assert isinstance(o.disk, Disk)
-    again = example.memory.etcd_unexplained >= 2 and any(
+    again = example.memory.etcd.unexplained_exits >= 2 and any(
         abs(o.now - at) < timedelta(hours=1) for at in o.disk.broken_at
     )
     assert failing or again
 
 
 def _has_ended(entry: Member, o: Observation, memory: Memory) -> bool:
-    if not entry.name and memory.head is not None:
-        entry = replace(entry, name="".join(name for name, at in memory.head.founders.items() if at in entry.peer_urls))
+    if not entry.name and memory.bucket.head is not None:
+        entry = replace(
+            entry, name="".join(name for name, at in memory.bucket.head.founders.items() if at in entry.peer_urls)
+        )
     if isinstance(o.fleet, Unknown) or not entry.name:
         return False
     states = {str(each.id): each.state for each in o.fleet.instances}
@@ -182,8 +184,8 @@ def _has_ended(entry: Member, o: Observation, memory: Memory) -> bool:
 
 
 def _is_forgotten(entry: Member, fleet: Fleet, o: Observation, memory: Memory) -> bool:
-    unknown_since = {str(name): since for name, since in memory.ended_since.items()}.get(entry.name, o.now)
-    known_since = memory.seen_since.get(entry.id)
+    unknown_since = {str(name): since for name, since in memory.ec2.ended_since.items()}.get(entry.name, o.now)
+    known_since = memory.cluster.seen_since.get(entry.id)
     old = known_since is not None and o.now - known_since >= timedelta(hours=1)
     return entry.name in fleet.unheard_of and o.now - unknown_since >= timedelta(minutes=5) and old
 
@@ -191,7 +193,7 @@ def _is_forgotten(entry: Member, fleet: Fleet, o: Observation, memory: Memory) -
 def _is_our_lost_life(entry: Member, o: Observation, memory: Memory) -> bool:
     empty = isinstance(o.disk, Disk) and o.disk.data in (Data.ABSENT, Data.EMPTY)
     stopped = isinstance(o.process, EtcdStopped)
-    addresses = {o.me.peer_url, memory.head and memory.head.founders.get(o.me.instance)}
+    addresses = {o.me.peer_url, memory.bucket.head and memory.bucket.head.founders.get(o.me.instance)}
     ours = entry.name == o.me.instance or (entry.name == "" and not addresses.isdisjoint(entry.peer_urls))
     joined_as = identity_of(o)
     started_here = joined_as is not None and entry.id == joined_as.member_id and entry.is_learner
@@ -199,7 +201,7 @@ def _is_our_lost_life(entry: Member, o: Observation, memory: Memory) -> bool:
 
 
 def _is_stalled(entry: Member, o: Observation, memory: Memory, policy: Policy) -> bool:
-    progress = memory.learners.get(entry.id)
+    progress = memory.cluster.learners.get(entry.id)
     leads = isinstance(o.local, MemberStatus) and o.local.leader == o.local.member_id
     told = o.fleet.described if isinstance(o.fleet, Unlisted) else o.fleet
     instances = () if isinstance(told, Unknown) else told.instances
@@ -404,10 +406,12 @@ def registering_is_sound(action: RegisterTarget | DeregisterTarget, example: Exa
     """In: who votes and stays. Out: who leaves, or has no vote, and only where others there answer the balancer."""
     o, memory = example.o, example.memory
     assert isinstance(o.membership, Membership)
-    assert memory.targets is not None, "never read"
-    groups = [each for each in memory.targets if each.arn == action.group]
+    assert memory.routing.targets is not None, "never read"
+    groups = [each for each in memory.routing.targets if each.arn == action.group]
     voters = {each.id for each in o.membership.members if not each.is_learner}
-    ending = memory.leaving_since is not None or (memory.spot is not None and memory.spot.is_termination)
+    ending = memory.lifecycle.leaving_since is not None or (
+        memory.lifecycle.spot is not None and memory.lifecycle.spot.is_termination
+    )
     if isinstance(action, RegisterTarget):
         assert [each for each in groups if o.me.instance not in each.registered]
         assert isinstance(o.local, MemberStatus)
@@ -466,7 +470,7 @@ def _is_replaced(identity: Identity, o: Observation) -> bool:
 
 def _is_never_told(identity: Identity, example: Example) -> bool:
     """Its etcd runs without a leader, beside a quorum whose list has been without it for half a minute."""
-    o, since = example.o, example.memory.members_since
+    o, since = example.o, example.memory.cluster.members_since
     if isinstance(o.membership, Unknown) or since is None or o.now - since < timedelta(seconds=30):
         return False
     follows = isinstance(o.local, MemberStatus) and not o.local.is_learner and o.local.leader is not None
@@ -482,7 +486,7 @@ def creation_is_sound(action: CreateGeneration, example: Example) -> None:
     assert isinstance(o.bucket, BucketSound)
     assert not isinstance(o.reports, Unknown)
     fresh = {filed.report.instance: filed.report for filed in o.reports if filed.age_seconds <= 20}
-    fleet = example.memory.fleet if isinstance(o.fleet, Unknown) else o.fleet
+    fleet = example.memory.ec2.fleet if isinstance(o.fleet, Unknown) else o.fleet
     assert fleet is not None
     states = {each.id: each.state for each in fleet.instances}
     assert action.record.founders
@@ -534,7 +538,7 @@ def is_lost(example: Example) -> dict[MemberId | None, Report]:
         over |= {
             name
             for name in o.fleet.unheard_of
-            if name not in states and o.now - memory.ended_since.get(name, o.now) >= timedelta(minutes=5)
+            if name not in states and o.now - memory.ec2.ended_since.get(name, o.now) >= timedelta(minutes=5)
         }
     heard = {each.report.instance: each.report for each in o.reports if each.age_seconds <= 20}
     heard = {name: report for name, report in heard.items() if name not in over}
@@ -707,14 +711,14 @@ def compaction_is_sound(action: Compact, o: Observation, memory: Memory) -> None
         said = o.answers.of[each.id]
         assert isinstance(said, MemberStatus)
         assert said.revision >= action.revision
-    assert any(each.usable and each.name.revision >= action.revision for each in memory.snapshots or ())
+    assert any(each.usable and each.name.revision >= action.revision for each in memory.snapshots.listed or ())
 
 
 def leaves_alone(example: Example) -> bool:
     """By its own files it is the only voter, and it was told to leave."""
     o = example.o
     memory = example.memory
-    told = loses_its_disk(o) or memory.leaving_since is not None or memory.spot is not None
+    told = loses_its_disk(o) or memory.lifecycle.leaving_since is not None or memory.lifecycle.spot is not None
     voters = (
         [each.id for each in o.survey.members if not each.is_learner] if isinstance(o.survey, DataInspection) else []
     )
@@ -735,14 +739,14 @@ def disarming_is_sound(action: Disarm, example: Example) -> None:
     assert isinstance(o.membership, Membership)
     assert action.alarm.kind is AlarmKind.NOSPACE
     living = any(each.id == action.alarm.member for each in o.membership.members)
-    assert not living or (example.policy.nospace and example.memory.compacted is not None)
+    assert not living or (example.policy.nospace and example.memory.attempts.compacted_revision is not None)
     assert not isinstance(o.alarms, Unknown)
     assert action.alarm in o.alarms
 
 
 def reboot_is_sound(o: Observation, memory: Memory) -> None:
     """Only the root volume goes, no data lies on it, and no other voter is away meanwhile."""
-    fleet = memory.fleet if isinstance(o.fleet, Unknown) else o.fleet
+    fleet = memory.ec2.fleet if isinstance(o.fleet, Unknown) else o.fleet
     assert fleet is not None
     assert [each.lifecycle for each in fleet.instances if each.id == o.me.instance] == ["ReplacingRootVolume:Wait"]
     assert isinstance(o.disk, Disk)
@@ -763,8 +767,8 @@ def nobody_holds(action: Action, example: Example) -> None:
     o, memory = example.o, example.memory
     if not is_forbidden_while_held(action, o.disk):
         return
-    assert (memory.hold if isinstance(o.hold, Unknown) else o.hold) is None, "held, or never told"
-    fleet = memory.fleet if isinstance(o.fleet, Unknown) else o.fleet
+    assert (memory.bucket.hold if isinstance(o.hold, Unknown) else o.hold) is None, "held, or never told"
+    fleet = memory.ec2.fleet if isinstance(o.fleet, Unknown) else o.fleet
     if fleet is not None:
         assert not [each for each in fleet.groups if each.hold]
         assert not [each for each in fleet.instances if each.hold and each.id == o.me.instance]

@@ -34,12 +34,13 @@ from agent.model.generation import FIRST_GENERATION, Exclusion, InitialSlot, Lea
 from agent.model.ids import MemberId, Nonce
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.members import Damaged, LogEnd
-from agent.model.memory import Memory, remember
+from agent.model.memory import remember
 from agent.model.observation import BucketUnsound, Observation
 from agent.model.snapshot import Rescued
 from agent.model.work import FetchSource, NoTask, RescueLog, TakeSnapshot, TaskEnded, TaskRunning
 from tests.decide import examples as told
 from tests.decide.examples import LONG_AGO, NONCE, NOW, SILENT, A, B, C, D, E, Example
+from tests.memories import FIELDS
 from tests.properties.oracle import is_sound
 
 MANY = int(os.environ.get("CROSSBRED", "3000"))
@@ -163,14 +164,14 @@ MORE: dict[str, tuple[Any, ...]] = {
 RECALLED: dict[str, tuple[Any, ...]] = {
     "seen_since": ({}, dict.fromkeys(told.MEMBERS.values(), NOW - timedelta(minutes=59))),
     "learners": ({},),
-    "assembling_since": (LONG_AGO,),
+    "no_generation_since": (LONG_AGO,),
     "no_quorum_since": (LONG_AGO,),
     "ended_since": ({}, {B: NOW}, dict.fromkeys((A, B, C, D), LONG_AGO)),
     "proven_lost": (FIRST_GENERATION,),
     "proven_lost_at": (NOW,),
     "rescue_trouble": ("etcd panics",),
     "failures": (9,),
-    "snapshots": (None, ()),
+    "listed": (None, ()),
     "manifest": (None,),
     "head": (None,),
     "formed": (None,),
@@ -188,14 +189,15 @@ def pool(name: str) -> list[Any]:
 
 def recollections(name: str) -> list[Any]:
     found: list[Any] = []
-    for value in (*(getattr(parent.memory, name) for parent in PARENTS), *RECALLED.get(name, ())):
+    part, field = FIELDS[name]
+    for value in (*(getattr(getattr(parent.memory, part), field) for parent in PARENTS), *RECALLED.get(field, ())):
         if value not in found:
             found.append(value)
     return found
 
 
 SEEN = {each.name: pool(each.name) for each in fields(Observation) if each.name not in ("now", "nonce", "clock_step")}
-KNOWN = {each.name: recollections(each.name) for each in fields(Memory)}
+KNOWN = {name: recollections(name) for name in sorted({f"{part}_{field}" for part, field in FIELDS.values()})}
 
 
 def with_one_thing_changed() -> Iterator[Example]:

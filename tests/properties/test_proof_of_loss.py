@@ -311,13 +311,13 @@ def the_stopped_are_dead(example: Example) -> Example:
 def whoever_is_not_listed_is_gone(example: Example) -> Example:
     assert not isinstance(example.o.fleet, Unknown)
     listed = {each.id for each in example.o.fleet.instances}
-    everybody = {machine for machine in example.memory.named_since if machine not in listed}
+    everybody = {machine for machine in example.memory.recovery.named_since if machine not in listed}
     return example.seeing(fleet=replace(example.o.fleet, ended_by_group=frozenset(everybody)))
 
 
 def whoever_is_unheard_of_is_gone(example: Example) -> Example:
     """However young: EC2 may not know a new instance yet."""
-    return example.remembering(named_since=dict.fromkeys(example.memory.named_since, EPOCH))
+    return example.remembering(named_since=dict.fromkeys(example.memory.recovery.named_since, EPOCH))
 
 
 def without_learners(report: Report) -> Report:

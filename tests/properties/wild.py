@@ -35,7 +35,8 @@ from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber, InstanceId, MemberId, Nonce
 from agent.model.known import Unknown, UnknownReason
 from agent.model.members import Damaged, DataInspection, LogEnd, LogPosition, MemberEntry
-from agent.model.memory import Memory, Progress, remember
+from agent.model.memory import remember
+from agent.model.memory.cluster import Progress
 from agent.model.observation import BucketSound, BucketUnsound, Me, Observation
 from agent.model.policy import Policy
 from agent.model.snapshot import Origin, Rescued, RestoreTestRecord, RestoreTestResult
@@ -54,6 +55,7 @@ from agent.model.work import (
 )
 from tests.decide import examples as told
 from tests.decide.examples import IPS, LONG_AGO, MEMBERS, NONCE, NOW, OLD_NONCE, Example
+from tests.memories import memory_with
 
 NAMES = DnsNames("etcd.internal.", timedelta(seconds=30))
 GROUPS = ("clients", "operators")
@@ -367,7 +369,7 @@ MEMORY_FIELDS: dict[str, st.SearchStrategy[Any]] = {
     "fleet": st.one_of(st.none(), fleets()),
     "fleet_read_at": st.one_of(st.none(), times),
     "groups_read_at": st.one_of(st.none(), times),
-    "bucket": st.one_of(st.none(), verdicts),
+    "bucket_verdict": st.one_of(st.none(), verdicts),
     "membership": st.one_of(st.none(), memberships),
     "members_since": st.one_of(st.none(), times),
     "seen_since": st.dictionaries(member_ids, times),
@@ -385,8 +387,8 @@ MEMORY_FIELDS: dict[str, st.SearchStrategy[Any]] = {
     "snapshots": st.one_of(st.none(), listings),
     "snapshots_read_at": st.one_of(st.none(), times),
     "manifest": st.one_of(st.none(), manifests),
-    "last_drill_at": st.one_of(st.none(), times),
-    "drill_in_doubt": st.booleans(),
+    "restore_test_at": st.one_of(st.none(), times),
+    "restore_test_in_doubt": st.booleans(),
     "hold": perhaps(holds),
     "compacted": st.one_of(st.none(), st.integers(0, 900)),
     "defragmented": st.dictionaries(member_ids, times, max_size=3),
@@ -398,25 +400,25 @@ MEMORY_FIELDS: dict[str, st.SearchStrategy[Any]] = {
     "targets_read_at": st.one_of(st.none(), times),
     "registering_tried_at": st.dictionaries(registrations, times, max_size=1),
     "failures": st.integers(0, 20),
-    "work_ended_at": st.one_of(st.none(), times),
+    "tasks_ended_at": st.one_of(st.none(), times),
     "unsettled_since": st.one_of(st.none(), times),
     "leaving_since": st.one_of(st.none(), times),
     "spot": st.one_of(st.none(), notices),
     "spot_since": st.one_of(st.none(), times),
     "handed_over_at": st.one_of(st.none(), times),
     "completed": st.dictionaries(st.sampled_from(Transition), times),
-    "assembling_since": st.one_of(st.none(), times),
-    "heard_elsewhere": st.one_of(st.just({}), st.dictionaries(instances, times)),
+    "no_generation_since": st.one_of(st.none(), times),
+    "listening_at": st.one_of(st.just({}), st.dictionaries(instances, times)),
     "etcd_running_since": st.one_of(st.none(), times),
-    "etcd_ended_at": st.one_of(st.none(), times),
-    "etcd_short_lives": st.integers(0, 40),
-    "etcd_unexplained": st.integers(0, 40),
+    "etcd_exited_at": st.one_of(st.none(), times),
+    "quick_exits": st.integers(0, 40),
+    "unexplained_exits": st.integers(0, 40),
     "etcd_version": st.sampled_from(["", "3.5.30"]),
     "etcd_refused": st.booleans(),
     "replacement_asked_at": st.one_of(st.none(), times),
     "issuing_failed_at": st.one_of(st.none(), times),
     "must_reload": st.booleans(),
-    "whole_since": st.one_of(st.none(), times),
+    "all_answer_since": st.one_of(st.none(), times),
 }
 
 FIRST_THREE = st.sampled_from([told.A, told.B, told.C])
@@ -455,7 +457,7 @@ TOLD = st.one_of(
 )
 
 
-BLANK = Example(Observation(now=NOW, nonce=Nonce("f" * 32), me=told.me(told.A)), Memory(hold=None), POLICY)
+BLANK = Example(Observation(now=NOW, nonce=Nonce("f" * 32), me=told.me(told.A)), memory_with(hold=None), POLICY)
 
 
 def _drawn(draw: st.DrawFn, fields: dict[str, st.SearchStrategy[Any]], most: int) -> dict[str, Any]:
@@ -470,7 +472,7 @@ def situations(draw: st.DrawFn) -> Example:
     example = BLANK if wild else draw(TOLD)
     changed = _drawn(draw, FIELDS, 12 if wild else 4)
     o = replace(example.o, **changed)
-    memory = replace(example.memory, **_drawn(draw, MEMORY_FIELDS, 8 if wild else 3))
+    memory = memory_with(example.memory, **_drawn(draw, MEMORY_FIELDS, 8 if wild else 3))
     policy = POLICY
     if draw(st.integers(0, 7)) == 0:  # its own certificates, and one that is ready for a change of whom to trust
         policy = replace(POLICY, issues_certificates=True)

@@ -87,7 +87,7 @@ class Promises:
         o, action = played.observation, played.decision.action
         if not is_forbidden_while_held(action, o.disk):
             return
-        if isinstance(o.hold, Hold) or isinstance(played.memory.hold, Hold):
+        if isinstance(o.hold, Hold) or isinstance(played.memory.bucket.hold, Hold):
             raise Broken(f"{agent.name} was told of the hold, and does {external_name(action)}")
         since = self.sim.held_since
         if since is not None and since < began and not isinstance(o.hold, Unknown):
@@ -313,7 +313,7 @@ class Promises:
         agent = self.sim.agents.get(machine.id)
         if agent is None or machine.target is None or machine.target() != "Terminated":
             return False
-        return phase_of(agent.memory.own_lifecycle) is not LifecyclePhase.REPLACING
+        return phase_of(agent.memory.lifecycle.state) is not LifecyclePhase.REPLACING
 
     def at_replacement(self, machine: Machine) -> None:
         """Its group ends it with its disk: the others serve without it."""

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model.actions import AlertOperator, Blocker, Reason, Wait
+from agent.model.actions import AlertOperator, Wait
+from agent.model.reasons import Blocker, Reason
 from tests.simulation.disasters import (
     RECOVERY,
     Begin,

@@ -9,9 +9,10 @@ from datetime import timedelta
 import pytest
 
 from agent.decide.polling import TRUST_EVERY
-from agent.model.actions import Blocker, Wait
+from agent.model.actions import Wait
 from agent.model.certificates import Authorities
 from agent.model.ids import InstanceId
+from agent.model.reasons import Blocker
 from tests.simulation.disasters import Begin, seeds, whole
 from tests.simulation.door_certificates import LIFE
 from tests.simulation.doors import Faults

@@ -18,9 +18,10 @@ from agent.decide.membership.removing import remove_terminated_member
 from agent.loop.act import act
 from agent.loop.observe import observe
 from agent.loop.rounds import MAX_FAILED_ROUNDS, TooManyFailedRounds, run, run_round
-from agent.model.actions import Blocker, Outcome, RemoveMember, StartEtcd, Wait
+from agent.model.actions import Outcome, RemoveMember, StartEtcd, Wait
 from agent.model.containment import Where
 from agent.model.memory import remember
+from agent.model.reasons import Blocker
 from agent.model.round import Round
 from agent.safety.checks import failed_checks
 from tests.simulation.agents import Agent
@@ -121,10 +122,10 @@ def test_rounds_change_nothing_and_the_agent_gives_up_after_several(sim: Sim, fu
 
 @pytest.mark.parametrize("function", PLACES)
 def test_timers_are_kept_and_healing_goes_on(sim: Sim, function: Function) -> None:
-    daemon, since = Daemon(sim.leader_agent()), sim.leader_agent().memory.serving_since
+    daemon, since = Daemon(sim.leader_agent()), sim.leader_agent().memory.etcd.serving_since
     daemon.run(([function] * (MAX_FAILED_ROUNDS - 1) + [None]) * 2 + [None] * 20)
     assert since is not None
-    assert {each.memory.serving_since for each in daemon.rounds} == {since}
+    assert {each.memory.etcd.serving_since for each in daemon.rounds} == {since}
     assert len(sim.voters()) == 2
 
 
@@ -150,7 +151,7 @@ def test_starts_that_raise_are_not_crashes_of_etcd(begin: Begin) -> None:
     daemon.run([type(daemon.agent.clients.host).start] * 9)
     starts = [each for each in daemon.rounds if isinstance(each.decision.action, StartEtcd)]
     assert len(starts) > 2
-    assert {(each.result.outcome, each.memory.etcd_short_lives) for each in starts} == {(Outcome.MAYBE, 1)}
+    assert {(each.result.outcome, each.memory.etcd.quick_exits) for each in starts} == {(Outcome.MAYBE, 1)}
 
 
 def test_an_effect_that_landed_before_the_exception_is_not_repeated(sim: Sim) -> None:

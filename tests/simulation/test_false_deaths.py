@@ -6,8 +6,9 @@ from copy import copy
 
 import pytest
 
-from agent.model.actions import AlertOperator, Reason
+from agent.model.actions import AlertOperator
 from agent.model.ids import InstanceId
+from agent.model.reasons import Reason
 from tests.simulation.agents import Agent
 from tests.simulation.disasters import AN_HOUR, Begin, backed_up, lose, recovers, replace_the_lost, source, whole
 from tests.simulation.second_fleet import SecondFleet

@@ -10,9 +10,10 @@ from functools import partial
 import pytest
 
 from agent.loop.observe import observe
-from agent.model.actions import AlertOperator, Reason
+from agent.model.actions import AlertOperator
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import NOT_ASKED
+from agent.model.reasons import Reason
 from tests.simulation.agents import Agent
 from tests.simulation.disasters import seeds
 from tests.simulation.door_etcd import SimEtcd

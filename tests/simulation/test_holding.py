@@ -6,7 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
-from agent.model.actions import Blocker, Wait
+from agent.model.actions import Wait
+from agent.model.reasons import Blocker
 from tests.simulation.disasters import Begin, backed_up, seeds
 from tests.simulation.sim import Sim
 

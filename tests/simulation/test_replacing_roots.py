@@ -111,7 +111,7 @@ def test_an_incomplete_listing_confirms_no_end(begin: Begin, lacks: str, listed_
     agent = sim.agents[name]
     sim.replace_root(name, ANSWERS["terminated"])
     if listed_before:
-        sim.run_until(lambda: agent.memory.leaving_since is not None, within=10)
+        sim.run_until(lambda: agent.memory.lifecycle.leaving_since is not None, within=10)
     agent.cloud.groups_unseen = lacks == "the group"
     agent.cloud.denied = {name} if lacks == "the instance" else set()
     sim.run(seconds)
@@ -159,7 +159,7 @@ def test_failed_listings_do_not_end_a_member_of_which_imds_keeps_its_old_answer(
         sim.agents[name].faults.down = down
         sim.run(10)
     assert members(sim) == before
-    assert sim.agents[name].memory.leaving_since is None
+    assert sim.agents[name].memory.lifecycle.leaving_since is None
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -168,7 +168,7 @@ def test_nor_does_a_long_outage_of_aws_after_the_reboot(begin: Begin, seed: int)
     before, name = members(sim), leaders_last(sim)[0]
     sim.replace_root(name, ANSWERS["terminated"])
     sim.run_until(lambda: sim.machines[name].lifecycle == "RootVolumeReplaced", within=200)
-    sim.run_until(lambda: sim.agents[name].memory.arriving_since is not None, within=100)
+    sim.run_until(lambda: sim.agents[name].memory.lifecycle.launching_since is not None, within=100)
     sim.agents[name].faults.down = {"ec2"}
     sim.run(120)
     assert members(sim) == before

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from agent.model.actions import AlertOperator, Blocker, Wait
+from agent.model.actions import AlertOperator, Wait
 from agent.model.ids import InstanceId
+from agent.model.reasons import Blocker
 from tests.simulation.disasters import Begin, recovers, seeds, snapshots
 from tests.simulation.sim import Sim
 

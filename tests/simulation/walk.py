@@ -10,7 +10,6 @@ whole again by itself.
 
 from __future__ import annotations
 
-import dataclasses
 import random
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -21,6 +20,7 @@ from agent.model.disk import StartFailure, StartFailureKind
 from agent.model.fleet import InstanceState
 from agent.model.ids import InstanceId
 from agent.model.lifecycle import LifecyclePhase, phase_of
+from tests.memories import memory_with
 from tests.simulation import putting_back
 from tests.simulation.agents import Agent
 from tests.simulation.doors import SETTLED, Faults
@@ -543,8 +543,8 @@ class Walk:
             return
         machine.launched_at -= SETTLED
         for agent in agents:
-            older = {**agent.memory.seen_since, machine.data.member: agent.clients.clock.now() - SETTLED}
-            agent.memory = dataclasses.replace(agent.memory, seen_since=older)
+            older = {**agent.memory.cluster.seen_since, machine.data.member: agent.clients.clock.now() - SETTLED}
+            agent.memory = memory_with(agent.memory, seen_since=older)
 
         def answer(*denied: InstanceId) -> None:
             for each in agents:

@@ -13,25 +13,25 @@ from agent.model.actions import (
     Action,
     AlertOperator,
     BeginTask,
-    Blocker,
     Decision,
     HeartbeatHook,
     NoAction,
     Outcome,
     PromoteMember,
-    Reason,
     RemoveMember,
     Result,
     StopEtcd,
+    StopReason,
     Wait,
 )
 from agent.model.generation import FIRST_GENERATION
 from agent.model.ids import MemberId
 from agent.model.known import Unknown, UnknownReason
-from agent.model.memory import Memory
+from agent.model.reasons import Blocker, Reason
 from agent.model.work import TakeSnapshot, TaskEnded
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
+from tests.memories import memory_with
 from tests.telemetry.test_teller import HEALTHY, NOW, POLICY, THROTTLED, round_of
 
 REST, TIMEOUT, DENIED = NoAction(), Unknown(UnknownReason.TIMEOUT), Unknown(UnknownReason.DENIED)
@@ -51,7 +51,9 @@ class Rounds:
         """The messages that these rounds log."""
         self.caplog.clear()
         for _ in range(times):
-            played = replace(round_of(replace(HEALTHY, now=self.now, **seen)), memory=Memory(etcd_running_since=NOW))
+            played = replace(
+                round_of(replace(HEALTHY, now=self.now, **seen)), memory=memory_with(etcd_running_since=NOW)
+            )
             self.teller.tell(replace(played, decision=Decision(action, "because", "rule"), result=Result(outcome)))
             self.now += timedelta(seconds=10)
         return self.caplog.messages
@@ -106,7 +108,7 @@ def test_retries_are_one_line_and_each_distinct_effect_is_logged(rounds: Rounds)
         assert rounds(RemoveMember(member), Outcome.MAYBE, times=5) == ["acted"]
         assert rounds(RemoveMember(member)) + rounds() == ["acted"]
     assert rounds(HeartbeatHook(), times=20) == ["acted"]
-    assert rounds(StopEtcd("the same"), times=20) == ["acted"] * 3
+    assert rounds(StopEtcd(StopReason.FENCED), times=20) == ["acted"] * 3
 
 
 def test_a_task_that_keeps_failing_is_logged_once_and_again_when_it_succeeds(rounds: Rounds) -> None:

@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from agent.model.actions import AlertOperator, Blocker, Decision, FileReport, NoAction, Outcome, Reason, Result, Wait
+from agent.model.actions import AlertOperator, Decision, FileReport, NoAction, Outcome, Result, Wait
 from agent.model.generation import FIRST_GENERATION, Report, ReportedData
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId, Nonce, PeerUrl
@@ -17,6 +17,7 @@ from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import Memory
 from agent.model.observation import Me, Observation
 from agent.model.policy import Policy
+from agent.model.reasons import Blocker, Reason
 from agent.model.round import Round
 from agent.model.snapshot import RestoreTestRecord, RestoreTestResult
 from agent.model.spot import SpotAction, SpotNotice
@@ -24,6 +25,7 @@ from agent.model.work import TakeSnapshot, TaskEnded, TaskRunning
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
 from tests.decide import examples
+from tests.memories import memory_with
 
 ME = Me(InstanceId("i-a"), "10.0.0.1", PeerUrl("http://10.0.0.1:2380"), "boot")
 POLICY = Policy(cluster="prod")
@@ -150,15 +152,15 @@ def test_a_listing_stays_told_until_the_next(metrics: Metrics) -> None:
         examples.a_snapshot(examples.snapshot_name(900), bad=True),
         examples.a_snapshot(examples.snapshot_name(950), committed=False),
     )
-    read = Memory(head=examples.record(examples.A), snapshots=listed, snapshots_read_at=examples.NOW)
+    read = memory_with(head=examples.record(examples.A), snapshots=listed, snapshots_read_at=examples.NOW)
     teller.tell(replace(round_of(HEALTHY), memory=read))
     assert value(metrics, "snapshot_newest_revision") == 800
     assert value(metrics, "snapshot_newest_timestamp_seconds") == examples.NOW.timestamp() - 240
     assert [value(metrics, "snapshots", state=each) for each in ("sound", "bad", "unfinished")] == [1, 1, 1]
     assert value(metrics, "generation_cause", cause="first") == 1
-    teller.tell(replace(round_of(HEALTHY), memory=replace(read, head=None)))
+    teller.tell(replace(round_of(HEALTHY), memory=memory_with(read, head=None)))
     assert value(metrics, "snapshots", state="sound") == 1
-    empty = replace(read, snapshots=())
+    empty = memory_with(read, snapshots=())
     teller.tell(replace(round_of(HEALTHY), memory=empty))
     assert value(metrics, "snapshot_newest_timestamp_seconds") == 0
 
@@ -168,9 +170,9 @@ def test_only_a_settled_voter_tells_whether_a_snapshot_holds_all(metrics: Metric
     teller, name = Reporter(POLICY, metrics), "snapshot_behind_since_timestamp_seconds"
     voter, learner = examples.a_healthy_three(), examples.a_learner()
     cut_off = voter.seeing(local=examples.status(examples.B, leader=None))
-    teller.tell(replace(round_of(voter.o), memory=replace(voter.memory, behind_since=None)))
+    teller.tell(replace(round_of(voter.o), memory=memory_with(voter.memory, behind_since=None)))
     assert value(metrics, name) == 0
-    teller.tell(replace(round_of(voter.o), memory=replace(voter.memory, behind_since=NOW)))
+    teller.tell(replace(round_of(voter.o), memory=memory_with(voter.memory, behind_since=NOW)))
     assert value(metrics, name) == NOW.timestamp()
     for example in (learner, cut_off):
         teller.tell(replace(round_of(example.o), memory=example.memory))
@@ -252,8 +254,8 @@ def test_recovery_waits_is_logged_after_the_grace_and_once_for_each_instance_and
     teller = Reporter(POLICY, metrics)
     d, e = examples.nothing(examples.D), examples.nothing(examples.E)
     a = examples.holding(examples.A, examples.B, examples.C)
-    early = replace(lost(a), memory=replace(lost(a).memory, no_quorum_since=lost(a).observation.now))
-    another = replace(early, memory=replace(early.memory, no_quorum_since=examples.LONG_AGO))
+    early = replace(lost(a), memory=memory_with(lost(a).memory, no_quorum_since=lost(a).observation.now))
+    another = replace(early, memory=memory_with(early.memory, no_quorum_since=examples.LONG_AGO))
     lines = []
     for played in (early, lost(a, d), lost(a, e), lost(a), another):
         teller.tell(played)
@@ -269,7 +271,7 @@ def test_the_status_names_what_recovery_waits_for(metrics: Metrics) -> None:
     assert recovery["proven_lost"] is False
     assert [each["who"] for each in recovery["blockers"]] == [examples.D, examples.E]
     assert recovery["since"] is not None
-    other = replace(lost().memory, head=examples.the_next())
+    other = memory_with(lost().memory, head=examples.the_next())
     teller.tell(
         replace(round_of(replace(HEALTHY, work=TaskRunning(TakeSnapshot(FIRST_GENERATION), NOW, 7))), memory=other)
     )

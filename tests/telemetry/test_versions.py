@@ -6,16 +6,16 @@ from dataclasses import replace
 from typing import Any
 
 from agent.cli.status import status_lines
-from agent.model.memory import Memory
 from agent.telemetry.versions import version_notes
 from tests.decide import examples as told
+from tests.memories import memory_with
 from tests.telemetry.test_teller import HEALTHY, POLICY, round_of
 
 
 def notes(version: str, snapshot_by: str, extra: tuple[tuple[str, str], ...] = (), **status: Any) -> str:
     local = replace(told.status(told.A), version=version, **status)
     played = round_of(replace(HEALTHY, etcd_version=version, local=local))
-    played = replace(played, memory=Memory(manifest=told.manifest(etcd_version=snapshot_by)))
+    played = replace(played, memory=memory_with(manifest=told.manifest(etcd_version=snapshot_by)))
     found = version_notes(played, replace(POLICY, etcd_extra=extra))
     return "\n".join(status_lines({"version_notes": found})).partition("etcd version")[2]
 
@@ -40,5 +40,5 @@ def test_a_lost_quorum_needs_the_newer_version_until_the_older_has_taken_a_snaps
 
 def test_that_is_said_while_etcd_is_down_too() -> None:
     played = round_of(replace(HEALTHY, etcd_version="3.6.18", local=told.SILENT))
-    played = replace(played, memory=Memory(manifest=told.manifest(etcd_version="3.7.5")))
+    played = replace(played, memory=memory_with(manifest=told.manifest(etcd_version="3.7.5")))
     assert "a lost quorum needs etcd 3.7.5" in version_notes(played, POLICY)[0]

@@ -9,12 +9,13 @@ from __future__ import annotations
 import re
 
 from agent.decide.situation import Situation, do
-from agent.model.actions import AlertOperator, Decision, Reason
+from agent.model.actions import AlertOperator, Decision
 from agent.model.cluster import MemberStatus
 from agent.model.generation import GenerationRecord
 from agent.model.ids import MemberId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import BucketUnsound
+from agent.model.reasons import Reason
 from agent.model.versions import CORRUPTING_VERSIONS, what_to_install
 
 
@@ -75,7 +76,7 @@ def alert_on_bucket_behind_disk(s: Situation) -> Decision | None:
 
 def alert_on_wrong_cluster_id(s: Situation) -> Decision | None:
     """Alert when the local etcd has another cluster ID than the one recorded for its generation."""
-    formed, local, identity = s.memory.formed, s.o.local, s.identity
+    formed, local, identity = s.memory.bucket.formed, s.o.local, s.identity
     if formed is None or identity is None or not isinstance(local, MemberStatus):
         return None
     if not isinstance(s.record, GenerationRecord) or s.record.generation != identity.generation:
@@ -108,7 +109,7 @@ def _member_named_in(error: str, s: Situation) -> str:
     if found is None or int(found[1]) == 0:
         return "no member in particular"
     member = MemberId(int(found[1]))
-    membership = s.memory.membership if isinstance(s.o.membership, Unknown) else s.o.membership
+    membership = s.memory.cluster.membership if isinstance(s.o.membership, Unknown) else s.o.membership
     entry = None if membership is None else membership.find(member)
     return f"member {member}" if entry is None else str(entry)
 

@@ -21,13 +21,14 @@ from agent.decide.alerts.contradictions import alert_if_invalid
 from agent.decide.alerts.location import ec2_knows_a_member
 from agent.decide.recovery.loss import sign_of_life
 from agent.decide.situation import Situation, do, wait
-from agent.model.actions import AlertOperator, Blocker, Decision, Reason, StampIdentity
+from agent.model.actions import AlertOperator, Decision, StampIdentity
 from agent.model.disk import Stage
 from agent.model.fleet import UNKNOWN_FOR, Fleet, InstanceState
 from agent.model.generation import Report, ReportedData, fresh_reports
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import Unknown
 from agent.model.observation import Observation
+from agent.model.reasons import Blocker, Reason
 
 
 def check_copied_disk(s: Situation) -> Decision | None:
@@ -87,7 +88,7 @@ def _is_terminated(owner: InstanceId, s: Situation) -> bool:
         return instance.state is InstanceState.TERMINATED
     if not isinstance(fleet, Fleet) or s.identity is None:
         return False
-    unknown_for = s.o.now - s.memory.ended_since.get(owner, s.o.now)
+    unknown_for = s.o.now - s.memory.ec2.ended_since.get(owner, s.o.now)
     forgotten = owner in fleet.unheard_of and unknown_for >= UNKNOWN_FOR
     return owner in fleet.ended_by_group or (forgotten and not _may_run_elsewhere(s.o, fleet, s.identity.generation))
 

@@ -9,11 +9,13 @@ from __future__ import annotations
 from datetime import timedelta
 
 from agent.decide.situation import Situation, do
-from agent.model.actions import AlertOperator, Decision, FileReport, Reason, WriteLocation
+from agent.model.actions import AlertOperator, Decision, FileReport, Outcome, WriteLocation
 from agent.model.cluster import Membership
 from agent.model.fleet import FleetDescription
 from agent.model.generation import FOREIGN, Report, ReportedData
-from agent.model.memory import Memory, is_settled
+from agent.model.memory import Memory
+from agent.model.observation import is_settled
+from agent.model.reasons import Reason
 
 REPORT_EVERY = timedelta(minutes=1)
 RECENT_REPORT_SECONDS = 5 * REPORT_EVERY.total_seconds()
@@ -24,8 +26,8 @@ def alert_on_foreign_bucket(s: Situation) -> Decision | None:
     if not s.o.is_foreign or (s.leaving and not s.holds_data):
         return None
     why = f"the cluster in this bucket belongs to {s.o.location}, and this instance runs in {s.me.location}"
-    last = s.memory.reported_at
-    if not s.memory.report_failed and (last is None or s.o.now - last >= REPORT_EVERY):
+    last = s.memory.attempts.last_at(FileReport, Outcome.DONE)
+    if not s.memory.attempts.just_failed(FileReport) and (last is None or s.o.now - last >= REPORT_EVERY):
         report = Report(s.me.instance, s.me.peer_url, s.me.boot_id, ReportedData.NONE, location=s.me.location)
         return do(FileReport(FOREIGN, report), why)
     hint = "give this group its own storage.prefix; if that cluster is gone, `recover --from MANIFEST` moves it here"
@@ -57,4 +59,4 @@ def alert_on_shared_bucket(s: Situation) -> Decision | None:
 
 def foreign_agents(memory: Memory) -> list[Report]:
     """Return the reports from other locations that were recent when they were last read."""
-    return [each.report for each in memory.foreign_reports if each.age_seconds <= RECENT_REPORT_SECONDS]
+    return [each.report for each in memory.bucket.foreign_reports if each.age_seconds <= RECENT_REPORT_SECONDS]

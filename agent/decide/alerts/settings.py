@@ -8,9 +8,10 @@ earlier in the table, so a fleet that was replaced as a whole recovers with its 
 from __future__ import annotations
 
 from agent.decide.situation import Situation, do
-from agent.model.actions import AlertOperator, Decision, Reason
+from agent.model.actions import AlertOperator, Decision
 from agent.model.disk import StartFailure, StartFailureKind
 from agent.model.known import Unknown
+from agent.model.reasons import Reason
 from agent.model.shared_settings import SharedSettings, tls_modes_of
 
 REFUSED_FLAG = AlertOperator(

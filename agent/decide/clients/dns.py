@@ -33,8 +33,6 @@ from agent.model.observation import Observation
 SILENT_FOR = timedelta(seconds=10)
 """A voter that misses one or two answers should not flap in and out of DNS."""
 
-TRY_AGAIN = timedelta(minutes=1)
-
 BETWEEN_FOLLOWERS = timedelta(seconds=10)
 """An UPSERT replaces all addresses, so followers take turns to read and write."""
 
@@ -46,11 +44,15 @@ def publish_dns_records(s: Situation) -> Decision | None:
 
 def unchecked_for(o: Observation, memory: Memory) -> timedelta | None:
     """Return the time since the last membership change if this follower's agent is due to check the records."""
-    changed, checked, turn = memory.members_since, memory.names_checked_at, snapshot_turn(o.membership, o.local)
+    changed, checked, turn = (
+        memory.cluster.members_since,
+        memory.routing.dns_checked_at,
+        snapshot_turn(o.membership, o.local),
+    )
     if (
         changed is None
         or turn is None
-        or memory.terminating_since is not None
+        or memory.lifecycle.terminating_since is not None
         or (checked is not None and checked > changed)
     ):
         return None
@@ -70,11 +72,10 @@ def _publish_as_follower(s: Situation) -> Decision | None:
 
 
 def _publish_as_leader(s: Situation) -> Decision | None:
-    names, membership, published = s.policy.dns, s.o.membership, s.memory.published
+    names, membership, published = s.policy.dns, s.o.membership, s.memory.routing.published
     if names is None or isinstance(membership, Unknown) or published is None:
         return None
-    refused_at = s.memory.publishing_refused_at
-    if refused_at is not None and s.o.now - refused_at < TRY_AGAIN:
+    if not s.may_try(PublishRecords):
         return None
     endpoints = _endpoints(s, membership, _addresses(published, names))
     if not endpoints:
@@ -92,7 +93,7 @@ def _addresses(published: frozenset[RecordSet], names: DnsNames) -> frozenset[st
 
 
 def _endpoints(s: Situation, membership: Membership, named: frozenset[str]) -> frozenset[tuple[str, int]]:
-    fleet = s.memory.fleet
+    fleet = s.memory.ec2.fleet
     voters = membership.voters if fleet is None else remaining_voters(membership, fleet)
     found = ((each, endpoint_of(url)) for each in voters for url in each.client_urls[:1])
     return frozenset(where for each, where in found if where is not None and _serves(s, each, where[0] in named))
@@ -102,5 +103,5 @@ def _serves(s: Situation, member: Member, is_named: bool) -> bool:
     said = s.o.answers.of.get(member.id)
     if isinstance(said, MemberStatus):
         return said.leader is not None
-    silent_since = s.memory.silent_since.get(member.id)
+    silent_since = s.memory.cluster.silent_since.get(member.id)
     return is_named and silent_since is not None and s.o.now - silent_since < SILENT_FOR

@@ -23,6 +23,6 @@ def why_not_ready(o: Observation, memory: Memory, policy: Policy) -> str | None:
         return "this member is not a voter in the current member list"
     if any("CORRUPT" in each for each in o.local.errors):
         return "etcd raised a CORRUPT alarm: what this member serves may be wrong"
-    if memory.terminating_since is not None:
+    if memory.lifecycle.terminating_since is not None:
         return "this instance is terminating: clients are drained before its member leaves"
     return None

@@ -36,35 +36,32 @@ from agent.model.cluster import Membership
 from agent.model.known import Unknown
 from agent.model.targets import TargetGroup
 
-TRY_AGAIN = timedelta(minutes=1)
-"""The delay before the same action is repeated for the same group, whatever its outcome was."""
-
 NO_MEMBER_TIMEOUT = timedelta(minutes=5)
 """A member that rejoins is back within seconds. An instance that waits for a learner slot may do so for days."""
 
 
 def deregister(s: Situation) -> Decision | None:
     """Deregister this instance when it is terminating or has no voter, and the target group has another healthy one."""
-    groups, why = s.memory.targets, _why_deregister(s)
+    groups, why = s.memory.routing.targets, _why_deregister(s)
     if groups is None or why is None:
         return None
     wanted = (DeregisterTarget(each.arn) for each in groups if _has_another_healthy_target(s, each))
-    action = next((each for each in wanted if _is_due(s, each)), None)
+    action = next((each for each in wanted if s.may_try(each)), None)
     return None if action is None else do(action, why)
 
 
 def register(s: Situation) -> Decision | None:
     """Register this instance when its member serves and a target group lacks it."""
-    groups = s.memory.targets
+    groups = s.memory.routing.targets
     if groups is None or why_not_ready(s.o, s.memory, s.policy) is not None:
         return None
     wanted = (RegisterTarget(each.arn) for each in groups if s.me.instance not in each.registered)
-    action = next((each for each in wanted if _is_due(s, each)), None)
+    action = next((each for each in wanted if s.may_try(each)), None)
     return None if action is None else do(action, "the local etcd serves, and is not a registered target yet")
 
 
 def _why_deregister(s: Situation) -> str | None:
-    since, read_at = s.memory.terminating_since, s.memory.targets_read_at
+    since, read_at = s.memory.lifecycle.terminating_since, s.memory.routing.targets_read_at
     if isinstance(s.o.membership, Unknown):
         return None
     if is_standby(s.o, s.memory):
@@ -81,7 +78,7 @@ def _why_deregister(s: Situation) -> str | None:
 
 
 def _has_no_member(s: Situation, membership: Membership) -> bool:
-    waits_since = s.memory.unsettled_since
+    waits_since = s.memory.etcd.unsettled_since
     if s.running or s.holds_data or membership.named(s.me.instance) or waits_since is None:
         return False
     return s.leaving or s.o.now - waits_since >= NO_MEMBER_TIMEOUT
@@ -94,8 +91,3 @@ def _has_another_healthy_target(s: Situation, group: TargetGroup) -> bool:
         return False
     staying = {each.id for each in fleet.up if not each.leaving}  # the target group is an older read than the fleet
     return bool(group.healthy & staying - {s.me.instance})
-
-
-def _is_due(s: Situation, action: RegisterTarget | DeregisterTarget) -> bool:
-    tried_at = s.memory.registering_tried_at.get(action)
-    return tried_at is None or s.o.now - tried_at >= TRY_AGAIN

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from agent.decide.agentless import agentless_groups_in
 from agent.decide.forming.initial_members import able_to_start, why_left_out
 from agent.decide.situation import Situation, do, wait
-from agent.model.actions import AlertOperator, Blocker, CreateGeneration, Decision, Reason
+from agent.model.actions import AlertOperator, CreateGeneration, Decision
 from agent.model.cluster import quorum_of, voter_target
 from agent.model.expected import missing
 from agent.model.fleet import Fleet, Instance
@@ -31,6 +31,7 @@ from agent.model.ids import GenerationNumber, InstanceId, PeerUrl
 from agent.model.known import Unknown
 from agent.model.observation import BucketSound, Observation
 from agent.model.policy import Policy
+from agent.model.reasons import Blocker, Reason
 
 SETUP_HINT = "check storage.bucket, storage.prefix and cluster.name; to start over on purpose use `recover`"
 
@@ -77,7 +78,7 @@ def form_first_generation(s: Situation) -> Decision | None:
 
 def _wait_for_unknown_facts(s: Situation, fleet: Fleet) -> Decision | None:
     """Wait while a fact that could reveal another cluster is unknown. An unlisted instance cannot be probed."""
-    unlisted = ", ".join(missing(s.memory.expected, fleet, s.memory.ended_since, s.o.now))
+    unlisted = ", ".join(missing(s.memory.recovery.expected, fleet, s.memory.ec2.ended_since, s.o.now))
     if unlisted:
         return wait(Blocker.UNKNOWN_FACT, f"there is no generation yet, and EC2's listing lacks {unlisted}")
     if not isinstance(s.o.bucket, BucketSound):
@@ -89,7 +90,7 @@ def _wait_for_unknown_facts(s: Situation, fleet: Fleet) -> Decision | None:
 
 def _recently_listening(s: Situation) -> list[InstanceId]:
     """Return the instances whose client port was open recently. One that just stopped answering may only be slow."""
-    last_seen = s.memory.heard_elsewhere.items()
+    last_seen = s.memory.cluster.listening_at.items()
     return sorted(name for name, at in last_seen if s.o.now - at < s.policy.founding_grace)
 
 
@@ -108,7 +109,7 @@ def reporting_instances(s: Situation, fleet: Fleet, reports: Sequence[FiledRepor
 
 
 def _reports_needed(s: Situation, fleet: Fleet) -> int:
-    since = s.memory.assembling_since
+    since = s.memory.bucket.no_generation_since
     if since is not None and s.o.now - since >= s.policy.founding_grace:
         return quorum_of(fleet.desired_capacity)
     return fleet.desired_capacity

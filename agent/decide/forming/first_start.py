@@ -24,11 +24,9 @@ from agent.decide.situation import Situation, do, wait
 from agent.model.actions import (
     AlertOperator,
     BeginTask,
-    Blocker,
     Decision,
     Launch,
     PutInPlace,
-    Reason,
     StampIdentity,
     StartEtcd,
     WriteClaim,
@@ -38,6 +36,7 @@ from agent.model.disk import Data, Identity, Stage
 from agent.model.generation import Claim, GenerationRecord, SourceSnapshot
 from agent.model.ids import PeerUrl
 from agent.model.known import Unknown
+from agent.model.reasons import Blocker, Reason
 from agent.model.snapshot import Manifest
 from agent.model.work import FetchSource, RestoreSource, TaskEnded, TaskRunning, TaskState
 
@@ -101,7 +100,7 @@ def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> De
             AlertOperator(OTHER_SNAPSHOT_HINT, Reason.BAD_SOURCE_SNAPSHOT),
             f"source snapshot {source.manifest} is not in the bucket any more",
         )
-    archived = archiving.find(source_snapshot_of(record), s.memory.snapshots or ())
+    archived = archiving.find(source_snapshot_of(record), s.memory.snapshots.listed or ())
     if archived is not None and not isinstance(work, TaskRunning):
         return archiving.await_s3_restore(archived)
     if not isinstance(manifest, Manifest) or manifest.name.manifest_key != source.manifest:

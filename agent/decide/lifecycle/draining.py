@@ -12,8 +12,9 @@ from datetime import timedelta
 
 from agent.decide.lifecycle.state import only_reboots
 from agent.decide.situation import Situation, wait
-from agent.model.actions import Blocker, Decision
+from agent.model.actions import Decision
 from agent.model.known import Unknown
+from agent.model.reasons import Blocker
 
 LEAVE_NOW_BELOW = timedelta(seconds=60)
 """With less time left, the member starts to leave at once: it may need a promotion, a leader transfer and a removal."""
@@ -21,7 +22,7 @@ LEAVE_NOW_BELOW = timedelta(seconds=60)
 
 def drain_clients(s: Situation) -> Decision | None:
     """Keep a voter serving for `timing.drain` when its instance is terminating or about to reboot."""
-    since = s.memory.terminating_since
+    since = s.memory.lifecycle.terminating_since
     goes = s.leaving or only_reboots(s.o, s.memory, s.disk)
     if not goes or since is None or not s.running or isinstance(s.o.membership, Unknown):
         return None

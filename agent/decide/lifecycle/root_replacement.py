@@ -35,12 +35,13 @@ from agent.decide.lifecycle.terminating import (
     was_just_completed,
 )
 from agent.decide.situation import Situation, do, wait
-from agent.model.actions import Blocker, Decision, LetRootBeReplaced, MoveLeader
+from agent.model.actions import Decision, LetRootBeReplaced, MoveLeader
 from agent.model.cluster import Member, Membership, MemberStatus
 from agent.model.disk import Stage
 from agent.model.fleet import Fleet, Transition
 from agent.model.known import Unknown
 from agent.model.lifecycle import LifecyclePhase, awaits_a_hook, phase_of
+from agent.model.reasons import Blocker
 
 
 def allow_root_replacement(s: Situation) -> Decision | None:
@@ -81,7 +82,7 @@ def _must_start_first(s: Situation, membership: Membership) -> bool:
 def _reason_to_wait(s: Situation, entry: Member, membership: Membership) -> str | None:
     """Return why this voter may not go down yet, or None if it may."""
     others = [each for each in membership.voters if each != entry]
-    since = s.memory.terminating_since
+    since = s.memory.lifecycle.terminating_since
     if isinstance(s.o.fleet, Unknown) or since is None or s.o.now - since < FLEET_READ_TIME:
         return "root volume replacement waits: the other instances' lifecycle states are not known yet"
     away = next((each for each in others if not _is_back(s, each)), None)

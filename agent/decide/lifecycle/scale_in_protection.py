@@ -30,19 +30,17 @@ from agent.model.memory import Memory
 SILENT_FOR = timedelta(seconds=10)
 """A single late answer is no failure, and no reason to call AWS."""
 
-TRY_AGAIN = timedelta(minutes=1)
-
 
 def update_protection(s: Situation) -> Decision | None:
     """Turn this instance's scale-in protection on while one more loss would cost the quorum, and off afterwards."""
-    fleet, protected, tried_at = s.memory.fleet, s.memory.protected, s.memory.protection_tried_at
+    fleet, protected = s.memory.ec2.fleet, s.memory.lifecycle.protected
     if not s.policy.protect_voters or s.leaving or fleet is None or protected is None:
         return None
     here = fleet.find(s.me.instance)
     if here is None or here.lifecycle != "InService":
         return None  # AWS protects only instances that are in service
     wanted = _should_protect(s, fleet)
-    if wanted is None or wanted == protected or (tried_at is not None and s.o.now - tried_at < TRY_AGAIN):
+    if wanted is None or wanted == protected or not s.may_try(ProtectFromScaleIn):
         return None
     why = "one more loss would cost the quorum" if wanted else "the cluster can tolerate losing this instance again"
     return do(ProtectFromScaleIn(wanted), why)
@@ -50,8 +48,8 @@ def update_protection(s: Situation) -> Decision | None:
 
 def may_be_protected(memory: Memory) -> bool:
     """Return whether this instance is or may be protected. After a request without a reply, only a listing can tell."""
-    tried_at, read_at = memory.protection_tried_at, memory.fleet_read_at
-    return bool(memory.protected) or (tried_at is not None and read_at is not None and read_at <= tried_at)
+    tried_at, read_at = memory.attempts.failed_at(ProtectFromScaleIn), memory.ec2.fleet_read_at
+    return bool(memory.lifecycle.protected) or (tried_at is not None and read_at is not None and read_at <= tried_at)
 
 
 def _should_protect(s: Situation, fleet: Fleet) -> bool | None:
@@ -70,5 +68,5 @@ def _should_protect(s: Situation, fleet: Fleet) -> bool | None:
 
 def _count_serving(s: Situation, membership: Membership, fleet: Fleet) -> int:
     """Count the remaining voters that answer, or have been unresponsive for less than `SILENT_FOR`."""
-    silent = {each for each, since in s.memory.silent_since.items() if s.o.now - since >= SILENT_FOR}
+    silent = {each for each, since in s.memory.cluster.silent_since.items() if s.o.now - since >= SILENT_FOR}
     return sum(each.id not in silent for each in remaining_voters(membership, fleet))

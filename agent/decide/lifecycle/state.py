@@ -23,8 +23,8 @@ from agent.model.disk import Disk
 from agent.model.fleet import Fleet
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.lifecycle import LAUNCHING_OR_IN_SERVICE, LifecyclePhase, phase_of
-from agent.model.memory import Memory, groups_are_due, is_settled
-from agent.model.observation import Observation
+from agent.model.memory import Memory, groups_are_due
+from agent.model.observation import Observation, is_settled
 from agent.model.policy import Policy
 from agent.model.unlisted import described
 
@@ -34,29 +34,29 @@ TERMINATED = "Terminated"
 
 def must_read_own_group(o: Observation, memory: Memory, policy: Policy) -> bool:
     """Return whether this round needs an extra read of the groups for this instance's lifecycle state."""
-    is_new = o.lifecycle_target == TERMINATED and memory.leaving_since is None
+    is_new = o.lifecycle_target == TERMINATED and memory.lifecycle.leaving_since is None
     if is_new and not groups_are_due(memory, o.now, policy):  # even a new listing has states that are minutes old
         return o.fleet == NOT_ASKED or isinstance(o.fleet, Fleet)
     if o.fleet != NOT_ASKED:
         return False
     if is_new:
-        listed_at = memory.last_described_at(o.me.instance)
+        listed_at = memory.ec2.last_described_at(o.me.instance)
         return listed_at is None or o.now - listed_at >= policy.trouble_interval
-    read_at, every = memory.groups_read_at, max(policy.groups_interval, policy.head_interval)
+    read_at, every = memory.ec2.groups_read_at, max(policy.groups_interval, policy.head_interval)
     if not is_settled(o) or read_at is None or o.now - read_at < every:
         return False
-    tried_at = memory.asked_at.get("fleet")  # that read may have failed, and every member would retry at once
+    tried_at = memory.polling.asked_at.get("fleet")  # that read may have failed, and every member would retry at once
     return tried_at is None or o.now - tried_at >= policy.fleet_interval
 
 
 def end_is_outdated(o: Observation, memory: Memory) -> bool:
     """Return whether IMDS has reported only `Terminated` since the group listed this instance as launching."""
     if isinstance(o.lifecycle_target, Unknown):
-        return memory.end_is_outdated
+        return memory.lifecycle.termination_outdated
     course = phase_of(_state(o, memory))
     if o.lifecycle_target != TERMINATED or course not in LAUNCHING_OR_IN_SERVICE:
         return False
-    return memory.end_is_outdated or (
+    return memory.lifecycle.termination_outdated or (
         course is LifecyclePhase.LAUNCHING and o.fleet != NOT_ASKED and _is_current(o, memory)
     )
 
@@ -68,7 +68,9 @@ def with_lifecycle_from_group(o: Observation, memory: Memory) -> Observation:
     course = phase_of(_state(o, memory))
     if course is LifecyclePhase.REPLACING:
         return replace(o, lifecycle_target=TERMINATED)
-    contradicted = course in LAUNCHING_OR_IN_SERVICE and (memory.end_is_outdated or _is_current(o, memory))
+    contradicted = course in LAUNCHING_OR_IN_SERVICE and (
+        memory.lifecycle.termination_outdated or _is_current(o, memory)
+    )
     if o.lifecycle_target != TERMINATED or not contradicted:
         return o
     if course is LifecyclePhase.LAUNCHING:
@@ -82,15 +84,19 @@ def _is_current(o: Observation, memory: Memory) -> bool:
     if o.fleet != NOT_ASKED:
         listing = described(o.fleet)
         return listing is not None and listing.lifecycle_of(o.me.instance) is not None
-    return memory.leaving_since is None or memory.lifecycle_was_read(o.me.instance, memory.leaving_since)
+    return memory.lifecycle.leaving_since is None or memory.ec2.lifecycle_was_read(
+        o.me.instance, memory.lifecycle.leaving_since
+    )
 
 
 def _state(o: Observation, memory: Memory) -> str | None:
     """Return this instance's lifecycle state as Auto Scaling last reported it."""
-    states = (each.lifecycle_of(o.me.instance) for each in (described(o.fleet), memory.known_fleet) if each is not None)
+    states = (
+        each.lifecycle_of(o.me.instance) for each in (described(o.fleet), memory.ec2.known_fleet) if each is not None
+    )
     # An instance for which IMDS reports another state may have left its group.
     may_end = o.lifecycle_target == TERMINATED or isinstance(o.lifecycle_target, Unknown)
-    return next(filter(None, states), memory.own_lifecycle if may_end else None)
+    return next(filter(None, states), memory.lifecycle.state if may_end else None)
 
 
 def only_reboots(o: Observation, memory: Memory, disk: Disk) -> bool:

@@ -62,16 +62,19 @@ from agent.decide.situation import Situation, do, wait
 from agent.decide.upgrade.rules import check_join_version
 from agent.decide.upkeep.snapshots import take_snapshot
 from agent.model.actions import (
+    Action,
     BeginTask,
-    Blocker,
     CompleteHook,
     Decision,
     HeartbeatHook,
+    LetRootBeReplaced,
     MoveLeader,
+    Outcome,
     PromoteMember,
     RemoveMember,
     StampIdentity,
     StopEtcd,
+    StopReason,
     Wait,
 )
 from agent.model.cluster import Member, Membership, MemberStatus
@@ -80,6 +83,7 @@ from agent.model.fleet import FleetDescription, Transition
 from agent.model.known import Unknown
 from agent.model.lifecycle import IN_WARM_POOL, TERMINATING_OR_IN_WARM_POOL, LifecyclePhase, awaits_a_hook, phase_of
 from agent.model.members import DataInspection
+from agent.model.reasons import Blocker
 from agent.model.snapshot import Manifest, Rescued
 from agent.model.spot import LONGEST_NOTICE, SpotNotice
 from agent.model.work import RescueLog, TaskEnded
@@ -89,9 +93,6 @@ HEARTBEAT_EVERY = timedelta(seconds=15)
 
 FIRST_HEARTBEAT = timedelta(seconds=1)
 """A restarted agent does not know when the last heartbeat was sent, nor how long it will run itself."""
-
-TRY_AGAIN = timedelta(seconds=5)
-"""The delay after a heartbeat without a reply. Other rules act in between."""
 
 LAUNCH_TIMEOUT = timedelta(hours=1)
 """How long a launching hook is kept alive without progress. After that the instance is suspect, and is replaced."""
@@ -120,6 +121,9 @@ CONFIRMATION_TIMEOUT = timedelta(minutes=1)
 """How long to wait for the group to confirm a termination. After that IMDS is trusted: the hook may time out, and a
 voter that is terminated without being removed harms the cluster more than a member that has to rejoin."""
 
+ANSWERED = (Outcome.DONE, Outcome.REFUSED)
+"""A heartbeat after a refused one would be refused, too, so it waits the full interval."""
+
 COMPLETE_EVERY = timedelta(seconds=20)
 """How often a hook is completed again. IMDS reports a termination before the hook waits, and until then it cannot be
 completed. Like the heartbeat interval, this is below Auto Scaling's shortest timeout."""
@@ -130,22 +134,26 @@ LAUNCHED = frozenset({"InService", "Pending:Proceed"})
 
 def send_hook_heartbeat(s: Situation) -> Decision | None:
     """Send a heartbeat for the lifecycle hook while this instance is still terminating or launching."""
-    since, sent_at = s.memory.leaving_since, s.memory.heartbeat_at
+    since, sent_at = s.memory.lifecycle.leaving_since, s.memory.attempts.last_at(HeartbeatHook, *ANSWERED)
     if since is None:
         return _heartbeat_launching_hook(s)
     hook = pending_hook(s)
-    if s.memory.completed.get(hook, since) > since:
+    if (_completed_at(s, hook) or since) > since:
         return None
     due = since + FIRST_HEARTBEAT if sent_at is None or sent_at < since else sent_at + HEARTBEAT_EVERY
-    if s.o.now < due or _was_just_tried(s):
+    if s.o.now < due or not s.may_try(HeartbeatHook):
         return None
     return do(HeartbeatHook(hook), f"this instance has been terminating since {since:%X}, and is not done")
 
 
 def _heartbeat_launching_hook(s: Situation) -> Decision | None:
     """Keep the launching hook alive during a delay that a replacement instance would run into as well."""
-    sent_at = s.memory.heartbeat_at
-    if s.memory.arriving_since is None or was_just_completed(s, Transition.LAUNCHING) or _was_just_tried(s):
+    sent_at = s.memory.attempts.last_at(HeartbeatHook, *ANSWERED)
+    if (
+        s.memory.lifecycle.launching_since is None
+        or was_just_completed(s, Transition.LAUNCHING)
+        or not s.may_try(HeartbeatHook)
+    ):
         return None
     why = _why_launch_is_delayed(s)
     if why is None or (sent_at is not None and s.o.now - sent_at < HEARTBEAT_EVERY):
@@ -155,7 +163,7 @@ def _heartbeat_launching_hook(s: Situation) -> Decision | None:
 
 def _why_launch_is_delayed(s: Situation) -> str | None:
     """Return why the launch is delayed. None: it is about to complete, or another instance may do better."""
-    hold, since = current_hold(s.o, s.memory), s.memory.unsettled_since
+    hold, since = current_hold(s.o, s.memory), s.memory.etcd.unsettled_since
     if hold is not None:
         return f"{hold}"
     if alert_on_wrong_settings(s) is not None:
@@ -164,15 +172,9 @@ def _why_launch_is_delayed(s: Situation) -> str | None:
         return "no quorum answers" if since is None or s.o.now - since < LAUNCH_TIMEOUT else None
     if not s.running and _blocking_learners(s, s.o.membership) and complete_launch(s) is None:
         return "another instance joins first"
-    arriving_since = s.memory.arriving_since
-    hangs = s.memory.etcd_short_lives or (arriving_since is not None and s.o.now - arriving_since >= LAUNCH_TIMEOUT)
+    arriving_since = s.memory.lifecycle.launching_since
+    hangs = s.memory.etcd.quick_exits or (arriving_since is not None and s.o.now - arriving_since >= LAUNCH_TIMEOUT)
     return "its member is catching up" if s.running and not hangs and complete_launch(s) is None else None
-
-
-def _was_just_tried(s: Situation) -> bool:
-    """Return whether a heartbeat just went unanswered. It may have been lost, and is repeated after `TRY_AGAIN`."""
-    tried_at = s.memory.heartbeat_tried_at
-    return tried_at is not None and s.o.now - tried_at < TRY_AGAIN
 
 
 def fence_after_removal(s: Situation) -> Decision | None:
@@ -182,7 +184,7 @@ def fence_after_removal(s: Situation) -> Decision | None:
     kept instead, because a recovery may need it.
     """
     identity = s.identity
-    if identity is None or identity.member_id not in s.memory.removed or s.running:
+    if identity is None or identity.member_id not in s.memory.cluster.removed or s.running:
         return None
     if not s.imds_reports_termination or not _scales_to_zero(s):
         return None
@@ -261,7 +263,7 @@ def transfer_leadership_before_stop(s: Situation) -> Decision | None:
 
     This happens once per notice: two members that both have a notice would pass the leadership back and forth.
     """
-    notice, transferred_at = s.o.spot, s.memory.handed_over_at
+    notice, transferred_at = s.o.spot, s.memory.attempts.last_at(MoveLeader, Outcome.DONE, Outcome.MAYBE)
     if not isinstance(notice, SpotNotice) or s.leaving:
         return None
     if not s.o.local_is_leader or isinstance(s.o.membership, Unknown):
@@ -281,7 +283,7 @@ def complete_launch(s: Situation) -> Decision | None:
     This keeps an instance refresh from outrunning the quorum. The hook is also completed if another standby learner
     occupies etcd's only learner slot, and at once for an instance that is moving to the warm pool.
     """
-    (fleet, _), membership = s.memory.last_described, s.o.membership
+    (fleet, _), membership = s.memory.ec2.last_described, s.o.membership
     state = None if fleet is None else fleet.lifecycle_of(s.me.instance)
     if state is None or was_just_completed(s, Transition.LAUNCHING):
         return None
@@ -363,8 +365,16 @@ def pending_hook(s: Situation) -> Transition:
     return Transition.LAUNCHING if launched else Transition.TERMINATING
 
 
+def _completed_at(s: Situation, transition: Transition) -> datetime | None:
+    """Return when this agent last completed that lifecycle hook. A root volume replacement uses the terminating one."""
+    actions: list[Action] = [CompleteHook(transition)]
+    if transition is Transition.TERMINATING:
+        actions.append(LetRootBeReplaced())
+    return max(filter(None, (s.memory.attempts.last_at(each, Outcome.DONE) for each in actions)), default=None)
+
+
 def was_just_completed(s: Situation, transition: Transition) -> bool:
-    at = s.memory.completed.get(transition)
+    at = _completed_at(s, transition)
     return at is not None and s.o.now - at < COMPLETE_EVERY
 
 
@@ -395,8 +405,8 @@ def _remove(s: Situation, entry: Member, because: str) -> Decision:
 
 
 def _is_unconfirmed(s: Situation) -> bool:
-    since = s.memory.leaving_since
-    if since is None or s.memory.lifecycle_was_read(s.me.instance, since):
+    since = s.memory.lifecycle.leaving_since
+    if since is None or s.memory.ec2.lifecycle_was_read(s.me.instance, since):
         return False
     return s.o.now - since < CONFIRMATION_TIMEOUT and _hook_is_waiting(s, since)
 
@@ -410,21 +420,23 @@ def _leave_as_only_voter(s: Situation, membership: Membership) -> Decision:
     if standby is not None:
         return _promote_standby(standby)  # however little time is left: this is faster than saving the raft log
     if _must_save_now(s):
-        return do(StopEtcd("leave"), f"AWS reclaims the only voter in {s.time_left}: stopping to save its raft log")
+        return do(
+            StopEtcd(StopReason.LEAVE), f"AWS reclaims the only voter in {s.time_left}: stopping to save its raft log"
+        )
     if s.group_terminates and _only_disk_is_replaced(s):
-        return do(StopEtcd("leave"), "the only voter's disk is being replaced: stopping to save its raft log")
+        return do(StopEtcd(StopReason.LEAVE), "the only voter's disk is being replaced: stopping to save its raft log")
     if not s.group_terminates or not _scales_to_zero(s):
         return wait(Blocker.TERMINATING, "cannot leave: this is the only voter, and it waits for another")
     if membership.learners:
         return wait(
             Blocker.TERMINATING, "the fleet scales to zero: the only voter waits for the learners to leave first"
         )
-    return do(StopEtcd("leave"), "the fleet scales to zero: stopping the last voter for its final snapshot")
+    return do(StopEtcd(StopReason.LEAVE), "the fleet scales to zero: stopping the last voter for its final snapshot")
 
 
 def _was_refused_for_long(s: Situation) -> bool:
     """Return whether etcd has refused the promotion for so long that the remaining time must go to saving the log."""
-    since = s.memory.terminating_since
+    since = s.memory.lifecycle.terminating_since
     if s.time_left is None or since is None:
         return False
     return min(s.o.now - since, LAST_SAVE - s.time_left) >= PROMOTION_TIME
@@ -452,7 +464,7 @@ def best_next_leader(s: Situation, others: list[Member]) -> Member | None:
 
 def voters_to_keep(s: Situation, membership: Membership) -> int:
     """Return the voters wanted by the last listing, however old: a needless wait or an extra voter does no harm."""
-    fleet = s.recent_listing or s.memory.fleet
+    fleet = s.recent_listing or s.memory.ec2.fleet
     return 0 if fleet is None else voters_wanted(membership, fleet)
 
 
@@ -482,12 +494,12 @@ def _count_going_first(s: Situation, entry: Member, others: list[Member]) -> int
 
 
 def _can_promote(s: Situation) -> bool:
-    since = s.memory.terminating_since
+    since = s.memory.lifecycle.terminating_since
     return since is not None and s.o.now - since < PROMOTION_TIMEOUT and not _deadline_is_near(s)
 
 
 def has_time_for_replacement(s: Situation) -> bool:
-    since = s.memory.terminating_since
+    since = s.memory.lifecycle.terminating_since
     if since is None or (s.time_left is not None and s.time_left < LEAVE_NOW_BELOW):
         return False
     return s.o.now - since < (
@@ -500,8 +512,8 @@ def _hook_is_waiting(s: Situation, since: datetime) -> bool:
 
     A heartbeat without a reply is no refusal. An earlier refusal for the launching hook says nothing about this hook.
     """
-    sent_at = s.memory.heartbeat_at
-    return not s.memory.heartbeat_refused or sent_at is None or sent_at < since
+    answered = s.memory.attempts.last(HeartbeatHook, *ANSWERED)
+    return answered is None or answered.done or answered.at < since
 
 
 def _leaves(fleet: FleetDescription, member: Member) -> bool:
@@ -526,7 +538,7 @@ def _standby_in_sync(s: Situation, membership: Membership) -> Member | None:
 
 def _awaits_fleet_read(s: Situation) -> bool:
     """Return whether the termination is new and the fleet has not been read since. Others may be terminating too."""
-    since, read_at = s.memory.terminating_since, s.memory.fleet_read_at
+    since, read_at = s.memory.lifecycle.terminating_since, s.memory.ec2.fleet_read_at
     looked = since is None or (read_at is not None and read_at >= since)
     return not looked and since is not None and s.o.now - since < FLEET_READ_TIME
 

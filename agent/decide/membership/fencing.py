@@ -14,12 +14,12 @@ from dataclasses import replace
 from datetime import timedelta
 
 from agent.decide.situation import Situation, do
-from agent.model.actions import Decision, Quarantine, StampIdentity, StopEtcd
+from agent.model.actions import Decision, Quarantine, StampIdentity, StopEtcd, StopReason
 from agent.model.cluster import Membership, MemberStatus
 from agent.model.disk import BROKEN_SUFFIX, Identity, Stage
 from agent.model.generation import GenerationRecord
 from agent.model.known import Unknown
-from agent.model.memory import CRASH_LOOP_EXITS
+from agent.model.memory.local_etcd import CRASH_LOOP_EXITS
 
 EXIT_GRACE = timedelta(seconds=30)
 """etcd exits within a second of its removal. A leader that removed itself stays one second to inform the others."""
@@ -43,7 +43,7 @@ def fence_removed_member(s: Situation) -> Decision | None:
         return None
     if s.running and not _missed_its_removal(s):
         return None
-    cluster_id = identity.cluster_id or (s.memory.formed and s.memory.formed.cluster_id)
+    cluster_id = identity.cluster_id or (s.memory.bucket.formed and s.memory.bucket.formed.cluster_id)
     if isinstance(membership, Unknown) or membership.cluster_id != cluster_id:
         return None
     if s.own_entry(membership) is not None or _has_unstarted_slot(identity, membership):
@@ -54,7 +54,7 @@ def fence_removed_member(s: Situation) -> Decision | None:
 
 def _missed_its_removal(s: Situation) -> bool:
     """Return whether the local etcd has no leader, and the member list has been unchanged for `EXIT_GRACE`."""
-    since, local = s.memory.members_since, s.o.local
+    since, local = s.memory.cluster.members_since, s.o.local
     follows = isinstance(local, MemberStatus) and local.sees_a_leader
     return not follows and since is not None and s.o.now - since >= EXIT_GRACE
 
@@ -72,7 +72,7 @@ def stop_fenced_etcd(s: Situation) -> Decision | None:
     """Stop etcd when its disk is fenced."""
     if s.identity is None or s.identity.stage is not Stage.FENCED or not s.running:
         return None
-    return do(StopEtcd("fenced"), "this disk is fenced and its etcd still runs")
+    return do(StopEtcd(StopReason.FENCED), "this disk is fenced and its etcd still runs")
 
 
 def quarantine_fenced_data(s: Situation) -> Decision | None:
@@ -80,5 +80,5 @@ def quarantine_fenced_data(s: Situation) -> Decision | None:
     if s.identity is None or s.identity.stage is not Stage.FENCED:
         return None
     why = f"fenced: member {s.identity.member_id or 'unknown'} of generation {s.identity.generation}"
-    crashing = s.memory.etcd_short_lives >= CRASH_LOOP_EXITS
+    crashing = s.memory.etcd.quick_exits >= CRASH_LOOP_EXITS
     return do(Quarantine(f"generation-{s.identity.generation}-{BROKEN_SUFFIX if crashing else 'fenced'}"), why)

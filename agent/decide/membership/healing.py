@@ -34,22 +34,20 @@ from agent.decide.lifecycle.terminating import hook_is_due, pending_hook
 from agent.decide.membership.removing import quorum_survives_without
 from agent.decide.membership.restarting import etcd_start_due_in
 from agent.decide.situation import Situation, do
-from agent.model.actions import AlertOperator, AskToBeReplaced, CompleteHook, Decision, Reason, RemoveMember
+from agent.model.actions import AlertOperator, AskToBeReplaced, CompleteHook, Decision, RemoveMember
 from agent.model.cluster import Member, Membership, MemberStatus, is_newer_minor
 from agent.model.disk import EtcdStopped, Stage, StartFailure, StartFailureKind
 from agent.model.generation import GenerationRecord
 from agent.model.known import Unknown
 from agent.model.members import Damaged
-from agent.model.memory import CRASH_LOOP_EXITS
+from agent.model.memory.local_etcd import CRASH_LOOP_EXITS
+from agent.model.reasons import Reason
 
 CRASH_LOOP = 8
 """Early exits in a row before data files that look intact are blamed. That takes about 90 s of backoff."""
 
 RECENT_HEALING = timedelta(hours=1)
 """If a second member fails on the same instance within this time, the data was not the only cause."""
-
-ASK_AGAIN = timedelta(minutes=10)
-"""Auto Scaling acts on an unhealthy instance within minutes. A request that was lost or reverted is repeated."""
 
 
 def complete_hook_for_failed_disk(s: Situation) -> Decision | None:
@@ -82,10 +80,7 @@ def request_replacement(s: Situation) -> Decision | None:
     if why is None or s.leaving or _removable_entry(s) is None:
         return None
     if s.policy.replace_unhealthy:
-        asked_at = s.memory.replacement_asked_at
-        if asked_at is not None and s.o.now - asked_at < ASK_AGAIN:
-            return None
-        return do(AskToBeReplaced(), why)
+        return do(AskToBeReplaced(), why) if s.may_try(AskToBeReplaced) else None
     hint = "replace this instance (terminate it: its group launches another)"
     return _alert_during_backoff(s, AlertOperator(hint, Reason.UNFIT_INSTANCE), why)
 
@@ -130,7 +125,7 @@ def _alert_during_backoff(s: Situation, alert: AlertOperator, why: str) -> Decis
 
 
 def _crash_loop(s: Situation) -> str | None:
-    exits = s.memory.etcd_short_lives
+    exits = s.memory.etcd.quick_exits
     if s.running or not s.holds_data or exits < CRASH_LOOP_EXITS:
         return None
     return f"etcd exited {exits} times soon after its start"
@@ -138,7 +133,7 @@ def _crash_loop(s: Situation) -> str | None:
 
 def _why_data_is_broken(s: Situation) -> str | None:
     """Return why the data is blamed for a crash loop, or None if it is not."""
-    down, exits = _crash_loop(s), s.memory.etcd_unexplained
+    down, exits = _crash_loop(s), s.memory.etcd.unexplained_exits
     if down is None or exits < CRASH_LOOP_EXITS or isinstance(s.o.obstacle, Unknown):
         return None
     if isinstance(s.o.survey, Damaged):

@@ -19,11 +19,9 @@ from agent.decide.situation import Situation, do, wait
 from agent.model.actions import (
     AddLearner,
     AlertOperator,
-    Blocker,
     Decision,
     EndDowngrade,
     Launch,
-    Reason,
     RemoveMember,
     StampIdentity,
     StartEtcd,
@@ -34,6 +32,7 @@ from agent.model.disk import Data, Identity, Stage
 from agent.model.founders import instance_of
 from agent.model.generation import Claim, GenerationRecord
 from agent.model.known import Unknown
+from agent.model.reasons import Blocker, Reason
 
 
 def join(s: Situation) -> Decision | None:
@@ -63,7 +62,7 @@ def join(s: Situation) -> Decision | None:
 
 
 def _join(s: Situation, record: GenerationRecord, membership: Membership) -> Decision:
-    if "location" in s.o.ignorance() and not ec2_knows_a_member(s.memory.known_fleet, membership):
+    if "location" in s.o.ignorance() and not ec2_knows_a_member(s.memory.ec2.known_fleet, membership):
         return wait(
             Blocker.UNKNOWN_FACT, f"EC2 knows no member, and the cluster's account and region are {s.o.location}"
         )
@@ -103,7 +102,8 @@ def _start_joined(s: Situation, identity: Identity, membership: Membership) -> D
     if _is_downgrading(s):
         # The cluster's version stays down: etcd does not raise it while an entry is unstarted or runs the older line.
         return do(EndDowngrade(), "etcd lets no member join while its downgrade is enabled")
-    if s.memory.etcd_short_lives and not s.memory.downgrade_cancelled:
+    last = s.memory.attempts.last(StartEtcd | EndDowngrade)
+    if s.memory.etcd.quick_exits and (last is None or isinstance(last.action, StartEtcd)):
         return do(EndDowngrade(), "etcd failed to join; the cause may be a downgrade, which 3.5 does not report")
     cluster = [
         (str(each.name or each.id), url) for each in membership.members if each != entry for url in each.peer_urls
@@ -136,7 +136,7 @@ def _add(s: Situation, identity: Identity, membership: Membership) -> Decision:
 def _remove_stale_entry(s: Situation, membership: Membership) -> Decision | None:
     """Remove an entry that has this instance's name or address, and whose disk is gone."""
     for entry in membership.members:
-        if instance_of(entry, s.record, s.memory.formed) == s.me.instance:
+        if instance_of(entry, s.record, s.memory.bucket.formed) == s.me.instance:
             return _remove_own(s, entry, membership, "it belongs to this instance, whose disk is empty")
         if s.me.peer_url in entry.peer_urls:
             return _free_own_address(s, entry, membership)

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from agent.decide.situation import Situation, do, wait
 from agent.decide.standing_in import may_stand_in
-from agent.model.actions import Blocker, Decision, NoAction, PromoteMember
+from agent.model.actions import Decision, NoAction, PromoteMember
 from agent.model.cluster import Member, Membership, voter_target
 from agent.model.disk import Stage
 from agent.model.fleet import Fleet, FleetDescription
 from agent.model.known import Unknown
 from agent.model.lifecycle import TERMINATING_OR_IN_WARM_POOL, phase_of
+from agent.model.reasons import Blocker
 from agent.model.unlisted import described
 
 
@@ -76,7 +77,7 @@ def promote_waiting_learner(s: Situation) -> Decision | None:
     membership, fleet = s.o.membership, described(s.o.fleet)
     if isinstance(membership, Unknown) or fleet is None or not s.o.local_is_leader:
         return None
-    if has_enough_voters(membership, fleet) or not may_stand_in(s.memory.members_since, s.o):
+    if has_enough_voters(membership, fleet) or not may_stand_in(s.memory.cluster.members_since, s.o):
         return None
     eligible = {str(each.id) for each in fleet.up if each.lifecycle == "InService" and each.hold is None}
     for learner in membership.learners:
@@ -87,5 +88,5 @@ def promote_waiting_learner(s: Situation) -> Decision | None:
 
 def _cached_listing(s: Situation) -> FleetDescription | None:
     """Return the last listing if it is at most two `fleet_interval`s old. A standby learner reads one per interval."""
-    listing, read_at = s.memory.last_described
+    listing, read_at = s.memory.ec2.last_described
     return listing if read_at is not None and s.o.now - read_at <= 2 * s.policy.fleet_interval else None

@@ -15,7 +15,8 @@ from agent.model.cluster import Answers, Member, Membership, quorum_of
 from agent.model.fleet import InstanceState
 from agent.model.ids import InstanceId, MemberId
 from agent.model.known import Unknown
-from agent.model.memory import Progress, is_settled
+from agent.model.memory.cluster import Progress
+from agent.model.observation import is_settled
 from agent.model.unlisted import described
 
 SLOWEST_TRANSFER_BYTES_PER_SECOND = 10_000_000
@@ -40,7 +41,7 @@ def remove_stalled_learner(s: Situation) -> Decision | None:
     if isinstance(membership, Unknown):
         return None
     for learner in membership.learners:
-        progress = s.memory.learners.get(learner.id)
+        progress = s.memory.cluster.learners.get(learner.id)
         judges = s.o.local_is_leader or (progress is not None and _may_judge(s, learner, membership, progress))
         if judges and progress is not None and s.o.now - progress.since >= learner_timeout(s):
             since = s.o.dated(progress.since)
@@ -64,8 +65,10 @@ def _may_judge(s: Situation, learner: Member, membership: Membership, progress: 
 
 def _stands_in(s: Situation, member: Member, membership: Membership) -> bool:
     """Return whether the leader's agent has left this unresponsive member in the member list for too long."""
-    same = s.memory.formed is not None and s.memory.formed.cluster_id == membership.cluster_id
-    return same and member != s.own_entry(membership) and may_stand_in(s.memory.silent_since.get(member.id), s.o)
+    same = s.memory.bucket.formed is not None and s.memory.bucket.formed.cluster_id == membership.cluster_id
+    return (
+        same and member != s.own_entry(membership) and may_stand_in(s.memory.cluster.silent_since.get(member.id), s.o)
+    )
 
 
 def learner_timeout(s: Situation) -> timedelta:

@@ -10,11 +10,12 @@ from dataclasses import replace
 from datetime import timedelta
 
 from agent.decide.situation import Situation, do, wait
-from agent.model.actions import Blocker, Decision, Launch, StampIdentity, StartEtcd, UpdatePeerUrl
+from agent.model.actions import Decision, Launch, StampIdentity, StartEtcd, UpdatePeerUrl
 from agent.model.disk import Stage
 from agent.model.ids import PeerUrl
 from agent.model.known import NOT_ASKED, Unknown
-from agent.model.memory import CRASH_LOOP_EXITS
+from agent.model.memory.local_etcd import CRASH_LOOP_EXITS
+from agent.model.reasons import Blocker
 
 
 def wait_for_generation_read(s: Situation) -> Decision | None:
@@ -29,12 +30,12 @@ def back_off(s: Situation) -> Decision | None:
     due = etcd_start_due_in(s)
     if s.running or due is None or due <= timedelta(0):
         return None
-    exits, seconds = s.memory.etcd_short_lives, due.total_seconds()
+    exits, seconds = s.memory.etcd.quick_exits, due.total_seconds()
     return wait(Blocker.BACKOFF, f"etcd exited {exits} times soon after its start; next start in {seconds:.0f} s")
 
 
 def etcd_start_due_in(s: Situation) -> timedelta | None:
-    ended_at, exits = s.memory.etcd_ended_at, s.memory.etcd_short_lives
+    ended_at, exits = s.memory.etcd.exited_at, s.memory.etcd.quick_exits
     if ended_at is None or exits == 0:
         return None
     pause = min(timedelta(seconds=2 ** min(exits - 1, 10)), s.policy.restart_backoff_max)
@@ -67,7 +68,7 @@ def _wait_for_quorum_after_move(s: Situation, moved: str) -> Decision | None:
     Until the member list is corrected, this etcd can still dial the peers that kept their addresses. If all members
     have moved, none can reach another, and the operator must decide which data counts.
     """
-    since = s.memory.no_quorum_since
+    since = s.memory.cluster.no_quorum_since
     if since is not None and s.o.now - since >= s.policy.address_grace:
         return None
     return wait(Blocker.QUORUM, f"{moved}; no quorum answers yet to update the member list")
@@ -86,7 +87,7 @@ def restart_in_place(s: Situation) -> Decision | None:
     if identity is None or not s.holds_data or s.running:
         return None
     alone = ((s.me.instance, s.me.peer_url),)
-    compare = not isinstance(s.o.membership, Unknown) and s.memory.etcd_short_lives < CRASH_LOOP_EXITS
+    compare = not isinstance(s.o.membership, Unknown) and s.memory.etcd.quick_exits < CRASH_LOOP_EXITS
     known_at = identity.peer_url if _differ_in_the_port(identity.peer_url, s.me.peer_url) else None
     launch = Launch(s.me.instance, s.me.peer_url, "existing", "", alone, compare=compare, known_at=known_at)
     head = "which is the newest" if not isinstance(s.o.head, Unknown) else f"the newest is {s.o.head}"

@@ -5,20 +5,21 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agent.decide.situation import Situation, do
-from agent.model.actions import AlertOperator, Decision, Disarm, Reason, StampIdentity, UpdatePeerUrl, WriteFormed
+from agent.model.actions import AlertOperator, Decision, Disarm, StampIdentity, UpdatePeerUrl, WriteFormed
 from agent.model.cluster import AlarmKind, MemberStatus
-from agent.model.disk import EtcdRunning, Stage
+from agent.model.disk import NEXT_STAGES, EtcdRunning, Stage
 from agent.model.generation import Formed
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
+from agent.model.reasons import Reason
 
 
 def record_member_id(s: Situation) -> Decision | None:
     """Write the member ID and cluster ID to the identity file when the local etcd answers for the first time."""
     identity, local = s.identity, s.o.local
-    if identity is None or identity.stage not in (Stage.STARTING, Stage.JOINING) or not s.running:
+    if identity is None or identity.stage is Stage.MEMBER or Stage.MEMBER not in NEXT_STAGES[identity.stage]:
         return None
-    if isinstance(local, Unknown):
+    if not s.running or isinstance(local, Unknown):
         return None
     if identity.member_id not in (None, local.member_id):
         why = f"this instance joined as member {identity.member_id}, but the local etcd runs as {local.member_id}"

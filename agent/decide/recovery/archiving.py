@@ -12,9 +12,10 @@ from datetime import timedelta
 
 from agent.decide.recovery.source import history_order, is_in_history
 from agent.decide.situation import do, wait
-from agent.model.actions import AlertOperator, Blocker, Decision, Reason
+from agent.model.actions import AlertOperator, Decision
 from agent.model.archived import restore_commands
 from agent.model.generation import GenerationRecord
+from agent.model.reasons import Blocker, Reason
 from agent.model.rollback import not_undone
 from agent.model.snapshot import ListedSnapshot, SnapshotName
 

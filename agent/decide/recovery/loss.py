@@ -178,7 +178,7 @@ class _Facts:
             return None  # EC2 does not know this instance either: wrong account or region
         if name in self.fleet.ended_by_group:
             return "its Auto Scaling group terminated it"
-        unknown_for = self.o.now - self.memory.ended_since.get(name, self.o.now)
+        unknown_for = self.o.now - self.memory.ec2.ended_since.get(name, self.o.now)
         if name in self.fleet.unheard_of and unknown_for >= UNKNOWN_FOR and self._is_old_enough(name):
             return None if self.activity_elsewhere else "EC2 has not known it for minutes, and it is older than an hour"
         return None
@@ -188,7 +188,7 @@ class _Facts:
         return sign_of_life(self.o, self.fleet, self.record.generation)
 
     def _is_old_enough(self, name: InstanceId) -> bool:
-        since = self.memory.named_since.get(name)
+        since = self.memory.recovery.named_since.get(name)
         if since is not None and self.o.now - since >= TERMINATED_LISTED_FOR:
             return True
         age = min(self.o.now, self.o.wall) - self.record.created_at  # a clock step must not add to the age
@@ -289,7 +289,7 @@ def _report_blockers(facts: _Facts) -> Iterator[Blocked]:
         if filed.report.instance not in listed and _may_return_with_data(facts, filed.report):
             said = f"has data, is not listed as live, and last reported {filed.age_seconds:.0f} s ago"
             yield Blocked(filed.report.instance, said)
-    for name in missing(facts.memory.expected, facts.fleet, facts.memory.ended_since, facts.o.now):
+    for name in missing(facts.memory.recovery.expected, facts.fleet, facts.memory.ec2.ended_since, facts.o.now):
         if name not in facts.fresh and name not in facts.excluded_ids and facts.termination(name) is None:
             yield Blocked(name, "belonged to the fleet, has not reported, and EC2 does not give its state")
     for name, report in facts.fresh.items():
@@ -300,7 +300,7 @@ def _report_blockers(facts: _Facts) -> Iterator[Blocked]:
 
 def _outdated_reports(facts: _Facts) -> Iterator[Blocked]:
     """Yield the reports that predate the last known termination. Agents renew them within seconds."""
-    ended = facts.memory.ended_since
+    ended = facts.memory.ec2.ended_since
     last = max(ended, key=lambda name: ended[name], default=None)
     if last is None:
         return
@@ -447,7 +447,7 @@ def _evidence(facts: _Facts) -> dict[str, Any]:
         "reports": {name: _summarize_report(report) for name, report in sorted(facts.fresh.items())},
         "members": [each.to_document() for each in members],
         "ended": {name: why for name, why in ended.items() if why is not None},
-        "unlisted": unlisted(facts.memory.expected, facts.fleet),
+        "unlisted": unlisted(facts.memory.recovery.expected, facts.fleet),
         "excluded": sorted(facts.excluded_ids),
     }
 

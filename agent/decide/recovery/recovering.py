@@ -38,14 +38,15 @@ from agent.decide.situation import Situation, do, wait
 from agent.model.actions import (
     AlertOperator,
     BeginTask,
-    Blocker,
     CompleteHook,
     CreateGeneration,
     Decision,
+    FileReport,
     MarkBad,
-    Reason,
+    Outcome,
     StampIdentity,
     StopEtcd,
+    StopReason,
     WriteClaim,
 )
 from agent.model.cluster import MemberStatus, is_newer_minor
@@ -58,6 +59,7 @@ from agent.model.memory import Memory
 from agent.model.names import external_name
 from agent.model.observation import BucketSound, Observation
 from agent.model.policy import Policy
+from agent.model.reasons import Blocker, Reason
 from agent.model.rollback import revisions_undone
 from agent.model.snapshot import Manifest, Origin, Rescued
 from agent.model.versions import can_bump_revisions
@@ -104,14 +106,15 @@ def proof_needs_fresh_listing(o: Observation, memory: Memory, policy: Policy) ->
 
     After a failed read, only the round after a report retries. A large fleet keeps its polling schedule.
     """
-    if o.fleet != NOT_ASKED or memory.fleet is None or isinstance(o.exclusions, Unknown):
+    if o.fleet != NOT_ASKED or memory.ec2.fleet is None or isinstance(o.exclusions, Unknown):
         return False
     if current_hold(o, memory) is not None or min_fleet_interval(o, memory, policy):
         return False
-    just_reported = memory.reported_at is not None and memory.reported_at >= (memory.as_of or o.now)
-    if memory.asked_at.get("fleet") != memory.fleet_read_at and not just_reported:
+    reported_at = memory.attempts.last_at(FileReport, Outcome.DONE)
+    just_reported = reported_at is not None and reported_at >= (memory.polling.as_of or o.now)
+    if memory.polling.asked_at.get("fleet") != memory.ec2.fleet_read_at and not just_reported:
         return False
-    return isinstance(judge_loss(replace(o, fleet=memory.fleet), memory, policy), Lost)
+    return isinstance(judge_loss(replace(o, fleet=memory.ec2.fleet), memory, policy), Lost)
 
 
 def stay_down(s: Situation) -> Decision | None:
@@ -119,8 +122,8 @@ def stay_down(s: Situation) -> Decision | None:
 
     Otherwise an etcd that was stopped for a rescue would be restarted between two steps of the rescue.
     """
-    at, identity = s.memory.proven_lost_at, s.identity
-    if s.running or not s.holds_data or identity is None or identity.generation != s.memory.proven_lost:
+    at, identity = s.memory.recovery.proven_lost_at, s.identity
+    if s.running or not s.holds_data or identity is None or identity.generation != s.memory.recovery.proven_lost:
         return None
     if at is None or s.o.now - at > STAY_DOWN:
         return None
@@ -195,7 +198,7 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
         task = TakeSnapshot(record.generation, Origin.RESCUE, rescued)
         return do(BeginTask(task), f"the local {log} is the most complete, and etcd has applied all of it")
     if s.running:
-        return do(StopEtcd("rescue"), f"the local {log} is the most complete, and etcd cannot serve all of it")
+        return do(StopEtcd(StopReason.RESCUE), f"the local {log} is the most complete, and etcd cannot serve all of it")
     return do(BeginTask(RescueLog(record.generation, rescued)), f"the local {log} is the most complete")
 
 
@@ -378,7 +381,7 @@ def _describe_local_etcd(local: MemberStatus | Unknown) -> str:
 
 def describe_outage(s: Situation) -> str:
     """Return a message suffix: when the quorum was lost, and what blocks the proof. "" during a short outage."""
-    since = s.o.dated(s.memory.no_quorum_since)
+    since = s.o.dated(s.memory.cluster.no_quorum_since)
     if not s.without_a_cluster or since is None:
         return ""
     verdict = judge_loss(_with_last_known_facts(s), s.memory, s.policy)
@@ -388,6 +391,6 @@ def describe_outage(s: Situation) -> str:
 
 def _with_last_known_facts(s: Situation) -> Observation:
     """Fill in the facts not read in this round from memory. Only for messages, never for a decision."""
-    fleet = s.memory.fleet if s.o.fleet == NOT_ASKED and s.memory.fleet is not None else s.o.fleet
-    head = s.memory.head if s.o.head == NOT_ASKED and s.memory.head is not None else s.o.head
+    fleet = s.memory.ec2.fleet if s.o.fleet == NOT_ASKED and s.memory.ec2.fleet is not None else s.o.fleet
+    head = s.memory.bucket.head if s.o.head == NOT_ASKED and s.memory.bucket.head is not None else s.o.head
     return replace(s.o, fleet=fleet, head=head)

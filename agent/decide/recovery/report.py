@@ -56,7 +56,8 @@ class RecoveryReport:
 
     @property
     def verdict(self) -> Lost | NotProven:
-        return judge_loss(self.o, replace(self.memory, expected=self._expected), self.policy)
+        recovery = replace(self.memory.recovery, expected=self._expected)
+        return judge_loss(self.o, replace(self.memory, recovery=recovery), self.policy)
 
     @property
     def unlisted(self) -> list[InstanceId]:

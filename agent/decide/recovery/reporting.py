@@ -13,7 +13,7 @@ from dataclasses import replace
 
 from agent.decide.large_fleet import REPORTS_SKIPPED
 from agent.decide.situation import Situation, do
-from agent.model.actions import Decision, FileReport
+from agent.model.actions import Decision, FileReport, Outcome
 from agent.model.cluster import MemberStatus
 from agent.model.disk import Data, Stage, StartFailure, StartFailureKind
 from agent.model.expected import awaited
@@ -54,7 +54,7 @@ def file_report(s: Situation) -> Decision | None:
     The report is renewed even if the other reports cannot be read. After a failed write this rule skips one round: a
     bucket that rejects writes must not keep etcd from being restarted.
     """
-    if s.o.reports == NOT_ASKED or s.memory.report_failed:
+    if s.o.reports == NOT_ASKED or s.memory.attempts.just_failed(FileReport):
         return None
     filed = () if isinstance(s.o.reports, Unknown) else s.o.reports
     if s.o.head is None:
@@ -73,9 +73,9 @@ def _file_if_due(
     """Write the report unless an equivalent one is recent. Memory counts too, because the listing may lag."""
     due = s.policy.report_interval
     listed = any(_is_equivalent(each.report, report) and each.age_seconds < due.total_seconds() for each in filed)
-    before = s.memory.reported
-    filed_at = s.memory.reported_at if before is not None and _is_equivalent(before, report) else None
-    if listed or (filed_at is not None and s.o.now - filed_at < due):
+    before, filed_at = s.memory.attempts.filed_report, s.memory.attempts.last_at(FileReport, Outcome.DONE)
+    recent = filed_at is not None and s.o.now - filed_at < due
+    if listed or (recent and before is not None and _is_equivalent(before, report)):
         return None
     return do(FileReport(generation, report), because)
 
@@ -121,11 +121,11 @@ def _awaited(s: Situation) -> tuple[InstanceId, ...]:
     An agent that skips the reports in a large fleet adds none: it would name hundreds, and other agents name theirs.
     """
     fresh = () if isinstance(s.o.reports, Unknown) else fresh_reports(s.o.reports, s.policy.report_max_age)
-    silent = awaited(s.memory.expected, (s.me.instance, *(each.instance for each in fresh)))
+    silent = awaited(s.memory.recovery.expected, (s.me.instance, *(each.instance for each in fresh)))
     if s.o.reports != REPORTS_SKIPPED:
         return silent
-    before = () if s.memory.reported is None else s.memory.reported.awaited
-    return tuple(name for name in silent if name in before)
+    before = s.memory.attempts.filed_report
+    return () if before is None else tuple(name for name in silent if name in before.awaited)
 
 
 def _report_on_generation(s: Situation, record: GenerationRecord) -> Report:
@@ -136,8 +136,8 @@ def _report_on_generation(s: Situation, record: GenerationRecord) -> Report:
         member_id=identity.member_id if identity and identity.generation == record.generation else None,
         seat=_initial_slot(s, record) if data is ReportedData.NONE else InitialSlot.NONE,
         sight=_leader_view(s),
-        leaderless_since=s.o.dated(s.memory.leaderless_since),
-        etcd_version=s.memory.etcd_version if isinstance(s.o.etcd_version, Unknown) else s.o.etcd_version,
+        leaderless_since=s.o.dated(s.memory.recovery.leaderless_since),
+        etcd_version=s.memory.etcd.version if isinstance(s.o.etcd_version, Unknown) else s.o.etcd_version,
         awaited=_awaited(s),
     )
     if data is ReportedData.NONE or identity is None:
@@ -186,7 +186,7 @@ def _leader_view(s: Situation) -> LeaderView:
         return LeaderView.UNTOLD
     if s.o.leader_seen:
         return LeaderView.LEADER
-    since = s.memory.leaderless_since
+    since = s.memory.recovery.leaderless_since
     past_grace = since is not None and s.o.now - since >= s.policy.leaderless_grace
     return LeaderView.LONG_LEADERLESS if past_grace else LeaderView.LEADERLESS
 
@@ -242,4 +242,4 @@ def _voters(members: Entries) -> set[MemberId]:
 
 def _rescue_problem(s: Situation) -> str:
     """Return why this data cannot be rescued here, or "". The text must not change from round to round."""
-    return s.o.survey.why if isinstance(s.o.survey, Damaged) else s.memory.rescue_trouble
+    return s.o.survey.why if isinstance(s.o.survey, Damaged) else s.memory.recovery.rescue_trouble

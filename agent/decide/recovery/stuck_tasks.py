@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from agent.decide.situation import do
-from agent.model.actions import AlertOperator, Decision, Reason
+from agent.model.actions import AlertOperator, Decision
 from agent.model.known import UnknownReason
+from agent.model.reasons import Reason
 from agent.model.work import RestoreTest, TaskEnded, TaskState
 
 HINT = "fix the cause (free space in etcd.data_root, a permission, the KMS key): the agent retries automatically"

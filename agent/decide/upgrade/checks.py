@@ -7,13 +7,13 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from agent.decide.upkeep.snapshots import newest_snapshot
-from agent.model.actions import Blocker, Reason
 from agent.model.cluster import MemberStatus, minor_of
 from agent.model.etcd_flags import UnfitFlag, unfit_flags
 from agent.model.generation import GenerationRecord
 from agent.model.known import Unknown
 from agent.model.observation import Observation
 from agent.model.policy import Policy
+from agent.model.reasons import Blocker, Reason
 from agent.model.rollback import is_current
 from agent.model.snapshot import Manifest
 from agent.model.versions import (

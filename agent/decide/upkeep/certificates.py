@@ -22,10 +22,11 @@ from datetime import timedelta
 from agent.decide.alerts.settings import alert_if_settings_differ
 from agent.decide.recovery.reporting import file_report
 from agent.decide.situation import Situation, do, wait
-from agent.model.actions import AlertOperator, Blocker, CreateAuthority, Decision, IssueCertificates, Reason, ReloadEtcd
+from agent.model.actions import AlertOperator, CreateAuthority, Decision, IssueCertificates, ReloadEtcd
 from agent.model.certificates import ISSUE_RETRY_INTERVAL, Authorities, IssuedCertificates
 from agent.model.cluster import Member, Membership, MemberStatus
 from agent.model.known import NOT_ASKED, Unknown
+from agent.model.reasons import Blocker, Reason
 from agent.model.work import TaskRunning
 
 HEALTHY_FOR = timedelta(seconds=10)
@@ -106,7 +107,7 @@ def _why_issue(s: Situation, authorities: Authorities, issued: IssuedCertificate
 
 def _failed_recently(s: Situation, issued: IssuedCertificates | None) -> bool:
     """Return whether issuing failed recently. The pause keeps a failing store from starving all other rules."""
-    failed_at = s.memory.issuing_failed_at
+    failed_at = s.memory.attempts.failed_at(CreateAuthority | IssueCertificates)
     pause = s.policy.patient_interval if issued is None else ISSUE_RETRY_INTERVAL
     return failed_at is not None and s.o.now - failed_at < pause
 
@@ -154,7 +155,7 @@ def _predecessors(s: Situation, membership: Membership) -> list[Member]:
 
 def _not_now(s: Situation, membership: Membership) -> bool:
     """Return whether a member is or recently was unhealthy, or this instance is terminating or running a task."""
-    since = s.memory.whole_since
+    since = s.memory.cluster.all_answer_since
     if since is None or s.o.now - since < HEALTHY_FOR or s.leaving or isinstance(s.o.work, TaskRunning):
         return True
     return not all(_is_healthy(s.o.answers.of.get(each.id)) for each in membership.members)

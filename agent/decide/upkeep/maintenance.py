@@ -21,15 +21,20 @@ maintenance guide:
 
 from __future__ import annotations
 
+from datetime import timedelta
+
 from agent.decide.membership.promoting import has_enough_voters
 from agent.decide.situation import Situation, do, wait
 from agent.decide.upkeep.snapshots import newest_snapshot
-from agent.model.actions import AlertOperator, BeginTask, Blocker, Compact, Decision, Disarm, Reason
+from agent.model.actions import AlertOperator, BeginTask, Compact, Decision, Disarm
 from agent.model.cluster import Alarm, AlarmKind, Member, Membership, MemberStatus
 from agent.model.fleet import Fleet
 from agent.model.known import Unknown
-from agent.model.memory import MIN_DEFRAGMENT_INTERVAL
+from agent.model.reasons import Blocker, Reason
 from agent.model.work import Defragment, TaskRunning
+
+MIN_DEFRAGMENT_INTERVAL = timedelta(hours=1)
+"""A database that is fragmented again within this time is rewritten constantly: defragmenting it does not help."""
 
 CAUGHT_UP = 1000
 """Raft entries. A smaller lag is negligible. etcd sends a snapshot to a member that lags by 5,000, and defragmenting a
@@ -69,14 +74,15 @@ def handle_full_database(s: Situation) -> Decision | None:
 def _make_room(s: Situation, membership: Membership, full: list[Alarm], why: str) -> Decision:
     """Return the next step: compact, defragment or disarm. The caller has checked that every member answers."""
     statuses = _statuses(s, membership)
-    newest = None if s.record is None else newest_snapshot(s.record, s.memory.snapshots or ())
+    newest = None if s.record is None else newest_snapshot(s.record, s.memory.snapshots.listed or ())
     if newest is None or newest.name.revision > max(each.revision for each in statuses.values()):  # or it was undone
         return wait(Blocker.MAINTENANCE, f"{why}; nothing is compacted before there is a snapshot")
     safe = min(newest.name.revision, *(each.revision for each in statuses.values()))
-    if s.memory.compacted is None or s.memory.compacted < safe:
+    compacted = s.memory.attempts.compacted_revision
+    if compacted is None or compacted < safe:
         return do(Compact(safe), f"{why}; what came before revision {safe} is in {newest.name}")
     for member in _leader_last(membership, statuses):
-        if member.id not in s.memory.defragmented:
+        if member.id not in s.memory.tasks.defragmented:
             return _defragment(member, statuses[member.id], why)
     too_big = [each for each in membership.members if statuses[each.id].db_size_bytes >= ROOM * s.policy.quota_bytes]
     if not too_big:
@@ -101,7 +107,7 @@ def defragment(s: Situation) -> Decision | None:
     if any(each.errors for each in statuses.values()):
         return None
     for member in _leader_last(membership, statuses):
-        status, last = statuses[member.id], s.memory.defragmented.get(member.id)
+        status, last = statuses[member.id], s.memory.tasks.defragmented.get(member.id)
         recently = last is not None and s.o.now - last < MIN_DEFRAGMENT_INTERVAL
         if not recently and _is_fragmented(s, status):
             return _defragment(member, status, "it is fragmented")
@@ -142,14 +148,14 @@ def _reason_to_wait(s: Situation, membership: Membership) -> str | None:
     unsafe = {each.version for each in statuses.values() if not is_safe_to_defragment(each.version)}
     if unsafe:
         return f"etcd {', '.join(sorted(unsafe))} may be corrupted by defragmentation"
-    for since in (s.memory.serving_since, s.memory.members_since):
+    for since in (s.memory.etcd.serving_since, s.memory.cluster.members_since):
         if since is None or s.o.now - since < s.policy.maintenance_after:
             return "this member has only just begun to serve, or the membership has just changed"
     if s.leaving:
         return "this instance is terminating"
     if isinstance(s.o.work, TaskRunning) or not s.task_is_due:
         return "another task is not over"
-    return _fleet_change(s.memory.fleet, membership)
+    return _fleet_change(s.memory.ec2.fleet, membership)
 
 
 def _fleet_change(fleet: Fleet | None, membership: Membership) -> str | None:

@@ -24,8 +24,8 @@ from agent.model.cluster import Membership, MemberStatus, is_newer_minor
 from agent.model.generation import GenerationRecord
 from agent.model.ids import MemberId
 from agent.model.known import Unknown, UnknownReason
-from agent.model.memory import Memory, is_settled
-from agent.model.observation import Observation
+from agent.model.memory import Memory
+from agent.model.observation import Observation, is_settled
 from agent.model.policy import Policy
 from agent.model.retention import expired
 from agent.model.rollback import above_revision, is_ahead, is_current, not_undone
@@ -63,7 +63,7 @@ def take_snapshot(s: Situation) -> Decision | None:
 
 def _is_eligible(s: Situation, record: GenerationRecord) -> bool:
     """Return whether this is a settled voter of the newest known generation."""
-    identity, formed = s.identity, s.memory.formed
+    identity, formed = s.identity, s.memory.bucket.formed
     return identity is not None and identity.generation == record.generation and formed is not None and is_settled(s.o)
 
 
@@ -100,7 +100,7 @@ def _usable(record: GenerationRecord, listed: tuple[ListedSnapshot, ...]) -> lis
 def _is_due(s: Situation, record: GenerationRecord, listed: tuple[ListedSnapshot, ...], turn: int) -> bool:
     newest, age = newest_snapshot(record, listed), last_snapshot_age(record, listed)
     if newest is None or age is None:
-        since = s.memory.serving_since
+        since = s.memory.etcd.serving_since
         return since is not None and s.o.now - since >= turn_delay(turn, s.policy)
     if is_too_new(s.o.manifest, s.o.answers.of.values()) and s.o.local_is_leader:
         return True  # a downgrade has ended, and no member could restore the newest
@@ -122,12 +122,12 @@ def looks_rolled_back(
     """
     if not isinstance(o.local, MemberStatus) or not isinstance(manifest, Manifest):
         return False
-    lacks_revisions = memory.failures < TRIES_OUT_OF_TURN and bool(
+    lacks_revisions = memory.tasks.failures < TRIES_OUT_OF_TURN and bool(
         above_revision(listed, record.generation, o.local.revision)
     )
     if o.local.leads:
         return manifest.name.generation == record.generation and (lacks_revisions or is_ahead(manifest, o.local))
-    served, turn = o.now - (memory.serving_since or o.now), snapshot_turn(o.membership, o.local)
+    served, turn = o.now - (memory.etcd.serving_since or o.now), snapshot_turn(o.membership, o.local)
     return lacks_revisions and turn is not None and served >= STAND_IN_AFTER * (turn + 1)
 
 
@@ -147,7 +147,7 @@ def turn_delay(turn: int, policy: Policy) -> timedelta:
 
 def is_turn(o: Observation, memory: Memory, policy: Policy, age: timedelta, turn: int) -> bool:
     """Return whether the earlier voters have had their time, both since the snapshot got old and since new writes."""
-    delay, since = turn_delay(turn, policy), memory.behind_since
+    delay, since = turn_delay(turn, policy), memory.snapshots.behind_since
     waited = timedelta(0) if since is None else o.now - since
     return age >= policy.snapshot_interval + delay and waited >= delay
 
@@ -194,17 +194,17 @@ def run_restore_test(s: Situation) -> Decision | None:
 
     The cached listing is used. The test is not urgent, and this saves a request.
     """
-    record, listed, every = s.record, s.memory.snapshots, s.policy.drill_interval
+    record, listed, every = s.record, s.memory.snapshots.listed, s.policy.drill_interval
     if record is None or listed is None or not every or not _is_eligible(s, record) or not s.task_is_due:
         return None
-    failed_at = s.memory.drill_failed_at
+    failed_at = s.memory.snapshots.restore_test_failed_at
     if isinstance(s.o.work, TaskRunning) or (failed_at is not None and s.o.now - failed_at < RESTORE_TEST_RETRY):
         return None
     # An invalid record counts as none: only the next restore test replaces it.
     unread = isinstance(s.o.last_drill, Unknown) and s.o.last_drill.why is not UnknownReason.MALFORMED
     if snapshot_turn(s.o.membership, s.o.local) != 0 or unread:
         return None
-    last = s.memory.last_drill_at  # from the record read in this round, or a later permanent failure here
+    last = s.memory.snapshots.restore_test_at  # from the record read in this round, or a later permanent failure here
     if last is not None and s.o.now - last < every:
         return None
     name = best_snapshot(record, listed)

@@ -1,6 +1,6 @@
 """How clients find the cluster: DNS records, target groups and draining."""
 
-from tests.mutants.mutant import MANY, Mutant, always, never, replaces, returns, sets
+from tests.mutants.mutant import MANY, Mutant, always, never, replaces, sets
 
 MUTANTS = (
     Mutant(
@@ -65,7 +65,7 @@ MUTANTS = (
         "the-way-out-waits-for-a-balancer",
         "A deregistration that keeps failing stops an instance from leaving.",
         "tests/decide/test_registering.py",
-        returns("target_groups._is_due", "True"),
+        always("target_groups.deregister", "may_try"),
     ),
     Mutant(
         "the-member-goes-before-its-clients",

@@ -158,6 +158,6 @@ MUTANTS = (
         "a-founder-never-learns-its-member",
         "The identity file lacks the member ID, so only an operator can remove the member once it is damaged.",
         "test_damaged_data_is_replaced_by_a_new_member_and_nothing_is_lost",
-        replaces("record_member_id", "... not in (Stage.STARTING, Stage.JOINING)", "... is not Stage.JOINING"),
+        replaces("record_member_id", "... is Stage.MEMBER", "... is not Stage.JOINING"),
     ),
 )

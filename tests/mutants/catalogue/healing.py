@@ -10,11 +10,11 @@ MUTANTS = (
         never("remove_own_broken_member", "find_start_failure"),
         replaces("_why_data_is_broken", "CRASH_LOOP_EXITS", "0"),
         never("_why_data_is_broken", "obstacle"),
-        replaces("_why_data_is_broken", "etcd_unexplained", "99"),
+        replaces("_why_data_is_broken", "unexplained_exits", "99"),
         always("_cannot_run", "is_local"),
         always("_cannot_run", "silent"),
         always("_cannot_run", "bad_data"),
-        replaces("_cannot_run", "etcd_unexplained", "memory.etcd_short_lives"),
+        replaces("_cannot_run", "unexplained_exits", "memory.etcd.quick_exits"),
     ),
     Mutant(
         "any-fatal-message-condemns-the-data",
@@ -26,7 +26,7 @@ MUTANTS = (
         "what-was-mended-is-given-no-try",
         "The disk has room again, but the member is removed before its etcd gets another start.",
         "test_what_any_etcd_would_meet_there_changes_no_membership",
-        never("_remember_unexplained_exits", "StartFailure"),
+        never("LocalEtcdMemory.after", "StartFailure"),
     ),
     Mutant(
         "healing-without-end",
@@ -38,7 +38,7 @@ MUTANTS = (
         "a-broken-member-is-set-aside-like-any-other",
         "Quarantined data is not marked as broken, so a failing instance joins again and again.",
         "test_a_second_broken_member_within_the_hour_is_a_humans",
-        replaces("quarantine_fenced_data", "BROKEN", "'fenced'"),
+        replaces("quarantine_fenced_data", "BROKEN_SUFFIX", "'fenced'"),
     ),
     Mutant(
         "healing-costs-the-quorum",

@@ -1,6 +1,6 @@
 """The operator's hold."""
 
-from tests.mutants.mutant import Mutant, never, replaces, returns, sets
+from tests.mutants.mutant import Mutant, replaces, returns, sets
 
 MUTANTS = (
     Mutant(
@@ -20,14 +20,13 @@ MUTANTS = (
         "an-unread-hold-is-none",
         "S3 fails during a hold, and all agents act as if it were released.",
         "test_who_cannot_read_the_hold_keeps_to_its_last_answer",
-        never("remember_hold", "isinstance(memory.hold, Unknown)"),
-        replaces("remember_hold", "replace(memory, asked_at=...)", "replace(memory, asked_at=..., hold=None)"),
+        returns("BucketMemory.hold_after", "self.hold if o.hold == NOT_ASKED else known_or(o.hold, None)"),
     ),
     Mutant(
         "a-hold-keeps-etcd-down",
         "A fleet that reboots during a hold stays down until an operator releases the hold.",
         "test_a_whole_fleet_that_reboots_while_held_serves_again",
-        replaces("is_held_back", "Data.PRESENT", "None"),
+        replaces("StartEtcd.is_held_back", "Data.PRESENT", "None"),
     ),
     Mutant(
         "a-held-launch-times-out",

@@ -7,7 +7,7 @@ MUTANTS = (
         "a-hook-is-not-kept",
         "No heartbeat is sent, so work that takes longer than the hook's timeout is cut off.",
         "tests/decide/test_leaving.py",
-        replaces("send_hook_heartbeat", "_was_just_tried(...)", "s.leaving or _was_just_tried(...)"),
+        replaces("send_hook_heartbeat", "may_try(...)", "False"),
     ),
     Mutant(
         "a-new-agent-takes-its-time-with-the-hook",
@@ -25,11 +25,7 @@ MUTANTS = (
         "a-lost-heartbeat-counts",
         "One throttled heartbeat counts as sent, and a hook of 30 s times out while the instance is needed.",
         "test_a_heartbeat_that_got_lost_is_sent_again",
-        replaces(
-            "_remember_group_request",
-            "replace(..., heartbeat_tried_at=now)",
-            "replace(memory, heartbeat_at=now)",
-        ),
+        returns("ANSWERED", "tuple(Outcome)"),
     ),
     Mutant(
         "let-go-before-it-is-out",

@@ -20,7 +20,9 @@ MUTANTS = (
         "a-shared-bucket-alerts-for-ever",
         "The alert about a shared bucket goes on after the copy has stopped using it.",
         "tests/decide/test_locating.py",
-        replaces("alert_on_shared_bucket", "foreign_agents(...)", "[each.report for each in s.memory.foreign_reports]"),
+        replaces(
+            "alert_on_shared_bucket", "foreign_agents(...)", "[each.report for each in s.memory.bucket.foreign_reports]"
+        ),
     ),
     Mutant(
         "new-snapshots-are-no-sign-of-life",

@@ -184,7 +184,7 @@ MUTANTS = (
         "no-round-has-every-fact",
         "No round reads both the reports and the fleet, so a loss is never proven.",
         "tests/model/test_memory.py",
-        returns("_make_fleet_due_again", "memory"),
+        returns("PollingMemory._with_unused_fleet_due", "self"),
     ),
     Mutant(
         "refused-members-count",
@@ -202,6 +202,6 @@ MUTANTS = (
         "an-outage-without-a-reason",
         "No quorum answers, and the operator is not told which instances the recovery waits for.",
         "test_a_list_that_is_long_out_of_date_is_waited_for_until_an_operator_speaks",
-        replaces("wait_for_quorum", "what_blocks(...)", "''"),
+        replaces("wait_for_quorum", "describe_outage(...)", "''"),
     ),
 )

@@ -57,7 +57,7 @@ MUTANTS = (
         "silence-of-ec2-counts",
         "Two partial answers from EC2, minutes apart, remove a stopped voter.",
         "test_time_without_an_answer_from_ec2_does_not_count",
-        replaces("_remember_fleet", "unbroken or ...", "name"),
+        replaces("Ec2Memory._after_listing", "unbroken or ...", "name"),
         always("_unknown_for_five_minutes", "answered"),
     ),
     Mutant(
@@ -87,12 +87,11 @@ MUTANTS = (
         "One decision removes the dead member and all others that did not answer in this round.",
         WALKS,
         replaces(
-            "act._remove",
-            "return _done(...)",
+            "_effect",
+            "return _remove(...)",
             "for each in o.membership.members:\n"
-            "    if each.id == member or not o.answers.answered(each.id):\n"
-            "        etcd.remove(endpoint, each.id)\n"
-            "return DONE",
+            "    if each.id == action.member or not o.answers.answered(each.id):\n"
+            "        etcd.remove(o.membership.via, each.id)",
         ),
         times=MANY,
     ),
@@ -112,7 +111,7 @@ MUTANTS = (
         "a-spare-that-nobody-asked-is-stalled",
         "After a leader change, the standby learner is removed as silent although no agent had polled it.",
         "test_a_spare_is_never_taken_for_stalled_when_the_leader_changes",
-        replaces("memory._progress", "if status is None: ...", "if status is None: return before or Progress(0, now)"),
+        replaces("cluster._progress", "if status is None: ...", "if status is None: return before or Progress(0, now)"),
     ),
     Mutant(
         "a-pause-is-a-silence",

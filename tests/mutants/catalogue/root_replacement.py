@@ -50,7 +50,7 @@ MUTANTS = (
         "any-listing-confirms-an-end",
         "An incomplete listing confirms a termination, and a member leaves over a root volume replacement.",
         "test_an_incomplete_listing_confirms_no_end",
-        always("Memory.lifecycle_was_read", "lifecycle_of"),
+        always("Ec2Memory.lifecycle_was_read", "lifecycle_of"),
     ),
     Mutant(
         "an-old-answer-of-imds-ends-what-arrives",

@@ -30,7 +30,11 @@ MUTANTS = (
         "the-last-log-is-read-late",
         "The only voter stops seconds before AWS reclaims it, and its agent waits before it saves the raft log.",
         "tests/decide/test_attention.py",
-        replaces("may_be_last_voter", "memory.terminating_since is not None", "memory.no_quorum_since is None"),
+        replaces(
+            "may_be_last_voter",
+            "memory.lifecycle.terminating_since is not None",
+            "memory.cluster.no_quorum_since is None",
+        ),
     ),
     Mutant(
         "let-go-without-a-fence",
@@ -42,7 +46,7 @@ MUTANTS = (
         "a-copy-proves-a-loss",
         "The last voter's save fails once, and its agent waits for a proof of loss until the disk is gone.",
         "test_the_last_save_is_tried_again_while_there_is_time",
-        always("_is_lost", "proven_lost"),
+        always("RecoveryMemory.after_rule", "proven_lost"),
     ),
     Mutant(
         "no-spare-is-waited-for",

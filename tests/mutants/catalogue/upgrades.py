@@ -1,6 +1,6 @@
 """Changes of etcd's version: forward, one minor version at a time, with a snapshot to go back to."""
 
-from tests.mutants.mutant import Mutant, always, never, replaces, returns, sets
+from tests.mutants.mutant import Mutant, never, replaces, returns, sets
 
 MUTANTS = (
     Mutant(
@@ -30,7 +30,7 @@ MUTANTS = (
         replaces(
             "_upgrade_problems",
             "yield from old_patch(...)",
-            "yield from checks.unwell_members(others); yield from checks.old_patch(...)",
+            "yield from checks.unhealthy_members(others); yield from checks.old_patch(...)",
         ),
     ),
     Mutant(
@@ -69,7 +69,7 @@ MUTANTS = (
         "The downgrade stays enabled, so etcd refuses every new member.",
         "test_a_lost_member_is_replaced_during_a_downgrade",
         never("_start_joined", "_is_downgrading"),
-        always("_start_joined", "downgrade_cancelled"),
+        never("_start_joined", "quick_exits"),
     ),
     Mutant(
         "a-downgrade-may-end-too-early",

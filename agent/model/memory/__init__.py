@@ -1,0 +1,13 @@
+"""What an agent remembers between rounds: since when each condition has held, what it last read, and what it tried.
+
+Memory is a value with one part for each subject. Each part has a module here, and an `after` method that returns
+its next value. Times are monotonic. None means never seen, or no longer the case.
+
+A restart of the agent loses the memory, which only costs time: every fact that decides anything is on disk, in etcd or
+in the bucket. The exception is an expected instance that no report names (`agent.model.expected`): the next listing
+must show it again.
+"""
+
+from agent.model.memory.update import Memory, groups_are_due, remember, remember_hold, remember_result
+
+__all__ = ["Memory", "groups_are_due", "remember", "remember_hold", "remember_result"]

@@ -1,0 +1,89 @@
+"""The ledger of the actions that this agent has tried. Rules read from it when to try again."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime
+from types import UnionType
+
+from agent.model.actions import Action, Compact, FileReport, Outcome
+from agent.model.generation import Report
+
+Wanted = Action | type[Action] | UnionType
+"""Selects attempts: those of one action, of a class of actions, or of a union of classes."""
+
+
+@dataclass(frozen=True, slots=True)
+class Attempt:
+    """An action, its outcome, and when it ended."""
+
+    action: Action
+    outcome: Outcome
+    at: datetime
+
+    @property
+    def done(self) -> bool:
+        return self.outcome is Outcome.DONE
+
+    @property
+    def may_have_changed_member(self) -> bool:
+        """Whether a member may now be in another state. A compaction that has succeeded leaves them as they were."""
+        compacted = isinstance(self.action, Compact) and self.done
+        return self.action.changes_member and self.outcome is not Outcome.REFUSED and not compacted
+
+
+@dataclass(frozen=True, slots=True)
+class Attempts:
+    """The last attempt for each kind of action and each outcome, oldest first."""
+
+    entries: tuple[Attempt, ...] = ()
+
+    def after(self, attempt: Attempt) -> Attempts:
+        kind = _kind(attempt.action)
+        kept = (each for each in self.entries if each.outcome is not attempt.outcome or _kind(each.action) != kind)
+        return Attempts((*kept, attempt))
+
+    def last(self, wanted: Wanted, *outcomes: Outcome) -> Attempt | None:
+        """Return the last attempt that ended with one of `outcomes`, or with any outcome if none is given."""
+        for each in reversed(self.entries):
+            matches = isinstance(each.action, wanted) if isinstance(wanted, type | UnionType) else each.action == wanted
+            if matches and (not outcomes or each.outcome in outcomes):
+                return each
+        return None
+
+    def last_at(self, wanted: Wanted, *outcomes: Outcome) -> datetime | None:
+        """Return the time of `last`."""
+        found = self.last(wanted, *outcomes)
+        return None if found is None else found.at
+
+    def failed_at(self, wanted: Wanted) -> datetime | None:
+        """Return the time of the last attempt if it failed."""
+        found = self.last(wanted)
+        return None if found is None or found.done else found.at
+
+    def is_paused(self, action: Action | type[Action], now: datetime) -> bool:
+        """Return whether this action's pause after its last attempt is still running."""
+        if action.pause is None:
+            return False
+        found = self.last(action if isinstance(action, type) else _kind(action), Outcome.DONE, *action.pause.after)
+        return found is not None and found.outcome in action.pause.after and now - found.at < action.pause.duration
+
+    def just_failed(self, kind: type[Action]) -> bool:
+        """Return whether the previous round tried such an action, and failed."""
+        return bool(self.entries) and isinstance(self.entries[-1].action, kind) and not self.entries[-1].done
+
+    @property
+    def filed_report(self) -> Report | None:
+        """The last report that this agent wrote to the bucket."""
+        found = self.last(FileReport, Outcome.DONE)
+        return found.action.report if found is not None and isinstance(found.action, FileReport) else None
+
+    @property
+    def compacted_revision(self) -> int | None:
+        """The revision to which this agent last compacted."""
+        found = self.last(Compact, Outcome.DONE)
+        return found.action.revision if found is not None and isinstance(found.action, Compact) else None
+
+
+def _kind(action: Action) -> Wanted:
+    return action if action.tracked_by_value else type(action)

@@ -1,0 +1,49 @@
+"""What an agent remembers of the bucket: the newest generation, the hold, and the result of the bucket check."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime
+
+from agent.model.generation import FiledReport, Formed, GenerationRecord
+from agent.model.hold import Hold
+from agent.model.known import NOT_ASKED, Unknown, known_or
+from agent.model.location import Location
+from agent.model.observation import BucketVerdict, Observation
+
+
+@dataclass(frozen=True)
+class BucketMemory:
+    """The bucket's documents as last read."""
+
+    verdict: BucketVerdict | None = None  # the result of the bucket check, which runs once
+    head: GenerationRecord | None = None  # the newest generation
+    formed: Formed | None = None  # of `head`; written once, so it never goes stale
+    location: Location | None = None  # of `head`; also written once
+    head_unread: Unknown | None = None  # why the last read of the newest generation, or of its location, failed
+    no_generation_since: datetime | None = None  # a failed read does not restart this time
+    foreign_reports: tuple[FiledReport, ...] = ()  # kept only by the leader's agent
+    hold: Hold | Unknown | None = NOT_ASKED  # the last answer, however old; Unknown: none yet
+
+    def after(self, o: Observation) -> BucketMemory:
+        failures = (each for each in (o.head, o.location) if isinstance(each, Unknown))
+        formed, since = self.formed, self.no_generation_since
+        if not isinstance(o.head, Unknown):
+            formed = known_or(o.formed, formed if o.head == self.head else None)
+            since = (since or o.now) if o.head is None else None
+        return BucketMemory(
+            verdict=known_or(o.bucket, self.verdict),
+            head=known_or(o.head, self.head),
+            formed=formed,
+            location=known_or(o.location, None),
+            head_unread=self.head_unread if o.head == NOT_ASKED else next(failures, None),
+            no_generation_since=since,
+            foreign_reports=known_or(o.foreign_reports, self.foreign_reports) if o.local_is_leader else (),
+            hold=self.hold_after(o),
+        )
+
+    def hold_after(self, o: Observation) -> Hold | Unknown | None:
+        """Return the last answer about the hold. A failed read replaces only an earlier failure."""
+        if isinstance(self.hold, Unknown) and o.hold != NOT_ASKED:
+            return o.hold
+        return self.hold if isinstance(o.hold, Unknown) else o.hold

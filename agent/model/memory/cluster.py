@@ -1,0 +1,112 @@
+"""What an agent remembers of the cluster's members: the member list, and since when each has answered or not."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+
+from agent.model.actions import RemoveMember
+from agent.model.cluster import Membership, MemberStatus
+from agent.model.copying import replace
+from agent.model.ids import InstanceId, MemberId
+from agent.model.known import Unknown
+from agent.model.memory.attempts import Attempt
+from agent.model.observation import Observation
+
+LONGEST_ROUND = timedelta(seconds=30)
+"""The longest that a round takes, however slow the other services are."""
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """A learner's progress in catching up."""
+
+    applied_index: int
+    since: datetime  # when it last advanced, or was in sync
+    looked_at: datetime | None = field(default=None, compare=False)
+    """When this value was last updated, whether or not the learner answered."""
+
+
+@dataclass(frozen=True)
+class ClusterMemory:
+    """The members, as of the last member list that a quorum confirmed."""
+
+    membership: Membership | None = None
+    members_since: datetime | None = None  # since when the member list has been unchanged
+    no_quorum_since: datetime | None = None  # since when no round has read a member list through a quorum
+    removed: frozenset[MemberId] = frozenset()
+    """Members removed in this generation: etcd acknowledged it, or the member list dropped them. IDs never return."""
+    seen_since: Mapping[MemberId, datetime] = field(default_factory=dict)
+    """Since when each member has been in every member list that this agent read: a lower bound on its age."""
+    silent_since: Mapping[MemberId, datetime] = field(default_factory=dict)  # for members that do not answer Status
+    all_answer_since: datetime | None = None  # since when every member has answered, with a leader, whenever asked
+    learners: Mapping[MemberId, Progress] = field(default_factory=dict)
+    listening_at: Mapping[InstanceId, datetime] = field(default_factory=dict)
+    """Before the first generation: when each instance's client port last accepted a connection."""
+
+    def after(self, o: Observation, reload_became_due: bool) -> ClusterMemory:
+        if isinstance(o.membership, Unknown):
+            updated = replace(self, no_quorum_since=self.no_quorum_since or o.now)
+        else:
+            updated = self._after_member_list(o.membership, o)
+        if not isinstance(o.listening, Unknown):
+            updated = replace(updated, listening_at={**self.listening_at, **dict.fromkeys(sorted(o.listening), o.now)})
+        # Answers from before a reload became due do not show that the cluster can do without this member now.
+        return replace(updated, all_answer_since=None) if reload_became_due else updated
+
+    def after_attempt(self, attempt: Attempt) -> ClusterMemory:
+        if isinstance(attempt.action, RemoveMember) and attempt.done:
+            return replace(self, removed=self.removed | {attempt.action.member})
+        return self
+
+    def _after_member_list(self, membership: Membership, o: Observation) -> ClusterMemory:
+        unchanged = self.membership is not None and self.membership.members == membership.members
+        ids, statuses = [each.id for each in membership.members], o.answers.of
+        silent = [each for each in ids if each in statuses and not o.answers.answered(each)]
+        return replace(
+            self,
+            membership=membership,
+            members_since=(self.members_since or o.now) if unchanged else o.now,
+            no_quorum_since=None,
+            removed=self.removed | self._dropped_from(membership),
+            seen_since={each: self.seen_since.get(each, o.now) for each in ids},
+            silent_since={each: self.silent_since.get(each, o.now) for each in silent},
+            all_answer_since=self._all_answer_since(ids, o) if statuses else self.all_answer_since,
+            learners={
+                each.id: _progress(self.learners.get(each.id), statuses.get(each.id), o.now)
+                for each in membership.learners
+            },
+        )
+
+    def _dropped_from(self, membership: Membership) -> set[MemberId]:
+        if self.membership is None or self.membership.cluster_id != membership.cluster_id:
+            return set()
+        return {each.id for each in self.membership.members} - {each.id for each in membership.members}
+
+    def _all_answer_since(self, ids: list[MemberId], o: Observation) -> datetime | None:
+        statuses = [o.answers.of.get(each) for each in ids]
+        all_answer = all(isinstance(each, MemberStatus) and each.leader is not None for each in statuses)
+        return (self.all_answer_since or o.now) if all_answer else None
+
+
+def _progress(before: Progress | None, status: MemberStatus | Unknown | None, now: datetime) -> Progress:
+    """Return a learner's progress. It makes progress while it applies entries, or has none left to apply.
+
+    Silence counts against it only if it was asked: its time does not run in an agent that never asks.
+    """
+    if status is None:
+        return Progress(0 if before is None else before.applied_index, now, now)
+    if isinstance(status, Unknown):
+        return _no_progress(before, now)
+    moved = before is None or status.applied_index > before.applied_index
+    in_sync = status.applied_index >= status.committed_index and status.leader is not None
+    return Progress(status.applied_index, now, now) if moved or in_sync else _no_progress(before, now)
+
+
+def _no_progress(before: Progress | None, now: datetime) -> Progress:
+    """Return unchanged progress. Time in which this agent made no rounds, as on a frozen machine, does not count."""
+    if before is None:
+        return Progress(0, now, now)
+    unseen = timedelta(0) if before.looked_at is None else max(timedelta(0), now - before.looked_at - LONGEST_ROUND)
+    return Progress(before.applied_index, before.since + unseen, now)

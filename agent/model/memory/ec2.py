@@ -1,0 +1,87 @@
+"""What an agent remembers of EC2's answers about the fleet."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+
+from agent.model.copying import replace
+from agent.model.fleet import UNKNOWN_FOR, Fleet, FleetDescription, InstanceState
+from agent.model.ids import InstanceId
+from agent.model.known import Unknown
+from agent.model.observation import Observation
+from agent.model.unlisted import described
+
+LONGEST_EC2_GAP = timedelta(minutes=1)
+"""If EC2 gives no answer for longer, the time for which it has not known an instance starts again."""
+
+
+@dataclass(frozen=True)
+class Ec2Memory:
+    """The last complete listing, and any partial answer since. EC2 answers partially while a zone is impaired."""
+
+    fleet: Fleet | None = None  # the last complete listing, updated from later partial answers
+    fleet_read_at: datetime | None = None  # when the last complete listing was read
+    described: FleetDescription | None = None  # EC2's last answer, if it was partial
+    described_at: datetime | None = None
+    groups_read_at: datetime | None = None  # when the desired capacity was last read
+    ended_since: Mapping[InstanceId, datetime] = field(default_factory=dict)
+    """Since when each instance has been terminated, or unknown to EC2, in every answer."""
+    listed_at: tuple[datetime, ...] = ()
+    """When EC2 answered in the last five minutes, while it does not know some instance. For the safety checks."""
+
+    @property
+    def known_fleet(self) -> FleetDescription | None:
+        """The last complete listing with later updates or, if there was none yet, the last partial answer."""
+        return self.fleet or self.described
+
+    @property
+    def last_described(self) -> tuple[FleetDescription | None, datetime | None]:
+        """EC2's last answer, complete or partial, and when it was read."""
+        return (self.fleet, self.fleet_read_at) if self.described is None else (self.described, self.described_at)
+
+    def last_described_at(self, instance: InstanceId) -> datetime | None:
+        """Return when AWS last described this instance, or last listed the fleet without it."""
+        by_id = self.described is not None and self.described.mentions(instance)
+        return self.described_at if by_id else self.fleet_read_at
+
+    def lifecycle_was_read(self, instance: InstanceId, since: datetime) -> bool:
+        """Return whether this instance's lifecycle state has been read from its group since that time."""
+        listing, at = self.known_fleet, self.last_described_at(instance)
+        return listing is not None and listing.lifecycle_of(instance) is not None and at is not None and at >= since
+
+    def after(self, o: Observation, groups_read: bool) -> Ec2Memory:
+        listing = described(o.fleet)
+        if listing is None:
+            return self
+        terminated = {each.id for each in listing.instances if each.state is InstanceState.TERMINATED}
+        if isinstance(listing, Fleet):
+            return self._after_listing(listing, terminated, o, groups_read)
+        return self._after_partial_answer(listing, terminated, o.now)
+
+    def _after_listing(self, fleet: Fleet, terminated: set[InstanceId], o: Observation, groups_read: bool) -> Ec2Memory:
+        unknown = fleet.unheard_of.union(fleet.undescribed_with_data if isinstance(o.membership, Unknown) else ())
+        ended = sorted(terminated | fleet.ended_by_group | unknown)
+        missing = unknown - fleet.ended_by_group
+        unbroken = self.fleet_read_at is not None and o.now - self.fleet_read_at <= LONGEST_EC2_GAP
+        counted = {name: since for name, since in self.ended_since.items() if unbroken or name not in missing}
+        return Ec2Memory(
+            fleet=fleet,
+            fleet_read_at=o.now,
+            groups_read_at=o.now if groups_read else self.groups_read_at,
+            ended_since={name: counted.get(name, o.now) for name in ended},
+            listed_at=(*(at for at in self.listed_at if o.now - at <= UNKNOWN_FOR), o.now) if missing else (),
+        )
+
+    def _after_partial_answer(self, answer: FleetDescription, terminated: set[InstanceId], now: datetime) -> Ec2Memory:
+        """Update the instances that the answer describes, and leave the others unchanged."""
+        existing = {each.id for each in answer.instances} - terminated
+        still_ended = {name: since for name, since in self.ended_since.items() if name not in existing}
+        return replace(
+            self,
+            fleet=None if self.fleet is None else self.fleet.updated(answer),
+            described=answer,
+            described_at=now,
+            ended_since={**dict.fromkeys(sorted(terminated), now), **still_ended},
+        )

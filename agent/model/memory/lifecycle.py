@@ -1,0 +1,89 @@
+"""What an agent remembers of its own instance's lifecycle, from Auto Scaling and from IMDS."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime
+
+from agent.model.actions import ProtectFromScaleIn
+from agent.model.copying import replace
+from agent.model.fleet import Fleet, FleetDescription
+from agent.model.known import Unknown
+from agent.model.lifecycle import LAUNCHING_OR_IN_SERVICE, LifecyclePhase, phase_of
+from agent.model.memory.attempts import Attempt
+from agent.model.observation import Observation
+from agent.model.spot import SpotNotice
+from agent.model.unlisted import described
+
+
+@dataclass(frozen=True)
+class LifecycleMemory:
+    """This instance's lifecycle. A failed read changes nothing here."""
+
+    state: str | None = None  # the last lifecycle state in its group; a listing that omits the instance keeps it
+    launching_since: datetime | None = None  # by the listings; a launching hook may be waiting
+    leaving_since: datetime | None = None
+    """Since when Auto Scaling has been terminating this instance, or returning it to the warm pool with its data."""
+    termination_confirmed: bool = False
+    """Whether the group has listed this instance as terminating. A later listing that says otherwise is stale."""
+    termination_outdated: bool = False
+    """Whether `Terminated` in IMDS is left over from a replacement of this instance's root volume."""
+    pooled: bool = False  # in a warm pool or entering one, by IMDS
+    spot: SpotNotice | None = None
+    spot_since: datetime | None = None  # since when IMDS has had a spot interruption notice
+    protected: bool | None = None  # from scale-in, as last read or set; None: unknown
+
+    @property
+    def terminating_since(self) -> datetime | None:
+        """The earlier of `leaving_since` and a spot notice of termination."""
+        interrupted = self.spot is not None and self.spot.is_termination
+        times = (self.leaving_since, self.spot_since if interrupted else None)
+        return min((each for each in times if each is not None), default=None)
+
+    def after(self, o: Observation, previous_listing: FleetDescription | None) -> LifecycleMemory:
+        listing = described(o.fleet)
+        phase = _own_phase(listing, o)
+        leaving_since = self._leaving_since(o, _own_phase(previous_listing, o), phase)
+        confirmed = self.termination_confirmed or phase is LifecyclePhase.TERMINATING
+        updated = replace(
+            self if listing is None else self._after_listing(listing, o),
+            leaving_since=leaving_since,
+            termination_confirmed=confirmed and leaving_since is not None,
+            pooled=self.pooled if isinstance(o.lifecycle_target, Unknown) else o.pooled,
+        )
+        if isinstance(o.spot, Unknown):
+            return updated
+        return replace(updated, spot=o.spot, spot_since=None if o.spot is None else self.spot_since or o.now)
+
+    def after_attempt(self, attempt: Attempt) -> LifecycleMemory:
+        if isinstance(attempt.action, ProtectFromScaleIn) and attempt.done:
+            return replace(self, protected=attempt.action.protected)
+        return self
+
+    def _after_listing(self, listing: FleetDescription, o: Observation) -> LifecycleMemory:
+        """Update what the listing shows. Only a complete listing says anything by omitting this instance."""
+        here, complete = listing.find(o.me.instance), isinstance(listing, Fleet)
+        updated = replace(self, state=listing.lifecycle_of(o.me.instance) or self.state)
+        if here is not None or complete:
+            updated = replace(updated, protected=None if here is None else here.protected)
+        if listing.mentions(o.me.instance) or complete:
+            launching = _own_phase(listing, o) is LifecyclePhase.LAUNCHING
+            updated = replace(updated, launching_since=(self.launching_since or o.now) if launching else None)
+        return updated
+
+    def _leaving_since(self, o: Observation, was: LifecyclePhase | None, now: LifecyclePhase | None) -> datetime | None:
+        """Return since when this instance has been heading for the terminating hook.
+
+        If a root volume replacement fails, the instance is terminated: the hook waits again, so the time restarts. A
+        termination that only IMDS reported is dropped once the group lists the instance as launching or in service.
+        """
+        if (was, now) == (LifecyclePhase.REPLACING, LifecyclePhase.TERMINATING):
+            return o.now
+        if isinstance(o.lifecycle_target, Unknown):
+            refuted = now in LAUNCHING_OR_IN_SERVICE and not self.termination_confirmed and not self.pooled
+            return None if refuted else self.leaving_since
+        return (self.leaving_since or o.now) if o.leaving else None
+
+
+def _own_phase(listing: FleetDescription | None, o: Observation) -> LifecyclePhase | None:
+    return None if listing is None else phase_of(listing.lifecycle_of(o.me.instance))

@@ -1,0 +1,79 @@
+"""What an agent remembers of the etcd on its own instance: how long it has run, and how often it has crashed."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from agent.model.actions import ReloadEtcd, StartEtcd, StopEtcd
+from agent.model.certificates import IssuedCertificates
+from agent.model.cluster import MemberStatus
+from agent.model.copying import replace
+from agent.model.disk import EtcdRunning, EtcdStopped, StartFailure
+from agent.model.known import Unknown, known_or
+from agent.model.memory.attempts import Attempt
+from agent.model.observation import Observation, is_settled
+
+STABLE_AFTER = timedelta(seconds=30)
+"""An etcd that has run for this long ends a series of quick exits."""
+
+CRASH_LOOP_EXITS = 2
+"""After this many quick exits of etcd in a row, the agent looks for the cause."""
+
+
+@dataclass(frozen=True)
+class LocalEtcdMemory:
+    """The local etcd process and its member."""
+
+    version: str = ""  # of the installed binary
+    running_since: datetime | None = None
+    exited_at: datetime | None = None  # when it was last found to have exited by itself
+    quick_exits: int = 0  # how many times in a row it exited soon after its start
+    unexplained_exits: int = 0
+    """How many of those exits came after the last start failure or change of version, so that a fix gets a new try."""
+    must_reload: bool = False  # it trusts other authorities than those on this disk
+    serving_since: datetime | None = None  # since when it has been a working voter (`is_settled`)
+    unsettled_since: datetime | None = None  # since when it has not; each step towards that restarts this time
+
+    def after(self, o: Observation) -> LocalEtcdMemory:
+        updated, version, settled = self._after_process(o), known_or(o.etcd_version, self.version), is_settled(o)
+        new_exits = updated.quick_exits - self.quick_exits
+        unexplained = max(0, min(updated.quick_exits, self.unexplained_exits + new_exits))
+        explained = isinstance(o.obstacle, StartFailure) or version != self.version
+        return replace(
+            updated,
+            version=version,
+            unexplained_exits=0 if explained else unexplained,
+            must_reload=self._must_reload(o),
+            serving_since=(self.serving_since or o.now) if settled else None,
+            unsettled_since=None if settled else self.unsettled_since or o.now,
+        )
+
+    def after_attempt(self, attempt: Attempt) -> LocalEtcdMemory:
+        if not attempt.may_have_changed_member:
+            return self
+        updated = replace(self, unsettled_since=None if self.unsettled_since is None else attempt.at)
+        if isinstance(attempt.action, StartEtcd):
+            return replace(updated, running_since=attempt.at)  # it may exit before the next round sees it running
+        if isinstance(attempt.action, StopEtcd | ReloadEtcd):
+            return replace(updated, running_since=None)  # a deliberate stop does not count as a crash
+        return updated
+
+    def _after_process(self, o: Observation) -> LocalEtcdMemory:
+        match o.process:
+            case EtcdRunning():
+                since = self.running_since or o.now
+                stable = o.now - since >= STABLE_AFTER
+                return replace(self, running_since=since, quick_exits=0 if stable else self.quick_exits)
+            case EtcdStopped() if self.running_since is not None:
+                return replace(self, running_since=None, exited_at=o.now, quick_exits=self.quick_exits + 1)
+            case _:
+                return self
+
+    def _must_reload(self, o: Observation) -> bool:
+        if isinstance(o.trusting, Unknown) or not isinstance(o.local, MemberStatus):
+            return self.must_reload
+        trusted = o.trusting.get(o.local.member_id)
+        if trusted is None or isinstance(trusted, Unknown) or not isinstance(o.issued, IssuedCertificates):
+            return self.must_reload
+        return trusted != frozenset(o.issued.authorities.trusted)

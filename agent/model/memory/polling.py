@@ -1,0 +1,76 @@
+"""When each fact was last read. `agent.decide.polling` derives from it what a round reads."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, fields
+from datetime import datetime
+
+from agent.model.actions import (
+    CreateAuthority,
+    DeregisterTarget,
+    FileReport,
+    HeartbeatHook,
+    IssueCertificates,
+    Outcome,
+    PublishRecords,
+    RegisterTarget,
+)
+from agent.model.copying import replace
+from agent.model.generation import GenerationRecord
+from agent.model.known import NOT_ASKED
+from agent.model.memory.attempts import Attempt
+from agent.model.memory.routing import RoutingMemory
+from agent.model.observation import Observation
+from agent.model.policy import Policy
+from agent.model.throttling import Backoff, backoffs_after
+
+FACTS = tuple(each.name for each in fields(Observation))
+
+UNAFFECTED_BY_ACTIONS = ("fleet", "bucket", "hold", "dns", "targets", "foreign_reports")
+"""The facts that keep their polling schedule after an action. All others are due at once."""
+
+
+@dataclass(frozen=True)
+class PollingMemory:
+    """The times of reads. A fact is named by its field in the Observation."""
+
+    as_of: datetime | None = None  # when the last round began
+    asked_at: Mapping[str, datetime] = field(default_factory=dict)  # the last read of each fact, successful or not
+    backoffs: Mapping[str, Backoff] = field(default_factory=dict)  # for throttled reads
+
+    def after(self, o: Observation, policy: Policy) -> PollingMemory:
+        asked = {name: o.now for name in FACTS if getattr(o, name) != NOT_ASKED}
+        return PollingMemory(o.now, {**self.asked_at, **asked}, backoffs_after(self.backoffs, o, policy))
+
+    def after_attempt(self, attempt: Attempt, head: GenerationRecord | None, routing: RoutingMemory) -> PollingMemory:
+        """Make the facts due that the action may have changed."""
+        match attempt.action:
+            case PublishRecords():
+                return self._with_due("dns") if routing.is_outdated_by(attempt) else self
+            case RegisterTarget() | DeregisterTarget():
+                return self._with_due("targets")  # another target group may need a change
+            case HeartbeatHook():
+                return self._with_unused_fleet_due(head)
+            case FileReport() if attempt.outcome is not Outcome.REFUSED:
+                return self._with_unused_fleet_due(head).with_all_due()
+            case CreateAuthority() | IssueCertificates():
+                return self.with_all_due()
+            case _:
+                return self.with_all_due() if attempt.may_have_changed_member else self
+
+    def with_all_due(self) -> PollingMemory:
+        """Make every fact due, except those in `UNAFFECTED_BY_ACTIONS`."""
+        return replace(self, asked_at={name: at for name, at in self.asked_at.items() if name in UNAFFECTED_BY_ACTIONS})
+
+    def _with_due(self, fact: str) -> PollingMemory:
+        return replace(self, asked_at={name: at for name, at in self.asked_at.items() if name != fact})
+
+    def _with_unused_fleet_due(self, head: GenerationRecord | None) -> PollingMemory:
+        """Make the fleet due again if this round read it, but spent its action on a report or a heartbeat.
+
+        After a loss of quorum, the listing tends to be due in the same rounds as those actions. Such a round cannot
+        also prove the loss. Without a new listing in the next round, no round would ever have all the facts.
+        """
+        read_in_this_round = self.asked_at.get("fleet") == self.asked_at.get("process")
+        return self._with_due("fleet") if head is not None and read_in_this_round else self

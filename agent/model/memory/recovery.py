@@ -1,0 +1,100 @@
+"""What an agent remembers while no quorum answers: the evidence that a proof of loss needs, and its result."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+
+from agent.model.copying import replace
+from agent.model.expected import Expected, after_a_listing, after_reports
+from agent.model.fleet import TERMINATED_LISTED_FOR
+from agent.model.generation import GenerationRecord
+from agent.model.ids import GenerationNumber, InstanceId
+from agent.model.known import Unknown
+from agent.model.memory.bucket import BucketMemory
+from agent.model.memory.ec2 import Ec2Memory
+from agent.model.observation import Observation
+from agent.model.snapshot import Manifest, Rescued
+from agent.model.unlisted import described
+from agent.model.work import RescueLog, TakeSnapshot, TaskEnded
+
+RECOVER_RULE = "recover"
+"""The name of the rule that applies only when the generation is proven lost."""
+
+AWAIT_COPY_RULE = "await-copy"
+"""The name of the rule that applies while a raft log is rescued. It proves no loss, but keeps an earlier proof."""
+
+
+@dataclass(frozen=True)
+class RecoveryMemory:
+    """The state of a possible recovery."""
+
+    leaderless_since: datetime | None = None  # since when this agent has seen no leader; kept while that is unknown
+    named_since: Mapping[InstanceId, datetime] = field(default_factory=dict)
+    """Since when each instance has been named by the newest generation's documents or reports. EC2 is asked by ID."""
+    expected: Expected = field(default_factory=dict)  # the instances seen in listings and reports
+    proven_lost: GenerationNumber | None = None  # the last generation that was proven lost; such a proof stays valid
+    proven_lost_at: datetime | None = None  # the last round that relied on that proof
+    rescue_trouble: str = ""
+    """Why this disk's raft log can never be rescued. It is included in reports until the next generation."""
+
+    def after(
+        self, o: Observation, bucket: BucketMemory, manifest: Manifest | None, ended: TaskEnded | None
+    ) -> RecoveryMemory:
+        updated = self._after_task(ended)
+        if not isinstance(o.membership, Unknown) or o.leader_seen is True:
+            return replace(updated, leaderless_since=None, named_since={}, proven_lost=None, proven_lost_at=None)
+        is_unknown = isinstance(o.leader_seen, Unknown) or isinstance(o.process, Unknown)
+        named = sorted({*self.named_since, *_named_instances(o, bucket, manifest)})
+        return replace(
+            updated,
+            leaderless_since=self.leaderless_since if is_unknown else self.leaderless_since or o.now,
+            named_since={name: self.named_since.get(name, o.now) for name in named},
+        )
+
+    def expecting(self, o: Observation, before: Ec2Memory, after: Ec2Memory) -> RecoveryMemory:
+        """Update the expected instances from this round's reports and listing.
+
+        The last listing before the loss counts only if EC2 would still show the instances terminated since then.
+        """
+        if not isinstance(o.membership, Unknown):
+            return replace(self, expected={})
+        found, read_at = self.expected, before.fleet_read_at
+        if not found and before.fleet is not None and read_at is not None and o.now - read_at < TERMINATED_LISTED_FOR:
+            found = after_a_listing(found, before.fleet, read_at)
+        if not isinstance(o.reports, Unknown):
+            found = after_reports(found, o.reports, o.now)
+        if described(o.fleet) is not None and after.fleet is not None:
+            found = after_a_listing(found, after.fleet, o.now)
+        return replace(self, expected=found)
+
+    def after_rule(self, rule: str, head: GenerationRecord | None, now: datetime) -> RecoveryMemory:
+        """Record that the generation is lost if the rule that decided this round relies on that."""
+        if head is None:
+            return self
+        lost = rule == RECOVER_RULE or (rule == AWAIT_COPY_RULE and self.proven_lost == head.generation)
+        return replace(self, proven_lost=head.generation, proven_lost_at=now) if lost else self
+
+    def _after_task(self, ended: TaskEnded | None) -> RecoveryMemory:
+        """Keep a rescue's permanent failure, which must outlast the start of the next task."""
+        match ended:
+            case TaskEnded(task=RescueLog() | TakeSnapshot(rescued=Rescued()), trouble=Unknown() as why, final=True):
+                return replace(self, rescue_trouble=why.detail)
+            case _:
+                return self
+
+
+def _named_instances(o: Observation, bucket: BucketMemory, manifest: Manifest | None) -> set[InstanceId]:
+    """Return the instances named by the newest record, `formed.json`, the newest manifest and the reports."""
+    found: set[InstanceId] = set()
+    if bucket.head is not None:
+        found.update(bucket.head.founders)
+    if bucket.formed is not None:
+        found.update(bucket.formed.voters.values())
+    if manifest is not None:
+        found.update(InstanceId(each.name) for each in manifest.members if each.name)
+    for each in () if isinstance(o.reports, Unknown) else o.reports:
+        found.add(each.report.instance)
+        found.update(InstanceId(entry.name) for entry in each.report.members if entry.name)
+    return found

@@ -1,0 +1,50 @@
+"""What an agent remembers of how clients reach the cluster: DNS records and target groups."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime
+
+from agent.model.actions import DeregisterTarget, Outcome, PublishRecords, RegisterTarget
+from agent.model.copying import replace
+from agent.model.dns import RecordSet
+from agent.model.known import Unknown
+from agent.model.memory.attempts import Attempt
+from agent.model.observation import Observation
+from agent.model.policy import Policy
+from agent.model.targets import TargetGroup
+
+
+@dataclass(frozen=True)
+class RoutingMemory:
+    """DNS records and target groups as last read. None: they must be read, as after a change."""
+
+    published: frozenset[RecordSet] | None = None
+    """Kept only by the leader's agent: a follower's copy would be stale by the time its member becomes leader."""
+    dns_checked_at: datetime | None = None
+    """When the DNS records were last seen to include this voter's address and no former voter's."""
+    targets: tuple[TargetGroup, ...] | None = None
+    targets_read_at: datetime | None = None
+
+    def after(self, o: Observation, policy: Policy) -> RoutingMemory:
+        updated = self if isinstance(o.targets, Unknown) else replace(self, targets=o.targets, targets_read_at=o.now)
+        if policy.dns is None or isinstance(o.local, Unknown) or isinstance(o.membership, Unknown):
+            return updated
+        if not isinstance(o.dns, Unknown):
+            wrong = policy.dns.correction(o.dns, o.membership, o.local.member_id)
+            updated = replace(updated, published=o.dns, dns_checked_at=None if wrong else o.now)
+        return updated if o.local_is_leader else replace(updated, published=None)
+
+    def after_attempt(self, attempt: Attempt) -> RoutingMemory:
+        if isinstance(attempt.action, RegisterTarget | DeregisterTarget):
+            return replace(self, targets=None)
+        if isinstance(attempt.action, PublishRecords) and self.is_outdated_by(attempt):
+            return replace(self, published=None)
+        return self
+
+    def is_outdated_by(self, publishing: Attempt) -> bool:
+        """Return whether the DNS records are to be read at once after this attempt to change them.
+
+        After a failure, a follower's agent keeps its polling interval, because several may be trying.
+        """
+        return publishing.done or (publishing.outcome is not Outcome.REFUSED and self.published is not None)

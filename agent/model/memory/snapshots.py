@@ -1,0 +1,58 @@
+"""What an agent remembers of the snapshots in the bucket, and of their restore tests."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from agent.model.cluster import MemberStatus
+from agent.model.copying import replace
+from agent.model.generation import GenerationRecord
+from agent.model.known import Unknown
+from agent.model.observation import Observation
+from agent.model.rollback import above_revision, is_current
+from agent.model.snapshot import ListedSnapshot, Manifest, RestoreTestRecord, RestoreTestResult
+from agent.model.work import RestoreTest, TaskEnded
+
+
+@dataclass(frozen=True)
+class SnapshotMemory:
+    """The snapshots as last listed."""
+
+    listed: tuple[ListedSnapshot, ...] | None = None
+    read_at: datetime | None = None  # when they were listed
+    manifest: Manifest | None = None  # the last one read
+    behind_since: datetime | None = None
+    """Since when the local etcd has applied more than the snapshot of `manifest` holds, or undone ones are unmarked."""
+    restore_test_at: datetime | None = None  # the last restore test, or local attempt that failed permanently
+    restore_test_failed_at: datetime | None = None  # when this agent last failed to run one
+    restore_test_in_doubt: bool = False  # the last record of one that was read says failed or skipped
+
+    def after(self, o: Observation, head: GenerationRecord | None, ended: TaskEnded | None) -> SnapshotMemory:
+        updated = self
+        if not isinstance(o.snapshots, Unknown):
+            updated = replace(updated, listed=o.snapshots, read_at=o.now)
+        if isinstance(o.manifest, Manifest):
+            updated = replace(updated, manifest=o.manifest)
+        if isinstance(o.local, MemberStatus):
+            behind = _is_behind(updated, head, o.local)
+            updated = replace(updated, behind_since=(self.behind_since or o.now) if behind else None)
+        if isinstance(o.last_drill, RestoreTestRecord):
+            at = o.now - timedelta(seconds=o.last_drill.age_seconds)
+            in_doubt = o.last_drill.result is not RestoreTestResult.PASSED
+            updated = replace(
+                updated, restore_test_at=max(at, self.restore_test_at or at), restore_test_in_doubt=in_doubt
+            )
+        if ended is not None and isinstance(ended.task, RestoreTest) and ended.trouble is not None:
+            tested_at = ended.at if ended.final else updated.restore_test_at
+            updated = replace(updated, restore_test_failed_at=ended.at, restore_test_at=tested_at)
+        return updated
+
+
+def _is_behind(snapshots: SnapshotMemory, head: GenerationRecord | None, local: MemberStatus) -> bool:
+    """Return whether the last snapshot lacks writes, or undone ones are unmarked. Raft indexes are per generation."""
+    manifest = snapshots.manifest
+    if manifest is None or head is None or manifest.name.generation != head.generation:
+        return True
+    undone = above_revision(snapshots.listed or (), head.generation, local.revision)
+    return not is_current(manifest, local) or bool(undone)

@@ -1,0 +1,38 @@
+"""What an agent remembers of the background tasks that have ended."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+
+from agent.model.actions import Compact
+from agent.model.copying import replace
+from agent.model.ids import MemberId
+from agent.model.memory.attempts import Attempt
+from agent.model.observation import Observation
+from agent.model.work import Defragment, TaskEnded
+
+
+@dataclass(frozen=True)
+class TaskMemory:
+    """The outcomes of this agent's tasks."""
+
+    failures: int = 0  # consecutive failed tasks
+    ended_at: datetime | None = None  # when the last task ended
+    defragmented: Mapping[MemberId, datetime] = field(default_factory=dict)
+    """When this agent last tried to defragment each member. Cleared when it compacts."""
+
+    def newly_ended(self, o: Observation) -> TaskEnded | None:
+        """Return the task whose end this round is the first to see."""
+        return o.work if isinstance(o.work, TaskEnded) and o.work.at != self.ended_at else None
+
+    def after(self, ended: TaskEnded | None) -> TaskMemory:
+        if ended is None:
+            return self
+        defragmented = {ended.task.member: ended.at} if isinstance(ended.task, Defragment) else {}
+        failures = 0 if ended.trouble is None else self.failures + 1
+        return TaskMemory(failures, ended.at, {**self.defragmented, **defragmented})
+
+    def after_attempt(self, attempt: Attempt) -> TaskMemory:
+        return replace(self, defragmented={}) if isinstance(attempt.action, Compact) and attempt.done else self

@@ -1,0 +1,110 @@
+"""Combines the parts of the memory, and updates them in order after an observation or an action."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from datetime import datetime
+
+from agent.model.actions import Decision, Result
+from agent.model.copying import replace
+from agent.model.known import NOT_ASKED, Unknown
+from agent.model.memory.attempts import Attempt, Attempts
+from agent.model.memory.bucket import BucketMemory
+from agent.model.memory.cluster import ClusterMemory
+from agent.model.memory.ec2 import Ec2Memory
+from agent.model.memory.lifecycle import LifecycleMemory
+from agent.model.memory.local_etcd import LocalEtcdMemory
+from agent.model.memory.polling import PollingMemory
+from agent.model.memory.recovery import RecoveryMemory
+from agent.model.memory.routing import RoutingMemory
+from agent.model.memory.snapshots import SnapshotMemory
+from agent.model.memory.tasks import TaskMemory
+from agent.model.observation import Observation
+from agent.model.policy import Policy
+
+
+@dataclass(frozen=True)
+class Memory:
+    """The state that is carried between rounds."""
+
+    attempts: Attempts = field(default_factory=Attempts)
+    polling: PollingMemory = field(default_factory=PollingMemory)
+    bucket: BucketMemory = field(default_factory=BucketMemory)
+    ec2: Ec2Memory = field(default_factory=Ec2Memory)
+    lifecycle: LifecycleMemory = field(default_factory=LifecycleMemory)
+    cluster: ClusterMemory = field(default_factory=ClusterMemory)
+    etcd: LocalEtcdMemory = field(default_factory=LocalEtcdMemory)
+    recovery: RecoveryMemory = field(default_factory=RecoveryMemory)
+    snapshots: SnapshotMemory = field(default_factory=SnapshotMemory)
+    tasks: TaskMemory = field(default_factory=TaskMemory)
+    routing: RoutingMemory = field(default_factory=RoutingMemory)
+
+
+def remember(memory: Memory, o: Observation, policy: Policy) -> Memory:
+    """Return the memory after this observation."""
+    ec2 = memory.ec2.after(o, groups_read=groups_are_due(memory, o.now, policy))
+    if not isinstance(o.head, Unknown) and o.head != memory.bucket.head:
+        memory = _for_new_generation(memory)
+    bucket = memory.bucket.after(o)
+    etcd = memory.etcd.after(o)
+    ended = memory.tasks.newly_ended(o)
+    recovery = memory.recovery.after(o, bucket, memory.snapshots.manifest, ended)
+    return Memory(
+        attempts=memory.attempts,
+        polling=memory.polling.after(o, policy),
+        bucket=bucket,
+        ec2=ec2,
+        lifecycle=memory.lifecycle.after(o, previous_listing=memory.ec2.known_fleet),
+        cluster=memory.cluster.after(o, reload_became_due=etcd.must_reload and not memory.etcd.must_reload),
+        etcd=etcd,
+        recovery=recovery.expecting(o, before=memory.ec2, after=ec2),
+        snapshots=memory.snapshots.after(o, bucket.head, ended),
+        tasks=memory.tasks.after(ended),
+        routing=memory.routing.after(o, policy),
+    )
+
+
+def _for_new_generation(memory: Memory) -> Memory:
+    """Forget the previous generation's loss of leader or quorum, which says nothing about the new one."""
+    return replace(
+        memory,
+        cluster=replace(memory.cluster, no_quorum_since=None, removed=frozenset()),
+        etcd=replace(memory.etcd, unsettled_since=None),
+        recovery=replace(memory.recovery, leaderless_since=None, rescue_trouble="", expected={}),
+    )
+
+
+def remember_hold(memory: Memory, o: Observation) -> Memory:
+    """Return the memory after the extra read of the hold that precedes an action."""
+    if o.hold == NOT_ASKED:
+        return memory
+    polling = replace(memory.polling, asked_at={**memory.polling.asked_at, "hold": o.now})
+    return replace(memory, polling=polling, bucket=replace(memory.bucket, hold=memory.bucket.hold_after(o)))
+
+
+def remember_result(memory: Memory, decision: Decision, result: Result, now: datetime) -> Memory:
+    """Return the memory after an action."""
+    attempt, head = Attempt(decision.action, result.outcome, now), memory.bucket.head
+    return replace(
+        memory,
+        attempts=memory.attempts.after(attempt),
+        polling=memory.polling.after_attempt(attempt, head, memory.routing),
+        lifecycle=memory.lifecycle.after_attempt(attempt),
+        cluster=memory.cluster.after_attempt(attempt),
+        etcd=memory.etcd.after_attempt(attempt),
+        recovery=memory.recovery.after_rule(decision.rule, head, now),
+        tasks=memory.tasks.after_attempt(attempt),
+        routing=memory.routing.after_attempt(attempt),
+    )
+
+
+def groups_are_due(memory: Memory, now: datetime, policy: Policy) -> bool:
+    """Return whether the next read of the fleet should also read the groups and their desired capacity."""
+    read_at, lifecycle = memory.ec2.groups_read_at, memory.lifecycle
+    if read_at is None or memory.etcd.unsettled_since is not None:
+        return True
+    if lifecycle.terminating_since is not None or lifecycle.launching_since is not None:
+        return True  # to see which other instances are launching or terminating, and whether a hook waits by now
+    if lifecycle.protected and policy.protect_voters:
+        return True  # to see whether the desired capacity has fallen
+    return now - read_at >= policy.groups_interval

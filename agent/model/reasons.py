@@ -1,0 +1,66 @@
+"""Why an agent waits, and why it alerts the operator. Each value has an entry in docs/operate.md."""
+
+from enum import StrEnum
+
+
+class Blocker(StrEnum):
+    """What a waiting agent is waiting for. A metric label, so the set is fixed."""
+
+    UNKNOWN_FACT = "ignorance"  # a fact that the decision needs, which is unknown now
+    REPORTS = "assembly"  # the reports of other instances
+    FORMATION = "formation"  # the initial members to form the newest generation
+    QUORUM = "quorum"  # a quorum to answer
+    LEARNER_SLOT = "learner-slot"  # another learner to be promoted: etcd allows one at a time
+    SYNC = "sync"  # the local learner to catch up with the leader
+    STARTUP = "startup"  # the first answer of the local etcd
+    BACKOFF = "backoff"  # the next start of an etcd that keeps exiting
+    ADDRESS = "address"  # a conflict to end: two members or instances have the same peer URL
+    SAFETY_CHECK = "veto"  # a decision that passes the safety checks
+    EXCEPTION = "exception"  # a round in which no rule raises an unexpected exception
+    RESCUE = "rescue"  # a surviving member's raft log, or the newest snapshot, to become the source snapshot
+    RESTORE = "restore"  # the data directory to be restored from the source snapshot
+    TERMINATING = "leaving"  # the next step out of the cluster: the instance is terminating
+    HOLD = "hold"  # the operator to release the hold
+    MAINTENANCE = "maintenance"  # every member to be healthy, before maintenance blocks one of them
+    UPGRADE = "upgrade"  # every member to be healthy and a fresh snapshot, before a newer etcd starts or joins
+    CERTIFICATES = "certificates"  # this instance's certificates: etcd is not started without them
+
+
+class Reason(StrEnum):
+    """Why the operator is alerted. A metric label, so the set is fixed."""
+
+    UNSOUND_BUCKET = "unsound-bucket"  # the bucket ignores preconditions, or expires the generation records
+    MALFORMED_RECORD = "garbled-record"  # a document in the bucket is malformed
+    DATA_WITHOUT_IDENTITY = "unsigned-data"  # etcd's data has no valid identity file
+    FOREIGN_CLUSTER = "foreign-cluster"  # the data belongs to a cluster with another name
+    FOREIGN_BUCKET = "foreign-bucket"  # the cluster in this bucket belongs to another account or region
+    SHARED_BUCKET = "shared-bucket"  # agents in another account or region use the same bucket, prefix and name
+    COPIED_DISK = "copied-disk"  # the data comes from an instance that may still run the same member
+    BUCKET_BEHIND_DISK = "bucket-behind-disk"  # the identity file names a generation that the bucket lacks
+    RECORDS_MISSING = "records-missing"  # snapshots or data exist, but no generation record
+    CLUSTER_ELSEWHERE = "cluster-elsewhere"  # the bucket has no generation, but an etcd runs in the fleet
+    UNCOUNTED_CAPACITY = "uncounted-capacity"  # a group's desired capacity is not a number of instances
+    WRONG_CLUSTER_ID = "strange-cluster-id"  # the local etcd has another cluster ID than its generation
+    OTHER_CLUSTER_ANSWERS = "strangers-answer"  # another cluster answers at the members' addresses
+    WRONG_MEMBER_ID = "strange-member-id"  # another member's etcd answers at this instance's address
+    CORRUPTION = "corruption"  # etcd raised its CORRUPT alarm
+    CORRUPTING_VERSION = "corrupting-version"  # this etcd version loses writes in a crash
+    NOTHING_TO_RESTORE = "nothing-to-restore"  # a lost generation left no surviving member and no snapshot
+    NEWER_SNAPSHOT = "newer-snapshot"  # a newer etcd wrote the snapshot to restore
+    ARCHIVED_SNAPSHOT = "archived-snapshot"  # S3 has archived the snapshot to restore; no S3 restore is requested
+    BAD_SOURCE_SNAPSHOT = "bad-seed"  # the source snapshot cannot be restored
+    RESTORE_TOOL = "restore-tool"  # the restore tool is missing, or cannot restore as the other members do
+    RECOVERY_STUCK = "recovery-stuck"  # a rescue or a restore lacks disk space or a permission
+    DATABASE_FULL = "database-full"  # etcd raised its NOSPACE alarm
+    DISK_FULL = "disk-full"
+    DISK_FAILS = "disk-fails"  # writes to the disk fail, or it is read-only
+    PORT_TAKEN = "port-taken"  # another process listens on one of etcd's ports
+    WRONG_ETCD = "wrong-etcd"  # etcd is not installed, or is too old for the data
+    NO_AUTHORITY = "no-authority"  # tls.mode = "ca" and the cluster exists, but Parameter Store has no authority
+    SETTINGS_DIFFER = "settings-differ"  # the cluster has another name, TLS mode or client port than this instance
+    UNNAMED_DATA = "unnamed-data"  # the data was damaged before etcd reported its member ID
+    UNFIT_INSTANCE = "unfit-instance"  # every member on this instance soon fails
+    DOWNGRADE = "downgrade"  # the installed etcd is older than the cluster's version
+    UPGRADE_PATH = "upgrade-path"  # the installed etcd is newer, and another upgrade step must come first
+    UNSAFE_VERSION = "unsafe-version"  # this etcd version must not be used
+    UNFIT_FLAG = "unfit-flag"  # the installed etcd refuses a flag of `[etcd] extra`, or an upgrade would lose one
