@@ -1,11 +1,11 @@
-# Prometheus alerting rules: `rule_files: [alerts.yaml]`. What each means, and what to do, is in docs/operate.md, under its own name.
+# Prometheus alerting rules: `rule_files: [alerts.yaml]`. docs/operate.md has an entry for each alert.
 #
-# One `job` per cluster, every agent a target (port 9379). Where several clusters share a job, give the targets a label that
-# tells them apart, and write it beside `job` in every `by (job)` and `on (job)` below.
+# Use one `job` per cluster, with every agent as a target (port 9379). If several clusters share a job, give their targets a
+# label that tells them apart, and add it to every `by (job)` and `on (job)` below.
 #
-# A gauge whose fact could not be read is NaN, on which no comparison holds: no alert is raised on ignorance, except by
-# EtcdAgentCannotTell. critical: worth waking somebody. `cloudwatch` names the alarm of terraform-example/ that means the
-# same; tests/face/test_alerts.py holds the two equal, and every name here to what the agent exposes.
+# A gauge is NaN while its fact is unknown, and NaN fails the comparisons below. Only EtcdAgentCannotTell alerts on failed reads.
+# Page on `critical`. `cloudwatch` names the equivalent alarm in terraform-example/. tests/face/test_alerts.py checks that the
+# two match, and that the agent exposes every metric used here.
 groups:
   - name: etcd-asg-agent
     rules:
@@ -14,7 +14,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The agent on {{ $labels.instance }} stopped acting and calls a human: {{ $labels.reason }}."
+          summary: "The agent on {{ $labels.instance }} has stopped acting and needs an operator: {{ $labels.reason }}."
           runbook: "docs/operate.md#{{ $labels.reason }}"
 
       - alert: EtcdNoQuorum
@@ -22,7 +22,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "No member of {{ $labels.job }} sees a leader: nothing can be written."
+          summary: "No member of {{ $labels.job }} sees a leader: writes fail."
           runbook: "docs/operate.md#etcdnoquorum"
           cloudwatch: no-quorum
 
@@ -31,7 +31,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "One more voter that fails costs {{ $labels.job }} its quorum."
+          summary: "One more failed voter would cost {{ $labels.job }} its quorum."
           runbook: "docs/operate.md#etcdquorumatrisk"
 
       - alert: EtcdMemberMissing
@@ -39,7 +39,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} members of {{ $labels.job }} have been {{ $labels.state }} for a quarter of an hour."
+          summary: "{{ $value }} members of {{ $labels.job }} have been {{ $labels.state }} for 15 minutes."
           runbook: "docs/operate.md#etcdmembermissing"
           cloudwatch: member-missing
 
@@ -48,7 +48,7 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has waited for half an hour to be a member: {{ $labels.reason }}."
+          summary: "{{ $labels.instance }} has waited 30 minutes to become a member: {{ $labels.reason }}."
           runbook: "docs/operate.md#waiting-{{ $labels.reason }}"
           cloudwatch: cannot-join
 
@@ -57,7 +57,7 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has been leaving for half an hour: something depends on it."
+          summary: "{{ $labels.instance }} has been terminating for 30 minutes: the cluster still depends on it."
           runbook: "docs/operate.md#waiting-leaving"
           cloudwatch: cannot-leave
 
@@ -66,7 +66,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The agent on {{ $labels.instance }} has waited for a quarter of an hour: {{ $labels.reason }}."
+          summary: "The agent on {{ $labels.instance }} has waited for 15 minutes: {{ $labels.reason }}."
           runbook: "docs/operate.md#waiting-{{ $labels.reason }}"
 
       - alert: EtcdDatabaseFull
@@ -74,7 +74,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "A database of {{ $labels.job }} is full, and no room can be made yet: nothing can be written."
+          summary: "A database of {{ $labels.job }} is full, and the agent cannot free space yet: writes fail."
           runbook: "docs/operate.md#waiting-maintenance"
 
       - alert: EtcdQuorumEndangered
@@ -90,14 +90,14 @@ groups:
         for: 4h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} has been held for four hours: nobody is added, removed or let go."
+          summary: "{{ $labels.job }} has been on hold for four hours: no member can join or leave."
           runbook: "docs/operate.md#etcdholdforgotten"
 
       - alert: EtcdGenerationLost
         expr: max by (job) (etcd_asg_agent_recovery_proven_lost) == 1
         labels: {severity: critical}
         annotations:
-          summary: "The cluster of {{ $labels.job }} is proven lost, and is being replaced from the best that is left."
+          summary: "Cluster {{ $labels.job }} is proven lost, and is being restored from the best remaining data."
           runbook: "docs/operate.md#etcdgenerationlost"
 
       - alert: EtcdRecoveryWaits
@@ -107,7 +107,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }} has no quorum, and its recovery waits for somebody: `status` says for whom."
+          summary: "{{ $labels.job }} has no quorum, and its recovery is blocked: `status` lists the blockers."
           runbook: "docs/operate.md#etcdrecoverywaits"
 
       - alert: EtcdNewGeneration
@@ -116,7 +116,7 @@ groups:
           > on (job) (max by (job) (etcd_asg_agent_generation offset 1h) > 0)
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} was begun anew within the last hour: generation {{ $value }}."
+          summary: "{{ $labels.job }} started generation {{ $value }} within the last hour."
           runbook: "docs/operate.md#etcdnewgeneration"
 
       - alert: EtcdNoSnapshot
@@ -127,9 +127,10 @@ groups:
           summary: "The newest generation of {{ $labels.job }} has no snapshot."
           runbook: "docs/operate.md#etcdnosnapshot"
 
-      # An hour is twelve times the default of snapshots.interval; raise both with it. No line is enough alone. The first: an idle cluster takes
-      # no snapshots. The second: under constant writes everybody is behind, however young the newest is; the longest counts, for an agent that
-      # restarts begins anew. The third: of the newest one reads at once only who takes them; the others lag, and one that is up to date is enough.
+      # An hour is twelve times the default of snapshots.interval; raise both thresholds with it. All three lines are needed:
+      # 1. The newest snapshot is old. That is normal in an idle cluster.
+      # 2. Writes have been unsaved for long. That is normal under constant writes. The earliest time counts, because an agent's restart resets it.
+      # 3. No agent is up to date. One is enough, because only the agent that takes snapshots reads the newest one immediately.
       - alert: EtcdSnapshotOld
         expr: >-
           time() - max by (job) (etcd_asg_agent_snapshot_newest_timestamp_seconds > 0) > 3600
@@ -138,17 +139,17 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The newest snapshot of {{ $labels.job }} is {{ $value | humanizeDuration }} old, and lacks what was written since."
+          summary: "The newest snapshot of {{ $labels.job }} is {{ $value | humanizeDuration }} old, and lacks later writes."
           runbook: "docs/operate.md#etcdsnapshotold"
 
       - alert: EtcdDrillFailed
         expr: max by (job) (etcd_asg_agent_drill_last_result{result="failed"}) == 1
         labels: {severity: critical}
         annotations:
-          summary: "The newest snapshot of {{ $labels.job }} does not restore."
+          summary: "The newest snapshot of {{ $labels.job }} failed its restore test."
           runbook: "docs/operate.md#etcddrillfailed"
 
-      # Twice the default of snapshots.drill_interval; 0 where there never was a drill. One that was skipped for lack of room is as good as none.
+      # Twice the default of snapshots.drill_interval; the timestamp is 0 before the first restore test. A skipped test counts as none.
       - alert: EtcdDrillOld
         expr: >-
           time() - max by (job) (etcd_asg_agent_drill_last_timestamp_seconds) > 172800
@@ -156,7 +157,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "Nobody has tried to restore {{ $labels.job }} for two days, or there was no room to try."
+          summary: "{{ $labels.job }} has had no restore test for two days, or the last one was skipped for lack of space."
           runbook: "docs/operate.md#etcddrillold"
 
       - alert: EtcdTasksFail
@@ -171,7 +172,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The agent on {{ $labels.instance }} has finished no round for five minutes; its etcd serves on."
+          summary: "The agent on {{ $labels.instance }} has finished no round for five minutes; its etcd keeps serving."
           runbook: "docs/operate.md#etcdagentstuck"
 
       - alert: EtcdAgentsAbsent
@@ -179,7 +180,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "Prometheus hears of no agent at all."
+          summary: "Prometheus scrapes no agent."
           runbook: "docs/operate.md#etcdagentsabsent"
 
       - alert: EtcdAgentDenied
@@ -187,7 +188,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The agent on {{ $labels.instance }} is refused by {{ $labels.service }}: its log names what is missing."
+          summary: "The agent on {{ $labels.instance }} is denied by {{ $labels.service }}: its log names what is missing."
           runbook: "docs/operate.md#unknown-{{ $labels.result }}"
 
       - alert: EtcdAgentCannotTell
@@ -205,7 +206,7 @@ groups:
           or (sum by (job, instance) (etcd_asg_agent_exceptions_total) > 0 and on (job, instance) time() - process_start_time_seconds < 900)
         labels: {severity: warning}
         annotations:
-          summary: "The agent on {{ $labels.instance }} met an unexpected exception."
+          summary: "The agent on {{ $labels.instance }} raised an unexpected exception."
           runbook: "docs/operate.md#etcdagentexceptions"
 
       - alert: EtcdQuarantineFillsDisk
@@ -222,23 +223,23 @@ groups:
         expr: sum by (job, instance) (increase(etcd_asg_agent_vetoes_total[15m])) > 10
         labels: {severity: warning}
         annotations:
-          summary: "The second look on {{ $labels.instance }} refuses what the rules decide, again and again."
+          summary: "A safety check on {{ $labels.instance }} keeps rejecting what the rules decide."
           runbook: "docs/operate.md#waiting-veto"
 
-      # Certificates are renewed after two thirds of tls.life (7 d): with a day left it has failed for more than a day. Less for a shorter life.
+      # Certificates are renewed after two thirds of tls.life (7 d), so renewal has failed for over a day by now. Lower this with tls.life.
       - alert: EtcdCertificateExpires
         expr: etcd_asg_agent_certificate_expiry_timestamp_seconds - time() < 86400
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "The certificates of {{ $labels.instance }} end in {{ $value | humanizeDuration }}, and are not renewed."
+          summary: "The certificates of {{ $labels.instance }} expire in {{ $value | humanizeDuration }}, and have not been renewed."
           runbook: "docs/operate.md#etcdcertificateexpires"
 
       - alert: EtcdAuthorityExpires
         expr: min by (job) (etcd_asg_agent_authority_expiry_timestamp_seconds) - time() < 31536000
         labels: {severity: warning}
         annotations:
-          summary: "The certificate authority of {{ $labels.job }} ends in {{ $value | humanizeDuration }}: rotate it."
+          summary: "The certificate authority of {{ $labels.job }} expires in {{ $value | humanizeDuration }}: rotate it."
           runbook: "docs/operate.md#etcdauthorityexpires"
 
       - alert: EtcdReloadWaits
@@ -246,5 +247,5 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "The etcd of {{ $labels.instance }} trusts other authorities than it should, and waits for its turn to restart."
+          summary: "The etcd of {{ $labels.instance }} trusts outdated certificate authorities, and waits for its turn to restart."
           runbook: "docs/operate.md#etcdreloadwaits"

@@ -1,6 +1,6 @@
 """Writes the table of rules into docs/how-it-decides.md: `python -m tests.render_docs`.
 
-The table in the code is the only source; tests/decide/test_table.py fails where the page differs from it.
+tests/decide/test_table.py fails if the page differs from the table in the code.
 """
 
 from __future__ import annotations
@@ -15,17 +15,17 @@ BEGIN, END = "<!-- rules: written by python -m tests.render_docs -->", "<!-- end
 
 
 def table() -> str:
-    """The rules in their order: name, room, and what the rule says of itself."""
-    lines = ["| | rule | room | when it speaks |", "|--:|---|---|---|"]
-    for place, rule in enumerate(RULES, start=1):
+    """Return the rules in order, each with its name, module and the first line of its docstring."""
+    lines = ["| | rule | module | what it does |", "|--:|---|---|---|"]
+    for position, rule in enumerate(RULES, start=1):
         doc = inspect.getdoc(rule.judge) or ""
-        room = rule.judge.__module__.removeprefix("agent.decide.")
-        lines.append(f"| {place} | `{rule.name}` | {room} | {doc.splitlines()[0] if doc else ''} |")
+        module = rule.judge.__module__.removeprefix("agent.decide.")
+        lines.append(f"| {position} | `{rule.name}` | {module} | {doc.splitlines()[0] if doc else ''} |")
     return "\n".join(lines)
 
 
 def rendered(page: str) -> str:
-    """The page with the table of today between its marks."""
+    """Return the page with the current table between its markers."""
     before, _, rest = page.partition(BEGIN)
     _, _, after = rest.partition(END)
     return f"{before}{BEGIN}\n{table()}\n{END}{after}"

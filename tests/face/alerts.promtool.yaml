@@ -1,8 +1,8 @@
-# `promtool test rules`: what the rules in docs/alerts.yaml say of a cluster of three, one minute a sample.
+# `promtool test rules`: tests of docs/alerts.yaml on a cluster of three, with one sample a minute.
 rule_files: [../../docs/alerts.yaml]
 evaluation_interval: 1m
 tests:
-  - name: a healthy three, whose figures of snapshots and margin only one of them knows
+  - name: a healthy cluster in which only one agent knows the snapshot and margin metrics
     interval: 1m
     input_series:
       - {series: 'etcd_asg_agent_build_info{job="prod",instance="a"}', values: '1x60'}
@@ -28,7 +28,7 @@ tests:
       - {eval_time: 8m, alertname: EtcdNewGeneration, exp_alerts: []}
       - {eval_time: 8m, alertname: EtcdHoldForgotten, exp_alerts: []}
 
-  - name: nobody sees a leader, whether its etcd says so or says nothing; and another cluster does
+  - name: no member sees a leader or answers, while another cluster has a leader
     interval: 1m
     input_series:
       - {series: 'etcd_asg_agent_build_info{job="prod",instance="a"}', values: '1x30'}
@@ -45,7 +45,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: prod}
             exp_annotations:
-              summary: "No member of prod sees a leader: nothing can be written."
+              summary: "No member of prod sees a leader: writes fail."
               runbook: "docs/operate.md#etcdnoquorum"
               cloudwatch: no-quorum
       - eval_time: 6m
@@ -53,10 +53,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: prod}
             exp_annotations:
-              summary: "prod has no quorum, and its recovery waits for somebody: `status` says for whom."
+              summary: "prod has no quorum, and its recovery is blocked: `status` lists the blockers."
               runbook: "docs/operate.md#etcdrecoverywaits"
 
-  - name: the voters are gone, and a hot spare is left, which can tell of no leader
+  - name: only a standby learner is left, whose view of the leader is unknown
     interval: 1m
     input_series:
       - {series: 'etcd_asg_agent_build_info{job="prod",instance="d"}', values: '1x30'}
@@ -70,7 +70,7 @@ tests:
           - {labels: '{alertname="EtcdNoQuorum"}', value: 1}
           - {labels: '{alertname="EtcdRecoveryWaits"}', value: 1}
 
-  - name: a human is called, and the alert names the entry
+  - name: an operator alert names its runbook entry
     interval: 1m
     input_series:
       - {series: 'etcd_asg_agent_needs_human_reason{job="prod",instance="a",reason="disk-full"}', values: '1x10'}
@@ -81,10 +81,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: prod, instance: a, reason: disk-full}
             exp_annotations:
-              summary: "The agent on a stopped acting and calls a human: disk-full."
+              summary: "The agent on a has stopped acting and needs an operator: disk-full."
               runbook: "docs/operate.md#disk-full"
 
-  - name: a second generation an hour ago, with no snapshot, whose newest drill failed; a spare that waits; a hold
+  - name: a new generation without a snapshot, a failed restore test, waiting agents and a hold
     interval: 1m
     input_series:
       - {series: 'etcd_asg_agent_generation{job="prod",instance="a"}', values: '1x59 2x240'}
@@ -131,7 +131,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="EtcdHoldForgotten"}', value: 1}
 
-  - name: an exception lately, one before the first scrape, and one long ago
+  - name: a recent exception, one before the first scrape, and one long ago
     interval: 1m
     input_series:
       - {series: 'etcd_asg_agent_exceptions_total{job="prod",instance="a",where="rule"}', values: '0x24 1x5'}
@@ -146,7 +146,7 @@ tests:
           - {labels: '{instance="a"}', value: 1}
           - {labels: '{instance="b"}', value: 1}
 
-  - name: restores that nobody tried for two days, ever, or for lack of room
+  - name: restore tests that are overdue, never ran, or were skipped
     interval: 1m
     input_series:
       - {series: 'etcd_asg_agent_drill_last_timestamp_seconds{job="fine",instance="a"}', values: '0x1440 86400x2000'}
@@ -164,44 +164,44 @@ tests:
         eval_time: 2950m
         exp_samples: [{labels: '{job="small"}', value: 1}, {labels: '{job="never"}', value: 1}]
 
-  # One job for each case: how old the newest snapshot is, and since when each agent's etcd has had more than it knows to be saved.
-  - name: an old snapshot is one that lacks what was written long ago, whoever restarts and whoever does not look
+  # One job per case, with the time of the newest snapshot and of each agent's oldest unsaved write.
+  - name: a snapshot is old if it lacks old writes, even if agents restart or do not read it
     interval: 1m
     input_series:
-      # Written to all the time, and saved every minute; nobody is ever up to date.
+      # Constant writes and a snapshot every minute: no agent is ever up to date.
       - {series: 'etcd_asg_agent_snapshot_newest_timestamp_seconds{job="busy",instance="a"}', values: '60+60x400'}
       - {series: 'etcd_asg_agent_snapshot_newest_timestamp_seconds{job="busy",instance="b"}', values: '60x400'}
       - {series: 'etcd_asg_agent_snapshot_behind_since_timestamp_seconds{job="busy",instance="a"}', values: '60x400'}
       - {series: 'etcd_asg_agent_snapshot_behind_since_timestamp_seconds{job="busy",instance="b"}', values: '60x400'}
-      # At rest: one knows it, one has not read the newest manifest or cannot, one is a learner.
+      # Idle: one agent is up to date, one has not read the newest manifest, and one is a learner.
       - {series: 'etcd_asg_agent_snapshot_newest_timestamp_seconds{job="idle",instance="a"}', values: '60x400'}
       - {series: 'etcd_asg_agent_snapshot_behind_since_timestamp_seconds{job="idle",instance="a"}', values: '0x400'}
       - {series: 'etcd_asg_agent_snapshot_behind_since_timestamp_seconds{job="idle",instance="b"}', values: '60x400'}
       - {series: 'etcd_asg_agent_snapshot_behind_since_timestamp_seconds{job="idle",instance="c"}', values: 'NaN+0x400'}
-      # Written to again after three hours of rest: what is new is an hour old at 240m.
+      # Writes resume after three idle hours, and are an hour old at 240m.
       - {series: 'etcd_asg_agent_snapshot_newest_timestamp_seconds{job="rested",instance="a"}', values: '60x400'}
       - {series: 'etcd_asg_agent_snapshot_behind_since_timestamp_seconds{job="rested",instance="a"}', values: '0x179 10800x220'}
       - {series: 'etcd_asg_agent_snapshot_behind_since_timestamp_seconds{job="rested",instance="b"}', values: '0x179 10800x220'}
       # The same, and saved within a minute.
       - {series: 'etcd_asg_agent_snapshot_newest_timestamp_seconds{job="saved",instance="a"}', values: '60x180 10860+60x219'}
       - {series: 'etcd_asg_agent_snapshot_behind_since_timestamp_seconds{job="saved",instance="a"}', values: '0x179 10800x220'}
-      # No snapshot works; one agent restarts after an hour, and one all the time; one etcd was cut off while all was saved.
+      # Snapshots fail. One agent restarts after an hour, one keeps restarting, and one etcd was cut off while up to date.
       - {series: 'etcd_asg_agent_snapshot_newest_timestamp_seconds{job="failing",instance="a"}', values: '60x400'}
       - {series: 'etcd_asg_agent_snapshot_newest_timestamp_seconds{job="failing",instance="b"}', values: '60x60 NaN+0x340'}
       - {series: 'etcd_asg_agent_snapshot_behind_since_timestamp_seconds{job="failing",instance="a"}', values: '60x400'}
       - {series: 'etcd_asg_agent_snapshot_behind_since_timestamp_seconds{job="failing",instance="b"}', values: '60x60 3660x340'}
       - {series: 'etcd_asg_agent_snapshot_behind_since_timestamp_seconds{job="failing",instance="c"}', values: '60+60x400'}
       - {series: 'etcd_asg_agent_snapshot_behind_since_timestamp_seconds{job="failing",instance="d"}', values: '0 NaN+0x400'}
-      # No snapshot works, and every agent restarts at 90m: they count from there.
+      # Snapshots fail, and every agent restarts at 90m and counts from there.
       - {series: 'etcd_asg_agent_snapshot_newest_timestamp_seconds{job="restarted",instance="a"}', values: '60x400'}
       - {series: 'etcd_asg_agent_snapshot_behind_since_timestamp_seconds{job="restarted",instance="a"}', values: '60x89 5400x310'}
       - {series: 'etcd_asg_agent_snapshot_behind_since_timestamp_seconds{job="restarted",instance="b"}', values: '60x89 5400x310'}
-      # Whoever took them died with its instance, and the next takes over.
+      # The instance that took the snapshots is terminated, and the next one takes over.
       - {series: 'etcd_asg_agent_snapshot_newest_timestamp_seconds{job="taken-over",instance="a"}', values: '60+60x60 stale'}
       - {series: 'etcd_asg_agent_snapshot_newest_timestamp_seconds{job="taken-over",instance="b"}', values: '60x67 4080+60x332'}
       - {series: 'etcd_asg_agent_snapshot_behind_since_timestamp_seconds{job="taken-over",instance="a"}', values: '60x60 stale'}
       - {series: 'etcd_asg_agent_snapshot_behind_since_timestamp_seconds{job="taken-over",instance="b"}', values: '60x400'}
-      # A generation without any: EtcdNoSnapshot's.
+      # A generation without a snapshot raises EtcdNoSnapshot instead.
       - {series: 'etcd_asg_agent_snapshot_newest_timestamp_seconds{job="anew",instance="a"}', values: '0x400'}
       - {series: 'etcd_asg_agent_snapshot_behind_since_timestamp_seconds{job="anew",instance="a"}', values: '60x400'}
     alert_rule_test:
@@ -211,11 +211,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: failing}
             exp_annotations:
-              summary: "The newest snapshot of failing is 1h 11m 0s old, and lacks what was written since."
+              summary: "The newest snapshot of failing is 1h 11m 0s old, and lacks later writes."
               runbook: "docs/operate.md#etcdsnapshotold"
           - exp_labels: {severity: warning, job: restarted}
             exp_annotations:
-              summary: "The newest snapshot of restarted is 1h 11m 0s old, and lacks what was written since."
+              summary: "The newest snapshot of restarted is 1h 11m 0s old, and lacks later writes."
               runbook: "docs/operate.md#etcdsnapshotold"
     promql_expr_test:
       - expr: &firing count by (job) (ALERTS{alertstate="firing",alertname="EtcdSnapshotOld"})
@@ -257,7 +257,7 @@ tests:
         eval_time: 17m
         exp_samples: [{labels: '{instance="large"}', value: 1}, {labels: '{instance="tight"}', value: 1}]
 
-  # A harmful setting that any agent sees is one alert; what is unknown, or only shown, is none.
+  # A hazard that any agent sees raises one alert. An unknown or informational one raises none.
   - interval: 1m
     input_series:
       - {series: 'etcd_asg_agent_hazard{job="prod",instance="a",hazard="zonal-shift"}', values: 'NaN 0 1x20'}

@@ -1,4 +1,4 @@
-"""docs/alerts.yaml: only metrics and labels that there are, an entry for each alert, and CloudWatch says the same."""
+"""docs/alerts.yaml uses only exposed metrics, links to the runbook, and matches the CloudWatch alarms."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ every_rule = pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule["alert
 
 
 def exposed() -> dict[str, dict[str, set[str]]]:
-    """Each sample's name, its labels and their values; of what has no series before its first event, one of each."""
+    """Return each metric's labels and their values, after one event for the metrics that start without a series."""
     metrics = Metrics(version="0", rules=[], blockers=[each.value for each in Blocker])
     for why in UnknownReason:
         metrics.unknown_read("s3", why.value)
@@ -45,7 +45,7 @@ def exposed() -> dict[str, dict[str, set[str]]]:
 
 
 @every_rule
-def test_only_metrics_and_labels_that_there_are(rule: dict[str, Any]) -> None:
+def test_rule_uses_only_exposed_metrics_and_labels(rule: dict[str, Any]) -> None:
     there, expression = exposed(), str(rule["expr"])
     named = re.findall(r"(etcd_asg_agent_\w+)(?:\{([^}]*)\})?", expression)
     assert named
@@ -57,15 +57,15 @@ def test_only_metrics_and_labels_that_there_are(rule: dict[str, Any]) -> None:
 
 
 @every_rule
-def test_each_is_complete(rule: dict[str, Any]) -> None:
+def test_rule_is_complete(rule: dict[str, Any]) -> None:
     assert rule["labels"]["severity"] in ("critical", "warning")
     assert rule["annotations"]["summary"].endswith(".")
     assert re.fullmatch(r"(?:\d+[smh])?", rule.get("for", ""))
 
 
 @every_rule
-def test_each_leads_to_an_entry_of_the_runbook(rule: dict[str, Any]) -> None:
-    assert rule["alert"].lower() in HEADINGS, "an entry under its own name"
+def test_rule_links_to_a_runbook_entry(rule: dict[str, Any]) -> None:
+    assert rule["alert"].lower() in HEADINGS, "the runbook needs an entry with the alert's name"
     page, _, anchor = rule["annotations"]["runbook"].partition("#")
     assert page == "docs/operate.md"
     for each in anchors(anchor, str(rule["expr"])):
@@ -73,7 +73,7 @@ def test_each_leads_to_an_entry_of_the_runbook(rule: dict[str, Any]) -> None:
 
 
 def anchors(template: str, expression: str) -> list[str]:
-    """What Prometheus makes of it, for each value that its label may have."""
+    """Expand the template for every possible value of its labels."""
     why = [each.value for each in UnknownReason if each is not UnknownReason.NOT_ASKED]
     reasons = [each.value for each in (Blocker if "blocked" in expression else Reason)]
     values = {"reason": reasons, "ignorance": why, "result": ["denied", "ours"]}
@@ -82,20 +82,20 @@ def anchors(template: str, expression: str) -> list[str]:
     return [re.sub(LABEL, "{}", template).format(*each) for each in chosen]
 
 
-def test_every_alert_of_the_runbook_is_there() -> None:
+def test_runbook_and_rules_have_the_same_alerts() -> None:
     described = {each for each in entries(PAGE.read_text(encoding="utf-8")) if each.startswith("Etcd")}
     assert described == {rule["alert"] for rule in RULES}
-    assert len(described) == len(RULES), "no name twice"
+    assert len(described) == len(RULES), "duplicate alert name"
 
 
-def test_whatever_an_agent_may_wait_for_has_an_alert() -> None:
-    """Once it has lasted. A hold has one of its own, on its own metric."""
+def test_every_wait_has_an_alert() -> None:
+    """The alert for a hold uses its own metric."""
     waited = re.findall(r'etcd_asg_agent_blocked\{reason=~?"([^"]*)"\}', ALERTS.read_text(encoding="utf-8"))
     named = [reason for each in waited for reason in each.split("|")]
     assert sorted(named) == sorted(each.value for each in Blocker if each is not Blocker.HOLD)
 
 
-def test_cloudwatch_says_the_same_after_the_same_time() -> None:
+def test_cloudwatch_alarms_have_the_same_delay_and_entry() -> None:
     alarms = re.findall(
         r"^    ([a-z-]+) = \{\n(.*?)^    \}", ALARMS.read_text(encoding="utf-8"), re.MULTILINE | re.DOTALL
     )
@@ -116,7 +116,7 @@ def promtool() -> str | None:
 @pytest.mark.parametrize(
     "words", [("check", "rules", "docs/alerts.yaml"), ("test", "rules", "tests/face/alerts.promtool.yaml")]
 )
-def test_prometheus_takes_them(words: tuple[str, ...]) -> None:
+def test_promtool_accepts_the_rules(words: tuple[str, ...]) -> None:
     done = subprocess.run(
         [promtool() or "", *words], cwd=ROOT, capture_output=True, text=True, check=False, timeout=280
     )

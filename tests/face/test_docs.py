@@ -1,4 +1,4 @@
-"""docs/recovery.md says what the code says."""
+"""The settings, metrics, commands and messages in docs/recovery.md match the code."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from agent.cli.main import main
 from agent.settings.printing import markdown_table
 from agent.settings.schema import DECLARED
 from agent.telemetry.metrics import Metrics
-from tests.sayings import FILLED_IN, what_blocks_a_recovery
+from tests.sayings import PLACEHOLDER, recovery_blockers
 
 DECIDE = Path(__file__).resolve().parents[2] / "agent" / "decide"
 PAGE = (Path(__file__).resolve().parents[2] / "docs" / "recovery.md").read_text(encoding="utf-8")
 
 
-def test_the_settings_are_those_there_are() -> None:
+def test_the_settings_match_the_schema() -> None:
     rows = [row for row in markdown_table().splitlines() if row.startswith("| `snapshots.")]
     assert rows
-    assert "\n".join(rows) in PAGE, "paste what agent.settings.printing.markdown_table() says"
+    assert "\n".join(rows) in PAGE, "paste the rows from agent.settings.printing.markdown_table()"
     sections = {key.partition(".")[0] for key in DECLARED}
     named = [word for word in re.findall(r"`([a-z]+\.[a-z_]+)`", PAGE) if word.partition(".")[0] in sections]
     assert set(named) <= set(DECLARED)
@@ -49,14 +49,18 @@ def test_the_recover_commands_are_parsed(words: str, capsys: pytest.CaptureFixtu
     assert "/nowhere.toml" in capsys.readouterr().err
 
 
-PROOFS_OF_AN_END = ("EC2 has not known it for minutes", "EC2 says terminated", "its Auto Scaling group terminated it")
-"""What counts for the loss, and not against it."""
+PROOFS_OF_TERMINATION = (
+    "EC2 has not known it for minutes",
+    "EC2 says terminated",
+    "its Auto Scaling group terminated it",
+)
+"""Texts of loss.py that prove a termination, and so are not blockers."""
 
 
-def test_whoever_stands_in_the_way_of_a_recovery_has_a_line() -> None:
-    """By the longest piece of the sentence that is the same every time."""
-    blocking = [each for each in what_blocks_a_recovery() if not each.startswith(PROOFS_OF_AN_END)]
-    pieces = {max(each.split(FILLED_IN), key=len).strip() for each in blocking}
+def test_every_recovery_blocker_is_explained() -> None:
+    """Searches for each message's longest constant part."""
+    blocking = [each for each in recovery_blockers() if not each.startswith(PROOFS_OF_TERMINATION)]
+    pieces = {max(each.split(PLACEHOLDER), key=len).strip() for each in blocking}
     assert len(pieces) > 10
     assert not {piece for piece in pieces if piece not in PAGE}
 
@@ -70,7 +74,7 @@ def test_whoever_stands_in_the_way_of_a_recovery_has_a_line() -> None:
         "does not prove termination",
     ],
 )
-def test_what_the_page_quotes_is_said_by_the_code(phrase: str) -> None:
+def test_quoted_messages_are_in_the_code(phrase: str) -> None:
     assert phrase in PAGE
     code = "".join(path.read_text(encoding="utf-8") for path in DECIDE.rglob("*.py"))
     assert phrase in code
