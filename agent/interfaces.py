@@ -324,7 +324,7 @@ class Certificates(Protocol):
         ...
 
     def trusted_by(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, frozenset[int] | Unknown]:
-        """Return the authorities that each etcd trusts, from its TLS handshake. `SOMEBODY_ELSE` is an unknown one."""
+        """Return the authorities that each etcd trusts, by its TLS handshake; `UNKNOWN_AUTHORITY` if foreign."""
 
 
 class TargetGroups(Protocol):

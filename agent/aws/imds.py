@@ -19,7 +19,7 @@ from typing import Any
 
 import urllib3
 
-from agent.model.addresses import Family, RequiredFamily, url_host
+from agent.model.addresses import Family, RequiredFamily, url_of
 from agent.model.documents import YEARS, load
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import InstanceId, PeerUrl
@@ -86,7 +86,7 @@ class Imds:
         return Me(
             instance=InstanceId(_text(document, "instanceId")),
             private_ip=address,
-            peer_url=PeerUrl(f"{self._scheme}://{url_host(address)}:{self._peer_port}"),
+            peer_url=PeerUrl(url_of(self._scheme, address, self._peer_port)),
             boot_id=self._read_boot_id(),
             zone=_text(document, "availabilityZone"),
             location=Location(_text(document, "accountId"), _text(document, "region")),

@@ -99,9 +99,9 @@ def _check_etcd_flags(settings: Settings) -> tuple[list[Problem], list[str]]:
         return [], []
     from agent.host.client import EtcdBinary
     from agent.host.etcd_trial import try_flags
-    from agent.model.cluster import minor_of
     from agent.model.etcd_flags import Effect, fix_for
     from agent.model.faults import CallError
+    from agent.model.versions import minor_of
 
     try:
         version = EtcdBinary(binary).version()

@@ -7,12 +7,12 @@ import json
 from typing import Any
 
 from agent.cli.config import add_settings_arguments, load_settings
-from agent.cli.layout import table
 from agent.cli.plan import plan_round
 from agent.daemon.wiring import wire
 from agent.model.cluster import Member, MemberStatus
 from agent.model.faults import Unavailable
 from agent.model.known import Unknown
+from agent.system.layout import table
 
 DESCRIPTION = """Reads the member list through a quorum and asks each member for its status. A member that does not
 answer is shown as silent, which does not mean that it is dead."""

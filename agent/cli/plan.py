@@ -10,7 +10,6 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from agent.cli.config import add_settings_arguments, load_settings
-from agent.cli.layout import labelled
 from agent.cli.status import reason_lines
 from agent.daemon.wiring import Wired, wire
 from agent.decide import Reads, decide
@@ -27,6 +26,7 @@ from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.round import Round
 from agent.safety.checks import failed_checks, rejected
+from agent.system.layout import labelled
 from agent.telemetry import describe
 from agent.telemetry.recovery import judge, report_line, verdict
 

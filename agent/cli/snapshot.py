@@ -16,11 +16,10 @@ from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Protocol
 
 from agent.cli.config import add_settings_arguments, load_settings
-from agent.cli.layout import table
 from agent.cli.progress import OnBytes, progress
 from agent.decide.recovery import archiving
 from agent.decide.recovery.source import best_snapshot, source_snapshot_of
-from agent.model.cluster import MemberStatus, is_newer_minor
+from agent.model.cluster import MemberStatus
 from agent.model.disk import Disk
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.generation import GenerationRecord
@@ -39,6 +38,8 @@ from agent.model.snapshot import (
     RestoreTestResult,
     SnapshotName,
 )
+from agent.model.versions import is_newer_minor
+from agent.system.layout import table
 from agent.system.terminal import one_line
 
 if TYPE_CHECKING:

@@ -11,9 +11,9 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from agent.cli.config import add_settings_arguments, load_settings
-from agent.cli.layout import labelled
 from agent.daemon.status_client import read_agent_status
 from agent.model.known import UnknownReason
+from agent.system.layout import labelled
 
 DESCRIPTION = "Shows the latest round of the agent on this instance, from its /status page at http.listen."
 

@@ -27,12 +27,21 @@ from agent.decide.upgrade.plan import (
 )
 from agent.decide.upkeep.snapshots import newest_snapshot
 from agent.loop.observe import try_read
-from agent.model.cluster import Membership, minor_of
+from agent.model.cluster import Membership
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.snapshot import Manifest
-from agent.model.versions import LINES, Minor, dotted, fatal_bug, minimum_of, next_minor, panics_on_v2_requests
+from agent.model.versions import (
+    LINES,
+    Minor,
+    dotted,
+    fatal_bug,
+    minimum_of,
+    minor_of,
+    next_minor,
+    panics_on_v2_requests,
+)
 from agent.telemetry.plain import plain
 
 EXIT_FAILED = 1

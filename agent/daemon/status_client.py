@@ -8,6 +8,7 @@ from typing import Any
 
 import urllib3
 
+from agent.model.addresses import url_of
 from agent.model.documents import Document, load
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
@@ -28,7 +29,7 @@ def read_agent_status(settings: Settings) -> dict[str, Any]:
         from agent.daemon.wiring import server_tls_files  # late, because it loads every client
 
         files = server_tls_files(settings)
-    url = f"{'http' if files is None else 'https'}://{f'[{host}]' if ':' in host else host}:{listen.port}/status"
+    url = url_of("http" if files is None else "https", host, listen.port) + "/status"
     # Verify only the CA: an operator's certificate need not name the loopback address.
     trust: dict[str, Any] = {} if files is None else {"ca_certs": str(files.ca), "assert_hostname": False}
     try:

@@ -34,7 +34,7 @@ from agent.host.supervisor import Supervisor
 from agent.host.supervisor_process import ProcessSupervisor
 from agent.host.supervisor_systemd import SystemdSupervisor
 from agent.interfaces import Clients
-from agent.model.addresses import Family, family_of, url_host, wanted
+from agent.model.addresses import Family, family_of, url_of, wanted
 from agent.model.disk import Data, EtcdRunning
 from agent.model.faults import CallError, Refused
 from agent.model.ids import InstanceId, PeerUrl
@@ -206,7 +206,7 @@ def operator_clients(settings: Settings) -> OperatorClients:
         me=me,
         cloud=cloud,
         etcd=etcd,
-        peer_url=lambda address: PeerUrl(f"{scheme}://{url_host(address)}:{settings.etcd.peer_port}"),
+        peer_url=lambda address: PeerUrl(url_of(scheme, address, settings.etcd.peer_port)),
         can_bump_revisions=lambda: can_bump_revisions(restore_tool(settings.etcd.binary)),
     )
 

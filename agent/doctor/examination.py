@@ -15,7 +15,7 @@ from agent.doctor.finding import Finding, unknown
 from agent.doctor.judging import installation
 from agent.doctor.looking import installation as looking
 from agent.doctor.looking.known import known
-from agent.model.addresses import url_host
+from agent.model.addresses import url_of
 from agent.model.disk import EtcdProcess, EtcdRunning
 from agent.model.faults import Refused
 from agent.model.known import Unknown, UnknownReason
@@ -98,7 +98,7 @@ def _disk(
     from agent.doctor.judging import disk as judging
     from agent.doctor.looking import disk
 
-    metrics = f"http://{url_host(_address(me))}:{settings.etcd.metrics_port}" if isinstance(etcd, EtcdRunning) else None
+    metrics = url_of("http", _address(me), settings.etcd.metrics_port) if isinstance(etcd, EtcdRunning) else None
     facts = disk.disk(settings.etcd.data_root, clock, metrics)
     heartbeat = timedelta(milliseconds=settings.etcd.heartbeat_ms)
     yield from judging.judge(facts, account, settings.etcd.quota_backend_bytes, heartbeat)

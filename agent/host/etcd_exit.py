@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from agent.model.cluster import minor_of
+from agent.model.versions import minor_of
 
 LOG_COPY = "etcd-retry.log"
 TAIL_BYTES = 64 << 10

@@ -13,9 +13,9 @@ from datetime import timedelta
 from pathlib import Path
 
 from agent.model.actions import Launch
-from agent.model.addresses import url_host
-from agent.model.cluster import minor_of
+from agent.model.addresses import url_of
 from agent.model.etcd_flags import FEATURE_GATES, GATE_OF, gates_in
+from agent.model.versions import minor_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,15 +50,14 @@ class EtcdSettings:
 def etcd_environment(launch: Launch, settings: EtcdSettings, version: str) -> dict[str, str]:
     """Return etcd's complete configuration as environment variables. The operator's extra flags take precedence."""
     scheme = "http" if settings.tls is None else "https"
-    host = url_host(settings.private_ip)
-    client_url = f"{scheme}://{host}:{settings.client_port}"
+    client_url = url_of(scheme, settings.private_ip, settings.client_port)
     return {
         "ETCD_NAME": launch.name,
         "ETCD_DATA_DIR": str(settings.data_dir),
         "ETCD_LISTEN_PEER_URLS": ",".join(url for url in (launch.peer_url, launch.known_at) if url),
         "ETCD_LISTEN_CLIENT_URLS": client_url,
         # plain HTTP; it answers even when a member without a quorum serves no other port (see docs/design.md)
-        "ETCD_LISTEN_METRICS_URLS": f"http://{host}:{settings.metrics_port}",
+        "ETCD_LISTEN_METRICS_URLS": url_of("http", settings.private_ip, settings.metrics_port),
         "ETCD_ADVERTISE_CLIENT_URLS": client_url,
         "ETCD_INITIAL_ADVERTISE_PEER_URLS": launch.peer_url,
         "ETCD_INITIAL_CLUSTER": ",".join(f"{name}={url}" for name, url in launch.initial_cluster),

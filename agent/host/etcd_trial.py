@@ -22,11 +22,11 @@ from tempfile import TemporaryDirectory
 from agent.host.etcd_exit import fatal_message, message_of
 from agent.host.etcd_launch import EtcdSettings, ServerTls, etcd_environment, variable
 from agent.model.actions import Launch
-from agent.model.cluster import minor_of
 from agent.model.etcd_flags import Effect, FlagVerdict, is_for_another_line
 from agent.model.faults import Unavailable
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.known import UnknownReason
+from agent.model.versions import minor_of
 from agent.system import durable
 from agent.system.attached import attached
 

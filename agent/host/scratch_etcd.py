@@ -22,6 +22,7 @@ from agent.etcd.client import Deadlines, EtcdClient
 from agent.host.etcd_exit import message_of
 from agent.host.etcd_launch import variable
 from agent.host.supervisor_process import INHERITED
+from agent.model.addresses import url_of
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
@@ -82,7 +83,7 @@ def scratch_etcd(
             stderr=output,
             start_new_session=True,
         )
-    endpoint = ClientUrl(f"http://{LOOPBACK}:{ports[0]}")
+    endpoint = ClientUrl(url_of("http", LOOPBACK, ports[0]))
     try:
         _wait_until_it_serves(process, endpoint, log, deadline)
         yield endpoint
@@ -125,7 +126,7 @@ def _free_ports(count: int) -> list[int]:
 
 def _environment(data_dir: Path, name: str, ports: list[int], force: bool) -> dict[str, str]:
     """Return an environment with only loopback URLs, no automatic compaction, and a quota that raises no alarm."""
-    client, peer, metrics = (f"http://{LOOPBACK}:{port}" for port in ports)
+    client, peer, metrics = (url_of("http", LOOPBACK, port) for port in ports)
     return {
         "ETCD_NAME": name,
         "ETCD_DATA_DIR": str(data_dir),

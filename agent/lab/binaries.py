@@ -1,4 +1,4 @@
-"""Chooses the etcd binary for a lab that was given no `--etcd`."""
+"""Chooses the etcd binary for a lab."""
 
 from __future__ import annotations
 
@@ -14,8 +14,10 @@ PREFERRED_LINE = (3, 6)
 RELEASE = re.compile(r"\d+\.\d+\.\d+")
 
 
-def find_etcd() -> str:
-    """Return the etcd on PATH, else one that `make etcd` fetched."""
+def find_etcd(given: str | None = None) -> str:
+    """Return the given etcd, else the one on PATH, else one that `make etcd` fetched."""
+    if given:
+        return str(Path(given).absolute()) if "/" in given else given  # each machine runs in its own folder
     return shutil.which("etcd") or str(fetched_etcd(Path(".cache/etcd")))
 
 

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 
 from agent.lab.refusals import help_text
 from agent.lab.spec import LabError, LabSpec, Pace
+from agent.system.layout import table
 
 if TYPE_CHECKING:
     from agent.lab.client import Instance, Lab
@@ -185,7 +186,7 @@ def _up(args: argparse.Namespace) -> int:
     spec = LabSpec(
         instances=args.instances,
         asgs=args.asgs,
-        etcd=args.etcd or find_etcd(),
+        etcd=find_etcd(args.etcd),
         launch_hook_s=args.launch_hook,
         terminate_hook_s=args.terminate_hook,
         settings=_overrides(args.set),
@@ -237,10 +238,7 @@ def _status_json(lab: Lab) -> dict[str, object]:
 def _table(lab: Lab) -> str:
     rows: list[tuple[str, ...]] = [("INSTANCE", "GROUP", "ZONE", "ADDRESS", "EC2", "LIFECYCLE", "AGENT", "ETCD")]
     rows += [_row(instance) for instance in lab.instances()]
-    widths = [max(len(row[column]) for row in rows) for column in range(len(rows[0]))]
-    return "\n".join(
-        "  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip() for row in rows
-    )
+    return "\n".join(table(rows))
 
 
 def _row(instance: Instance) -> tuple[str, ...]:

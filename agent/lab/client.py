@@ -27,7 +27,7 @@ from agent.lab import processes, refusals, sweep
 from agent.lab.members import ClientTls
 from agent.lab.refusals import capacity
 from agent.lab.spec import LabError, LabSpec
-from agent.model.addresses import url_host
+from agent.model.addresses import url_of
 
 READY_WITHIN_S = 60.0
 DOWN_WITHIN_S = 20.0
@@ -367,7 +367,7 @@ class Lab:
         """Run etcdctl against every machine that is powered on."""
         status = self.status()
         scheme = "http" if self.tls is None else "https"
-        endpoints = ",".join(f"{scheme}://{url_host(address)}:2379" for address in self.addresses())
+        endpoints = ",".join(url_of(scheme, address, 2379) for address in self.addresses())
         if not endpoints:
             raise LabError("no machine is powered on, so etcdctl has no endpoint")
         command = [_etcdctl_beside(status["etcd"]), f"--endpoints={endpoints}", *_flags(self.tls), *arguments]

@@ -22,7 +22,7 @@ from agent.lab.addresses import group_id_of
 from agent.lab.imds import Metadata
 from agent.lab.spec import IMDS_PORT, REGION, LabSpec
 from agent.lab.toml import render
-from agent.model.addresses import url_host
+from agent.model.addresses import url_host, url_of
 
 ETCD_PORT, PEER_PORT, HTTP_PORT = 2379, 2380, 9379
 NO_RESTART = frozenset({0, 2})
@@ -171,7 +171,7 @@ class Machine:
             "AWS_REGION": REGION,
             "AWS_DEFAULT_REGION": REGION,
             "AWS_ENDPOINT_URL": self.endpoint,
-            "AWS_EC2_METADATA_SERVICE_ENDPOINT": f"http://{url_host(self.address)}:{IMDS_PORT}",
+            "AWS_EC2_METADATA_SERVICE_ENDPOINT": url_of("http", self.address, IMDS_PORT),
             processes.MARK: self.instance,
             **_import_path(),
         }

@@ -430,8 +430,6 @@ Action = (
     | DeregisterTarget
 )
 
-MembershipChange = AddLearner | PromoteMember | RemoveMember | UpdatePeerUrl
-
 
 @dataclass(frozen=True, slots=True)
 class Decision:

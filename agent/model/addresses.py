@@ -81,6 +81,11 @@ def url_host(address: str) -> str:
     return f"[{canonical_address(address)}]" if ":" in address else address
 
 
+def url_of(scheme: str, address: str, port: int | str) -> str:
+    """Return the URL of a port at an address or a name."""
+    return f"{scheme}://{url_host(address)}:{port}"
+
+
 BRACKETS = re.compile(r"(?<=://)\[([^\]]*)\]")
 
 

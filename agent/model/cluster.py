@@ -26,19 +26,6 @@ def voter_target(desired_capacity: int) -> int:
     return min(7, desired_capacity - (1 - desired_capacity % 2))
 
 
-def minor_of(version: str) -> tuple[int, int] | None:
-    """Return (3, 5) for `3.5.30`, or None if the text is not a version."""
-    major, _, rest = version.partition(".")
-    minor = rest.split(".")[0].split("-")[0]
-    return (int(major), int(minor)) if major.isdecimal() and minor.isdecimal() else None
-
-
-def is_newer_minor(version: str, than: str) -> bool:
-    """Return whether `version` has a newer minor version. etcd cannot read the data of a newer minor version."""
-    one, other = minor_of(version), minor_of(than)
-    return one is not None and other is not None and one > other
-
-
 @dataclass(frozen=True, slots=True)
 class Member:
     """An entry of the member list."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import timedelta
 
-from agent.model.addresses import url_host
+from agent.model.addresses import url_of
 from agent.model.dns import DnsNames
 from agent.model.ids import ClientUrl
 
@@ -57,8 +57,8 @@ class Policy:
 
     def client_url(self, private_ip: str) -> ClientUrl:
         """Return the client URL of the etcd at this address."""
-        return ClientUrl(f"{self.client_scheme}://{url_host(private_ip)}:{self.client_port}")
+        return ClientUrl(url_of(self.client_scheme, private_ip, self.client_port))
 
     def metrics_url(self, private_ip: str) -> str:
         """Return the metrics URL of the etcd at this address. It is plain HTTP, and answers even without a quorum."""
-        return f"http://{url_host(private_ip)}:{self.metrics_port}"
+        return url_of("http", private_ip, self.metrics_port)

@@ -58,6 +58,19 @@ def number_of(version: str) -> Number | None:
     return major, minor, patch
 
 
+def minor_of(version: str) -> Minor | None:
+    """Return (3, 5) for `3.5.30`, or None if the text is not a version."""
+    major, _, rest = version.partition(".")
+    minor = rest.split(".")[0].split("-")[0]
+    return (int(major), int(minor)) if major.isdecimal() and minor.isdecimal() else None
+
+
+def is_newer_minor(version: str, than: str) -> bool:
+    """Return whether `version` has a newer minor version. etcd cannot read the data of a newer minor version."""
+    one, other = minor_of(version), minor_of(than)
+    return one is not None and other is not None and one > other
+
+
 def dotted(numbers: Number | Minor) -> str:
     """Return `3.6` for (3, 6)."""
     return ".".join(map(str, numbers))

@@ -14,7 +14,7 @@ from typing import TypeVar
 from agent.aws.ec2 import Ec2Cloud
 from agent.aws.session import Aws
 from agent.etcd.client import EtcdClient
-from agent.model.addresses import Family, preferred_address, url_host
+from agent.model.addresses import Family, preferred_address, url_of
 from agent.model.dns import endpoint_of
 from agent.model.fleet import Fleet, FleetDescription
 from agent.model.ids import ClientUrl, InstanceId
@@ -74,7 +74,7 @@ def url_at_other_address(url: ClientUrl, others: Mapping[str, str]) -> ClientUrl
     found = endpoint_of(url)
     if found is None or found[0] not in others:
         return None
-    return ClientUrl(f"{url.partition('://')[0]}://{url_host(others[found[0]])}:{found[1]}")
+    return ClientUrl(url_of(url.partition("://")[0], others[found[0]], found[1]))
 
 
 def addressed(listing: Listing, family: Family) -> Listing:

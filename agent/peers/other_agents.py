@@ -18,7 +18,7 @@ from urllib.parse import urlsplit
 
 from agent.etcd.listeners import accepting
 from agent.interfaces import Clock
-from agent.model.addresses import url_host
+from agent.model.addresses import url_of
 from agent.model.documents import Document
 from agent.model.fleet import Instance
 from agent.model.ids import ClientUrl, InstanceId
@@ -41,7 +41,7 @@ class HttpAgents:
 
     def listening(self, instances: Sequence[Instance]) -> frozenset[InstanceId]:
         addresses = {each.private_ip: each.id for each in instances if each.private_ip}
-        urls = {ClientUrl(f"http://{url_host(ip)}:{self._port}"): name for ip, name in addresses.items()}
+        urls = {ClientUrl(url_of("http", ip, self._port)): name for ip, name in addresses.items()}
         return frozenset(urls[each] for each in accepting(list(urls), self._deadline))
 
     def serving(self, instances: Sequence[Instance]) -> tuple[ServingMember, ...]:

@@ -29,7 +29,7 @@ from agent.model.actions import (
     HeartbeatHook,
     IssueCertificates,
     LetRootBeReplaced,
-    MembershipChange,
+    MarkBad,
     MoveLeader,
     NoAction,
     PromoteMember,
@@ -98,89 +98,75 @@ ALLOWED_ON_HOLD = (
 )
 """The actions that are allowed during a hold."""
 
-ClusterAction = MembershipChange | MoveLeader | Disarm | Compact | EndDowngrade
-LocalAction = StopEtcd | Quarantine | StampIdentity | StartEtcd | PutInPlace | BeginTask
-
 
 def failed_checks(decision: Decision, o: Observation, memory: Memory) -> tuple[str, ...]:
     """Return every reason why this decision must not be carried out. Almost always empty."""
-    return _check_hold(decision.action, o, memory) or _check_action(decision, o, memory)
+    return _check_hold(decision.action, o, memory) or _check_action(decision.action, o, memory)
 
 
-def _check_action(decision: Decision, o: Observation, memory: Memory) -> tuple[str, ...]:
-    match decision.action:
-        case action if isinstance(action, ClusterAction):
-            return _check_cluster_action(action, o, memory)
-        case CompleteHook() | LetRootBeReplaced():
-            return _check_hook(decision.action, o, memory)
-        case PublishRecords(records=records):
-            return _check_publish_records(records, o)
-        case RegisterTarget() | DeregisterTarget():
-            return _check_target_change(decision.action, o, memory)
-        case AskToBeReplaced():
-            return _check_replacement(o)
-        case ReloadEtcd():
-            return _check_reload(o)
-        case CreateAuthority():
-            return failing(
-                no_certificate_authority_exists=o.authorities is None,
-                no_cluster_was_ever_formed=o.head is None
-                and isinstance(o.disk, Disk)
-                and o.disk.data is not Data.PRESENT,
-            )
-        case StopEtcd() | Quarantine() | StampIdentity() | StartEtcd() | PutInPlace() | BeginTask():
-            return _check_local_action(decision.action, o, memory)
-        case CreateGeneration(record=record):
-            return check_create_generation(record, o, memory)
-        case WriteClaim(claim=claim):
-            return _check_claim(claim, o)
-        case ExpireSnapshots(names=names):
-            return _check_expire_snapshots(names, o)
-        case _:
-            return ()
-
-
-def _check_cluster_action(action: ClusterAction, o: Observation, memory: Memory) -> tuple[str, ...]:
+def _check_action(action: Action, o: Observation, memory: Memory) -> tuple[str, ...]:  # noqa: C901, PLR0911 - a table
+    """Run the action's own checks. The match is exhaustive, so a new action cannot go unchecked by accident."""
     match action:
-        case RemoveMember(member=member):
-            return _check_remove_member(member, o, memory)
         case AddLearner():
             return _check_add_learner(o)
-        case PromoteMember(member=member):
-            return _check_promote(member, o)
+        case PromoteMember():
+            return _check_promote(action.member, o)
+        case RemoveMember():
+            return _check_remove_member(action.member, o, memory)
         case UpdatePeerUrl():
             return _check_update_peer_url(action, o, memory)
-        case MoveLeader(to=member):
-            return _check_move_leader(member, o)
+        case MoveLeader():
+            return _check_move_leader(action.to, o)
         case EndDowngrade():
             return _check_end_downgrade(o)
-        case Disarm(alarm=alarm):
-            return _check_disarm(alarm, o, memory)
-        case Compact(revision=revision):
-            return _check_compact(revision, o, memory)
-        case _:
-            assert_never(action)
+        case Disarm():
+            return _check_disarm(action.alarm, o, memory)
+        case Compact():
+            return _check_compact(action.revision, o, memory)
 
-
-def _check_local_action(action: LocalAction, o: Observation, memory: Memory) -> tuple[str, ...]:
-    match action:
+        case StampIdentity():
+            return _check_stamp_identity(action, o, memory)
+        case StartEtcd():
+            return _check_start_new(o) if action.launch.state == "new" else _check_start_existing(o, memory)
         case StopEtcd(why=StopReason.RESCUE):
             return check_stop_for_rescue(o, memory)
         case StopEtcd(why=StopReason.LEAVE):
             return _check_stop_last_voter(o, memory)
         case StopEtcd() | Quarantine():
             return _check_stop_or_quarantine(action, o)
-        case StampIdentity():
-            return _check_stamp_identity(action, o, memory)
-        case StartEtcd(launch=launch):
-            return _check_start_new(o) if launch.state == "new" else _check_start_existing(o, memory)
-        case PutInPlace(nonce=nonce):
-            return _check_put_in_place(nonce, o)
+        case ReloadEtcd():
+            return _check_reload(o)
+        case PutInPlace():
+            return _check_put_in_place(action.nonce, o)
         case BeginTask(task=RescueLog()):
             return failing(etcd_has_stopped=isinstance(o.process, EtcdStopped))
         case BeginTask(task=Defragment() as task):
             return _check_defragment(task, o)
-        case BeginTask():
+
+        case CreateGeneration():
+            return check_create_generation(action.record, o, memory)
+        case WriteClaim():
+            return _check_claim(action.claim, o)
+        case ExpireSnapshots():
+            return _check_expire_snapshots(action.names, o)
+        case CompleteHook() | LetRootBeReplaced():
+            return _check_hook(action, o, memory)
+        case AskToBeReplaced():
+            return _check_replacement(o)
+        case PublishRecords():
+            return _check_publish_records(action.records, o)
+        case RegisterTarget() | DeregisterTarget():
+            return _check_target_change(action, o, memory)
+        case CreateAuthority():
+            has_no_data = isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
+            return failing(
+                no_certificate_authority_exists=o.authorities is None,
+                no_cluster_was_ever_formed=o.head is None and has_no_data,
+            )
+
+        case NoAction() | Wait() | AlertOperator() | BeginTask() | HeartbeatHook() | ProtectFromScaleIn():
+            return ()
+        case FileReport() | WriteFormed() | WriteLocation() | MarkBad() | IssueCertificates():
             return ()
         case _:
             assert_never(action)

@@ -31,13 +31,14 @@ from agent.model.actions import (
     StartEtcd,
     WriteClaim,
 )
-from agent.model.cluster import Membership, is_newer_minor
+from agent.model.cluster import Membership
 from agent.model.disk import Data, Identity, Stage
 from agent.model.generation import Claim, GenerationRecord, SourceSnapshot
 from agent.model.ids import PeerUrl
 from agent.model.known import Unknown
 from agent.model.reasons import Blocker, Reason
 from agent.model.snapshot import Manifest
+from agent.model.versions import is_newer_minor
 from agent.model.work import FetchSource, RestoreSource, TaskEnded, TaskRunning, TaskState
 
 OTHER_SNAPSHOT_HINT = "run `recover --from MANIFEST` to start again from another snapshot"

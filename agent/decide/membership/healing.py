@@ -35,13 +35,14 @@ from agent.decide.membership.removing import quorum_survives_without
 from agent.decide.membership.restarting import etcd_start_due_in
 from agent.decide.situation import Situation, do
 from agent.model.actions import AlertOperator, AskToBeReplaced, CompleteHook, Decision, RemoveMember
-from agent.model.cluster import Member, Membership, MemberStatus, is_newer_minor
+from agent.model.cluster import Member, Membership, MemberStatus
 from agent.model.disk import EtcdStopped, Stage, StartFailure, StartFailureKind
 from agent.model.generation import GenerationRecord
 from agent.model.known import Unknown
 from agent.model.members import Damaged
 from agent.model.memory.local_etcd import CRASH_LOOP_EXITS
 from agent.model.reasons import Reason
+from agent.model.versions import is_newer_minor
 
 CRASH_LOOP = 8
 """Early exits in a row before data files that look intact are blamed. That takes about 90 s of backoff."""

@@ -49,7 +49,7 @@ from agent.model.actions import (
     StopReason,
     WriteClaim,
 )
-from agent.model.cluster import MemberStatus, is_newer_minor
+from agent.model.cluster import MemberStatus
 from agent.model.disk import Data, Identity, Stage
 from agent.model.generation import Cause, Claim, GenerationRecord, Report, SourceSnapshot, fresh_reports
 from agent.model.ids import GenerationNumber
@@ -62,7 +62,7 @@ from agent.model.policy import Policy
 from agent.model.reasons import Blocker, Reason
 from agent.model.rollback import revisions_undone
 from agent.model.snapshot import Manifest, Origin, Rescued
-from agent.model.versions import can_bump_revisions
+from agent.model.versions import can_bump_revisions, is_newer_minor
 from agent.model.work import FetchSource, RescueLog, TakeSnapshot, TaskEnded, TaskRunning, TaskState, blocking_task
 
 STAY_DOWN = timedelta(minutes=2)

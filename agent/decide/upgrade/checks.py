@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from agent.decide.upkeep.snapshots import newest_snapshot
-from agent.model.cluster import MemberStatus, minor_of
+from agent.model.cluster import MemberStatus
 from agent.model.etcd_flags import UnfitFlag, unfit_flags
 from agent.model.generation import GenerationRecord
 from agent.model.known import Unknown
@@ -22,6 +22,7 @@ from agent.model.versions import (
     fatal_bug,
     is_below_minimum,
     minimum_of,
+    minor_of,
     next_minor,
     panics_on_v2_requests,
     what_to_install,

@@ -8,13 +8,22 @@ from enum import Enum, auto
 
 from agent.decide.upgrade import checks
 from agent.decide.upgrade.checks import Problem, Statuses
-from agent.model.cluster import is_newer_minor, minor_of
 from agent.model.generation import GenerationRecord
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.reasons import Blocker
 from agent.model.snapshot import Manifest
-from agent.model.versions import LINES, READS_V2_REQUESTS, Minor, dotted, minimum_of, next_minor, number_of
+from agent.model.versions import (
+    LINES,
+    READS_V2_REQUESTS,
+    Minor,
+    dotted,
+    is_newer_minor,
+    minimum_of,
+    minor_of,
+    next_minor,
+    number_of,
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,12 +25,12 @@ from agent.decide.situation import Situation, do, wait
 from agent.decide.upgrade import checks
 from agent.decide.upgrade.checks import Problem, Statuses
 from agent.model.actions import AlertOperator, Decision
-from agent.model.cluster import Membership, MemberStatus, is_newer_minor, minor_of
+from agent.model.cluster import Membership, MemberStatus
 from agent.model.disk import Stage
 from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import Observation
 from agent.model.reasons import Blocker, Reason
-from agent.model.versions import Minor, dotted, next_minor
+from agent.model.versions import Minor, dotted, is_newer_minor, minor_of, next_minor
 
 UNDETERMINED: Minor = (3, 0)
 """etcd's `version.MinClusterVersion`: the cluster's version until the leader has heard from every member."""

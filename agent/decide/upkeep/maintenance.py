@@ -31,6 +31,7 @@ from agent.model.cluster import Alarm, AlarmKind, Member, Membership, MemberStat
 from agent.model.fleet import Fleet
 from agent.model.known import Unknown
 from agent.model.reasons import Blocker, Reason
+from agent.model.versions import number_of
 from agent.model.work import Defragment, TaskRunning
 
 MIN_DEFRAGMENT_INTERVAL = timedelta(hours=1)
@@ -175,8 +176,5 @@ def _has_caught_up(status: MemberStatus) -> bool:
 
 def is_safe_to_defragment(version: str) -> bool:
     """Return whether this version has the fix (see `UNSAFE_BEFORE`). An unparsable version counts as unsafe."""
-    parts = version.split("-", maxsplit=1)[0].split(".")
-    if len(parts) != 3 or not all(each.isdecimal() for each in parts):
-        return False
-    major, minor, patch = map(int, parts)
-    return patch >= UNSAFE_BEFORE.get((major, minor), 0)
+    number = number_of(version)
+    return number is not None and number[2] >= UNSAFE_BEFORE.get(number[:2], 0)

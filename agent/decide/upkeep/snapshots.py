@@ -20,7 +20,7 @@ from agent.decide.recovery.source import best_snapshot, history_order
 from agent.decide.situation import Situation, do
 from agent.decide.standing_in import STAND_IN_AFTER
 from agent.model.actions import BeginTask, Decision, ExpireSnapshots
-from agent.model.cluster import Membership, MemberStatus, is_newer_minor
+from agent.model.cluster import Membership, MemberStatus
 from agent.model.generation import GenerationRecord
 from agent.model.ids import MemberId
 from agent.model.known import Unknown, UnknownReason
@@ -30,6 +30,7 @@ from agent.model.policy import Policy
 from agent.model.retention import expired
 from agent.model.rollback import above_revision, is_ahead, is_current, not_undone
 from agent.model.snapshot import ListedSnapshot, Manifest, Origin
+from agent.model.versions import is_newer_minor
 from agent.model.work import RestoreTest, TakeSnapshot, TaskRunning
 
 MAX_EXPIRED_PER_ROUND = 5

@@ -9,10 +9,9 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from agent.doctor.finding import Finding, failure, ok, unknown, warning
-from agent.model.cluster import minor_of
 from agent.model.etcd_flags import Effect, FlagVerdict, fix_for
 from agent.model.known import Unknown, UnknownReason
-from agent.model.versions import LINES, Number, advice_on, fatal_bug, number_of, what_to_install
+from agent.model.versions import LINES, Number, advice_on, fatal_bug, minor_of, number_of, what_to_install
 
 
 @dataclass(frozen=True, slots=True)

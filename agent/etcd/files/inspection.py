@@ -26,11 +26,11 @@ from typing import Final
 from agent.etcd.files import bolt, wal
 from agent.etcd.files.damage import Damage
 from agent.etcd.files.records import Change, ChangeKind, Mark, Segment
-from agent.model.cluster import minor_of
 from agent.model.faults import Unavailable
 from agent.model.ids import MemberId
 from agent.model.known import UnknownReason
 from agent.model.members import Damaged, DataInspection, LogEnd, LogPosition, MemberEntry
+from agent.model.versions import minor_of
 from agent.system import durable
 
 RECEIVED_NAME: Final = "{:016x}.snap.db"

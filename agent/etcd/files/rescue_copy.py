@@ -24,7 +24,7 @@ from agent.etcd.files.records import (
 )
 from agent.etcd.files.wal import End, Log, rescuable_end, segment_paths, segments_before
 from agent.etcd.protobuf_fields import encode_ints
-from agent.model.cluster import is_newer_minor
+from agent.model.versions import is_newer_minor
 from agent.system import durable
 
 
