@@ -11,7 +11,7 @@ VENV := .venv
 BIN := $(VENV)/bin
 # The distribution's Python first: the packages run on it, and it is built with optimisations that others often lack.
 SYSTEM_PYTHON = $(shell /usr/bin/python3 -c 'import ensurepip' 2>/dev/null && echo /usr/bin/python3)
-PYTHON ?= $(shell for p in $(SYSTEM_PYTHON) python3 python3.13 python3.12 python3.11; do \
+PYTHON ?= $(shell for p in $(SYSTEM_PYTHON) python3 python3.14 python3.13 python3.12 python3.11; do \
 	command -v $$p >/dev/null && $$p -c 'import sys; sys.exit(sys.version_info < (3, 11))' && echo $$p && break; done)
 
 # tests/etcd_builds pins one release of each line of etcd. Labs, the demo, chaos runs and benchmarks run ETCD_LINE.
@@ -21,7 +21,7 @@ PRODUCTION_LINE := $(basename $(shell sed -n 's/^PINNED=//p' packer/install-etcd
 export ETCD_LINE ?= $(PRODUCTION_LINE)
 export PATH := $(CURDIR)/.cache/go/bin:$(PATH)
 
-MIND := tests/model tests/decide tests/telemetry
+LOGIC := tests/model tests/decide tests/telemetry
 comma := ,
 STEP = @printf '\n== %s\n' "$(1)"
 
@@ -34,7 +34,7 @@ setup: $(VENV)/.ready ## create .venv with everything for tests and the lab
 
 $(VENV)/.ready: pyproject.toml requirements-dev.lock
 	$(call STEP,setup: a virtual environment in $(VENV))
-	@[ -n "$(PYTHON)" ] || { echo "Python 3.11 or later is needed: none found as python3, python3.13, python3.12 or python3.11"; exit 1; }
+	@[ -n "$(PYTHON)" ] || { echo "Python 3.11 or later is needed: none found as python3 or python3.11 to python3.14"; exit 1; }
 	@[ -x $(BIN)/python ] || $(PYTHON) -m venv $(VENV) || \
 		{ rm -rf $(VENV); echo "$(PYTHON) cannot create virtual environments: install python3-venv"; exit 1; }
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --use-pep517 --no-deps --require-hashes -r requirements-dev.lock
@@ -47,7 +47,7 @@ etcd: ## fetch or build one etcd of each line, into .cache/etcd
 	@$(GET_ETCD)
 
 # It wants nothing of its package but itself, and libc. A machine whose package lists are old or empty, as a container's
-# are, gets lists of our own from the sources that it is set up with. Works as anybody.
+# are, gets lists of our own from the sources that it is set up with. Needs no root.
 PROMTOOL := .cache/promtool
 OWN_LISTS = -o Dir::State::Lists=$$PWD/lists -o Dir::Cache=$$PWD/cache -o APT::Sandbox::User=root -o Acquire::Languages=none
 
@@ -61,7 +61,7 @@ promtool: ## fetch promtool, for the tests of docs/alerts.yaml, into .cache/prom
 		then rm -rf $(PROMTOOL)/apt; \
 		else echo "promtool cannot be had here (see $(PROMTOOL)/fetch.log); its tests are skipped"; fi; }
 
-# The order of the tests and the examples that they draw: the same for everybody, so that what passed here passes there.
+# The order of the tests and the examples that they draw: the same on every machine, so that what passed here passes there.
 # `make test SEED=$RANDOM` draws others, and whatever pytest runs by itself does.
 SEED := 1
 DRAWN := --randomly-seed=$(SEED) --hypothesis-seed=$(SEED)
@@ -76,10 +76,10 @@ test: setup ## everything that must hold: lint, types, layers, unit tests with c
 	@$(MAKE) etcd promtool
 	@mkdir -p .cache && $(MAKE) lint types | tee $(TEST_LOG)
 	$(call STEP,model$(comma) decide$(comma) telemetry: every branch of the decision logic)
-	@$(BIN)/python -m pytest -q $(DRAWN) -n 2 $(MIND) --cov=agent.model --cov=agent.decide --cov=agent.safety --cov-report= --cov-fail-under=100 $(LOGGED)
-	$(call STEP,everything else that needs no etcd: properties$(comma) simulation$(comma) settings$(comma) telemetry$(comma) the doors)
+	@$(BIN)/python -m pytest -q $(DRAWN) -n 2 $(LOGIC) --cov=agent.model --cov=agent.decide --cov=agent.safety --cov-report= --cov-fail-under=100 $(LOGGED)
+	$(call STEP,everything else that needs no etcd: properties$(comma) simulation$(comma) settings$(comma) telemetry$(comma) the clients)
 	@$(BIN)/python -m pytest -q $(DRAWN) -n 3 -m "not lab and not etcd and not delivery and not long" \
-		$(foreach folder,$(MIND),--ignore=$(folder)) $(LOGGED)
+		$(foreach folder,$(LOGIC),--ignore=$(folder)) $(LOGGED)
 	$(call STEP,etcd and lab tests: real etcd$(comma) emulated AWS$(comma) the real agent$(comma) with the printed IAM policy in force)
 	@LAB_ENFORCES_IAM=1 $(BIN)/python -m pytest -q $(DRAWN) -n 3 --dist worksteal -m "(lab or etcd) and not long" $(LOGGED)
 	$(call STEP,ran on these versions; labs that name no line on $(ETCD_LINE))
@@ -107,6 +107,11 @@ long-contracts: setup etcd ## the long contracts, and the others on the older li
 long-lab: setup etcd ## the long lab tests; on another line than the image's (ETCD_LINE=3.7), all lab tests
 	@$(LONG) -m "lab$(if $(filter $(PRODUCTION_LINE),$(ETCD_LINE)), and long)"
 
+.PHONY: quick
+quick: setup ## in under a minute: ruff, the layers, and the tests of the decision logic, settings and commands
+	@$(MAKE) lint
+	@$(BIN)/python -m pytest -q -n 2 -m "not lab and not etcd and not long" $(LOGIC) tests/settings tests/face
+
 .PHONY: unit
 unit: setup ## only the tests that need no etcd
 	@$(BIN)/python -m pytest -q -n 2 -m "not lab and not etcd and not delivery and not long"
@@ -129,7 +134,7 @@ types: setup ## mypy --strict
 	@$(BIN)/mypy
 
 .PHONY: format
-format: setup ## let ruff format and mend what it safely can
+format: setup ## let ruff format and fix what it safely can
 	@$(BIN)/ruff check --fix .
 	@$(BIN)/ruff format .
 

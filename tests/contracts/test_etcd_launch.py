@@ -12,8 +12,8 @@ import pytest
 
 from agent.host.etcd_launch import EtcdSettings, ServerTls, etcd_environment
 from agent.model.actions import Launch
-from agent.model.cluster import minor_of
 from agent.model.ids import InstanceId, PeerUrl
+from agent.model.versions import minor_of
 from tests.contracts.etcd_cluster import wait_until
 from tests.etcd_versions import EtcdVersion
 

@@ -1,6 +1,6 @@
 """The table that `members` and `snapshot list` print."""
 
-from agent.cli.layout import table
+from agent.system.layout import table
 
 
 def test_columns_are_aligned_after_escaping() -> None:

@@ -9,7 +9,6 @@ from typing import Any
 
 import pytest
 
-from agent.model.cluster import is_newer_minor, minor_of
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.members import LogPosition
 from agent.model.snapshot import (
@@ -20,6 +19,7 @@ from agent.model.snapshot import (
     RestoreTestResult,
     SnapshotName,
 )
+from agent.model.versions import is_newer_minor, minor_of
 from tests.decide.examples import A, holding, manifest, rescue_of
 
 NAME = SnapshotName(GenerationNumber(1), 123_456, datetime(2026, 11, 22, 7, tzinfo=UTC))

@@ -6,12 +6,12 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.model.cluster import Alarm, Member, Membership, MemberStatus, is_newer_minor, quorum_of
+from agent.model.cluster import Alarm, Member, Membership, MemberStatus, quorum_of
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, MemberId, PeerUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.members import MemberEntry
-from agent.model.versions import dotted, number_of
+from agent.model.versions import dotted, is_newer_minor, number_of
 from tests.simulation.doors import Door
 from tests.simulation.logs import DataDir, Entry, Lineage
 from tests.simulation.machines import START, Machine, number

@@ -19,7 +19,7 @@ from heapq import heappop, heappush
 from agent.model.actions import Launch
 from agent.model.archived import Archived
 from agent.model.certificates import Authorities
-from agent.model.cluster import Alarm, Member, minor_of, voter_target
+from agent.model.cluster import Alarm, Member, voter_target
 from agent.model.dns import DnsNames, RecordSet, RecordType
 from agent.model.faults import Refused
 from agent.model.fleet import Group, InstanceState
@@ -30,6 +30,7 @@ from agent.model.location import Location
 from agent.model.members import LogEnd
 from agent.model.snapshot import BAD, DATA, MANIFEST, Manifest, SnapshotName
 from agent.model.spot import SpotAction, SpotNotice
+from agent.model.versions import minor_of
 from agent.model.work import RestoreSource, TaskRunning
 from tests.simulation.agents import Agent
 from tests.simulation.doors import Faults
