@@ -109,7 +109,7 @@ MUTANTS = (
         "etcd still runs on the data that is copied, so the rescued raft log may end in half an entry.",
         "test_a_tail_that_the_survivor_does_not_know_to_be_committed_is_kept",
         skips("_rescue", "StopEtcd"),
-        sets("_check_local_action", "etcd_has_stopped", "True"),
+        sets("_check_action", "etcd_has_stopped", "True"),
     ),
     Mutant(
         "a-survivor-stops-beside-a-quorum",
