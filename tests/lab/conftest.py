@@ -1,4 +1,4 @@
-"""Labs for tests: each in its own folder and its own loopback block, so that several run side by side."""
+"""Lab fixtures. Each lab has its own folder and loopback block, so that several can run at once."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ import pytest
 from agent.lab.client import Lab
 from agent.lab.spec import LabError, LabSpec, Pace
 from tests import etcd_versions
-from tests.lab.harness import running_lab, tell_logs, wait_whole
+from tests.lab.harness import print_logs, running_lab, wait_whole
 from tests.lab.losing import PACE, QUICK, head, wait_snapshot
-from tests.lab.watching import well_kept_lab
+from tests.lab.watching import checked_lab
 
 pytest.register_assert_rewrite("tests.lab.whole_life")
 
 STAND_IN = (sys.executable, str(Path(__file__).with_name("stand_in.py")), "{config}")
-"""For tests of the cloud itself: a machine that runs, has a child, and does nothing."""
+"""The agent command for tests of the emulator: a process that starts a child and waits."""
 
 MakeLab = Callable[..., Lab]
 
@@ -39,7 +39,7 @@ def etcd_binary() -> str:
 
 @pytest.fixture
 def make_lab(tmp_path: Path, etcd_binary: str) -> Iterator[MakeLab]:
-    """`make_lab(instances=3, ...)`: a lab with the real agent; the keywords are LabSpec's."""
+    """A factory of labs with the real agent. The keywords are those of `LabSpec`."""
     with ExitStack() as stack:
 
         def make(**wanted: Any) -> Lab:
@@ -58,7 +58,7 @@ def lab(make_lab: MakeLab) -> Lab:
 
 @pytest.fixture(scope="module")
 def shared_cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    """One emulated AWS for a module, with a stand-in for the agent and an etcd that nobody starts."""
+    """One emulated AWS for a module, with a stand-in for the agent and no etcd."""
     spec = LabSpec(instances=0, agent_command=STAND_IN, etcd=sys.executable).with_pace(boot_s=0.1, pending_s=0.2)
     with running_lab(spec, tmp_path_factory.mktemp("cloud") / "lab") as lab:
         yield lab
@@ -66,26 +66,26 @@ def shared_cloud(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
 
 @pytest.fixture
 def cloud(shared_cloud: Lab) -> Iterator[Lab]:
-    """The module's cloud, empty and in fair weather."""
+    """The module's emulated AWS, without instances or faults."""
     yield shared_cloud
     make_empty(shared_cloud)
 
 
 @pytest.fixture(scope="module")
 def shared_three(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[Lab]:
-    """Three voters for a module, whose agents find a loss after seconds."""
+    """Three voters for a module. Their agents detect a lost quorum within seconds."""
     spec = LabSpec(etcd=etcd_binary, settings=QUICK, pace=PACE)
-    with well_kept_lab(spec, tmp_path_factory.mktemp("three") / "lab") as lab:
+    with checked_lab(spec, tmp_path_factory.mktemp("three") / "lab") as lab:
         wait_whole(lab, 3)
         yield lab
 
 
 @pytest.fixture
 def three(shared_three: Lab) -> Iterator[Lab]:
-    """The same, whole before each story; afterwards its logs are told, and what the story did to it ends."""
+    """The module's three voters, healthy. Afterwards the logs are printed and all faults end."""
     wait_whole(shared_three, 3)
     yield shared_three
-    tell_logs(shared_three.folder)
+    print_logs(shared_three.folder)
     shared_three.clear_faults()
     for each in shared_three.instances():
         with suppress(LabError):
@@ -94,13 +94,13 @@ def three(shared_three: Lab) -> Iterator[Lab]:
 
 @pytest.fixture
 def fleet(three: Lab) -> Lab:
-    """The same, with a snapshot of its generation."""
+    """Like `three`, with a snapshot of the newest generation."""
     wait_snapshot(three, head(three))
     return three
 
 
 def make_empty(lab: Lab) -> None:
-    """No faults, no refusals, no hooks, no warm pools, no suspended processes, the usual pace, no instances."""
+    """Remove faults, refusals, hooks, warm pools and instances, and restore the usual pace."""
     lab.clear_faults()
     lab.change(
         pace=asdict(Pace(boot_s=0.1, pending_s=0.2, replacement_s=0.2, agent_restart_s=0.3)),

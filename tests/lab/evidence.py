@@ -1,7 +1,4 @@
-"""What a lab leaves to be read: the bucket's objects, the disks, the logs of agents and etcds, the processes.
-
-House rules: read from where it lies, not from who tells of it; nothing here changes anything or waits.
-"""
+"""Readers of the bucket, the disks, the logs and the processes of a lab. None of them changes anything or waits."""
 
 from __future__ import annotations
 
@@ -25,7 +22,7 @@ FORMED = "generations/000001/formed.json"
 
 
 def objects(lab: Lab, under: str = "", prefix: str | None = None) -> dict[str, Document]:
-    """The cluster's documents by their keys below `PREFIX/CLUSTER/`; `prefix` where it is not the lab's own."""
+    """Return the cluster's documents by key below `PREFIX/CLUSTER/`. `prefix` defaults to the lab's."""
     state = lab.status()
     root = f"{state['prefix'] if prefix is None else prefix}/{state['cluster']}/"
     listed = lab.aws("s3").list_objects_v2(Bucket=state["bucket"], Prefix=root + under)
@@ -35,12 +32,12 @@ def objects(lab: Lab, under: str = "", prefix: str | None = None) -> dict[str, D
 
 
 def claim_of(instance_id: str) -> str:
-    """The key of a founder's claim to generation 1."""
+    """Return the key of an initial member's claim to generation 1."""
     return f"generations/000001/claims/{instance_id}.json"
 
 
 def assert_one_cluster(lab: Lab, prefix: str | None = None) -> Document:
-    """One record, one formed cluster, one lineage: whoever answers, answers from it. Returns the bucket's documents."""
+    """Assert that there is one record and that every member belongs to its cluster. Return the documents."""
     held = objects(lab, "generations/", prefix)
     assert [key for key in held if key.count("/") == 1] == [RECORD], f"not one generation: {sorted(held)}"
     listed = member_list(lab)
@@ -54,7 +51,7 @@ def assert_one_cluster(lab: Lab, prefix: str | None = None) -> Document:
 
 
 def identity(instance: Instance) -> Document | None:
-    """The identity file as it lies on the disk; None where there is none."""
+    """Return the identity file, or None if there is none."""
     try:
         found: Document = json.loads((instance.disk / "identity.json").read_text())
     except FileNotFoundError:
@@ -63,7 +60,7 @@ def identity(instance: Instance) -> Document | None:
 
 
 def contents(folder: Path) -> Mapping[str, str]:
-    """Every file below a folder, by its relative path, as a digest of its bytes."""
+    """Return the SHA-256 of every file below a folder, by relative path."""
     return {
         path.relative_to(folder).as_posix(): hashlib.sha256(path.read_bytes()).hexdigest()
         for path in sorted(folder.rglob("*"))
@@ -72,7 +69,7 @@ def contents(folder: Path) -> Mapping[str, str]:
 
 
 def quarantined(instance: Instance) -> list[Path]:
-    """The folders of the quarantine, oldest first."""
+    """Return the folders of the quarantine, oldest first."""
     return sorted((instance.disk / "quarantine").glob("*"))
 
 
@@ -80,10 +77,7 @@ def quarantined(instance: Instance) -> list[Path]:
 
 
 def events(instance: Instance, since: int = 0) -> list[Document]:
-    """What the instance's agents logged, from an offset in bytes on; a line cut off by a kill is left out.
-
-    A new instance has no log yet.
-    """
+    """Return the agent's log lines from a byte offset on, without lines that a kill cut off."""
     found: list[Document] = []
     if not instance.log.exists():
         return found
@@ -98,24 +92,24 @@ def events(instance: Instance, since: int = 0) -> list[Document]:
 
 
 def actions(instance: Instance, since: int = 0) -> list[Document]:
-    """The effects among them, in their order."""
+    """Return the log lines of actions, in order."""
     return [event for event in events(instance, since) if event["message"] == "acted"]
 
 
 def log_size(instance: Instance) -> int:
-    """An offset for `events`: what is logged from now on."""
+    """Return the offset for `events` that skips what is already logged."""
     return instance.log.stat().st_size if instance.log.exists() else 0
 
 
 def starts_as_new(instance: Instance, since: int = 0) -> list[Document]:
-    """The starts of etcd that began a lineage."""
+    """Return the starts of etcd as an initial member."""
     return [each for each in actions(instance, since) if each.get("launch", {}).get("state") == "new"]
 
 
 def etcd_pids(instance_id: str) -> tuple[int, ...]:
-    """The etcds that serve on a machine, without asking the lab: quick enough to catch one being born.
+    """Return the serving etcd processes. Reads /proc directly, which is fast enough to catch a start.
 
-    One that was only asked for its version has been given no data directory.
+    An `etcd --version` has no data directory and is left out.
     """
     return tuple(process.pid for process in marked([instance_id]) if process.name == "etcd" and _has_data(process.pid))
 
@@ -128,6 +122,6 @@ def _has_data(pid: int) -> bool:
 
 
 def member_id(instance: Instance) -> int | None:
-    """The ID under which the instance's etcd answers, or None."""
+    """Return the ID under which the instance's etcd answers, or None."""
     status = members.status(instance.address)
     return None if status is None else status.member_id

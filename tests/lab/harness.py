@@ -1,8 +1,6 @@
-"""What tests in the lab stand on: waiting, the cluster as its members tell it, the agents' face, and a writer that
-remembers every write.
+"""The basis of all lab tests: waits, readers of etcd and the agents, and a writer that records every write.
 
-House rules: nothing here is a fixture; every wait has a limit and says what it waited for; what could not be read is
-None, never an empty answer.
+Every wait has a time limit and names what it waits for. A failed read returns None, never an empty answer.
 """
 
 from __future__ import annotations
@@ -38,7 +36,7 @@ LOG_LINES_SHOWN = 25
 
 
 def wait_until(predicate: Callable[[], T | None], timeout_s: float, what: str, every_s: float = 0.1) -> T:
-    """The first true answer of `predicate`. Fails the test, naming `what`, if there is none in time."""
+    """Return the first true answer of `predicate`. Fails the test, naming `what`, if there is none in time."""
     timeout_s = max(timeout_s, PATIENCE_S)
     deadline = time.monotonic() + timeout_s
     while True:
@@ -51,7 +49,7 @@ def wait_until(predicate: Callable[[], T | None], timeout_s: float, what: str, e
 
 
 def stays(predicate: Callable[[], object], for_s: float, what: str, every_s: float = 0.2) -> None:
-    """Fails the test as soon as `predicate` is false during `for_s`."""
+    """Fail as soon as `predicate` is false within `for_s`."""
     deadline = time.monotonic() + for_s
     while time.monotonic() < deadline:
         answer = predicate()
@@ -59,16 +57,33 @@ def stays(predicate: Callable[[], object], for_s: float, what: str, every_s: flo
         time.sleep(every_s)
 
 
+@contextmanager
+def in_background(step: Callable[[], object], every_s: float) -> Iterator[None]:
+    """Call `step` repeatedly on another thread during the block."""
+    stop = threading.Event()
+
+    def repeat() -> None:
+        while not stop.wait(every_s):
+            step()
+
+    thread = threading.Thread(target=repeat, daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        stop.set()
+        thread.join(30)
+
+
 # ---- a lab for the length of a block ---------------------------------------------------------------------------------
 
 
 @contextmanager
 def running_lab(spec: LabSpec, folder: Path) -> Iterator[Lab]:
-    """A lab that is gone afterwards, come what may; its files stay for whoever looks at a failure.
+    """Run a lab during the block. Its files are kept for debugging.
 
-    Should this very process be killed, the lab's lifeline ends it all the same. With LAB_ENFORCES_IAM=1 in the
-    environment every lab enforces the policy that `iam-policy` prints. An agent survives an unexpected exception, so a
-    traceback in its log fails the block.
+    The lab also ends if this process is killed. With LAB_ENFORCES_IAM=1 it enforces the policy that `iam-policy`
+    prints. An agent survives an unexpected exception, so a traceback in its log fails the block.
     """
     enforces_iam = spec.enforces_iam or os.environ.get("LAB_ENFORCES_IAM") == "1"
     lab = Lab.start(replace(spec, enforces_iam=enforces_iam), folder, lifeline=True)
@@ -79,18 +94,18 @@ def running_lab(spec: LabSpec, folder: Path) -> Iterator[Lab]:
         assert stand_in or not found, f"an agent met an unexpected exception: {found[0]}"
     finally:
         try:
-            tell_logs(lab.folder)
+            print_logs(lab.folder)
         finally:
             lab.down(keep_files=True)
 
 
 def tracebacks(logs: Iterable[Path]) -> list[str]:
-    """The lines of these logs that hold or begin a traceback."""
+    """Return the lines of these logs that hold or begin a traceback."""
     texts = {log: log.read_text(errors="replace") for log in logs if log.exists()}
     return [f"{log}: {line[:4000]}" for log, text in texts.items() for line in text.splitlines() if "Traceback" in line]
 
 
-def tell_logs(folder: Path) -> None:
+def print_logs(folder: Path) -> None:
     """Print the end of every log of a lab; pytest shows it with a test that failed."""
     for log in (folder / sweep.LOG, *sorted((folder / sweep.MACHINES).glob("*/agent.log"))):
         if log.exists():
@@ -99,18 +114,18 @@ def tell_logs(folder: Path) -> None:
             sys.stdout.write(f"---- {log.relative_to(folder)}\n{''.join(last)}\n")
 
 
-# ---- the cluster, by its own word ------------------------------------------------------------------------------------
+# ---- the cluster, as etcd reports it --------------------------------------------------------------------------------
 
 
 def statuses(lab: Lab) -> dict[str, Status]:
-    """What each etcd that answers says of itself, by instance ID."""
+    """Return the status of each etcd that answers, by instance ID."""
     powered = [each for each in lab.instances() if each.powered]
     found = {each.id: members.status(each.address, tls=lab.tls) for each in powered}
     return {instance_id: status for instance_id, status in found.items() if status is not None}
 
 
 def member_list(lab: Lab) -> tuple[Member, ...] | None:
-    """The members as the first one that answers knows them, by ID: its own view. None if nobody answers."""
+    """Return the member list of the first member that answers, or None."""
     for address in lab.addresses():
         found = members.member_list(address, tls=lab.tls)
         if found is not None:
@@ -119,19 +134,32 @@ def member_list(lab: Lab) -> tuple[Member, ...] | None:
 
 
 def voters(lab: Lab) -> set[str] | None:
-    """The names of the started voters, which are their instances' IDs."""
+    """Return the names of the started voters, which are their instances' IDs."""
     found = member_list(lab)
     return None if found is None else {member.name for member in found if member.started and not member.is_learner}
 
 
 def leader(lab: Lab) -> Instance | None:
-    """The instance whose etcd leads, if one says so."""
     leading = {instance_id for instance_id, status in statuses(lab).items() if status.role == "leader"}
     return next((instance for instance in lab.instances() if instance.id in leading), None)
 
 
+def the_leader(lab: Lab) -> Instance:
+    return wait_until(lambda: leader(lab), 60, "a leader")
+
+
+def a_follower(lab: Lab) -> Instance:
+    """Return a voter that does not lead."""
+    leading, voting = the_leader(lab), wait_until(lambda: voters(lab), 60, "the voters")
+    return next(each for each in lab.instances() if each.id in voting and each.id != leading.id)
+
+
+def wait_removed(lab: Lab, instance: Instance, timeout_s: float = 60.0) -> None:
+    wait_until(lambda: instance.id not in (voters(lab) or {instance.id}), timeout_s, f"the removal of {instance.id}")
+
+
 def is_whole(lab: Lab, size: int) -> bool:
-    """Whether exactly `size` members are there, all of them voters, each the etcd of a living instance that answers."""
+    """Return whether the cluster has exactly `size` members, and each is a voter that answers."""
     found = member_list(lab)
     if found is None or len(found) != size or any(member.is_learner or not member.started for member in found):
         return False
@@ -141,23 +169,28 @@ def is_whole(lab: Lab, size: int) -> bool:
 
 
 def wait_whole(lab: Lab, size: int, timeout_s: float = 60.0) -> tuple[Member, ...]:
-    """Wait for a whole cluster of `size` voters; returns its members."""
-    wait_until(lambda: is_whole(lab, size), timeout_s, f"a whole cluster of {size}")
+    """Wait for exactly `size` voters that answer, and return them."""
+    wait_until(lambda: is_whole(lab, size), timeout_s, f"{size} healthy voters")
     found = member_list(lab)
     assert found is not None
     return found
 
 
+def etcd_processes(lab: Lab) -> dict[str, tuple[int, ...]]:
+    """Return the process IDs of etcd, by instance."""
+    return {each.id: each.etcd_pids for each in lab.instances()}
+
+
 def cluster_ids(lab: Lab) -> set[int]:
-    """The cluster IDs that are about: more than one is two clusters."""
+    """Return the cluster IDs of all members that answer."""
     return {status.cluster_id for status in statuses(lab).values()}
 
 
-# ---- the agents' face ------------------------------------------------------------------------------------------------
+# ---- the agents' HTTP port ------------------------------------------------------------------------------------------
 
 
 def fetch(instance: Instance, path: str, timeout_s: float = 5.0) -> tuple[int, str] | None:
-    """Status and body of a path on an instance's agent, or None if it does not answer."""
+    """Return the status and body of a path on an agent's port, or None if it does not answer."""
     connection = http.client.HTTPConnection(instance.address, HTTP_PORT, timeout=timeout_s)
     try:
         connection.request("GET", path, headers={"Accept": "application/json"})
@@ -170,7 +203,7 @@ def fetch(instance: Instance, path: str, timeout_s: float = 5.0) -> tuple[int, s
 
 
 def agent_status(instance: Instance) -> dict[str, Any] | None:
-    """What the agent last saw and decided, or None if it does not answer."""
+    """Return the agent's /status, or None if it does not answer."""
     said = fetch(instance, "/status")
     if said is None or said[0] != http.client.OK:
         return None
@@ -178,8 +211,19 @@ def agent_status(instance: Instance) -> dict[str, Any] | None:
     return status
 
 
+def decision_of(instance: Instance) -> dict[str, Any]:
+    """Return the agent's last decision; empty if it does not answer or has made none."""
+    return (agent_status(instance) or {}).get("decision") or {}
+
+
+def alert_of(instance: Instance) -> str:
+    """Return the reason and the hint of the agent's alert; empty if it raises none."""
+    decision = decision_of(instance)
+    return f"{decision['because']}; {decision['details']['hint']}" if decision.get("action") == "CallHuman" else ""
+
+
 def metrics(instance: Instance) -> dict[str, float] | None:
-    """Every sample of /metrics by its name with labels, as it is written there; None if the agent does not answer."""
+    """Return the samples of /metrics by name with labels, or None if the agent does not answer."""
     said = fetch(instance, "/metrics")
     if said is None or said[0] != http.client.OK:
         return None
@@ -188,9 +232,18 @@ def metrics(instance: Instance) -> dict[str, float] | None:
 
 
 def ready(instance: Instance) -> bool:
-    """Whether the agent says that its member serves."""
     said = fetch(instance, "/readyz")
     return said is not None and said[0] == http.client.OK
+
+
+def all_ready(lab: Lab) -> bool:
+    return len(lab.instances()) == 3 and all(ready(each) for each in lab.instances())
+
+
+def stop_agent(lab: Lab, instance: Instance) -> None:
+    """Stop the agent and wait for it to exit, as `systemctl stop` does."""
+    lab.stop_agent(instance.id)
+    wait_until(lambda: lab.instance(instance.id).agent_pid is None, 60, "the agent to exit")
 
 
 # ---- the instance metadata service -----------------------------------------------------------------------------------
@@ -201,7 +254,7 @@ TTL = {"X-aws-ec2-metadata-token-ttl-seconds": "60"}
 def ask_imds(
     instance: Instance, method: str, path: str, headers: dict[str, str] | None = None, timeout_s: float = 5.0
 ) -> tuple[int, str]:
-    """One bare request to an instance's IMDS; raises what the socket raises."""
+    """Send one request to an instance's IMDS. Socket errors are raised."""
     connection = http.client.HTTPConnection(instance.address, IMDS_PORT, timeout=timeout_s)
     try:
         connection.request(method, path, headers=headers or {})
@@ -212,13 +265,13 @@ def ask_imds(
 
 
 def read_imds(instance: Instance, path: str) -> tuple[int, str]:
-    """Status and content of a path below /latest/, asked with a token as one should."""
+    """Return the status and content of a path below /latest/, requested with a token."""
     _, token = ask_imds(instance, "PUT", "/latest/api/token", TTL)
     return ask_imds(instance, "GET", f"/latest/{path}", {"X-aws-ec2-metadata-token": token})
 
 
 def role_keys(instance: Instance) -> dict[str, str]:
-    """The keys of an instance's role, as boto3 takes them."""
+    """Return the keys of an instance's role, as boto3 takes them."""
     _, text = read_imds(instance, f"meta-data/iam/security-credentials/{ROLE}")
     keys: dict[str, str] = json.loads(text)
     return {
@@ -228,12 +281,12 @@ def role_keys(instance: Instance) -> dict[str, str]:
     }
 
 
-# ---- a writer that remembers -----------------------------------------------------------------------------------------
+# ---- a writer that records ------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True)
 class Write:
-    """One attempt. `revision` is None when no acknowledgement came: it may have happened or not."""
+    """One attempt. `revision` is None if it was not acknowledged: it may or may not have been applied."""
 
     key: str
     value: str
@@ -242,12 +295,12 @@ class Write:
     took_s: float
     revision: int | None
     term: int = 0
-    """Raft's, when it was acknowledged: every handover of the lead and every election begins another."""
+    """The raft term at the acknowledgement. Every change of leader begins a new one."""
 
 
 @dataclass
 class Writer:
-    """Writes all the time through every member in turn, and keeps a ledger of what was tried and acknowledged."""
+    """Writes continuously through random members and records each attempt."""
 
     lab: Lab
     prefix: str = "ledger/"
@@ -268,7 +321,6 @@ class Writer:
         self.stop()
 
     def stop(self) -> None:
-        """Write no more."""
         self._stop.set()
         if self._thread is not None:
             self._thread.join(self.timeout_s + 5)
@@ -291,16 +343,14 @@ class Writer:
 
     @property
     def acknowledged(self) -> list[Write]:
-        """The writes that the cluster promised to keep."""
         return [write for write in self.ledger if write.revision is not None]
 
     @property
     def failed(self) -> list[Write]:
-        """The writes that nobody acknowledged."""
         return [write for write in self.ledger if write.revision is None]
 
     def longest_gap_s(self) -> float:
-        """The longest time without an acknowledgement, between the first and the last."""
+        """Return the longest time without an acknowledgement, between the first and the last."""
         ends = [write.at + write.took_s for write in self.acknowledged]
         return max((later - earlier for earlier, later in itertools.pairwise(ends)), default=0.0)
 
@@ -313,7 +363,7 @@ class Writer:
         ]
 
     def missing(self) -> list[Write]:
-        """The acknowledged writes that the cluster no longer has. Fails if nobody can be asked."""
+        """Return the acknowledged writes that the cluster no longer has. Fails if no member answers."""
         for address in self.lab.addresses():
             held = members.get_prefix(address, self.prefix)
             if held is not None:
@@ -321,6 +371,5 @@ class Writer:
         raise AssertionError("no member answers: what it holds cannot be known")
 
     def assert_nothing_lost(self) -> None:
-        """Every acknowledged write is there."""
         missing = self.missing()
         assert not missing, f"{len(missing)} of {len(self.acknowledged)} acknowledged writes are gone: {missing[:3]}"

@@ -1,6 +1,6 @@
-"""A network of its own for a test that needs IPv6: loopback, and the lab's IPv6 network on it. No way leads out.
+"""A private network namespace for tests that need IPv6: loopback with the lab's IPv6 network, and no route out.
 
-It takes root, as CI has. Without it the test is skipped, and says how an ordinary user runs it.
+It needs root. Without root the test is skipped with a hint.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from agent.lab.addresses import IPV6_NETWORK
 
 CLONE_NEWNET = 0x4000_0000
 NONLOCAL_BIND = Path("/proc/sys/net/ipv6/ip_nonlocal_bind")
-"""Linux lets nobody listen on an address that it only has a route for, unless this is on. Each network has its own."""
+"""Allows listening on an address that has only a route. Each namespace has its own value."""
 HINT = "a network of its own takes root: unshare --user --map-root-user python -m pytest …"
 
 
 @contextmanager
 def network_of_its_own() -> Iterator[None]:
-    """For this thread, and for all threads and processes that are begun in the block."""
+    """Move this thread, and the threads and processes that it starts in the block, into a new namespace."""
     if os.geteuid() != 0:
         pytest.skip(HINT)
     libc = ctypes.CDLL(None, use_errno=True)

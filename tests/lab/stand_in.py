@@ -1,6 +1,6 @@
-"""A stand-in for the agent, for tests of the emulated cloud: runs, starts a child in a session of its own, logs, waits.
+"""A stand-in for the agent in tests of the emulator. It starts a child in a new session, logs a line and waits.
 
-It ends with the code in `<disk>/exit`, if somebody puts a number there.
+It exits with the code in `<disk>/exit` once that file exists.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""All disks are lost, and S3 has archived the newest snapshot: the agents name it, and wait for S3 or for an order."""
+"""All disks are lost and S3 has archived the newest snapshot. The agents name it and wait until it is restored."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.lab.losing import (
     head,
     manifests,
     root,
-    terminate_for_good,
+    terminate_together,
     under_load,
     wait_formed,
     wait_recovered,
@@ -38,7 +38,7 @@ LONG_S = 240.0
 
 @pytest.fixture
 def archived(fleet: Lab) -> Iterator[tuple[Lab, Document, Document]]:
-    """A fleet without any data, its newest snapshot, which is in GLACIER, and the one before."""
+    """A fleet without data, the manifest of its archived newest snapshot, and that of the one before."""
     generation = head(fleet)
     fleet.change(settings=AS_TAKEN)
     with fleet.refusing("slow-restores"):
@@ -46,7 +46,7 @@ def archived(fleet: Lab) -> Iterator[tuple[Lab, Document, Document]]:
             with under_load(fleet) as load:
                 load.grows()
             wait_snapshot(fleet, generation, after=len(manifests(fleet, generation)))
-        terminate_for_good(fleet, *fleet.instances())
+        terminate_together(fleet, *fleet.instances())
         older, newest = manifests(fleet, generation)[-2:]
         bucket, prefix = root(fleet)
         for suffix in (".db.zst", ".json"):
@@ -57,13 +57,12 @@ def archived(fleet: Lab) -> Iterator[tuple[Lab, Document, Document]]:
 
 
 def hints(lab: Lab) -> list[str]:
-    """What the agents tell an operator about an archived snapshot."""
     lines = [line for each in lab.instances() for line in events(each)]
     return [line["hint"] for line in lines if line.get("reason") == "archived-snapshot"]
 
 
 def wait_named(lab: Lab, snapshot: Document) -> str:
-    """The commands that some agent names, for both objects."""
+    """Wait for the hint that names both objects of the snapshot, and return its commands."""
     keys = [f"{root(lab)[1]}{snapshot['snapshot']}{suffix}" for suffix in (".db.zst", ".json")]
 
     def named() -> list[str]:
@@ -74,7 +73,6 @@ def wait_named(lab: Lab, snapshot: Document) -> str:
 
 
 def recovered(lab: Lab, generation: int) -> Document:
-    """Its record, once three voters of it serve."""
     wait_formed(lab, generation, LONG_S)
     wait_whole(lab, 3, LONG_S)
     return wait_recovered(lab, generation)
@@ -87,12 +85,15 @@ def holds_exactly(lab: Lab, snapshot: Document) -> None:
     assert {count_keys(each, revision) for each in lab.addresses()} == {was["key_count"]}
 
 
-def test_the_agents_name_it_and_go_on_once_it_is_restored(archived: tuple[Lab, Document, Document]) -> None:
+@pytest.mark.long
+def test_recovery_waits_for_the_restore_commands_that_the_agents_print(
+    archived: tuple[Lab, Document, Document],
+) -> None:
     lab, newest, _ = archived
     before = generations(lab)
     commands = wait_named(lab, newest).split(" && ")
-    assert generations(lab) == before, "nothing older was taken"
-    for command in commands:  # as printed; the AWS CLI makes this call of it
+    assert generations(lab) == before, "an older snapshot was restored"
+    for command in commands:  # the call that the AWS CLI would make
         words = shlex.split(command)
         assert words[:3] == ["aws", "s3api", "restore-object"]
         said = dict(zip(words[3::2], words[4::2], strict=True))

@@ -1,4 +1,4 @@
-"""etcd's authentication is on, and the agent has a password: everything that it does it does as before."""
+"""The agent does all its work with etcd's authentication on, by password or by certificate."""
 
 from __future__ import annotations
 
@@ -15,8 +15,19 @@ from agent.lab import members
 from agent.lab.client import Lab
 from tests import etcd_versions
 from tests.etcd_versions import EtcdVersion
+from tests.lab.cluster_bucket import delete_and_compact, fill
 from tests.lab.conftest import MakeLab
-from tests.lab.harness import Writer, statuses, stays, voters, wait_until, wait_whole
+from tests.lab.harness import (
+    Writer,
+    all_ready,
+    etcd_processes,
+    statuses,
+    stays,
+    voters,
+    wait_removed,
+    wait_until,
+    wait_whole,
+)
 from tests.lab.losing import (
     PACE,
     QUICK,
@@ -26,14 +37,12 @@ from tests.lab.losing import (
     keys,
     manifests,
     no_new_generation,
-    terminate_for_good,
+    terminate_together,
     wait_formed,
     wait_recovered,
     wait_snapshot,
 )
-from tests.lab.shelf import fill
-from tests.lab.test_maintaining import let_go_of
-from tests.lab.test_no_loss import Keys, all_ready
+from tests.lab.test_no_loss import Keys
 from tests.lab.watching import sample
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(580)]
@@ -41,7 +50,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(580)]
 PASSWORD = "a:b=c!"
 
 ONE_SNAPSHOT = {**QUICK["snapshots"], "interval": "1h"}
-"""Of each generation. A later one could hold all of a survivor's log, and would then be restored in its place."""
+"""One snapshot a generation. A later one could hold a survivor's whole log, and would be restored in its place."""
 
 
 @pytest.fixture(params=etcd_versions.LINES)
@@ -58,7 +67,7 @@ def password_file(tmp_path: Path) -> Path:
 
 
 def turn_on(lab: Lab, version: EtcdVersion) -> None:
-    """The way of docs/auth.md."""
+    """Turn authentication on as docs/auth.md describes."""
     command = [str(version.etcdctl), f"--endpoints=http://{lab.addresses()[0]}:2379"]
     for words, said in (
         (["user", "add", "root", "--interactive=false"], PASSWORD),
@@ -70,19 +79,21 @@ def turn_on(lab: Lab, version: EtcdVersion) -> None:
 
 @contextmanager
 def guarded(make_lab: MakeLab, version: EtcdVersion, password_file: Path, **settings: Any) -> Iterator[Lab]:
-    """Three voters whose authentication was turned on while they served; this test asks as root from then on."""
+    """Yield three voters with authentication on. The test's requests are made as root during the block."""
     known = {"auth": {"user": "root", "password_file": str(password_file)}}
     lab = make_lab(etcd=str(version.etcd), settings={**QUICK, **known, **settings}, pace=PACE)
     wait_whole(lab, 3)
     turn_on(lab, version)
-    assert members.put(lab.addresses()[0], "who", "nobody") is None, "nobody writes without a name"
+    assert members.put(lab.addresses()[0], "user", "none") is None, "an unauthenticated write succeeded"
     with members.as_user("root", PASSWORD):
-        wait_until(lambda: members.put(lab.addresses()[0], "who", "root"), 60, "a write as root")
+        wait_until(lambda: members.put(lab.addresses()[0], "user", "root"), 60, "a write as root")
         yield lab
         assert all(PASSWORD not in path.read_text() for path in lab.folder.rglob("agent.log"))
 
 
-def test_a_life_with_authentication_on(make_lab: MakeLab, version: EtcdVersion, password_file: Path) -> None:
+def test_replacement_snapshots_restore_tests_and_defragmentation_work(
+    make_lab: MakeLab, version: EtcdVersion, password_file: Path
+) -> None:
     settings = {
         "snapshots": {**QUICK["snapshots"], "drill_interval": "1m"},
         "maintenance": {"after": "2s", "defragment_size": "16MiB"},
@@ -92,36 +103,36 @@ def test_a_life_with_authentication_on(make_lab: MakeLab, version: EtcdVersion, 
             time.sleep(1)
             gone = lab.instances()[0]
             lab.terminate(gone.id)
-            wait_until(lambda: gone.id not in (voters(lab) or {gone.id}), 60, "the dead member to be removed")
+            wait_removed(lab, gone)
             wait_whole(lab, 3)
             for each in lab.instances():
-                lab.kill_etcd(each.id)  # and with it its tokens
-                wait_until(lambda: len(statuses(lab)) == 3, 60, "it to serve again")
+                lab.kill_etcd(each.id)  # which invalidates its tokens
+                wait_until(lambda: len(statuses(lab)) == 3, 60, "etcd to serve again")
                 wait_whole(lab, 3)
             taken = len(manifests(lab, 1))
             wait_until(lambda: len(manifests(lab, 1)) > taken, 60, "another snapshot")
         writer.assert_nothing_lost()
         assert manifests(lab, 1)[-1]["fingerprint"] is not None
-        wait_until(lambda: keys(lab, "drills/"), 120, "a drill")
-        drilled = document(lab, keys(lab, "drills/")[-1])
-        assert drilled["result"] == "passed"
-        assert "HashKV" in drilled["detail"], "the drill's etcd takes the same password"
+        wait_until(lambda: keys(lab, "drills/"), 120, "a restore test")
+        tested = document(lab, keys(lab, "drills/")[-1])
+        assert tested["result"] == "passed"
+        assert "HashKV" in tested["detail"], "the restore test's etcd takes the same password"
         fill(lab.addresses()[0], 40)
-        let_go_of(lab.addresses()[0], "bulk/")
-        with Writer(lab, prefix="more/"):  # where nobody writes, etcd does not tell what it does not use any more
+        delete_and_compact(lab.addresses()[0], "bulk/")
+        with Writer(lab, prefix="more/"):  # without writes, etcd does not update its size in use
             wait_until(lambda: sample(lab, "tasks_total", task="Defragment", outcome="done"), 120, "a defragmenting")
         assert head(lab) == 1
 
 
-def test_what_is_lost_comes_back_with_its_users(make_lab: MakeLab, version: EtcdVersion, password_file: Path) -> None:
+def test_recovery_restores_the_users(make_lab: MakeLab, version: EtcdVersion, password_file: Path) -> None:
     with guarded(make_lab, version, password_file, snapshots=ONE_SNAPSHOT, timing=TIMING_UNDER_LOAD) as lab:
         wait_snapshot(lab, 1)
         with Writer(lab) as writer:
             wait_until(lambda: len(writer.acknowledged) >= 20, 60, "some writes")
         survivor, *others = lab.instances()
         wait_until(lambda: members.get_prefix(survivor.address, writer.prefix), 60, "the survivor to have them all")
-        terminate_for_good(lab, *others)
-        lab.kill_agent(survivor.id)  # and its tokens with it: without a leader no member gives another
+        terminate_together(lab, *others)
+        lab.kill_agent(survivor.id)  # its tokens are lost, and without a leader no member issues another
         record = wait_formed(lab, 2, 120)
         assert record["seed"]["source"] == f"survivor {survivor.id}"
         wait_recovered(lab, 2)
@@ -134,21 +145,23 @@ def test_what_is_lost_comes_back_with_its_users(make_lab: MakeLab, version: Etcd
         wait_recovered(lab, 3)
         writer.assert_nothing_lost()
         address = lab.addresses()[0]
-    assert members.put(address, "who", "nobody") is None, "its users came back with it"
+    assert members.put(address, "user", "none") is None, "authentication is still on"
 
 
-def test_a_wrong_password_is_no_lost_quorum(make_lab: MakeLab, version: EtcdVersion, password_file: Path) -> None:
-    """Of every agent at once, after a rotation that went wrong: etcd serves on, and nobody is removed or replaced."""
+def test_a_wrong_password_is_not_taken_for_a_lost_quorum(
+    make_lab: MakeLab, version: EtcdVersion, password_file: Path
+) -> None:
+    """A failed rotation gives it to every agent at once. etcd keeps serving, and no member is removed."""
     with guarded(make_lab, version, password_file) as lab:
         before = voters(lab)
-        pids = {each.id: each.etcd_pids for each in lab.instances()}
+        pids = etcd_processes(lab)
         password_file.write_text("another")
         with Writer(lab) as writer, no_new_generation(lab):
             for each in lab.instances():
                 lab.kill_agent(each.id)
-            stays(lambda: voters(lab) == before, 20, "everybody is a member")
+            stays(lambda: voters(lab) == before, 20, "the same voters")
         writer.assert_nothing_lost()
-        assert {each.id: each.etcd_pids for each in lab.instances()} == pids
+        assert etcd_processes(lab) == pids
         password_file.write_text(PASSWORD)
         wait_until(lambda: manifests(lab, 1), 60, "a snapshot")
         taken = len(manifests(lab, 1))
@@ -160,7 +173,7 @@ def test_a_wrong_password_is_no_lost_quorum(make_lab: MakeLab, version: EtcdVers
 
 
 def test_a_certificate_named_root_needs_no_password(make_lab: MakeLab, version: EtcdVersion, tmp_path: Path) -> None:
-    """Replaced, restarted, snapshot, and recovered from a survivor's log and from nothing but a snapshot."""
+    """Covers a replacement, a restart, and recovery from a surviving member's log and from a snapshot."""
     folder = tmp_path / "tls"
     folder.mkdir()
     settings = {**Keys.settings(folder), "snapshots": ONE_SNAPSHOT, "timing": TIMING_UNDER_LOAD}
@@ -178,9 +191,9 @@ def test_a_certificate_named_root_needs_no_password(make_lab: MakeLab, version: 
     wait_until(lambda: gone.id not in {each.id for each in lab.instances()} and all_ready(lab), 90, "its replacement")
     one, survivor, other = lab.instances()
     lab.kill_etcd(one.id)
-    wait_until(lambda: all_ready(lab), 60, "it to serve again")
+    wait_until(lambda: all_ready(lab), 60, "etcd to serve again")
     wait_until(lambda: tls.etcdctl("put", "second", "it").returncode == 0, 60, "a write")
-    terminate_for_good(lab, one, other)
+    terminate_together(lab, one, other)
     assert wait_formed(lab, 2, 90)["seed"]["source"] == f"survivor {survivor.id}"
     wait_until(lambda: all_ready(lab), 90, "the second generation")
     wait_until(lambda: manifests(lab, 2), 60, "a snapshot of it")

@@ -1,6 +1,6 @@
-"""`make demo`, as a stranger runs it: the story is told, and nothing is left of it, however it ends.
+"""`make demo` prints its whole timeline, and leaves nothing behind however it ends.
 
-House rule: everything that a demo starts inherits a TMPDIR of the test's own, by which it is found again.
+Every process of a demo inherits the test's TMPDIR, by which the test finds it.
 """
 
 from __future__ import annotations
@@ -58,30 +58,30 @@ CHAPTERS = (
 
 @dataclass
 class Demo:
-    """A demo under way, and what it has said so far."""
+    """A running demo and its output so far."""
 
     process: subprocess.Popen[str]
     folder: Path
     lines: list[str] = field(default_factory=list)
-    complaints: list[str] = field(default_factory=list)
+    errors: list[str] = field(default_factory=list)
 
     def __post_init__(self) -> None:
         self._readers = [
             threading.Thread(target=_keep, args=(stream, lines), daemon=True)
-            for stream, lines in ((self.process.stdout, self.lines), (self.process.stderr, self.complaints))
+            for stream, lines in ((self.process.stdout, self.lines), (self.process.stderr, self.errors))
         ]
         for reader in self._readers:
             reader.start()
 
-    def has_told(self, chapter: str) -> bool:
+    def has_printed(self, chapter: str) -> bool:
         return any(chapter in line for line in self.lines)
 
-    def wait_told(self, chapter: str) -> None:
-        wait_until(lambda: self.has_told(chapter) or self.process.poll() is not None, 90, chapter)
-        assert self.process.poll() is None, "".join(self.lines + self.complaints)
+    def wait_printed(self, chapter: str) -> None:
+        wait_until(lambda: self.has_printed(chapter) or self.process.poll() is not None, 90, chapter)
+        assert self.process.poll() is None, "".join(self.lines + self.errors)
 
     def end(self, timeout_s: float) -> int:
-        """Its exit code; everything it said is then in `lines` and `complaints`."""
+        """Wait for the exit, collect the remaining output and return the exit code."""
         code = self.process.wait(timeout_s)
         for reader, stream in zip(self._readers, (self.process.stdout, self.process.stderr), strict=True):
             reader.join(10)
@@ -91,7 +91,7 @@ class Demo:
 
     @property
     def blocks(self) -> set[Block]:
-        """Of the labs whose address it told."""
+        """The loopback blocks of the labs whose address the demo printed."""
         return {Block(int(x)) for line in self.lines for x in re.findall(r"http://127\.(\d+)\.0\.1:", line)}
 
 
@@ -102,12 +102,12 @@ def _keep(stream: object, lines: list[str]) -> None:
 
 @pytest.fixture
 def start_demo(tmp_path: Path, etcd_binary: str) -> Iterator[Callable[..., Demo]]:
-    """`make demo`'s command with a temporary folder of its own; whatever a failed test left is ended."""
+    """Starts demos in a temporary folder, and ends what a failed test leaves running."""
     folder = tmp_path / "temporary"
     folder.mkdir()
 
     def start(etcd: str = etcd_binary) -> Demo:
-        before = signal.signal(signal.SIGINT, signal.default_int_handler)  # who runs tests in the background ignores it
+        before = signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job inherits an ignored SIGINT
         process = subprocess.Popen(
             [sys.executable, "-m", "agent.cli", "lab", "demo", "--etcd", etcd],
             cwd=ROOT,
@@ -126,12 +126,12 @@ def start_demo(tmp_path: Path, etcd_binary: str) -> Iterator[Callable[..., Demo]
     for demo in demos:
         demo.process.kill()
         demo.end(60)
-    for pid in born_in(folder):
+    for pid in processes_of(folder):
         processes.send(pid, signal.SIGKILL)
 
 
-def born_in(folder: Path) -> list[int]:
-    """Every process with this folder in its environment, which is every one that a demo started."""
+def processes_of(folder: Path) -> list[int]:
+    """Return the processes that have this folder in their environment: those that a demo started."""
     return [int(entry.name) for entry in Path("/proc").iterdir() if entry.name.isdecimal() and _names(entry, folder)]
 
 
@@ -143,15 +143,15 @@ def _names(process: Path, folder: Path) -> bool:
 
 
 def tables() -> str:
-    """The firewall's tables, where this computer has one that we may look at."""
+    """Return the firewall's tables, or nothing without root and nft."""
     if os.geteuid() != 0 or shutil.which("nft") is None:
         return ""
     return subprocess.run(["nft", "list", "tables"], capture_output=True, text=True, check=False).stdout
 
 
 def assert_nothing_left(demo: Demo) -> None:
-    wait_until(lambda: not born_in(demo.folder), 20, "no process is left")
-    with suppress(AssertionError):  # the names of what is left tell more than that something is
+    wait_until(lambda: not processes_of(demo.folder), 20, "no process is left")
+    with suppress(AssertionError):  # the assertion below names the files
         wait_until(lambda: not any(demo.folder.iterdir()), 20, "no file is left")
     assert list(demo.folder.rglob("*")) == []
     for block in demo.blocks:
@@ -159,7 +159,7 @@ def assert_nothing_left(demo: Demo) -> None:
 
 
 def is_clean_or_taken(block: Block) -> bool:
-    """Whether there is no firewall table of this block, or another lab has the block by now."""
+    """Return whether there is no firewall table of this block, or another lab has the block by now."""
     try:
         _, held = claim_block([block.x])
     except LabError:
@@ -170,18 +170,20 @@ def is_clean_or_taken(block: Block) -> bool:
 
 @pytest.mark.long
 @pytest.mark.parametrize("line", LINES)
-def test_the_demo_tells_the_whole_story_and_leaves_nothing_behind(line: str, start_demo: Callable[..., Demo]) -> None:
+def test_the_demo_prints_its_whole_timeline_and_leaves_nothing_behind(
+    line: str, start_demo: Callable[..., Demo]
+) -> None:
     demo = start_demo(str(of_line(line).etcd))
     code = demo.end(350)
-    told = "".join(demo.lines)
-    assert code == 0, told + "".join(demo.complaints)
-    places = [told.find(chapter) for chapter in CHAPTERS]
-    assert -1 not in places, f"not told: {CHAPTERS[places.index(-1)]}\n{told}"
-    assert places == sorted(places), told
+    output = "".join(demo.lines)
+    assert code == 0, output + "".join(demo.errors)
+    places = [output.find(chapter) for chapter in CHAPTERS]
+    assert -1 not in places, f"not printed: {CHAPTERS[places.index(-1)]}\n{output}"
+    assert places == sorted(places), output
     times = [float(line.split()[0]) for line in demo.lines]
     assert times == sorted(times)
     assert sum(bool(re.match(r"\s*[\d.]+ s\s+\+\d+\.\d\d s  ", line)) for line in demo.lines) >= 6, "measured times"
-    assert demo.complaints == []
+    assert demo.errors == []
     assert_nothing_left(demo)
 
 
@@ -197,13 +199,13 @@ def test_the_demo_tells_the_whole_story_and_leaves_nothing_behind(line: str, sta
 def test_ctrl_c_ends_the_demo_and_leaves_nothing_behind(chapter: str, start_demo: Callable[..., Demo]) -> None:
     demo = start_demo()
     if chapter:
-        demo.wait_told(chapter)
+        demo.wait_printed(chapter)
     else:
         wait_until(lambda: list(demo.folder.iterdir()), 30, "the demo's folder")
         time.sleep(0.3)
-    os.killpg(demo.process.pid, signal.SIGINT)  # a terminal tells the whole group
+    os.killpg(demo.process.pid, signal.SIGINT)  # a terminal signals the whole process group
     assert demo.end(120) == 130
-    assert "Traceback" not in "".join(demo.lines + demo.complaints)
+    assert "Traceback" not in "".join(demo.lines + demo.errors)
     assert_nothing_left(demo)
 
 
@@ -212,7 +214,7 @@ def test_ctrl_c_ends_the_demo_and_leaves_nothing_behind(chapter: str, start_demo
 )
 def test_a_killed_demo_leaves_nothing_behind(chapter: str, start_demo: Callable[..., Demo]) -> None:
     demo = start_demo()
-    demo.wait_told(chapter)
+    demo.wait_printed(chapter)
     demo.process.kill()
     demo.end(60)
     assert_nothing_left(demo)
@@ -220,10 +222,10 @@ def test_a_killed_demo_leaves_nothing_behind(chapter: str, start_demo: Callable[
 
 def test_sigterm_ends_the_demo_and_leaves_nothing_behind(start_demo: Callable[..., Demo]) -> None:
     demo = start_demo()
-    demo.wait_told(CHAPTERS[0])
+    demo.wait_printed(CHAPTERS[0])
     demo.process.terminate()
     demo.end(120)
-    assert "Traceback" not in "".join(demo.lines + demo.complaints)
+    assert "Traceback" not in "".join(demo.lines + demo.errors)
     assert_nothing_left(demo)
 
 

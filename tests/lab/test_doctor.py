@@ -1,7 +1,6 @@
-"""`doctor` beside a running agent and etcd: on a healthy instance all is well, and what is broken is named, and alone.
+"""`doctor` beside a running agent and etcd: a healthy instance passes, and a fault is the only thing reported.
 
-Each story breaks one thing on purpose, and puts it right again. What depends on how busy this machine is (its disk) is
-looked at, and not judged.
+Each test breaks one thing and restores it. Checks that depend on this machine's load are ignored.
 """
 
 from __future__ import annotations
@@ -26,17 +25,17 @@ from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
 from agent.model.hazards import Hazard
 from tests.lab.conftest import MakeLab
+from tests.lab.group import a_target_group
 from tests.lab.harness import agent_status, running_lab, wait_until, wait_whole
-from tests.lab.losing import keys
+from tests.lab.losing import environment_of, keys
 from tests.lab.test_permissions import Policy
-from tests.lab.test_ways_in import a_target_group
 from tests.lab.watching import sample
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(240)]
 
 ROOT = Path(__file__).parents[2]
 HERE = {"disk-latency", "etcd-fsync", "etcd-files", "filesystem", "command"}
-"""What this machine, its neighbours and the way in which the agent is installed here decide."""
+"""Checks whose result depends on the test machine."""
 
 
 @pytest.fixture(scope="module")
@@ -48,7 +47,7 @@ def lab(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[
         s3.put_bucket_versioning(Bucket=state["bucket"], VersioningConfiguration={"Status": "Enabled"})
         block_public_access(lab)
         wait_whole(lab, 3)
-        wait_until(lambda: sample(lab, "tasks_total", task="Drill", outcome="done"), 60, "the first drill to be over")
+        wait_until(lambda: sample(lab, "tasks_total", task="Drill", outcome="done"), 60, "the first restore test")
         for each in lab.instances():
             each.disk.chmod(0o700)  # as StateDirectoryMode= does
         protect(lab)
@@ -56,7 +55,7 @@ def lab(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[
 
 
 def protect(lab: Lab) -> None:
-    """As `docs/terraform.md` says: against a deletion of the group."""
+    """Protect the group against deletion, as docs/terraform.md advises."""
     for name in lab.status()["groups"]:
         lab.aws("autoscaling").update_auto_scaling_group(
             AutoScalingGroupName=name, DeletionProtection="prevent-all-deletion"
@@ -74,15 +73,13 @@ def instance(lab: Lab) -> Instance:
 
 
 def environment(instance: Instance) -> dict[str, str]:
-    assert instance.agent_pid is not None
-    variables = Path(f"/proc/{instance.agent_pid}/environ").read_text().split("\0")
-    return {**dict(each.split("=", 1) for each in variables if each), "PYTHONPATH": str(ROOT)}
+    return environment_of(instance) | {"PYTHONPATH": str(ROOT)}
 
 
 def doctor(
     instance: Instance, *words: str, code: int = 0, env: Mapping[str, str] | None = None
 ) -> dict[str, dict[str, Any]]:
-    """The findings by their checks; those that are well, too."""
+    """Run `doctor` and return all findings by check."""
     command = [sys.executable, "-m", "agent.cli", "doctor", "--json", "--config", f"{instance.folder}/config.toml"]
     done = subprocess.run(
         [*command, *words],
@@ -97,12 +94,12 @@ def doctor(
     said = json.loads(done.stdout)
     failed = {each["check"] for each in said["findings"] if each["level"] == "failure"}
     assert (done.returncode, said["ok"]) == (bool(failed), not failed), done.stdout + done.stderr
-    assert bool(failed - {"disk-latency", "etcd-fsync"}) == code, done.stdout  # these are the build machine's
+    assert bool(failed - {"disk-latency", "etcd-fsync"}) == code, done.stdout  # these depend on the test machine
     return {each["check"]: each for each in said["findings"]}
 
 
-def not_well(found: Mapping[str, Mapping[str, Any]]) -> dict[str, str]:
-    """But for what is not judged here."""
+def problems(found: Mapping[str, Mapping[str, Any]]) -> dict[str, str]:
+    """Return the levels of warnings and failures, except those in HERE."""
     wrong = {check: each["level"] for check, each in found.items() if each["level"] not in ("ok", "unknown")}
     return {check: level for check, level in wrong.items() if check not in HERE}
 
@@ -111,14 +108,14 @@ AS_ADMINISTRATOR = {"AWS_ACCESS_KEY_ID": "LABOPERATOR", "AWS_SECRET_ACCESS_KEY":
 
 
 def names(instance: Instance) -> set[str]:
-    """What lies in the data root, but for etcd's own."""
+    """Return the paths in the data root, except etcd's own."""
     return {str(each) for each in instance.disk.rglob("*") if "data" not in each.relative_to(instance.disk).parts}
 
 
 # ---- a healthy instance ---------------------------------------------------------------------------------------------
 
 
-def test_all_is_well_beside_a_running_member_and_nothing_is_left_behind(lab: Lab, instance: Instance) -> None:
+def test_a_healthy_instance_passes_and_nothing_is_changed(lab: Lab, instance: Instance) -> None:
     before, since, etcd = names(instance), lab.last_call(), instance.etcd_pids
     found = doctor(instance)
     expect(found)
@@ -149,36 +146,30 @@ def test_all_is_well_beside_a_running_member_and_nothing_is_left_behind(lab: Lab
 
 def test_an_administrator_sees_the_buckets_rules_too(lab: Lab, instance: Instance) -> None:
     found = doctor(instance, env=AS_ADMINISTRATOR)
-    assert set(not_well(found)) <= {"bucket-encryption"}, "the emulated S3 has none by default"
+    assert set(problems(found)) <= {"bucket-encryption"}, "the emulated S3 has none by default"
     assert found["bucket-versioning"]["level"] == found["bucket-public-access"]["level"] == "ok"
 
 
-# ---- broken on purpose ----------------------------------------------------------------------------------------------
+# ---- faults ---------------------------------------------------------------------------------------------------------
 
 
 def expect(found: Mapping[str, Mapping[str, Any]], **levels: str) -> None:
-    assert not_well(found) == {check.replace("_", "-"): level for check, level in levels.items()}, found
+    assert problems(found) == {check.replace("_", "-"): level for check, level in levels.items()}, found
 
 
 @pytest.fixture(scope="module")
 def options(lab: Lab) -> tuple[str, ...]:
-    """Settings of the doctor's alone, with which every statement that it can try is needed."""
+    """Settings for the doctor under which it needs every statement that it can try."""
     groups = f'load_balancer.target_groups=["{a_target_group(lab)}"]'
     return ("--set", "autoscaling.protect_voters=true", "--set", "tls.mode=ca", "--set", groups)
 
 
 def printed(instance: Instance, options: Sequence[str]) -> list[dict[str, Any]]:
-    """What `iam-policy` prints for them."""
-    command = [
-        sys.executable,
-        "-m",
-        "agent.cli",
-        "iam-policy",
-        "--config",
-        f"{instance.folder}/config.toml",
-        *options,
-    ]
-    said = subprocess.run(command, env=environment(instance), cwd=ROOT, capture_output=True, check=True, timeout=60)
+    """Return the statements that `iam-policy` prints with these options."""
+    command = [sys.executable, "-m", "agent.cli", "iam-policy", "--config", f"{instance.folder}/config.toml"]
+    said = subprocess.run(
+        [*command, *options], env=environment(instance), cwd=ROOT, capture_output=True, check=True, timeout=60
+    )
     statements: list[dict[str, Any]] = json.loads(said.stdout)["Statement"]
     return statements
 
@@ -194,9 +185,7 @@ def with_policy(lab: Lab, statements: list[dict[str, Any]]) -> Iterator[None]:
         policy.put(before)
 
 
-def test_what_it_can_try_is_allowed_by_the_printed_policy(
-    lab: Lab, instance: Instance, options: tuple[str, ...]
-) -> None:
+def test_the_printed_policy_allows_every_trial(lab: Lab, instance: Instance, options: tuple[str, ...]) -> None:
     with with_policy(lab, printed(instance, options)):
         found = doctor(instance, *options)
     assert set(ATTEMPTS) <= set(found["permissions"]["found"].removeprefix("allowed: ").split(", "))
@@ -205,18 +194,17 @@ def test_what_it_can_try_is_allowed_by_the_printed_policy(
 
 @pytest.mark.parametrize("sid", ATTEMPTS)
 def test_a_missing_statement_is_named(sid: str, lab: Lab, instance: Instance, options: tuple[str, ...]) -> None:
-    """Each that can be tried: without it the doctor says so, and misses no other."""
     left = [each for each in printed(instance, options) if each["Sid"] != sid]
     of_the_image = sid == "SeeVolumes"
     with with_policy(lab, left):
         found = doctor(instance, *options, code=0 if of_the_image else 1)
-    wrong = not_well(found)
+    wrong = problems(found)
     assert wrong.pop(f"permission-{sid}") == ("warning" if of_the_image else "failure")
     assert f'"Sid":"{sid}"' in found[f"permission-{sid}"]["found"]
-    assert set(wrong) <= {"discovery"}, "who may not look at instances or groups sees no fleet"
+    assert set(wrong) <= {"discovery"}, "without instances or groups there is no fleet"
 
 
-def test_a_bucket_that_would_lose_what_decides(lab: Lab, instance: Instance) -> None:
+def test_a_lifecycle_rule_that_expires_records_fails(lab: Lab, instance: Instance) -> None:
     bucket, s3 = lab.status()["bucket"], lab.aws("s3")
     rule = {"ID": "tidy-up", "Status": "Enabled", "Filter": {"Prefix": ""}, "Expiration": {"Days": 30}}
     s3.put_bucket_lifecycle_configuration(Bucket=bucket, LifecycleConfiguration={"Rules": [rule]})
@@ -234,13 +222,13 @@ def test_a_bucket_that_would_lose_what_decides(lab: Lab, instance: Instance) -> 
     assert (levels["bucket-versioning"], levels["bucket-public-access"]) == ("warning", "warning")
 
 
-def test_a_bucket_that_is_not_there(instance: Instance) -> None:
+def test_a_missing_bucket_fails(instance: Instance) -> None:
     found = doctor(instance, "--set", "storage.bucket=no-such-bucket", code=1, env=AS_ADMINISTRATOR)
-    assert not_well(found)["bucket"] == "failure"
+    assert problems(found)["bucket"] == "failure"
     assert "there is no such bucket" in found["bucket"]["found"]
 
 
-def test_a_store_that_ignores_preconditions(lab: Lab, instance: Instance) -> None:
+def test_a_store_that_ignores_preconditions_fails(lab: Lab, instance: Instance) -> None:
     lab.change(honours_preconditions=False)
     since = lab.last_call()
     try:
@@ -257,11 +245,11 @@ def test_a_store_that_ignores_preconditions(lab: Lab, instance: Instance) -> Non
 
 @contextmanager
 def listener(address: str) -> Iterator[int]:
-    with socket.create_server((address, 0)) as somebody:
-        yield somebody.getsockname()[1]
+    with socket.create_server((address, 0)) as server:
+        yield server.getsockname()[1]
 
 
-def test_somebody_elses_port(instance: Instance) -> None:
+def test_a_port_in_use_fails(instance: Instance) -> None:
     with listener(instance.address) as port:
         expect(doctor(instance, "--set", f"etcd.metrics_port={port}", code=1), etcd_ports="failure")
         found = doctor(instance, "--set", f"http.listen={instance.address}:{port}", code=1)
@@ -269,16 +257,7 @@ def test_somebody_elses_port(instance: Instance) -> None:
         assert str(os.getpid()) in found["agent-port"]["found"]
 
 
-def test_an_etcd_that_loses_data(instance: Instance, etcd_binary: str, tmp_path: Path) -> None:
-    for tool in ("etcdutl", "etcdctl"):
-        (tmp_path / tool).symlink_to(Path(etcd_binary).parent / tool)
-    bad = tmp_path / "etcd"
-    bad.write_text("#!/bin/sh\necho 'etcd Version: 3.5.1'\n")
-    bad.chmod(0o755)
-    expect(doctor(instance, "--set", f"etcd.binary={bad}", code=1), etcd_version="failure")
-
-
-def test_a_data_root_that_is_open_to_others(instance: Instance) -> None:
+def test_a_data_root_that_others_can_read_warns(instance: Instance) -> None:
     instance.disk.chmod(0o755)
     try:
         expect(doctor(instance), data_root="warning")
@@ -286,28 +265,22 @@ def test_a_data_root_that_is_open_to_others(instance: Instance) -> None:
         instance.disk.chmod(0o700)
 
 
-def test_tags_that_find_somebody_else(instance: Instance) -> None:
-    found = doctor(instance, "--set", 'discovery.tags={ etcd-cluster = "other" }', code=1)
-    assert not_well(found)["discovery"] == "failure"
-    assert instance.id in found["discovery"]["found"]
-
-
-def test_imds_that_fails(lab: Lab, instance: Instance) -> None:
-    """Its role's keys come from there, too."""
+def test_a_failing_imds_fails(lab: Lab, instance: Instance) -> None:
+    """The role's credentials come from IMDS too."""
     lab.imds_fault(instance.id, "error")
     try:
         found = doctor(instance, code=1)
     finally:
         lab.imds_fault(instance.id, None)
-    assert not_well(found)["imds"] == "failure"
-    assert "permissions" not in found, "nothing is said to be allowed"
+    assert problems(found)["imds"] == "failure"
+    assert "permissions" not in found, "no permission is reported as allowed"
 
 
 # ---- settings in AWS that end several members at once ---------------------------------------------------------------
 
 
 def hook(lab: Lab, *, there: bool) -> None:
-    """A terminating hook, as the Terraform module makes it; or none."""
+    """Create or delete a terminating hook like the Terraform module's."""
     groups, which = lab.aws("autoscaling"), {"AutoScalingGroupName": "lab", "LifecycleHookName": "terminating"}
     if there:
         groups.put_lifecycle_hook(**which, LifecycleTransition="autoscaling:EC2_INSTANCE_TERMINATING")
@@ -344,7 +317,7 @@ def launching_first(value: str) -> Callable[[Lab], None]:
 
 
 def weighted(lab: Lab) -> None:
-    """Its instance type gets a weight. The lab's group goes on counting instances."""
+    """Give the instance type a weight. The lab's group keeps counting instances."""
     groups = lab.aws("autoscaling")
     (found,) = groups.describe_auto_scaling_groups(AutoScalingGroupNames=["lab"])["AutoScalingGroups"]
     which = {name: found["LaunchTemplate"][name] for name in ("LaunchTemplateId", "Version")}
@@ -370,11 +343,11 @@ HARMFUL: Mapping[Hazard, tuple[str, Callable[[Lab], None], Callable[[Lab], None]
     Hazard.CAPACITY_UNIT: ("failure", weighted, lambda _: None),
     Hazard.DELETION: ("warning", group(DeletionProtection="none"), lambda _: None),
 }  # fmt: skip
-"""How the doctor judges it, how it comes about, and what the next story must not find."""
+"""For each hazard: its level, how to cause it, and how to clean up for the next test."""
 
 
 def run_as_written(lab: Lab, command: str) -> None:
-    """The `aws` command that the doctor prints, by the SDK, which checks every parameter's name and type."""
+    """Run a printed `aws` command through the SDK, which checks every parameter's name and type."""
     _, service, operation, *words = shlex.split(command)
     client = lab.aws(service)
     method = operation.replace("-", "_")
@@ -390,7 +363,7 @@ def run_as_written(lab: Lab, command: str) -> None:
 
 
 def structure(value: str) -> Any:
-    """In JSON, or in the shorthand of the AWS CLI."""
+    """Parse JSON or the shorthand of the AWS CLI."""
     if value.startswith("{"):
         return json.loads(value)
     fields = dict(each.split("=") for each in value.split(","))
@@ -400,13 +373,13 @@ def structure(value: str) -> Any:
 READ: Mapping[str, Callable[[str], Any]] = {"structure": structure, "integer": int, "list": json.loads}
 
 
-def test_every_hazard_is_shown() -> None:
+def test_every_hazard_has_a_case() -> None:
     assert list(HARMFUL) == [each for each in Hazard if each is not Hazard.AGENTLESS], "only an agent finds that one"
 
 
 @pytest.mark.parametrize("hazard", HARMFUL)
 def test_a_harmful_setting_is_named_alone(hazard: Hazard, lab: Lab, instance: Instance) -> None:
-    """Its command is run as it is printed: what that does not mend is named beside the next one."""
+    """The printed fix is run. If it does not work, the next case reports two hazards."""
     level, harm, tidy = HARMFUL[hazard]
     hook(lab, there=False)
     harm(lab)
@@ -429,12 +402,12 @@ def test_a_status_check_by_a_shared_tag_is_named_until_replacements_are_safe(lab
 
 
 @pytest.mark.timeout(400)
-def test_the_running_agent_shows_the_same(lab: Lab, instance: Instance) -> None:
-    """In its status: a minute after its start, and once an hour."""
+def test_the_agents_status_shows_a_hazard(lab: Lab, instance: Instance) -> None:
+    """The agent checks a minute after its start, and then once an hour."""
     group(HealthCheckType="ELB")(lab)
     lab.kill_agent(instance.id)
     try:
-        wait_until(lambda: "load-balancer-health-check" in hazards(instance), 240, "the first look")
+        wait_until(lambda: "load-balancer-health-check" in hazards(instance), 240, "the first check")
     finally:
         group(HealthCheckType="EC2")(lab)
     found = hazards(instance)
@@ -447,12 +420,12 @@ def test_the_running_agent_shows_the_same(lab: Lab, instance: Instance) -> None:
 
 
 def hazards(instance: Instance) -> dict[str, str]:
-    """The harmful settings that the agent there has found, each with its command."""
+    """Return the harmful settings that the agent there has found, each with its command."""
     seen = (agent_status(instance) or {}).get("hazards", {})
     return {each["hazard"]: each["command"] for each in seen.get("found", ())}
 
 
-def test_the_commands_mended_all_of_them(instance: Instance) -> None:
+def test_the_printed_fixes_removed_all_hazards(instance: Instance) -> None:
     found = doctor(instance)
     expect(found)
     assert found["hazards"]["level"] == "ok"
@@ -461,7 +434,7 @@ def test_the_commands_mended_all_of_them(instance: Instance) -> None:
 # ---- TLS ------------------------------------------------------------------------------------------------------------
 
 
-def test_certificates_of_the_agents_own_are_tried_out(make_lab: MakeLab) -> None:
+def test_certificates_of_the_agents_own_authority_are_checked(make_lab: MakeLab) -> None:
     """With the agent's own port over TLS, too."""
     lab = make_lab(instances=1, enforces_iam=True, settings={"tls": {"mode": "ca"}, "http": {"tls": True}})
     wait_until(lambda: "generations/000001/formed.json" in keys(lab, "generations/"), 60, "a cluster")

@@ -1,4 +1,4 @@
-"""An agent with a bug: a copy of its source in which a rule raises while a file exists."""
+"""An agent with a bug: a copy of its source with code appended that raises."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ import concurrent.futures, pathlib, threading
 concurrent.futures.ThreadPoolExecutor(1).submit(threading.Event().wait)
 """
 BUG_IN_A_RULE = """
-sound = rest
-def rest(s):
+sound = do_nothing
+def do_nothing(s):
     for each in pathlib.Path().glob("bug-*"):
         if each.name != "bug-always":
             each.unlink()
@@ -33,15 +33,15 @@ def rest(s):
 
 
 def planted(folder: Path, module: str, bug: str) -> dict[str, str]:
-    """The environment of an agent that has this code at the end of a module, and a thread that never ends."""
+    """Return the environment of an agent with `bug` at the end of a module, and a thread that never ends."""
     copy = shutil.copytree(Path(agent.__file__).parent, folder / "agent")
     (copy / module).write_text((copy / module).read_text() + HANGING_UPLOAD + bug)
     return {"PYTHONPATH": str(folder)}
 
 
 def test_an_exception_outside_the_rounds_ends_the_process_although_a_thread_hangs(tmp_path: Path) -> None:
-    environment = os.environ | planted(tmp_path, "daemon.py", "def run(args): raise KeyError('planted')")
-    command = [sys.executable, "-m", "agent.cli", "run"]
+    environment = os.environ | planted(tmp_path, "daemon/run.py", "def run(*_): raise KeyError('planted')")
+    command = [sys.executable, "-m", "agent.cli", "run", "--set=cluster.name=lab", "--set=storage.bucket=unused"]
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, timeout=120, check=False)
     assert done.returncode == 1
     assert b"KeyError: 'planted'" in done.stderr
@@ -49,11 +49,11 @@ def test_an_exception_outside_the_rounds_ends_the_process_although_a_thread_hang
 
 @pytest.mark.lab
 @pytest.mark.long
-def test_the_agent_goes_on_then_gives_up_and_the_lab_fails_the_test(tmp_path: Path, etcd_binary: str) -> None:
+def test_the_agent_survives_a_few_exceptions_then_exits_and_fails_the_test(tmp_path: Path, etcd_binary: str) -> None:
     spec = LabSpec(
         instances=1,
         etcd=etcd_binary,
-        environment=planted(tmp_path / "source", "decide/resting.py", BUG_IN_A_RULE),
+        environment=planted(tmp_path / "source", "decide/no_action.py", BUG_IN_A_RULE),
         settings={"timing": TIMING_UNDER_LOAD},
         pace=PACE,
     )

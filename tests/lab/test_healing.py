@@ -1,4 +1,4 @@
-"""An etcd that cannot run on its data any more: its instance heals by itself, and no acknowledged write is lost."""
+"""A member whose etcd cannot run heals by itself, and no acknowledged write is lost."""
 
 from __future__ import annotations
 
@@ -13,21 +13,10 @@ from agent.lab.client import Instance, Lab
 from agent.lab.ledger import Ledger
 from tests.lab.conftest import MakeLab
 from tests.lab.evidence import actions, etcd_pids, log_size, member_id, quarantined
-from tests.lab.harness import agent_status, cluster_ids, leader, member_list, wait_until, wait_whole
+from tests.lab.harness import a_follower, alert_of, cluster_ids, member_list, the_leader, wait_until, wait_whole
 from tests.lab.losing import PACE, QUICK
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
-
-
-def the_leader(lab: Lab) -> Instance:
-    found = wait_until(lambda: leader(lab), 15, "a leader")
-    assert found is not None
-    return found
-
-
-def a_follower(lab: Lab) -> Instance:
-    leading = the_leader(lab)
-    return next(each for each in lab.instances() if each.id != leading.id)
 
 
 def kill_etcd(instance: Instance) -> None:
@@ -36,7 +25,7 @@ def kill_etcd(instance: Instance) -> None:
 
 
 def spoil(path: Path, at: int) -> None:
-    """Bytes that etcd did not write, in the middle of what it did."""
+    """Overwrite 64 bytes of a file."""
     with path.open("r+b") as file:
         file.seek(at)
         file.write(b"\xa5" * 64)
@@ -48,13 +37,13 @@ def spoil_log(instance: Instance) -> None:
 
 
 def spoil_database(instance: Instance) -> None:
-    """Both of bolt's meta pages."""
+    """Damage both of bolt's meta pages."""
     for page in (0, 1):
         spoil(instance.disk / "data" / "member" / "snap" / "db", page * os.sysconf("SC_PAGE_SIZE") + 16)
 
 
 def seized(instance: Instance, port: int) -> socket.socket | None:
-    """The port of an etcd that was just killed, before its agent starts it again. None: too early, or too late."""
+    """Kill etcd and take its port before the restart. Return None if that fails."""
     kill_etcd(instance)
     try:
         return socket.create_server((instance.address, port))
@@ -63,8 +52,8 @@ def seized(instance: Instance, port: int) -> socket.socket | None:
 
 
 def heals(lab: Lab, victim: Instance) -> None:
-    """By one removal of its own; what was there lies in quarantine under a name that says why."""
-    before = wait_until(lambda: member_id(victim), 10, "the agent to have noted which member it is")
+    """Damage a member's raft log. Assert that it is removed once, its data is quarantined, and it joins again."""
+    before = wait_until(lambda: member_id(victim), 10, "the member's ID")
     cluster, since = cluster_ids(lab), log_size(victim)
     put_aside = quarantined(victim)
     with Ledger(lab.addresses) as ledger:
@@ -77,18 +66,18 @@ def heals(lab: Lab, victim: Instance) -> None:
         wait_until(lambda: len(ledger.acknowledged) > acknowledged + 20, 20, "more writes")
     for address in lab.addresses():
         assert ledger.missing(address) == []
-    wait_until(lambda: member_id(victim) not in (None, before), 10, "the agent to have noted its new member")
+    wait_until(lambda: member_id(victim) not in (None, before), 10, "the new member's ID")
     assert cluster_ids(lab) == cluster
     assert quarantined(victim)[-1].name.endswith("-broken")
     assert [each["action"] for each in actions(victim, since)].count("RemoveMember") == 1
 
 
-def test_a_damaged_log_is_given_up_for_a_new_member_under_load(three: Lab) -> None:
+def test_a_member_with_a_damaged_log_joins_again_under_load(three: Lab) -> None:
     heals(three, a_follower(three))
 
 
 @pytest.mark.long
-def test_a_damaged_leader_and_a_damaged_database(make_lab: MakeLab) -> None:
+def test_a_leader_with_a_damaged_log_and_a_member_with_a_damaged_database_heal(make_lab: MakeLab) -> None:
     lab = make_lab(settings=QUICK, pace=PACE)
     wait_whole(lab, 3)
     heals(lab, the_leader(lab))
@@ -105,16 +94,15 @@ def test_a_port_that_is_taken_is_named_and_changes_no_membership(make_lab: MakeL
     before = wait_whole(lab, 3)
     victim = a_follower(lab)
     taken = wait_until(lambda: seized(victim, 2380), 20, "the port to be free for a moment", every_s=0.02)
-    assert taken is not None
     with taken:
-        wait_until(lambda: _is_called_for(victim, "port 2380"), 60, "a human to be called")
+        wait_until(lambda: "port 2380" in alert_of(victim), 60, "an alert")
     assert [each.id for each in member_list(lab) or ()] == [each.id for each in before]
     assert wait_whole(lab, 3) == before
     assert not quarantined(victim)
 
 
 @pytest.mark.long
-def test_a_second_broken_member_within_the_hour_is_replaced_where_that_is_wanted(make_lab: MakeLab) -> None:
+def test_replace_unhealthy_replaces_an_instance_that_breaks_twice(make_lab: MakeLab) -> None:
     settings = {**QUICK, "autoscaling": {"replace_unhealthy": True}}
     lab = make_lab(settings=settings, pace=PACE, terminate_hook_s=60)
     wait_whole(lab, 3)
@@ -124,8 +112,3 @@ def test_a_second_broken_member_within_the_hour_is_replaced_where_that_is_wanted
     spoil_log(victim)
     wait_until(lambda: victim.id not in {each.id for each in lab.instances()}, 120, "the instance to be replaced")
     wait_whole(lab, 3, timeout_s=90)
-
-
-def _is_called_for(instance: Instance, what: str) -> bool:
-    said = agent_status(instance)
-    return said is not None and said["decision"]["action"] == "CallHuman" and what in said["decision"]["because"]

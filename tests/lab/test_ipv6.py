@@ -1,4 +1,4 @@
-"""Clusters whose instances have IPv6 addresses beside IPv4 ones. test_whole_life.py runs one on IPv6 alone."""
+"""Clusters on dual-stack instances. test_whole_life.py runs one on IPv6 alone."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from agent.model.addresses import Family, family_in
 from tests.lab.harness import agent_status, member_list, wait_until, wait_whole
 from tests.lab.losing import PACE
 from tests.lab.namespace import network_of_its_own
-from tests.lab.watching import well_kept_lab
+from tests.lab.watching import checked_lab
 from tests.lab.whole_life import PATIENCE_S, SETTINGS, SPEC, live_a_whole_life
 
 pytestmark = [pytest.mark.lab, pytest.mark.root, pytest.mark.timeout(1500)]
@@ -45,16 +45,16 @@ def own_network() -> Iterator[None]:
 def test_a_whole_life_on_dual_stack(
     settings: dict[str, dict[str, Any]], family: Family, etcd_binary: str, tmp_path: Path
 ) -> None:
-    with well_kept_lab(replace(SPEC, etcd=etcd_binary, settings=settings, network="dual"), tmp_path / "lab") as lab:
+    with checked_lab(replace(SPEC, etcd=etcd_binary, settings=settings, network="dual"), tmp_path / "lab") as lab:
         live_at(lab, family)
 
 
 @pytest.mark.long
 @pytest.mark.usefixtures("own_network")
 def test_a_cluster_takes_another_address_family_one_reboot_at_a_time(etcd_binary: str, tmp_path: Path) -> None:
-    """By the setting. The members stay who they are; a member at IPv4 and one at IPv6 hear each other meanwhile."""
+    """The members keep their IDs. Members on IPv4 and on IPv6 communicate meanwhile."""
     spec = LabSpec(etcd=etcd_binary, settings=SETTINGS, pace=PACE, network="dual")
-    with well_kept_lab(spec, tmp_path / "lab") as lab:
+    with checked_lab(spec, tmp_path / "lab") as lab:
         before = wait_whole(lab, 3, PATIENCE_S)
         lab.change(settings=WANTS_IPV6)
         hosts = [in_ipv6(each.address) for each in lab.instances()]
@@ -66,12 +66,12 @@ def test_a_cluster_takes_another_address_family_one_reboot_at_a_time(etcd_binary
 
 
 def is_listed_at(host: str) -> bool:
-    """Whether the member there answers, and knows itself by that address."""
+    """Return whether the member at this address answers and is listed with it."""
     return host in hosts_of(host)
 
 
 def hosts_of(address: str) -> list[str]:
-    """Where the member at this address says that the members are."""
+    """Return the hosts of all peer URLs, according to the member at this address."""
     return [str(urlsplit(url).hostname) for each in members.member_list(address) or () for url in each.peer_urls]
 
 
@@ -84,7 +84,7 @@ def live_at(lab: Lab, family: Family) -> None:
 
 
 def everything_is_at(lab: Lab, family: Family) -> None:
-    """All members' URLs are of this family, and each agent says so of itself."""
+    """Assert that all members' URLs and all agents' own addresses are of this family."""
     urls = [url for each in member_list(lab) or () for url in (*each.peer_urls, *each.client_urls)]
     assert len(urls) == 6
     assert {family_in(url) for url in urls} == {family}
@@ -101,7 +101,7 @@ LOOPBACK, ANY = "0100007F", "00000000"
 
 
 def ipv4_connections(instance: Instance) -> list[str]:
-    """The rows of its processes' IPv4 sockets that are more than 127.0.0.1's own."""
+    """Return the instance's IPv4 sockets, except those on 127.0.0.1."""
     found = []
     for process in marked([instance.id]):
         inodes = set(_sockets(process.pid))

@@ -1,8 +1,7 @@
-"""Upkeep of real databases under clients that use all endpoints: who waits for how long, and what fails."""
+"""Defragmentation and a full database, with clients that use all endpoints."""
 
 from __future__ import annotations
 
-import base64
 import itertools
 import threading
 import time
@@ -15,21 +14,21 @@ import pytest
 
 from agent.lab import members
 from agent.lab.client import Lab
+from tests.lab.cluster_bucket import ClusterBucket, delete_and_compact, fill
 from tests.lab.conftest import MakeLab
-from tests.lab.harness import leader, statuses, wait_until, wait_whole
-from tests.lab.losing import PACE, QUICK, on_machine
-from tests.lab.shelf import Shelf, fill
-from tests.lab.watching import logged
+from tests.lab.evidence import events
+from tests.lab.harness import statuses, the_leader, wait_until, wait_whole
+from tests.lab.losing import PACE, QUICK, on_machine, report
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
 
 TRY_S = 0.5
-"""A client's patience with one endpoint."""
+"""A client's timeout for one endpoint."""
 
 
 @dataclass
 class Clients:
-    """One for each endpoint, which it tries first; where that does not answer in TRY_S, the next one, and so on."""
+    """One client for each endpoint. It tries that one first, and the next after TRY_S."""
 
     addresses: tuple[str, ...]
     took_s: list[float] = field(default_factory=list)
@@ -79,48 +78,37 @@ def largest_mb(lab: Lab) -> float:
     return max((each.size_bytes for each in statuses(lab).values()), default=0) / 1e6
 
 
-def let_go_of(address: str, prefix: str) -> None:
-    """Delete everything below the prefix, and its history."""
-    key, end = prefix.encode(), (prefix[:-1] + chr(ord(prefix[-1]) + 1)).encode()
-    wanted = {"key": base64.b64encode(key).decode(), "range_end": base64.b64encode(end).decode()}
-    said = members.ask(address, "/v3/kv/deleterange", wanted, 60)
-    assert said is not None
-    revision = said["header"]["revision"]
-    assert members.ask(address, "/v3/kv/compaction", {"revision": revision, "physical": True}, 60) is not None
-
-
 def order(lab: Lab, *words: str) -> None:
     said = on_machine(lab, lab.instances()[0], *words)
     assert said.returncode == 0, said.stderr
 
 
 def blocked_s(lab: Lab) -> list[float]:
-    """How long each defragmentation took, in which its member answered nobody."""
-    lines = [line for each in lab.instances() for line in logged(each)]
+    """Return how long each defragmentation blocked its member."""
+    lines = [line for each in lab.instances() for line in events(each)]
     return [round(line["seconds"], 1) for line in lines if line.get("task") == "Defragment" and "seconds" in line]
 
 
 def test_500_mb_are_defragmented_on_three_members_and_no_request_fails(make_lab: MakeLab) -> None:
-    """A fifth is let go of, so that each member has 400 MB to write anew, and is blocked as long as that takes."""
+    """A fifth is deleted, so each member rewrites 400 MB and is blocked meanwhile."""
     seldom = {"interval": "1h", "drill_interval": "0s"}  # half a gigabyte takes moto longer than an interval
     often = {"after": "5s", "defragment_percent": 10}
     lab = make_lab(settings={**QUICK, "snapshots": seldom, "maintenance": often}, pace=PACE)
     wait_whole(lab, 3)
-    leading = leader(lab)
-    assert leading is not None
+    leading = the_leader(lab)
     order(lab, "hold", "on", "--why", "it is filled")  # a database that grows is fragmented now and then
     fill(leading.address, 500)
     term = {each.raft_term for each in statuses(lab).values()}
     assert largest_mb(lab) > 500
     with clients(lab) as working:
-        let_go_of(leading.address, "bulk/00")
+        delete_and_compact(leading.address, "bulk/00")
         before = largest_mb(lab)
         order(lab, "hold", "off")
         wait_until(lambda: len(statuses(lab)) == 3 and largest_mb(lab) < 450, 150, "three smaller databases", 1.0)
         time.sleep(2)
-    assert min(each.size_bytes for each in statuses(lab).values()) > 400e6, "what is in use was written anew"
+    assert min(each.size_bytes for each in statuses(lab).values()) > 400e6, "the data in use is kept"
     slow = sorted(working.took_s)
-    print(  # noqa: T201
+    report(
         f"{len(slow)} rounds of put and get; longest {slow[-1]:.2f} s, 99 % below {slow[len(slow) * 99 // 100]:.3f} s; "
         f"{working.retried} tries of {TRY_S} s went on to the next endpoint; failed: {len(working.failed)}; "
         f"{before:.0f} MB became {largest_mb(lab):.0f}; members blocked for {blocked_s(lab)} s; "
@@ -129,10 +117,10 @@ def test_500_mb_are_defragmented_on_three_members_and_no_request_fails(make_lab:
     assert working.failed == []
     for key, value in working.acknowledged.items():
         assert members.get(leading.address, key) == value
-    assert Shelf(lab).head() == 1
+    assert ClusterBucket(lab).head() == 1
 
 
-def test_a_full_database_is_made_room_in_where_that_is_wanted(make_lab: MakeLab) -> None:
+def test_a_full_database_gets_room_if_nospace_is_set(make_lab: MakeLab) -> None:
     settings = {
         **QUICK,
         "etcd": {**QUICK["etcd"], "quota_backend_bytes": 16 << 20},

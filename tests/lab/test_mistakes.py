@@ -1,7 +1,8 @@
-"""Ordinary mistakes, with real agents and etcd: other settings, refused flags, a proxy, a disk that is put back."""
+"""Operators' mistakes: other settings, refused flags, a proxy, an old disk, an invalid record, another account."""
 
 from __future__ import annotations
 
+import json
 import shutil
 import socket
 from pathlib import Path
@@ -15,19 +16,29 @@ from agent.lab.client import Instance, Lab
 from agent.lab.ledger import Ledger
 from tests.etcd_versions import LINES, of_line
 from tests.lab.conftest import MakeLab
-from tests.lab.evidence import etcd_pids, log_size, member_id, quarantined
-from tests.lab.harness import agent_status, wait_until, wait_whole
+from tests.lab.evidence import etcd_pids, events, log_size, member_id, quarantined
+from tests.lab.harness import (
+    Writer,
+    a_follower,
+    alert_of,
+    decision_of,
+    metrics,
+    read_imds,
+    wait_until,
+    wait_whole,
+)
 from tests.lab.losing import (
     PACE,
+    QUICK,
     TIMING_UNDER_LOAD,
     acted,
     document,
+    generations,
     on_machine,
     record_key,
-    terminate_for_good,
+    terminate_together,
     wait_formed,
 )
-from tests.lab.test_healing import a_follower
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
 
@@ -36,11 +47,7 @@ CA = {"tls": {"mode": "ca"}}
 
 
 def wait_alert(instance: Instance, text: str) -> None:
-    def alerts() -> bool:
-        decision = (agent_status(instance) or {}).get("decision") or {}
-        return decision.get("action") == "CallHuman" and text in decision["because"]
-
-    wait_until(alerts, 90, f"the alert {text!r}", every_s=0.3)
+    wait_until(lambda: text in alert_of(instance), 90, f"the alert {text!r}", every_s=0.3)
 
 
 def wait_new(lab: Lab, *known: Instance) -> Instance:
@@ -56,7 +63,7 @@ def test_tls_by_replacement_leaves_a_member_that_takes_writes(make_lab: MakeLab)
     lab.change(settings=SETTINGS | CA)
     with Ledger(lambda: (survivor.address,)) as ledger:
         wait_until(lambda: ledger.acknowledged, 30, "a write")
-    terminate_for_good(lab, first, second)
+    terminate_together(lab, first, second)
     wait_formed(lab, 2, 180)
     assert list(document(lab, record_key(2))["founders"]) == [survivor.id]
     assert ledger.missing(survivor.address) == []
@@ -87,7 +94,7 @@ def test_a_new_instance_names_the_mistake(make_lab: MakeLab, before: Any, after:
     assert not acted(new, "AddLearner")
 
 
-def test_the_mode_changes_through_a_group_at_zero(make_lab: MakeLab) -> None:
+def test_the_tls_mode_changes_through_a_group_at_zero(make_lab: MakeLab) -> None:
     """As docs/tls.md describes it."""
     lab = make_lab(instances=1, settings=SETTINGS, pace=PACE, terminate_hook_s=60)
     wait_formed(lab, 1, 120)
@@ -103,7 +110,7 @@ def test_the_mode_changes_through_a_group_at_zero(make_lab: MakeLab) -> None:
     assert document(lab, record_key(2))["seed"] is not None
 
 
-def test_a_refused_flag_says_nothing_against_the_data(make_lab: MakeLab) -> None:
+def test_a_refused_flag_does_not_quarantine_the_data(make_lab: MakeLab) -> None:
     lab = make_lab(settings=SETTINGS, pace=PACE)
     before = wait_whole(lab, 3, 120)
     victim = a_follower(lab)
@@ -139,8 +146,8 @@ def test_a_proxy_is_used_for_neither_etcd_nor_credentials(make_lab: MakeLab) -> 
 
 
 @pytest.mark.parametrize("of", LINES)
-def test_a_disk_that_was_put_back_is_replaced_on_etcds_message(make_lab: MakeLab, of: str, tmp_path: Path) -> None:
-    """A new leader would not know what the member had acknowledged, and just catch it up: elections are slow here."""
+def test_a_disk_that_was_rolled_back_is_replaced_on_etcds_message(make_lab: MakeLab, of: str, tmp_path: Path) -> None:
+    """Elections are slow here: a new leader would not know what the member had acknowledged, and would catch it up."""
     lab = make_lab(settings={"etcd": {"election_ms": 2400}}, pace=PACE, etcd=str(of_line(of).etcd))
     wait_whole(lab, 3, 120)
     victim = a_follower(lab)
@@ -160,3 +167,61 @@ def test_a_disk_that_was_put_back_is_replaced_on_etcds_message(make_lab: MakeLab
     wait_until(lambda: quarantined(victim), 60, "the data in quarantine")
     wait_whole(lab, 3, 120)
     assert ledger.missing(victim.address) == []
+
+
+def test_a_mistyped_record_is_refused_and_the_members_keep_serving(make_lab: MakeLab) -> None:
+    lab = make_lab(instances=3, pace=PACE, settings={**QUICK, "timing": TIMING_UNDER_LOAD})
+    members, s3 = wait_whole(lab, 3, 120), lab.aws("s3")
+    first = json.load(s3.get_object(Bucket="etcd-lab", Key="etcd/lab/generations/000001.json")["Body"])
+    second = first | {"generation": 2, "founders": {name: [url] for name, url in first["founders"].items()}}
+
+    def refused_by_all() -> bool:
+        assert not [each.id for each in lab.instances() if (each.disk / "quarantine").exists()], "data was given up"
+        decisions = [decision_of(each) for each in lab.instances()]
+        return all("000002.json: field 'founders'" in str(each) for each in decisions)
+
+    with Writer(lab) as writer:
+        s3.put_object(Bucket="etcd-lab", Key="etcd/lab/generations/000002.json", Body=json.dumps(second))
+        wait_until(refused_by_all, 120, "every agent to refuse the record")
+    assert wait_whole(lab, 3) == members
+    writer.assert_nothing_lost()
+    assert [(metrics(each) or {}).get("etcd_asg_agent_quarantine_bytes") for each in lab.instances()] == [0, 0, 0]
+
+
+IDENTITY = "dynamic/instance-identity/document"
+
+
+@pytest.fixture
+def lab(make_lab: MakeLab) -> Lab:
+    return make_lab(pace=PACE, settings={**QUICK, "timing": TIMING_UNDER_LOAD, "etcd": {}})
+
+
+def alerts(instance: Instance) -> set[str]:
+    return {each["reason"] for each in events(instance) if each.get("action") == "CallHuman"}
+
+
+def a_stopped_instance(lab: Lab) -> Instance:
+    """Return a fourth instance that is stopped and has an empty disk."""
+    names = {each.name for each in wait_whole(lab, 3)}
+    lab.aws("autoscaling").suspend_processes(AutoScalingGroupName="lab", ScalingProcesses=["ReplaceUnhealthy"])
+    lab.scale(4)
+    lab.wait_agents(4)
+    learner = next(each for each in lab.instances() if each.id not in names)
+    lab.stop(learner.id)
+    wait_until(lambda: lab.instance(learner.id).state == "stopped", 30, "the instance to stop")
+    shutil.rmtree(learner.disk)
+    learner.disk.mkdir()
+    return learner
+
+
+@pytest.mark.long
+def test_an_instance_of_another_account_starts_nothing_and_both_sides_alert(lab: Lab) -> None:
+    foreign = a_stopped_instance(lab)
+    serving = [each for each in lab.instances() if each.id != foreign.id]
+    document = json.loads(read_imds(serving[0], IDENTITY)[1])
+    document |= {"accountId": "222222222222", "instanceId": foreign.id, "privateIp": foreign.address}
+    lab.imds(foreign.id, IDENTITY, json.dumps(document))
+    lab.start_again(foreign.id)
+    wait_until(lambda: "foreign-bucket" in alerts(foreign), 60, "the foreign agent's alert")
+    wait_until(lambda: any("shared-bucket" in alerts(each) for each in serving), 180, "the cluster's alert")
+    assert (etcd_pids(foreign.id), generations(lab)) == ((), [1])

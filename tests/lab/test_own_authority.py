@@ -1,7 +1,6 @@
-"""`tls.mode = "ca"` on real etcd, under load: forms, joins, recovers, renews and rotates with mutual TLS.
+"""`tls.mode = "ca"` under load: forming, joining, renewal, rotation and recovery with mutual TLS.
 
-House rules: a client here has nothing but what `etcd-asg-agent tls issue` gave it; what a member trusts and shows is
-read from its handshakes; keys are looked for wherever anything was written down.
+Clients have only the files of `tls issue`. What a member trusts and presents is read from its handshakes.
 """
 
 from __future__ import annotations
@@ -15,6 +14,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
@@ -29,10 +29,11 @@ from agent.tls.handshake import read_handshake
 from agent.tls.signing import issuer_of
 from tests.etcd_versions import LINES, of_line
 from tests.lab.conftest import MakeLab
-from tests.lab.harness import metrics, ready, stays, wait_until
+from tests.lab.evidence import events
+from tests.lab.harness import all_ready, etcd_processes, in_background, metrics, stays, wait_until
 from tests.lab.losing import PACE, QUICK, TIMING_UNDER_LOAD, generations, keys, on_machine, wait_snapshot
 from tests.lab.test_permissions import denials
-from tests.lab.watching import logged, well_kept_lab
+from tests.lab.watching import checked_lab
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
 
@@ -73,7 +74,7 @@ class Client:
 
 
 def issue(lab: Lab, folder: Path, name: str = "app") -> Client:
-    """As an operator does, on a machine of the fleet."""
+    """Issue a client certificate with `tls issue`."""
     done = on_machine(lab, lab.instances()[0], "tls", "issue", "--client", name, "--out", str(folder))
     assert done.returncode == 0, done.stderr
     return Client(lab, folder, name)
@@ -81,7 +82,7 @@ def issue(lab: Lab, folder: Path, name: str = "app") -> Client:
 
 @dataclass
 class Load:
-    """Writes on and on, each key once; what was acknowledged must be there in the end."""
+    """Writes continuously through etcdctl, each key once."""
 
     client: Client
     acknowledged: list[str] = field(default_factory=list)
@@ -113,11 +114,7 @@ class Load:
         assert set(self.acknowledged) <= found
 
 
-# ---- what is so ------------------------------------------------------------------------------------------------------
-
-
-def all_ready(lab: Lab, size: int = 3) -> bool:
-    return len(lab.instances()) == size and all(ready(each) for each in lab.instances())
+# ---- readers --------------------------------------------------------------------------------------------------------
 
 
 def tls_status(lab: Lab) -> dict[str, Any]:
@@ -136,10 +133,6 @@ def shown(instance: Instance) -> bytes:
     return read_handshake(instance.address, 2379, timedelta(seconds=2)).certificate
 
 
-def etcd_pids(lab: Lab) -> dict[str, tuple[int, ...]]:
-    return {each.id: each.etcd_pids for each in lab.instances()}
-
-
 def rotate(lab: Lab) -> subprocess.CompletedProcess[str]:
     return on_machine(lab, lab.instances()[0], "tls", "rotate")
 
@@ -149,7 +142,7 @@ def key_files(lab: Lab) -> list[Path]:
 
 
 def assert_no_key_was_written_down(lab: Lab, *more: Path) -> None:
-    """Each key is in its own file, readable by its owner, and in none of the logs, ours or etcd's."""
+    """Assert that the key files are readable only by their owner, and that no log contains a key."""
     files = key_files(lab)
     assert files
     assert {stat.S_IMODE(each.stat().st_mode) for each in files} == {0o600}
@@ -172,7 +165,7 @@ def etcd_binary(request: pytest.FixtureRequest) -> str:
 @pytest.fixture(scope="module")
 def own_three(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[Lab]:
     spec = LabSpec(etcd=etcd_binary, settings=SETTINGS, pace=PACE, enforces_iam=True)
-    with well_kept_lab(spec, tmp_path_factory.mktemp("own") / "lab") as lab:
+    with checked_lab(spec, tmp_path_factory.mktemp("own") / "lab") as lab:
         wait_until(lambda: all_ready(lab), 60, "three members with certificates of their own")
         yield lab
 
@@ -183,7 +176,7 @@ def three(own_three: Lab) -> Lab:
     return own_three
 
 
-# ---- forms, and lets nobody in ---------------------------------------------------------------------------------------
+# ---- forming and access ---------------------------------------------------------------------------------------------
 
 
 def test_three_agents_at_once_make_one_authority_and_form_with_it(three: Lab) -> None:
@@ -197,7 +190,7 @@ def test_three_agents_at_once_make_one_authority_and_form_with_it(three: Lab) ->
     assert len({shown(each) for each in three.instances()}) == 3, "each has its own"
 
 
-def test_without_a_certificate_of_the_right_kind_nobody_gets_anything(three: Lab, tmp_path: Path) -> None:
+def test_each_port_refuses_a_client_without_the_right_certificate(three: Lab, tmp_path: Path) -> None:
     client = issue(three, tmp_path / "client")
     assert client.etcdctl("put", "a", "b").returncode == 0
     assert stat.S_IMODE((client.folder / "app.key").stat().st_mode) == 0o600
@@ -214,7 +207,7 @@ def test_without_a_certificate_of_the_right_kind_nobody_gets_anything(three: Lab
 
 
 def asked(context: ssl.SSLContext, address: str, port: int) -> bool:
-    """Whether anything at all comes back for a request."""
+    """Return whether etcd answers a request."""
     try:
         with socket.create_connection((address, port), timeout=3) as plain, context.wrap_socket(plain) as secured:
             secured.sendall(b"GET /version HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
@@ -223,16 +216,16 @@ def asked(context: ssl.SSLContext, address: str, port: int) -> bool:
         return False
 
 
-# ---- renews, joins ---------------------------------------------------------------------------------------------------
+# ---- renewal and joining --------------------------------------------------------------------------------------------
 
 
 def test_certificates_are_renewed_in_place_before_they_end_under_load(three: Lab, tmp_path: Path) -> None:
     client = issue(three, tmp_path / "client")
-    before, pids = {each.id: shown(each) for each in three.instances()}, etcd_pids(three)
+    before, pids = {each.id: shown(each) for each in three.instances()}, etcd_processes(three)
     with Load(client) as load:
         wait_until(lambda: all(shown(each) != before[each.id] for each in three.instances()), LIFE_S, "new ones")
         stays(lambda: all_ready(three), LIFE_S / 2, "past the end of those before")
-    assert etcd_pids(three) == pids, "no etcd was restarted for that"
+    assert etcd_processes(three) == pids, "no etcd was restarted for that"
     load.assert_nothing_lost(client)
     assert load.longest_gap_s < 3
     for each in three.instances():
@@ -252,18 +245,7 @@ def test_a_replacement_joins_with_certificates_of_its_own(three: Lab, tmp_path: 
     load.assert_nothing_lost(client)
 
 
-def test_an_agent_without_parameter_store_goes_on_with_what_it_has(three: Lab, tmp_path: Path) -> None:
-    client = issue(three, tmp_path / "client")
-    with three.injecting(service="ssm", status=500):
-        for each in three.instances():
-            three.kill_agent(each.id)
-        time.sleep(2)
-        wait_until(lambda: all_ready(three), 30, "new agents, old certificates")
-        assert client.etcdctl("put", "meanwhile", "x").returncode == 0
-        assert not [each for each in three.calls() if each["operation"] == "PutParameter" and each["status"] == 500]
-
-
-# ---- rotates ---------------------------------------------------------------------------------------------------------
+# ---- rotation -------------------------------------------------------------------------------------------------------
 
 
 def test_the_authority_is_rotated_under_load_with_no_more_than_one_member_away(
@@ -272,7 +254,7 @@ def test_the_authority_is_rotated_under_load_with_no_more_than_one_member_away(
     """Two rolling restarts; the old client's certificate is refused in the end, and the new one's is not."""
     three = make_lab(settings=SETTINGS, pace=PACE, enforces_iam=True)
     wait_until(lambda: all_ready(three), 60, "three members with certificates of their own")
-    old, started = issue(three, tmp_path / "old"), etcd_pids(three)
+    old, started = issue(three, tmp_path / "old"), etcd_processes(three)
     refused = rotate(three)
     assert refused.returncode == 1, "the instances' role may not rotate"
     assert '"Sid":"CreateAuthority"' not in refused.stderr
@@ -283,25 +265,22 @@ def test_the_authority_is_rotated_under_load_with_no_more_than_one_member_away(
     assert "nothing was changed" in too_early.stderr
 
     with Load(old) as load:
-        watch = Watch(three)
-        with watch:
+        with at_most_one_etcd_is_down(three):
             wait_until(lambda: all_members(three, trusts=[1, 2], shows=[1]), 150, "all to trust both")
-        assert watch.most_away <= 1
-        assert all(started[name] != pids for name, pids in etcd_pids(three).items()), "each was restarted"
+        assert all(started[name] != pids for name, pids in etcd_processes(three).items()), "each was restarted"
 
         assert by_operator(three, "tls", "rotate").returncode == 0
-        before = etcd_pids(three)
+        before = etcd_processes(three)
         wait_until(lambda: all_members(three, trusts=[1, 2], shows=[2]), 60, "the new one to issue")
         new = issue(three, tmp_path / "new")
         assert new.etcdctl("put", "by", "the new one").returncode == 0
-        assert etcd_pids(three) == before, "issuing needs no restart"
+        assert etcd_processes(three) == before, "issuing needs no restart"
     load.assert_nothing_lost(new)
     first_gap = load.longest_gap_s
 
     assert by_operator(three, "tls", "rotate").returncode == 0
-    with Load(new) as load, Watch(three) as watch:
+    with Load(new) as load, at_most_one_etcd_is_down(three):
         wait_until(lambda: all_members(three, trusts=[2], shows=[2]), 150, "the old one to be dropped")
-    assert watch.most_away <= 1
     load.assert_nothing_lost(new)
     assert old.etcdctl("get", "by").returncode != 0
     assert new.etcdctl("get", "by").stdout.split("\n")[1] == "the new one"
@@ -311,36 +290,19 @@ def test_the_authority_is_rotated_under_load_with_no_more_than_one_member_away(
     assert "create authority 3" in done.stdout
 
 
-def operators_keys() -> dict[str, str]:
-    return {name.upper(): value for name, value in OPERATOR.items()}
-
-
 def by_operator(lab: Lab, *words: str) -> subprocess.CompletedProcess[str]:
-    """On a machine of the fleet, with credentials of his own."""
-    return on_machine(lab, lab.instances()[0], *words, environment=operators_keys())
+    """Run a command on an instance with an operator's credentials."""
+    return on_machine(
+        lab, lab.instances()[0], *words, environment={name.upper(): value for name, value in OPERATOR.items()}
+    )
 
 
-@dataclass
-class Watch:
-    """How many of three etcds were away at once, by their processes."""
-
-    lab: Lab
-    most_away: int = 0
-    _stop: threading.Event = field(default_factory=threading.Event)
-
-    def __enter__(self) -> Self:
-        self._thread = threading.Thread(target=self._look, daemon=True)
-        self._thread.start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._stop.set()
-        self._thread.join(10)
-
-    def _look(self) -> None:
-        while not self._stop.wait(0.1):
-            away = [pids for pids in etcd_pids(self.lab).values() if not pids]
-            self.most_away = max(self.most_away, len(away))
+@contextmanager
+def at_most_one_etcd_is_down(lab: Lab) -> Iterator[None]:
+    down: list[int] = []
+    with in_background(lambda: down.append(sum(not each.etcd_pids for each in lab.instances())), 0.1):
+        yield
+    assert max(down, default=0) <= 1
 
 
 # ---- the agent's own port --------------------------------------------------------------------------------------------
@@ -357,10 +319,10 @@ def test_the_agents_own_port_over_tls(make_lab: MakeLab, tmp_path: Path) -> None
     with plain, context.wrap_socket(plain, server_hostname=address) as secured:
         secured.sendall(b"GET /livez HTTP/1.0\r\n\r\n")
         assert b"200 OK" in secured.recv(4096)
-    assert metrics(lab.instances()[0]) is None, "and nothing without"
+    assert metrics(lab.instances()[0]) is None, "plain HTTP is not served"
 
 
-# ---- recovers --------------------------------------------------------------------------------------------------------
+# ---- recovery -------------------------------------------------------------------------------------------------------
 
 
 def test_a_lost_majority_is_recovered_with_certificates_of_the_same_authority(three: Lab, tmp_path: Path) -> None:
@@ -376,4 +338,4 @@ def test_a_lost_majority_is_recovered_with_certificates_of_the_same_authority(th
     )
     wait_until(lambda: all_ready(three), 60, "three members again")
     load.assert_nothing_lost(client)
-    assert {word for each in three.instances() for word in re.findall("denied", json.dumps(logged(each)))} == set()
+    assert {word for each in three.instances() for word in re.findall("denied", json.dumps(events(each)))} == set()

@@ -1,6 +1,4 @@
-"""The role's policy is enough and not too much: everything passes with what `iam-policy` prints, and without any one
-statement of it something does not, in one line that names it.
-"""
+"""The policy that `iam-policy` prints is sufficient and minimal. A missing statement is named in one line."""
 
 from __future__ import annotations
 
@@ -14,21 +12,20 @@ import pytest
 from agent.aws.permissions import IMAGE_CALLS, PERMISSIONS, Feature
 from agent.lab.client import Lab
 from agent.lab.spec import ROLE
+from tests.lab.cluster_bucket import TWO_DAYS_LATER
 from tests.lab.conftest import MakeLab
-from tests.lab.harness import Writer, stays, wait_until, wait_whole
+from tests.lab.evidence import events
+from tests.lab.group import a_target_group, terminate_in_group, wait_gone, wait_in_service
+from tests.lab.harness import Writer, a_follower, stays, wait_until, wait_whole
 from tests.lab.losing import PACE, QUICK, keys, on_machine, wait_snapshot
-from tests.lab.shelf import TWO_DAYS_LATER
-from tests.lab.test_healing import a_follower, heals, kill_etcd, spoil_log
-from tests.lab.test_leaving import is_gone, let_go, wait_let_in
-from tests.lab.test_ways_in import a_target_group
-from tests.lab.watching import logged
+from tests.lab.test_healing import heals, kill_etcd, spoil_log
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 KEY = "arn:aws:kms:eu-west-1:123456789012:key/11111111-2222-3333-4444-555555555555"
 SNAPSHOTS = {"interval": "10s", "keep_newest": 1, "keep_hourly": 0, "keep_daily": 0, "drill_interval": "10s"}
 EVERYTHING: dict[str, Any] = {**QUICK, "storage": {"kms_key_id": KEY}, "snapshots": SNAPSHOTS}
-"""Every optional thing is on, and happens within seconds."""
+"""Settings under which every task of the agent runs within seconds."""
 
 
 OPTIONAL = {
@@ -39,12 +36,12 @@ OPTIONAL = {
     Feature.CERTIFICATE_AUTHORITY,
     Feature.AUTHORITY_KMS_KEY,
 }
-"""Tried with settings of their own."""
+"""Features that are tested with their own settings."""
 
 
 @dataclass(frozen=True)
 class Policy:
-    """The role's policy in the emulated AWS, to be read and changed as an administrator does."""
+    """The role's policy in the emulated AWS."""
 
     lab: Lab
 
@@ -64,7 +61,7 @@ class Policy:
 
 
 def denials(lab: Lab) -> list[str]:
-    """The calls of instances that were denied."""
+    """Return the calls of instances that were denied."""
     return [
         f"{call['operation']} {call['resource']}"
         for call in lab.calls()
@@ -73,21 +70,21 @@ def denials(lab: Lab) -> list[str]:
 
 
 def named(lab: Lab, sid: str) -> list[str]:
-    """The lines in which some agent names this statement of its role's policy as missing."""
-    found = (json.dumps(line, ensure_ascii=False) for each in lab.instances(all=True) for line in logged(each))
+    """Return the log lines that name this statement as missing."""
+    found = (json.dumps(line, ensure_ascii=False) for each in lab.instances(all=True) for line in events(each))
     return [line for line in found if f'{{\\"Sid\\":\\"{sid}\\"' in line and "was denied: add" in line]
 
 
 def answered(lab: Lab, words: tuple[str, ...], sid: str) -> list[str]:
-    """The lines in which a command that is typed on the instance does."""
+    """Run a command that must fail, and return its lines that name this statement as missing."""
     said = on_machine(lab, lab.instances()[0], *words)
     assert said.returncode != 0, said.stdout
     return [line for line in said.stderr.splitlines() if f'{{"Sid":"{sid}"' in line and "was denied: add" in line]
 
 
-def test_a_cluster_forms_with_exactly_the_printed_policy_and_misses_a_statement_by_its_name(make_lab: MakeLab) -> None:
+def test_a_cluster_forms_with_the_printed_policy_and_names_a_missing_statement(make_lab: MakeLab) -> None:
     lab = make_lab(settings=QUICK, pace=PACE, launch_hook_s=120, enforces_iam=True)
-    wait_let_in(lab, 3)
+    wait_in_service(lab, 3)
     assert denials(lab) == []
 
     Policy(lab).without("SeeInstances")
@@ -99,22 +96,22 @@ def test_a_cluster_forms_with_exactly_the_printed_policy_and_misses_a_statement_
 
 @pytest.mark.long
 def test_a_whole_life_with_exactly_the_printed_policy(make_lab: MakeLab) -> None:
-    """Forming, snapshots, drills, retention, replacing, recovering, leaving: no call is denied, none unused."""
+    """No call is denied, and every permission is used except the rare ones."""
     lab = make_lab(settings=EVERYTHING, pace=PACE, launch_hook_s=120, terminate_hook_s=120, enforces_iam=True)
-    wait_let_in(lab, 3)
+    wait_in_service(lab, 3)
     abandoned_upload(lab)
     with Writer(lab) as writer:
-        wait_until(lambda: keys(lab, "drills/"), 60, "a drill")
+        wait_until(lambda: keys(lab, "drills/"), 60, "a restore test")
         first = lab.instances()[0]
-        let_go(lab, first)
-        wait_until(lambda: is_gone(lab, first), 60, "it to be let go")
-        wait_let_in(lab, 3)
-        wait_until(lambda: calls(lab, "DeleteObject"), 60, "an old snapshot to be let go")
+        terminate_in_group(lab, first)
+        wait_gone(lab, first)
+        wait_in_service(lab, 3)
+        wait_until(lambda: calls(lab, "DeleteObject"), 60, "an old snapshot to expire")
     wait_snapshot(lab, 1)
     for each in lab.instances()[:2]:
         lab.terminate(each.id)
     wait_until(lambda: "generations/000002/formed.json" in keys(lab, "generations/"), 90, "a recovery")
-    wait_let_in(lab, 3)
+    wait_in_service(lab, 3)
     writer.assert_nothing_lost()
     lab.scale(1)
     wait_whole(lab, 1, 90)
@@ -141,7 +138,7 @@ def calls(lab: Lab, operation: str) -> list[Mapping[str, Any]]:
 
 
 def abandoned_upload(lab: Lab) -> None:
-    """Begun by a killed agent, two days ago."""
+    """Leave an upload that a killed agent began two days ago."""
     state = lab.status()
     key = f"{state['prefix']}/{state['cluster']}/snapshots/000001/abandoned"
     lab.aws("s3").create_multipart_upload(Bucket=state["bucket"], Key=key)
@@ -152,7 +149,7 @@ def abandoned_upload(lab: Lab) -> None:
 
 
 def nothing(_lab: Lab) -> None:
-    """A single instance that only has to form."""
+    """Do nothing: a single instance only has to form its cluster."""
 
 
 def form(lab: Lab) -> None:
@@ -160,14 +157,14 @@ def form(lab: Lab) -> None:
 
 
 def keep_writing(lab: Lab) -> None:
-    """So that there is a second snapshot, and the first may go."""
+    """Write until there is a second snapshot, so that the first can expire."""
     wait_whole(lab, 1)
     with Writer(lab):
         wait_until(lambda: len(keys(lab, "snapshots/")) > 2, 60, "two snapshots")
 
 
 def lose_one(lab: Lab) -> None:
-    """So that the two who are left may lose nobody."""
+    """Lose one of three voters, so that the other two need protection."""
     lab.scale(3)
     wait_whole(lab, 3)
     lab.aws("autoscaling").suspend_processes(AutoScalingGroupName="lab", ScalingProcesses=["Launch"])
@@ -175,7 +172,7 @@ def lose_one(lab: Lab) -> None:
 
 
 def break_twice(lab: Lab) -> None:
-    """A member whose data is damaged, and so is its successor's, soon after."""
+    """Damage a member's data twice within the hour."""
     lab.scale(3)
     wait_whole(lab, 3)
     victim = a_follower(lab)
@@ -195,14 +192,14 @@ def with_a_target_group(lab: Lab) -> dict[str, Any]:
 
 @dataclass(frozen=True)
 class Trial:
-    """What it takes that a statement is missed: settings, what they speak of, what happens or what is typed."""
+    """What makes the agent need a statement: settings, AWS resources, an event or a command."""
 
     happens: Callable[[Lab], None] = nothing
     lab: Mapping[str, Any] = field(default_factory=dict)
     settings: Mapping[str, Any] = field(default_factory=dict)
     made: Callable[[Lab], Mapping[str, Any]] = lambda _lab: {}
     typed: tuple[str, ...] = ()
-    """An operator's command, whose answer names the statement, where no agent needs it by itself."""
+    """An operator's command, for a statement that the running agent does not need."""
     within_s: float = 90
 
 
@@ -234,7 +231,7 @@ TRIALS = {
 }
 
 
-def test_every_statement_of_the_agents_own_calls_is_tried() -> None:
+def test_every_statement_of_the_agent_has_a_trial() -> None:
     assert list(TRIALS) == [each.sid for each in PERMISSIONS if not {*each.calls} <= {*IMAGE_CALLS}]
 
 

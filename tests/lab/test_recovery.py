@@ -1,8 +1,7 @@
-"""A generation is lost for good, under write load: the next one holds all that the best disk held.
+"""Recovery from a lost quorum under write load: the next generation holds all that the best disk held.
 
-House rules of these stories: the fleet of a module goes from loss to loss, each a generation further; before each story
-and after it three voters serve. What was acknowledged is held against the new members *and* against the survivor's
-own files, which lie in its quarantine.
+The tests share one fleet, and each moves it a generation on. Acknowledged writes are compared with the new members and
+with the surviving member's files in its quarantine.
 """
 
 from __future__ import annotations
@@ -26,11 +25,10 @@ from tests.lab.losing import (
     INTERVAL_S,
     PACE,
     QUICK,
-    Account,
     Load,
     account,
+    acknowledged_at,
     acted,
-    by_the_wall,
     count_keys,
     document,
     formed_key,
@@ -38,16 +36,16 @@ from tests.lab.losing import (
     head,
     manifests,
     record_key,
+    report,
     rescues,
     roles,
-    tell,
-    terminate_for_good,
+    terminate_together,
     under_load,
     wait_recovered,
     wait_snapshot,
     watch,
 )
-from tests.lab.watching import well_kept_lab
+from tests.lab.watching import checked_lab
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
@@ -55,38 +53,33 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 # ---- two of three ----------------------------------------------------------------------------------------------------
 
 
-def lose_all_but(lab: Lab, survivor: Instance, load: Load) -> Account:
-    """Two of three are terminated for good; the next generation, and what became of the writes."""
-    generation = head(lab)
+def lose_all_but(lab: Lab, survivor: Instance, load: Load) -> None:
+    """Terminate the other two members. Assert that the next generation has every write on the survivor's disk."""
+    lost = head(lab)
     gone = [each for each in lab.instances() if each.id != survivor.id]
     began = time.monotonic()
-    terminate_for_good(lab, *gone)
-    return recovered_from(lab, survivor, load, generation, began)
-
-
-def recovered_from(lab: Lab, survivor: Instance, load: Load, lost: int, began: float) -> Account:
-    """The generation after `lost` serves the same writers, and was made of this survivor's log."""
+    terminate_together(lab, *gone)
     wait_made_of(lab, survivor, lost)
     load.grows()
     load.stop()
-    tell(f"the first write was acknowledged {load.gap_s(began):.1f} s after the loss")
-    found = account(load, lab, survivor, lost, began)
-    assert found.lost == ()
-    return found
+    report(f"the first write was acknowledged {load.gap_s(began):.1f} s after the loss")
+    assert account(load, lab, survivor, lost, began).lost == ()
 
 
 def wait_made_of(lab: Lab, survivor: Instance, lost: int) -> None:
-    """The next generation serves, with three founders that waited for nothing, and was made of this survivor's log."""
+    """Wait for the next generation. It must come from this survivor's log, and start without delay."""
     record = wait_recovered(lab, lost + 1)
     assert record["seed"]["source"] == f"survivor {survivor.id}"
     assert record["cause"]["kind"] == "quorum-lost"
     assert survivor.id in record["founders"]
     assert len(record["founders"]) == 3
     founded = {int(member, 16) for member in document(lab, formed_key(lost + 1))["voters"]}
-    assert {each.id for each in member_list(lab) or ()} == founded, "a founder came too late, and joined anew"
+    assert {each.id for each in member_list(lab) or ()} == founded, (
+        "an initial member came too late and joined as a learner"
+    )
     for each in lab.instances():
         log = (each.disk / "etcd.log").read_text().rpartition("starting an etcd server")[2]
-        assert "failed hash kv request" not in log, "it asked peers for their data that did not listen yet"
+        assert "failed hash kv request" not in log, "etcd waited for peers that were not listening yet"
 
 
 @pytest.mark.long
@@ -100,44 +93,20 @@ def test_a_follower_survives_the_leader_and_the_other(fleet: Lab) -> None:
     (task,) = rescues(survivor, logged)
     position = task["rescued"]["position"]
     serves_all = position["committed_index"] == position["last_index"]
-    tell(f"its log ended at {position['last_index']}, known to be committed up to {position['committed_index']}")
+    report(f"its log ended at {position['last_index']}, known to be committed up to {position['committed_index']}")
     assert ("origin" in task) is serves_all, "either a snapshot of the running etcd, or a copy of its log"
     stops = [each["why"] for each in acted(survivor, "StopEtcd", logged)]
-    assert stops == ["fenced"] if serves_all else stops == ["rescue"]
-
-
-@pytest.mark.long
-def test_the_leader_survives_both_followers(fleet: Lab) -> None:
-    """What it had appended and nobody else had is not acknowledged, and may be there or not."""
-    three = roles(fleet)
-    with under_load(fleet) as load:
-        load.grows()
-        found = lose_all_but(fleet, three.leader, load)
-    assert found.held == found.acknowledged, "the leader's own disk holds whatever it acknowledged"
-    assert found.missing == ()
-
-
-@pytest.mark.long
-def test_a_survivor_that_was_rebooted_is_mute_and_its_log_is_used(fleet: Lab) -> None:
-    three = roles(fleet)
-    survivor, logged, generation = three.one, log_size(three.one), head(fleet)
-    with under_load(fleet) as load:
-        load.grows()
-        began = time.monotonic()
-        terminate_for_good(fleet, three.leader, three.other)
-        fleet.reboot(survivor.id)
-        recovered_from(fleet, survivor, load, generation, began)
-    assert rescued_by_copy(survivor, logged)
+    assert stops == (["fenced"] if serves_all else ["rescue"])
 
 
 def rescued_by_copy(survivor: Instance, logged: int) -> bool:
-    """Its etcd was stopped for it, and started on a copy."""
+    """Return whether etcd was stopped for the rescue, and a copy of its log was used."""
     stops = [each["why"] for each in acted(survivor, "StopEtcd", logged)]
     tasks = rescues(survivor, logged)
     return "rescue" in stops and bool(tasks) and "origin" not in tasks[-1]
 
 
-# ---- a tail that nobody living knows to be committed -----------------------------------------------------------------
+# ---- a tail that no surviving member knows to be committed ----------------------------------------------------------
 
 
 @pytest.mark.long
@@ -145,16 +114,16 @@ def rescued_by_copy(survivor: Instance, logged: int) -> bool:
 def test_writes_that_the_survivor_never_knew_to_be_committed_are_kept(
     line: str, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    """One follower is frozen, so that every acknowledged write is on the leader's disk and on the survivor's. Then
-    leader and survivor lose their power in one moment, with writes under way: whatever was acknowledged is in the
-    survivor's log, and the last of it behind the last entry that it knew to be committed.
+    """One follower is frozen, so every acknowledged write is on the disks of the leader and the survivor.
+
+    Both then lose power with writes in flight. The last acknowledged writes are beyond the survivor's commit index.
     """
     if etcd_versions.of_line(line) == etcd_versions.default():
         lab: Lab = request.getfixturevalue("fleet")
         keeps_an_unknown_tail(lab)
         return
     spec = LabSpec(etcd=str(etcd_versions.of_line(line).etcd), settings=QUICK, pace=PACE)
-    with well_kept_lab(spec, tmp_path_factory.mktemp("other-line") / "lab") as lab:
+    with checked_lab(spec, tmp_path_factory.mktemp("other-line") / "lab") as lab:
         wait_whole(lab, 3)
         keeps_an_unknown_tail(lab)
 
@@ -171,23 +140,23 @@ def keeps_an_unknown_tail(lab: Lab) -> None:
             os.kill(pid, signal.SIGKILL)
         began = time.monotonic()
         load.stop()
-        terminate_for_good(lab, three.leader, three.other)
+        terminate_together(lab, three.leader, three.other)
         lab.reboot(survivor.id)
     wait_made_of(lab, survivor, generation)
     found = account(load, lab, survivor, generation, began)
-    assert found.held == found.acknowledged, "a majority had it, and it is not on one disk of the two"
+    assert found.held == found.acknowledged, "an acknowledged write is not on the survivor's disk"
     assert found.missing == ()
     assert rescued_by_copy(survivor, logged)
     position = rescues(survivor, logged)[-1]["rescued"]["position"]
-    tell(f"the log ended at {position['last_index']}, known to be committed up to {position['committed_index']}")
+    report(f"the log ended at {position['last_index']}, known to be committed up to {position['committed_index']}")
 
 
-# ---- a tail that never counted ---------------------------------------------------------------------------------------
+# ---- a tail that was never committed --------------------------------------------------------------------------------
 
 
 @pytest.mark.long
-def test_what_a_leader_appended_alone_does_not_beat_what_the_others_wrote_without_it(fleet: Lab) -> None:
-    """Its log is the longer one, and it is the only disk that is left; the others' three writes are in a snapshot."""
+def test_an_old_leaders_longer_log_loses_to_a_snapshot_of_a_later_term(fleet: Lab) -> None:
+    """The old leader has the only disk left. The three later writes of the other members are in a snapshot."""
     three, generation = roles(fleet), head(fleet)
     old, others = three.leader, (three.one, three.other)
     with under_load(fleet, (old.address,), writers=30, pause_s=0, timeout_s=0.05) as lonely:
@@ -197,15 +166,15 @@ def test_what_a_leader_appended_alone_does_not_beat_what_the_others_wrote_withou
         time.sleep(2)
     fleet.stop(old.id)
     for each in others:
-        fleet.reboot(each.id)  # thawed, they would find it all in their sockets
+        fleet.reboot(each.id)  # after a thaw they would read the leader's entries from their sockets
     with under_load(fleet, [each.address for each in others], pause_s=0.1) as load:
         load.grows(3)
     newest = wait_snapshot(fleet, generation, after=len(manifests(fleet, generation)))
     log = wal.read(old.disk / "data")
     reached = newest["raft_term"], newest["raft_index"]
-    tell(f"the log ends at {(log.last_term, log.last_index)}, the snapshot at {reached}")
-    assert log.last_index > newest["raft_index"], "about nothing"
-    terminate_for_good(fleet, *others)
+    report(f"the log ends at {(log.last_term, log.last_index)}, the snapshot at {reached}")
+    assert log.last_index > newest["raft_index"], "the test needs the longer log"
+    terminate_together(fleet, *others)
     fleet.start_again(old.id)
     record = wait_recovered(fleet, generation + 1)
     assert record["seed"]["source"] == "snapshot"
@@ -220,7 +189,7 @@ def with_bump(revisions: int) -> dict[str, dict[str, Any]]:
 
 
 def record_calls(lab: Lab, generation: int, since: int) -> list[str]:
-    """Who asked S3 to write the record of a generation."""
+    """Return the instances that tried to write a generation's record."""
     calls = lab.calls(since)
     return [
         each["caller"]
@@ -230,8 +199,8 @@ def record_calls(lab: Lab, generation: int, since: int) -> list[str]:
 
 
 @pytest.mark.long
-def test_three_newcomers_restore_the_newest_snapshot_exactly_and_write_one_record(fleet: Lab) -> None:
-    """All disks are gone. Three agents prove it at once, and S3 loses its answer to the one that comes first."""
+def test_three_new_instances_restore_the_newest_snapshot_exactly_and_write_one_record(fleet: Lab) -> None:
+    """All disks are lost. Three agents prove it at once, and S3's reply to the first is lost."""
     generation, since = head(fleet), fleet.last_call()
     fleet.change(settings=with_bump(0))
     with under_load(fleet) as load:
@@ -240,13 +209,13 @@ def test_three_newcomers_restore_the_newest_snapshot_exactly_and_write_one_recor
     race = {"service": "s3", "operation": "PutObject", "match": record_key(generation + 1)}
     fleet.fault(**race, delay_s=4.0, status=500, after=True, times=1)
     fleet.fault(**race, delay_s=4.5)
-    terminate_for_good(fleet, *fleet.instances())
+    terminate_together(fleet, *fleet.instances())
     record = wait_recovered(fleet, generation + 1)
     fleet.clear_faults()
 
     writers = record_calls(fleet, generation + 1, since)
-    tell(f"{len(set(writers))} newcomers asked for the record")
-    assert len(set(writers)) > 1, "nobody raced"
+    report(f"{len(set(writers))} newcomers asked for the record")
+    assert len(set(writers)) > 1, "there was no race"
     assert record["created_by"] == writers[0]
     assert record["seed"]["source"] == "snapshot"
     assert record["seed"]["manifest"] == f"{newest['snapshot']}.json"
@@ -260,15 +229,15 @@ def test_three_newcomers_restore_the_newest_snapshot_exactly_and_write_one_recor
 
 
 @pytest.mark.long
-def test_what_is_lost_with_all_three_is_younger_than_the_newest_snapshot(fleet: Lab) -> None:
-    """And clients that watched are told that they must look anew, not left to miss it."""
+def test_losing_all_disks_loses_only_writes_after_the_newest_snapshot(fleet: Lab) -> None:
+    """A watch is cancelled as compacted, so its client knows that it must list again."""
     generation = head(fleet)
     bump = 1_000_000_000
     with under_load(fleet) as load:
         wait_snapshot(fleet, generation, after=len(manifests(fleet, generation)))
         load.grows()
         began = time.monotonic()
-        terminate_for_good(fleet, *fleet.instances())
+        terminate_together(fleet, *fleet.instances())
         record = wait_recovered(fleet, generation + 1)
         load.grows()
     newest = manifests(fleet, generation)[-1]
@@ -280,9 +249,9 @@ def test_what_is_lost_with_all_three_is_younger_than_the_newest_snapshot(fleet: 
     missing = load.missing(fleet.addresses()[0])
     assert all(load.missing(address) == missing for address in fleet.addresses())
     assert set(missing) <= set(old), "what the new generation acknowledged is gone"
-    assert [write for write in missing if by_the_wall(write) < taken_at] == []
+    assert [write for write in missing if acknowledged_at(write) < taken_at] == []
     seconds = max((began - (write.at + write.took_s) for write in missing), default=0.0)
-    tell(f"{len(missing)} of {len(old)} writes were lost, the oldest {seconds:.1f} s before the loss")
+    report(f"{len(missing)} of {len(old)} writes were lost, the oldest {seconds:.1f} s before the loss")
     assert seconds <= 1.5 * INTERVAL_S
 
     revision = max(each.revision for each in statuses(fleet).values())

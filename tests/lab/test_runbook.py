@@ -1,8 +1,7 @@
-"""The operator's pages, typed: each block of commands that is not marked as one that could not run, on real etcd.
+"""Runs every block of commands in the operators' pages on real etcd, except those marked as not run.
 
-House rules: a block is run as it stands, by a shell, on a machine of the fleet; only its examples (an instance, an
-address, a path, a snapshot) are exchanged for what there is. `recover` is asked with --dry-run, or it would replace a
-cluster that serves (tests/lab/test_by_hand.py lets it).
+A shell runs each block on an instance, with real values for the examples. `recover` gets --dry-run, because it would
+replace a serving cluster; test_manual_recovery.py runs it for real.
 """
 
 from __future__ import annotations
@@ -18,10 +17,10 @@ import pytest
 
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
-from tests.lab.harness import fetch, member_list, wait_until, wait_whole
-from tests.lab.shelf import Shelf
-from tests.lab.test_face import environment_of, the_leader
-from tests.lab.watching import SETTINGS, wait_calm, well_kept_lab
+from tests.lab.cluster_bucket import ClusterBucket
+from tests.lab.harness import fetch, member_list, stop_agent, the_leader, wait_until, wait_whole
+from tests.lab.losing import environment_of
+from tests.lab.watching import SETTINGS, checked_lab, wait_idle
 from tests.pages import OPERATORS, Block, blocks
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
@@ -29,15 +28,15 @@ pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
 REFUSED = {
     "recover --dry-run": "there is nothing to recover",
     "recover --exclude": "there is nothing to recover",
-    "tls status": "the cluster has its own authority only with",  # tests/lab/test_own_authority.py asks one
+    "tls status": "the cluster has its own authority only with",  # test_own_authority.py runs it with TLS
 }
-"""What a command says of a cluster that lacks nothing, and has no TLS."""
+"""The expected refusals on a healthy cluster without TLS."""
 
 
 @pytest.fixture(scope="module")
 def three(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[Lab]:
     settings = {**SETTINGS, "snapshots": {"interval": "10s", "drill_interval": "0s"}}
-    with well_kept_lab(
+    with checked_lab(
         LabSpec(instances=3, etcd=etcd_binary, settings=settings), tmp_path_factory.mktemp("docs") / "lab"
     ) as lab:
         wait_whole(lab, 3)
@@ -46,7 +45,7 @@ def three(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterato
 
 @pytest.fixture(scope="module")
 def tools(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Path:
-    """What an instance has on its PATH."""
+    """A folder with the programs on an instance's PATH."""
     folder = tmp_path_factory.mktemp("bin")
     agent = folder / "etcd-asg-agent"
     agent.write_text(f'#!/bin/sh\nexec {sys.executable} -m agent.cli "$@"\n')
@@ -58,14 +57,14 @@ def tools(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Path:
 
 
 @pytest.mark.parametrize("page", OPERATORS, ids=lambda page: page.name)
-def test_every_block_of_an_operators_page_is_typed(three: Lab, tools: Path, page: Path) -> None:
-    """One after another, as an operator would who reads all of it. A block that comes too early is tried again."""
+def test_every_block_of_an_operators_page_runs(three: Lab, tools: Path, page: Path) -> None:
+    """The blocks run in order. One that comes too early is retried."""
     three.etcdctl("put", "/no-longer-needed/one", page.name)
-    wait_until(lambda: Shelf(three).sound(), 60, "a snapshot")
-    wait_calm(three)
+    wait_until(lambda: ClusterBucket(three).sound(), 60, "a snapshot")
+    wait_idle(three)
     backup(three, tools / "etcdctl")
     for each in three.instances():
-        (each.disk / "quarantine").mkdir(exist_ok=True)  # as after an earlier life; an operator looks into it
+        (each.disk / "quarantine").mkdir(exist_ok=True)  # a block lists it
     here = [block for block in blocks(page) if not block.why_not and not block.with_systemd]
     assert here
     for block in here:
@@ -74,7 +73,7 @@ def test_every_block_of_an_operators_page_is_typed(three: Lab, tools: Path, page
 
 
 def wait_typed(lab: Lab, tools: Path, block: Block) -> None:
-    """Until it works, or says what a command of its may say of a cluster that lacks nothing."""
+    """Retry a block until it succeeds or gives an expected refusal."""
     tries: list[str] = []
 
     def works() -> bool:
@@ -90,7 +89,7 @@ def wait_typed(lab: Lab, tools: Path, block: Block) -> None:
 
 
 def typed_on(lab: Lab, instance: Instance, tools: Path, block: Block) -> tuple[int, str]:
-    """Its exit code, and all that it said."""
+    """Run a block, and return its exit code and output."""
     script = block.script
     for example, real in (
         ("localhost:9379", f"{instance.address}:9379"),
@@ -99,7 +98,7 @@ def typed_on(lab: Lab, instance: Instance, tools: Path, block: Block) -> tuple[i
         ("/etc/etcd-asg-agent/config.toml", str(instance.folder / "config.toml")),
     ):
         script = script.replace(example, real)
-    script = re.sub(r"snapshots/\d+/\d+-\w+", lambda _: Shelf(lab).newest().name.manifest_key, script)
+    script = re.sub(r"snapshots/\d+/\d+-\w+", lambda _: ClusterBucket(lab).newest().name.manifest_key, script)
     script = re.sub(r"agent recover (?!.*--dry-run)", "agent recover --dry-run ", script)
     script = re.sub(
         r"^(etcd-asg-agent \S+(?: \S+)*?)(?=\s*(?:#|$))", with_settings(instance), script, flags=re.MULTILINE
@@ -117,18 +116,12 @@ def typed_on(lab: Lab, instance: Instance, tools: Path, block: Block) -> tuple[i
     return done.returncode, done.stdout + done.stderr
 
 
-def stop_agent(lab: Lab, instance: Instance) -> None:
-    """As `systemctl stop` does: until it has ended."""
-    lab.stop_agent(instance.id)
-    wait_until(lambda: lab.instance(instance.id).agent_pid is None, 20, "the agent has ended")
-
-
 def with_settings(instance: Instance) -> str:
     return rf"\1 --config {instance.folder / 'config.toml'}"
 
 
 def backup(lab: Lab, etcdctl: Path) -> None:
-    """The file in a drawer that docs/recovery.md imports."""
+    """Upload the backup file that docs/recovery.md imports."""
     one = lab.instances()[0]
     file = one.folder / "backup.db"
     words = [str(etcdctl), f"--endpoints=http://{one.address}:2379", "snapshot", "save", str(file)]
@@ -141,7 +134,7 @@ def backup(lab: Lab, etcdctl: Path) -> None:
 
 def test_an_instance_that_is_started_anew_joins_as_a_new_member(three: Lab) -> None:
     """The steps of docs/operate.md, `Start an instance anew`: stop both, move the data aside, start the agent."""
-    wait_calm(three)
+    wait_idle(three)
     leader = the_leader(three)
     chosen = next(each for each in three.instances() if each.id != leader.id)
     before = {each.name: each.id for each in member_list(three) or ()}
@@ -163,12 +156,11 @@ def test_an_instance_that_is_started_anew_joins_as_a_new_member(three: Lab) -> N
     assert (aside / "data" / "member").is_dir(), "nothing was deleted"
 
 
-def test_status_and_the_page_name_the_entry(three: Lab, tools: Path) -> None:
-    """Of an instance whose etcd belongs to a cluster of another name."""
+def test_an_alert_links_to_its_runbook_entry_everywhere(three: Lab, tools: Path) -> None:
+    """The alert is for data that belongs to a cluster of another name."""
     chosen = next(each for each in three.instances() if each.id != the_leader(three).id)
     identity = chosen.disk / "identity.json"
     text = identity.read_text()
-    assert '"lab"' in text or "lab" in text
     stop_agent(three, chosen)
     identity.write_text(re.sub(r'("cluster": *)"[^"]*"', r'\1"another"', text))
     three.start_agent(chosen.id)
@@ -176,7 +168,7 @@ def test_status_and_the_page_name_the_entry(three: Lab, tools: Path) -> None:
         wait_until(
             lambda: "docs/operate.md#foreign-cluster" in (fetch(chosen, "/status") or (0, ""))[1],
             30,
-            "a call for a human",
+            "an alert",
         )
         said = typed_on(
             three, three.instance(chosen.id), tools, Block("here", 1, "etcd-asg-agent status\netcd-asg-agent plan\n")

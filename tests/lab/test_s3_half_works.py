@@ -9,22 +9,22 @@ import pytest
 from agent.lab import members
 from agent.lab.spec import LabSpec
 from tests.lab.harness import cluster_ids, wait_until, wait_whole
-from tests.lab.losing import PACE, QUICK, TIMING_UNDER_LOAD, roles, terminate_for_good, wait_recovered
-from tests.lab.watching import well_kept_lab
+from tests.lab.losing import PACE, QUICK, TIMING_UNDER_LOAD, roles, terminate_together, wait_recovered
+from tests.lab.watching import checked_lab
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(500)]
 
 
 def test_a_cluster_forms_and_recovers(tmp_path: Path, etcd_binary: str) -> None:
     spec = LabSpec(instances=0, etcd=etcd_binary, settings={**QUICK, "timing": TIMING_UNDER_LOAD}, pace=PACE)
-    with well_kept_lab(spec, tmp_path / "lab") as lab:
+    with checked_lab(spec, tmp_path / "lab") as lab:
         lab.fault(service="s3", status=503, code="SlowDown", share=0.5)
         lab.scale(3)
         wait_whole(lab, 3, timeout_s=120)
         three = roles(lab)
         wait_until(lambda: members.put(three.leader.address, "kept", "yes"), 30, "a write")
         lost = cluster_ids(lab)
-        terminate_for_good(lab, three.one, three.other)
+        terminate_together(lab, three.one, three.other)
         wait_until(lambda: cluster_ids(lab) - lost, 240, "a new cluster", every_s=0.5)
         wait_whole(lab, 3, timeout_s=120)
         lab.clear_faults()  # this test's own requests are not retried

@@ -1,4 +1,4 @@
-"""A lab whose AWS refuses all that the real one refuses. test_whole_life.py runs a whole life in it."""
+"""A lab with all of AWS's refusals switched on. test_whole_life.py runs a whole life in it."""
 
 from __future__ import annotations
 
@@ -13,10 +13,9 @@ import pytest
 
 from agent.lab.client import Instance, Lab
 from agent.lab.refusals import ALWAYS
+from tests.lab.group import a_target_group, is_gone, terminate_in_group
 from tests.lab.harness import Writer, voters, wait_until, wait_whole
-from tests.lab.test_leaving import is_gone, let_go
-from tests.lab.test_ways_in import a_target_group
-from tests.lab.watching import well_kept_lab
+from tests.lab.watching import checked_lab
 from tests.lab.whole_life import PATIENCE_S, SETTINGS, SPEC
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1200)]
@@ -26,7 +25,7 @@ TAGS = {"etcd-cluster": "lab", **{f"team-{number}": "storage" for number in rang
 
 
 def healthy(lab: Lab, group: str) -> set[str]:
-    """The targets that the load balancer sends clients to."""
+    """Return the targets that the load balancer sends clients to."""
     found = lab.aws("elbv2").describe_target_health(TargetGroupArn=group)["TargetHealthDescriptions"]
     return {each["Target"]["Id"] for each in found if each["TargetHealth"]["State"] == "healthy"}
 
@@ -37,8 +36,8 @@ def wait_voters_are_the_targets(lab: Lab, targets: str) -> None:
 
 @contextmanager
 def strict_lab(etcd: str, folder: Path, *, drain: str) -> Iterator[tuple[Lab, str]]:
-    """Three voters with all rules of AWS on, and the target group in which clients find them."""
-    with well_kept_lab(replace(SPEC, etcd=etcd, instances=0, launch_hook_s=600, refusals=ALWAYS), folder) as lab:
+    """Yield three voters with all refusals on, and their target group."""
+    with checked_lab(replace(SPEC, etcd=etcd, instances=0, launch_hook_s=600, refusals=ALWAYS), folder) as lab:
         targets = a_target_group(lab)
         settings: dict[str, dict[str, Any]] = {
             **SETTINGS,
@@ -71,7 +70,7 @@ def test_a_refresh_that_waits_for_the_load_balancer_leaves_clients_two_healthy_t
 
         with Writer(lab) as writer:
             for each in first:
-                let_go(lab, each)
+                terminate_in_group(lab, each)
                 wait_until(partial(replaced, each), PATIENCE_S, f"{each.id} to be replaced")
         writer.assert_nothing_lost()
         assert not {each.id for each in first} & {each.id for each in lab.instances()}

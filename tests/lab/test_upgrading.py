@@ -5,7 +5,6 @@ As on AWS, an instance's etcd comes from its image, or from a binary that was in
 
 from __future__ import annotations
 
-import hashlib
 import http.client
 import json
 import os
@@ -23,8 +22,19 @@ from agent.lab import members
 from agent.lab.client import Instance, Lab
 from tests.etcd_versions import LINES, of_line, pinned
 from tests.lab.conftest import MakeLab
-from tests.lab.harness import Writer, agent_status, leader, member_list, statuses, stays, wait_until, wait_whole
-from tests.lab.losing import PACE, QUICK, head, manifests, on_machine, wait_formed, wait_snapshot
+from tests.lab.evidence import contents
+from tests.lab.harness import (
+    Writer,
+    agent_status,
+    alert_of,
+    member_list,
+    statuses,
+    stays,
+    the_leader,
+    wait_until,
+    wait_whole,
+)
+from tests.lab.losing import PACE, QUICK, head, manifests, on_machine, report, wait_formed, wait_snapshot
 from tests.lab.test_auth import PASSWORD, turn_on
 from tests.lab.watching import Watch
 
@@ -44,20 +54,20 @@ def images() -> dict[str, str]:
 
 
 def upgradable(make_lab: MakeLab, line: str, **wanted: object) -> Lab:
-    """Three instances of this line, whose group can be given the image of any line."""
+    """Return a lab of three instances on this line, whose group can get the image of any line."""
     lab = make_lab(**{"etcd": str(of_line(line).etcd), "images": images(), "settings": QUICK, "pace": PACE, **wanted})
     wait_whole(lab, 3)
     return lab
 
 
 def roll_out(lab: Lab, image: str) -> None:
-    """A new version of the launch template, which whatever the group launches next is made of."""
+    """Create a version of the launch template with this image."""
     lab.aws("ec2").create_launch_template_version(
         LaunchTemplateName="lab", LaunchTemplateData={"ImageId": image, "InstanceType": "t3.micro"}
     )
 
 
-def let_go(lab: Lab, instance: Instance, *, smaller: bool) -> None:
+def terminate_and_wait(lab: Lab, instance: Instance, *, smaller: bool) -> None:
     lab.aws("autoscaling").terminate_instance_in_auto_scaling_group(
         InstanceId=instance.id, ShouldDecrementDesiredCapacity=smaller
     )
@@ -74,13 +84,13 @@ def in_service(lab: Lab, size: int) -> bool:
 
 
 def refresh(lab: Lab, line: str) -> None:
-    """As an instance refresh does that launches before it terminates: one at a time, the leader first."""
+    """Replace the instances one at a time, the leader first, launching before terminating."""
     roll_out(lab, IMAGES[line])
-    leading = wait_until(lambda: leader(lab), 30, "a leader")
+    leading = the_leader(lab)
     for each in sorted(lab.instances(), key=lambda each: each.id != leading.id):
         lab.scale(4)
-        wait_until(lambda: in_service(lab, 4), LET_IN_S, "the newcomer to be let in")
-        let_go(lab, each, smaller=True)
+        wait_until(lambda: in_service(lab, 4), LET_IN_S, "the new instance in service")
+        terminate_and_wait(lab, each, smaller=True)
         wait_whole(lab, 3)
 
 
@@ -89,7 +99,6 @@ def versions(lab: Lab) -> list[str]:
 
 
 def cluster_version(instance: Instance) -> str:
-    """By etcd's own word."""
     connection = http.client.HTTPConnection(instance.address, 2379, timeout=2)
     try:
         connection.request("GET", "/version")
@@ -99,19 +108,6 @@ def cluster_version(instance: Instance) -> str:
         return "no answer"
     finally:
         connection.close()
-
-
-def said_to_a_human(instance: Instance) -> str:
-    """The reason and the hint, if this instance's agent calls one."""
-    decision = (agent_status(instance) or {}).get("decision") or {}
-    if decision.get("action") != "CallHuman":
-        return ""
-    return f"{decision['because']}; {decision['details']['hint']}"
-
-
-def digests(instance: Instance) -> dict[str, str]:
-    files = sorted(path for path in (instance.disk / "data").rglob("*") if path.is_file())
-    return {str(path): hashlib.sha256(path.read_bytes()).hexdigest() for path in files}
 
 
 def install(folder: Path, line: str) -> Path:
@@ -139,14 +135,14 @@ def in_place(lab: Lab, folder: Path, line: str) -> None:
 
 
 def upgrade(lab: Lab, *words: str) -> str:
-    """What the command prints. It has to succeed."""
+    """Run `upgrade`, which must succeed, and return its output."""
     done = on_machine(lab, lab.instances()[0], "upgrade", *words)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
 
 
 def wait_ready(lab: Lab, line: str) -> None:
-    """Until `upgrade plan` finds nothing in the way: the snapshot by the running version takes a moment."""
+    """Wait until `upgrade plan` passes. The snapshot by the running version takes a moment."""
     plan = partial(on_machine, lab, lab.instances()[0], "upgrade", "plan", "--to", line)
     wait_until(lambda: plan().returncode == 0, 60, f"a clear way to {line}")
 
@@ -227,7 +223,7 @@ def test_a_cluster_whose_members_were_all_replaced_goes_there_and_back(make_lab:
         lab.scale(5)
         wait_whole(lab, 5)
         for size, each in zip((4, 3, 3), first, strict=True):
-            let_go(lab, each, smaller=len(lab.instances()) > size)
+            terminate_and_wait(lab, each, smaller=len(lab.instances()) > size)
         wait_whole(lab, 3)
         there_and_back(lab, partial(in_place, lab, folder))
     last = max(write.revision or 0 for write in writer.ledger)
@@ -239,8 +235,9 @@ def test_a_cluster_whose_members_were_all_replaced_goes_there_and_back(make_lab:
     writer.assert_nothing_lost()
 
 
+@pytest.mark.long
 def test_an_image_with_3_6_2_or_two_steps_ahead_changes_nothing_and_is_named(make_lab: MakeLab, tmp_path: Path) -> None:
-    """The 3.6.2 is a script that tells its version and notes any other call: the agent must never start it."""
+    """The 3.6.2 is a script that prints its version and records any other call: the agent must never start it."""
     bad, started = tmp_path / "etcd", tmp_path / "started"
     bad.write_text(f'#!/bin/sh\n[ "$1" = --version ] && echo "etcd Version: 3.6.2" || touch {started}\n')
     bad.chmod(0o755)
@@ -251,8 +248,8 @@ def test_an_image_with_3_6_2_or_two_steps_ahead_changes_nothing_and_is_named(mak
         roll_out(lab, IMAGES[image])
         lab.scale(size)
         (new,) = wait_until(partial(launched_since, lab, known), 30, "one more instance")
-        assert named in wait_until(partial(said_to_a_human, new), 60, "an alert")
-        stays(lambda new=new: lab.instance(new.id).lifecycle != "InService", 2, "it is not let in")  # type: ignore[misc]
+        assert named in wait_until(partial(alert_of, new), 60, "an alert")
+        stays(lambda new=new: lab.instance(new.id).lifecycle != "InService", 2, "the launching hook waits")  # type: ignore[misc]
         assert not (new.disk / "identity.json").exists()
     assert set(wait_until(lambda: member_list(lab), 30, "the members")) == before
     assert not started.exists()
@@ -271,23 +268,23 @@ def test_after_a_cancelled_downgrade_the_older_etcd_is_not_started(make_lab: Mak
     with written_to(lab, quiet=False):
         install(folder, "3.5")
         stop_etcd(lab, one)
-        wait_until(lambda: "cannot be downgraded" in said_to_a_human(one), 60, "an alert")
-        before = digests(one)
+        wait_until(lambda: "cannot be downgraded" in alert_of(one), 60, "an alert")
+        before = contents(one.disk / "data")
         assert before
         stays(lambda: not lab.instance(one.id).etcd_pids, 5, "an older etcd is not started")
-        assert digests(one) == before, "the data is as it was"
+        assert contents(one.disk / "data") == before, "the data is as it was"
         install(folder, "3.6")
         wait_whole(lab, 3)
 
 
 @pytest.mark.long
 def test_a_fleet_that_is_half_upgraded_snapshots_and_recovers(make_lab: MakeLab) -> None:
-    """Every disk is lost in the middle of it. Whoever can read what the bucket holds founds the next generation."""
+    """All disks are lost. Only instances that can read the snapshot become initial members."""
     old, new = pinned("3.6"), pinned("3.7")
     lab = upgradable(make_lab, "3.6")
     roll_out(lab, IMAGES["3.7"])
     first = lab.instances()[0]
-    let_go(lab, first, smaller=False)
+    terminate_and_wait(lab, first, smaller=False)
     wait_whole(lab, 3)
     assert versions(lab) == [old, old, new]
     with Writer(lab) as writer:
@@ -299,14 +296,14 @@ def test_a_fleet_that_is_half_upgraded_snapshots_and_recovers(make_lab: MakeLab)
     for each in lab.instances():
         lab.wipe(each.id)
     founders = set(wait_formed(lab, 2, timeout_s=120)["founders"])
-    print(f"the snapshot was taken by etcd {taken_by}, and {len(founders)} of 3 founded the next generation")  # noqa: T201
-    everybody = {each.id for each in lab.instances()}
-    assert founders == (everybody if taken_by == old else {newer.id})
+    report(f"the snapshot was taken by etcd {taken_by}, and {len(founders)} of 3 are initial members")
+    all_ids = {each.id for each in lab.instances()}
+    assert founders == (all_ids if taken_by == old else {newer.id})
     for each in lab.instances():
         if each.id not in founders:
-            said = wait_until(lambda each=each: said_to_a_human(each), 60, "a human to be called")  # type: ignore[misc]
+            said = wait_until(lambda each=each: alert_of(each), 60, "an alert")  # type: ignore[misc]
             assert "install etcd 3.7" in said
-            let_go(lab, each, smaller=False)
+            terminate_and_wait(lab, each, smaller=False)
     wait_whole(lab, 3, timeout_s=120)
     writer.assert_nothing_lost()
 

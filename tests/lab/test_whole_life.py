@@ -1,7 +1,7 @@
 """A cluster's whole life on each line of etcd.
 
-A life takes minutes, so those of `make test` also cover one environment each: the newest line runs on IPv6 alone, and
-the line of the image on an AWS with all refusals and a load balancer.
+A life takes minutes, so `make test` runs two, each in a special environment: the newest line on IPv6 alone, and the
+image's line with all refusals and a load balancer. Without root, the newest line runs in the plain lab.
 """
 
 from __future__ import annotations
@@ -17,22 +17,20 @@ from tests.etcd_versions import LINES, PRODUCTION_LINE, of_line
 from tests.lab.namespace import network_of_its_own
 from tests.lab.test_ipv6 import ipv4_connections, live_at
 from tests.lab.test_strict_aws import strict_lab, wait_voters_are_the_targets
-from tests.lab.watching import well_kept_lab
+from tests.lab.watching import checked_lab
 from tests.lab.whole_life import SPEC, live_a_whole_life
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1500)]
 
 ON_IPV6 = LINES[-1]
 
-COVERED = {PRODUCTION_LINE, ON_IPV6} if os.geteuid() == 0 else {PRODUCTION_LINE}
-"""The lines that run in a special environment. IPv6 needs root; without it that line runs in the plain lab."""
-
 
 @pytest.mark.parametrize(
-    "line", [pytest.param(each, marks=pytest.mark.long) if each in COVERED else each for each in LINES]
+    "line",
+    [each if each == ON_IPV6 and os.geteuid() != 0 else pytest.param(each, marks=pytest.mark.long) for each in LINES],
 )
 def test_in_a_plain_lab(line: str, tmp_path: Path) -> None:
-    with well_kept_lab(replace(SPEC, etcd=str(of_line(line).etcd)), tmp_path / "lab") as lab:
+    with checked_lab(replace(SPEC, etcd=str(of_line(line).etcd)), tmp_path / "lab") as lab:
         live_a_whole_life(lab)
 
 
@@ -47,6 +45,6 @@ def test_on_a_strict_aws(line: str, tmp_path: Path) -> None:
 @pytest.mark.parametrize("line", [ON_IPV6])
 def test_on_ipv6_alone(line: str, tmp_path: Path) -> None:
     spec = replace(SPEC, etcd=str(of_line(line).etcd), network="ipv6")
-    with network_of_its_own(), well_kept_lab(spec, tmp_path / "lab") as lab:
+    with network_of_its_own(), checked_lab(spec, tmp_path / "lab") as lab:
         live_at(lab, Family.IPV6)
         assert not [each for one in lab.instances() for each in ipv4_connections(one)]

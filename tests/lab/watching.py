@@ -1,12 +1,10 @@
-"""What a healthy cluster must keep while something around it fails, and what was really asked and done meanwhile.
+"""Observing a healthy cluster during faults: its members, the agents' actions and their calls to AWS.
 
-House rules: what was done is read where it was written down (the members' own list, the agents' logs, the log of AWS
-calls), never guessed from timing; a lab that ended well has no traceback in any of its logs.
+Actions are read from the member list and the logs, never inferred from timing.
 """
 
 from __future__ import annotations
 
-import json
 import threading
 import time
 from collections.abc import Iterator
@@ -20,8 +18,11 @@ from typing import Any, Self
 from agent.lab import members, sweep
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
+from tests.lab.evidence import events
 from tests.lab.harness import (
     agent_status,
+    etcd_processes,
+    in_background,
     member_list,
     metrics,
     running_lab,
@@ -44,63 +45,57 @@ SETTINGS: dict[str, dict[str, Any]] = {
         "aws_read_timeout": "1s",
     }
 }
-"""Every look as often as the settings allow, so that the agents really ask while a test watches."""
+"""The shortest polling intervals, so that the agents do poll while a test watches."""
 CALM: dict[str, dict[str, Any]] = {
     "etcd": {"heartbeat_ms": 300, "election_ms": 3000},
     "timing": {**SETTINGS["timing"], "etcd_membership_timeout": "15s"},
 }
-"""The same, where no write may fail: a busy computer must not look like a failed leader."""
+"""For tests in which no write may fail: a busy computer must not look like a failed leader."""
 PATIENT_S = 10.0
-"""How long a write may take there."""
+"""The timeout of a write in those tests."""
 
 
 @contextmanager
-def well_kept_lab(spec: LabSpec, folder: Path) -> Iterator[Lab]:
-    """A lab whose agents never write a traceback, as long as the test itself holds."""
+def checked_lab(spec: LabSpec, folder: Path) -> Iterator[Lab]:
+    """Like `running_lab`, and a traceback in the lab's own log fails the block too."""
     with running_lab(spec, folder) as lab:
         yield lab
         assert_no_traceback(folder)
 
 
 def assert_no_traceback(folder: Path) -> None:
-    """No log of a lab tells of an error that nobody expected."""
     logs = (folder / sweep.LOG, *(folder / sweep.MACHINES).glob("*/agent.log"))
     bad = tracebacks(logs)
     assert not bad, f"{len(bad)} tracebacks, the first: {bad[0]}"
-
-
-def _lines(log: Path) -> list[str]:
-    return log.read_text(errors="replace").splitlines()
 
 
 # ---- what must not change -------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True)
-class Kept:
+class ClusterState:
     """A cluster's members by ID, name and role, and the processes of each etcd."""
 
     members: frozenset[tuple[int, str, bool]]
     etcd_pids: dict[str, tuple[int, ...]]
 
 
-def kept(lab: Lab) -> Kept:
-    """The cluster as it is now. Fails if no member tells."""
+def cluster_state(lab: Lab) -> ClusterState:
+    """Return the cluster's present state. Fails if no member answers."""
     found = member_list(lab)
     assert found is not None, "no member answers"
-    return Kept(
+    return ClusterState(
         frozenset((each.id, each.name, each.is_learner) for each in found),
-        {each.id: each.etcd_pids for each in lab.instances()},
+        etcd_processes(lab),
     )
 
 
-def wait_calm(lab: Lab, timeout_s: float = 30.0) -> None:
-    """Every agent has all it wants to know, and nothing to do."""
-    wait_until(lambda: all(is_calm(each) for each in lab.instances()), timeout_s, "every agent at rest")
+def wait_idle(lab: Lab, timeout_s: float = 30.0) -> None:
+    """Wait until every agent is idle and has no unknown fact."""
+    wait_until(lambda: all(is_idle(each) for each in lab.instances()), timeout_s, "idle agents")
 
 
-def is_calm(instance: Instance) -> bool:
-    """Whether the agent's last round had no unknowns but silent peers' and ended in rest."""
+def is_idle(instance: Instance) -> bool:
     said = agent_status(instance) or {}
     decision = said.get("decision") or {}
     unknown = [
@@ -109,18 +104,18 @@ def is_calm(instance: Instance) -> bool:
     return decision.get("action") == "Rest" and not unknown
 
 
-def wait_kept_whole(lab: Lab, size: int) -> Kept:
-    """Whole and at rest; what it then is."""
+def wait_settled(lab: Lab, size: int) -> ClusterState:
+    """Wait for `size` voters with idle agents, and return the cluster's state."""
     wait_whole(lab, size)
-    wait_calm(lab)
-    return kept(lab)
+    wait_idle(lab)
+    return cluster_state(lab)
 
 
-# ---- what was asked and done ----------------------------------------------------------------------------------------
+# ---- metrics, actions and calls -------------------------------------------------------------------------------------
 
 
 def sample(lab: Lab, name: str, **labels: str) -> float:
-    """The sum of a metric over the agents that answer, and over every series with these labels."""
+    """Return the sum of a metric over the agents that answer, and over every series with these labels."""
     wanted = [f'{key}="{value}"' for key, value in labels.items()]
     found = [metrics(instance) or {} for instance in lab.instances()]
     return sum(
@@ -131,14 +126,9 @@ def sample(lab: Lab, name: str, **labels: str) -> float:
     )
 
 
-def logged(instance: Instance) -> list[dict[str, Any]]:
-    """The agent's log, line by line; what is no JSON is left out."""
-    return [json.loads(line) for line in _lines(instance.log) if line.startswith("{")] if instance.log.exists() else []
-
-
 @dataclass(frozen=True)
-class Deed:
-    """One effect of an agent on the world, from its log."""
+class LoggedAction:
+    """One completed action, from an agent's log."""
 
     at: datetime
     instance: str
@@ -147,19 +137,21 @@ class Deed:
     because: str
 
 
-def deeds(lab: Lab, since: datetime, *actions: str) -> list[Deed]:
-    """What the agents did and was done since a moment, in order of time."""
+def actions_done(lab: Lab, since: datetime, *actions: str) -> list[LoggedAction]:
+    """Return the completed actions of these kinds since a moment, in order."""
     found = [
-        Deed(datetime.fromisoformat(line["time"]), each.id, line["action"], line.get("member", ""), line["because"])
+        LoggedAction(
+            datetime.fromisoformat(line["time"]), each.id, line["action"], line.get("member", ""), line["because"]
+        )
         for each in lab.instances(all=True)
-        for line in logged(each)
+        for line in events(each)
         if line["message"] == "acted" and line["outcome"] == "done" and line["action"] in actions
     ]
-    return sorted((deed for deed in found if deed.at > since), key=lambda deed: deed.at)
+    return sorted((action for action in found if action.at > since), key=lambda action: action.at)
 
 
-def looks(lab: Lab, instance_id: str, since: datetime, until: datetime) -> int:
-    """How often this instance's agent asked EC2 for its instances, with an answer, between two moments."""
+def ec2_listings(lab: Lab, instance_id: str, since: datetime, until: datetime) -> int:
+    """Return how often this instance's agent asked EC2 for its instances, with an answer, between two moments."""
     return sum(
         call["operation"] == "DescribeInstances"
         and call["caller"] == instance_id
@@ -169,7 +161,7 @@ def looks(lab: Lab, instance_id: str, since: datetime, until: datetime) -> int:
     )
 
 
-# ---- the member list, all the time ----------------------------------------------------------------------------------
+# ---- the member list over time --------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True)
@@ -190,7 +182,7 @@ class Seen:
 
 @dataclass
 class Watch:
-    """Reads the member list all the time, through whoever answers; keeps every change. Use it in a `with`."""
+    """Polls the member list during a `with` block and records every change."""
 
     lab: Lab
     seen: list[Seen] = field(default_factory=list)
@@ -226,35 +218,22 @@ class Watch:
             self.seen.append(Seen(datetime.now(UTC), now))
 
     def removed_at(self, name: str) -> datetime:
-        """When a member was first missing. Fails if it never was."""
+        """Return when a member was first missing. Fails if it never was."""
         for before, after in pairwise(self.seen):
             if name in before.names and name not in after.names:
                 return after.at
         raise AssertionError(f"{name} was never removed: {self.seen}")
 
-    def assert_quorum_of(self, survivors: set[str]) -> None:
-        """At every moment those who live were a quorum of the voters in the list; `survivors` may grow later."""
-        for seen in self.seen:
-            newcomers = seen.voters - self.seen[0].voters
-            living = seen.voters & (survivors | newcomers)
-            assert 2 * len(living) > len(seen.voters), f"without quorum: {seen}"
-
 
 @contextmanager
 def answering_voters(lab: Lab) -> Iterator[list[int]]:
-    """How many voters answered, at every look during the block; who is in nobody's list any more counts for nothing."""
-    stop, counts = threading.Event(), list[int]()
+    """Count the listed voters that answer, repeatedly during the block."""
+    counts: list[int] = []
 
-    def look() -> None:
-        while not stop.wait(0.05):
-            voting = voters(lab)
-            if voting is not None:
-                counts.append(len(voting & set(statuses(lab))))
+    def count() -> None:
+        voting = voters(lab)
+        if voting is not None:
+            counts.append(len(voting & set(statuses(lab))))
 
-    watcher = threading.Thread(target=look, name="answering", daemon=True)
-    watcher.start()
-    try:
+    with in_background(count, 0.05):
         yield counts
-    finally:
-        stop.set()
-        watcher.join(10)

@@ -25,10 +25,10 @@ from tests.lab.losing import (
     generations,
     keys_on_disk,
     manifests,
+    report,
     roles,
     set_aside,
-    tell,
-    terminate_for_good,
+    terminate_together,
     under_load,
     wait_formed,
     wait_snapshot,
@@ -65,7 +65,7 @@ def live_a_whole_life(lab: Lab) -> None:
             step()
             life.check()
             counts = f"{len(load.acknowledged)} writes acknowledged, {len(life.destroyed)} destroyed with their disks"
-            tell(f"{step.__name__}: {time.monotonic() - began:.0f} s; so far {counts}")
+            report(f"{step.__name__}: {time.monotonic() - began:.0f} s; so far {counts}")
 
 
 @dataclass
@@ -147,7 +147,7 @@ class Life:
         wait_snapshot(self.lab, self.generation)  # a snapshot of the whole log would be restored in its place
         three, lost, replicated = roles(self.lab), self.generation, self.load.acknowledged
         self.check()  # a linearizable read through the survivor: it has applied all of `replicated`
-        terminate_for_good(self.lab, three.leader, three.other)
+        terminate_together(self.lab, three.leader, three.other)
         seed = self._next_generation()
         assert seed["source"] == f"survivor {three.one.id}"
         on_disk = keys_on_disk(set_aside(three.one, lost))
@@ -157,7 +157,7 @@ class Life:
     def lose_all_disks(self) -> None:
         """Every write up to the revision of the newest snapshot must be kept."""
         newest = wait_snapshot(self.lab, self.generation)
-        terminate_for_good(self.lab, *self.lab.instances())
+        terminate_together(self.lab, *self.lab.instances())
         seed = self._next_generation()
         assert seed["source"] == "snapshot"
         self._allow_loss(seed, lambda write: (write.revision or 0) > newest["revision"])
@@ -169,7 +169,7 @@ class Life:
         return {each.name: each.id for each in wait_whole(self.lab, size, PATIENCE_S)}
 
     def _removed_since(self, before: dict[str, int]) -> set[str]:
-        """The instances whose member IDs are no longer in the list."""
+        """Return the instances whose member IDs are no longer in the list."""
         return {name for name, _ in before.items() - self._voters().items()}
 
     def _kill_etcd(self, instance: Instance) -> None:
@@ -185,13 +185,13 @@ class Life:
         return seed
 
     def _allow_loss(self, seed: Document, has_no_copy: Callable[[Write], bool]) -> None:
-        """Only of writes from before the restore. The revision bump tells them from those of the new generation."""
+        """Allow the loss of writes from before the restore. The revision bump separates them from later ones."""
         restored_at = document(self.lab, seed["manifest"])["revision"] + seed["bump_revision"]
         earlier = (each for each in self.load.acknowledged if (each.revision or 0) < restored_at)
         self.destroyed.update(filter(has_no_copy, earlier))
 
 
 def _agent_sees_etcd_run(instance: Instance) -> bool:
-    """Whether the agent has observed the present etcd process: only then does it count its end as a crash."""
+    """Return whether the agent has observed the present etcd process: only then does it count its end as a crash."""
     observed = (agent_status(instance) or {}).get("observation") or {}
     return observed.get("process", {}).get("pid") in etcd_pids(instance.id)

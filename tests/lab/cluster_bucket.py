@@ -1,7 +1,6 @@
-"""The snapshots in a lab's bucket, read where they lie; and what a test puts beside them: forged, torn, foreign.
+"""Reads and forges the snapshots in a lab's bucket, and makes databases large.
 
-House rules: whatever is said about a snapshot is read from its bytes and its manifest, never from an agent; a listing
-reads every page of it.
+Facts about a snapshot come from its bytes and its manifest, never from an agent.
 """
 
 from __future__ import annotations
@@ -11,7 +10,6 @@ import io
 import json
 import os
 import random
-import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -28,20 +26,20 @@ from agent.lab import members
 from agent.lab.client import Lab
 from agent.model.ids import GenerationNumber
 from agent.model.snapshot import BAD, DATA, MANIFEST, Manifest, SnapshotName
-from tests.lab.harness import leader, member_list
-from tests.lab.watching import logged
+from tests.lab.evidence import events
+from tests.lab.harness import in_background, leader, member_list
 
 Document = dict[str, Any]
 SUFFIXES = (DATA, MANIFEST, BAD)
 TRAILER_BYTES = 32
-HANDS = 8
+THREADS = 8
 TWO_DAYS_LATER: Document = {"service": "s3", "operation": "ListMultipartUploads", "aged_s": 2 * 86400}
-"""Weather in which every unfinished upload is old enough to be swept."""
+"""A fault that makes every unfinished upload old enough to be aborted."""
 
 
 @dataclass(frozen=True)
-class Shelf:
-    """One cluster's part of a lab's bucket; without another `cluster` or `prefix`, the lab's own."""
+class ClusterBucket:
+    """One cluster's part of a lab's bucket. `cluster` and `prefix` default to the lab's."""
 
     lab: Lab
     cluster: str | None = None
@@ -59,7 +57,7 @@ class Shelf:
     # ---- any object ----
 
     def keys(self, under: str = "") -> dict[str, datetime]:
-        """Every object below the root and when it was written."""
+        """Return when each object was written, by key."""
         root, pages = self.root, self.lab.aws("s3").get_paginator("list_objects_v2")
         found = (
             each
@@ -80,24 +78,23 @@ class Shelf:
         self.lab.aws("s3").put_object(Bucket=self.bucket, Key=self.root + key, Body=body)
 
     def put_all(self, bodies: dict[str, bytes]) -> None:
-        """Many, several at a time."""
         s3, bucket, root = self.lab.aws("s3"), self.bucket, self.root
-        with ThreadPoolExecutor(HANDS) as hands:
-            list(hands.map(lambda item: s3.put_object(Bucket=bucket, Key=root + item[0], Body=item[1]), bodies.items()))
+        with ThreadPoolExecutor(THREADS) as pool:
+            list(pool.map(lambda item: s3.put_object(Bucket=bucket, Key=root + item[0], Body=item[1]), bodies.items()))
 
     def contents(self, under: str = "") -> dict[str, str]:
-        """Every object and the digest of its bytes."""
+        """Return the SHA-256 of each object, by key."""
         return {key: sha256(self.body(key)).hexdigest() for key in self.keys(under)}
 
     def uploads(self) -> list[Document]:
-        """Multipart uploads that were begun and neither completed nor aborted."""
+        """Return the unfinished multipart uploads."""
         found = self.lab.aws("s3").list_multipart_uploads(Bucket=self.bucket, Prefix=self.root)
         return list(found.get("Uploads", ()))
 
     # ---- generations ----
 
     def head(self) -> int:
-        """The number of the newest generation; 0 where there is none."""
+        """Return the number of the newest generation; 0 where there is none."""
         records = [key for key in self.keys("generations/") if key.count("/") == 1]
         return max((int(key.removeprefix("generations/").removesuffix(".json")) for key in records), default=0)
 
@@ -110,7 +107,7 @@ class Shelf:
     # ---- snapshots ----
 
     def listed(self) -> dict[SnapshotName, set[str]]:
-        """Of every snapshot, whole or not, which of its objects are there."""
+        """Return the suffixes of the objects that each snapshot has."""
         found: dict[SnapshotName, set[str]] = {}
         for key in self.keys("snapshots/"):
             suffix = next((each for each in SUFFIXES if key.endswith(each)), "")
@@ -120,7 +117,7 @@ class Shelf:
         return dict(sorted(found.items()))
 
     def sound(self, generation: int | None = None) -> list[SnapshotName]:
-        """Those that count, oldest first."""
+        """Return the sound snapshots, oldest first."""
         return [
             name
             for name, parts in self.listed().items()
@@ -137,7 +134,7 @@ class Shelf:
         return self.manifest(self.sound()[-1])
 
     def database(self, manifest: Manifest) -> bytes:
-        """The snapshot as etcd gave it, without its trailer. Fails if anything is not as manifest and trailer say."""
+        """Return the database without its trailer, after checking it against the manifest and the trailer."""
         stored = self.body(manifest.name.data_key)
         snapshot = zstandard.ZstdDecompressor().stream_reader(io.BytesIO(stored)).read()
         database, trailer = snapshot[:-TRAILER_BYTES], snapshot[-TRAILER_BYTES:]
@@ -147,8 +144,8 @@ class Shelf:
         assert trailer.hex() == manifest.sha256
         return database
 
-    def assert_all_that_counts_is_whole(self) -> None:
-        """No manifest without its data, no data without a digest that is its own. What is expired meanwhile is none."""
+    def assert_sound_snapshots_are_intact(self) -> None:
+        """Assert that every manifest has matching data, unless the snapshot expires meanwhile."""
         for name, parts in self.listed().items():
             if MANIFEST in parts and BAD not in parts:
                 assert DATA in parts, f"{name} has a manifest and no data"
@@ -161,8 +158,7 @@ class Shelf:
     # ---- forged ----
 
     def forge(self, of: Manifest, name: SnapshotName, data: bytes | None = None, **changes: Any) -> Manifest:
-        """Another snapshot with that one's data (or these bytes), under this name, with a manifest to fit but for
-        `changes`."""
+        """Store a copy of a snapshot under another name, optionally with other data or changes to its manifest."""
         stored = self.body(of.name.data_key) if data is None else data
         forged = replace(of, name=name, **changes)
         self.put(name.data_key, stored)
@@ -170,23 +166,22 @@ class Shelf:
         return forged
 
     def remove(self, *names: SnapshotName) -> None:
-        """As nobody but a test may."""
         keys = [{"Key": f"{self.root}{name}{suffix}"} for name in names for suffix in SUFFIXES]
         for at in range(0, len(keys), 1000):
             self.lab.aws("s3").delete_objects(Bucket=self.bucket, Delete={"Objects": keys[at : at + 1000]})
 
 
 def later(name: SnapshotName, revisions: int, generation: int | None = None) -> SnapshotName:
-    """A name that is newer by so many revisions, and as many seconds."""
+    """Return a name that is newer by this many revisions and seconds."""
     number = name.generation if generation is None else GenerationNumber(generation)
     return SnapshotName(number, name.revision + revisions, name.taken_at + timedelta(seconds=revisions))
 
 
-# ---- the cluster beside it ------------------------------------------------------------------------------------------
+# ---- the cluster ----------------------------------------------------------------------------------------------------
 
 
 def first_in_turn(lab: Lab) -> str:
-    """The instance whose agent is to take the next snapshot: the follower with the lowest member ID."""
+    """Return the instance whose agent is to take the next snapshot: the follower with the lowest member ID."""
     found, leading = member_list(lab), leader(lab)
     assert found is not None
     assert leading is not None
@@ -194,17 +189,17 @@ def first_in_turn(lab: Lab) -> str:
 
 
 def lines_about(lab: Lab, what: str, since: datetime) -> list[dict[str, Any]]:
-    """What any agent logged in detail about it."""
+    """Return the agents' log lines whose detail contains `what`."""
     return [
         line
         for each in lab.instances()
-        for line in logged(each)
+        for line in events(each)
         if what in line.get("detail", "") and datetime.fromisoformat(line["time"]) > since
     ]
 
 
 def fill(address: str, megabytes: int, prefix: str = "bulk/") -> None:
-    """Values of a megabyte that no compressor makes any smaller."""
+    """Write incompressible values of 1 MB each."""
     some = random.Random(7)
     for number in range(megabytes):
         key, value = f"{prefix}{number:04d}".encode(), some.randbytes(1_000_000)
@@ -215,39 +210,33 @@ def fill(address: str, megabytes: int, prefix: str = "bulk/") -> None:
 
 
 NOT_OF_AN_UPLOAD = ("data", "scratch/drill")
-"""Where files as large as the database belong: the member's own, and what a drill restores."""
+"""Where files of the database's size belong: the member's data and the restore test's copy."""
 
 
 @contextmanager
 def largest_file(lab: Lab, instance_id: str) -> Iterator[list[int]]:
-    """Watches the rest of an instance's disk: the size of the largest file ever seen there."""
-    disk, stop, seen = lab.instance(instance_id).disk, threading.Event(), [0]
+    """Track the size of the largest file elsewhere on an instance's disk."""
+    disk, seen = lab.instance(instance_id).disk, [0]
 
     def look() -> None:
-        while not stop.wait(0.02):
-            for folder, _, names in os.walk(disk):
-                if not Path(folder).relative_to(disk).as_posix().startswith(NOT_OF_AN_UPLOAD):
-                    seen[0] = max(seen[0], *(_size(Path(folder, name)) for name in names), 0)
+        for folder, _, names in os.walk(disk):
+            if not Path(folder).relative_to(disk).as_posix().startswith(NOT_OF_AN_UPLOAD):
+                seen[0] = max(seen[0], *(_size(Path(folder, name)) for name in names), 0)
 
-    watcher = threading.Thread(target=look, daemon=True)
-    watcher.start()
-    try:
+    with in_background(look, 0.02):
         yield seen
-    finally:
-        stop.set()
-        watcher.join(5)
 
 
 def _size(path: Path) -> int:
     try:
         return path.stat().st_size
     except OSError:
-        return 0  # gone while we looked
+        return 0  # deleted meanwhile
 
 
 @contextmanager
 def peak_of(pid: int) -> Iterator[list[int]]:
-    """The most memory that a process had at once during the block, in bytes, and what it had before."""
+    """Yield a list with a process's resident bytes before the block. Its peak is appended afterwards."""
     Path(f"/proc/{pid}/clear_refs").write_text("5")
     found = [_memory(pid, "VmRSS")]
     yield found
@@ -257,3 +246,13 @@ def peak_of(pid: int) -> Iterator[list[int]]:
 def _memory(pid: int, what: str) -> int:
     lines = Path(f"/proc/{pid}/status").read_text().splitlines()
     return next(int(line.split()[1]) * 1024 for line in lines if line.startswith(what))
+
+
+def delete_and_compact(address: str, prefix: str) -> None:
+    """Delete everything below the prefix, and its history."""
+    key, end = prefix.encode(), (prefix[:-1] + chr(ord(prefix[-1]) + 1)).encode()
+    wanted = {"key": base64.b64encode(key).decode(), "range_end": base64.b64encode(end).decode()}
+    said = members.ask(address, "/v3/kv/deleterange", wanted, 60)
+    assert said is not None
+    revision = said["header"]["revision"]
+    assert members.ask(address, "/v3/kv/compaction", {"revision": revision, "physical": True}, 60) is not None

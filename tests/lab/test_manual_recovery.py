@@ -1,7 +1,4 @@
-"""Where no proof holds and an operator's word decides: instances written off, or a beginning from nothing.
-
-House rules: the command is the real one, on a machine of the fleet; what is written off may come back all the same.
-"""
+"""Manual recovery with the real `recover` command: excluded instances that come back, and a start without data."""
 
 from __future__ import annotations
 
@@ -14,27 +11,27 @@ from agent.lab import members
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
 from tests.lab.evidence import actions, etcd_pids, identity, log_size
-from tests.lab.harness import agent_status, cluster_ids, metrics, stays, wait_until, wait_whole
+from tests.lab.harness import cluster_ids, decision_of, metrics, stays, wait_until, wait_whole
 from tests.lab.losing import (
     PACE,
     QUICK,
+    assert_no_recovery,
     document,
     formed_key,
     generations,
     head,
     manifests,
     on_machine,
+    report,
     roles,
     set_aside,
-    stays_as_it_is,
-    tell,
-    terminate_for_good,
+    terminate_together,
     under_load,
     wait_formed,
     wait_recovered,
     wait_snapshot,
 )
-from tests.lab.watching import well_kept_lab
+from tests.lab.watching import checked_lab
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(150)]
 
@@ -45,14 +42,14 @@ FENCED_WITHIN_S = 15.0
 # ---- an old majority that comes back ---------------------------------------------------------------------------------
 
 
-def write_off_a_majority(lab: Lab) -> tuple[Instance, tuple[Instance, ...], int]:
-    """Two of three are stopped, and an operator writes them off: the third founds the next generation alone.
+def exclude_a_majority(lab: Lab) -> tuple[Instance, tuple[Instance, ...], int]:
+    """Stop two of three and exclude them, so that the third forms the next generation.
 
-    Returns it, the two, and the cluster ID that they have on their disks.
+    Return the third instance, the two others and their cluster ID.
     """
     generation = head(lab)
     wait_snapshot(lab, generation)
-    time.sleep(5)  # `report_max_age` is 4 s here: what was reported before the generation formed counts no more
+    time.sleep(5)  # `report_max_age` is 4 s here: reports from before the generation formed must expire
     three, (old_cluster,) = roles(lab), cluster_ids(lab)
     survivor, stopped = three.leader, (three.one, three.other)
     for each in stopped:
@@ -60,10 +57,10 @@ def write_off_a_majority(lab: Lab) -> tuple[Instance, tuple[Instance, ...], int]
     excluding = [word for each in stopped for word in ("--exclude", each.id)]
 
     def excluded_ids() -> bool:
-        """Refused as long as the agents have not seen for themselves that there is no leader."""
+        """Return the command is refused until the agents have seen that there is no leader."""
         return on_machine(lab, survivor, "recover", *excluding, "--why", "a test", "--yes").returncode == 0
 
-    wait_until(excluded_ids, 40, "the two are written off", every_s=0.5)
+    wait_until(excluded_ids, 40, "the exclusion to be accepted", every_s=0.5)
     record = wait_formed(lab, generation + 1)
     assert list(record["founders"]) == [survivor.id]
     assert sorted(record["cause"]["evidence"]["excluded"]) == sorted(each.id for each in stopped)
@@ -72,7 +69,7 @@ def write_off_a_majority(lab: Lab) -> tuple[Instance, tuple[Instance, ...], int]
 
 
 def serves_the_old(instances: tuple[Instance, ...], old_cluster: int) -> list[str]:
-    """Who of them takes a linearizable read of the lineage that was replaced."""
+    """Return the instances whose etcd has a leader in the replaced cluster."""
     found = []
     for each in instances:
         status = members.status(each.address, 0.3)
@@ -82,17 +79,17 @@ def serves_the_old(instances: tuple[Instance, ...], old_cluster: int) -> list[st
 
 
 def runs_the_old(instance: Instance, generation: int) -> bool:
-    """Whether an etcd runs there on data of that generation."""
+    """Return whether an etcd runs there on data of that generation."""
     pids = etcd_pids(instance.id)
     stamped = identity(instance)
     return bool(pids) and stamped is not None and stamped["generation"] == generation
 
 
 @pytest.mark.long
-def test_an_old_majority_that_returns_never_starts_while_the_bucket_can_be_read(three: Lab) -> None:
-    """Two of three would elect a leader among themselves, and serve what was replaced."""
+def test_an_excluded_majority_never_starts_if_it_can_read_the_bucket(three: Lab) -> None:
+    """The two would elect a leader and serve the replaced data."""
     lost = head(three)
-    survivor, returning, old_cluster = write_off_a_majority(three)
+    survivor, returning, old_cluster = exclude_a_majority(three)
     logged = {each.id: log_size(each) for each in returning}
     with under_load(three, (survivor.address,)) as load:
         for each in returning:
@@ -103,14 +100,14 @@ def test_an_old_majority_that_returns_never_starts_while_the_bucket_can_be_read(
             seen += serves_the_old(returning, old_cluster)
             assert time.monotonic() < deadline, "they have not joined within a minute"
             time.sleep(0.02)
-        assert seen == [], "an etcd of the old lineage was started"
+        assert seen == [], "an etcd of the old cluster was started"
         load.grows()
     wait_recovered(three, lost + 1)
     for each in returning:
         done = [line["action"] for line in actions(three.instance(each.id), logged[each.id])]
         assert done.index("Quarantine") < done.index("StartEtcd")
         set_aside(three.instance(each.id), lost)
-    tell("the two that returned never started their old etcds")
+    report("the two that returned never started their old etcds")
     assert load.missing(survivor.address) == []
 
 
@@ -120,27 +117,27 @@ def seen_whole(lab: Lab) -> bool:
 
 
 @pytest.mark.long
-def test_an_old_majority_that_cannot_read_the_bucket_is_fenced_as_soon_as_it_can(three: Lab) -> None:
-    """Silence fences nobody: it starts what it has, which is a quorum of the old lineage. Then the record is read."""
+def test_an_excluded_majority_is_fenced_as_soon_as_it_can_read_the_bucket(three: Lab) -> None:
+    """Without the bucket the two start on their data, and are a quorum of the old cluster."""
     lost = head(three)
-    survivor, returning, old_cluster = write_off_a_majority(three)
+    survivor, returning, old_cluster = exclude_a_majority(three)
     outages = [three.fault(service="s3", caller=each.id, status=503, code="SlowDown") for each in returning]
     began = time.monotonic()
     with under_load(three, (survivor.address,)) as load:
         for each in returning:
             three.start_again(each.id)
-        wait_until(lambda: serves_the_old(returning, old_cluster), 40, "the old lineage, which nobody could fence")
-        tell(f"the old majority served {time.monotonic() - began:.1f} s after its start, without the bucket")
+        wait_until(lambda: serves_the_old(returning, old_cluster), 40, "the old cluster to serve")
+        report(f"the old majority served {time.monotonic() - began:.1f} s after its start, without the bucket")
         for outage in outages:
             three.clear_faults(outage)
         readable = time.monotonic()
         wait_until(
-            lambda: not any(runs_the_old(each, lost) for each in returning), 40, "no etcd of the old lineage", 0.02
+            lambda: not any(runs_the_old(each, lost) for each in returning), 40, "the old cluster's etcds to stop", 0.02
         )
         fenced_s = time.monotonic() - readable
-        tell(f"it was stopped {fenced_s:.1f} s after the bucket could be read again")
+        report(f"it was stopped {fenced_s:.1f} s after the bucket could be read again")
         assert fenced_s < FENCED_WITHIN_S
-        stays(lambda: not serves_the_old(returning, old_cluster), 2, "the old lineage is gone")
+        stays(lambda: not serves_the_old(returning, old_cluster), 2, "the old cluster is down")
         wait_recovered(three, lost + 1)
         load.grows()
     assert load.missing(survivor.address) == []
@@ -152,12 +149,12 @@ def test_an_old_majority_that_cannot_read_the_bucket_is_fenced_as_soon_as_it_can
 
 
 @pytest.mark.long
-def test_a_generation_that_left_nothing_calls_a_human_and_begins_anew_only_by_hand(
+def test_without_any_data_the_agents_alert_until_an_operator_starts_empty(
     tmp_path_factory: pytest.TempPathFactory, etcd_binary: str
 ) -> None:
-    """Three disks are gone, and S3 never took a snapshot."""
+    """All three disks are lost, and no snapshot ever reached S3."""
     spec = LabSpec(instances=0, etcd=etcd_binary, settings=QUICK, pace=PACE)
-    with well_kept_lab(spec, tmp_path_factory.mktemp("nothing") / "lab") as lab:
+    with checked_lab(spec, tmp_path_factory.mktemp("nothing") / "lab") as lab:
         lab.fault(service="s3", operation="PutObject", match="/snapshots/", status=403, code="AccessDenied")
         lab.scale(3)
         wait_whole(lab, 3)
@@ -165,9 +162,9 @@ def test_a_generation_that_left_nothing_calls_a_human_and_begins_anew_only_by_ha
             load.grows()
         wait_formed(lab, 1)
         assert manifests(lab, 1) == []
-        terminate_for_good(lab, *lab.instances())
-        wait_until(lambda: everybody_calls(lab), 60, "three newcomers call a human")
-        stays_as_it_is(lab, 6, also=lambda: everybody_calls(lab))
+        terminate_together(lab, *lab.instances())
+        wait_until(lambda: all_alert(lab), 60, "three new instances to alert")
+        assert_no_recovery(lab, 6, also=lambda: all_alert(lab))
         asked = on_machine(lab, lab.instances()[0], "plan", "--json")
         assert json.loads(asked.stdout)["recovery"]["proven_lost"]
 
@@ -178,20 +175,20 @@ def test_a_generation_that_left_nothing_calls_a_human_and_begins_anew_only_by_ha
         assert record["cause"]["kind"] == "operator"
         assert generations(lab) == [1, 2]
         assert cluster_ids(lab) != {int(document(lab, formed_key(1))["cluster_id"], 16)}
-        wait_until(lambda: not any(calls_human(each) for each in lab.instances()), 20, "nobody calls any more")
+        wait_until(lambda: not any(alerts(each) for each in lab.instances()), 20, "the alerts to end")
         assert [members.get_prefix(address, "ledger/") for address in lab.addresses()] == [{}, {}, {}]
 
 
-def everybody_calls(lab: Lab) -> bool:
-    """The gauge is up on three machines, and the status of one says what to do."""
+def all_alert(lab: Lab) -> bool:
+    """Return whether three agents alert and one of them says what to do."""
     instances = lab.instances()
-    return len(instances) == 3 and all(map(calls_human, instances)) and any(map(says_what_to_do, instances))
+    return len(instances) == 3 and all(map(alerts, instances)) and any(map(says_what_to_do, instances))
 
 
-def calls_human(instance: Instance) -> bool:
+def alerts(instance: Instance) -> bool:
     return (metrics(instance) or {}).get("etcd_asg_agent_needs_human") == 1
 
 
 def says_what_to_do(instance: Instance) -> bool:
-    decision = (agent_status(instance) or {}).get("decision") or {}
+    decision = decision_of(instance)
     return decision.get("action") != "CallHuman" or "recover --from" in json.dumps(decision["details"])

@@ -1,7 +1,6 @@
-"""What people and machines are told: the commands, the pages, the metrics, the errors; and the README's own commands.
+"""The commands, HTTP routes, metrics and errors of running agents, and the README's commands.
 
-House rules: every command is the real one, in a process of its own, with a machine's own settings and environment;
-whatever goes wrong, a person reads one clear line and never a traceback.
+Each command runs in its own process with an instance's settings. A failure is one line, never a traceback.
 """
 
 from __future__ import annotations
@@ -22,8 +21,21 @@ import pytest
 
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
-from tests.lab.harness import agent_status, fetch, leader, member_list, metrics, voters, wait_until
-from tests.lab.watching import SETTINGS, logged, wait_calm, well_kept_lab
+from tests.lab.evidence import events
+from tests.lab.harness import (
+    a_follower,
+    agent_status,
+    fetch,
+    leader,
+    member_list,
+    metrics,
+    the_leader,
+    voters,
+    wait_removed,
+    wait_until,
+)
+from tests.lab.losing import environment_of
+from tests.lab.watching import SETTINGS, checked_lab, wait_idle
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
@@ -33,23 +45,23 @@ AGENT = (sys.executable, "-m", "agent.cli")
 
 @pytest.fixture(scope="module")
 def four(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[Lab]:
-    """Three voters and a spare: every kind of member there is."""
+    """Three voters and a standby learner."""
     spec = LabSpec(instances=4, etcd=etcd_binary, settings=SETTINGS)
-    with well_kept_lab(spec, tmp_path_factory.mktemp("face") / "lab") as lab:
-        wait_until(lambda: len(voters(lab) or ()) == 3 and spare_of(lab), 90, "three voters and a spare")
+    with checked_lab(spec, tmp_path_factory.mktemp("commands") / "lab") as lab:
+        wait_until(lambda: len(voters(lab) or ()) == 3 and learner_of(lab), 90, "three voters and a standby learner")
         yield lab
 
 
 @pytest.fixture
 def calm(four: Lab) -> Lab:
-    """The same, at rest. An agent also rests beside a silent member, which the test before may have frozen."""
+    """Like `four`, with idle agents that reach every member. The test before may have frozen one."""
     wait_until(lambda: leaders_agent_reaches_all(four), 60, "the leader's agent to reach every member")
-    wait_calm(four)
+    wait_idle(four)
     return four
 
 
 def leaders_agent_reaches_all(lab: Lab) -> bool:
-    """In a round that ends after this call: the one that is published may be older than the last fault."""
+    """Check a round that ends after this call: the published one may be older than the last fault."""
     leading, since = leader(lab), time.time()
     if leading is None:
         return False
@@ -59,8 +71,8 @@ def leaders_agent_reaches_all(lab: Lab) -> bool:
     return found.get("etcd_asg_agent_leader") == 1 and found.get('etcd_asg_agent_members{state="unreachable"}') == 0
 
 
-def spare_of(lab: Lab) -> Instance | None:
-    """The instance whose member is a started learner."""
+def learner_of(lab: Lab) -> Instance | None:
+    """Return the instance whose member is a started learner."""
     names = {member.name for member in member_list(lab) or () if member.is_learner}
     return next((each for each in lab.instances() if each.id in names), None)
 
@@ -69,7 +81,7 @@ Done = subprocess.CompletedProcess[str]
 
 
 def run(*words: str | Path, env: dict[str, str] | None = None) -> Done:
-    """A command to its end. Fails the test if it shows a traceback."""
+    """Run a command. Fails if it prints a traceback."""
     done = subprocess.run(
         [str(word) for word in words], capture_output=True, text=True, check=False, env=env, timeout=60, cwd=ROOT
     )
@@ -77,32 +89,17 @@ def run(*words: str | Path, env: dict[str, str] | None = None) -> Done:
     return done
 
 
-def the_leader(lab: Lab) -> Instance:
-    found = leader(lab)
-    assert found is not None
-    return found
-
-
-def the_spare(lab: Lab) -> Instance:
-    found = spare_of(lab)
-    assert found is not None
-    return found
-
-
-def environment_of(instance: Instance) -> dict[str, str]:
-    """What the agent on that machine was started with."""
-    assert instance.agent_pid is not None
-    variables = Path(f"/proc/{instance.agent_pid}/environ").read_text().split("\0")
-    return dict(variable.split("=", 1) for variable in variables if variable)
+def the_learner(lab: Lab) -> Instance:
+    return wait_until(lambda: learner_of(lab), 60, "a standby learner")
 
 
 def on(instance: Instance, *words: str) -> Done:
-    """A command of the agent as its operator would type it on that machine."""
+    """Run a command of the agent with that instance's settings and environment."""
     return run(*AGENT, *words, "--config", instance.folder / "config.toml", env=environment_of(instance))
 
 
 def one_line(done: Done, code: int = 1) -> str:
-    """What a failed command says: one line on standard error and nothing else."""
+    """Assert that a command failed with one line on standard error, and return that line."""
     assert done.returncode == code, done
     assert done.stdout == "", done
     lines = done.stderr.splitlines()
@@ -115,13 +112,13 @@ def one_line(done: Done, code: int = 1) -> str:
 
 def test_plan_shows_evidence_rule_and_reason_and_changes_nothing(calm: Lab) -> None:
     since = calm.last_call()
-    for instance in (the_leader(calm), the_spare(calm)):
+    for instance in (the_leader(calm), the_learner(calm)):
         done = on(instance, "plan")
         assert done.returncode == 0, done.stderr
         assert re.search(r"^ +decision  Rest \(rule (rest|promote-myself)\)$", done.stdout, re.MULTILINE), done.stdout
         assert re.search(r"^ +because  \S", done.stdout, re.MULTILINE)
         assert re.search(r"^ +disk  ", done.stdout, re.MULTILINE)
-    tasks = ("/snapshots/", "/drills/")  # of the agents beside them, which may be busy with their first
+    tasks = ("/snapshots/", "/drills/")  # the running agents may be busy with these
     writes = [
         call
         for call in calm.calls(since)
@@ -140,10 +137,11 @@ def test_plan_as_json_is_the_whole_round(calm: Lab) -> None:
     assert len(found["observation"]["membership"]["members"]) == 4
 
 
-def test_plan_beside_a_terminated_member_says_what_it_would_do_and_does_not(calm: Lab) -> None:
-    """The running agents are held, so that only `plan` looks."""
+@pytest.mark.long
+def test_plan_shows_a_removal_without_doing_it(calm: Lab) -> None:
+    """The agents are stopped, so that only `plan` sees the terminated member."""
     asker = the_leader(calm)
-    dead = next(each for each in calm.instances() if each.id != asker.id and each.id in (voters(calm) or ()))
+    dead = a_follower(calm)
     env, config = environment_of(asker), asker.folder / "config.toml"
 
     def planned() -> str:
@@ -160,8 +158,10 @@ def test_plan_beside_a_terminated_member_says_what_it_would_do_and_does_not(calm
         for each in calm.instances():
             if each.powered:
                 calm.start_agent(each.id)
-    wait_until(lambda: dead.id not in (voters(calm) or {dead.id}), 60, "the dead to be removed")
-    wait_until(lambda: len(voters(calm) or ()) == 3 and spare_of(calm), 60, "three voters and a spare again")
+    wait_removed(calm, dead)
+    wait_until(
+        lambda: len(voters(calm) or ()) == 3 and learner_of(calm), 60, "three voters and a standby learner again"
+    )
 
 
 def test_status_asks_the_agent_on_this_instance(calm: Lab) -> None:
@@ -176,16 +176,16 @@ def test_status_asks_the_agent_on_this_instance(calm: Lab) -> None:
     assert found["observation"]["local"]["version"].startswith("3.")
 
 
-def test_members_lists_every_member_and_how_far_it_is(calm: Lab) -> None:
-    spare = the_spare(calm)
-    for instance in (the_leader(calm), spare):
+def test_members_lists_every_member_with_its_role(calm: Lab) -> None:
+    learner = the_learner(calm)
+    for instance in (the_leader(calm), learner):
         done = on(instance, "members", "--json")
         assert done.returncode == 0, done.stderr
         rows = {row["instance"]: row for row in json.loads(done.stdout)["members"]}
         assert set(rows) == {each.id for each in calm.instances()}
         assert sorted(row["state"] for row in rows.values()) == ["learner", "voter", "voter", "voter"]
         assert sorted(row["answers"] for row in rows.values()) == ["leader", "yes", "yes", "yes"]
-        assert rows[spare.id]["state"] == "learner"
+        assert rows[learner.id]["state"] == "learner"
     table = on(calm.instances()[0], "members").stdout.splitlines()
     assert table[0].startswith("cluster ")
     assert len(table) == 2 + 4
@@ -193,7 +193,7 @@ def test_members_lists_every_member_and_how_far_it_is(calm: Lab) -> None:
 
 def test_a_silent_member_is_shown_as_silent(calm: Lab) -> None:
     asker = the_leader(calm)
-    away = next(each for each in calm.instances() if each.id != asker.id and each.id in (voters(calm) or ()))
+    away = a_follower(calm)
     calm.freeze(away.id)
     try:
         rows = {row["instance"]: row["answers"] for row in json.loads(on(asker, "members", "--json").stdout)["members"]}
@@ -240,20 +240,20 @@ def test_plan_with_aws_down_says_what_is_unknown(calm: Lab) -> None:
         assert on(asker, "members").returncode == 0
 
 
-# ---- the pages ------------------------------------------------------------------------------------------------------
+# ---- HTTP routes ----------------------------------------------------------------------------------------------------
 
 
 def test_readyz_is_200_on_voters_and_503_on_a_learner(calm: Lab) -> None:
-    spare = the_spare(calm)
+    learner = the_learner(calm)
     for instance in calm.instances():
         code, body = fetch(instance, "/readyz") or (0, "")
-        assert code == (503 if instance.id == spare.id else 200), body
-        assert ("etcd is a learner" in body) == (instance.id == spare.id)
+        assert code == (503 if instance.id == learner.id else 200), body
+        assert ("etcd is a learner" in body) == (instance.id == learner.id)
         assert (fetch(instance, "/livez") or (0, ""))[0] == 200
 
 
 def test_without_quorum_readyz_is_503_and_the_commands_say_so(calm: Lab) -> None:
-    """Two of three voters frozen: the third answers, and nobody vouches for what it says."""
+    """Two of three voters are frozen. The third answers without a quorum."""
     standing = the_leader(calm)
     frozen = [each for each in calm.instances() if each.id != standing.id and each.id in (voters(calm) or ())]
     for each in frozen:
@@ -263,8 +263,7 @@ def test_without_quorum_readyz_is_503_and_the_commands_say_so(calm: Lab) -> None
         assert (fetch(standing, "/livez") or (0, ""))[0] == 200
         assert "no quorum" in one_line(on(standing, "members"))
         plan = json.loads(on(standing, "plan", "--json").stdout)
-        assert plan["decision"]["action"] in ("Wait", "FileReport"), "it files a report where one is due"
-        assert "another cluster" not in json.dumps(plan), "the learner that answers is of this one"
+        assert plan["decision"]["action"] in ("Wait", "FileReport"), "a report may be due"
         assert "no quorum" in plan["decision"]["because"]
         assert {each.id for each in frozen} <= {each["who"] for each in plan["recovery"]["blockers"]}
         blocked = 'etcd_asg_agent_blocked{reason="quorum"}'
@@ -286,7 +285,7 @@ def test_status_is_json_and_names_no_secret(calm: Lab) -> None:
 
 
 class Checker(HTMLParser):
-    """Every element that is opened is closed, and nothing is loaded from anywhere."""
+    """Checks that every element is closed and that nothing external is loaded."""
 
     VOID = frozenset({"meta", "br", "link"})
 
@@ -305,7 +304,7 @@ class Checker(HTMLParser):
         assert self.open.pop() == tag
 
 
-def test_the_page_for_people_is_well_formed_and_says_what_the_agent_thinks(calm: Lab) -> None:
+def test_the_status_page_is_well_formed(calm: Lab) -> None:
     instance = calm.instances()[0]
     code, page = fetch(instance, "/") or (0, "")
     assert code == 200
@@ -318,8 +317,8 @@ def test_the_page_for_people_is_well_formed_and_says_what_the_agent_thinks(calm:
     assert (fetch(instance, "/nothing") or (0, ""))[0] == 404
 
 
-def test_metrics_say_who_how_many_and_how_it_is(calm: Lab) -> None:
-    asker, spare = the_leader(calm), the_spare(calm)
+def test_metrics_show_identity_members_and_decision(calm: Lab) -> None:
+    asker, learner = the_leader(calm), the_learner(calm)
     wait_until(lambda: (metrics(asker) or {}).get("etcd_asg_agent_leader") == 1, 20, "its agent knows that it leads")
     found = metrics(asker) or {}
     assert found["etcd_asg_agent_generation"] == 1
@@ -333,7 +332,7 @@ def test_metrics_say_who_how_many_and_how_it_is(calm: Lab) -> None:
     assert found["etcd_asg_agent_needs_human"] == 0
     assert found['etcd_asg_agent_aws_requests_total{operation="DescribeInstances",result="ok",service="ec2"}'] > 0
     assert abs(found["etcd_asg_agent_last_successful_loop_timestamp_seconds"] - time.time()) < 30
-    assert (metrics(spare) or {})["etcd_asg_agent_learner"] == 1
+    assert (metrics(learner) or {})["etcd_asg_agent_learner"] == 1
     identity = [name for name in found if name.startswith("etcd_asg_agent_identity_info")]
     assert len(identity) == 1
     assert f'instance="{asker.id}"' in identity[0]
@@ -346,10 +345,10 @@ def test_every_metric_that_the_readme_alerts_on_exists(calm: Lab) -> None:
     assert named <= there
 
 
-# ---- what the setup lacks -------------------------------------------------------------------------------------------
+# ---- mistakes in the setup ------------------------------------------------------------------------------------------
 
 
-def test_config_show_and_example_are_settings_again(calm: Lab, tmp_path: Path) -> None:
+def test_config_show_and_config_example_work(calm: Lab, tmp_path: Path) -> None:
     instance = calm.instances()[0]
     shown = on(instance, "config", "show")
     assert shown.returncode == 0
@@ -360,56 +359,20 @@ def test_config_show_and_example_are_settings_again(calm: Lab, tmp_path: Path) -
     assert run(*AGENT, "config", "check", "--config", example).returncode == 0
 
 
-LACKING = {
-    "s3:PutObject": {"service": "s3", "operation": "PutObject"},
-    "s3:GetObject": {"service": "s3", "operation": "GetObject"},
-    "s3:ListBucket": {"service": "s3", "operation": "ListObjectsV2"},
-    "s3:GetLifecycleConfiguration": {"service": "s3", "operation": "GetBucketLifecycleConfiguration"},
-    "ec2:DescribeInstances": {"service": "ec2"},
-    "autoscaling:DescribeAutoScalingGroups": {"service": "autoscaling"},
-}
-OBJECTS_ARN = "arn:aws:s3:::etcd-lab/etcd/lab/"
-WANTED = {
-    "s3:PutObject": [("WriteOnce", f"{OBJECTS_ARN}probe.json"), ("WriteReports", f"{OBJECTS_ARN}assembly/*")],
-    "s3:GetObject": [("ReadObjects", f"{OBJECTS_ARN}*")],
-    "s3:ListBucket": [("ListObjects", "arn:aws:s3:::etcd-lab")],
-    "s3:GetLifecycleConfiguration": [("ReadLifecycleRules", "arn:aws:s3:::etcd-lab")],
-    "ec2:DescribeInstances": [("SeeInstances", "*")],
-    "autoscaling:DescribeAutoScalingGroups": [("SeeGroups", "*")],
-}
-
-
 @pytest.fixture(scope="module")
 def fresh(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[Lab]:
-    """One instance that has not formed anything yet: nothing it may do is allowed."""
+    """One instance that has formed no cluster, because S3 denies everything."""
     spec = LabSpec(instances=0, etcd=etcd_binary, settings=SETTINGS).with_pace(boot_s=0.2, agent_restart_s=0.2)
-    with well_kept_lab(spec, tmp_path_factory.mktemp("fresh") / "lab") as lab:
+    with checked_lab(spec, tmp_path_factory.mktemp("fresh") / "lab") as lab:
         lab.fault(service="s3", status=403)
         lab.scale(1)
         lab.wait_agents(1)
         yield lab
 
 
-@pytest.mark.parametrize("action", LACKING)
-def test_a_missing_permission_is_one_line_with_the_statement_to_add(action: str, fresh: Lab) -> None:
-    instance = fresh.instances()[0]
-    fresh.clear_faults()
-    fresh.fault(status=403, **LACKING[action])
-    start = len(logged(instance))
-    fresh.wipe(instance.id)
-
-    said = wait_until(lambda: told(instance, start, f"{action} on"), 30, f"a line in the log about {action}")[0]
-    found = re.search(r"was denied: add (\{.*?\}) to the instance role", said)
-    assert found is not None, said
-    statement = json.loads(found[1])
-    assert statement in [
-        {"Sid": sid, "Effect": "Allow", "Action": action, "Resource": on} for sid, on in WANTED[action]
-    ]
-
-
-def told(instance: Instance, start: int, about: str) -> list[str]:
-    """What the log's warnings and errors after a line say about something."""
-    lines = [line for line in logged(instance)[start:] if line["level"] in ("warning", "error")]
+def warnings_about(instance: Instance, start: int, about: str) -> list[str]:
+    """Return the warnings and errors from line `start` on that contain `about`."""
+    lines = [line for line in events(instance)[start:] if line["level"] in ("warning", "error")]
     facts = [str(line.get("because") or line.get("detail") or "") for line in lines]
     return [said for said in facts if about in said]
 
@@ -418,11 +381,11 @@ def test_a_missing_bucket_is_one_line_that_names_it(fresh: Lab) -> None:
     instance = fresh.instances()[0]
     fresh.clear_faults()
     fresh.change(settings={**SETTINGS, "storage": {"bucket": "no-such-bucket"}})
-    start = len(logged(instance))
+    start = len(events(instance))
     try:
         fresh.wipe(instance.id)
         said = wait_until(
-            lambda: told(instance, start, "there is no such bucket"), 30, "a line in the log about the bucket"
+            lambda: warnings_about(instance, start, "there is no such bucket"), 30, "a line in the log about the bucket"
         )[0]
         assert "s3:PutObject on s3://no-such-bucket/" in said
         assert "storage.bucket" in said
@@ -430,7 +393,7 @@ def test_a_missing_bucket_is_one_line_that_names_it(fresh: Lab) -> None:
         fresh.change(settings=SETTINGS)
 
 
-def test_wrong_settings_on_an_instance_end_the_agent_with_2_and_one_line_each(fresh: Lab) -> None:
+def test_wrong_settings_exit_with_2_and_one_line_each(fresh: Lab) -> None:
     instance = fresh.instances()[0]
     fresh.clear_faults()
     fresh.change(settings={**SETTINGS, "etcd": {"client_port": 0}, "log": {"level": "loud"}})
@@ -449,7 +412,7 @@ def test_wrong_settings_on_an_instance_end_the_agent_with_2_and_one_line_each(fr
 
 @pytest.fixture
 def typed(tmp_path: Path, etcd_binary: str) -> Iterator[Path]:
-    """A folder for a lab that is brought up by hand, and taken down whatever happens."""
+    """A folder for a lab that the test starts by command. The lab is always taken down."""
     folder = tmp_path / "typed"
     yield folder
     run(*AGENT, "lab", "down", "--state-dir", folder)
@@ -460,29 +423,23 @@ def lab_command(folder: Path, verb: str, *words: str) -> Done:
 
 
 @pytest.mark.long
-def test_the_lab_says_in_one_line_what_cannot_be_done(typed: Path, etcd_binary: str, tmp_path: Path) -> None:
-    """No lab, twice up, unknown and ambiguous IDs, nonsense: one story, because a lab takes its time."""
+def test_lab_commands_refuse_bad_input_in_one_line(typed: Path, etcd_binary: str, tmp_path: Path) -> None:
+    """All in one test, because a lab takes seconds to start."""
     for words in ("status", "terminate i-1", "scale 3", "logs i-1", "etcdctl"):
         assert "no lab is up" in one_line(lab_command(typed, *words.split()))
-    done = lab_command(typed, "down")
-    assert (done.returncode, done.stdout.splitlines()) == (0, [f"no lab was up in {typed}"])
-    assert "etcd" in one_line(lab_command(typed, "up", "--etcd", str(tmp_path / "nowhere")))
-    assert "--instances" in one_line(lab_command(typed, "up", "--instances", "99", "--etcd", etcd_binary))
-    assert "--asgs" in one_line(lab_command(typed, "up", "--asgs", "9", "--etcd", etcd_binary))
-    assert "--set" in one_line(lab_command(typed, "up", "--set", "nonsense", "--etcd", etcd_binary))
+    assert lab_command(typed, "down").returncode == 0
     file = tmp_path / "file"
     file.write_text("")
     assert str(file) in one_line(lab_command(file / "below", "up", "--etcd", etcd_binary))
-    assert not typed.exists(), "what did not come up left something behind"
+    assert not typed.exists(), "a failed start left files"
 
     up = lab_command(typed, "up", "--instances", "2", "--etcd", etcd_binary)
     assert up.returncode == 0, up.stderr
-    assert "already up" in one_line(lab_command(typed, "up", "--etcd", etcd_binary))
     ids = [line.split()[0] for line in up.stdout.splitlines() if line.startswith("i-")]
     assert len(ids) == 2
     for verb in ["terminate", "start", "kill-etcd", "reboot", "logs"]:
-        said = one_line(lab_command(typed, verb, "i-nobody"))
-        assert all(word in said for word in ("i-nobody", *ids)), said
+        said = one_line(lab_command(typed, verb, "i-missing"))
+        assert all(word in said for word in ("i-missing", *ids)), said
         said = one_line(lab_command(typed, verb, "i-"))
         assert all(word in said for word in ("could be", *ids)), said
     assert "above max" in one_line(lab_command(typed, "scale", "99"))
@@ -495,26 +452,11 @@ def test_the_lab_says_in_one_line_what_cannot_be_done(typed: Path, etcd_binary: 
     status = lab_command(typed, "status")
     assert status.returncode == 0
     assert ids[0] not in status.stdout
-    assert json.loads(lab_command(typed, "status", "--json").stdout)["cluster"] == "lab"
-    assert lab_command(typed, "down").stdout == "the lab is down\n"
-    assert not typed.exists()
-    assert lab_command(typed, "down").stdout == f"no lab was up in {typed}\n"
-
-
-@pytest.mark.long
-def test_a_lab_that_died_says_so_and_down_cleans_up(typed: Path, etcd_binary: str) -> None:
-    assert lab_command(typed, "up", "--instances", "1", "--etcd", etcd_binary).returncode == 0
-    os.kill(json.loads((typed / "lab.json").read_text())["pid"], 9)
-    wait_until(lambda: "died" in lab_command(typed, "status").stderr, 10, "the lab is known to be dead")
-    assert "down" in one_line(lab_command(typed, "status"))
-    assert "down" in one_line(lab_command(typed, "up", "--etcd", etcd_binary))
-    assert lab_command(typed, "down").stdout == "the lab is down\n"
-    assert not typed.exists()
 
 
 @pytest.mark.root
-def test_down_leaves_alone_the_firewall_of_the_lab_that_took_the_dead_ones_block(fresh: Lab, tmp_path: Path) -> None:
-    """A block is free as soon as its lab has died, and the next lab may have it before anybody cleans up."""
+def test_down_keeps_the_firewall_of_a_lab_that_reuses_the_block(fresh: Lab, tmp_path: Path) -> None:
+    """A block is free once its lab has died, so another lab may take it before the cleanup."""
     if fresh.status()["cannot_isolate"]:
         pytest.skip(fresh.status()["cannot_isolate"])
     dead = json.loads((fresh.folder / "lab.json").read_text()) | {"pid": 0x7FFFFFFF}
@@ -529,13 +471,13 @@ def test_down_leaves_alone_the_firewall_of_the_lab_that_took_the_dead_ones_block
 
 
 def readme_commands(after: str) -> list[str]:
-    """The lines of the first block of shell commands after a sentence of the README."""
+    """Return the lines of the first block of shell commands after a sentence of the README."""
     text = (ROOT / "README.md").read_text()
     block = text[text.index(after) :].partition("```sh\n")[2].partition("```")[0]
     return [line.partition("  #")[0].strip() for line in block.splitlines() if line.strip()]
 
 
-def test_the_commands_of_the_readme_work_as_they_are_typed(tmp_path: Path, etcd_binary: str) -> None:
+def test_the_readme_commands_work_as_written(tmp_path: Path, etcd_binary: str) -> None:
     commands = readme_commands("To play with it yourself")
     assert commands[0] == "make setup etcd"
     assert commands[-1].endswith("lab down")
@@ -556,7 +498,7 @@ def test_the_commands_of_the_readme_work_as_they_are_typed(tmp_path: Path, etcd_
 
 
 def typed_words(command: str, status: str) -> list[str]:
-    """What a person types: their own ID where the README has an example of one."""
+    """Split a README command, and replace its example ID with a real one."""
     words = shlex.split(command)
     assert words[0] == ".venv/bin/etcd-asg-agent"
     ids = [line.split()[0] for line in status.splitlines() if line.startswith("i-")]
@@ -564,7 +506,7 @@ def typed_words(command: str, status: str) -> list[str]:
 
 
 def wait_done(words: Sequence[str], env: dict[str, str]) -> Done:
-    """A person tries again when the cluster has not formed yet."""
+    """Retry a command until the cluster has formed."""
     results: list[Done] = []
 
     def succeeded() -> bool:

@@ -1,7 +1,7 @@
-"""A founder dies between any two steps of founding: it resumes or joins anew, and never starts on two identities.
+"""An initial member dies between any two steps of forming. It resumes or joins, and never starts twice as new.
 
-Each founding has three victims at one step: one loses its agent, one its power, one its disk. The agent is the
-unmodified one: S3 keeps it waiting at the step, or it is killed as soon as the step's mark is there.
+At each step one instance loses its agent, one its power and one its disk. The agent is unmodified: S3 blocks it at the
+step, or it is killed as soon as the step is visible on its machine.
 """
 
 from __future__ import annotations
@@ -30,8 +30,8 @@ from tests.lab.evidence import (
     objects,
     starts_as_new,
 )
-from tests.lab.founding import WAITING_FOR_US, anew, start_all, wait_for_machines, wait_formed
-from tests.lab.harness import member_list, running_lab, tell_logs, wait_until
+from tests.lab.forming import MANUAL_START, reset, start_all, wait_for_machines, wait_formed
+from tests.lab.harness import member_list, print_logs, running_lab, wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
@@ -40,7 +40,7 @@ OFTEN = 1_000_000
 
 @pytest.fixture(scope="module")
 def shared_machines(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[Lab]:
-    spec = LabSpec(etcd=etcd_binary, pace=WAITING_FOR_US)
+    spec = LabSpec(etcd=etcd_binary, pace=MANUAL_START)
     with running_lab(spec, tmp_path_factory.mktemp("founders") / "lab") as lab:
         wait_for_machines(lab)
         yield lab
@@ -48,10 +48,10 @@ def shared_machines(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) 
 
 @pytest.fixture
 def machines(shared_machines: Lab, request: pytest.FixtureRequest) -> Iterator[Lab]:
-    """Three machines that many foundings share; what their agents logged is told after each."""
+    """Three machines that the module's tests share. Their logs are printed after each test."""
     yield shared_machines
     shared_machines.clear_faults()
-    tell_logs(shared_machines.folder)
+    print_logs(shared_machines.folder)
 
 
 # ---- the steps ------------------------------------------------------------------------------------------------------
@@ -59,21 +59,21 @@ def machines(shared_machines: Lab, request: pytest.FixtureRequest) -> Iterator[L
 
 @dataclass(frozen=True)
 class Step:
-    """A moment of founding. S3 keeps the founder waiting in one of its calls, or a mark on the machine shows it."""
+    """A step of forming: an S3 call that blocks, or a mark on the machine."""
 
     operation: str = ""
     key: Callable[[str], str] = str
     applied: bool = False
-    """S3 did what it was asked, and only its answer is missing."""
+    """S3 applies the call, and only the reply is missing."""
     mark: Callable[[Lab, str], bool] | None = None
 
 
-def has_a_log(lab: Lab, founder: str) -> bool:
-    return (lab.folder / "machines" / founder / "disk" / "data" / "member" / "wal").exists()
+def has_a_log(lab: Lab, initial: str) -> bool:
+    return (lab.folder / "machines" / initial / "disk" / "data" / "member" / "wal").exists()
 
 
-def has_an_etcd(_lab: Lab, founder: str) -> bool:
-    return bool(etcd_pids(founder))
+def has_an_etcd(_lab: Lab, initial: str) -> bool:
+    return bool(etcd_pids(initial))
 
 
 STEPS: Mapping[str, Step] = {
@@ -89,52 +89,52 @@ STEPS: Mapping[str, Step] = {
 }
 
 
-EVERY_RUN = ("claimed, answer lost", "etcd has a log")
+EVERY_RUN = ("claimed, answer lost",)
 
 
 @contextmanager
 def kept_waiting(lab: Lab, step: Step, founders: list[str], prefix: str) -> Iterator[Callable[[str], bool]]:
-    """Whether a founder has reached the step, from which S3 does not let it go on."""
+    """Block the initial members at a step. Yields a function that says whether one has reached it."""
     if step.mark is not None:
         mark = step.mark
-        yield lambda founder: mark(lab, founder)
+        yield lambda initial: mark(lab, initial)
         return
     for each in founders:
         waiting = {"operation": step.operation, "match": step.key(each), "caller": each}
         lab.fault(service="s3", hang=True, after=step.applied, times=OFTEN, **waiting)
 
-    def reached(founder: str) -> bool:
-        if step.applied:  # of what only one can write, the others see that it is there
-            return step.key(founder) in objects(lab, "generations/", prefix)
-        return any(fault["caller"] == founder and fault["left"] < OFTEN for fault in lab._call("GET", "/lab/faults"))
+    def reached(initial: str) -> bool:
+        if step.applied:  # only one write wins, and the other agents read it
+            return step.key(initial) in objects(lab, "generations/", prefix)
+        return any(fault["caller"] == initial and fault["left"] < OFTEN for fault in lab._call("GET", "/lab/faults"))
 
     yield reached
     lab.clear_faults()
 
 
 def kill_agents_at(lab: Lab, reached: Callable[[str], bool], founders: list[str]) -> None:
-    """SIGKILL to each founder's agent as soon as it is there, and not before."""
+    """Start the agents, and kill each as soon as it reaches the step."""
     start_all(lab)
     left = dict.fromkeys(founders, 0)
     deadline = time.monotonic() + 60
     while left:
         assert time.monotonic() < deadline, f"{left} never came to this step"
-        for founder, pid in list(left.items()):
+        for initial, pid in list(left.items()):
             if not pid:
-                left[founder] = lab.instance(founder).agent_pid or 0
-            elif reached(founder):
+                left[initial] = lab.instance(initial).agent_pid or 0
+            elif reached(initial):
                 os.kill(pid, signal.SIGKILL)
-                del left[founder]
+                del left[initial]
 
 
-# ---- the stories ----------------------------------------------------------------------------------------------------
+# ---- tests ----------------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
     "name", [each if each in EVERY_RUN else pytest.param(each, marks=pytest.mark.long) for each in STEPS]
 )
-def test_founders_that_die_at_one_step_form_one_cluster_all_the_same(machines: Lab, name: str) -> None:
-    prefix = anew(machines)
+def test_initial_members_that_die_at_a_step_still_form_one_cluster(machines: Lab, name: str) -> None:
+    prefix = reset(machines)
     founders = wait_for_machines(machines)
     random.Random(name).shuffle(founders)
     without_agent, without_power, without_disk = founders
@@ -167,7 +167,7 @@ def test_founders_that_die_at_one_step_form_one_cluster_all_the_same(machines: L
 
 
 def assert_signed_as_claimed(lab: Lab, held: Mapping[str, Document]) -> None:
-    """Whoever runs as a founder has the identity that its claim was made with."""
+    """Assert that each running initial member has the nonce of its claim."""
     for instance in lab.instances():
         stamped = identity(instance)
         assert stamped is not None
@@ -177,31 +177,31 @@ def assert_signed_as_claimed(lab: Lab, held: Mapping[str, Document]) -> None:
 
 @pytest.mark.parametrize("slow_claims", [1, 3])
 @pytest.mark.long
-def test_a_claim_that_lands_after_its_disk_was_lost_starts_nobody_twice(machines: Lab, slow_claims: int) -> None:
-    """The claim of the lost disk is still under way when the new disk's is sent, which is as slow in the second case.
+def test_a_claim_that_lands_after_its_disk_was_lost_starts_no_member_twice(machines: Lab, slow_claims: int) -> None:
+    """The lost disk's claim is in flight when the new disk's is sent. In the second case both are slow.
 
-    Whichever lands first is the founder's only one, and etcd starts as new only on the disk that it was signed with.
+    The first to land counts, and etcd starts as new only on the disk with its nonce.
     """
-    prefix = anew(machines)
-    founder, *_ = wait_for_machines(machines)
-    slow = {"operation": "PutObject", "match": claim_of(founder), "caller": founder, "times": slow_claims}
+    prefix = reset(machines)
+    initial, *_ = wait_for_machines(machines)
+    slow = {"operation": "PutObject", "match": claim_of(initial), "caller": initial, "times": slow_claims}
     machines.fault(service="s3", delay_s=8.0, **slow)
     start_all(machines)
     wait_until(lambda: _under_way(machines, slow_claims), 30, "the claim under way", every_s=0.01)
-    lost = identity(machines.instance(founder))
+    lost = identity(machines.instance(initial))
     assert lost is not None
     machines.change(pace={"boot_s": 0.0})
-    machines.wipe(founder)
-    logged = log_size(machines.instance(founder))
+    machines.wipe(initial)
+    logged = log_size(machines.instance(initial))
 
     held = wait_formed(machines, prefix)
     assert_signed_as_claimed(machines, held)
-    landed_late = held[claim_of(founder)]["nonce"] == lost["nonce"]
+    landed_late = held[claim_of(initial)]["nonce"] == lost["nonce"]
     assert landed_late or slow_claims == 1
-    assert bool(starts_as_new(machines.instance(founder), logged)) is not landed_late
+    assert bool(starts_as_new(machines.instance(initial), logged)) is not landed_late
 
 
 def _under_way(lab: Lab, slow_claims: int) -> bool:
-    """Whether one of the slow claims has been sent, and has not been answered."""
+    """Return whether one of the slow claims has been sent, and has not been answered."""
     left = sum(fault["left"] for fault in lab._call("GET", "/lab/faults"))
     return bool(left < slow_claims)

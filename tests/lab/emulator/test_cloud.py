@@ -1,4 +1,4 @@
-"""The emulated AWS behaves as AWS does, where moto does not: states, hooks, replacement, spread, activities."""
+"""What the emulated AWS adds to moto: instance states, hooks, replacement, spread over zones, activities."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ GROUP = "lab"
 
 
 def in_service(lab: Lab) -> list[Instance]:
-    """The instances in service whose stand-in has recorded its boot, which is later than its start."""
+    """Return the instances in service whose stand-in has recorded its boot, which is later than its start."""
     return [each for each in lab.instances() if each.lifecycle == "InService" and each.agent_starts and boots(each)]
 
 
@@ -229,8 +229,8 @@ def test_an_instance_gets_the_user_data_of_its_templates_newest_version(cloud: L
     (first,) = ec2.describe_launch_template_versions(LaunchTemplateName=GROUP, Versions=["1"])["LaunchTemplateVersions"]
     plain = first["LaunchTemplateData"]
     script = b"cat >/etc/etcd-asg-agent/config.toml <<'END'\n[log]\nlevel = \"debug\"\nEND\n"
-    told = plain | {"UserData": base64.b64encode(script).decode()}
-    ec2.create_launch_template_version(LaunchTemplateName=GROUP, LaunchTemplateData=told)
+    output = plain | {"UserData": base64.b64encode(script).decode()}
+    ec2.create_launch_template_version(LaunchTemplateName=GROUP, LaunchTemplateData=output)
     try:
         (instance,) = launch(cloud, 1)
         assert tomllib.loads((instance.folder / "config.toml").read_text())["log"] == {"level": "debug"}

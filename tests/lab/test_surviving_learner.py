@@ -1,7 +1,7 @@
-"""A quorum is lost for good, and a hot spare is among those who are left, or is all that is left.
+"""A quorum is lost, and a standby learner survives, alone or with a voter.
 
-Its etcd runs on. A learner tells no list, names its last leader for ever, and cannot be made a cluster of its own as it
-is: none of that may keep the fleet waiting, and what its log holds counts like any other's.
+A learner serves no member list, keeps naming its last leader, and cannot be forced into a cluster of its own. None of
+that may delay recovery, and its log counts like a voter's.
 """
 
 from __future__ import annotations
@@ -21,54 +21,54 @@ from tests.lab.losing import (
     account,
     generations,
     head,
+    report,
     rescues,
-    tell,
-    terminate_for_good,
+    terminate_together,
     under_load,
     wait_formed,
 )
-from tests.lab.watching import well_kept_lab
+from tests.lab.watching import checked_lab
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(240)]
 
 
 @pytest.mark.parametrize("line", etcd_versions.LINES)
-def test_a_spare_keeps_nobody_waiting_and_is_as_good_as_a_voter(
+def test_a_surviving_learner_delays_nothing_and_its_log_counts(
     line: str, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     etcd = str(etcd_versions.of_line(line).etcd)
     spec = LabSpec(instances=4, etcd=etcd, settings=QUICK, pace=PACE)
-    with well_kept_lab(spec, tmp_path_factory.mktemp("spare") / "lab") as lab:
-        voters, spare = three_and_a_spare(lab)
-        loses(lab, voters[:2], [voters[2], spare])
-        voters, spare = three_and_a_spare(lab)
-        loses(lab, voters, [spare])
+    with checked_lab(spec, tmp_path_factory.mktemp("learner") / "lab") as lab:
+        voters, learner = three_and_a_learner(lab)
+        loses(lab, voters[:2], [voters[2], learner])
+        voters, learner = three_and_a_learner(lab)
+        loses(lab, voters, [learner])
 
 
-def three_and_a_spare(lab: Lab) -> tuple[list[Instance], Instance]:
-    """Once there are three voters and a learner, all started."""
+def three_and_a_learner(lab: Lab) -> tuple[list[Instance], Instance]:
+    """Wait for three voters and a learner, all started."""
 
     def settled() -> bool:
         found = member_list(lab) or ()
         return sorted(each.is_learner for each in found if each.name) == [False, False, False, True]
 
-    wait_until(settled, 90, "three voters and a spare")
+    wait_until(settled, 90, "three voters and a standby learner")
     learners = {each.name for each in member_list(lab) or () if each.is_learner}
-    (spare,) = (each for each in lab.instances() if each.id in learners)
-    return [each for each in lab.instances() if each.id != spare.id], spare
+    (learner,) = (each for each in lab.instances() if each.id in learners)
+    return [each for each in lab.instances() if each.id != learner.id], learner
 
 
 def loses(lab: Lab, gone: list[Instance], left: list[Instance]) -> None:
-    """These are terminated for good, under load; the next generation is made of the best of the others' logs."""
+    """Terminate `gone` under load. Assert that the next generation comes from the best log of `left`."""
     lost, logged = head(lab), {each.id: log_size(each) for each in left}
     with under_load(lab) as load:
         load.grows()
         began = time.monotonic()
-        terminate_for_good(lab, *gone)
+        terminate_together(lab, *gone)
         record = wait_formed(lab, lost + 1)
         load.grows()
-    tell(f"{len(left)} left: the first write was acknowledged {load.gap_s(began):.1f} s after the loss")
-    three_and_a_spare(lab)
+    report(f"{len(left)} left: the first write was acknowledged {load.gap_s(began):.1f} s after the loss")
+    three_and_a_learner(lab)
     assert generations(lab)[-1] == lost + 1
     (source,) = (each for each in left if record["seed"]["source"] == f"survivor {each.id}")
     assert rescues(source, logged[source.id])

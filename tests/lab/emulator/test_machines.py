@@ -1,4 +1,4 @@
-"""Machines: what the agent is given, who restarts it, and what power, disks and addresses do."""
+"""The lab's machines: the agent's environment, its restarts, power, disks and addresses."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ import pytest
 from agent.lab.client import Instance, Lab
 from agent.lab.processes import alive, marked
 from agent.lab.spec import LabError
+from tests.lab.emulator.test_cloud import boots
 from tests.lab.harness import stays, wait_until
-from tests.lab.test_cloud import boots
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
@@ -27,7 +27,7 @@ def machine(cloud: Lab) -> Instance:
 
 
 def booted(instance: Instance, times: int = 1) -> bool:
-    """As often as that, and with its child."""
+    """Return whether the stand-in has started this often and has its child."""
     return len(boots(instance)) >= times and len(marked([instance.id])) >= 2
 
 
@@ -127,34 +127,34 @@ def test_a_frozen_machine_does_nothing_until_it_is_thawed(cloud: Lab, machine: I
     wait_until(lambda: cloud.instance(machine.id).agent_exit == 1, 5, "time to go on")
 
 
-def test_a_verb_on_a_dead_machine_is_one_plain_sentence(cloud: Lab, machine: Instance) -> None:
+def test_an_operation_on_a_machine_without_power_is_refused(cloud: Lab, machine: Instance) -> None:
     cloud.stop(machine.id)
     with pytest.raises(LabError, match="has no power"):
         cloud.reboot(machine.id)
     cloud.terminate(machine.id)
     with pytest.raises(LabError, match="not a machine of this lab"):
         cloud.reboot(machine.id)
-    with pytest.raises(LabError, match="no instance i-nobody"):
-        cloud.wipe("i-nobody")
+    with pytest.raises(LabError, match="no instance i-missing"):
+        cloud.wipe("i-missing")
 
 
 @pytest.mark.root
 @pytest.mark.skipif(os.geteuid() != 0 or shutil.which("nft") is None, reason="needs root and nft")
 def test_isolation_cuts_a_machine_off_from_all_but_itself(cloud: Lab) -> None:
-    cloud.change(agent_command=["python3", str(TALKER), "{folder}", cloud.endpoint])
+    cloud.change(agent_command=["python3", str(PROBE), "{folder}", cloud.endpoint])
     cloud.scale(2)
-    wait_until(lambda: len([one for one in cloud.instances() if said(one)]) == 2, 10, "two talkers")
+    wait_until(lambda: len([one for one in cloud.instances() if said(one)]) == 2, 10, "two probes")
     lonely, other = cloud.instances()
     everything = {"self", "imds", "cloud", "neighbour"}
-    wait_until(lambda: said(lonely) == said(other) == everything, 5, "everybody heard")
+    wait_until(lambda: said(lonely) == said(other) == everything, 5, "all connections")
     cloud.isolate(lonely.id)
-    wait_until(lambda: said(lonely) == {"self", "imds"}, 8, "silence around it")
-    wait_until(lambda: said(other) == {"self", "imds", "cloud"}, 8, "its silence")
+    wait_until(lambda: said(lonely) == {"self", "imds"}, 8, "the isolated machine to reach only itself")
+    wait_until(lambda: said(other) == {"self", "imds", "cloud"}, 8, "the neighbour to lose it")
     cloud.heal(lonely.id)
-    wait_until(lambda: said(lonely) == said(other) == everything, 15, "everybody heard again")
+    wait_until(lambda: said(lonely) == said(other) == everything, 15, "all connections again")
 
 
-TALKER = Path(__file__).with_name("talker.py")
+PROBE = Path(__file__).with_name("probe.py")
 
 
 def said(instance: Instance) -> set[str]:

@@ -1,6 +1,6 @@
-"""Founding again and again in one lab: three machines whose agents start when the test starts them.
+"""Forming clusters repeatedly in one lab, on three machines whose agents the test starts.
 
-House rules: every founding has a prefix of its own in the bucket and empty disks, so that none sees another.
+Each cluster gets empty disks and its own prefix in the bucket.
 """
 
 from __future__ import annotations
@@ -16,21 +16,21 @@ from tests.lab.evidence import FORMED, assert_one_cluster, objects
 from tests.lab.harness import wait_until, wait_whole
 
 NEVER_S = 3600.0
-WAITING_FOR_US = Pace(pending_s=0.1, boot_s=NEVER_S)
-"""Machines run at once, and an agent starts when the test starts it."""
+MANUAL_START = Pace(pending_s=0.1, boot_s=NEVER_S)
+"""Machines run at once, but no agent starts until the test starts it."""
 
-FOUNDINGS = itertools.count(1)
+PREFIXES = itertools.count(1)
 
 
 def wait_for_machines(lab: Lab) -> list[str]:
-    """The IDs of three machines that have power."""
+    """Return the IDs of three machines that have power."""
     wait_until(lambda: len(lab.addresses()) == 3, 15, "three machines")
     return [each.id for each in lab.instances()]
 
 
-def anew(lab: Lab) -> str:
-    """Three empty disks without agents, and a part of the bucket where nobody has written; returns its prefix."""
-    prefix = f"etcd-{next(FOUNDINGS)}"
+def reset(lab: Lab) -> str:
+    """Wipe the three disks, stop the agents and switch to an unused prefix. Return the prefix."""
+    prefix = f"etcd-{next(PREFIXES)}"
     lab.clear_faults()
     lab.change(settings={"storage": {"prefix": prefix}}, pace={"boot_s": NEVER_S})
     for instance_id in wait_for_machines(lab):
@@ -39,7 +39,7 @@ def anew(lab: Lab) -> str:
 
 
 def start_all(lab: Lab, delays_s: Mapping[str, float] | None = None) -> None:
-    """Start each agent at its time (by default all at once); the last one is told to when this returns."""
+    """Start each agent after its delay; by default all at once."""
     began = time.monotonic()
     delays_s = dict.fromkeys(wait_for_machines(lab), 0.0) if delays_s is None else delays_s
     for instance_id, delay_s in sorted(delays_s.items(), key=lambda item: item[1]):
@@ -48,7 +48,7 @@ def start_all(lab: Lab, delays_s: Mapping[str, float] | None = None) -> None:
 
 
 def wait_formed(lab: Lab, prefix: str | None = None) -> dict[str, Any]:
-    """Three voters of one lineage, and the bucket says so; returns what it holds."""
+    """Wait for three voters and for formed.json. Return the bucket's documents."""
     wait_whole(lab, 3)
     wait_until(lambda: FORMED in objects(lab, "generations/", prefix), 15, "formed.json")
     return assert_one_cluster(lab, prefix)

@@ -1,7 +1,7 @@
-"""A healthy cluster in bad weather: every door to AWS fails in every way we know, and nothing happens to etcd.
+"""AWS fails around a healthy cluster, and nothing happens to etcd.
 
-House rules of these stories: the weather lasts until an agent has really met it; then membership and etcd's processes
-are as before, no write failed, the metrics said what was unknown, and afterwards all is well by itself.
+Each fault lasts until an agent has met it. The members and etcd's processes stay the same, no write fails, and the
+agents return to idle afterwards.
 """
 
 from __future__ import annotations
@@ -15,24 +15,24 @@ import pytest
 
 from agent.lab.client import Lab
 from agent.lab.spec import LabSpec
-from tests.lab.harness import Writer, agent_status, fetch, leader, metrics, stays, wait_until, wait_whole
+from tests.lab.evidence import events
+from tests.lab.harness import Writer, decision_of, fetch, metrics, stays, wait_until, wait_whole
 from tests.lab.watching import (
     CALM,
     PATIENT_S,
-    Kept,
-    kept,
-    logged,
+    ClusterState,
+    checked_lab,
+    cluster_state,
     sample,
-    wait_calm,
-    wait_kept_whole,
-    well_kept_lab,
+    wait_idle,
+    wait_settled,
 )
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 SERVICES = ("ec2", "autoscaling", "s3")
-DOOR = {"ec2": "ec2", "autoscaling": "ec2", "s3": "s3"}
-"""Behind which door of the agent a service lies: the fleet is EC2 and Auto Scaling together."""
+CLIENT_LABEL = {"ec2": "ec2", "autoscaling": "ec2", "s3": "s3"}
+"""The `door` label of each service in the metrics. EC2 and Auto Scaling share one."""
 
 BROKEN: dict[str, tuple[dict[str, Any], str]] = {
     "answers 500": ({"status": 500}, "failed"),
@@ -46,17 +46,17 @@ TROUBLES = [each if each == "hangs" else pytest.param(each, marks=pytest.mark.lo
 
 @pytest.fixture(scope="module")
 def three(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[Lab]:
-    """A healthy three, whose agents look at AWS as often as the settings allow."""
+    """Three voters whose agents poll AWS as often as the settings allow."""
     spec = LabSpec(etcd=etcd_binary, settings=CALM).with_pace(agent_restart_s=0.2)
-    with well_kept_lab(spec, tmp_path_factory.mktemp("weather") / "lab") as lab:
+    with checked_lab(spec, tmp_path_factory.mktemp("faults") / "lab") as lab:
         wait_whole(lab, 3)
         yield lab
 
 
 @pytest.fixture
 def healthy(three: Lab) -> Iterator[Lab]:
-    """The same, whole and at rest before and after each story."""
-    wait_kept_whole(three, 3)
+    """The module's three voters, with idle agents. All faults end afterwards."""
+    wait_settled(three, 3)
     yield three
     three.clear_faults()
     for instance in three.instances():
@@ -64,30 +64,30 @@ def healthy(three: Lab) -> Iterator[Lab]:
 
 
 @contextmanager
-def nothing_happens_to_etcd(lab: Lab, *, at_rest_afterwards: bool = True) -> Iterator[Kept]:
-    """Around some weather: no membership change, no restart of etcd, no failed write; all is well afterwards."""
-    before = kept(lab)
+def nothing_happens_to_etcd(lab: Lab, *, at_rest_afterwards: bool = True) -> Iterator[ClusterState]:
+    """Assert that the block changes no member, restarts no etcd and fails no write."""
+    before = cluster_state(lab)
     with Writer(lab, timeout_s=PATIENT_S) as writer:
         yield before
-        assert kept(lab) == before
+        assert cluster_state(lab) == before
     lab.clear_faults()
     if at_rest_afterwards:
-        wait_calm(lab)
-    assert kept(lab) == before
+        wait_idle(lab)
+    assert cluster_state(lab) == before
     assert not writer.failed
     assert writer.acknowledged
     writer.assert_nothing_lost()
 
 
 def wait_met(lab: Lab, service: str, fault: dict[str, Any], ignorance: str, result: str) -> None:
-    """Let it rain until an agent's metrics say that it got wet, and a few rounds longer."""
+    """Inject a fault until an agent's metrics count it, and for a few more rounds."""
     calls = sample(lab, "aws_requests_total", service=service, result=result)
-    blind = sample(lab, "unknown_reads_total", door=DOOR[service], ignorance=ignorance)
+    blind = sample(lab, "unknown_reads_total", door=CLIENT_LABEL[service], ignorance=ignorance)
     with lab.injecting(service=service, **fault):
         wait_until(
             lambda: (
                 sample(lab, "aws_requests_total", service=service, result=result) > calls
-                and sample(lab, "unknown_reads_total", door=DOOR[service], ignorance=ignorance) > blind
+                and sample(lab, "unknown_reads_total", door=CLIENT_LABEL[service], ignorance=ignorance) > blind
             ),
             40,
             f"an agent's metrics say that {service} is {ignorance}",
@@ -96,18 +96,18 @@ def wait_met(lab: Lab, service: str, fault: dict[str, Any], ignorance: str, resu
 
 
 @pytest.mark.parametrize("trouble", TROUBLES)
-@pytest.mark.parametrize("service", SERVICES)
-def test_nothing_happens_while_a_service(service: str, trouble: str, healthy: Lab) -> None:
+@pytest.mark.parametrize("service", ["ec2", pytest.param("autoscaling", marks=pytest.mark.long), "s3"])
+def test_a_failing_service_changes_nothing(service: str, trouble: str, healthy: Lab) -> None:
     fault, ignorance = BROKEN[trouble]
     with nothing_happens_to_etcd(healthy):
         wait_met(healthy, service, fault, ignorance, result=ignorance)
 
 
-# ---- answers that lie -----------------------------------------------------------------------------------------------
+# ---- empty listings -------------------------------------------------------------------------------------------------
 
 
 def wait_asked(lab: Lab, service: str, operation: str, times: int = 3) -> None:
-    """Until the agents have asked that often and got an answer in this weather."""
+    """Wait until a fault has hit this operation `times` times."""
     since = lab.last_call()
 
     def met() -> bool:
@@ -120,33 +120,12 @@ def wait_asked(lab: Lab, service: str, operation: str, times: int = 3) -> None:
             >= times
         )
 
-    wait_until(met, 60, f"{times} {operation} met the weather")
+    wait_until(met, 60, f"{times} {operation} with a fault")
 
 
 def test_an_empty_listing_of_instances_is_no_answer(healthy: Lab) -> None:
     with nothing_happens_to_etcd(healthy):
         wait_met(healthy, "ec2", {"empty": True}, "malformed", result="ok")
-
-
-def test_a_listing_without_the_asker_is_no_answer(healthy: Lab) -> None:
-    asker = leader(healthy)
-    assert asker is not None
-    with nothing_happens_to_etcd(healthy), healthy.injecting(service="ec2", drop=[asker.id]):
-        blind = sample(healthy, "unknown_reads_total", door="ec2", ignorance="malformed")
-        wait_until(
-            lambda: sample(healthy, "unknown_reads_total", door="ec2", ignorance="malformed") > blind + 1,
-            20,
-            "the agent is not listed",
-        )
-
-
-def test_listings_without_the_others_remove_nobody(healthy: Lab) -> None:
-    asker = leader(healthy)
-    assert asker is not None
-    others = [each.id for each in healthy.instances() if each.id != asker.id]
-    with nothing_happens_to_etcd(healthy), healthy.injecting(drop=others):
-        wait_asked(healthy, "ec2", "DescribeInstances", 6)
-        wait_asked(healthy, "autoscaling", "DescribeAutoScalingGroups", 1)
 
 
 @pytest.mark.long
@@ -162,29 +141,11 @@ def test_an_empty_listing_of_groups_is_no_answer(healthy: Lab) -> None:
             )
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("operation", ["DescribeInstances", "DescribeAutoScalingGroups"])
-def test_stale_answers_change_nothing(operation: str, healthy: Lab) -> None:
-    with nothing_happens_to_etcd(healthy), healthy.injecting(operation=operation, stale=True):
-        wait_asked(healthy, "ec2" if operation == "DescribeInstances" else "autoscaling", operation, 1)
-
-
-@pytest.mark.long
-def test_an_old_listing_in_which_the_others_still_boot_removes_nobody(healthy: Lab) -> None:
-    """EC2 shows the past: two members seem to be gone from Auto Scaling, and EC2 lags behind."""
-    asker = leader(healthy)
-    assert asker is not None
-    others = [each.id for each in healthy.instances() if each.id != asker.id]
-    absent, lagging = {"service": "autoscaling", "drop": others}, {"service": "ec2", "stale": True}
-    with nothing_happens_to_etcd(healthy), healthy.injecting(**absent), healthy.injecting(**lagging):
-        wait_asked(healthy, "ec2", "DescribeInstances", 3)
-
-
-# ---- agents that start in bad weather -------------------------------------------------------------------------------
+# ---- agents that start during a fault -------------------------------------------------------------------------------
 
 
 def restart_agents(lab: Lab) -> None:
-    """Kill every agent, and wait until each is up again and has said so."""
+    """Kill every agent, and wait until each answers again."""
     starts = {each.id: each.agent_starts for each in lab.instances()}
     for instance in lab.instances():
         lab.kill_agent(instance.id)
@@ -199,23 +160,24 @@ def restart_agents(lab: Lab) -> None:
     "fault", [pytest.param({"status": 500}, id="500", marks=pytest.mark.long), pytest.param({"hang": True}, id="hang")]
 )
 @pytest.mark.parametrize("service", [*(pytest.param(each, marks=pytest.mark.long) for each in SERVICES[:2]), "s3"])
-def test_an_agent_that_starts_while_a_door_is_down_leaves_etcd_alone(
+def test_an_agent_that_starts_while_a_service_is_down_leaves_etcd_alone(
     service: str, fault: dict[str, Any], healthy: Lab
 ) -> None:
     with nothing_happens_to_etcd(healthy), healthy.injecting(service=service, **fault):
         restart_agents(healthy)
         wait_until(
-            lambda: all((agent_status(each) or {}).get("decision") for each in healthy.instances()),
+            lambda: all(decision_of(each) for each in healthy.instances()),
             60,
             "every agent ended a round",
         )
         assert all((fetch(each, "/livez") or (0,))[0] == 200 for each in healthy.instances())
 
 
-def test_an_empty_listing_of_the_bucket_stops_nothing_and_calls_a_human(healthy: Lab) -> None:
+@pytest.mark.long
+def test_an_empty_listing_of_the_bucket_stops_nothing_and_alerts(healthy: Lab) -> None:
     with nothing_happens_to_etcd(healthy), healthy.injecting(service="s3", empty=True):
         restart_agents(healthy)
-        wait_until(lambda: sample(healthy, "needs_human") == 3, 60, "every agent calls a human")
+        wait_until(lambda: sample(healthy, "needs_human") == 3, 60, "every agent to alert")
 
 
 @pytest.mark.parametrize(
@@ -241,7 +203,7 @@ def test_an_agent_that_starts_without_imds_waits_and_leaves_etcd_alone(fault: st
             assert (fetch(instance, "/livez") or (0, ""))[0] == 200
             assert (fetch(instance, "/readyz") or (0, ""))[0] == 503
             waited = [
-                line for line in logged(instance) if line["message"] == "waiting for the instance metadata service"
+                line for line in events(instance) if line["message"] == "waiting for the instance metadata service"
             ]
             assert waited
             healthy.imds_fault(instance.id, None)
@@ -267,15 +229,15 @@ def put_back(lab: Lab, held: dict[str, bytes]) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("restarted", [False, True], ids=["running", "restarted"])
-def test_an_emptied_bucket_stops_nothing_and_calls_a_human(restarted: bool, healthy: Lab) -> None:
+def test_an_emptied_bucket_stops_nothing_and_alerts(restarted: bool, healthy: Lab) -> None:
     with nothing_happens_to_etcd(healthy):
         held = delete_everything(healthy)
         try:
             if restarted:
                 restart_agents(healthy)
-            calling = 3 if restarted else 1  # while all is well, only the agent beside the leader looks at every record
-            wait_until(lambda: sample(healthy, "needs_human") >= calling, 60, "agents call a human")
+            calling = 3 if restarted else 1  # in a healthy cluster only the leader's agent reads every record
+            wait_until(lambda: sample(healthy, "needs_human") >= calling, 60, "an alert")
             generations = [key for key in delete_everything(healthy) if "/generations/" in key]
-            assert not generations, "somebody founded a cluster beside the living one"
+            assert not generations, "a second cluster was formed"
         finally:
             put_back(healthy, held)

@@ -1,6 +1,6 @@
-"""For the test of isolation: talks all the time, over one old connection each, to itself, IMDS, AWS and a neighbour.
+"""A probe for the isolation test. It keeps a connection each to itself, IMDS, AWS and a neighbour.
 
-Writes whom it heard lately to `<folder>/heard`.
+It writes the names of those that answered recently to `<folder>/heard`.
 """
 
 import os
@@ -30,7 +30,7 @@ class Server(socketserver.ThreadingTCPServer):
 
 
 def talk(name: str, address: str, port: int) -> None:
-    """One connection as long as it works; then another."""
+    """Use one connection until it fails, then open another."""
     while True:
         try:
             with socket.create_connection((address, port), timeout=0.5) as connection:
@@ -44,7 +44,7 @@ def talk(name: str, address: str, port: int) -> None:
 
 
 def neighbour_of(address: str) -> str:
-    """The lab puts its first two machines into the first two zones, on the same last number, more or less."""
+    """Find the other machine. The lab puts its first two machines into the first two zones."""
     first, x, zone, _ = address.split(".")
     for candidate in range(11, 60):
         there = f"{first}.{x}.{3 - int(zone)}.{candidate}"

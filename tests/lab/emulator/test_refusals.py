@@ -1,4 +1,4 @@
-"""The lab refuses what AWS refuses, in AWS's words, once the switch is on; and not before."""
+"""With a refusal switched on, the lab rejects a request as AWS does. Otherwise it accepts the request."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from agent.lab import refusals
 from agent.lab.client import Instance, Lab
 from agent.lab.foundation import OPERATOR
 from agent.lab.spec import REGION, LabError, LabSpec
+from tests.lab.group import a_target_group
 from tests.lab.harness import wait_until
-from tests.lab.test_ways_in import a_target_group
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 BY_TAG = [{"Name": "tag:etcd-cluster", "Values": ["lab"]}]
@@ -28,12 +28,12 @@ def in_service(lab: Lab, count: int, capacity: int | None = None) -> tuple[Insta
 
 
 def listed(lab: Lab, **asked: Any) -> set[str]:
-    """The instance IDs in one DescribeInstances."""
+    """Return the instance IDs in one DescribeInstances."""
     answer = lab.aws("ec2").describe_instances(**asked)
     return {each["InstanceId"] for reservation in answer["Reservations"] for each in reservation["Instances"]}
 
 
-def test_an_unknown_refusal_is_refused_with_the_names_of_those_there_are(cloud: Lab) -> None:
+def test_an_unknown_refusal_is_rejected_with_the_known_names(cloud: Lab) -> None:
     with pytest.raises(LabError, match=r"no refusal 'friendly'; there are max-results-with-tags"):
         cloud.change(refusals=["friendly"])
     with pytest.raises(LabError, match="max-results-with-tags takes no value, not '3'"):
@@ -121,7 +121,7 @@ def test_a_group_may_count_something_else_than_instances(
 
 
 def health(lab: Lab, group: str, **asked: Any) -> dict[str, str]:
-    """The state of each target that the answer lists."""
+    """Return the state of each target that the answer lists."""
     found = lab.aws("elbv2").describe_target_health(TargetGroupArn=group, **asked)["TargetHealthDescriptions"]
     return {each["Target"]["Id"]: each["TargetHealth"]["State"] for each in found}
 

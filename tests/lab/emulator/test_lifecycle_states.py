@@ -1,14 +1,17 @@
-"""The rarer lifecycle states of the emulated Auto Scaling: root volumes that are replaced, and warm pools."""
+"""Root volume replacement, warm pools and volumes in the emulated AWS."""
 
 from __future__ import annotations
+
+from typing import Any
 
 import pytest
 
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabError
+from agent.lab.volumes import DATA, ROOT
+from tests.lab.emulator.test_cloud import GROUP, boots, complete, launch, put_hook
+from tests.lab.emulator.test_up_and_down import run
 from tests.lab.harness import read_imds, wait_until
-from tests.lab.test_cloud import GROUP, boots, complete, launch, put_hook
-from tests.lab.test_life import run
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 TARGET = "meta-data/autoscaling/target-lifecycle-state"
@@ -19,7 +22,7 @@ def wait_state(lab: Lab, instance: Instance, state: str) -> None:
 
 
 def pooled(lab: Lab) -> dict[str, str]:
-    """The lifecycle states in the warm pool, by instance ID."""
+    """Return the lifecycle states in the warm pool, by instance ID."""
     found = lab.aws("autoscaling").describe_warm_pool(AutoScalingGroupName=GROUP)["Instances"]
     return {each["InstanceId"]: each["LifecycleState"] for each in found}
 
@@ -94,3 +97,47 @@ def test_a_group_grows_out_of_its_warm_pool(cloud: Lab) -> None:
     wait_until(lambda: not cloud.instance(warm).powered, 60, "it to stop")
     assert [each.id for each in launch(cloud, 1)] == [warm]
     assert pooled(cloud) == {}
+
+
+# ---- volumes ---------------------------------------------------------------------------------------------------------
+
+
+def volumes(lab: Lab, instance_id: str) -> dict[str, dict[str, Any]]:
+    """Return an instance's volumes by device."""
+    of_it = [{"Name": "attachment.instance-id", "Values": [instance_id]}]
+    found = lab.aws("ec2").describe_volumes(Filters=of_it)["Volumes"]
+    return {each["Attachments"][0]["Device"]: each for each in found}
+
+
+def test_the_data_volume_is_new_encrypted_and_of_no_snapshot(cloud: Lab) -> None:
+    cloud.change(pace={"attaching_s": 3600})
+    (instance,) = launch(cloud, 1)
+    found = volumes(cloud, instance.id)
+    assert set(found) == {ROOT, DATA}
+    assert found[ROOT]["SnapshotId"].startswith("snap-")
+    data, (attachment,) = found[DATA], found[DATA]["Attachments"]
+    assert (data["SnapshotId"], data["Encrypted"], data["State"]) == ("", True, "in-use")
+    assert (attachment["InstanceId"], attachment["State"]) == (instance.id, "attaching")
+    (reservation,) = cloud.aws("ec2").describe_instances(InstanceIds=[instance.id])["Reservations"]
+    launched = reservation["Instances"][0]["LaunchTime"].replace(microsecond=0)
+    assert launched <= data["CreateTime"] <= attachment["AttachTime"]
+    cloud.change(pace={"attaching_s": 0})
+    wait_until(lambda: volumes(cloud, instance.id)[DATA]["Attachments"][0]["State"] == "attached", 60, "attached")
+    with cloud.injecting(service="ec2", operation="DescribeVolumes", empty=True):
+        assert volumes(cloud, instance.id) == {}
+
+
+def test_a_replaced_root_volume_leaves_the_data_volume(cloud: Lab) -> None:
+    (instance,) = launch(cloud, 1)
+    before = volumes(cloud, instance.id)
+    cloud.replace_root_volume(instance.id)
+    wait_until(lambda: volumes(cloud, instance.id)[ROOT]["VolumeId"] != before[ROOT]["VolumeId"], 60, "a new root")
+    assert volumes(cloud, instance.id)[DATA] == before[DATA]
+
+
+def test_volumes_go_with_their_instance(cloud: Lab) -> None:
+    (instance,) = launch(cloud, 1)
+    ids = [each["VolumeId"] for each in volumes(cloud, instance.id).values()]
+    cloud.terminate(instance.id)
+    left = {each["VolumeId"] for each in cloud.aws("ec2").describe_volumes()["Volumes"]}
+    assert not left & set(ids)

@@ -1,4 +1,4 @@
-"""The lab's pure pieces, without a lab."""
+"""Unit tests of the lab's parts. No lab runs."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ values = st.recursive(scalars, lambda inner: st.lists(inner, max_size=3) | st.di
 
 @settings(max_examples=50)
 @given(st.dictionaries(st.from_regex(r"[a-z]{1,8}", fullmatch=True), st.dictionaries(text, values), max_size=3))
-def test_what_is_written_as_toml_is_read_as_the_same(sections: dict[str, dict[str, Any]]) -> None:
+def test_toml_survives_a_round_trip(sections: dict[str, dict[str, Any]]) -> None:
     assert tomllib.loads(render(sections)) == sections
 
 
@@ -52,7 +52,7 @@ def test_shares_are_even(total: int, parts: int) -> None:
     assert max(split) - min(split) <= 1
 
 
-def test_a_block_is_owned_by_one() -> None:
+def test_a_block_has_one_owner() -> None:
     block, listener = claim_block()
     other, second = claim_block([block.x, 250, 251, 252, 253])
     with listener, second:
@@ -119,7 +119,7 @@ def test_a_form_is_named_by_its_action_and_not_consumed() -> None:
     assert environ["wsgi.input"].read() == body.encode()
 
 
-# ---- weather ---------------------------------------------------------------------------------------------------------
+# ---- faults ---------------------------------------------------------------------------------------------------------
 
 LISTING = Call("ec2", "DescribeInstances", "i-1", "i-2")
 
@@ -135,7 +135,7 @@ LISTING = Call("ec2", "DescribeInstances", "i-1", "i-2")
         (Fault(caller="i-1"), False),
     ],
 )
-def test_a_fault_meets_whom_it_is_about(fault: Fault, meets: bool) -> None:
+def test_a_fault_matches_the_calls_that_it_selects(fault: Fault, meets: bool) -> None:
     assert fault.matches(LISTING) is meets
 
 
@@ -155,7 +155,7 @@ def test_a_fault_with_a_share_meets_that_share_of_the_calls() -> None:
     assert 450 < sum(faults.match_call(LISTING) is not None for _ in range(1000)) < 550
 
 
-def test_who_hangs_in_a_counted_fault_is_released_when_the_weather_clears() -> None:
+def test_clearing_a_counted_fault_releases_a_hanging_call() -> None:
     faults = FaultInjector()
     faults.add(Fault(service="s3", hang=True, times=1))
     meeting = faults.match_call(Call("s3", "PutObject", "/bucket/key", "i-1"))
@@ -164,7 +164,7 @@ def test_who_hangs_in_a_counted_fault_is_released_when_the_weather_clears() -> N
     assert meeting.cleared.is_set()
 
 
-def test_an_etcd_that_only_tells_its_version_is_no_etcd_of_the_machine(tmp_path: Path) -> None:
+def test_etcd_version_is_not_counted_as_the_machines_etcd(tmp_path: Path) -> None:
     binary = tmp_path / "etcd"
     binary.symlink_to(sys.executable)
     instance = f"i-{os.getpid()}"
@@ -180,7 +180,7 @@ def test_an_etcd_that_only_tells_its_version_is_no_etcd_of_the_machine(tmp_path:
             process.kill()
 
 
-def test_what_a_dying_process_still_makes_is_removed_too(tmp_path: Path) -> None:
+def test_files_that_a_dying_process_still_creates_are_removed(tmp_path: Path) -> None:
     folder = tmp_path / "lab"
     machine = folder / "machines" / "i-1"
     machine.mkdir(parents=True)
@@ -229,10 +229,10 @@ def test_an_emptied_listing_has_no_next_page() -> None:
 
 @pytest.mark.parametrize("service", ["ec2", "s3", "autoscaling"])
 def test_an_error_names_its_code(service: str) -> None:
-    assert b"<Code>Weather</Code>" in error_body(service, 500, "Weather")
+    assert b"<Code>Injected</Code>" in error_body(service, 500, "Injected")
 
 
-def test_a_call_is_answered_whatever_the_cloud_cannot_do_afterwards() -> None:
+def test_a_call_is_answered_although_settling_fails_afterwards() -> None:
     """A client would take the failure for the call's own, and send it again for hours."""
 
     def moto(_: dict[str, Any], start: Any) -> list[bytes]:

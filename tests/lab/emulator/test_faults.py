@@ -1,4 +1,4 @@
-"""The lab's bad weather meets whom it is meant for, looks like AWS's, and passes."""
+"""The lab's faults hit the calls that they select, look like those of AWS, and end."""
 
 from __future__ import annotations
 
@@ -54,9 +54,7 @@ def as_instance(lab: Lab, instance_id: str) -> Any:
         ("sts", "get_caller_identity", {"status": 500}, "InternalError"),
     ],
 )
-def test_an_error_is_worded_as_its_service_words_it(
-    cloud: Lab, service: str, call: str, fault: dict[str, Any], code: str
-) -> None:
+def test_an_error_has_its_services_code(cloud: Lab, service: str, call: str, fault: dict[str, Any], code: str) -> None:
     with cloud.injecting(service=service, **fault):
         assert failure(getattr(cloud.aws(service), call)) == (code, fault["status"])
     getattr(cloud.aws(service), call)()
@@ -82,7 +80,7 @@ def test_an_answer_can_be_lost_after_the_write(cloud: Lab) -> None:
     assert failure(s3.put_object, Bucket=BUCKET, Key="lost", Body=b"mine", IfNoneMatch="*")[1] == 412
 
 
-def test_a_call_can_hang_and_is_released_when_the_weather_clears(cloud: Lab) -> None:
+def test_a_call_can_hang_until_the_fault_is_cleared(cloud: Lab) -> None:
     ec2 = cloud.aws("ec2")
     cloud.fault(service="ec2", operation="DescribeInstances", hang=True)
     began = time.monotonic()
@@ -130,7 +128,7 @@ def test_a_listing_can_be_old(cloud: Lab) -> None:
     assert newcomer in listed(cloud)
 
 
-def test_an_unfinished_upload_is_as_old_as_it_is_and_can_be_older(cloud: Lab) -> None:
+def test_an_unfinished_upload_has_its_real_age_and_can_be_aged(cloud: Lab) -> None:
     s3 = cloud.aws("s3")
     begun = s3.create_multipart_upload(Bucket=BUCKET, Key="begun")["UploadId"]
 
@@ -144,7 +142,7 @@ def test_an_unfinished_upload_is_as_old_as_it_is_and_can_be_older(cloud: Lab) ->
         assert timedelta(days=1) < age() < timedelta(days=1, seconds=10)
 
 
-def test_a_fault_can_mean_one_instance(cloud: Lab) -> None:
+def test_a_fault_can_select_one_instance(cloud: Lab) -> None:
     first, second = launch(cloud, 2)
     clients = {instance_id: as_instance(cloud, instance_id) for instance_id in (first, second)}
     with cloud.injecting(service="ec2", status=503, caller=first):
@@ -153,7 +151,7 @@ def test_a_fault_can_mean_one_instance(cloud: Lab) -> None:
         cloud.aws("ec2").describe_instances()
 
 
-def test_every_call_is_logged_with_its_caller_and_its_fate(cloud: Lab) -> None:
+def test_every_call_is_logged_with_its_caller_and_result(cloud: Lab) -> None:
     (instance,) = launch(cloud, 1)
     asking = as_instance(cloud, instance)
     since = cloud.last_call()
@@ -177,6 +175,6 @@ def test_an_unknown_filter_is_a_clean_refusal(cloud: Lab) -> None:
     assert code == ("InvalidParameterValue", 400)
 
 
-def test_what_the_lab_cannot_do_is_said(cloud: Lab) -> None:
+def test_an_unsupported_call_is_refused(cloud: Lab) -> None:
     with pytest.raises(ClientError, match="the lab cannot do this"):
         cloud.aws("autoscaling").rollback_instance_refresh(AutoScalingGroupName="any")

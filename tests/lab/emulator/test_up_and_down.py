@@ -1,4 +1,4 @@
-"""A lab's own life: up and down from the command line, side by side, and whatever dies, nothing is left."""
+"""Starting and stopping labs. Whichever process dies, nothing is left behind."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def run(*arguments: str, folder: Path) -> subprocess.CompletedProcess[str]:
 
 
 def start(folder: Path, spec: LabSpec = SPEC) -> Lab:
-    """As the command line does: the lab outlives whoever started it."""
+    """Start a lab that outlives this process, as the command line does."""
     lab = Lab.start(spec, folder)
     lab.wait_agents()
     wait_until(lambda: len(everything(lab)) == 2 * spec.instances, 5, "agents and their children")
@@ -65,7 +65,7 @@ def assert_no_table(lab: Lab) -> None:
 
 
 def tables() -> set[str]:
-    """The firewall tables of labs on this computer."""
+    """Return the firewall tables of labs on this computer."""
     if os.geteuid() != 0 or shutil.which("nft") is None:
         return set()
     said = subprocess.run(["nft", "list", "tables"], capture_output=True, text=True, check=True).stdout
@@ -73,7 +73,7 @@ def tables() -> set[str]:
 
 
 def orphans() -> set[str]:
-    """Those tables whose lab does not live any more; others come and go beside us."""
+    """Return the firewall tables whose lab is dead. Other tests start and stop labs meanwhile."""
     found = {table_name(Block(x)): Block(x).cloud for x in range(1, 255)}
     return {table for table in tables() if not answers(found[table])}
 
@@ -105,7 +105,7 @@ def test_two_labs_live_side_by_side(tmp_path: Path) -> None:
         clean_up(tmp_path / "other")
 
 
-def test_up_twice_says_so(folder: Path) -> None:
+def test_a_second_up_is_refused(folder: Path) -> None:
     start(folder)
     again = run("up", folder=folder)
     assert (again.returncode, again.stdout) == (1, "")
@@ -124,11 +124,13 @@ def test_a_daemon_that_dies_takes_its_machines_along_and_down_cleans_up(folder: 
     with pytest.raises(LabError, match="a lab died"):
         Lab.start(SPEC, folder)
     lab._await_end()
+    assert "down" in run("status", folder=folder).stderr
+    assert "down" in run("up", "--etcd", sys.executable, folder=folder).stderr
     assert run("down", folder=folder).stdout == "the lab is down\n"
     assert_nothing_left(lab, pids)
 
 
-def test_a_lab_on_a_lifeline_ends_with_whoever_started_it(folder: Path) -> None:
+def test_a_lab_on_a_lifeline_ends_with_its_parent(folder: Path) -> None:
     owner = subprocess.Popen(
         [sys.executable, "-c", OWNER, str(folder), SPEC.to_json()], stdout=subprocess.PIPE, text=True
     )
@@ -211,7 +213,9 @@ def test_ctrl_c_during_up_is_clean(folder: Path) -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
-@pytest.mark.parametrize("after_s", [0.1, 1.0, 2.0, 3.0, 4.0])
+@pytest.mark.parametrize(
+    "after_s", [1.0, 2.0, *(pytest.param(each, marks=pytest.mark.long) for each in (0.1, 3.0, 4.0))]
+)
 def test_a_daemon_that_ends_while_it_starts_leaves_no_rule_behind(
     folder: Path, number: signal.Signals, after_s: float
 ) -> None:
@@ -252,7 +256,7 @@ def test_the_command_line_shows_and_changes_a_lab(folder: Path) -> None:
         (("--set", "nonsense"), "--set expects SECTION.KEY=VALUE"),
     ],
 )
-def test_what_cannot_be_is_refused_in_one_line(folder: Path, arguments: tuple[str, ...], complaint: str) -> None:
+def test_bad_arguments_are_refused_in_one_line(folder: Path, arguments: tuple[str, ...], complaint: str) -> None:
     refused = run("up", *arguments, folder=folder)
     assert refused.returncode == 1
     assert refused.stderr.startswith(f"lab: {complaint}")

@@ -1,4 +1,4 @@
-"""The lab's own IAM: what a request is, and what policies say of it, by AWS's rules as they are written."""
+"""The lab's IAM evaluator and its reader of user data."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def on(**conditions: Any) -> list[dict[str, Any]]:
     return [{**ON_A, "Condition": conditions}]
 
 
-def test_nothing_is_allowed_that_nobody_allows() -> None:
+def test_the_default_is_to_deny() -> None:
     assert not allowed(PUT, [])
     assert allowed(PUT, [ON_A])
     assert not allowed(Request("s3:PutObject", "arn:aws:s3:::b/c/x"), [ON_A])
@@ -68,7 +68,7 @@ def test_conditions(conditions: dict[str, Any], hit: bool) -> None:
     assert allowed(PUT, on(**conditions)) is hit
 
 
-def test_what_is_not_understood_is_not_passed_over() -> None:
+def test_an_unknown_condition_raises() -> None:
     with pytest.raises(KeyError):
         allowed(PUT, on(DateLessThan={"s3:if-none-match": "2026-01-01"}))
 

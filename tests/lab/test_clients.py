@@ -1,5 +1,4 @@
-"""How clients find the cluster while it changes: names in Route 53, target groups, and protection while nobody can be
-spared."""
+"""How clients find a changing cluster: DNS names, target groups, readiness and scale-in protection."""
 
 from __future__ import annotations
 
@@ -8,7 +7,8 @@ import pytest
 from agent.lab.client import Lab
 from tests.lab.conftest import MakeLab
 from tests.lab.evidence import actions, log_size
-from tests.lab.harness import leader, member_list, ready, voters, wait_until, wait_whole
+from tests.lab.group import a_target_group, terminate_in_group, wait_gone
+from tests.lab.harness import member_list, ready, the_leader, voters, wait_until, wait_whole
 from tests.lab.losing import PACE, QUICK
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(240)]
@@ -41,23 +41,16 @@ def test_names_and_protection_follow_the_voters(make_lab: MakeLab) -> None:
     wait_until(lambda: addresses_in(lab, zone) == set(lab.addresses()), 30, "all three addresses")
     assert protected(lab) == set()
     lab.aws("autoscaling").suspend_processes(AutoScalingGroupName="lab", ScalingProcesses=["Launch"])
-    gone = leader(lab)
-    assert gone is not None
+    gone = the_leader(lab)
     lab.aws("ec2").terminate_instances(InstanceIds=[gone.id])
     left = {each.id for each in lab.instances() if each.id != gone.id}
     wait_until(lambda: protected(lab) == left, 40, "the two that are left to be protected")
     wait_until(lambda: gone.address not in addresses_in(lab, zone), 30, "its address to go")
     lab.aws("autoscaling").resume_processes(AutoScalingGroupName="lab")
     wait_whole(lab, 3)
-    wait_until(lambda: protected(lab) == set(), 40, "nobody to be protected")
+    wait_until(lambda: protected(lab) == set(), 40, "the protection to end")
     wait_until(lambda: addresses_in(lab, zone) == set(lab.addresses()), 30, "the new one's address, too")
     assert (f"_etcd-client._tcp.{NAME}.", "SRV") in names_in(lab, zone)
-
-
-def a_target_group(lab: Lab, name: str = "etcd") -> str:
-    vpc = lab.aws("ec2").describe_vpcs()["Vpcs"][-1]["VpcId"]
-    made = lab.aws("elbv2").create_target_group(Name=name, Protocol="TCP", Port=2379, VpcId=vpc)
-    return str(made["TargetGroups"][0]["TargetGroupArn"])
 
 
 def registered(lab: Lab, group: str) -> set[str]:
@@ -66,23 +59,25 @@ def registered(lab: Lab, group: str) -> set[str]:
 
 
 def test_targets_follow_the_voters_with_exactly_the_printed_policy(make_lab: MakeLab) -> None:
-    """The emulated balancer calls everybody healthy: what it would do with a sick target is shown by the simulation."""
+    """The emulated balancer reports every target as healthy. The simulation covers unhealthy ones."""
     lab = make_lab(instances=0, settings=QUICK, pace=PACE, terminate_hook_s=60, enforces_iam=True)
     group = a_target_group(lab)
     wanted = {"load_balancer": {"target_groups": [group]}, "timing": {**QUICK["timing"], "drain": "3s"}}
     lab.change(settings={**QUICK, **wanted})
     lab.scale(4)
     wait_until(lambda: len(voters(lab) or ()) == 3 and registered(lab, group) == voters(lab), 60, "three targets")
-    wait_until(lambda: len(member_list(lab) or ()) == 4, 30, "a spare, which is no target")
-    first, spare = voters(lab) or set(), {each.id for each in lab.instances()} - (voters(lab) or set())
+    wait_until(lambda: len(member_list(lab) or ()) == 4, 30, "a standby learner, which is no target")
+    first, learner = voters(lab) or set(), {each.id for each in lab.instances()} - (voters(lab) or set())
     leaving = next(each for each in lab.instances() if each.id in first)
-    since, autoscaling = log_size(leaving), lab.aws("autoscaling")
-    autoscaling.terminate_instance_in_auto_scaling_group(InstanceId=leaving.id, ShouldDecrementDesiredCapacity=False)
-    wait_until(lambda: leaving.id not in registered(lab, group), 20, "it to be no target any more", every_s=0.05)
+    since = log_size(leaving)
+    terminate_in_group(lab, leaving)
+    wait_until(lambda: leaving.id not in registered(lab, group), 20, "its deregistration", every_s=0.05)
     assert leaving.id in (voters(lab) or set()), "its member serves on"
-    wait_until(lambda: leaving.id not in {each.id for each in lab.instances()}, 60, "it to be let go")
+    wait_gone(lab, leaving)
     wait_until(
-        lambda: registered(lab, group) == voters(lab) and spare <= registered(lab, group), 60, "the spare instead"
+        lambda: registered(lab, group) == voters(lab) and learner <= registered(lab, group),
+        60,
+        "the promoted learner as a target",
     )
     steps = [each["action"] for each in actions(leaving, since) if each["action"] != "HeartbeatHook"]
     assert steps[0] == "DeregisterTarget"
@@ -96,15 +91,14 @@ def test_targets_follow_the_voters_with_exactly_the_printed_policy(make_lab: Mak
     assert made == {"DescribeTargetHealth", "RegisterTargets", "DeregisterTargets"}
 
 
-def test_who_leaves_is_not_ready_while_its_member_still_serves(make_lab: MakeLab) -> None:
+def test_a_terminating_instance_is_not_ready_while_its_member_still_serves(make_lab: MakeLab) -> None:
     settings = {**QUICK, "timing": {**QUICK["timing"], "drain": "5s"}}
     lab = make_lab(settings=settings, pace=PACE, terminate_hook_s=60)
     wait_whole(lab, 3)
     leaving = lab.instances()[0]
-    wait_until(lambda: ready(leaving), 20, "it to be ready")
-    autoscaling = lab.aws("autoscaling")
-    autoscaling.terminate_instance_in_auto_scaling_group(InstanceId=leaving.id, ShouldDecrementDesiredCapacity=False)
-    wait_until(lambda: not ready(leaving), 5, "it to be not ready any more", every_s=0.05)
+    wait_until(lambda: ready(leaving), 20, "/readyz to pass")
+    terminate_in_group(lab, leaving)
+    wait_until(lambda: not ready(leaving), 5, "/readyz to fail", every_s=0.05)
     assert leaving.id in {each.id for each in lab.instances() if each.etcd_pids}, "its etcd serves on"
-    wait_until(lambda: leaving.id not in {each.id for each in lab.instances()}, 60, "it to be let go")
+    wait_gone(lab, leaving)
     wait_whole(lab, 3)

@@ -1,4 +1,4 @@
-"""An operator returns to an older state without `recover`: by copies of the disks, or by etcd's own restore."""
+"""An operator rolls back without `recover`: with copies of the disks, or with etcd's own restore."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.lab.losing import (
     TIMING_UNDER_LOAD,
     keys,
     on_machine,
-    terminate_for_good,
+    terminate_together,
     wait_formed,
     wait_recovered,
     wait_snapshot,
@@ -65,14 +65,14 @@ def written(lab: Lab) -> set[str]:
 
 
 def command(lab: Lab, *words: str) -> str:
-    """On an instance that has taken no snapshot by itself, so that its agent is not busy with one."""
+    """Run a command on an instance that has taken no snapshot, so that its agent is not busy with one."""
     idle = next(each for each in lab.instances() if "TakeSnapshot" not in each.log.read_text())
     done = on_machine(lab, idle, *words)
     assert done.returncode == 0, done.stderr
     return done.stdout
 
 
-def test_a_disaster_after_all_disks_were_put_back_restores_the_living_state(lab: Lab, tmp_path: Path) -> None:
+def test_a_recovery_after_a_rollback_of_all_disks_restores_the_rolled_back_state(lab: Lab, tmp_path: Path) -> None:
     with all_stopped(lab) as instances:
         for each in instances:
             shutil.copytree(each.disk / "data", tmp_path / each.id)
@@ -87,7 +87,7 @@ def test_a_disaster_after_all_disks_were_put_back_restores_the_living_state(lab:
     write(lab, "since")
     command(lab, "snapshot", "take")
     assert "bad: undone" in command(lab, "snapshot", "list")
-    terminate_for_good(lab, *instances)
+    terminate_together(lab, *instances)
     wait_formed(lab, 2, 180)
     wait_recovered(lab, 2)
     assert written(lab) == {"k/before", "k/since"}

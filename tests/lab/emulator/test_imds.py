@@ -1,4 +1,4 @@
-"""Every instance's metadata service: strict about tokens, true to the cloud, and breakable."""
+"""The emulated instance metadata service: tokens, contents and faults."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def instance(cloud: Lab) -> Instance:
 
 
 @pytest.mark.parametrize("headers", [{}, {"X-aws-ec2-metadata-token": "forged"}])
-def test_nothing_is_said_without_a_token(instance: Instance, headers: dict[str, str]) -> None:
+def test_a_read_needs_a_token(instance: Instance, headers: dict[str, str]) -> None:
     assert ask_imds(instance, "GET", "/latest/meta-data/instance-id", headers)[0] == 401
 
 
@@ -41,14 +41,14 @@ def test_a_token_is_given_to_a_proper_request(instance: Instance, headers: dict[
     assert ask_imds(instance, "PUT", "/latest/api/token", headers)[0] == status
 
 
-def test_a_token_ends_with_its_time(instance: Instance) -> None:
+def test_a_token_expires(instance: Instance) -> None:
     _, token = ask_imds(instance, "PUT", "/latest/api/token", {"X-aws-ec2-metadata-token-ttl-seconds": "4"})
     path, header = "/latest/meta-data/instance-id", {"X-aws-ec2-metadata-token": token}
     assert ask_imds(instance, "GET", path, header) == (200, instance.id)
     wait_until(lambda: ask_imds(instance, "GET", path, header)[0] == 401, 3, "the end of the token")
 
 
-def test_an_instance_knows_who_and_where_it_is(instance: Instance) -> None:
+def test_it_serves_identity_placement_and_tags(instance: Instance) -> None:
     assert read_imds(instance, "meta-data/instance-id") == (200, instance.id)
     assert read_imds(instance, "meta-data/local-ipv4") == (200, instance.address)
     assert read_imds(instance, "meta-data/placement/availability-zone/") == (200, instance.zone)
@@ -80,7 +80,7 @@ def test_the_target_lifecycle_state_follows_the_group(cloud: Lab, instance: Inst
     wait_until(lambda: read_imds(instance, path) == (200, "Terminated"), 5, "the order to leave")
 
 
-def test_a_spot_notice_can_be_posted_and_taken_back(cloud: Lab, instance: Instance) -> None:
+def test_a_spot_notice_can_be_posted_and_withdrawn(cloud: Lab, instance: Instance) -> None:
     cloud.spot_notice(instance.id)
     status, text = read_imds(instance, "meta-data/spot/instance-action")
     assert (status, json.loads(text)["action"]) == (200, "terminate")
@@ -90,12 +90,12 @@ def test_a_spot_notice_can_be_posted_and_taken_back(cloud: Lab, instance: Instan
     assert read_imds(instance, "meta-data/instance-id")[0] == 404
 
 
-def test_who_is_taken_back_is_told_first_and_gone_then(cloud: Lab, instance: Instance) -> None:
+def test_a_reclaimed_instance_gets_notices_and_is_then_terminated(cloud: Lab, instance: Instance) -> None:
     cloud.recommend_rebalance(instance.id)
     assert "noticeTime" in read_imds(instance, "meta-data/events/recommendations/rebalance")[1]
     cloud.interrupt(instance.id, seconds=5)
     assert json.loads(read_imds(instance, "meta-data/spot/instance-action")[1])["action"] == "terminate"
-    assert cloud.instance(instance.id).lifecycle == "InService", "Auto Scaling knows nothing of it"
+    assert cloud.instance(instance.id).lifecycle == "InService", "Auto Scaling is not informed"
     wait_until(lambda: instance.id not in {each.id for each in cloud.instances()}, 5, "the instance to be gone")
 
 
