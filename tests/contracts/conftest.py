@@ -7,9 +7,11 @@ With the mark `every_line` it runs on all lines in `make test`: for formats, fla
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import closing
 
 import pytest
 
+from agent.etcd.client import EtcdClient
 from tests import etcd_versions
 from tests.contracts.aws_stand_in import REAL, REGION, Gateway, client, moto_behind_a_gateway
 from tests.etcd_versions import EtcdVersion
@@ -35,9 +37,15 @@ def version(line: str) -> EtcdVersion:
     return etcd_versions.of_line(line)
 
 
+@pytest.fixture
+def etcd() -> Iterator[EtcdClient]:
+    with closing(EtcdClient()) as etcd:
+        yield etcd
+
+
 @pytest.fixture(scope="module")
 def gateway() -> Iterator[Gateway]:
-    """An S3 with a bucket, behind what can spoil its answers."""
+    """moto's S3 with a bucket, behind a gateway that can inject faults."""
     with moto_behind_a_gateway() as gateway:
         s3 = client("s3")
         s3.create_bucket(Bucket=REAL, CreateBucketConfiguration={"LocationConstraint": REGION})

@@ -1,7 +1,7 @@
-"""Real etcd processes on loopback: a cluster of any size, with or without TLS, whose members can be hurt.
+"""Real etcd processes on loopback: a cluster of any size, with or without TLS, whose members can be killed or frozen.
 
-Every cluster takes a random /24 of 127.0.0.0/8, so parallel runs do not meet, and each member an address of its own
-with etcd's standard ports. What was started here is killed here, by process ID.
+Each cluster takes a random /24 of 127.0.0.0/8, so that parallel runs do not collide. Each member has its own address
+and etcd's standard ports.
 """
 
 from __future__ import annotations
@@ -17,7 +17,6 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from types import TracebackType
 from typing import Self
 
 from agent.etcd.library import Etcd3Client, etcdrpc
@@ -25,12 +24,12 @@ from agent.model.ids import ClientUrl, MemberId, PeerUrl
 from tests.contracts.tls_material import Pair
 
 PATIENCE_S = 60.0
-"""No wait is given up earlier: on a busy machine a shorter limit measures the neighbours."""
+"""The time limit of every wait. A shorter one would fail on a busy machine."""
 
 
 @dataclass(frozen=True)
 class ServerTls:
-    """How the client port of every member is secured; peers speak plainly."""
+    """TLS on the client port of every member. Peer traffic is plain."""
 
     pair: Pair
     trusted_ca: Path | None = None  # set: clients must present a certificate of this authority
@@ -71,7 +70,7 @@ class Server:
         return self.folder / f"{self.name}.log"
 
     def start(self, initial_cluster: Sequence[Server], state: str = "new") -> None:
-        """Start the process; what matters of the arguments is the first start's."""
+        """Start the process. etcd uses the arguments only at its first start."""
         peers = ",".join(f"{each.name}={each.peer_url}" for each in initial_cluster)
         command = [
             str(self.binary),
@@ -94,7 +93,7 @@ class Server:
             self.process = subprocess.Popen(command, env=environment, stdout=log, stderr=log, start_new_session=True)
 
     def kill(self) -> None:
-        """SIGKILL, and wait for the end. Once more is no harm."""
+        """Send SIGKILL and wait for the exit, if it runs."""
         if self.process is not None:
             with contextlib.suppress(ProcessLookupError):
                 self.process.kill()
@@ -102,7 +101,7 @@ class Server:
             self.process = None
 
     def freeze(self) -> None:
-        """SIGSTOP, and wait until every thread stands still."""
+        """Send SIGSTOP and wait until every thread has stopped."""
         assert self.process is not None
         os.kill(self.process.pid, signal.SIGSTOP)
         os.waitpid(self.process.pid, os.WUNTRACED)
@@ -112,15 +111,17 @@ class Server:
         os.kill(self.process.pid, signal.SIGCONT)
 
     def healthy(self) -> bool:
-        """Whether a linearizable read succeeds, by etcd's own account on its metrics port."""
-        return self._told("/health").startswith('{"health":"true"')
+        """Return whether etcd's `/health` reports a successful linearizable read."""
+        return self.metrics_page("/health").startswith('{"health":"true"')
 
     def peers(self) -> int:
-        """Of how many other members it believes that they are connected."""
-        lines = [line for line in self._told("/metrics").splitlines() if line.startswith("etcd_network_active_peers{")]
+        """Return how many peers this member counts as connected."""
+        lines = [
+            line for line in self.metrics_page("/metrics").splitlines() if line.startswith("etcd_network_active_peers{")
+        ]
         return sum(int(float(line.split()[-1])) for line in lines)
 
-    def _told(self, path: str) -> str:
+    def metrics_page(self, path: str) -> str:
         connection = http.client.HTTPConnection(self.address, 2381, timeout=1)
         try:
             connection.request("GET", path)
@@ -133,7 +134,7 @@ class Server:
 
 @dataclass
 class Cluster:
-    """Servers of one address block; `servers` are those the cluster began with, `spare()` makes more."""
+    """The servers of one address block. `servers` are the initial members, and `spare()` creates more."""
 
     binary: Path
     folder: Path
@@ -157,14 +158,14 @@ class Cluster:
         self.settle()
 
     def settle(self) -> None:
-        """Wait until every first server serves linearizable reads."""
-        wait_until(lambda: all(each.healthy() for each in self.servers), 20, f"{self.folder}: not healthy")
+        """Wait until every initial member serves linearizable reads."""
+        wait_until(lambda: all(each.healthy() for each in self.servers), f"{self.folder}: not healthy")
 
     def kill(self, server: Server) -> None:
-        """And wait until the others know, who decide by it whether a change of the membership would be safe."""
+        """Kill a server and wait until its peers notice: they judge membership changes by their connections."""
         server.kill()
         others = [each for each in self.started if each.process is not None]
-        wait_until(lambda: all(each.peers() < len(others) for each in others), 20, "it still passes for connected")
+        wait_until(lambda: all(each.peers() < len(others) for each in others), "still counted as connected")
 
     def join(self, server: Server) -> None:
         """Start a server that was added already."""
@@ -173,24 +174,21 @@ class Cluster:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         for server in self.started:
             server.kill()
 
 
-def wait_until(condition: Callable[[], bool], seconds: float, complaint: str, pause: float = 0.02) -> None:
-    """Look until it holds; fail with the complaint when it did not for so many seconds."""
-    end = time.monotonic() + max(seconds, PATIENCE_S)
+def wait_until(condition: Callable[[], object], complaint: str) -> None:
+    """Poll until the condition holds, and fail with the complaint after `PATIENCE_S`."""
+    end = time.monotonic() + PATIENCE_S
     while not condition():
-        if time.monotonic() > end:
-            raise AssertionError(complaint)
-        time.sleep(pause)
+        assert time.monotonic() < end, complaint
+        time.sleep(0.05)
 
 
 def _free_block() -> str:
-    """Three octets of a loopback network that nobody listens in."""
+    """Return three octets of an unused loopback network."""
     while True:
         block = f"127.{random.randint(2, 250)}.{random.randint(0, 255)}"
         with socket.socket() as probe, contextlib.suppress(OSError):
@@ -202,9 +200,9 @@ def _free_block() -> str:
 def running(
     binary: Path, folder: Path, size: int, tls: Callable[[tuple[str, ...]], ServerTls] | None = None, **environment: str
 ) -> Iterator[Cluster]:
-    """A cluster of so many members that serves; gone, with every process of it, at the end.
+    """Run a healthy cluster of this size, and kill all its processes at the end.
 
-    `tls` makes the server's certificate, once the addresses are known. `environment` goes to every member.
+    `tls` issues the server certificate once the addresses are known. `environment` goes to every member.
     """
     block = _free_block()
     addresses = tuple(f"{block}.{number}" for number in range(1, size + 2))
@@ -212,14 +210,6 @@ def running(
         cluster.servers = [cluster.spare() for _ in range(size)]
         cluster.start()
         yield cluster
-
-
-def turn_auth_on(etcdctl: Path, endpoint: ClientUrl, ca: Path, root: Pair) -> None:
-    """Switch etcd's authentication on, with the one user `root`, who is known by the name in its certificate."""
-    base = [str(etcdctl), f"--endpoints={endpoint}", f"--cacert={ca}", f"--cert={root.cert}", f"--key={root.key}"]
-    environment = {**os.environ, "ETCDCTL_API": "3"}
-    for words in (["user", "add", "root:unused"], ["user", "grant-role", "root", "root"], ["auth", "enable"]):
-        subprocess.run([*base, *words], check=True, capture_output=True, env=environment)
 
 
 def raise_alarm(endpoint: ClientUrl, member: MemberId, kind: str) -> None:

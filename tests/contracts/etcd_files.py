@@ -1,24 +1,36 @@
-"""A member's files, for tests: filled by a real etcd, copied, hurt, and given to a real etcd again."""
+"""A member's files: filled by a real etcd, copied, damaged, inspected, and given to a real etcd again."""
 
 from __future__ import annotations
 
 import http.client
+import itertools
 import re
 import shutil
 import subprocess
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass, field
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager, closing, contextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
 
-from agent.etcd.files import bolt
+from agent.etcd.files import bolt, wal
+from agent.etcd.files.inspection import survey
 from agent.etcd.library import Etcd3Client, etcdrpc, grpc
-from agent.model.ids import ClientUrl
-from tests.contracts.etcd_cluster import Server, wait_until
+from agent.host.client import InstanceHost
+from agent.host.disk import DataRoot
+from agent.host.etcd_launch import EtcdSettings
+from agent.host.etcd_restore import restore, restore_tool
+from agent.host.scratch_etcd import scratch_etcd
+from agent.host.supervisor_process import ProcessSupervisor
+from agent.model.ids import ClientUrl, PeerUrl
+from agent.model.members import DataInspection
+from agent.system.clock import SystemClock
+from tests.contracts.etcd_cluster import PATIENCE_S, Server, wait_until
 from tests.etcd_versions import EtcdVersion
 
+NO_PEER = PeerUrl("http://127.0.0.1:9")
 NEW_RAFT = re.compile(
     r"newRaft \S+ \[.*?term: (\d+), commit: (\d+), applied: (\d+), lastindex: (\d+), lastterm: (\d+)\]"
 )
@@ -26,7 +38,7 @@ NEW_RAFT = re.compile(
 
 @dataclass(frozen=True)
 class Boot:
-    """What etcd made of a data directory: raft's own words, or why it ended."""
+    """The result of starting etcd on a data directory."""
 
     exit_code: int | None  # None: it was still running
     log: str
@@ -39,8 +51,8 @@ class Boot:
         return dict(zip(keys, map(int, found.groups()), strict=True))
 
 
-def boot(binary: Path, data: Path, *flags: str, seconds: float = 60) -> Boot:
-    """Start etcd on this directory until raft says what it found, or etcd ends. On ports that lead nowhere."""
+def boot(binary: Path, data: Path) -> Boot:
+    """Run etcd on this directory, on unused ports, until raft logs what it found or etcd exits."""
     log = data.parent / f"{data.name}.boot.log"
     urls = "http://127.0.0.1:0"
     command = [
@@ -52,11 +64,10 @@ def boot(binary: Path, data: Path, *flags: str, seconds: float = 60) -> Boot:
         f"--initial-advertise-peer-urls={urls}",
         "--initial-cluster=default=" + urls,
         "--logger=zap",
-        *flags,
     ]
     with log.open("wb") as output:
         process = subprocess.Popen(command, stdout=output, stderr=output)
-    end = time.monotonic() + seconds
+    end = time.monotonic() + PATIENCE_S
     while process.poll() is None and time.monotonic() < end and "newRaft" not in log.read_text():
         time.sleep(0.02)
     time.sleep(0.1)
@@ -67,7 +78,7 @@ def boot(binary: Path, data: Path, *flags: str, seconds: float = 60) -> Boot:
 
 
 def a_tool_that(name: str, does: str, folder: Path) -> Path:
-    """A program of that name: a line of shell."""
+    """Create a shell script of this name."""
     path = folder / name
     path.write_text(f"#!/bin/sh\n{does}\n")
     path.chmod(0o755)
@@ -83,7 +94,7 @@ def segments(data: Path) -> list[Path]:
 
 
 def flip(path: Path, at: int) -> None:
-    """Turn one bit of the file over."""
+    """Flip one bit of the file."""
     with path.open("r+b") as file:
         file.seek(at)
         byte = file.read(1)
@@ -91,51 +102,61 @@ def flip(path: Path, at: int) -> None:
         file.write(bytes([byte[0] ^ 0x10]))
 
 
-@dataclass
-class Load:
-    """Writers that put numbered keys through these endpoints, and what was acknowledged to them."""
-
-    endpoints: list[ClientUrl]
-    value: bytes = b"x" * 100
-    writers: int = 4
-    acknowledged: set[bytes] = field(default_factory=set)
-    _stop: threading.Event = field(default_factory=threading.Event)
-    _threads: list[threading.Thread] = field(default_factory=list)
-
-    def start(self) -> None:
-        for number in range(self.writers):
-            endpoint = self.endpoints[number % len(self.endpoints)]
-            thread = threading.Thread(target=self._write, args=(endpoint, number))
-            self._threads.append(thread)
-            thread.start()
-
-    def stop(self) -> None:
-        self._stop.set()
-        for thread in self._threads:
-            thread.join()
-
-    def _write(self, endpoint: ClientUrl, number: int) -> None:
-        client = client_of(endpoint)
-        count = 0
-        while not self._stop.is_set():
-            key = f"load/{number}/{count:08d}".encode()
-            try:
-                client.kvstub.Put(etcdrpc.PutRequest(key=key, value=self.value), timeout=2)
-            except (grpc.RpcError, ValueError):
-                break
-            self.acknowledged.add(key)
-            count += 1
-        client.close()
-
-
 @contextmanager
-def under_load(endpoints: list[ClientUrl], value: bytes = b"x" * 100, writers: int = 4) -> Iterator[Load]:
-    load = Load(endpoints, value, writers)
-    load.start()
-    try:
-        yield load
-    finally:
-        load.stop()
+def under_load(endpoints: list[ClientUrl], value: bytes = b"x" * 100, writers: int = 4) -> Iterator[None]:
+    """Write numbered keys through these endpoints. A writer stops at its first error."""
+    stop = threading.Event()
+
+    def write(number: int) -> None:
+        with closing(client_of(endpoints[number % len(endpoints)])) as client, suppress(grpc.RpcError, ValueError):
+            for count in itertools.takewhile(lambda _: not stop.is_set(), itertools.count()):
+                client.kvstub.Put(etcdrpc.PutRequest(key=f"load/{number}/{count:08d}".encode(), value=value), timeout=2)
+
+    with ThreadPoolExecutor(writers) as pool:
+        writing = pool.map(write, range(writers))
+        try:
+            yield
+        finally:
+            stop.set()
+    list(writing)  # raises what a writer raised
+
+
+def inspected(data: Path) -> DataInspection:
+    found = survey(data)
+    assert isinstance(found, DataInspection), found
+    return found
+
+
+def corrupt_log(data: Path) -> None:
+    segment = wal.read(data).end.path
+    flip(segment, segment.read_bytes().index(b"peerURLs"))  # in the data of a record that every log has
+
+
+def restore_alone(binary: str | Path, snapshot: Path, into: Path, name: str = "x", url: PeerUrl = NO_PEER) -> Path:
+    """Restore the snapshot as a cluster of one."""
+    restore(restore_tool(binary), snapshot, into, name=name, peer_url=url, token="t", initial_cluster=((name, url),))
+    return into
+
+
+def serving(version: EtcdVersion, data: Path, *, alone: bool = True) -> AbstractContextManager[ClientUrl]:
+    """Run a scratch etcd on this directory. `alone` forces a new cluster of one."""
+    return scratch_etcd(version.etcd, data, "x", force_new_cluster=alone)
+
+
+def a_host(disk: DataRoot, binary: Path, address: str) -> InstanceHost:
+    """Return a host that runs this etcd as a child process."""
+    supervisor = ProcessSupervisor(str(binary), disk.root, disk.root / "etcd.log", SystemClock())
+    return InstanceHost(disk, supervisor, str(binary), EtcdSettings(disk.data, address))
+
+
+def processes_with(text: str) -> list[int]:
+    """Return the processes whose environment or command line contains the text."""
+    found = []
+    for each in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            if text.encode() in (each / "environ").read_bytes() + (each / "cmdline").read_bytes():
+                found.append(int(each.name))
+    return found
 
 
 def client_of(endpoint: ClientUrl) -> Etcd3Client:
@@ -161,7 +182,7 @@ def put_v2(server: Server) -> None:
 def await_cluster_version(server: Server, version: EtcdVersion) -> None:
     """Wait until the database on disk has this line as the cluster version."""
     database, wanted = server.data / "member" / "snap" / "db", "{}.{}.0".format(*version.number)
-    wait_until(lambda: bolt.read(database).cluster_version == wanted, 20, f"the cluster version is not {wanted}")
+    wait_until(lambda: bolt.read(database).cluster_version == wanted, f"the cluster version is not {wanted}")
 
 
 def restart_on(version: EtcdVersion, server: Server, **environment: str) -> None:
@@ -170,21 +191,21 @@ def restart_on(version: EtcdVersion, server: Server, **environment: str) -> None
         end(server)
     server.binary, server.environment = version.etcd, environment
     server.start([server])
-    wait_until(server.healthy, 20, f"etcd {version} does not serve: see {server.log}")
+    wait_until(server.healthy, f"etcd {version} does not serve: see {server.log}")
     await_cluster_version(server, version)
 
 
-def keys(endpoint: ClientUrl, prefix: bytes = b"") -> set[bytes]:
-    """Every key, by a read that any member may answer."""
+def keys(endpoint: ClientUrl) -> set[bytes]:
+    """Return every key, by a serializable read."""
     client = client_of(endpoint)
-    request = etcdrpc.RangeRequest(key=prefix or b"\0", range_end=b"\0", keys_only=True, serializable=True)
+    request = etcdrpc.RangeRequest(key=b"\0", range_end=b"\0", keys_only=True, serializable=True)
     found = {each.key for each in client.kvstub.Range(request, timeout=10).kvs}
     client.close()
     return found
 
 
 def end(server: Server) -> None:
-    """SIGTERM, and wait: etcd closes its files."""
+    """Send SIGTERM and wait until etcd has closed its files."""
     assert server.process is not None
     server.process.terminate()
     server.process.wait(timeout=60)

@@ -1,4 +1,4 @@
-"""The simulated world as the parity tests ask it: no agent plays a round, and doors are asked for anything."""
+"""The simulation for parity tests: no agent runs a round, and the tests call the clients directly."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.simulation.sim import Sim
 
 
 class AnythingGoes(Promises):
-    """Here doors are asked for what no agent may ask for."""
+    """No invariants: parity tests make calls that no agent may make."""
 
     def at_effect(self, *_: object) -> None: ...
 
@@ -31,12 +31,7 @@ class AnythingGoes(Promises):
 
 
 def a_world_of(
-    size: int,
-    *,
-    groups: int = 1,
-    etcd: str = "3.5.30",
-    target_groups: tuple[str, ...] = (),
-    certified: bool = False,
+    size: int, *, groups: int = 1, etcd: str = "3.5.30", target_groups: tuple[str, ...] = (), certified: bool = False
 ) -> Sim:
     sim = Sim(0, size, groups=groups, interleave=0.0, image=etcd, target_groups=target_groups, certified=certified)
     sim.promises = AnythingGoes(sim)
@@ -44,7 +39,7 @@ def a_world_of(
 
 
 def pass_time(sim: Sim, seconds: float) -> None:
-    """etcds and tasks go on."""
+    """Let the etcd processes and the tasks run."""
     for _ in range(int(seconds * 10)):
         sim.now += timedelta(seconds=0.1)
         for agent in sim.agents.values():

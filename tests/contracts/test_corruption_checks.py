@@ -42,7 +42,7 @@ def start(version: EtcdVersion, cluster: Cluster, server: Server, *, compare: bo
     return server.process
 
 
-def test_a_changed_value_stops_a_start_that_compares_and_raises_an_alarm_after_a_compaction(
+def test_a_changed_value_stops_a_start_and_raises_an_alarm_after_a_compaction(
     version: EtcdVersion, tmp_path: Path
 ) -> None:
     with Cluster(version.etcd, tmp_path, [], _free_block()) as cluster, closing(EtcdClient()) as client:
@@ -65,4 +65,4 @@ def test_a_changed_value_stops_a_start_that_compares_and_raises_an_alarm_after_a
         cluster.settle()
         assert client.alarms(sound.client_url) == ()
         client.compact(sound.client_url, status.revision)
-        wait_until(lambda: any("CORRUPT" in each for each in client.status(sound.client_url).errors), 20, "no alarm")
+        wait_until(lambda: any("CORRUPT" in each for each in client.status(sound.client_url).errors), "no alarm")

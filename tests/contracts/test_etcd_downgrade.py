@@ -20,12 +20,12 @@ def test_the_older_line_joins_only_after_the_downgrade_is_cancelled(older: str, 
     client, target = EtcdClient(), of_line(older).number[:2]
     with running(of_line(newer).etcd, tmp_path, 1) as cluster:
         url = cluster.servers[0].client_url
-        wait_until(lambda: client.status(url).storage_version == f"{newer}.0", 20, "no cluster version")
+        wait_until(lambda: client.status(url).storage_version == f"{newer}.0", "no cluster version")
         with pytest.raises(Refused, match="invalid downgrade target"):
             client.enable_downgrade(url, (3, 4))
         client.enable_downgrade(url, target)
         assert client.status(url).downgrade_to == f"{older}.0"
-        wait_until(lambda: client.status(url).storage_version == f"{older}.0", 20, "the data is not converted")
+        wait_until(lambda: client.status(url).storage_version == f"{older}.0", "the data is not converted")
 
         joiner = cluster.spare()
         joiner.binary = of_line(older).etcd
@@ -37,7 +37,7 @@ def test_the_older_line_joins_only_after_the_downgrade_is_cancelled(older: str, 
 
         client.cancel_downgrade(url)
         cluster.join(joiner)
-        wait_until(lambda: all(each.name for each in client.local_member_list(url)), 30, "it does not join")
+        wait_until(lambda: all(each.name for each in client.local_member_list(url)), "it does not join")
         status = client.status(url)
         assert (status.storage_version, status.downgrade_to) == (f"{older}.0", "")
     client.close()
@@ -49,9 +49,9 @@ def test_3_5_hides_a_downgrade_and_cancels_it_without_a_reply(tmp_path: Path) ->
     with running(of_line("3.6").etcd, tmp_path, 1) as cluster:
         (server,), joiner = cluster.servers, cluster.spare()
         url = server.client_url
-        wait_until(lambda: client.status(url).storage_version == "3.6.0", 20, "no cluster version")
+        wait_until(lambda: client.status(url).storage_version == "3.6.0", "no cluster version")
         client.enable_downgrade(url, (3, 5))
-        wait_until(lambda: client.status(url).storage_version == "3.5.0", 20, "the data is not converted")
+        wait_until(lambda: client.status(url).storage_version == "3.5.0", "the data is not converted")
         client.add_learner(url, joiner.peer_url)  # keeps etcd from ending the downgrade by itself
         assert server.process is not None
         server.process.terminate()
@@ -65,5 +65,5 @@ def test_3_5_hides_a_downgrade_and_cancels_it_without_a_reply(tmp_path: Path) ->
 
         client.cancel_downgrade(url)
         cluster.join(joiner)
-        wait_until(lambda: all(each.name for each in client.local_member_list(url)), 30, "it does not join")
+        wait_until(lambda: all(each.name for each in client.local_member_list(url)), "it does not join")
     client.close()

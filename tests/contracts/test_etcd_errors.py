@@ -1,6 +1,6 @@
-"""What a failed call to etcd means, as a table: code, details, and what the agent hears.
+"""The classification of failed etcd calls, by gRPC code and details.
 
-The details are quotations: etcd's from 3.4.23 and 3.5.30, gRPC's from grpcio 1.85. `test_etcd.py` provokes most.
+The details are quoted from etcd 3.4.23 and 3.5.30, and from grpcio 1.85. Other contracts provoke most of them.
 """
 
 from __future__ import annotations
@@ -29,142 +29,100 @@ REFUSED = [
     (StatusCode.UNIMPLEMENTED, "unknown method MemberPromote for service etcdserverpb.Cluster"),
 ]
 
-CONNECTING = "failed to connect to all addresses; last error: {}: ipv4:127.0.0.1:2379: {}"
 
-UNKNOWN = [
-    # a live etcd that could not: the change may have happened
-    (StatusCode.UNAVAILABLE, "etcdserver: request timed out", UnknownReason.FAILED),
-    (StatusCode.UNKNOWN, "etcdserver: request timed out", UnknownReason.FAILED),
-    (StatusCode.UNAVAILABLE, "etcdserver: no leader", UnknownReason.FAILED),
-    (StatusCode.UNAVAILABLE, "etcdserver: leader changed", UnknownReason.FAILED),
-    (StatusCode.UNAVAILABLE, "etcdserver: server stopped", UnknownReason.FAILED),
-    (StatusCode.UNKNOWN, "something that nobody has seen yet", UnknownReason.FAILED),
-    (StatusCode.RESOURCE_EXHAUSTED, "etcdserver: too many requests", UnknownReason.THROTTLED),
-    # no answer in time
-    (StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded", UnknownReason.TIMEOUT),
-    (StatusCode.DEADLINE_EXCEEDED, "context deadline exceeded", UnknownReason.TIMEOUT),
-    (StatusCode.UNKNOWN, "context deadline exceeded", UnknownReason.TIMEOUT),
-    (
-        StatusCode.CANCELLED,
-        "Stream removed (RST_STREAM (Received RST_STREAM with error code 8))",
-        UnknownReason.TIMEOUT,
-    ),
-    (
-        StatusCode.UNAVAILABLE,
-        CONNECTING.format("UNKNOWN", "connection attempt timed out before receiving SETTINGS frame"),
-        UnknownReason.TIMEOUT,
-    ),
-    (
-        StatusCode.UNAVAILABLE,
-        CONNECTING.format("UNAVAILABLE", "Handshake read failed (Endpoint closing)"),
-        UnknownReason.TIMEOUT,
-    ),
-    # nobody there
-    (
-        StatusCode.UNAVAILABLE,
-        CONNECTING.format("UNKNOWN", "Failed to connect to remote host: Connection refused"),
-        UnknownReason.UNREACHABLE,
-    ),
-    (
-        StatusCode.UNAVAILABLE,
-        CONNECTING.format("UNKNOWN", "Failed to connect to remote host: connect() timed out"),
-        UnknownReason.UNREACHABLE,
-    ),
-    (StatusCode.UNAVAILABLE, CONNECTING.format("UNKNOWN", "tcp handshaker shutdown"), UnknownReason.UNREACHABLE),
-    (
-        StatusCode.UNAVAILABLE,
-        CONNECTING.format("UNAVAILABLE", "recvmsg:Connection reset by peer (104)"),
-        UnknownReason.UNREACHABLE,
-    ),
-    (
-        StatusCode.UNAVAILABLE,
-        "errors resolving etcd.invalid:2379: [field:hostname lookup error: Domain name not found]",
-        UnknownReason.UNREACHABLE,
-    ),
-    (StatusCode.UNAVAILABLE, "Stream removed (recvmsg:Connection reset by peer (104))", UnknownReason.UNREACHABLE),
-    (StatusCode.UNAVAILABLE, "Socket closed", UnknownReason.UNREACHABLE),
-    (StatusCode.CANCELLED, "Channel closed!", UnknownReason.UNREACHABLE),
-    # our own certificate, CA, port or identity
-    (
-        StatusCode.UNAVAILABLE,
-        CONNECTING.format(
+def connecting(code: str, error: str) -> tuple[StatusCode, str]:
+    """Return gRPC's code and details for a failed connection attempt."""
+    details = f"failed to connect to all addresses; last error: {code}: ipv4:127.0.0.1:2379: {error}"
+    return StatusCode.UNAVAILABLE, details
+
+
+UNKNOWN = {
+    # etcd answered, but the change may still happen
+    UnknownReason.FAILED: [
+        (StatusCode.UNAVAILABLE, "etcdserver: request timed out"),
+        (StatusCode.UNKNOWN, "etcdserver: request timed out"),
+        (StatusCode.UNAVAILABLE, "etcdserver: no leader"),
+        (StatusCode.UNAVAILABLE, "etcdserver: leader changed"),
+        (StatusCode.UNAVAILABLE, "etcdserver: server stopped"),
+        (StatusCode.UNKNOWN, "a new message"),
+    ],
+    UnknownReason.THROTTLED: [(StatusCode.RESOURCE_EXHAUSTED, "etcdserver: too many requests")],
+    UnknownReason.TIMEOUT: [
+        (StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded"),
+        (StatusCode.DEADLINE_EXCEEDED, "context deadline exceeded"),
+        (StatusCode.UNKNOWN, "context deadline exceeded"),
+        (StatusCode.CANCELLED, "Stream removed (RST_STREAM (Received RST_STREAM with error code 8))"),
+        connecting("UNKNOWN", "connection attempt timed out before receiving SETTINGS frame"),
+        connecting("UNAVAILABLE", "Handshake read failed (Endpoint closing)"),
+    ],
+    UnknownReason.UNREACHABLE: [
+        connecting("UNKNOWN", "Failed to connect to remote host: Connection refused"),
+        connecting("UNKNOWN", "Failed to connect to remote host: connect() timed out"),
+        connecting("UNKNOWN", "tcp handshaker shutdown"),
+        connecting("UNAVAILABLE", "recvmsg:Connection reset by peer (104)"),
+        (
+            StatusCode.UNAVAILABLE,
+            "errors resolving etcd.invalid:2379: [field:hostname lookup error: Domain name not found]",
+        ),
+        (StatusCode.UNAVAILABLE, "Stream removed (recvmsg:Connection reset by peer (104))"),
+        (StatusCode.UNAVAILABLE, "Socket closed"),
+        (StatusCode.CANCELLED, "Channel closed!"),
+    ],
+    # the local certificate, CA, port or identity
+    UnknownReason.OURS: [
+        connecting(
             "UNKNOWN",
             "Tls handshake failed (TSI_PROTOCOL_FAILURE): SSL_ERROR_SSL: error:1000007d:SSL routines:"
             "OPENSSL_internal:CERTIFICATE_VERIFY_FAILED: unable to get local issuer certificate: OK",
         ),
-        UnknownReason.OURS,
-    ),
-    (
-        StatusCode.UNAVAILABLE,
-        CONNECTING.format("UNAVAILABLE", "Unwrap failed (TSI_DATA_CORRUPTED)"),
-        UnknownReason.OURS,
-    ),
-    (
-        StatusCode.UNAVAILABLE,
-        CONNECTING.format("UNKNOWN", "Failed to create security handshaker."),
-        UnknownReason.OURS,
-    ),
-    (
-        StatusCode.UNAVAILABLE,
-        CONNECTING.format(
+        connecting("UNAVAILABLE", "Unwrap failed (TSI_DATA_CORRUPTED)"),
+        connecting("UNKNOWN", "Failed to create security handshaker."),
+        connecting(
             "UNKNOWN",
             "Custom verification check failed with error: UNAUTHENTICATED: Hostname Verification Check failed.",
         ),
-        UnknownReason.OURS,
-    ),
-    (StatusCode.UNAVAILABLE, CONNECTING.format("UNAVAILABLE", "Socket closed"), UnknownReason.OURS),
-    (
-        StatusCode.UNAVAILABLE,
-        CONNECTING.format("UNAVAILABLE", "Handshake read failed (Socket closed)"),
-        UnknownReason.OURS,
-    ),
-    (
-        StatusCode.UNAVAILABLE,
-        CONNECTING.format("UNAVAILABLE", "Handshake read failed (recvmsg:Connection reset by peer (104))"),
-        UnknownReason.OURS,
-    ),
-    (
-        StatusCode.UNAVAILABLE,
-        CONNECTING.format(
+        connecting("UNAVAILABLE", "Socket closed"),
+        connecting("UNAVAILABLE", "Handshake read failed (Socket closed)"),
+        connecting("UNAVAILABLE", "Handshake read failed (recvmsg:Connection reset by peer (104))"),
+        connecting(
             "INTERNAL",
             "Failed parsing HTTP/2 (Expected SETTINGS frame as the first frame, got frame type 80) "
             "(Trying to connect an http1.x server (HTTP status 400))",
         ),
-        UnknownReason.OURS,
-    ),
-    (StatusCode.INVALID_ARGUMENT, "etcdserver: user name is empty", UnknownReason.OURS),
-    (StatusCode.UNKNOWN, "etcdserver: user name is empty", UnknownReason.OURS),
-    (StatusCode.UNKNOWN, "auth: user name is empty", UnknownReason.OURS),
-    (StatusCode.UNAUTHENTICATED, "etcdserver: invalid auth token", UnknownReason.OURS),
-    (StatusCode.PERMISSION_DENIED, "etcdserver: permission denied", UnknownReason.OURS),
-    # an answer that makes no sense
-    (StatusCode.INTERNAL, "Exception deserializing response!", UnknownReason.MALFORMED),
-]
+        (StatusCode.INVALID_ARGUMENT, "etcdserver: user name is empty"),
+        (StatusCode.UNKNOWN, "etcdserver: user name is empty"),
+        (StatusCode.UNKNOWN, "auth: user name is empty"),
+        (StatusCode.UNAUTHENTICATED, "etcdserver: invalid auth token"),
+        (StatusCode.PERMISSION_DENIED, "etcdserver: permission denied"),
+    ],
+    UnknownReason.MALFORMED: [(StatusCode.INTERNAL, "Exception deserializing response!")],
+}
+UNKNOWN_CASES = [(code, details, why) for why, errors in UNKNOWN.items() for code, details in errors]
 
 
 @pytest.mark.parametrize(("code", "details"), REFUSED, ids=[details for _, details in REFUSED])
-def test_a_definite_no(code: StatusCode, details: str) -> None:
+def test_a_definite_refusal_is_refused(code: StatusCode, details: str) -> None:
     error = translate_error("MemberAdd", code, details)
     assert isinstance(error, Refused)
     assert str(error) == f"MemberAdd: {details}"
     assert error.unknown.why is UnknownReason.DENIED
 
 
-@pytest.mark.parametrize(("code", "details", "why"), UNKNOWN, ids=[f"{code.name} {text}" for code, text, _ in UNKNOWN])
-def test_no_answer_is_never_a_no(code: StatusCode, details: str, why: UnknownReason) -> None:
+@pytest.mark.parametrize(("code", "details", "why"), UNKNOWN_CASES)
+def test_any_other_error_is_unavailable(code: StatusCode, details: str, why: UnknownReason) -> None:
     error = translate_error("MemberAdd", code, details)
     assert isinstance(error, Unavailable)
     assert error.unknown.why is why
 
 
 @pytest.mark.parametrize("code", [code for code in StatusCode if code is not StatusCode.UNIMPLEMENTED])
-def test_without_a_word_from_etcd_no_code_is_a_refusal(code: StatusCode) -> None:
+def test_a_code_without_details_is_never_a_refusal(code: StatusCode) -> None:
     assert not classify(code, "").refused
 
 
-def test_the_text_is_the_telling_part() -> None:
-    details = CONNECTING.format("UNKNOWN", "Failed to connect to remote host: Connection refused")
-    error = translate_error("Status at http://127.0.0.1:2379", StatusCode.UNAVAILABLE, details)
+def test_the_message_drops_the_generic_prefix() -> None:
+    code, details = connecting("UNKNOWN", "Failed to connect to remote host: Connection refused")
+    error = translate_error("Status at http://127.0.0.1:2379", code, details)
     assert str(error) == (
         "Status at http://127.0.0.1:2379: UNKNOWN: ipv4:127.0.0.1:2379: "
         "Failed to connect to remote host: Connection refused"

@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.etcd, pytest.mark.every_line]
 
 
 def output_of(version: EtcdVersion, folder: Path, extra: dict[str, str]) -> str:
-    """Of an etcd that checks its flags and then fails, before it listens, at a data directory that is a file."""
+    """Return the log of an etcd that checks its flags and then fails, because its data directory is a file."""
     (folder / "data").touch()
     url = PeerUrl("http://127.0.0.1:2380")
     launch = Launch(InstanceId("i-0a"), url, "new", "token", (("i-0a", url),))

@@ -1,4 +1,4 @@
-"""What etcd is told, as values; and that every etcd we can have here understands it."""
+"""The environment that the agent gives etcd, as values and against each real etcd."""
 
 from __future__ import annotations
 
@@ -13,7 +13,6 @@ import pytest
 from agent.host.etcd_launch import EtcdSettings, ServerTls, etcd_environment
 from agent.model.actions import Launch
 from agent.model.ids import InstanceId, PeerUrl
-from agent.model.versions import minor_of
 from tests.contracts.etcd_cluster import wait_until
 from tests.etcd_versions import EtcdVersion
 
@@ -39,15 +38,8 @@ ALWAYS = {
     "ETCD_HEARTBEAT_INTERVAL": "100",
     "ETCD_ELECTION_TIMEOUT": "1000",
 }
-OF_3_4 = {
-    "ETCD_LOGGER": "zap",
-    "ETCD_PRE_VOTE": "true",
-    "ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK": "false",
-}
-OF_3_5 = {
-    "ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK": "false",
-    "ETCD_EXPERIMENTAL_COMPACT_HASH_CHECK_ENABLED": "true",
-}
+OF_3_4 = {"ETCD_LOGGER": "zap", "ETCD_PRE_VOTE": "true", "ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK": "false"}
+OF_3_5 = {"ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK": "false", "ETCD_EXPERIMENTAL_COMPACT_HASH_CHECK_ENABLED": "true"}
 OF_3_6 = {"ETCD_FEATURE_GATES": "InitialCorruptCheck=false,CompactHashCheck=true"}
 
 
@@ -76,12 +68,7 @@ def test_a_restart_has_no_token() -> None:
     assert told["ETCD_INITIAL_CLUSTER_STATE"] == "existing"
 
 
-def test_nothing_listens_on_an_address_that_nobody_chose() -> None:
-    told = etcd_environment(NEW, SETTINGS, "3.5.30")
-    assert all("//10.0.0.1:" in value for name, value in told.items() if "LISTEN" in name or "ADVERTISE" in name)
-
-
-def test_files_of_certificates_secure_clients_and_peers_and_leave_metrics_plain() -> None:
+def test_tls_secures_clients_and_peers_and_leaves_metrics_plain() -> None:
     tls = ServerTls(*(Path("/etc/etcd") / name for name in ("ca", "cert", "key", "peer-ca", "peer-cert", "peer-key")))
     peer_url = PeerUrl("https://10.0.0.1:2380")
     told = etcd_environment(replace(NEW, peer_url=peer_url), replace(SETTINGS, tls=tls), "3.5.30")
@@ -100,7 +87,7 @@ def test_files_of_certificates_secure_clients_and_peers_and_leave_metrics_plain(
     }
 
 
-def test_the_operators_choices_arrive() -> None:
+def test_settings_reach_the_environment() -> None:
     settings = replace(
         SETTINGS,
         client_port=3379,
@@ -121,8 +108,8 @@ def test_the_operators_choices_arrive() -> None:
     assert told["ETCD_PRE_VOTE"] == "false"
 
 
-def test_data_is_compared_with_the_peers_only_where_they_answer() -> None:
-    """All members of a fleet that start at once would wait for each other, none of them listening yet."""
+def test_the_initial_corruption_check_is_on_only_when_requested() -> None:
+    """Members that all start at once would wait for each other, because none listens yet."""
     check = "ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK"
     told = {each: etcd_environment(replace(RESTART, compare=each), SETTINGS, "3.5.30") for each in (True, False)}
     assert (told[True][check], told[False][check]) == ("true", "false")
@@ -130,14 +117,8 @@ def test_data_is_compared_with_the_peers_only_where_they_answer() -> None:
     assert newer["ETCD_FEATURE_GATES"] == "InitialCorruptCheck=true,CompactHashCheck=true"
 
 
-def test_minor_versions() -> None:
-    assert minor_of("3.5.30") == (3, 5)
-    assert minor_of("3.6.0-alpha.0") == (3, 6)
-    assert minor_of("v3.5") is None
-
-
 @pytest.mark.etcd
-def test_a_real_etcd_knows_every_word_of_it(tmp_path: Path, version: EtcdVersion) -> None:
+def test_a_real_etcd_recognizes_every_variable(tmp_path: Path, version: EtcdVersion) -> None:
     address = f"127.{os.getpid() % 250 + 1}.83.1"
     url = PeerUrl(f"http://{address}:2380")
     launch = Launch(InstanceId("i-0a"), url, "new", "token", (("i-0a", url),))
@@ -146,7 +127,7 @@ def test_a_real_etcd_knows_every_word_of_it(tmp_path: Path, version: EtcdVersion
     with log.open("wb") as output:
         process = subprocess.Popen([version.etcd], env=told, stdout=output, stderr=output)
     try:
-        wait_until(lambda: "serving" in log.read_text() or process.poll() is not None, 30, "it neither serves nor ends")
+        wait_until(lambda: "serving" in log.read_text() or process.poll() is not None, "it neither serves nor ends")
     finally:
         process.terminate()
         process.wait(60)

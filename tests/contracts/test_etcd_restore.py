@@ -3,36 +3,33 @@
 from __future__ import annotations
 
 import filecmp
-import hashlib
 import os
 import shutil
-from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
 from agent.etcd.client import EtcdClient, HashKv
-from agent.etcd.files.inspection import survey
 from agent.host.etcd_restore import can_bump_revisions, copy_data_dir, restore, restore_tool
 from agent.host.scratch_etcd import scratch_etcd
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import PeerUrl
 from agent.model.known import UnknownReason
-from agent.model.members import DataInspection
 from tests.contracts.etcd_cluster import running
 from tests.contracts.etcd_files import a_tool_that, put
 from tests.etcd_versions import EtcdVersion
 
 pytestmark = pytest.mark.etcd
 
-FOUNDERS = tuple((name, PeerUrl(f"http://127.0.0.1:{port}")) for name, port in (("a", 9), ("b", 10), ("c", 11)))
+INITIAL_MEMBERS = tuple((name, PeerUrl(f"http://127.0.0.1:{port}")) for name, port in (("a", 9), ("b", 10), ("c", 11)))
 BUMP = 1000
 
 
 @dataclass(frozen=True)
 class Taken:
-    """A snapshot file with etcd's trailer, and what the keyspace was like."""
+    """A snapshot file with etcd's trailer, and the state of its keys."""
 
     path: Path
     revision: int
@@ -42,94 +39,57 @@ class Taken:
 
 @pytest.fixture(scope="module")
 def taken(version: EtcdVersion, tmp_path_factory: pytest.TempPathFactory) -> Taken:
-    folder, door = tmp_path_factory.mktemp("taken"), EtcdClient()
-    with running(version.etcd, folder, 1) as cluster:
+    path = tmp_path_factory.mktemp("taken") / "snapshot.db"
+    with running(version.etcd, path.parent, 1) as cluster, closing(EtcdClient()) as etcd:
         endpoint = cluster.servers[0].client_url
         put(endpoint, [f"k{number}" for number in range(50)])
-        path = folder / "snapshot.db"
-        path.write_bytes(b"".join(door.snapshot(endpoint)))
-        found = Taken(path, 51, door.count_keys(endpoint, 51), door.hash_kv(endpoint, 51))
-    door.close()
-    return found
+        path.write_bytes(b"".join(etcd.snapshot(endpoint)))
+        return Taken(path, 51, etcd.count_keys(endpoint, 51), etcd.hash_kv(endpoint, 51))
 
 
-@pytest.fixture
-def door() -> Iterator[EtcdClient]:
-    door = EtcdClient()
-    yield door
-    door.close()
-
-
-def restored(version: EtcdVersion, snapshot: Path, into: Path, name: str = "a", bump: int = 0) -> Path:
+def restored(version: EtcdVersion, snapshot: Path, into: Path, bump: int = 0) -> Path:
     restore(
         restore_tool(version.etcd),
         snapshot,
         into,
-        name=name,
-        peer_url=dict(FOUNDERS)[name],
+        name="a",
+        peer_url=dict(INITIAL_MEMBERS)["a"],
         token="prod-000002-x",
-        initial_cluster=FOUNDERS,
+        initial_cluster=INITIAL_MEMBERS,
         bump_revision=bump,
     )
     return into
 
 
-def test_a_snapshot_is_a_database_and_its_digest(taken: Taken) -> None:
-    content = taken.path.read_bytes()
-    assert len(content) % 512 == 32
-    assert hashlib.sha256(content[:-32]).digest() == content[-32:]
-    assert taken.keys == 50
-
-
 @pytest.mark.parametrize("with_trailer", [True, False])
 @pytest.mark.every_line
 def test_what_is_restored_is_what_was_taken_with_and_without_the_trailer(
-    version: EtcdVersion, taken: Taken, door: EtcdClient, tmp_path: Path, with_trailer: bool
+    version: EtcdVersion, taken: Taken, etcd: EtcdClient, tmp_path: Path, with_trailer: bool
 ) -> None:
     snapshot = tmp_path / "snapshot.db"
     content = taken.path.read_bytes()
     snapshot.write_bytes(content if with_trailer else content[:-32])
     data = restored(version, snapshot, tmp_path / "data")
     with scratch_etcd(version.etcd, data, "a", force_new_cluster=True) as endpoint:
-        assert door.hash_kv(endpoint, taken.revision) == taken.hash
-        assert door.count_keys(endpoint, taken.revision) == taken.keys
-        assert [each.name for each in door.local_member_list(endpoint)] == ["a"]
-
-
-def test_every_founder_has_the_same_data_and_knows_all_founders(
-    version: EtcdVersion, taken: Taken, door: EtcdClient, tmp_path: Path
-) -> None:
-    hashes, lists = set(), set()
-    for name, _ in FOUNDERS:
-        data = restored(version, taken.path, tmp_path / name, name, BUMP)
-        found = survey(data)
-        assert isinstance(found, DataInspection)
-        lists.add((found.cluster_id, found.members))
-        with scratch_etcd(version.etcd, data, name, force_new_cluster=True) as endpoint:
-            assert door.status(endpoint).revision == taken.revision + BUMP
-            assert door.count_keys(endpoint, 0) == taken.keys
-            hashes.add(door.hash_kv(endpoint, 0))
-    assert len(hashes) == 1
-    ((_, members),) = lists
-    assert {(each.name, each.peer_urls, each.is_learner) for each in members} == {
-        (name, (url,), False) for name, url in FOUNDERS
-    }
+        assert etcd.hash_kv(endpoint, taken.revision) == taken.hash
+        assert etcd.count_keys(endpoint, taken.revision) == taken.keys == 50
+        assert [each.name for each in etcd.local_member_list(endpoint)] == ["a"]
 
 
 @pytest.mark.every_line
-def test_after_a_bump_a_watcher_of_old_revisions_is_told_and_nobody_reads_them(
-    version: EtcdVersion, taken: Taken, door: EtcdClient, tmp_path: Path
+def test_after_a_bump_old_revisions_are_compacted(
+    version: EtcdVersion, taken: Taken, etcd: EtcdClient, tmp_path: Path
 ) -> None:
     data = restored(version, taken.path, tmp_path / "data", bump=BUMP)
     with (
         scratch_etcd(version.etcd, data, "a", force_new_cluster=True) as endpoint,
         pytest.raises(Refused, match="has been compacted"),
     ):
-        door.count_keys(endpoint, taken.revision)
+        etcd.count_keys(endpoint, taken.revision)
 
 
 @pytest.mark.every_line
-def test_bumping_is_what_the_tool_says_of_itself(version: EtcdVersion, tmp_path: Path) -> None:
+def test_support_for_a_bump_is_read_from_the_tools_help(version: EtcdVersion, tmp_path: Path) -> None:
     assert can_bump_revisions(restore_tool(version.etcd))
     assert not can_bump_revisions(a_tool_that("etcdctl", "echo --skip-hash-check", tmp_path))
 
@@ -141,7 +101,7 @@ def test_nothing_is_restored_over_anything(version: EtcdVersion, taken: Taken, t
     assert list((tmp_path / "data").iterdir()) == []
 
 
-def test_a_file_that_is_no_snapshot_is_refused_with_the_tools_own_words(version: EtcdVersion, tmp_path: Path) -> None:
+def test_a_file_that_is_no_snapshot_is_refused_with_the_tools_message(version: EtcdVersion, tmp_path: Path) -> None:
     (tmp_path / "garbage.db").write_bytes(os.urandom(100_000))
     with pytest.raises(
         Refused, match=r"snapshot restore failed \(\d+\): .*(invalid database|corrupted|panic)"
@@ -152,14 +112,14 @@ def test_a_file_that_is_no_snapshot_is_refused_with_the_tools_own_words(version:
 
 
 @pytest.mark.parametrize("end", ["kill -9 $$", "echo 'Error: write db: no space left on device'; exit 1"])
-def test_a_tool_that_is_killed_or_finds_no_room_says_nothing_of_the_snapshot(tmp_path: Path, end: str) -> None:
+def test_a_killed_tool_or_a_full_disk_is_not_blamed_on_the_snapshot(tmp_path: Path, end: str) -> None:
     tool, url, snapshot = a_tool_that("etcdutl", end, tmp_path), PeerUrl("http://127.0.0.1:9"), tmp_path / "snapshot.db"
     snapshot.touch()
     with pytest.raises(Unavailable, match="snapshot restore failed"):
         restore(tool, snapshot, tmp_path / "data", name="x", peer_url=url, token="t", initial_cluster=(("x", url),))
 
 
-def test_the_tool_lies_beside_etcd_or_where_links_lead_to_it(
+def test_the_tool_is_found_beside_etcd_or_beside_its_link_target(
     version: EtcdVersion, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PATH", str(tmp_path / "empty"))

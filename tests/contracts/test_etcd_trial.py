@@ -47,7 +47,7 @@ def test_config_check_lists_every_mistake(line: str, tmp_path: Path, capsys: pyt
 
 
 @pytest.mark.every_line
-def test_good_flags_pass_and_the_operators_log_is_not_written(line: str, tmp_path: Path) -> None:
+def test_good_flags_pass_and_the_configured_log_is_not_written(line: str, tmp_path: Path) -> None:
     extra = {"log-outputs": str(tmp_path / "etcd.log"), "log-level": "error", "enable-v2": "false", "cors": ""}
     assert try_flags(str(of_line(line).etcd), str(of_line(line)), extra) == ()
     assert list(tmp_path.iterdir()) == []
@@ -88,7 +88,7 @@ def test_a_missing_file_counts_only_after_etcd_has_failed(tmp_path: Path) -> Non
 
 
 @pytest.mark.every_line
-def test_an_unusable_certificate_is_an_obstacle(line: str, tmp_path: Path) -> None:
+def test_an_unusable_certificate_is_a_start_failure(line: str, tmp_path: Path) -> None:
     etcd, authority = of_line(line), Authority(tmp_path, "ca")
     pair = authority.issue("member", ("10.0.0.1",))
     tls = ServerTls(*[authority.cert, pair.cert, pair.key] * 2)

@@ -8,10 +8,9 @@ import pytest
 
 from agent.etcd.files.damage import Damage
 from agent.etcd.files.v2_requests import v2_requests_to_replay
-from agent.host.scratch_etcd import scratch_etcd
 from agent.model.faults import Refused
 from tests.contracts.etcd_cluster import running, wait_until
-from tests.contracts.etcd_files import await_cluster_version, copied, end, put, put_v2, restart_on
+from tests.contracts.etcd_files import await_cluster_version, copied, end, put, put_v2, restart_on, serving
 from tests.etcd_versions import of_line
 
 pytestmark = pytest.mark.etcd
@@ -19,7 +18,7 @@ pytestmark = pytest.mark.etcd
 
 def dropped_by_3_7(data: Path, copy: Path) -> int:
     """Start etcd 3.7 on a copy, and count the requests that it drops. Before 3.7.4 it panics at the first."""
-    with scratch_etcd(of_line("3.7").etcd, copied(data, copy), "x", force_new_cluster=False):
+    with serving(of_line("3.7"), copied(data, copy), alone=False):
         return copy.with_suffix(".log").read_text().count("dropping legacy v2 WAL request")
 
 
@@ -32,7 +31,7 @@ def test_the_requests_of_3_5_are_replayed_until_a_disk_snapshot(tmp_path: Path) 
         end(server)
         assert v2_requests_to_replay(server.data) == dropped_by_3_7(server.data, tmp_path / "before") > 0
         restart_on(of_line("3.6"), server, ETCD_SNAPSHOT_COUNT="1")
-        wait_until(lambda: any(server.data.glob("member/snap/*.snap")), 20, "no disk snapshot")
+        wait_until(lambda: any(server.data.glob("member/snap/*.snap")), "no disk snapshot")
         end(server)
         assert v2_requests_to_replay(server.data) == dropped_by_3_7(server.data, tmp_path / "after") == 0
 

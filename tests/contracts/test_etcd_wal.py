@@ -1,6 +1,6 @@
-"""What becomes of the membership changes in a log, by values. The measure is etcd's ValidateConfigurationChange.
+"""Which membership changes in a log count. The reference is etcd's ValidateConfigurationChange.
 
-That a real etcd judges as we do is shown in `test_etcd_survey.py`.
+`test_etcd_inspection.py` shows that a real etcd agrees.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ def move(member: MemberId, url: str) -> Change:
 
 
 def a_log(*changes: Change, of: MemberId = A) -> Log:
-    """Begun by A and B."""
+    """Return a log whose initial members are A and B."""
     numbered = tuple(replace(each, index=index) for index, each in enumerate((add(A), add(B), *changes), start=1))
     ends, end = (Mark(), Mark(1, len(numbered))), End(Path("none"), 0, 0)
     return Log(ClusterId(1), of, Mark(), Membership(), ends, HardState(), numbered, (), end, torn=False)
@@ -64,14 +64,14 @@ CHANGES = {
     "a voter beside a learner": ([add_learner(C), add(D)], "[1, 2, 4] [3]"),
     "a voter with an address that is taken": ([add(C, "http://1:2380")], "[1, 2] []"),
     "a learner with an address that is taken": ([add_learner(C, "http://1:2380")], "[1, 2] []"),
-    "an address that somebody moved away from": ([move(B, "http://5:2380"), add(C, "http://2:2380")], "[1, 2, 3] []"),
-    "an address that somebody moved to": ([move(B, "http://3:2380"), add(C)], "[1, 2] []"),
+    "an address that a member moved away from": ([move(B, "http://5:2380"), add(C, "http://2:2380")], "[1, 2, 3] []"),
+    "an address that a member moved to": ([move(B, "http://3:2380"), add(C)], "[1, 2] []"),
     "a move to an address that is taken": ([move(B, "http://1:2380"), add(C, "http://2:2380")], "[1, 2] []"),
     "an address whose member was removed": ([remove(B), add(C, "http://2:2380")], "[1, 3] []"),
     "a member that was removed": ([remove(B), add(B)], "[1] []"),
     "a member that is there": ([add_learner(B, "http://5:2380")], "[1, 2] []"),
-    "the promotion of a voter, and of nobody": ([promote(B), promote(C)], "[1, 2] []"),
-    "the removal of nobody, who comes later": ([remove(C), add(C)], "[1, 2, 3] []"),
+    "the promotion of a voter, and of a non-member": ([promote(B), promote(C)], "[1, 2] []"),
+    "the removal of a non-member that joins later": ([remove(C), add(C)], "[1, 2, 3] []"),
 }
 
 
@@ -81,15 +81,15 @@ def test_a_change_counts_where_etcd_finds_it_valid(what: str) -> None:
     assert members(a_log(*changes)) == made
 
 
-def test_learners_beyond_the_first_count_where_something_proves_that_they_were_taken_in() -> None:
-    """`--max-learners` of etcd 3.6 is in no file."""
+def test_a_second_learner_counts_only_with_proof_that_etcd_accepted_it() -> None:
+    """The files do not record `--max-learners`."""
     both = add_learner(C), add_learner(D)
     assert members(a_log(*both), A, B, C, D) == "[1, 2] [3, 4]", "the database lists it"
     assert members(a_log(*both, of=D)) == "[1, 2] [3, 4]", "the log is its own"
     assert members(a_log(*both, promote(D))) == "[1, 2, 4] [3]", "the log promotes it"
 
 
-def test_a_change_that_is_asked_for_again_is_not_known_to_be_committed_because_the_first_was() -> None:
+def test_a_repeated_change_is_not_committed_just_because_the_first_one_is() -> None:
     log = a_log(remove(B), add(C), remove(B))
     found = _build_inspection(log, replace(NOTHING, members=(entry(A),), removed=frozenset({B})))
     assert found.position.committed_index == 3
@@ -108,7 +108,5 @@ def test_three_possible_sets_of_voters_are_unknown() -> None:
     database = replace(NOTHING, consistent_index=3, members=tuple(map(entry, (A, B, C, D))), cluster_version="3.6.0")
     with pytest.raises(Unavailable, match="three different sets of voters"):
         _build_inspection(log, database)
-    assert [each.id for each in _build_inspection(log, replace(database, cluster_version="3.5.0")).restart_members] == [
-        A,
-        B,
-    ]
+    found = _build_inspection(log, replace(database, cluster_version="3.5.0"))
+    assert [each.id for each in found.restart_members] == [A, B]

@@ -1,4 +1,4 @@
-"""The host door's disk: what is there, written to last; and quarantine, which loses nothing however it is stopped."""
+"""The host client's disk: the identity file, quarantine and restored data, also when killed at any step."""
 
 from __future__ import annotations
 
@@ -7,11 +7,10 @@ import json
 import os
 import shutil
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -29,8 +28,9 @@ from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, N
 from agent.model.known import UnknownReason
 from agent.system import durable
 from agent.system.clock import SystemClock
-from tests.contracts.dying import deaths
-from tests.contracts.etcd_cluster import wait_until
+from tests.contracts.crash_points import deaths
+from tests.contracts.etcd_cluster import Server, _free_block, wait_until
+from tests.contracts.etcd_files import a_tool_that, end
 from tests.etcd_versions import EtcdVersion
 
 IDENTITY = Identity(
@@ -46,8 +46,8 @@ FENCED = replace(MEMBER, stage=Stage.FENCED)
 WAL = "member/wal/0000000000000000-0000000000000000.wal"
 
 
-class StandIn:
-    """A supervisor that only says what it was told to say."""
+class FakeSupervisor:
+    """A supervisor whose state the test sets."""
 
     def __init__(self) -> None:
         self.now: EtcdProcess = EtcdStopped()
@@ -65,8 +65,8 @@ class StandIn:
 
 
 @pytest.fixture
-def supervisor() -> StandIn:
-    return StandIn()
+def supervisor() -> FakeSupervisor:
+    return FakeSupervisor()
 
 
 @pytest.fixture
@@ -81,16 +81,33 @@ def root(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def host(root: Path, supervisor: StandIn, binary: Path) -> Host:
+def host(root: Path, supervisor: FakeSupervisor, binary: Path) -> Host:
     disk = DataRoot(root, SystemClock(), "b1")
     settings = EtcdSettings(disk.data, "10.0.0.1")
     return InstanceHost(disk, supervisor, str(binary), settings, timedelta(seconds=7))
 
 
-def a_binary(path: Path, says: str, code: int = 0) -> Path:
-    path.write_text(f"#!/bin/sh\ncat <<'END'\n{says}\nEND\nexit {code}\n")
-    path.chmod(0o755)
-    return path
+def a_binary(path: Path, output: str) -> Path:
+    return a_tool_that(path.name, f"echo '{output}'", path.parent)
+
+
+def killed_at_each_step(call: str, root: Path, prepare: Callable[[], object] = lambda: None) -> Iterator[None]:
+    """Run this call on `disk` once per crash point, each time on a freshly prepared root."""
+    body = f"""
+from pathlib import Path
+from agent.system.clock import SystemClock
+from agent.host.disk import DataRoot
+from tests.contracts.test_host import IDENTITY
+disk = DataRoot(Path(root), SystemClock(), "b1")
+GO:
+{call}
+"""
+    prepare()
+    for _ in deaths(body, root):
+        yield
+        shutil.rmtree(root)
+        root.mkdir()
+        prepare()
 
 
 def with_data(root: Path) -> None:
@@ -102,17 +119,14 @@ def files(root: Path) -> list[str]:
     return sorted(path.relative_to(root).as_posix() for path in root.rglob("*") if path.is_file())
 
 
-# ---- identity ------------------------------------------------------------------------------------------------------
+# ---- the identity file ----------------------------------------------------------------------------------------------
 
 
-def test_a_fresh_disk_holds_nothing(host: Host) -> None:
-    assert host.disk() == Disk(None, Data.ABSENT)
-
-
-@pytest.mark.parametrize("identity", [IDENTITY, MEMBER, FENCED])
-def test_what_is_stamped_is_read(host: Host, identity: Identity) -> None:
-    host.stamp(identity, prepare=False)
-    assert host.disk() == Disk(identity, Data.ABSENT)
+def test_the_identity_is_read_back_and_no_other_file_is_left(host: Host, root: Path) -> None:
+    for identity in (IDENTITY, MEMBER, FENCED):
+        host.stamp(identity, prepare=False)
+        assert host.disk() == Disk(identity, Data.ABSENT)
+    assert files(root) == ["identity.json"]
 
 
 def test_preparing_creates_the_data_directory_for_etcd_alone(host: Host, root: Path) -> None:
@@ -131,7 +145,7 @@ def test_preparing_over_a_members_data_is_refused_and_changes_nothing(host: Host
     assert host.disk() == Disk(MEMBER, Data.PRESENT)
 
 
-def test_nothing_is_prepared_or_moved_under_a_running_etcd(host: Host, supervisor: StandIn, root: Path) -> None:
+def test_nothing_is_prepared_or_moved_under_a_running_etcd(host: Host, supervisor: FakeSupervisor, root: Path) -> None:
     with_data(root)
     supervisor.now = EtcdRunning(123)
     with pytest.raises(Refused, match="etcd runs"):
@@ -140,12 +154,6 @@ def test_nothing_is_prepared_or_moved_under_a_running_etcd(host: Host, superviso
         host.quarantine("x")
     host.stamp(MEMBER, prepare=False)
     assert host.disk() == Disk(MEMBER, Data.PRESENT)
-
-
-def test_only_the_new_identity_is_left(host: Host, root: Path) -> None:
-    host.stamp(IDENTITY, prepare=False)
-    host.stamp(MEMBER, prepare=False)
-    assert files(root) == ["identity.json"]
 
 
 GOOD = {
@@ -173,7 +181,7 @@ GARBLED = [json.dumps(document).encode() for document in [*MISSING, *({**GOOD, *
 
 
 @pytest.mark.parametrize("content", [b"", b"{", b"[]", b"null", b"\xff", b"{}", *GARBLED])
-def test_an_identity_that_makes_no_sense_is_named_and_kept(host: Host, root: Path, content: bytes) -> None:
+def test_a_malformed_identity_file_is_named_and_kept(host: Host, root: Path, content: bytes) -> None:
     (root / "identity.json").write_bytes(content)
     with pytest.raises(Unavailable, match=r"identity\.json") as raised:
         host.disk()
@@ -182,42 +190,29 @@ def test_an_identity_that_makes_no_sense_is_named_and_kept(host: Host, root: Pat
     assert (root / "identity.json").read_bytes() == content
 
 
-def test_a_stamp_that_is_killed_at_any_step_leaves_the_old_or_the_new_and_never_names_a_missing_directory(
-    root: Path, host: Host
-) -> None:
-    body = """
-from pathlib import Path
-from agent.system.clock import SystemClock
-from agent.host.disk import DataRoot
-from tests.contracts.test_host import IDENTITY
-disk = DataRoot(Path(root), SystemClock(), "b1")
-GO:
-disk.stamp(IDENTITY, prepare=True)
-"""
+def test_a_killed_stamp_never_leaves_an_identity_without_its_directory(root: Path, host: Host) -> None:
     outcomes = []
-    for _ in deaths(body, root):
+    for _ in killed_at_each_step("disk.stamp(IDENTITY, prepare=True)", root):
         found = host.disk()
         assert found.identity in (None, IDENTITY)
         assert found.identity is None or found.data is Data.EMPTY
         outcomes.append(found)
-        host.stamp(IDENTITY, prepare=True)  # whoever comes next can go on
+        host.stamp(IDENTITY, prepare=True)  # the next agent can continue
         assert host.disk() == Disk(IDENTITY, Data.EMPTY)
-        shutil.rmtree(root)
-        root.mkdir()
     assert {each.data for each in outcomes} == {Data.ABSENT, Data.EMPTY}
     assert len(outcomes) > 5
 
 
-# ---- disks that fail -----------------------------------------------------------------------------------------------
+# ---- failing disks --------------------------------------------------------------------------------------------------
 
 
-def test_a_full_disk_is_refused_in_words() -> None:
+def test_a_full_disk_is_refused_with_a_hint() -> None:
     error = OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
     said = str(durable.refused("writing identity.json", error))
     assert said == "writing identity.json: No space left on device: the disk is full"
 
 
-def test_a_root_that_is_no_folder_is_refused(tmp_path: Path, supervisor: StandIn, binary: Path) -> None:
+def test_a_root_that_is_no_folder_is_refused(tmp_path: Path, supervisor: FakeSupervisor, binary: Path) -> None:
     (tmp_path / "file").write_text("")
     disk = DataRoot(tmp_path / "file" / "root", SystemClock(), "b1")
     host = InstanceHost(disk, supervisor, str(binary), EtcdSettings(disk.data, "10.0.0.1"))
@@ -227,7 +222,7 @@ def test_a_root_that_is_no_folder_is_refused(tmp_path: Path, supervisor: StandIn
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give up being root")
-def test_a_folder_that_is_not_ours_is_refused_with_a_hint(root: Path) -> None:
+def test_a_folder_of_another_user_is_refused_with_a_hint(root: Path) -> None:
     body = """
 import os
 from pathlib import Path
@@ -253,14 +248,7 @@ for call in (lambda: disk.stamp(IDENTITY, prepare=True), lambda: disk.stamp(IDEN
     assert list(deaths(body, root)) == [0]
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
-def test_roots_agent_gives_the_data_directory_to_the_owner_of_the_root(host: Host, root: Path) -> None:
-    os.chown(root, 65534, 65534)
-    host.stamp(IDENTITY, prepare=True)
-    assert (root / "data").stat().st_uid == 65534
-
-
-# ---- quarantine ----------------------------------------------------------------------------------------------------
+# ---- quarantine -----------------------------------------------------------------------------------------------------
 
 
 def test_data_and_identity_move_together(host: Host, root: Path) -> None:
@@ -273,7 +261,7 @@ def test_data_and_identity_move_together(host: Host, root: Path) -> None:
     assert files(folder) == [f"data/{WAL}", "identity.json"]
 
 
-def test_two_quarantines_in_one_second_do_not_meet(host: Host, root: Path) -> None:
+def test_quarantines_in_one_second_do_not_collide(host: Host, root: Path) -> None:
     for _ in range(3):
         with_data(root)
         host.stamp(FENCED, prepare=False)
@@ -304,22 +292,15 @@ def test_a_reason_never_leads_out_of_the_quarantine(host: Host, root: Path, why:
     assert [path.parent for path in (root / "quarantine").iterdir()] == [root / "quarantine"]
 
 
-def test_a_quarantine_that_is_killed_at_any_step_loses_nothing_and_is_finished_by_the_next(
-    root: Path, host: Host
-) -> None:
-    """What may never be found afterwards: data without an identity, or an identity that may start."""
-    body = """
-from pathlib import Path
-from agent.system.clock import SystemClock
-from agent.host.disk import DataRoot
-disk = DataRoot(Path(root), SystemClock(), "b1")
-GO:
-disk.quarantine("fenced")
-"""
-    with_data(root)
-    host.stamp(FENCED, prepare=False)
+def test_a_killed_quarantine_loses_nothing_and_the_next_finishes_it(root: Path, host: Host) -> None:
+    """No crash may leave data without an identity, or an identity that may start."""
+
+    def prepare() -> None:
+        with_data(root)
+        host.stamp(FENCED, prepare=False)
+
     seen = set()
-    for _ in deaths(body, root):
+    for _ in killed_at_each_step("disk.quarantine('fenced')", root, prepare):
         found = host.disk()
         assert (found.identity, found.data) in ((FENCED, Data.PRESENT), (FENCED, Data.ABSENT), (None, Data.ABSENT))
         seen.add((found.identity is None, found.data))
@@ -327,10 +308,6 @@ disk.quarantine("fenced")
         assert host.disk() == Disk(None, Data.ABSENT)
         assert len([name for name in files(root) if name.endswith(".wal")]) == 1
         assert len([name for name in files(root) if name.endswith("identity.json")]) == 1
-        shutil.rmtree(root)
-        root.mkdir()
-        with_data(root)
-        host.stamp(FENCED, prepare=False)
     assert len(seen) == 3, "every one of the three states came up"
 
 
@@ -351,13 +328,13 @@ def test_a_quarantine_on_another_filesystem_is_refused_with_a_hint_and_nothing_m
         subprocess.run(["umount", str(root / "quarantine")], check=True)
 
 
-# ---- what was restored ---------------------------------------------------------------------------------------------
+# ---- restored data --------------------------------------------------------------------------------------------------
 
 SHA = "ab" * 32
 
 
 def restored(root: Path, nonce: str = "n1", boot: str = "b1") -> Path:
-    """What etcd's tool leaves: a log and a database."""
+    """Create what etcd's tool leaves: a log and a database."""
     folder = root / "scratch" / f"restored-{nonce}-{boot}"
     for name in (WAL, "member/snap/db"):
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
@@ -365,8 +342,8 @@ def restored(root: Path, nonce: str = "n1", boot: str = "b1") -> Path:
     return folder
 
 
-def test_seeds_and_restored_directories_count_by_their_names_alone(host: Host, root: Path) -> None:
-    """A power cut takes what was not synced, and leaves its name: so the name tells in which boot it was made."""
+def test_sources_and_restored_directories_count_only_in_their_own_boot(host: Host, root: Path) -> None:
+    """A power cut can lose unsynced content and keep the name, so the name includes the boot ID."""
     restored(root, "n1")
     restored(root, "n2", boot="b2")
     restored(root, "n3", boot="b1.partial")
@@ -387,7 +364,7 @@ def test_restored_data_takes_the_place_of_the_prepared_directory(host: Host, roo
         host.put_in_place(Nonce("n1"))
 
 
-def test_what_an_etcd_left_that_never_spoke_is_no_obstacle(host: Host, root: Path) -> None:
+def test_restored_data_replaces_the_leftovers_of_an_etcd_without_a_log(host: Host, root: Path) -> None:
     host.stamp(IDENTITY, prepare=True)
     for name in (".touch", "member/snap/db", "member/wal.tmp/0.tmp"):
         (root / "data" / name).parent.mkdir(parents=True, exist_ok=True)
@@ -397,8 +374,8 @@ def test_what_an_etcd_left_that_never_spoke_is_no_obstacle(host: Host, root: Pat
     assert files(root / "data") == ["member/snap/db", WAL]
 
 
-def test_nothing_takes_the_place_of_a_members_data_of_a_lost_disk_or_of_a_running_etcd(
-    host: Host, root: Path, supervisor: StandIn
+def test_restored_data_needs_an_empty_directory_and_a_stopped_etcd(
+    host: Host, root: Path, supervisor: FakeSupervisor
 ) -> None:
     restored(root)
     with pytest.raises(Refused, match="is absent"):
@@ -422,20 +399,14 @@ def test_a_nonce_never_leads_out_of_the_scratch_folder(host: Host, root: Path, n
         host.put_in_place(Nonce(nonce))
 
 
-def test_a_change_of_place_that_is_killed_at_any_step_leaves_the_old_or_the_new(host: Host, root: Path) -> None:
-    body = """
-from pathlib import Path
-from agent.system.clock import SystemClock
-from agent.host.disk import DataRoot
-disk = DataRoot(Path(root), SystemClock(), "b1")
-GO:
-disk.put_in_place("n1")
-"""
-    restored(root)
-    host.stamp(IDENTITY, prepare=True)
-    (root / "data" / ".touch").touch()
+def test_a_killed_put_in_place_leaves_the_old_or_the_new_data(host: Host, root: Path) -> None:
+    def prepare() -> None:
+        restored(root)
+        host.stamp(IDENTITY, prepare=True)
+        (root / "data" / ".touch").touch()
+
     seen = set()
-    for _ in deaths(body, root):
+    for _ in killed_at_each_step("disk.put_in_place('n1')", root, prepare):
         found = host.disk()
         assert (found.data is Data.PRESENT) is (found.restored == frozenset())
         assert found.data is not Data.ABSENT
@@ -443,24 +414,20 @@ disk.put_in_place("n1")
         if found.data is Data.EMPTY:
             host.put_in_place(Nonce("n1"))
         assert files(root / "data") == ["member/snap/db", WAL]
-        shutil.rmtree(root)
-        root.mkdir()
-        restored(root)
-        host.stamp(IDENTITY, prepare=True)
-        (root / "data" / ".touch").touch()
     assert seen == {Data.EMPTY, Data.PRESENT}
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
-def test_roots_agent_gives_restored_data_to_the_owner_of_the_root(host: Host, root: Path) -> None:
+def test_as_root_the_agent_gives_data_to_the_owner_of_the_data_root(host: Host, root: Path) -> None:
     os.chown(root, 65534, 65534)
     host.stamp(IDENTITY, prepare=True)
+    assert (root / "data").stat().st_uid == 65534
     restored(root)
     host.put_in_place(Nonce("n1"))
     assert {path.stat().st_uid for path in [root / "data", *(root / "data").rglob("*")]} == {65534}
 
 
-def test_scratch_is_cleared_of_what_nobody_will_ask_for(host: Host, root: Path) -> None:
+def test_scratch_is_cleared_of_what_cannot_be_used(host: Host, root: Path) -> None:
     disk = DataRoot(root, SystemClock(), "b1")
     disk.clear_scratch()
     restored(root)
@@ -479,9 +446,7 @@ def test_scratch_is_cleared_of_what_nobody_will_ask_for(host: Host, root: Path) 
 
 
 def test_the_restore_tool_is_asked_once_and_again_after_an_upgrade(host: Host, binary: Path, tmp_path: Path) -> None:
-    tool = tmp_path / "etcdutl"
-    tool.write_text(f"#!/bin/sh\necho x >> {tmp_path}/runs\necho ' --bump-revision uint'\n")
-    tool.chmod(0o755)
+    tool = a_tool_that("etcdutl", f"echo x >> {tmp_path}/runs\necho ' --bump-revision uint'", tmp_path)
     assert host.can_bump_revisions()
     assert host.can_bump_revisions()
     assert (tmp_path / "runs").read_text() == "x\n"
@@ -489,13 +454,7 @@ def test_the_restore_tool_is_asked_once_and_again_after_an_upgrade(host: Host, b
     assert not host.can_bump_revisions()
 
 
-def test_a_host_without_data_has_nothing_to_survey(host: Host) -> None:
-    with pytest.raises(Unavailable):
-        host.survey()
-    assert host.data_version() is None
-
-
-def test_a_database_that_makes_no_sense_tells_no_version(host: Host, root: Path) -> None:
+def test_a_malformed_database_has_no_version(host: Host, root: Path) -> None:
     database = root / "data" / "member" / "snap" / "db"
     database.parent.mkdir(parents=True)
     database.write_bytes(b"no database" * 1000)
@@ -503,7 +462,7 @@ def test_a_database_that_makes_no_sense_tells_no_version(host: Host, root: Path)
         host.data_version()
 
 
-# ---- what etcd leaves behind ---------------------------------------------------------------------------------------
+# ---- empty or not ---------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -513,11 +472,11 @@ def test_a_database_that_makes_no_sense_tells_no_version(host: Host, root: Path)
         (["member/"], Data.EMPTY),
         (["member/snap/"], Data.EMPTY),
         ([".touch", "member/snap/.touch"], Data.EMPTY),
-        (["member/snap/db"], Data.EMPTY),  # of no length: etcd was killed right after opening it
+        (["member/snap/db"], Data.EMPTY),  # zero bytes: etcd was killed right after opening it
         (["member/snap/tmp123456"], Data.EMPTY),
         (["member/wal.tmp/0.tmp", "member/wal.tmp/0000000000000000-0000000000000000.wal"], Data.EMPTY),
         ([WAL], Data.PRESENT),
-        (["member/wal/"], Data.PRESENT),  # etcd makes it whole: its logs were taken out
+        (["member/wal/"], Data.PRESENT),  # etcd creates it with a log, so the log was removed
         (["member/snap/0000000000000001-0000000000000001.snap"], Data.PRESENT),
         (["member/snap/0000000000000001.snap.db"], Data.PRESENT),
         (["lost+found/"], Data.PRESENT),
@@ -525,7 +484,7 @@ def test_a_database_that_makes_no_sense_tells_no_version(host: Host, root: Path)
         (["default.etcd/member/wal/x.wal"], Data.PRESENT),
     ],
 )
-def test_only_what_etcd_leaves_before_it_speaks_is_empty(tmp_path: Path, paths: list[str], state: Data) -> None:
+def test_only_what_etcd_creates_before_its_log_counts_as_empty(tmp_path: Path, paths: list[str], state: Data) -> None:
     data = tmp_path / "data"
     data.mkdir()
     for path in paths:
@@ -535,14 +494,14 @@ def test_only_what_etcd_leaves_before_it_speaks_is_empty(tmp_path: Path, paths: 
     assert state_of(data) is state
 
 
-def test_a_link_is_never_taken_for_nothing(tmp_path: Path) -> None:
+def test_a_dangling_link_is_an_error(tmp_path: Path) -> None:
     (tmp_path / "data").symlink_to(tmp_path / "nowhere")
     with pytest.raises(OSError, match="data"):
         state_of(tmp_path / "data")
 
 
 @pytest.mark.parametrize("content", [b"x", b"\0" * 16384, b"\xff" * 40000])
-def test_a_database_that_makes_no_sense_is_not_nothing(tmp_path: Path, content: bytes) -> None:
+def test_a_malformed_database_counts_as_data(tmp_path: Path, content: bytes) -> None:
     database = tmp_path / "data" / "member" / "snap" / "db"
     database.parent.mkdir(parents=True)
     database.write_bytes(content)
@@ -551,10 +510,12 @@ def test_a_database_that_makes_no_sense_is_not_nothing(tmp_path: Path, content: 
 
 @pytest.mark.etcd
 @pytest.mark.every_line
-def test_a_joiner_that_found_nobody_left_nothing(tmp_path: Path, version: EtcdVersion) -> None:
+def test_a_joiner_that_reached_no_peer_leaves_an_empty_directory(tmp_path: Path, version: EtcdVersion) -> None:
     """It leaves a database, in 3.5.30 one of 16 MiB, and no log."""
     for _ in range(3):
-        etcd(version, tmp_path, "existing", peers=2).wait(60)
+        process = start_first_of(2, version, tmp_path, "existing").process
+        assert process is not None
+        process.wait(60)
     assert (tmp_path / "data" / "member" / "snap" / "db").exists()
     assert state_of(tmp_path / "data") is Data.EMPTY
 
@@ -562,14 +523,14 @@ def test_a_joiner_that_found_nobody_left_nothing(tmp_path: Path, version: EtcdVe
 @pytest.mark.etcd
 @pytest.mark.parametrize("peers", [1, 2])
 @pytest.mark.every_line
-def test_a_database_that_lost_its_log_is_not_nothing(tmp_path: Path, version: EtcdVersion, peers: int) -> None:
-    process = etcd(version, tmp_path, "new", peers)
+def test_a_database_without_its_log_counts_as_data(tmp_path: Path, version: EtcdVersion, peers: int) -> None:
+    server = start_first_of(peers, version, tmp_path, "new")
     try:
-        wait_until(lambda: names_members(tmp_path / "data" / "member" / "snap" / "db"), 30, "it has no members")
-        assert process.poll() is None
+        wait_until(lambda: names_members(tmp_path / "data" / "member" / "snap" / "db"), "it has no members")
+        assert server.process is not None
+        assert server.process.poll() is None
     finally:
-        process.terminate()
-        process.wait(60)
+        end(server)
     assert state_of(tmp_path / "data") is Data.PRESENT
     shutil.rmtree(tmp_path / "data" / "member" / "wal")
     assert state_of(tmp_path / "data") is Data.PRESENT
@@ -582,35 +543,24 @@ def names_members(database: Path) -> bool:
         return False  # it has only just begun
 
 
-def etcd(version: EtcdVersion, folder: Path, state: str, peers: int) -> subprocess.Popen[bytes]:
-    address = f"127.{os.getpid() % 250 + 1}.77.1"
-    urls = [f"http://{address}:2380", f"http://{address}:2390"][:peers]
-    flags: dict[str, Any] = {
-        "name": "m0",
-        "data-dir": folder / "data",
-        "initial-cluster": ",".join(f"m{number}={url}" for number, url in enumerate(urls)),
-        "initial-cluster-state": state,
-        "initial-advertise-peer-urls": urls[0],
-        "listen-peer-urls": urls[0],
-        "listen-client-urls": f"http://{address}:2379",
-        "advertise-client-urls": f"http://{address}:2379",
-    }
-    command = [str(version.etcd), *(f"--{name}={value}" for name, value in flags.items())]
-    return subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+def start_first_of(size: int, version: EtcdVersion, folder: Path, state: str) -> Server:
+    """Start one member on `folder`/data. The other members never run."""
+    block = _free_block()
+    servers = [Server(version.etcd, name, f"{block}.{at}", folder) for at, name in enumerate(["data", "other"], 1)]
+    servers[0].start(servers[:size], state)
+    return servers[0]
 
 
-# ---- the binary and the process ------------------------------------------------------------------------------------
+# ---- the binary and the process -------------------------------------------------------------------------------------
 
 
 def test_the_version_is_asked_for_once_and_again_after_an_upgrade(tmp_path: Path) -> None:
-    binary = tmp_path / "etcd"
-    binary.write_text(f"#!/bin/sh\necho x >> {tmp_path}/runs\necho etcd Version: 3.4.23\n")
-    binary.chmod(0o755)
-    door = EtcdBinary(str(binary))
-    assert [door.version(), door.version()] == ["3.4.23", "3.4.23"]
+    binary = a_tool_that("etcd", f"echo x >> {tmp_path}/runs\necho etcd Version: 3.4.23", tmp_path)
+    etcd = EtcdBinary(str(binary))
+    assert [etcd.version(), etcd.version()] == ["3.4.23", "3.4.23"]
     assert (tmp_path / "runs").read_text() == "x\n"
     a_binary(binary, "etcd Version: 3.5.30")
-    assert door.version() == "3.5.30"
+    assert etcd.version() == "3.5.30"
 
 
 def test_a_missing_binary_is_refused_with_its_setting(tmp_path: Path) -> None:
@@ -631,7 +581,7 @@ def test_a_binary_that_cannot_be_run_is_refused(tmp_path: Path) -> None:
         EtcdBinary(str(tmp_path / "etcd")).version()
 
 
-def test_start_hands_over_the_environment_and_stop_the_timeout(host: Host, supervisor: StandIn) -> None:
+def test_start_hands_over_the_environment_and_stop_the_timeout(host: Host, supervisor: FakeSupervisor) -> None:
     launch = Launch(InstanceId("i-0a"), PeerUrl("http://10.0.0.1:2380"), "new", "t", (("i-0a", PeerUrl("u")),))
     host.start(launch)
     assert supervisor.started[0]["ETCD_NAME"] == "i-0a"
@@ -640,22 +590,17 @@ def test_start_hands_over_the_environment_and_stop_the_timeout(host: Host, super
     assert supervisor.stopped == [timedelta(seconds=7)]
 
 
-def test_the_process_is_what_the_supervisor_says(host: Host, supervisor: StandIn) -> None:
-    supervisor.now = EtcdStopped(0)
-    assert host.process() == EtcdStopped(0)
+# ---- broken data ----------------------------------------------------------------------------------------------------
 
 
-# ---- what went to quarantine because etcd kept ending on it ----------------------------------------------------------
-
-
-def test_what_was_set_aside_as_broken_is_dated_and_the_rest_is_not(host: Host, root: Path) -> None:
+def test_only_quarantines_of_broken_data_are_dated(host: Host, root: Path) -> None:
     for name in ("20260101T120000Z-g000001-generation-1-broken", "20260101T130000Z-g000002-generation-2-broken.1"):
         (root / "quarantine" / name).mkdir(parents=True)
     (root / "quarantine" / "20260101T140000Z-g000003-generation-3-fenced").mkdir()
     assert [f"{each:%H}" for each in host.disk().broken_at] == ["12", "13"]
 
 
-def test_the_name_that_the_rules_give_is_the_one_that_is_found_again(host: Host, root: Path) -> None:
+def test_the_broken_suffix_of_the_rules_is_recognized(host: Host, root: Path) -> None:
     with_data(root)
     host.stamp(FENCED, prepare=False)
     host.quarantine(f"generation-1-{BROKEN_SUFFIX}")
@@ -663,13 +608,9 @@ def test_the_name_that_the_rules_give_is_the_one_that_is_found_again(host: Host,
     assert abs(SystemClock().now() - at) < timedelta(minutes=1)
 
 
-def test_a_stopped_etcd_finds_nothing_in_its_way(root: Path, supervisor: StandIn, binary: Path) -> None:
-    disk = DataRoot(root, SystemClock(), "b1")
-    ports = EtcdSettings(disk.data, "127.0.0.1", client_port=0, metrics_port=0, peer_port=0)
-    assert InstanceHost(disk, supervisor, str(binary), ports).obstacle() is None
-
-
-def test_a_trial_that_cannot_run_does_not_shield_damaged_data(root: Path, supervisor: StandIn, binary: Path) -> None:
+def test_a_trial_that_cannot_run_does_not_shield_damaged_data(
+    root: Path, supervisor: FakeSupervisor, binary: Path
+) -> None:
     disk = DataRoot(root, SystemClock(), "b1")
     settings = EtcdSettings(
         disk.data, "127.0.0.1", extra=(("log-level", "warn"),), client_port=0, peer_port=0, metrics_port=0

@@ -44,7 +44,7 @@ def answering() -> Iterator[list[ClientUrl]]:
 
 
 def ports(stack: ExitStack, count: int, *, accept: bool) -> list[ClientUrl]:
-    """Ports that refuse a connection, or accept it and say nothing."""
+    """Return ports that refuse a connection, or accept it and stay silent."""
     sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
     for each in sockets:
         each.bind(("127.0.0.1", 0))
@@ -54,28 +54,28 @@ def ports(stack: ExitStack, count: int, *, accept: bool) -> list[ClientUrl]:
 
 
 def test_each_of_300_endpoints_is_asked(answering: list[ClientUrl]) -> None:
-    with ExitStack() as stack, closing(EtcdClient(deadlines=PATIENT)) as door:
+    with ExitStack() as stack, closing(EtcdClient(deadlines=PATIENT)) as etcd:
         urls = [*answering[:20], *ports(stack, 260, accept=False), *answering[20:]]
         for _ in range(2):
-            said = door.statuses(urls)
+            said = etcd.statuses(urls)
             assert list(said) == urls
             assert [url for url in urls if isinstance(said[url], MemberStatus)] == answering
-        assert door.listening(urls) == set(answering)
+        assert etcd.listening(urls) == set(answering)
 
 
 def test_looking_for_listeners_starts_no_thread() -> None:
     started = set[str]()
-    with ExitStack() as stack, closing(EtcdClient(deadlines=PATIENT)) as door:
+    with ExitStack() as stack, closing(EtcdClient(deadlines=PATIENT)) as etcd:
         stack.callback(threading.setprofile, threading.getprofile())
         threading.setprofile(lambda *_: started.add(threading.current_thread().name))
-        assert not door.listening(ports(stack, 300, accept=False))
+        assert not etcd.listening(ports(stack, 300, accept=False))
     assert not started
 
 
 def test_endpoints_that_hang_take_a_bounded_number_of_deadlines_and_count_as_listeners() -> None:
     asked: list[object] = []
-    door = EtcdClient(deadlines=Deadlines(status=timedelta(seconds=0.1)), on_call=lambda *call: asked.append(call))
-    with ExitStack() as stack, closing(door):
+    etcd = EtcdClient(deadlines=Deadlines(status=timedelta(seconds=0.1)), on_call=lambda *call: asked.append(call))
+    with ExitStack() as stack, closing(etcd):
         urls = ports(stack, 10 * BATCH_SIZE, accept=True)
-        assert door.listening(urls) == set(urls)
+        assert etcd.listening(urls) == set(urls)
     assert BATCH_SIZE <= len(asked) <= (BATCH_DEADLINES + 1) * BATCH_SIZE

@@ -1,4 +1,4 @@
-"""Survey, rescue and restore of data that an older line of etcd wrote. That of 3.4 is stored in etcd_3_4/."""
+"""Inspection, rescue and restore of data that an older line of etcd wrote. The data of 3.4 is stored in etcd_3_4/."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from agent.etcd.files import bolt
 from agent.etcd.files.v2_requests import v2_requests_to_replay
 from agent.host.scratch_etcd import scratch_etcd
 from agent.model.members import LogEnd
-from agent.model.snapshot import Origin, RestoreTestResult
+from agent.model.snapshot import RestoreTestResult
 from tests.contracts.etcd_3_4.generate import DATA, FACTS, IN_SNAPSHOT, KEYS, SNAPSHOT
+from tests.contracts.etcd_calls import hash_by_etcdctl
 from tests.contracts.etcd_cluster import running
-from tests.contracts.etcd_files import await_cluster_version, keys, put, put_v2, restart_on
-from tests.contracts.test_errands import GENERATION, desk_at, drilled, hash_by_etcdctl, moved_in, served_again, silently
+from tests.contracts.etcd_files import await_cluster_version, inspected, keys, put, put_v2, restart_on
 from tests.contracts.test_etcd_restore import restored
-from tests.contracts.test_etcd_survey import surveyed
+from tests.contracts.test_tasks import moved_in, rig_at, run_restore_test, served_again
 from tests.etcd_versions import LINES, EtcdVersion, of_line
 
 pytestmark = [pytest.mark.etcd, pytest.mark.usefixtures("gateway")]
@@ -30,12 +30,12 @@ OF_3_4 = json.loads(FACTS.read_text())
 
 def rescued_keys(version: EtcdVersion, data: Path, folder: Path) -> list[str]:
     """Rescue the data with this etcd, restore the result, and return its keys."""
-    desk, original = desk_at(folder / "root", version), surveyed(data)
-    task, _ = moved_in(desk, data)
-    manifest = desk.errands.run(task, silently)
+    rig, original = rig_at(folder / "root", version), inspected(data)
+    task, _ = moved_in(rig, data)
+    manifest = rig.run(task)
     assert manifest is not None
     assert (manifest.cluster_id, manifest.etcd_version) == (original.cluster_id, str(version))
-    with served_again(desk, version, manifest, folder) as endpoint:
+    with served_again(rig, version, manifest, folder) as endpoint:
         return sorted(key.decode() for key in keys(endpoint))
 
 
@@ -47,8 +47,8 @@ def data_of_3_4(tmp_path: Path) -> Path:
     return data
 
 
-def test_the_survey_of_3_4_is_what_3_4_reported(data_of_3_4: Path) -> None:
-    found, raft = surveyed(data_of_3_4), OF_3_4["raft"]
+def test_the_inspection_of_3_4_matches_what_3_4_reported(data_of_3_4: Path) -> None:
+    found, raft = inspected(data_of_3_4), OF_3_4["raft"]
     assert (found.cluster_id, found.member_id) == (OF_3_4["cluster_id"], OF_3_4["member_id"])
     assert {each.name: each.id for each in found.members if not each.is_learner} == OF_3_4["members"]
     assert found.position.end == LogEnd(raft["lastterm"], raft["lastindex"])
@@ -78,9 +78,9 @@ def test_the_next_line_rescues_a_voter_and_passes_the_restore_test_of_its_snapsh
         server = cluster.servers[0]
         await_cluster_version(server, of_line(older))
         put(server.client_url, KEYS)
-        desk = desk_at(tmp_path, of_line(newer), server.client_url)
-        manifest = desk.errands.take(GENERATION, Origin.DEMAND, None, silently)
-    assert drilled(desk, manifest) == (
+        rig = rig_at(tmp_path, of_line(newer), server.client_url)
+        manifest = rig.take()
+    assert run_restore_test(rig, manifest) == (
         RestoreTestResult.PASSED,
         "revision, key count and HashKV are as the manifest says",
     )

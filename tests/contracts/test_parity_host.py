@@ -1,8 +1,6 @@
-"""The same questions to a real disk with a real etcd and to the simulated instance: whoever differs is wrong, and that
-is the simulation.
+"""The same calls to a real host with a real etcd and to the simulated one. Where they differ, the simulation is wrong.
 
-Everything that decisions depend on: what lies on the disk, what can be read of it, what is refused, and how etcd runs
-and ends. How the real door gets there, and what it makes of being killed in between: see `test_host`.
+This covers what decisions depend on: the state of the disk, the refusals, and how etcd runs and exits.
 """
 
 from __future__ import annotations
@@ -12,16 +10,11 @@ import signal
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
-from typing import Protocol
 
 import pytest
 
 from agent.etcd.client import EtcdClient
-from agent.host.client import InstanceHost
 from agent.host.disk import DataRoot
-from agent.host.etcd_launch import EtcdSettings
-from agent.host.etcd_restore import restore, restore_tool
-from agent.host.supervisor_process import ProcessSupervisor
 from agent.interfaces import Etcd, Host
 from agent.model.actions import Launch
 from agent.model.disk import BROKEN_SUFFIX, Data, Disk, EtcdRunning, EtcdStopped, Identity, Stage
@@ -32,85 +25,55 @@ from agent.model.members import Damaged, DataInspection
 from agent.model.work import RestoreSource
 from agent.system.clock import SystemClock
 from tests import etcd_versions
+from tests.contracts.etcd_calls import confirmed
 from tests.contracts.etcd_cluster import Cluster, running, wait_until
+from tests.contracts.etcd_files import a_host, corrupt_log, restore_alone
 from tests.contracts.simulated import a_world_of, pass_time, until
-from tests.contracts.test_etcd_survey import hurt_the_log
 from tests.simulation.machines import Broken
 
-A_MOMENT = 15
-"""Seconds, of a real clock or of the simulated one; of the real one on a busy machine."""
+TIMEOUT_S = 15
+"""The time limit of a wait in simulated seconds."""
 
 ME = InstanceId("i-0001")
 NONCE = Nonce("n1")
 
 
-class Ground(Protocol):
-    """An instance without anything on its disk, and another on which a cluster of one serves."""
-
-    door: Host
-    etcd: Etcd
-    peer_url: PeerUrl
-    client_url: ClientUrl
-    neighbour: tuple[InstanceId, PeerUrl]
-    neighbours_client_url: ClientUrl
-
-    def kill_etcd(self) -> None: ...
-
-    def damage(self) -> None:
-        """The end of the log of an etcd that does not run, where its own files show it."""
-        ...
-
-    def restore(self, nonce: Nonce) -> None:
-        """As a task does it for this nonce, from the data that went to quarantine."""
-        ...
-
-    def kept(self) -> int:
-        """How many members' data is in quarantine."""
-        ...
-
-    def until(self, holds: Callable[[], bool], complaint: str) -> None:
-        """Let time pass until it holds."""
-        ...
-
-
 class Real:
+    """An instance with an empty disk, beside a neighbour that runs a cluster of one."""
+
     def __init__(self, cluster: Cluster, root: Path) -> None:
         (neighbour,), place = cluster.servers, cluster.spare()
         self.peer_url, self.client_url = place.peer_url, place.client_url
-        self.neighbour, self.neighbours_client_url = (
-            (InstanceId(neighbour.name), neighbour.peer_url),
-            neighbour.client_url,
-        )
+        self.neighbour = (InstanceId(neighbour.name), neighbour.peer_url)
+        self.neighbours_client_url = neighbour.client_url
         self._disk = DataRoot(root, SystemClock(), "b1")
         self._binary = str(cluster.binary)
-        supervisor = ProcessSupervisor(self._binary, root, root / "etcd.log", SystemClock())
-        self.door: Host = InstanceHost(
-            self._disk, supervisor, self._binary, EtcdSettings(self._disk.data, place.address)
-        )
+        self.host: Host = a_host(self._disk, cluster.binary, place.address)
         self.etcd: Etcd = EtcdClient()
 
     def kill_etcd(self) -> None:
-        process = self.door.process()
+        process = self.host.process()
         assert isinstance(process, EtcdRunning)
         os.kill(process.pid, signal.SIGKILL)
-        self.until(lambda: isinstance(self.door.process(), EtcdStopped), "it did not end")
+        self.until(lambda: isinstance(self.host.process(), EtcdStopped), "it did not end")
 
     def damage(self) -> None:
-        hurt_the_log(self._disk.data)
+        """Corrupt the log of the stopped etcd."""
+        corrupt_log(self._disk.data)
 
     def restore(self, nonce: Nonce) -> None:
+        """Restore the quarantined data for this nonce, as a task would."""
         (snapshot,) = self._disk.root.glob("quarantine/*/data/member/snap/db")
         into = self._disk.restored(nonce)
         into.parent.mkdir(exist_ok=True)
-        alone = ((ME, self.peer_url),)
-        tool = restore_tool(self._binary)
-        restore(tool, snapshot, into, name=ME, peer_url=self.peer_url, token="restored", initial_cluster=alone)
+        restore_alone(self._binary, snapshot, into, ME, self.peer_url)
 
     def kept(self) -> int:
+        """Return the number of data directories in quarantine."""
         return len(list(self._disk.root.glob("quarantine/*/data/member/wal")))
 
     def until(self, holds: Callable[[], bool], complaint: str) -> None:
-        wait_until(holds, A_MOMENT, complaint, 0.05)
+        wait_until(holds, complaint)
 
 
 class Simulated:
@@ -121,7 +84,7 @@ class Simulated:
         self.peer_url, self.client_url = PeerUrl(f"http://{mine.ip}:2380"), ClientUrl(f"http://{mine.ip}:2379")
         self.neighbour = (neighbour.id, PeerUrl(f"http://{neighbour.ip}:2380"))
         self.neighbours_client_url = ClientUrl(f"http://{neighbour.ip}:2379")
-        self.door: Host = self._sim.agents[ME].clients.host
+        self.host: Host = self._sim.agents[ME].clients.host
         self.etcd: Etcd = self._sim.agents[ME].clients.etcd
         self._sim.raft.idle = True
         record = self._sim.proclaim(dict([self.neighbour]))
@@ -139,15 +102,18 @@ class Simulated:
         (data,) = (each for each in self._machine.quarantine if each is not None)
         assert data.applied is not None
         self._sim.contents["ab"], self._sim.alarmed["ab"] = data.applied, frozenset()
-        seed = SourceSnapshot("", data.applied.revision, "ab", "operator")
-        task = RestoreSource(seed, nonce, ME, self.peer_url, "restored", ((ME, self.peer_url),))
+        source = SourceSnapshot("", data.applied.revision, "ab", "operator")
+        task = RestoreSource(source, nonce, ME, self.peer_url, "restored", ((ME, self.peer_url),))
         self._machine.restored[nonce] = task
 
     def kept(self) -> int:
         return sum(each is not None for each in self._machine.quarantine)
 
     def until(self, holds: Callable[[], bool], complaint: str) -> None:
-        until(self._sim, A_MOMENT, holds, complaint)
+        until(self._sim, TIMEOUT_S, holds, complaint)
+
+
+Backend = Real | Simulated
 
 
 @pytest.fixture(scope="module")
@@ -158,214 +124,211 @@ def neighbour(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 @pytest.fixture(params=[pytest.param("real", marks=pytest.mark.etcd), "simulated"])
-def ground(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Ground]:
+def backend(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Backend]:
     if request.param == "simulated":
         yield Simulated()
         return
     real = Real(request.getfixturevalue("neighbour"), tmp_path)
     yield real
-    real.door.stop()
+    real.host.stop()
     real.etcd.close()  # type: ignore[attr-defined]
 
 
-def identity(ground: Ground, **other: object) -> Identity:
-    made = Identity("prod", ME, GenerationNumber(1), Stage.STARTING, NONCE, ground.peer_url)
+def identity(backend: Backend, **other: object) -> Identity:
+    made = Identity("prod", ME, GenerationNumber(1), Stage.STARTING, NONCE, backend.peer_url)
     return replace(made, **other)  # type: ignore[arg-type]
 
 
-def found_alone(ground: Ground, token: str = "first") -> DataInspection:
-    """A cluster of this one member: prepared, started, and serving."""
-    ground.door.stamp(identity(ground), prepare=True)
-    start(ground, "new", token)
-    return surveyed(ground)
+def form_alone(backend: Backend, token: str = "first") -> DataInspection:
+    """Form a cluster of this one member."""
+    backend.host.stamp(identity(backend), prepare=True)
+    start(backend, "new", token)
+    return inspection_of(backend)
 
 
-def start(ground: Ground, state: str, token: str = "", *others: tuple[str, PeerUrl]) -> None:
-    """Until it serves."""
-    ground.door.start(Launch(ME, ground.peer_url, state, token, ((ME, ground.peer_url), *others)))
-    ground.until(lambda: serves(ground), "it does not serve")
+def start(backend: Backend, state: str, token: str = "", *others: tuple[str, PeerUrl]) -> None:
+    """Start etcd and wait until it serves."""
+    backend.host.start(Launch(ME, backend.peer_url, state, token, ((ME, backend.peer_url), *others)))
+    backend.until(lambda: serves(backend), "it does not serve")
 
 
-def serves(ground: Ground) -> bool:
-    try:
-        return ground.etcd.status(ground.client_url).leader is not None
-    except Unavailable:
-        return False
+def serves(backend: Backend) -> bool:
+    return confirmed(lambda: backend.etcd.status(backend.client_url).leader is not None)
 
 
-def surveyed(ground: Ground) -> DataInspection:
-    found = ground.door.survey()
+def inspection_of(backend: Backend) -> DataInspection:
+    found = backend.host.survey()
     assert isinstance(found, DataInspection), found
     return found
 
 
-def not_running(ground: Ground) -> bool:
-    return isinstance(ground.door.process(), EtcdStopped)
+def not_running(backend: Backend) -> bool:
+    return isinstance(backend.host.process(), EtcdStopped)
 
 
 def never(attempt: Callable[[], object]) -> None:
-    """Refused; and in the simulation whoever asks for it has broken a promise."""
+    """Expect a refusal. The simulation reports the attempt as a broken invariant."""
     with pytest.raises((Refused, Broken)):
         attempt()
 
 
-# ---- the disk
+# ---- the disk -------------------------------------------------------------------------------------------------------
 
 
-def test_a_new_disk_holds_nothing_and_nothing_runs(ground: Ground) -> None:
-    assert ground.door.disk() == Disk(None, Data.ABSENT)
-    assert ground.door.process() == EtcdStopped(None)
-    assert ground.door.data_version() is None
-    assert ground.door.obstacle() is None
-    assert ground.door.can_bump_revisions()
+def test_a_new_disk_holds_nothing_and_nothing_runs(backend: Backend) -> None:
+    assert backend.host.disk() == Disk(None, Data.ABSENT)
+    assert backend.host.process() == EtcdStopped(None)
+    assert backend.host.data_version() is None
+    assert backend.host.obstacle() is None
+    assert backend.host.can_bump_revisions()
     with pytest.raises(Unavailable):
-        ground.door.survey()
+        backend.host.survey()
 
 
-def test_what_is_stamped_is_read_and_prepared_once_or_twice_it_is_empty(ground: Ground) -> None:
-    first, second = identity(ground), identity(ground, nonce=Nonce("n2"), member_id=MemberId(7))
-    ground.door.stamp(first, prepare=False)
-    assert ground.door.disk() == Disk(first, Data.ABSENT)
+def test_a_stamp_is_read_back_and_preparing_is_idempotent(backend: Backend) -> None:
+    first, second = identity(backend), identity(backend, nonce=Nonce("n2"), member_id=MemberId(7))
+    backend.host.stamp(first, prepare=False)
+    assert backend.host.disk() == Disk(first, Data.ABSENT)
     for each in (first, second):
-        ground.door.stamp(each, prepare=True)
-        assert ground.door.disk() == Disk(each, Data.EMPTY)
-    assert isinstance(ground.door.survey(), Damaged), "nobody asks: it is empty"
+        backend.host.stamp(each, prepare=True)
+        assert backend.host.disk() == Disk(each, Data.EMPTY)
+    assert isinstance(backend.host.survey(), Damaged), "the agent never inspects an empty directory"
 
 
-def test_a_members_data_tells_who_it_is_while_etcd_runs_and_after(ground: Ground) -> None:
-    while_it_runs = found_alone(ground)
-    said = ground.etcd.status(ground.client_url)
-    process = ground.door.process()
+def test_the_data_identifies_its_member_while_etcd_runs_and_after(backend: Backend) -> None:
+    while_it_runs = form_alone(backend)
+    said = backend.etcd.status(backend.client_url)
+    process = backend.host.process()
     assert isinstance(process, EtcdRunning)
-    assert process.peer_urls == (ground.peer_url,)
-    never(lambda: start(ground, "existing"))
+    assert process.peer_urls == (backend.peer_url,)
+    never(lambda: start(backend, "existing"))
     with pytest.raises(Refused):
-        ground.door.stamp(identity(ground, nonce=Nonce("n2")), prepare=True)
-    never(lambda: ground.door.quarantine("fenced"))
-    member = identity(ground, stage=Stage.MEMBER, member_id=said.member_id, cluster_id=said.cluster_id)
-    ground.door.stamp(member, prepare=False)
-    ground.door.stop()
-    assert ground.door.process() == EtcdStopped(-signal.SIGTERM)
-    assert ground.door.disk() == Disk(member, Data.PRESENT)
+        backend.host.stamp(identity(backend, nonce=Nonce("n2")), prepare=True)
+    never(lambda: backend.host.quarantine("fenced"))
+    member = identity(backend, stage=Stage.MEMBER, member_id=said.member_id, cluster_id=said.cluster_id)
+    backend.host.stamp(member, prepare=False)
+    backend.host.stop()
+    assert backend.host.process() == EtcdStopped(-signal.SIGTERM)
+    assert backend.host.disk() == Disk(member, Data.PRESENT)
     with pytest.raises(Refused):
-        ground.door.stamp(identity(ground), prepare=True)
-    for survey in (while_it_runs, surveyed(ground)):
+        backend.host.stamp(identity(backend), prepare=True)
+    for survey in (while_it_runs, inspection_of(backend)):
         assert (survey.member_id, survey.cluster_id) == (said.member_id, said.cluster_id)
         (entry,) = survey.members
-        assert (entry.id, entry.peer_urls, entry.is_learner) == (said.member_id, (ground.peer_url,), False)
+        assert (entry.id, entry.peer_urls, entry.is_learner) == (said.member_id, (backend.peer_url,), False)
         assert 0 < survey.position.committed_index <= survey.position.last_index
-    assert surveyed(ground).position.last_index >= said.committed_index
-    assert surveyed(ground).position.ends[-1] == surveyed(ground).position.end
-    assert surveyed(ground).members[0].name == ME
+    assert inspection_of(backend).position.last_index >= said.committed_index
+    assert inspection_of(backend).position.ends[-1] == inspection_of(backend).position.end
+    assert inspection_of(backend).members[0].name == ME
 
 
-def test_a_killed_etcd_leaves_its_data_and_is_the_same_member_on_it(ground: Ground) -> None:
-    before = found_alone(ground)
-    ground.kill_etcd()
-    assert ground.door.process() == EtcdStopped(-signal.SIGKILL)
-    assert surveyed(ground).member_id == before.member_id
-    start(ground, "existing")
-    assert ground.etcd.status(ground.client_url).member_id == before.member_id
-    assert surveyed(ground).position.last_index > before.position.last_index, "its election is in the log"
+def test_a_killed_etcd_leaves_its_data_and_is_the_same_member_on_it(backend: Backend) -> None:
+    before = form_alone(backend)
+    backend.kill_etcd()
+    assert backend.host.process() == EtcdStopped(-signal.SIGKILL)
+    assert inspection_of(backend).member_id == before.member_id
+    start(backend, "existing")
+    assert backend.etcd.status(backend.client_url).member_id == before.member_id
+    assert inspection_of(backend).position.last_index > before.position.last_index, "its election is in the log"
 
 
-def test_one_with_a_new_port_that_nobody_was_told_of_listens_at_both(ground: Ground) -> None:
-    before = found_alone(ground)
-    ground.door.stop()
-    new = PeerUrl(ground.peer_url.replace(":2380", ":2390"))
-    ground.door.start(Launch(ME, new, "existing", "", ((ME, new),), known_at=ground.peer_url))
-    ground.until(lambda: serves(ground), "it does not serve")
-    assert ground.etcd.status(ground.client_url).member_id == before.member_id
-    process = ground.door.process()
+def test_a_member_with_an_unannounced_peer_port_listens_on_both(backend: Backend) -> None:
+    before = form_alone(backend)
+    backend.host.stop()
+    new = PeerUrl(backend.peer_url.replace(":2380", ":2390"))
+    backend.host.start(Launch(ME, new, "existing", "", ((ME, new),), known_at=backend.peer_url))
+    backend.until(lambda: serves(backend), "it does not serve")
+    assert backend.etcd.status(backend.client_url).member_id == before.member_id
+    process = backend.host.process()
     assert isinstance(process, EtcdRunning)
-    assert process.peer_urls == (new, ground.peer_url)
+    assert process.peer_urls == (new, backend.peer_url)
 
 
-def test_on_damaged_data_etcd_ends_by_itself_and_the_damage_is_told(ground: Ground) -> None:
-    found_alone(ground)
-    ground.kill_etcd()
-    ground.damage()
-    assert isinstance(ground.door.survey(), Damaged)
-    ground.door.start(Launch(ME, ground.peer_url, "existing", "", ((ME, ground.peer_url),)))
-    ground.until(lambda: not_running(ground), "it runs on damaged data")
-    ended = ground.door.process()
+def test_on_damaged_data_etcd_exits_and_the_damage_is_reported(backend: Backend) -> None:
+    form_alone(backend)
+    backend.kill_etcd()
+    backend.damage()
+    assert isinstance(backend.host.survey(), Damaged)
+    backend.host.start(Launch(ME, backend.peer_url, "existing", "", ((ME, backend.peer_url),)))
+    backend.until(lambda: not_running(backend), "it runs on damaged data")
+    ended = backend.host.process()
     assert isinstance(ended, EtcdStopped)
     assert ended.exit_code is not None
     assert ended.exit_code > 0
-    assert ground.door.disk().data is Data.PRESENT
-    assert isinstance(ground.door.survey(), Damaged)
-    assert ground.door.obstacle() is None
+    assert backend.host.disk().data is Data.PRESENT
+    assert isinstance(backend.host.survey(), Damaged)
+    assert backend.host.obstacle() is None
 
 
-# ---- quarantine, and what takes its place
+# ---- quarantine and restored data -----------------------------------------------------------------------------------
 
 
-def test_what_is_set_aside_is_kept_and_the_disk_is_as_new(ground: Ground) -> None:
-    before = found_alone(ground)
-    ground.door.stop()
-    ground.door.stamp(identity(ground, stage=Stage.FENCED), prepare=False)
-    ground.door.quarantine("generation-1-fenced")
-    assert ground.door.disk() == Disk(None, Data.ABSENT)
-    assert ground.kept() == 1
-    assert found_alone(ground, "second").cluster_id != before.cluster_id
-    ground.kill_etcd()
-    ground.door.quarantine(f"generation-2-{BROKEN_SUFFIX}")
-    assert ground.kept() == 2
-    found = ground.door.disk()
+def test_quarantine_keeps_the_data_and_empties_the_disk(backend: Backend) -> None:
+    before = form_alone(backend)
+    backend.host.stop()
+    backend.host.stamp(identity(backend, stage=Stage.FENCED), prepare=False)
+    backend.host.quarantine("generation-1-fenced")
+    assert backend.host.disk() == Disk(None, Data.ABSENT)
+    assert backend.kept() == 1
+    assert form_alone(backend, "second").cluster_id != before.cluster_id
+    backend.kill_etcd()
+    backend.host.quarantine(f"generation-2-{BROKEN_SUFFIX}")
+    assert backend.kept() == 2
+    found = backend.host.disk()
     assert (found.identity, found.data, len(found.broken_at)) == (None, Data.ABSENT, 1)
-    ground.door.quarantine("nothing")
-    assert ground.kept() == 2
+    backend.host.quarantine("nothing")
+    assert backend.kept() == 2
 
 
-def test_restored_data_takes_an_empty_place_and_no_other(ground: Ground) -> None:
-    before = found_alone(ground)
-    ground.door.stop()
-    ground.door.quarantine("fenced")
+def test_restored_data_takes_an_empty_place_and_no_other(backend: Backend) -> None:
+    before = form_alone(backend)
+    backend.host.stop()
+    backend.host.quarantine("fenced")
     with pytest.raises(Refused):
-        ground.door.put_in_place(NONCE)
-    ground.restore(NONCE)
+        backend.host.put_in_place(NONCE)
+    backend.restore(NONCE)
     with pytest.raises(Refused):
-        ground.door.put_in_place(NONCE)
-    mine = identity(ground)
-    ground.door.stamp(mine, prepare=True)
-    assert ground.door.disk() == Disk(mine, Data.EMPTY, restored=frozenset({NONCE}))
+        backend.host.put_in_place(NONCE)
+    mine = identity(backend)
+    backend.host.stamp(mine, prepare=True)
+    assert backend.host.disk() == Disk(mine, Data.EMPTY, restored=frozenset({NONCE}))
     with pytest.raises(Refused):
-        ground.door.put_in_place(Nonce("n2"))
-    ground.door.put_in_place(NONCE)
-    assert ground.door.disk() == Disk(mine, Data.PRESENT)
-    assert surveyed(ground).cluster_id != before.cluster_id
-    start(ground, "new", "restored")
-    assert surveyed(ground).revision >= before.revision
-    ground.door.stop()
-    ground.restore(NONCE)
+        backend.host.put_in_place(Nonce("n2"))
+    backend.host.put_in_place(NONCE)
+    assert backend.host.disk() == Disk(mine, Data.PRESENT)
+    assert inspection_of(backend).cluster_id != before.cluster_id
+    start(backend, "new", "restored")
+    assert inspection_of(backend).revision >= before.revision
+    backend.host.stop()
+    backend.restore(NONCE)
     with pytest.raises(Refused):
-        ground.door.put_in_place(NONCE)
-    assert ground.door.disk() == Disk(mine, Data.PRESENT, restored=frozenset({NONCE}))
+        backend.host.put_in_place(NONCE)
+    assert backend.host.disk() == Disk(mine, Data.PRESENT, restored=frozenset({NONCE}))
 
 
-# ---- beside others
+# ---- beside another member ------------------------------------------------------------------------------------------
 
 
-def test_a_joiner_that_is_in_nobodys_list_ends_and_leaves_the_place_empty(ground: Ground) -> None:
-    ground.door.stamp(identity(ground), prepare=True)
-    everybody = ((ME, ground.peer_url), ground.neighbour)
+def test_an_unlisted_joiner_exits_and_leaves_an_empty_directory(backend: Backend) -> None:
+    backend.host.stamp(identity(backend), prepare=True)
+    members = ((ME, backend.peer_url), backend.neighbour)
     for _ in range(2):
-        ground.door.start(Launch(ME, ground.peer_url, "existing", "", everybody))
-        ground.until(lambda: not_running(ground), "it runs")
-        ended = ground.door.process()
+        backend.host.start(Launch(ME, backend.peer_url, "existing", "", members))
+        backend.until(lambda: not_running(backend), "it runs")
+        ended = backend.host.process()
         assert isinstance(ended, EtcdStopped)
         assert ended.exit_code == 1
-        assert ground.door.disk().data is Data.EMPTY
+        assert backend.host.disk().data is Data.EMPTY
 
 
-def test_a_removed_member_ends_by_itself_without_an_error_and_its_data_stays(ground: Ground) -> None:
-    ground.door.stamp(identity(ground), prepare=True)
-    learner = ground.etcd.add_learner(ground.neighbours_client_url, ground.peer_url)
-    start(ground, "existing", "", ground.neighbour)
-    ground.until(lambda: len(surveyed(ground).members) == 2, "it has no list")
-    assert [each.id for each in surveyed(ground).members if each.is_learner] == [learner]
-    ground.etcd.remove(ground.neighbours_client_url, learner)
-    ground.until(lambda: not_running(ground), "the removed member runs on")
-    assert ground.door.process() == EtcdStopped(0)
-    assert ground.door.disk().data is Data.PRESENT
-    assert surveyed(ground).member_id == learner
+def test_a_removed_member_exits_without_an_error_and_its_data_stays(backend: Backend) -> None:
+    backend.host.stamp(identity(backend), prepare=True)
+    learner = backend.etcd.add_learner(backend.neighbours_client_url, backend.peer_url)
+    start(backend, "existing", "", backend.neighbour)
+    backend.until(lambda: len(inspection_of(backend).members) == 2, "it has no list")
+    assert [each.id for each in inspection_of(backend).members if each.is_learner] == [learner]
+    backend.etcd.remove(backend.neighbours_client_url, learner)
+    backend.until(lambda: not_running(backend), "the removed member runs on")
+    assert backend.host.process() == EtcdStopped(0)
+    assert backend.host.disk().data is Data.PRESENT
+    assert inspection_of(backend).member_id == learner

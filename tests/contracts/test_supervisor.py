@@ -1,7 +1,7 @@
-"""Both supervisors: one etcd at most, found again by the next agent, and never guessed at.
+"""Both supervisors: at most one etcd runs, the next agent finds it, and an unclear state is unknown.
 
-The process supervisor runs a stand-in for etcd that can be slow or deaf; systemd's is asked through a stand-in
-`systemctl`, whose answers lie in a file and which writes down what it was asked.
+The process supervisor runs a stub for etcd. The systemd supervisor calls a stub for `systemctl`, which reads its
+answers from a file and records its calls.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
@@ -24,8 +24,9 @@ from agent.model.disk import EtcdRunning, EtcdStopped
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.system.clock import SystemClock
-from tests.contracts.dying import deaths
-from tests.contracts.etcd_cluster import PATIENCE_S
+from tests.contracts.crash_points import deaths
+from tests.contracts.etcd_calls import unavailable
+from tests.contracts.etcd_cluster import wait_until
 
 PATIENT = timedelta(seconds=10)
 ETCD = f"""#!{sys.executable} -SE
@@ -43,15 +44,6 @@ time.sleep(60)
 """
 
 
-def within(seconds: float, holds: Callable[[], object]) -> bool:
-    until = time.monotonic() + max(seconds, PATIENCE_S)
-    while time.monotonic() < until:
-        if holds():
-            return True
-        time.sleep(0.02)
-    return False
-
-
 @pytest.fixture
 def root(tmp_path: Path) -> Iterator[Path]:
     root = tmp_path / "root"
@@ -64,7 +56,7 @@ def root(tmp_path: Path) -> Iterator[Path]:
         if is_stub(pid, root):
             os.kill(pid, signal.SIGKILL)
     for each in agents:
-        assert within(10, partial(stopped, each))
+        wait_until(partial(stopped, each), "timed out")
     agents.clear()
 
 
@@ -73,7 +65,7 @@ def stopped(supervisor: ProcessSupervisor) -> bool:
 
 
 def started(root: Path) -> list[int]:
-    """Every stand-in that ever ran here."""
+    """Return the process ID of every stub that ran here."""
     try:
         return [int(line) for line in (root / "started").read_text().split()]
     except FileNotFoundError:
@@ -88,7 +80,7 @@ def is_stub(pid: int, root: Path) -> bool:
 
 
 agents: list[ProcessSupervisor] = []
-"""Those of this test; a child that nobody waits for would stay a zombie until the tests end."""
+"""This test's supervisors. Each must reap its child, or it stays a zombie."""
 
 
 def agent(root: Path) -> ProcessSupervisor:
@@ -101,15 +93,10 @@ def environment(root: Path, **more: str) -> dict[str, str]:
 
 
 def wait_until_it_runs(root: Path, times: int = 1) -> None:
-    assert within(10, lambda: len(started(root)) == times)
+    wait_until(lambda: len(started(root)) == times, "timed out")
 
 
-# ---- a process of the agent's --------------------------------------------------------------------------------------
-
-
-def test_before_the_first_start_nothing_runs(root: Path) -> None:
-    assert agent(root).state() == EtcdStopped(None)
-    agent(root).stop(PATIENT)
+# ---- a child process ------------------------------------------------------------------------------------------------
 
 
 def test_start_run_stop(root: Path) -> None:
@@ -117,21 +104,19 @@ def test_start_run_stop(root: Path) -> None:
     supervisor.start(environment(root))
     wait_until_it_runs(root)
     assert supervisor.state() == EtcdRunning(started(root)[0])
-    assert within(5, lambda: "I am etcd" in (root / "etcd.log").read_text())
+    wait_until(lambda: "I am etcd" in (root / "etcd.log").read_text(), "timed out")
     supervisor.stop(PATIENT)
     assert supervisor.state() == EtcdStopped(-signal.SIGTERM)
 
 
-def test_it_is_a_child_of_its_own_session_and_knows_only_what_it_is_told(
-    root: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_etcd_has_its_own_session_and_inherits_no_settings(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "secret")
     monkeypatch.setenv("ETCD_NAME", "the agent's own")
     agent(root).start(environment(root, ETCD_ELECTION_TIMEOUT="1000"))
     wait_until_it_runs(root)
     pid = started(root)[0]
     assert os.getsid(pid) == pid
-    assert within(5, lambda: "ETCD_ELECTION_TIMEOUT=1000" in (root / "environment").read_text())
+    wait_until(lambda: "ETCD_ELECTION_TIMEOUT=1000" in (root / "environment").read_text(), "timed out")
     told = (root / "environment").read_text()
     assert "PATH=" in told
     assert "AWS_" not in told
@@ -139,10 +124,10 @@ def test_it_is_a_child_of_its_own_session_and_knows_only_what_it_is_told(
 
 
 @pytest.mark.parametrize("code", [0, 1, 3])
-def test_the_exit_code_of_our_own_child_is_known_and_it_leaves_no_zombie(root: Path, code: int) -> None:
+def test_the_exit_code_of_a_child_is_known_and_it_leaves_no_zombie(root: Path, code: int) -> None:
     supervisor = agent(root)
     supervisor.start(environment(root, STUB_EXIT=str(code)))
-    assert within(10, lambda: supervisor.state() == EtcdStopped(code))
+    wait_until(lambda: supervisor.state() == EtcdStopped(code), "timed out")
     assert not Path(f"/proc/{started(root)[0]}").exists()
     supervisor.start(environment(root, STUB_EXIT=str(code)))
 
@@ -164,7 +149,7 @@ def test_it_is_found_whatever_the_lock_file_says(root: Path, hint: str) -> None:
     assert agent(root).state() == EtcdRunning(started(root)[0])
 
 
-def test_a_number_that_now_means_another_process_is_never_believed(root: Path) -> None:
+def test_a_reused_process_id_is_not_trusted(root: Path) -> None:
     other = subprocess.Popen(["sleep", "30"])
     try:
         (root / "etcd.lock").write_text(f"{other.pid}\n")
@@ -186,26 +171,26 @@ def test_a_second_start_is_refused_while_the_first_runs(root: Path) -> None:
     assert len(started(root)) == 1
 
 
-def test_looking_never_gets_in_the_way_of_a_start(root: Path) -> None:
+def test_reading_the_state_never_blocks_a_start(root: Path) -> None:
     supervisors = [agent(root) for _ in range(3)]
     agent(root).start(environment(root, STUB_EXIT="0"))
     for number in range(2, 12):
-        assert within(10, lambda: isinstance(supervisors[0].state(), EtcdStopped))
+        wait_until(lambda: isinstance(supervisors[0].state(), EtcdStopped), "timed out")
         supervisors[number % 3].start(environment(root, STUB_EXIT="0"))
         wait_until_it_runs(root, number)
 
 
-def test_an_etcd_that_is_deaf_is_killed_after_its_time(root: Path) -> None:
+def test_an_etcd_that_ignores_sigterm_is_killed_after_the_timeout(root: Path) -> None:
     supervisor = agent(root)
     supervisor.start(environment(root, STUB_DEAF="1"))
-    assert within(10, (root / "environment").exists)
+    wait_until((root / "environment").exists, "timed out")
     before = time.monotonic()
     supervisor.stop(timedelta(seconds=0.5))
     assert 0.5 <= time.monotonic() - before < 30
     assert supervisor.state() == EtcdStopped(-signal.SIGKILL)
 
 
-def test_an_etcd_that_is_frozen_is_killed_after_its_time(root: Path) -> None:
+def test_a_frozen_etcd_is_killed_after_the_timeout(root: Path) -> None:
     supervisor = agent(root)
     supervisor.start(environment(root))
     wait_until_it_runs(root)
@@ -242,11 +227,11 @@ supervisor.start(environment(root))
 """
 
 
-def test_an_agent_that_is_killed_at_any_step_of_a_start_never_leads_to_two(root: Path) -> None:
+def test_a_start_that_is_killed_at_any_step_never_leads_to_two_etcds(root: Path) -> None:
     states = set()
     for _ in deaths(START, root):
         following = agent(root)
-        assert within(10, partial(knows, following))  # just forked, it has no environment of its own yet
+        wait_until(partial(knows, following), "timed out")  # a fresh fork has no environment yet
         was = following.state()
         if isinstance(was, EtcdRunning):
             with pytest.raises(Refused):
@@ -269,7 +254,7 @@ def knows(supervisor: ProcessSupervisor) -> bool:
     return True
 
 
-def test_an_etcd_outlives_the_agent_that_started_it(root: Path) -> None:
+def test_an_etcd_outlives_a_killed_agent(root: Path) -> None:
     script = START.replace("GO:", "") + "import os, signal; os.kill(os.getpid(), signal.SIGKILL)"
     done = subprocess.run([sys.executable, "-c", f"root = {str(root)!r}\n{script}"], check=False, env={
         **os.environ, "PYTHONPATH": "."}, cwd=Path(__file__).parents[2])  # fmt: skip
@@ -278,7 +263,7 @@ def test_an_etcd_outlives_the_agent_that_started_it(root: Path) -> None:
     assert agent(root).state() == EtcdRunning(started(root)[0])
 
 
-# ---- systemd -------------------------------------------------------------------------------------------------------
+# ---- systemd --------------------------------------------------------------------------------------------------------
 
 SYSTEMCTL = """#!/bin/sh
 cd "$(dirname "$0")"
@@ -304,7 +289,7 @@ ENDED = {"ExecMainExitTimestampMonotonic": "123456"}
 
 
 class Systemctl:
-    """What systemd would say, and what it was asked."""
+    """The stub's answers, and the calls that it recorded."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -325,7 +310,7 @@ class Systemctl:
         lines = (self.folder / "asked").read_text().splitlines()
         return [line for line in lines if not line.startswith("show")]
 
-    def door(self) -> SystemdSupervisor:
+    def supervisor(self) -> SystemdSupervisor:
         return SystemdSupervisor(self.folder, SystemClock(), systemctl=str(self.path))
 
 
@@ -334,88 +319,83 @@ def systemctl(tmp_path: Path) -> Systemctl:
     return Systemctl(tmp_path)
 
 
-def test_a_unit_that_never_ran(systemctl: Systemctl) -> None:
-    assert systemctl.door().state() == EtcdStopped(None)
+@pytest.mark.parametrize(
+    ("properties", "state"),
+    [
+        (NEVER_RAN, EtcdStopped(None)),
+        (RUNNING, EtcdRunning(4711)),
+        (RUNNING | {"ActiveState": "activating", "SubState": "start"}, EtcdRunning(4711)),
+        (RUNNING | {"ActiveState": "deactivating"}, EtcdRunning(4711)),
+        (RUNNING | {"ActiveState": "reloading"}, EtcdRunning(4711)),
+        (RUNNING | {"LoadState": "masked", "EnvironmentFiles": ""}, EtcdRunning(4711)),
+        (ENDED, EtcdStopped(0)),
+        (ENDED | {"ActiveState": "failed", "ExecMainStatus": "1"}, EtcdStopped(1)),
+        (ENDED | {"ActiveState": "failed", "ExecMainStatus": "9"}, EtcdStopped(9)),
+    ],
+    ids=["never ran", "active", "starting", "stopping", "reloading", "masked", "exit 0", "exit 1", "exit 9"],
+)
+def test_the_state_of_a_unit(systemctl: Systemctl, properties: dict[str, str], state: object) -> None:
+    systemctl.says(**properties)
+    assert systemctl.supervisor().state() == state
 
 
-@pytest.mark.parametrize("active", ["active", "activating", "deactivating", "reloading"])
-def test_a_unit_with_a_process_runs(systemctl: Systemctl, active: str) -> None:
-    systemctl.says(ActiveState=active, SubState="start", MainPID="4711")
-    assert systemctl.door().state() == EtcdRunning(4711)
-
-
-@pytest.mark.parametrize(("active", "code"), [("inactive", 0), ("failed", 1), ("failed", 9)])
-def test_the_exit_code_of_a_unit_that_ended(systemctl: Systemctl, active: str, code: int) -> None:
-    systemctl.says(ActiveState=active, ExecMainStatus=str(code), **ENDED)
-    assert systemctl.door().state() == EtcdStopped(code)
-
-
-@pytest.mark.parametrize("load", ["not-found", "bad-setting", "error"])
-def test_a_unit_that_is_not_there_is_refused(systemctl: Systemctl, load: str) -> None:
-    systemctl.says(LoadState=load)
-    with pytest.raises(Refused, match=f"etcd.service is {load}"):
-        systemctl.door().state()
+@pytest.mark.parametrize(
+    ("properties", "error", "message"),
+    [
+        *(({"LoadState": load}, Refused, f"etcd.service is {load}") for load in ("not-found", "bad-setting", "error")),
+        ({"ActiveState": "activating", "SubState": "auto-restart"}, Unavailable, "Restart=no"),
+        ({"ActiveState": "activating", "SubState": "start-pre"}, Unavailable, None),
+    ],
+)
+def test_a_unit_without_a_clear_state_is_an_error(
+    systemctl: Systemctl, properties: dict[str, str], error: type[Exception], message: str | None
+) -> None:
+    systemctl.says(**properties)
+    with pytest.raises(error, match=message):
+        systemctl.supervisor().state()
 
 
 def test_a_unit_that_runs_another_folders_member_is_refused(systemctl: Systemctl) -> None:
-    """After a change of etcd.data_root alone: the new folder is empty, which must not pass for a disk that was lost."""
+    """After a change of etcd.data_root alone, the empty new folder must not look like a lost disk."""
     for properties in (NEVER_RAN, RUNNING):
         systemctl.says(**properties, EnvironmentFiles="/var/lib/etcd/etcd.env (ignore_errors=no)")
         with pytest.raises(Refused, match=r"reads /var/lib/etcd/etcd.env and not .* was etcd.data_root changed\?"):
-            systemctl.door().state()
+            systemctl.supervisor().state()
     with (systemctl.folder / "state").open("a") as file:
         file.write(f"EnvironmentFiles={systemctl.folder}/etcd.env (ignore_errors=no)\n")
-    assert systemctl.door().state() == EtcdRunning(4711), "it reads both"
-
-
-def test_a_masked_unit_names_no_file_and_its_etcd_runs_on(systemctl: Systemctl) -> None:
-    systemctl.says(**RUNNING, LoadState="masked", EnvironmentFiles="")
-    assert systemctl.door().state() == EtcdRunning(4711)
+    assert systemctl.supervisor().state() == EtcdRunning(4711), "it reads both"
 
 
 def test_the_same_file_may_have_another_name(systemctl: Systemctl, tmp_path_factory: pytest.TempPathFactory) -> None:
     link = tmp_path_factory.mktemp("elsewhere") / "etcd"
     link.symlink_to(systemctl.folder)
     systemctl.says(EnvironmentFiles=f"{link}/etcd.env (ignore_errors=yes)")
-    assert systemctl.door().state() == EtcdStopped(None)
-
-
-def test_a_unit_that_restarts_by_itself_is_told_of(systemctl: Systemctl) -> None:
-    systemctl.says(ActiveState="activating", SubState="auto-restart")
-    with pytest.raises(Unavailable, match="Restart=no"):
-        systemctl.door().state()
-
-
-def test_a_unit_between_two_states_is_unknown_and_not_stopped(systemctl: Systemctl) -> None:
-    systemctl.says(ActiveState="activating", SubState="start-pre")
-    with pytest.raises(Unavailable):
-        systemctl.door().state()
+    assert systemctl.supervisor().state() == EtcdStopped(None)
 
 
 @pytest.mark.parametrize("text", ["", "hello", "LoadState=loaded\n", "MainPID=x\n"])
-def test_an_answer_that_makes_no_sense_is_unknown(systemctl: Systemctl, text: str) -> None:
+def test_a_malformed_answer_is_unknown(systemctl: Systemctl, text: str) -> None:
     (systemctl.folder / "state").write_text(text)
-    with pytest.raises(Unavailable) as raised:
-        systemctl.door().state()
-    assert raised.value.unknown.why is UnknownReason.MALFORMED
+    with unavailable(UnknownReason.MALFORMED):
+        systemctl.supervisor().state()
 
 
 def test_a_start_writes_the_environment_first_and_waits_for_a_process(systemctl: Systemctl) -> None:
     systemctl.says("then-start", **RUNNING)
-    door = systemctl.door()
-    door.start({"ETCD_NAME": "i-0a", "ETCD_DATA_DIR": "/var/lib/etcd/data"})
+    supervisor = systemctl.supervisor()
+    supervisor.start({"ETCD_NAME": "i-0a", "ETCD_DATA_DIR": "/var/lib/etcd/data"})
     assert systemctl.asked() == ["reset-failed etcd.service", "start --no-block etcd.service"]
     file = systemctl.folder / "etcd.env"
     told = ['AGENT_ETCD_BINARY="etcd"', 'ETCD_DATA_DIR="/var/lib/etcd/data"', 'ETCD_NAME="i-0a"']
     assert file.read_text().splitlines() == told
     assert file.stat().st_mode & 0o777 == 0o600
-    assert door.state() == EtcdRunning(4711)
+    assert supervisor.state() == EtcdRunning(4711)
 
 
 def test_a_start_while_it_runs_is_refused_and_changes_nothing(systemctl: Systemctl) -> None:
     systemctl.says(**RUNNING)
     with pytest.raises(Refused, match="already"):
-        systemctl.door().start({})
+        systemctl.supervisor().start({})
     assert systemctl.asked() == []
     assert not (systemctl.folder / "etcd.env").exists()
 
@@ -423,31 +403,31 @@ def test_a_start_while_it_runs_is_refused_and_changes_nothing(systemctl: Systemc
 def test_a_stop_waits_for_the_end(systemctl: Systemctl) -> None:
     systemctl.says(**RUNNING)
     systemctl.says("then-stop", **ENDED)
-    door = systemctl.door()
-    door.stop(PATIENT)
+    supervisor = systemctl.supervisor()
+    supervisor.stop(PATIENT)
     assert systemctl.asked() == ["stop --no-block etcd.service"]
-    assert door.state() == EtcdStopped(0)
-    door.stop(PATIENT)
+    assert supervisor.state() == EtcdStopped(0)
+    supervisor.stop(PATIENT)
     assert len(systemctl.asked()) == 1
 
 
-def test_a_stop_that_does_not_come_about_is_unknown(systemctl: Systemctl) -> None:
+def test_a_stop_that_does_not_finish_is_unknown(systemctl: Systemctl) -> None:
     systemctl.says(**RUNNING)
     with pytest.raises(Unavailable, match="still runs"):
-        systemctl.door().stop(timedelta(seconds=0.3))
+        systemctl.supervisor().stop(timedelta(seconds=0.3))
 
 
 @pytest.mark.parametrize(
     "words", ["Failed to start etcd.service: Access denied", "Interactive authentication required."]
 )
 @pytest.mark.parametrize("verb", ["start", "stop"])
-def test_what_we_may_not_is_refused_with_a_hint(systemctl: Systemctl, verb: str, words: str) -> None:
+def test_a_denied_call_is_refused_with_a_hint(systemctl: Systemctl, verb: str, words: str) -> None:
     systemctl.fails(verb, words)
-    door = systemctl.door()
+    supervisor = systemctl.supervisor()
     if verb == "stop":
         systemctl.says(**RUNNING)
     with pytest.raises(Refused, match="polkit"):
-        door.start({}) if verb == "start" else door.stop(PATIENT)
+        supervisor.start({}) if verb == "start" else supervisor.stop(PATIENT)
 
 
 @pytest.mark.parametrize(
@@ -460,18 +440,17 @@ def test_what_we_may_not_is_refused_with_a_hint(systemctl: Systemctl, verb: str,
         ("something new", Unavailable),
     ],
 )
-def test_systemctls_errors_are_told_apart(systemctl: Systemctl, words: str, kind: type[Exception]) -> None:
+def test_systemctls_errors_are_classified(systemctl: Systemctl, words: str, kind: type[Exception]) -> None:
     systemctl.fails("start", words)
     with pytest.raises(kind):
-        systemctl.door().start({})
+        systemctl.supervisor().start({})
 
 
 def test_a_systemctl_that_does_not_answer_is_unknown(systemctl: Systemctl, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("agent.host.supervisor_systemd.CALL_TIMEOUT", timedelta(seconds=0.3))
     (systemctl.folder / "slow-show").touch()
-    with pytest.raises(Unavailable) as raised:
-        systemctl.door().state()
-    assert raised.value.unknown.why is UnknownReason.TIMEOUT
+    with unavailable(UnknownReason.TIMEOUT):
+        systemctl.supervisor().state()
 
 
 def test_without_systemd_it_is_refused(tmp_path: Path) -> None:

@@ -23,6 +23,6 @@ def test_a_garbled_note_is_none(tmp_path: Path, content: bytes) -> None:
     assert version_note.read(tmp_path) is None
 
 
-def test_a_disk_that_takes_no_note_stops_nothing(tmp_path: Path) -> None:
+def test_a_failed_write_is_ignored(tmp_path: Path) -> None:
     version_note.keep(tmp_path / "missing", "3.6.18")
     assert version_note.read(tmp_path / "missing") is None

@@ -19,10 +19,10 @@ from contextlib import closing
 from pathlib import Path
 
 from agent.etcd.client import EtcdClient
+from tests.contracts.etcd_calls import by_leadership, hash_by_etcdctl
 from tests.contracts.etcd_cluster import running
 from tests.contracts.etcd_files import await_cluster_version, boot, put
-from tests.contracts.test_errands import hash_by_etcdctl
-from tests.contracts.test_scratch_etcd import by_leadership, killed_at_the_last_acknowledgement
+from tests.contracts.test_scratch_etcd import killed_at_the_last_acknowledgement
 from tests.etcd_versions import EtcdVersion
 
 HERE = Path(__file__).parent

@@ -1,6 +1,6 @@
-"""An agent's errands on a folder, against whatever S3 the environment names; also run in a process that is killed.
+"""The agent's tasks, wired to a folder and to the S3 that the environment names.
 
-As a script: `python -m tests.contracts.errand_desk ROOT`, with a pickled `Doomed` on stdin.
+As a script it runs the pickled `DoomedTask` on stdin, in a process that can be killed.
 """
 
 from __future__ import annotations
@@ -23,7 +23,8 @@ from agent.bucket.client import S3Bucket
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.client import EtcdClient
 from agent.host.disk import DataRoot
-from agent.model.ids import ClientUrl, InstanceId
+from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
+from agent.model.snapshot import Manifest, Origin
 from agent.model.work import Task
 from agent.system.clock import SystemClock
 from agent.tasks.context import TaskContext
@@ -31,41 +32,46 @@ from agent.tasks.dispatch import Tasks
 from tests.contracts.aws_stand_in import REAL, REGION
 
 ROOT = Path(__file__).resolve().parents[2]
-NOBODY = ClientUrl("http://127.0.0.1:9")
+NO_ETCD = ClientUrl("http://127.0.0.1:9")
+GENERATION = GenerationNumber(1)
 ME = InstanceId("i-0a")
 
 
 @dataclass(frozen=True)
-class Where:
-    """What an agent is told of itself."""
+class Placement:
+    """The settings of one agent."""
 
     root: Path
     cluster: str
     binary: Path
-    endpoint: ClientUrl = NOBODY
+    endpoint: ClientUrl = NO_ETCD
     instance: InstanceId = ME
 
 
-class Desk:
-    """Everything that errands touch."""
+class TaskRig:
+    """The tasks and every client that they use."""
 
-    def __init__(self, where: Where) -> None:
+    def __init__(self, where: Placement) -> None:
         aws = Aws(REGION, timedelta(seconds=5), timedelta(seconds=20))
         self.where = where
-        self.called: list[str] = []  # of etcd, and over
+        self.called: list[str] = []  # finished etcd calls
         self.etcd = EtcdClient(on_call=lambda method, _result, _seconds: self.called.append(method))
         self.root = DataRoot(where.root, SystemClock(), "b1")
         self.bucket = S3Bucket(aws, REAL, "etcd", where.cluster, "")
         self.store = SnapshotStore(aws, REAL, "etcd", where.cluster, "")
         place = TaskContext(where.cluster, where.instance, "0", where.endpoint, str(where.binary))
-        self.errands = Tasks(place, SystemClock(), self.bucket, self.store, self.etcd, self.root)
+        self.tasks = Tasks(place, SystemClock(), self.bucket, self.store, self.etcd, self.root)
+
+    def take(self, on_bytes: Callable[[int], None] = lambda _: None) -> Manifest:
+        """Take a snapshot on demand."""
+        return self.tasks.take(GENERATION, Origin.DEMAND, None, on_bytes)
+
+    def run(self, task: Task) -> Manifest | None:
+        return self.tasks.run(task, lambda _: None)
 
     @property
     def left_in_scratch(self) -> list[str]:
         return sorted(str(path.relative_to(self.root.scratch)) for path in self.root.scratch.rglob("*"))
-
-
-# ---- killed in the middle -------------------------------------------------------------------------------------------
 
 
 def a_child_runs(_: Path) -> bool:
@@ -81,16 +87,15 @@ def never(_: Path) -> bool:
 
 
 @dataclass(frozen=True)
-class Doomed:
-    """An errand, and the moment at which its agent dies."""
+class DoomedTask:
+    """A task, and the condition at which its process kills itself."""
 
-    where: Where
+    where: Placement
     task: Task
     moment: Callable[[Path], bool] = never
 
     def start(self) -> subprocess.Popen[bytes]:
-        """By itself it ends at its moment; whoever gave none kills it."""
-        command = [sys.executable, "-m", "tests.contracts.errand_desk", str(self.where.root)]
+        command = [sys.executable, "-m", "tests.contracts.task_rig", str(self.where.root)]
         process = subprocess.Popen(command, cwd=ROOT, env={**os.environ, "PYTHONPATH": "."}, stdin=subprocess.PIPE)
         assert process.stdin is not None
         process.stdin.write(pickle.dumps(self))
@@ -100,13 +105,13 @@ class Doomed:
 
 def _die_at(moment: Callable[[Path], bool], root: Path) -> None:
     while True:
-        with suppress(OSError):  # a thread or a file that was there a moment ago
+        with suppress(OSError):  # a thread or a file has just disappeared
             if moment(root):
                 os.kill(os.getpid(), signal.SIGKILL)
         time.sleep(0.001)
 
 
 if __name__ == "__main__":
-    doomed: Doomed = pickle.load(sys.stdin.buffer)  # noqa: S301 - from the test itself
+    doomed: DoomedTask = pickle.load(sys.stdin.buffer)  # noqa: S301 - from the test itself
     threading.Thread(target=_die_at, args=(doomed.moment, doomed.where.root), daemon=True).start()
-    Desk(doomed.where).errands.run(doomed.task, lambda _: None)
+    TaskRig(doomed.where).run(doomed.task)

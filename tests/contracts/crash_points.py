@@ -1,7 +1,7 @@
-"""Run a piece of the agent in a process of its own that is killed right before its Nth effect, for every N.
+"""Runs a script in a process that is killed just before its Nth effect, for every N.
 
-The effects are what Python's audit events tell of: files opened, renamed and made, locks taken, processes started.
-So no step of the code is named here, and a step that is added later is tested, too.
+Effects are Python's audit events: files opened, renamed and created, locks taken, processes started. No step of the
+code is named here, so a step that is added later is tested too.
 """
 
 from __future__ import annotations
@@ -31,8 +31,10 @@ def before(event, arguments):
 
 
 def deaths(body: str, root: Path) -> Iterator[int]:
-    """Runs `body`, in which `root` is a text, dying before effect 0, 1, 2 …; yields after each death, and once more
-    after the run that lived to its end."""
+    """Run `body` once per crash point, and last without a crash. Yield after each run.
+
+    In `body`, `root` is the folder as a string, and effects count from the line `GO:`.
+    """
     script = PRELUDE.replace("EVENTS", EVENTS) + body.replace("GO:", "sys.addaudithook(before)")
     for effects in itertools.count():
         done = subprocess.run(

@@ -1,4 +1,4 @@
-"""What would keep any etcd from running here: disks that are full or read-only, ports that are taken, no etcd."""
+"""Start failures that are not caused by the data: a full or read-only disk, a taken port, a missing binary."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def version() -> str:
 
 @contextmanager
 def mounted(at: Path, options: str) -> Iterator[None]:
-    """A filesystem in memory; skipped where this user may mount none."""
+    """Mount a tmpfs, or skip the test if this user cannot."""
     at.mkdir()
     done = subprocess.run(["mount", "-t", "tmpfs", "-o", options, "tmpfs", at], capture_output=True, check=False)
     if done.returncode != 0:
@@ -42,12 +42,12 @@ def listening() -> Iterator[int]:
         yield server.getsockname()[1]
 
 
-def test_where_all_is_well_nothing_is_found_and_nothing_left(tmp_path: Path) -> None:
+def test_a_healthy_host_has_no_failure_and_the_probe_leaves_no_file(tmp_path: Path) -> None:
     assert find_failure(tmp_path, HERE, (), version) is None
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_port_that_somebody_listens_on_is_named(tmp_path: Path) -> None:
+def test_a_taken_port_is_named(tmp_path: Path) -> None:
     with listening() as port:
         found = find_failure(tmp_path, HERE, (port,), version)
         assert found is not None
@@ -56,8 +56,8 @@ def test_a_port_that_somebody_listens_on_is_named(tmp_path: Path) -> None:
     assert find_failure(tmp_path, HERE, (port,), version) is None
 
 
-def test_the_port_before_is_listened_at_only_where_it_is_free() -> None:
-    """etcd ends where it cannot have one of its ports, and would for ever."""
+def test_the_previous_peer_port_is_used_only_if_it_is_free() -> None:
+    """etcd exits at every start if one of its ports is taken."""
     with listening() as port:
         before = PeerUrl(f"http://{HERE}:{port}")
         assert is_in_use(HERE, before, ())
@@ -65,8 +65,8 @@ def test_the_port_before_is_listened_at_only_where_it_is_free() -> None:
     assert is_in_use(HERE, before, (port,)), "by another of etcd's own ports"
 
 
-def test_an_address_that_is_not_here_says_nothing(tmp_path: Path) -> None:
-    """Not even that nothing is in the way: etcd cannot listen there either, and its data is not to blame."""
+def test_an_address_that_is_not_here_is_refused(tmp_path: Path) -> None:
+    """etcd cannot listen there either, and its data must not be blamed for that."""
     with pytest.raises(Refused, match=r"192\.0\.2\.1 port 2379"):
         find_failure(tmp_path, "192.0.2.1", (2379,), version)
 
@@ -78,7 +78,7 @@ def raising(error: Exception) -> Callable[[], str]:
     return ask
 
 
-def test_no_etcd_is_an_obstacle_and_one_that_does_not_answer_is_none(tmp_path: Path) -> None:
+def test_a_missing_binary_is_a_failure_and_a_slow_one_is_unknown(tmp_path: Path) -> None:
     found = find_failure(tmp_path, HERE, (), raising(Refused("there is no etcd")))
     assert found is not None
     assert (found.kind, found.why) == (StartFailureKind.BINARY, "there is no etcd")
@@ -86,28 +86,25 @@ def test_no_etcd_is_an_obstacle_and_one_that_does_not_answer_is_none(tmp_path: P
         find_failure(tmp_path, HERE, (), raising(Unavailable(UnknownReason.TIMEOUT, "it did not end in time")))
 
 
-def test_a_folder_that_is_not_there_says_nothing(tmp_path: Path) -> None:
+def test_a_missing_folder_is_refused(tmp_path: Path) -> None:
     with pytest.raises(Refused):
         find_failure(tmp_path / "nowhere", HERE, (), version)
 
 
-def test_a_disk_with_too_little_room_for_another_segment_is_full(tmp_path: Path) -> None:
-    with mounted(tmp_path / "disk", f"size={MIN_FREE_BYTES // 2}"):
+@pytest.mark.parametrize(
+    ("options", "used_bytes", "kind", "message"),
+    [
+        pytest.param(f"size={MIN_FREE_BYTES // 2}", 0, StartFailureKind.FULL, "", id="no room for a segment"),
+        pytest.param("size=4096", 4096, StartFailureKind.FULL, "full", id="no room at all"),
+        pytest.param("ro", 0, StartFailureKind.DISK, "read-only", id="read-only"),
+    ],
+)
+def test_an_unusable_disk_is_a_failure(
+    tmp_path: Path, options: str, used_bytes: int, kind: StartFailureKind, message: str
+) -> None:
+    with mounted(tmp_path / "disk", options):
+        if used_bytes:
+            (tmp_path / "disk" / "filler").write_bytes(bytes(used_bytes))
         found = find_failure(tmp_path / "disk", HERE, (), version)
-        assert found is not None
-        assert found.kind is StartFailureKind.FULL
-
-
-def test_so_is_one_without_any(tmp_path: Path) -> None:
-    with mounted(tmp_path / "disk", "size=4096"):
-        (tmp_path / "disk" / "all of it").write_bytes(bytes(4096))
-        found = find_failure(tmp_path / "disk", HERE, (), version)
-        assert found is not None
-        assert (found.kind, "full" in found.why) == (StartFailureKind.FULL, True)
-
-
-def test_a_disk_that_is_read_only_fails(tmp_path: Path) -> None:
-    with mounted(tmp_path / "disk", "ro"):
-        found = find_failure(tmp_path / "disk", HERE, (), version)
-        assert found is not None
-        assert (found.kind, "read-only" in found.why) == (StartFailureKind.DISK, True)
+    assert found is not None
+    assert (found.kind, message in found.why) == (kind, True)
