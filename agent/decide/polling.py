@@ -87,16 +87,15 @@ class Reads(StrEnum):
 def facts_to_read(o: Observation, memory: Memory, policy: Policy) -> frozenset[Reads]:
     """Return the remote facts that are due in this round."""
     fleet_every = _fleet_every(o, memory, policy)
+    terminating = memory.lifecycle.terminating_since is not None
     wanted = {
         Reads.HEAD: _head_every(o, memory, policy),
         Reads.BUCKET: None if memory.bucket.verdict is not None else policy.patient_interval,
         Reads.FLEET: None if fleet_every is None else max(fleet_every, min_fleet_interval(o, memory, policy)),
-        Reads.LIFECYCLE: policy.loop_interval
-        if _has_data(o) and not memory.lifecycle.terminating_since
-        else policy.busy_interval,
+        Reads.LIFECYCLE: policy.loop_interval if _has_data(o) and not terminating else policy.busy_interval,
         Reads.REBALANCE: REBALANCE_EVERY,
         Reads.LISTENING: timedelta(0) if _may_form(o, memory) else None,
-        Reads.OTHERS: timedelta(0) if _needs_others(o) or memory.lifecycle.terminating_since else None,
+        Reads.OTHERS: timedelta(0) if terminating or not isinstance(o.membership, Membership) else None,
         Reads.REPORTS: timedelta(0) if without_a_cluster(o, memory, policy) else None,
         Reads.SNAPSHOTS: _snapshots_every(o, memory, policy),
         Reads.DRILL: _restore_test_every(o, memory, policy),
@@ -136,10 +135,8 @@ def _due(read: Reads, every: timedelta, o: Observation, memory: Memory) -> bool:
 def _head_every(o: Observation, memory: Memory, policy: Policy) -> timedelta:
     if _long_without_a_leader(o, memory, policy):
         return timedelta(0)  # the generation may be proven lost in any round, or be replaced already
-    formed = (
-        memory.bucket.head is not None and memory.bucket.formed is not None
-    )  # else joining instances wait for formed.json
-    if formed and (is_settled(o) or is_standby(o, memory)):
+    formed = memory.bucket.head is not None and memory.bucket.formed is not None
+    if formed and (is_settled(o) or is_standby(o, memory)):  # until then, joining instances wait for formed.json
         invalid = memory.bucket.head_unread is not None and memory.bucket.head_unread.why is UnknownReason.MALFORMED
         return min(INVALID_RECORD_EVERY, policy.head_interval) if invalid else policy.head_interval
     if isinstance(o.process, EtcdRunning) and not _is_not_yet_a_member(o):
@@ -229,9 +226,8 @@ def _dns_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | No
     if not o.local_is_leader:
         waited = unchecked_for(o, memory)
         return None if waited is None else min(waited / 2, policy.groups_interval)
-    unsure = (
-        memory.routing.published is None or memory.cluster.silent_since
-    )  # an unreachable voter's agent may publish it again
+    # an unreachable voter's agent may publish its address again
+    unsure = memory.routing.published is None or memory.cluster.silent_since
     return policy.patient_trouble_interval if unsure else policy.groups_interval
 
 
@@ -259,15 +255,11 @@ def _targets_every(o: Observation, memory: Memory, policy: Policy) -> timedelta 
     waits = memory.cluster.membership is not None and not _has_data(o)
     if not policy.target_groups or not (is_settled(o) or is_standby(o, memory) or waits):
         return None
-    ending = (
-        memory.lifecycle.spot if memory.lifecycle.spot is not None and memory.lifecycle.spot.is_termination else None
-    )
-    if ending is not None and ending.at - o.wall < LEAVE_NOW_BELOW:
+    spot = memory.lifecycle.spot
+    if spot is not None and spot.is_termination and spot.at - o.wall < LEAVE_NOW_BELOW:
         return None
-    last, turned = (
-        memory.polling.asked_at.get(Reads.TARGETS),
-        (memory.etcd.serving_since, memory.lifecycle.terminating_since),
-    )
+    last = memory.polling.asked_at.get(Reads.TARGETS)
+    turned = (memory.etcd.serving_since, memory.lifecycle.terminating_since)
     if last is not None and any(each is not None and last < each for each in turned):
         return timedelta(0)
     steady = memory.routing.targets is not None and memory.lifecycle.terminating_since is None
@@ -397,8 +389,3 @@ def may_be_last_voter(o: Observation, memory: Memory) -> bool:
     """Return whether this terminating instance has a stopped etcd and no quorum. Its raft log must be saved at once."""
     stopped = isinstance(o.process, EtcdStopped) and _has_data(o)
     return stopped and memory.lifecycle.terminating_since is not None and isinstance(o.membership, Unknown)
-
-
-def _needs_others(o: Observation) -> bool:
-    """Return whether the member list must be read from other members, because the local etcd did not provide it."""
-    return not isinstance(o.membership, Membership)

@@ -48,22 +48,17 @@ def try_read(read: Callable[[], T]) -> T | Unknown:
 
 
 def observe(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Observation:
-    """Return one round's facts."""
+    """Return one round's facts. A step may depend on the facts of the steps above it."""
     near = _with_member_check(clients, _local_facts(clients, me, policy), memory, policy)
     reads = facts_to_read(near, memory, policy)
     o = replace(near, bucket=_bucket(clients, reads, memory), head=_head(clients, reads, near, memory))
     if Reads.LISTENING in reads and not isinstance(o.head, GenerationRecord):
         o = _with_listeners(clients, o, memory, policy)
-    o = replace(
-        o,
-        fleet=_fleet(clients, near, memory, groups_are_due(memory, near.now, policy))
-        if Reads.FLEET in reads
-        else NOT_ASKED,
-        lifecycle_target=try_read(clients.metadata.target_lifecycle_state) if Reads.LIFECYCLE in reads else NOT_ASKED,
-        spot=try_read(clients.metadata.spot_notice) if Reads.LIFECYCLE in reads else NOT_ASKED,
-        rebalance=try_read(clients.metadata.rebalance_recommended) if Reads.REBALANCE in reads else NOT_ASKED,
-    )
-    o = _with_documents(clients, _without_outdated_probe(o, memory), memory)
+    if Reads.FLEET in reads:
+        o = replace(o, fleet=_fleet(clients, near, memory, groups_are_due(memory, near.now, policy)))
+    o = _without_outdated_probe(o, memory)
+    o = _with_metadata(clients, o, reads)
+    o = _with_documents(clients, o, memory)
     if o.is_foreign:
         return with_hold(clients, o) if Reads.HOLD in reads else o  # never contact a foreign cluster
     if Reads.OTHERS in reads and o.head is not None and o.formed is not None:
@@ -73,11 +68,13 @@ def observe(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Observa
         o = replace(o, survey=try_read(clients.host.survey), obstacle=try_read(clients.host.obstacle))
     elif may_be_last_voter(o, memory):
         o = replace(o, survey=try_read(clients.host.survey))
-    o = _with_agent_ports(clients, _with_start_checks(clients, o, reads, memory))
+    o = _with_start_checks(clients, o, reads, memory)
+    o = _with_agent_ports(clients, o)
     o = _with_snapshots(clients, o, reads, memory)
     o = _with_upkeep(clients, o, reads, policy)
     o = with_hold(clients, o) if Reads.HOLD in reads else o
-    return _with_reports(clients, _with_authorities(clients, o, reads, policy), reads, memory, policy)
+    o = _with_authorities(clients, o, reads, policy)
+    return _with_reports(clients, o, reads, memory, policy)
 
 
 def with_hold(clients: Clients, o: Observation) -> Observation:
@@ -219,6 +216,16 @@ def _fleet(clients: Clients, near: Observation, memory: Memory, groups_too: bool
         named |= {near.disk.identity.instance} - {near.me.instance}  # the disk was moved or copied from there
     names = frozenset(filter(None, named))
     return try_read(lambda: clients.cloud.fleet(names, groups_too))
+
+
+def _with_metadata(clients: Clients, o: Observation, reads: frozenset[Reads]) -> Observation:
+    """Add what IMDS announces for this instance."""
+    if Reads.LIFECYCLE in reads:
+        o = replace(o, lifecycle_target=try_read(clients.metadata.target_lifecycle_state))
+        o = replace(o, spot=try_read(clients.metadata.spot_notice))
+    if Reads.REBALANCE in reads:
+        o = replace(o, rebalance=try_read(clients.metadata.rebalance_recommended))
+    return o
 
 
 def _with_documents(clients: Clients, o: Observation, memory: Memory) -> Observation:

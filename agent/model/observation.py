@@ -2,13 +2,18 @@
 
 Every field that has to be read may be Unknown. A field that was not due in this round is `NOT_ASKED`. A rule treats
 that like any other Unknown.
+
+A polled fact has its field here, its interval in `agent.decide.polling`, its read in `agent.loop.observe`, and any
+gauge in `agent.telemetry.gauges`. `/status`, the log of outages and the count of failed reads need no entry.
 """
 
+# ruff: noqa: RUF009 - `_from` returns a `dataclasses.field`
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields
 from datetime import datetime, timedelta
+from typing import Any, Literal
 
 from agent.model.certificates import Authorities, IssuedCertificates
 from agent.model.cluster import Alarm, Answers, Membership, MemberStatus
@@ -57,6 +62,14 @@ class BucketUnsound:
 BucketVerdict = BucketSound | BucketUnsound
 
 
+Service = Literal["host", "etcd", "imds", "ec2", "s3", "route53", "elbv2", "ssm"]
+
+
+def _from(service: Service, *, keeps_schedule: bool = False) -> Any:
+    """Declare a fact that is read from `service`. Unless it keeps its schedule, an action can make it due at once."""
+    return field(default=NOT_ASKED, metadata={"service": service, "keeps_schedule": keeps_schedule})
+
+
 @dataclass(frozen=True)  # no slots: `replace` copies its __dict__
 class Observation:
     """One round's facts."""
@@ -65,47 +78,48 @@ class Observation:
     nonce: Nonce  # new in every round; it identifies this round's write
     me: Me
     clock_step: timedelta = timedelta(0)  # how far the wall clock was set forward since the agent started
-    disk: Disk | Unknown = NOT_ASKED
-    etcd_version: str | Unknown = NOT_ASKED  # of the installed binary
-    data_version: str | Unknown | None = NOT_ASKED  # the cluster version in the data, read while etcd is stopped
-    last_run: str | Unknown | None = NOT_ASKED  # the etcd version that last ran here; None: not recorded
-    v2_requests: int | Unknown = NOT_ASKED  # in the local raft log; counted before starting an etcd that panics on them
-    process: EtcdProcess | Unknown = NOT_ASKED
-    local: MemberStatus | Unknown = NOT_ASKED  # the local etcd's Status
-    membership: Membership | Unknown = NOT_ASKED  # the member list, if a quorum confirmed it
+    disk: Disk | Unknown = _from("host")
+    etcd_version: str | Unknown = _from("host")  # of the installed binary
+    data_version: str | Unknown | None = _from("host")  # the cluster version in the data, read while etcd is stopped
+    last_run: str | Unknown | None = _from("host")  # the etcd version that last ran here; None: not recorded
+    v2_requests: int | Unknown = _from("host")  # in the local raft log; counted before an etcd that panics on them
+    process: EtcdProcess | Unknown = _from("host")
+    local: MemberStatus | Unknown = _from("etcd")  # the local etcd's Status
+    membership: Membership | Unknown = _from("etcd")  # the member list, if a quorum confirmed it
     answers: Answers = field(default_factory=Answers)  # the Status of each member
-    fleet: Fleet | Unknown = NOT_ASKED
-    listening: frozenset[InstanceId] | Unknown = NOT_ASKED
+    fleet: Fleet | Unknown = _from("ec2", keeps_schedule=True)
+    listening: frozenset[InstanceId] | Unknown = _from("etcd")
     """Before the first generation: the instances whose client port accepted a connection before `head` was read."""
-    agent_ports: frozenset[InstanceId] | Unknown = NOT_ASKED  # the same for the agent's port, with several groups
-    bucket: BucketVerdict | Unknown = NOT_ASKED  # whether the bucket supports the generation protocol
-    head: GenerationRecord | Unknown | None = NOT_ASKED  # the newest generation; None: there is none yet
-    formed: Formed | Unknown | None = NOT_ASKED  # of the newest generation; None: it has not formed
-    location: Location | Unknown | None = NOT_ASKED  # of the newest generation; None: the bucket names none
-    foreign_reports: tuple[FiledReport, ...] | Unknown = NOT_ASKED  # of agents in another account or region
-    claim: Claim | Unknown | None = NOT_ASKED  # this instance's, in the newest generation
-    reports: tuple[FiledReport, ...] | Unknown = NOT_ASKED  # about the newest generation, or else generation 1
-    exclusions: tuple[Exclusion, ...] | Unknown = NOT_ASKED  # in the newest generation
-    snapshots: tuple[ListedSnapshot, ...] | Unknown = NOT_ASKED  # oldest first
-    manifest: Manifest | Unknown | None = NOT_ASKED  # of the newest snapshot that `head` could be restored from
-    survey: DataInspection | Damaged | Unknown = NOT_ASKED  # the inspection of the local data directory
-    obstacle: StartFailure | Unknown | None = NOT_ASKED  # what prevents etcd from starting here; None: nothing
-    serving: tuple[ServingMember, ...] | Unknown = NOT_ASKED  # according to other agents, while no quorum answers
-    own_list: tuple[MemberEntry, ...] | Unknown = NOT_ASKED  # the local etcd's member list, without a quorum
-    leader_seen: bool | Unknown = NOT_ASKED  # by the local etcd, or by any member that answers
-    alarms: tuple[Alarm, ...] | Unknown = NOT_ASKED
-    can_bump_revisions: bool | Unknown = NOT_ASKED  # whether the restore tool has `--bump-revision`
-    dns: frozenset[RecordSet] | Unknown = NOT_ASKED  # the records published under the cluster's names
-    targets: tuple[TargetGroup, ...] | Unknown = NOT_ASKED  # all configured target groups
-    last_drill: RestoreTestRecord | Unknown | None = NOT_ASKED  # the newest restore test; None: there was none
+    agent_ports: frozenset[InstanceId] | Unknown = _from("host")  # the same for the agent's port, with several groups
+    bucket: BucketVerdict | Unknown = _from("s3", keeps_schedule=True)  # whether it supports the generation protocol
+    head: GenerationRecord | Unknown | None = _from("s3")  # the newest generation; None: there is none yet
+    formed: Formed | Unknown | None = _from("s3")  # of the newest generation; None: it has not formed
+    location: Location | Unknown | None = _from("s3")  # of the newest generation; None: the bucket names none
+    foreign_reports: tuple[FiledReport, ...] | Unknown = _from("s3", keeps_schedule=True)
+    """The reports of agents in another account or region."""
+    claim: Claim | Unknown | None = _from("s3")  # this instance's, in the newest generation
+    reports: tuple[FiledReport, ...] | Unknown = _from("s3")  # about the newest generation, or else generation 1
+    exclusions: tuple[Exclusion, ...] | Unknown = _from("s3")  # in the newest generation
+    snapshots: tuple[ListedSnapshot, ...] | Unknown = _from("s3")  # oldest first
+    manifest: Manifest | Unknown | None = _from("s3")  # of the newest snapshot that `head` could be restored from
+    survey: DataInspection | Damaged | Unknown = _from("host")  # the inspection of the local data directory
+    obstacle: StartFailure | Unknown | None = _from("host")  # what prevents etcd from starting here; None: nothing
+    serving: tuple[ServingMember, ...] | Unknown = _from("s3")  # according to other agents, while no quorum answers
+    own_list: tuple[MemberEntry, ...] | Unknown = _from("etcd")  # the local etcd's member list, without a quorum
+    leader_seen: bool | Unknown = _from("etcd")  # by the local etcd, or by any member that answers
+    alarms: tuple[Alarm, ...] | Unknown = _from("etcd")
+    can_bump_revisions: bool | Unknown = _from("host")  # whether the restore tool has `--bump-revision`
+    dns: frozenset[RecordSet] | Unknown = _from("route53", keeps_schedule=True)  # under the cluster's names
+    targets: tuple[TargetGroup, ...] | Unknown = _from("elbv2", keeps_schedule=True)  # all configured target groups
+    last_drill: RestoreTestRecord | Unknown | None = _from("s3")  # the newest restore test; None: there was none
     work: TaskState = field(default_factory=NoTask)  # the state of the task runner
-    lifecycle_target: str | Unknown | None = NOT_ASKED  # IMDS target-lifecycle-state
-    spot: SpotNotice | Unknown | None = NOT_ASKED  # None: AWS is not reclaiming this instance
-    rebalance: datetime | Unknown | None = NOT_ASKED  # since when EC2 recommends replacing this spot instance
-    hold: Hold | Unknown | None = NOT_ASKED  # from `hold.json`; None: the cluster is not on hold
-    issued: IssuedCertificates | Unknown | None = NOT_ASKED  # this instance's certificates; None: it has none
-    authorities: Authorities | Unknown | None = NOT_ASKED  # None: there is no certificate authority yet
-    trusting: Mapping[MemberId, frozenset[int] | Unknown] | Unknown = NOT_ASKED
+    lifecycle_target: str | Unknown | None = _from("imds")  # IMDS target-lifecycle-state
+    spot: SpotNotice | Unknown | None = _from("imds")  # None: AWS is not reclaiming this instance
+    rebalance: datetime | Unknown | None = _from("imds")  # since when EC2 recommends replacing this spot instance
+    hold: Hold | Unknown | None = _from("s3", keeps_schedule=True)  # from `hold.json`; None: the cluster is not on hold
+    issued: IssuedCertificates | Unknown | None = _from("host")  # this instance's certificates; None: it has none
+    authorities: Authorities | Unknown | None = _from("ssm")  # None: there is no certificate authority yet
+    trusting: Mapping[MemberId, frozenset[int] | Unknown] | Unknown = _from("etcd")
     """The numbers of the authorities that each member's running etcd trusts."""
 
     @property
@@ -142,12 +156,14 @@ class Observation:
 
     def ignorance(self) -> dict[str, Unknown]:
         """Return the fields whose read failed, by name."""
-        found = {each.name: getattr(self, each.name) for each in fields(self)}
-        return {
-            name: value
-            for name, value in found.items()
-            if isinstance(value, Unknown) and value.why is not UnknownReason.NOT_ASKED
-        }
+        found = {name: getattr(self, name) for name in FACTS}
+        return {name: v for name, v in found.items() if isinstance(v, Unknown) and v.why is not UnknownReason.NOT_ASKED}
+
+
+FACTS: Mapping[str, Service] = {each.name: each.metadata["service"] for each in fields(Observation) if each.metadata}
+"""The fields that have to be read, each with its service. The log and the metrics group failed reads by service."""
+
+UNAFFECTED_BY_ACTIONS = frozenset(each.name for each in fields(Observation) if each.metadata.get("keeps_schedule"))
 
 
 def is_settled(o: Observation) -> bool:

@@ -24,11 +24,7 @@ TASK_OUTCOMES = ("done", "failed", "refused")
 def evidence(o: Observation) -> dict[str, Any]:
     """Return the facts that were read in this round. An Unknown appears with its reason."""
     found = {each.name: getattr(o, each.name) for each in fields(o) if each.name != "nonce"}
-    asked = {
-        name: value
-        for name, value in found.items()
-        if not (isinstance(value, Unknown) and value.why is UnknownReason.NOT_ASKED)
-    }
+    asked = {name: v for name, v in found.items() if not isinstance(v, Unknown) or v.why is not UnknownReason.NOT_ASKED}
     shown = {name: {"unknown": plain(v)} if isinstance(v, Unknown) else plain(v) for name, v in asked.items()}
     return {**shown, "now": plain(o.wall), "work": work(o.work)}
 

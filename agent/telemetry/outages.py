@@ -8,38 +8,10 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
 from agent.model.known import Unknown, UnknownReason
-from agent.model.observation import Observation
+from agent.model.observation import FACTS, Observation
 from agent.telemetry.log import facts
 
 log = logging.getLogger("agent.telemetry.teller")  # the `logger` field that operators filter on
-
-SERVICES: Mapping[str, str] = {
-    "disk": "host",
-    "process": "host",
-    "survey": "host",
-    "obstacle": "host",
-    "agent_ports": "host",
-    "listening": "etcd",
-    "can_bump_revisions": "host",
-    "etcd_version": "host",
-    "data_version": "host",
-    "last_run": "host",
-    "v2_requests": "host",
-    "local": "etcd",
-    "membership": "etcd",
-    "own_list": "etcd",
-    "leader_seen": "etcd",
-    "alarms": "etcd",
-    "fleet": "ec2",
-    "lifecycle_target": "imds",
-    "spot": "imds",
-    "rebalance": "imds",
-    "dns": "route53",
-    "issued": "host",
-    "authorities": "ssm",
-    "trusting": "etcd",
-    "targets": "elbv2",
-}
 
 TRANSIENT = frozenset({UnknownReason.TIMEOUT, UnknownReason.UNREACHABLE, UnknownReason.THROTTLED, UnknownReason.FAILED})
 """Transient reasons, which alternate during one outage. Other reasons concern a single permission or document."""
@@ -49,11 +21,6 @@ OUTAGE_EXPIRY = timedelta(minutes=30)
 """An outage expires this long after its last failure. Otherwise a fact that is never read again would keep it open."""
 STARTUP = timedelta(seconds=30)
 """An etcd that was started this recently is not expected to answer."""
-
-
-def service_of(fact: str) -> str:
-    """Return the service that a field of the Observation is read from."""
-    return SERVICES.get(fact, "s3")
 
 
 def outage_kind(why: UnknownReason) -> UnknownReason | None:
@@ -88,7 +55,7 @@ class Outages:
         starting = etcd_running_since is not None and o.now - etcd_running_since < STARTUP
         failed: dict[tuple[str, UnknownReason | None], dict[str, Unknown]] = {}
         for name, unknown in o.ignorance().items():
-            failed.setdefault((service_of(name), outage_kind(unknown.why)), {})[name] = unknown
+            failed.setdefault((FACTS[name], outage_kind(unknown.why)), {})[name] = unknown
         ended = []
         for key, outage in list(self._outages.items()):
             answered = key not in failed and not all(isinstance(getattr(o, each), Unknown) for each in outage.names)
@@ -112,7 +79,7 @@ class Outages:
         if new:
             first = unknowns[new[0]]
             fields = facts(**_what(new), why=first.why, detail=first.detail)
-            if outage.names and first.why in TRANSIENT and service_of(new[0]) != "host":
+            if outage.names and first.why in TRANSIENT and FACTS[new[0]] != "host":
                 log.debug("cannot tell", extra=fields)
             else:
                 log.warning("cannot tell", extra=fields)

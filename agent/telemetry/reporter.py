@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 import logging
-from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
-from datetime import datetime
+from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Any
 
 from agent.decide.clients.readiness import why_not_ready
 from agent.decide.holding import current_hold
-from agent.decide.recovery.loss import Blocked, Lost, NotProven
-from agent.decide.upkeep.snapshots import newest_snapshot
+from agent.decide.recovery.loss import Lost, NotProven
 from agent.model.actions import AlertOperator, FileReport, NoAction, Wait
-from agent.model.certificates import IssuedCertificates
-from agent.model.cluster import Membership, MemberStatus, quorum_of
+from agent.model.cluster import Membership
 from agent.model.containment import OnException, Where, attempt, describe_exception, reraise
 from agent.model.disk import Disk
 from agent.model.fleet import Group
@@ -22,19 +19,18 @@ from agent.model.generation import GenerationRecord, fresh_reports
 from agent.model.hazards import AwsSettings, HazardFinding, by_reason, found, unread, verdicts
 from agent.model.hold import Hold
 from agent.model.known import NOT_ASKED, Unknown
-from agent.model.memory import Memory
 from agent.model.names import external_name
-from agent.model.observation import Observation, is_settled
+from agent.model.observation import FACTS, Observation
 from agent.model.policy import Policy
 from agent.model.round import Round
-from agent.model.snapshot import ListedSnapshot, RestoreTestRecord
 from agent.model.versions import Advice, advice_on
-from agent.model.work import TaskEnded, TaskRunning, TaskState
+from agent.model.work import TaskEnded, TaskState
 from agent.telemetry import describe
 from agent.telemetry.decisions import LONG_GAP, Decisions
+from agent.telemetry.gauges import ROUND_GAUGES, RoundGauge
 from agent.telemetry.log import facts
-from agent.telemetry.metrics import Metrics, NewestSnapshot
-from agent.telemetry.outages import Outages, service_of
+from agent.telemetry.metrics import Metrics
+from agent.telemetry.outages import Outages
 from agent.telemetry.recovery import judge
 from agent.telemetry.repeats import Repeats
 from agent.telemetry.versions import version_notes
@@ -81,9 +77,8 @@ class Reporter:
             lambda: self._report_recovery(round_),
             lambda: self._count_unknown(o),
             lambda: self._count_decision(round_),
-            lambda: self._count_cluster(o),
-            lambda: self._count_snapshots(o, memory),
-            lambda: self._count_certificates(o, memory),
+            lambda: self._set_identity(o),
+            *(partial(self._set_gauge, row, round_) for row in ROUND_GAUGES),
             lambda: self._count_round(round_),
         )
         for step in steps:
@@ -92,7 +87,7 @@ class Reporter:
     def record_failed_round(self, error: Exception) -> None:
         """Record a round that left no observation. The previous one is stale, so the member is no longer ready."""
         self._round_error = f"the last round ended with {describe_exception(error)}"
-        self._metrics.set_cluster()
+        self._metrics.reset_cluster_gauges()
 
     def ready(self) -> tuple[bool, str]:
         """Return whether this member served a linearizable read in the last round, for `/readyz`."""
@@ -141,7 +136,6 @@ class Reporter:
         elif hold is None and isinstance(self._hold, Hold):
             log.info("the hold is off", extra=facts(was=str(self._hold)))
         self._hold = hold
-        self._metrics.set_hold(None if isinstance(hold, Unknown) else hold is not None)
 
     def _report_version(self, installed: str | Unknown) -> None:
         """Log the advice against the installed etcd version when it changes."""
@@ -151,14 +145,9 @@ class Reporter:
         if advice is not None and advice != self._advice:
             log.warning("another etcd should run", extra=facts(version=installed, why=advice.kind, advice=advice.why))
         self._advice = advice
-        self._metrics.set_version_advice("" if advice is None else advice.kind)
 
     def _report_task(self, work: TaskState) -> None:
-        """Update the task gauges, and log and count a task's end once. Its start is logged as an action."""
-        if isinstance(work, TaskRunning):
-            self._metrics.set_task(external_name(work.task), work.bytes_done)
-            return
-        self._metrics.set_task(None)
+        """Log and count a task's end once. Its start is logged as an action."""
         if not isinstance(work, TaskEnded) or work == self._ended:
             return
         self._ended, task, outcome = work, external_name(work.task), describe.outcome(work)
@@ -177,12 +166,12 @@ class Reporter:
         if proof is not None:
             self._log_recovery(proof, before, round_)
         known = answered or self._proof is not None
+        blockers = self._proof.blockers if isinstance(self._proof, NotProven) else ()
+        fresh = None if isinstance(o.reports, Unknown) else fresh_reports(o.reports, self._policy.report_max_age)
         self._metrics.set_recovery(
             proven_lost=isinstance(self._proof, Lost) if known else None,
-            blockers=len(_blockers(self._proof)) if known else None,
-            reports=None
-            if isinstance(o.reports, Unknown)
-            else len(fresh_reports(o.reports, self._policy.report_max_age)),
+            blockers=len(blockers) if known else None,
+            reports=None if fresh is None else len(fresh),
         )
 
     def _log_recovery(self, proof: Lost | NotProven, before: Lost | NotProven | None, round_: Round) -> None:
@@ -206,7 +195,7 @@ class Reporter:
 
     def _count_unknown(self, o: Observation) -> None:
         for name, why in o.ignorance().items():
-            self._metrics.unknown_read(service_of(name), why.why)
+            self._metrics.unknown_read(FACTS[name], why.why)
 
     def _count_decision(self, round_: Round) -> None:
         action = round_.decision.action
@@ -227,23 +216,11 @@ class Reporter:
             ended_at = round_.observation.wall + round_.took
             self._metrics.record_round(max(0.0, round_.took.total_seconds()), ended_at.timestamp())
 
-    def _count_cluster(self, o: Observation) -> None:
+    def _set_gauge(self, row: RoundGauge, round_: Round) -> None:
+        self._metrics.set_gauge(row, row.value(round_.observation, round_.memory))
+
+    def _set_identity(self, o: Observation) -> None:
         identity = o.disk.identity if isinstance(o.disk, Disk) else None
-        local = o.local if isinstance(o.local, MemberStatus) else None
-        membership = o.membership if isinstance(o.membership, Membership) else None
-        self._metrics.set_cluster(
-            generation=None if isinstance(o.disk, Unknown) else identity.generation if identity else 0,
-            member=None if local is None else True,
-            learner=None if local is None else local.is_learner,
-            leader=None if local is None else local.leads,
-            has_leader=None if local is None or local.is_learner else local.leader is not None,
-            quorum_margin=_margin(o),
-            members=None if membership is None else _member_states(o, membership),
-        )
-        if not isinstance(o.spot, Unknown):
-            self._metrics.set_spot("" if o.spot is None else o.spot.action.value)
-        if not isinstance(o.rebalance, Unknown):
-            self._metrics.set_rebalance(o.rebalance is not None)
         self._metrics.set_identity(
             cluster=self._cluster,
             instance=o.me.instance,
@@ -251,34 +228,6 @@ class Reporter:
             member_id=str(identity.member_id) if identity and identity.member_id else "",
             cluster_id=str(identity.cluster_id) if identity and identity.cluster_id else "",
         )
-
-    def _count_certificates(self, o: Observation, memory: Memory) -> None:
-        issued = o.issued if isinstance(o.issued, IssuedCertificates) else None
-        self._metrics.set_certificates(
-            until=None if issued is None else issued.expires_at.timestamp(),
-            authority_until=None if issued is None else issued.authority_expires_at.timestamp(),
-            reload_due=None if issued is None else memory.etcd.must_reload,
-        )
-
-    def _count_snapshots(self, o: Observation, memory: Memory) -> None:
-        """Set the snapshot gauges from the remembered listing. Restore test gauges stand until the next read."""
-        self._metrics.set_cause(None if memory.bucket.head is None else memory.bucket.head.cause.kind)
-        if memory.snapshots.listed is not None and memory.snapshots.read_at is not None:
-            newest = (
-                None if memory.bucket.head is None else newest_snapshot(memory.bucket.head, memory.snapshots.listed)
-            )
-            read_at = memory.snapshots.read_at + o.clock_step
-            self._metrics.set_snapshots(
-                newest=_newest(newest, read_at), states=_snapshot_states(memory.snapshots.listed)
-            )
-        # A member that is cut off sees no writes, and a learner's agent lists no snapshots.
-        self._metrics.set_behind_since(_timestamp(o.dated(memory.snapshots.behind_since)) if is_settled(o) else None)
-        if o.last_drill is None:
-            self._metrics.set_restore_test(at=0, seconds=None, result=None)
-        elif isinstance(o.last_drill, RestoreTestRecord):
-            at = o.wall.timestamp() - o.last_drill.age_seconds
-            result, took = o.last_drill.result.value, o.last_drill.duration_seconds
-            self._metrics.set_restore_test(at=at, seconds=took, result=result)
 
 
 def _hazards(seen: AwsSettings | Unknown) -> tuple[HazardFinding, ...]:
@@ -293,39 +242,3 @@ def _facts_of_hazard(each: HazardFinding) -> dict[str, Any]:
     return facts(
         hazard=each.hazard, because=each.fact, consequence=each.consequence, hint=each.command, runbook=HAZARD_RUNBOOK
     )
-
-
-def _timestamp(since: datetime | None) -> float:
-    """Return the Unix time, or 0 for None."""
-    return 0.0 if since is None else since.timestamp()
-
-
-def _margin(o: Observation) -> int | None:
-    """Return how many more voters may fail. Only the leader's agent knows this, because it polls all voters."""
-    if not o.answers.of or not isinstance(o.membership, Membership):
-        return None
-    voters = [voter.id for voter in o.membership.voters]
-    return sum(o.answers.answered(voter) for voter in voters) - quorum_of(len(voters))
-
-
-def _member_states(o: Observation, membership: Membership) -> dict[str, int]:
-    counted = {"voter": 0, "learner": 0, "unstarted": 0, "unreachable": 0}
-    for member in membership.members:
-        silent = member.id in o.answers.of and not o.answers.answered(member.id)
-        state = "learner" if member.is_learner else "voter"
-        counted["unstarted" if not member.started else "unreachable" if silent else state] += 1
-    return counted
-
-
-def _blockers(proof: Lost | NotProven | None) -> tuple[Blocked, ...]:
-    return proof.blockers if isinstance(proof, NotProven) else ()
-
-
-def _newest(found: ListedSnapshot | None, read_at: datetime) -> NewestSnapshot:
-    if found is None:
-        return NewestSnapshot()
-    return NewestSnapshot(read_at.timestamp() - found.age_seconds, found.name.revision, found.stored_bytes or 0)
-
-
-def _snapshot_states(listed: Sequence[ListedSnapshot]) -> Mapping[str, int]:
-    return Counter("bad" if each.bad else "sound" if each.usable else "unfinished" for each in listed)

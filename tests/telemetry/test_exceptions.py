@@ -23,7 +23,7 @@ def metrics() -> Metrics:
     return Metrics(version="0", rules=["rest"], blockers=[], on_exception=log_exception)
 
 
-def test_each_is_counted_and_a_distinct_one_is_logged_once_an_hour(
+def test_each_exception_is_counted_and_a_distinct_one_is_logged_once_an_hour(
     metrics: Metrics, caplog: pytest.LogCaptureFixture, request: pytest.FixtureRequest
 ) -> None:
     now = 0.0
@@ -52,7 +52,7 @@ def test_a_warning_that_comes_with_each_call_is_logged_once(metrics: Metrics, lo
     assert value(metrics, "exceptions_total", where="other") == 0
 
 
-def test_one_in_a_metric_costs_that_metric(metrics: Metrics, caplog: pytest.LogCaptureFixture) -> None:
+def test_an_exception_in_a_gauge_loses_only_that_gauge(metrics: Metrics, caplog: pytest.LogCaptureFixture) -> None:
     played = round_of(replace(examples.a_healthy_three().o, spot=ODD, last_drill=None))
     Reporter(POLICY, metrics, log_exception).tell(played)
     assert caplog.messages.count("unexpected exception") == 1
@@ -62,16 +62,16 @@ def test_one_in_a_metric_costs_that_metric(metrics: Metrics, caplog: pytest.LogC
         Reporter(POLICY, metrics).tell(played)
 
 
-def test_one_in_the_metric_of_a_request_does_not_reach_the_client(metrics: Metrics) -> None:
+def test_an_exception_in_a_request_metric_does_not_reach_the_client(metrics: Metrics) -> None:
     metrics.etcd_call("Status", "ok", ODD)
     assert value(metrics, "etcd_requests_total", method="Status", result="ok") == 1
 
 
 def test_a_round_without_an_observation_ends_readiness_and_a_failed_rule_does_not(metrics: Metrics) -> None:
-    teller, example = Reporter(POLICY, metrics), examples.a_healthy_three(examples.B)
+    reporter, example = Reporter(POLICY, metrics), examples.a_healthy_three(examples.B)
     for _ in range(2):
-        teller.tell(replace(round_of(example.o), memory=example.memory, failed=True))
-        assert teller.ready()[0]
-        teller.record_failed_round(KeyError())
-        assert not teller.ready()[0]
+        reporter.tell(replace(round_of(example.o), memory=example.memory, failed=True))
+        assert reporter.ready()[0]
+        reporter.record_failed_round(KeyError())
+        assert not reporter.ready()[0]
     assert value(metrics, "last_successful_loop_timestamp_seconds") == 0

@@ -53,7 +53,7 @@ def test_json_lines() -> None:
     }
 
 
-def test_text_for_people() -> None:
+def test_text_lines() -> None:
     out = written("text")
     log.warning("member removed", extra=facts(member=MemberId(255), because="it was terminated", left=3, note=""))
     assert out.getvalue().endswith('WARNING member removed  member=ff because="it was terminated" left=3 note=""\n')
@@ -101,7 +101,7 @@ def test_under_systemd_lines_carry_their_priority(tmp_path: Path) -> None:
     assert all(line.startswith("<6>") for line in formatted.splitlines())
 
 
-def test_somebody_elses_journal_is_not_ours(tmp_path: Path) -> None:
+def test_the_journal_stream_of_another_process_is_ignored(tmp_path: Path) -> None:
     with (tmp_path / "file").open("w+") as stream:
         set_up("info", "json", stream, {"JOURNAL_STREAM": "1:2"})
         log.error("bad")
@@ -147,7 +147,7 @@ class Colour(StrEnum):
     RED = "red"
 
 
-def test_our_values_become_plain_ones() -> None:
+def test_model_values_become_plain_values() -> None:
     when = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
     ours = {
         "id": MemberId(255),
@@ -176,7 +176,7 @@ class Rude:
         raise RuntimeError
 
 
-def test_a_value_that_cannot_be_printed_is_no_trouble() -> None:
+def test_an_unprintable_value_does_not_raise() -> None:
     assert plain(Rude()) == "<Rude>"
     endless: list[object] = []
     endless.append(endless)
@@ -256,7 +256,7 @@ def test_in_the_journal_facts_are_fields(tmp_path: Path) -> None:
         assert b"ValueError: two\nlines" in journald.recv(65536)
 
 
-def test_what_the_journal_does_not_take_is_a_line(tmp_path: Path) -> None:
+def test_an_event_that_the_journal_rejects_goes_to_standard_error(tmp_path: Path) -> None:
     with (tmp_path / "stderr").open("w+") as stream:
         to_journal(tmp_path, {}, stream).close()
         log.error("bad", extra=facts(n=1))

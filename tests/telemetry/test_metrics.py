@@ -1,4 +1,4 @@
-"""Metric names as promtool wants them, and one method for each thing that happens."""
+"""The names and initial values of all metrics, and the metrics that count events."""
 
 import math
 import re
@@ -10,7 +10,8 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from agent.decide import RULES
 from agent.model.reasons import Blocker
-from agent.telemetry.metrics import MEMBER_STATES, SNAPSHOT_STATES, TASKS, Metrics, NewestSnapshot
+from agent.telemetry.metrics import Metrics
+from tests.telemetry.test_teller import value
 
 NOT_BASE_UNITS = ("milliseconds", "ms", "minutes", "hours", "kilobytes", "megabytes", "percent")
 
@@ -23,10 +24,6 @@ def metrics() -> Metrics:
 def ours(metrics: Metrics) -> Iterator[Metric]:
     families = text_string_to_metric_families(metrics.exposition()[0].decode())
     return (family for family in families if not family.name.startswith("process_"))
-
-
-def value(metrics: Metrics, name: str, **labels: str) -> float | None:
-    return metrics.registry.get_sample_value(f"etcd_asg_agent_{name}", labels)
 
 
 def everything_happens(metrics: Metrics) -> None:
@@ -65,7 +62,7 @@ def test_names_and_helps_follow_prometheus(metrics: Metrics) -> None:
     assert len({family.documentation for family in families}) == len(families), "no help twice"
 
 
-def test_the_promised_metrics_are_there(metrics: Metrics) -> None:
+def test_the_released_metrics_exist(metrics: Metrics) -> None:
     everything_happens(metrics)
     names = {family.name.removeprefix("etcd_asg_agent_") for family in ours(metrics)}
     assert names >= {
@@ -74,27 +71,6 @@ def test_the_promised_metrics_are_there(metrics: Metrics) -> None:
         *("etcd_requests", "etcd_request_seconds", "actions", "vetoes", "loop_seconds"),
         "last_successful_loop_timestamp_seconds",
     }
-
-
-def test_series_are_there_before_anything_happens(metrics: Metrics) -> None:
-    assert value(metrics, "decisions_total", rule="rest") == 0
-    assert value(metrics, "blocked", reason="sync") == 0
-    assert value(metrics, "vetoes_total") == 0
-    assert value(metrics, "needs_human") == 0
-
-
-def test_unknown_is_not_zero(metrics: Metrics) -> None:
-    metrics.set_cluster(generation=3, has_leader=True)
-    assert value(metrics, "generation") == 3
-    assert value(metrics, "has_leader") == 1
-    for name in ("member", "learner", "leader", "quorum_margin"):
-        assert math.isnan(value(metrics, name) or 0), name
-    assert math.isnan(value(metrics, "members", state="voter") or 0)
-
-
-def test_members_by_state(metrics: Metrics) -> None:
-    metrics.set_cluster(members={"voter": 3, "learner": 1})
-    assert [value(metrics, "members", state=state) for state in MEMBER_STATES] == [3, 1, 0, 0]
 
 
 def test_one_decision_and_one_blocker_at_a_time(metrics: Metrics) -> None:
@@ -119,6 +95,8 @@ def test_labels_stay_bounded(metrics: Metrics) -> None:
     metrics.record_decision("rest")
     assert value(metrics, "decision", rule="other") == 0
     assert value(metrics, "blocked", reason="other") == 0
+    metrics.task_ended("Surprise", "maybe")
+    assert value(metrics, "tasks_total", task="other", outcome="other") == 1
 
 
 def test_identity_has_one_series(metrics: Metrics) -> None:
@@ -143,64 +121,20 @@ def test_two_agents_in_one_process_do_not_mix(metrics: Metrics) -> None:
     assert value(other, "vetoes_total") == 0
 
 
-def test_the_rules_and_blockers_we_have_are_fit_to_be_labels() -> None:
+def test_the_real_rules_and_blockers_are_valid_labels() -> None:
     names = [rule.name for rule in RULES]
     real = Metrics(version="1", rules=names, blockers=[blocker.value for blocker in Blocker])
     real.record_decision(names[0], blocked=Blocker.QUORUM)
     assert value(real, "blocked", reason="quorum") == 1
 
 
-# ---- snapshots, tasks, recovery --------------------------------------------------------------------------------------
-
-
-def test_what_nobody_has_read_is_unknown_and_what_cannot_have_happened_is_zero(metrics: Metrics) -> None:
-    for name in (
-        *("snapshot_newest_timestamp_seconds", "snapshot_newest_revision", "snapshot_newest_stored_bytes"),
-        "snapshot_behind_since_timestamp_seconds",
-        *("drill_last_timestamp_seconds", "drill_last_duration_seconds"),
-        *("recovery_proven_lost", "recovery_blockers", "reports_fresh"),
-    ):
-        assert math.isnan(value(metrics, name) or 0), name
-    assert math.isnan(value(metrics, "snapshots", state="sound") or 0)
-    assert math.isnan(value(metrics, "drill_last_result", result="passed") or 0)
-    assert math.isnan(value(metrics, "generation_cause", cause="first") or 0)
-    assert [value(metrics, "task", task=each) for each in TASKS] == [0] * len(TASKS)
-    assert value(metrics, "tasks_total", task="Drill", outcome="done") == 0
-
-
-def test_the_newest_snapshot_and_how_many_there_are(metrics: Metrics) -> None:
-    metrics.set_snapshots(newest=NewestSnapshot(1_700_000_000.0, 812, 10_000), states={"sound": 3, "bad": 1})
-    assert value(metrics, "snapshot_newest_timestamp_seconds") == 1_700_000_000
-    assert value(metrics, "snapshot_newest_revision") == 812
-    assert [value(metrics, "snapshots", state=each) for each in SNAPSHOT_STATES] == [3, 1, 0]
-    metrics.set_snapshots(newest=NewestSnapshot(), states={})
-    assert value(metrics, "snapshot_newest_timestamp_seconds") == 0, "known to be none: an alert on its age holds"
-
-
-def test_since_when_there_is_more_than_in_a_snapshot(metrics: Metrics) -> None:
-    for since in (1_700_000_000.0, 0.0):
-        metrics.set_behind_since(since)
-        assert value(metrics, "snapshot_behind_since_timestamp_seconds") == since
-
-
-def test_one_task_at_a_time_and_every_end_of_one(metrics: Metrics) -> None:
-    metrics.set_task("Drill", 5)
-    assert (value(metrics, "task", task="Drill"), value(metrics, "task_done_bytes")) == (1, 5)
-    metrics.set_task(None)
-    assert (value(metrics, "task", task="Drill"), value(metrics, "task_done_bytes")) == (0, 0)
-    metrics.task_ended("Drill", "refused")
-    metrics.task_ended("Surprise", "maybe")
-    assert value(metrics, "tasks_total", task="Drill", outcome="refused") == 1
-    assert value(metrics, "tasks_total", task="other", outcome="other") == 1
-
-
-def test_recovery_drills_and_causes_have_bounded_labels(metrics: Metrics) -> None:
-    metrics.set_recovery(proven_lost=True, blockers=0, reports=2)
-    metrics.set_restore_test(at=1.0, seconds=2.0, result="failed")
-    metrics.set_cause("quorum-lost")
-    assert value(metrics, "recovery_proven_lost") == 1
-    assert value(metrics, "reports_fresh") == 2
-    assert [value(metrics, "drill_last_result", result=each) for each in ("passed", "failed")] == [0, 1]
-    assert [value(metrics, "generation_cause", cause=each) for each in ("first", "quorum-lost")] == [0, 1]
-    metrics.set_cause("a cause of a later version")
-    assert value(metrics, "generation_cause", cause="other") == 1
+def test_before_the_first_round_facts_are_unknown_and_counts_are_zero(metrics: Metrics) -> None:
+    zero = {family.name for family in ours(metrics) if {each.value for each in family.samples} == {0}}
+    assert {name.removeprefix("etcd_asg_agent_") for name in zero} == {
+        *("decisions", "decision", "blocked", "needs_human", "needs_human_reason", "vetoes", "exceptions"),
+        *("task", "task_done_bytes", "tasks", "etcd_version_advice"),
+        *("loop_seconds", "last_successful_loop_timestamp_seconds"),
+    }
+    for family in ours(metrics):
+        if family.name not in zero and not family.name.endswith("_info"):
+            assert all(math.isnan(each.value) for each in family.samples), family.name

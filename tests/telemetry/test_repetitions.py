@@ -43,7 +43,7 @@ class Rounds:
 
     caplog: pytest.LogCaptureFixture
     now: datetime = NOW
-    teller: Reporter = field(default_factory=lambda: Reporter(POLICY, Metrics(version="0", rules=[], blockers=[])))
+    reporter: Reporter = field(default_factory=lambda: Reporter(POLICY, Metrics(version="0", rules=[], blockers=[])))
 
     def __call__(
         self, action: Action = REST, outcome: Outcome = Outcome.DONE, times: int = 1, **seen: Any
@@ -54,7 +54,7 @@ class Rounds:
             played = replace(
                 round_of(replace(HEALTHY, now=self.now, **seen)), memory=memory_with(etcd_running_since=NOW)
             )
-            self.teller.tell(replace(played, decision=Decision(action, "because", "rule"), result=Result(outcome)))
+            self.reporter.tell(replace(played, decision=Decision(action, "because", "rule"), result=Result(outcome)))
             self.now += timedelta(seconds=10)
         return self.caplog.messages
 

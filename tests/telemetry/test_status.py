@@ -10,7 +10,10 @@ import pytest
 
 from agent.model.ids import MemberId
 from agent.telemetry.metrics import Metrics
+from agent.telemetry.reporter import Reporter
 from agent.telemetry.status import CannotListen, Pulse, Sources, StatusServer
+from tests.decide.examples import a_healthy_three
+from tests.telemetry.test_teller import POLICY, round_of
 
 STATUS: Mapping[str, object] = {
     "cluster": {"generation": 3, "members": [{"id": MemberId(255), "name": "<script>alert(1)</script>"}]},
@@ -61,10 +64,10 @@ def test_not_ready_says_why() -> None:
         assert (response.status, body) == (503, "no: a learner\n")
 
 
-def test_what_was_seen_before_the_loop_stood_still_says_nothing_of_now() -> None:
-    """etcd may have ended since: clients go elsewhere, and no alert for a lost quorum hangs on it."""
+def test_a_stuck_loop_ends_readiness_and_makes_the_cluster_gauges_unknown() -> None:
+    """etcd may have exited since. A stale gauge must not suppress the alert for a lost quorum."""
     metrics, beats = Metrics(version="1", rules=["rest"], blockers=[]), [True]
-    metrics.set_cluster(has_leader=True)
+    Reporter(POLICY, metrics).tell(round_of(a_healthy_three().o))
     stuck = replace(sources(), metrics=metrics.exposition, alive=lambda: (beats[0], "4 s ago"))
     with serving(stuck) as server:
         assert "\netcd_asg_agent_has_leader 1.0\n" in get(server, "/metrics")[1]
@@ -80,7 +83,7 @@ def test_status_is_json(server: StatusServer) -> None:
     assert json.loads(body)["cluster"]["members"][0]["id"] == "ff"
 
 
-def test_the_page_escapes_everything_and_needs_nobody(server: StatusServer) -> None:
+def test_the_page_escapes_everything_and_loads_nothing(server: StatusServer) -> None:
     response, body = get(server, "/")
     assert response.status == 200
     assert "<script" not in body
@@ -111,7 +114,7 @@ def test_a_page_that_fails_does_not_end_the_server() -> None:
         assert get(server, "/livez")[0].status == 200
 
 
-def test_text_that_is_no_unicode_is_shown_all_the_same() -> None:
+def test_invalid_unicode_is_served() -> None:
     """A file name on disk may be any bytes."""
     odd = replace(sources(), status=lambda: {"path": "\udc80"}, ready=lambda: (True, "\udc80"))
     with serving(odd) as server:
@@ -143,7 +146,7 @@ def test_ipv6() -> None:
 
 @pytest.mark.parametrize("method", ["GET", "HEAD", "OPTIONS"])
 @pytest.mark.parametrize("end", ["", "/", "/?verbose"])
-def test_a_health_check_gets_the_same_status_however_it_asks(method: str, end: str) -> None:
+def test_the_status_code_does_not_depend_on_method_or_suffix(method: str, end: str) -> None:
     with serving(replace(sources(), ready=lambda: (False, "a learner"))) as server:
         found = [get(server, f"/{page}{end}", method)[0].status for page in ("livez", "readyz", "nothing")]
     assert found == [200, 503, 404]

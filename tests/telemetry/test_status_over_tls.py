@@ -56,7 +56,7 @@ def test_new_files_are_served_without_a_restart(tmp_path: Path) -> None:
             asked(server, ours)
 
 
-def test_plain_words_nonsense_and_missing_files_get_nothing_and_end_nothing(tmp_path: Path) -> None:
+def test_plain_http_and_missing_files_fail_only_that_request(tmp_path: Path) -> None:
     ours = Authority(tmp_path, "ours")
     files = ours.issue("server", ("127.0.0.1",))
     with serving(files) as server:

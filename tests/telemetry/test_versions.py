@@ -20,7 +20,7 @@ def notes(version: str, snapshot_by: str, extra: tuple[tuple[str, str], ...] = (
     return "\n".join(status_lines({"version_notes": found})).partition("etcd version")[2]
 
 
-def test_nothing_is_said_of_a_good_version() -> None:
+def test_a_good_version_has_no_notes() -> None:
     assert not notes("3.7.5", "3.6.18", storage_version="3.7.0")
 
 
@@ -38,7 +38,7 @@ def test_a_lost_quorum_needs_the_newer_version_until_the_older_has_taken_a_snaps
     assert not notes("3.6.18", "3.6.18", storage_version="3.6.0")
 
 
-def test_that_is_said_while_etcd_is_down_too() -> None:
+def test_the_note_on_a_newer_snapshot_is_shown_while_etcd_is_down() -> None:
     played = round_of(replace(HEALTHY, etcd_version="3.6.18", local=told.SILENT))
     played = replace(played, memory=memory_with(manifest=told.manifest(etcd_version="3.7.5")))
     assert "a lost quorum needs etcd 3.7.5" in version_notes(played, POLICY)[0]

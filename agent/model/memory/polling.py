@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field
 from datetime import datetime
 
 from agent.model.actions import (
@@ -21,14 +21,9 @@ from agent.model.generation import GenerationRecord
 from agent.model.known import NOT_ASKED
 from agent.model.memory.attempts import Attempt
 from agent.model.memory.routing import RoutingMemory
-from agent.model.observation import Observation
+from agent.model.observation import FACTS, UNAFFECTED_BY_ACTIONS, Observation
 from agent.model.policy import Policy
 from agent.model.throttling import Backoff, backoffs_after
-
-FACTS = tuple(each.name for each in fields(Observation))
-
-UNAFFECTED_BY_ACTIONS = ("fleet", "bucket", "hold", "dns", "targets", "foreign_reports")
-"""The facts that keep their polling schedule after an action. All others are due at once."""
 
 
 @dataclass(frozen=True)

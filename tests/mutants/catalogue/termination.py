@@ -29,7 +29,7 @@ MUTANTS = (
     Mutant(
         "the-last-log-is-read-late",
         "The only voter stops seconds before AWS reclaims it, and its agent waits before it saves the raft log.",
-        "tests/decide/test_attention.py",
+        "tests/decide/test_polling.py",
         replaces(
             "may_be_last_voter",
             "memory.lifecycle.terminating_since is not None",

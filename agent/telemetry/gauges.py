@@ -1,0 +1,249 @@
+"""The gauges that are pure functions of a round's observation and memory. To add one, add a row to `ROUND_GAUGES`.
+
+A row's function returns a number, or numbers by label value, where a missing value is 0. It returns None if the value
+is unknown, which sets the gauge to NaN, and `KEEP` if this round did not read the fact, so that the last value stands.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+from enum import Enum
+from typing import get_args
+
+from agent.decide.holding import current_hold
+from agent.decide.upkeep.snapshots import newest_snapshot
+from agent.model.certificates import IssuedCertificates
+from agent.model.cluster import Answers, Member, quorum_of
+from agent.model.known import Unknown
+from agent.model.memory import Memory
+from agent.model.names import external_name
+from agent.model.observation import Observation, is_settled
+from agent.model.snapshot import ListedSnapshot, RestoreTestRecord, RestoreTestResult
+from agent.model.spot import SpotAction
+from agent.model.versions import ADVICE, advice_on
+from agent.model.work import Task, TaskRunning
+
+TASKS = tuple(sorted(external_name(each) for each in get_args(Task)))
+CAUSES = ("first", "quorum-lost", "operator")
+OTHER = "other"
+"""The label for an undeclared value. Such a value is a bug in the caller, but must not create unbounded series."""
+
+
+class _Keep(Enum):
+    KEEP = "keep"
+
+
+KEEP = _Keep.KEEP
+Value = float | Mapping[str, float] | _Keep | None
+
+
+@dataclass(frozen=True, slots=True)
+class RoundGauge:
+    """A gauge, and how to derive its value from a round."""
+
+    name: str  # without the prefix `etcd_asg_agent_`
+    help: str
+    value: Callable[[Observation, Memory], Value]
+    labels: Mapping[str, tuple[str, ...]] = field(default_factory=dict)  # at most one label, with all its values
+    initial: Value = None  # before the first round
+
+
+def _quorum_margin(o: Observation, _: Memory) -> Value:
+    if not o.answers.of or isinstance(o.membership, Unknown):
+        return None  # only the leader's agent polls all voters
+    return sum(o.answers.answered(each.id) for each in o.membership.voters) - quorum_of(len(o.membership.voters))
+
+
+def _state(member: Member, answers: Answers) -> str:
+    if not member.started:
+        return "unstarted"
+    silent = member.id in answers.of and not answers.answered(member.id)
+    return "unreachable" if silent else "learner" if member.is_learner else "voter"
+
+
+def _generation_cause(_: Observation, memory: Memory) -> Value:
+    head = memory.bucket.head
+    return None if head is None else {head.cause.kind if head.cause.kind in CAUSES else OTHER: 1}
+
+
+def _version_advice(o: Observation, _: Memory) -> Value:
+    if isinstance(o.etcd_version, Unknown):
+        return KEEP
+    advice = advice_on(o.etcd_version)
+    return {} if advice is None else {advice.kind: 1}
+
+
+def _of_newest_snapshot(memory: Memory, value: Callable[[ListedSnapshot, datetime], float]) -> Value:
+    """Return `value(snapshot, time of the last listing)`, or 0 if the newest generation has no sound snapshot."""
+    head, listed, read_at = memory.bucket.head, memory.snapshots.listed, memory.snapshots.read_at
+    if listed is None or read_at is None:
+        return KEEP
+    newest = None if head is None else newest_snapshot(head, listed)
+    return 0 if newest is None else value(newest, read_at)
+
+
+def _snapshots(_: Observation, memory: Memory) -> Value:
+    if memory.snapshots.listed is None or memory.snapshots.read_at is None:
+        return KEEP
+    return Counter("bad" if each.bad else "sound" if each.usable else "unfinished" for each in memory.snapshots.listed)
+
+
+def _behind_since(o: Observation, memory: Memory) -> Value:
+    """This is not the age of the newest snapshot: under continuous writes, no snapshot ever contains everything."""
+    if not is_settled(o):
+        return None  # a member that is cut off sees no writes, and a learner's agent lists no snapshots
+    since = o.dated(memory.snapshots.behind_since)
+    return 0 if since is None else since.timestamp()
+
+
+def _of_restore_test(o: Observation, value: Callable[[RestoreTestRecord], Value], if_none: Value = None) -> Value:
+    return KEEP if isinstance(o.last_drill, Unknown) else if_none if o.last_drill is None else value(o.last_drill)
+
+
+CLUSTER_GAUGES = (
+    RoundGauge(
+        "generation",
+        "The generation this instance's data belongs to; 0 for none.",
+        lambda o, _: None if isinstance(o.disk, Unknown) else o.disk.identity.generation if o.disk.identity else 0,
+    ),
+    RoundGauge(
+        "member",
+        "1 if the local etcd answers as a member of the cluster, else NaN.",
+        lambda o, _: None if isinstance(o.local, Unknown) else 1,
+    ),
+    RoundGauge(
+        "learner",
+        "1 if this instance's member is a learner, else 0.",
+        lambda o, _: None if isinstance(o.local, Unknown) else o.local.is_learner,
+    ),
+    RoundGauge(
+        "leader",
+        "1 if this instance's member is the raft leader, else 0.",
+        lambda o, _: None if isinstance(o.local, Unknown) else o.local.leads,
+    ),
+    RoundGauge(
+        "has_leader",
+        "1 if this instance's member sees a raft leader, else 0; NaN on a learner, whose view may be stale.",
+        lambda o, _: None if isinstance(o.local, Unknown) or o.local.is_learner else o.local.leader is not None,
+    ),
+    RoundGauge(
+        "quorum_margin",
+        "Voters that answer minus the quorum: how many more may fail. Below 0 there is no quorum.",
+        _quorum_margin,
+    ),
+    RoundGauge(
+        "members",
+        "Members of the cluster by state, as this agent sees them.",
+        lambda o, _: (
+            None if isinstance(o.membership, Unknown) else Counter(_state(m, o.answers) for m in o.membership.members)
+        ),
+        labels={"state": ("voter", "learner", "unstarted", "unreachable")},
+    ),
+)
+"""The gauges that become unknown when the loop is stuck or a round fails, so that no stale value hides an outage."""
+
+ROUND_GAUGES = (
+    *CLUSTER_GAUGES,
+    RoundGauge(
+        "generation_cause",
+        "1 for the cause of the newest generation, 0 for the others.",
+        _generation_cause,
+        labels={"cause": (*CAUSES, OTHER)},
+    ),
+    RoundGauge(
+        "hold",
+        "1 while an operator holds the cluster or this instance, else 0.",
+        lambda o, memory: None if isinstance(hold := current_hold(o, memory), Unknown) else hold is not None,
+    ),
+    RoundGauge(
+        "spot_interruption",
+        "1 for the interruption that EC2 announced for this spot instance, else 0.",
+        lambda o, _: KEEP if isinstance(o.spot, Unknown) else {} if o.spot is None else {o.spot.action.value: 1},
+        labels={"action": tuple(SpotAction)},
+    ),
+    RoundGauge(
+        "rebalance_recommended",
+        "1 while EC2 recommends replacing this spot instance, else 0.",
+        lambda o, _: KEEP if isinstance(o.rebalance, Unknown) else o.rebalance is not None,
+    ),
+    RoundGauge(
+        "etcd_version_advice",
+        "1 for the reason to replace the installed etcd version, else 0.",
+        _version_advice,
+        labels={"why": ADVICE},
+        initial={},
+    ),
+    RoundGauge(
+        "certificate_expiry_timestamp_seconds",
+        'Unix time when this instance\'s certificates expire (tls.mode = "ca").',
+        lambda o, _: o.issued.expires_at.timestamp() if isinstance(o.issued, IssuedCertificates) else None,
+    ),
+    RoundGauge(
+        "authority_expiry_timestamp_seconds",
+        "Unix time when the first trusted certificate authority expires.",
+        lambda o, _: o.issued.authority_expires_at.timestamp() if isinstance(o.issued, IssuedCertificates) else None,
+    ),
+    RoundGauge(
+        "etcd_reload_due",
+        "1 while the local etcd must restart to trust the authorities in Parameter Store, else 0.",
+        lambda o, memory: memory.etcd.must_reload if isinstance(o.issued, IssuedCertificates) else None,
+    ),
+    RoundGauge(
+        "snapshot_newest_timestamp_seconds",
+        "Unix time when the newest sound snapshot of the newest generation was stored; 0 if there is none.",
+        lambda o, memory: _of_newest_snapshot(memory, lambda s, at: (at + o.clock_step).timestamp() - s.age_seconds),
+    ),
+    RoundGauge(
+        "snapshot_newest_revision",
+        "Revision of the newest sound snapshot.",
+        lambda _, memory: _of_newest_snapshot(memory, lambda s, _: s.name.revision),
+    ),
+    RoundGauge(
+        "snapshot_newest_stored_bytes",
+        "Size of the newest sound snapshot in the bucket.",
+        lambda _, memory: _of_newest_snapshot(memory, lambda s, _: s.stored_bytes or 0),
+    ),
+    RoundGauge(
+        "snapshot_behind_since_timestamp_seconds",
+        "Unix time since when this voter has had writes that the newest known snapshot lacks; 0 if it has none.",
+        _behind_since,
+    ),
+    RoundGauge(
+        "snapshots",
+        "Snapshots in the bucket at the last listing, by state.",
+        _snapshots,
+        labels={"state": ("sound", "bad", "unfinished")},
+    ),
+    RoundGauge(
+        "task",
+        "1 for the running background task, 0 for the others.",
+        lambda o, _: {external_name(o.work.task): 1} if isinstance(o.work, TaskRunning) else {},
+        labels={"task": TASKS},
+        initial={},
+    ),
+    RoundGauge(
+        "task_done_bytes",
+        "Database bytes that the running task has processed; 0 if idle.",
+        lambda o, _: o.work.bytes_done if isinstance(o.work, TaskRunning) else 0,
+        initial=0,
+    ),
+    RoundGauge(
+        "drill_last_timestamp_seconds",
+        "Unix time of the last restore test; 0 if none.",
+        lambda o, _: _of_restore_test(o, lambda last: o.wall.timestamp() - last.age_seconds, if_none=0),
+    ),
+    RoundGauge(
+        "drill_last_duration_seconds",
+        "Duration of the last restore test.",
+        lambda o, _: _of_restore_test(o, lambda last: last.duration_seconds),
+    ),
+    RoundGauge(
+        "drill_last_result",
+        "1 for the result of the last restore test, else 0.",
+        lambda o, _: _of_restore_test(o, lambda last: {last.result.value: 1}),
+        labels={"result": tuple(RestoreTestResult)},
+    ),
+)
