@@ -1,7 +1,7 @@
 """A cluster's whole life on each line of etcd.
 
-A life takes minutes, so `make test` runs two, each in a special environment: the newest line on IPv6 alone, and the
-image's line with all refusals and a load balancer. Without root, the newest line runs in the plain lab.
+A life takes minutes, so `make test` runs each line once: the newest on IPv6 alone, the image's line with all refusals
+and a load balancer, and the oldest in the plain lab. Without root, the newest line runs in the plain lab too.
 """
 
 from __future__ import annotations
@@ -23,11 +23,12 @@ from tests.lab.whole_life import SPEC, live_a_whole_life
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1500)]
 
 ON_IPV6 = LINES[-1]
+TESTED_BELOW = {PRODUCTION_LINE, ON_IPV6} if os.geteuid() == 0 else {PRODUCTION_LINE}
 
 
 @pytest.mark.parametrize(
     "line",
-    [each if each == ON_IPV6 and os.geteuid() != 0 else pytest.param(each, marks=pytest.mark.long) for each in LINES],
+    [pytest.param(each, marks=pytest.mark.long) if each in TESTED_BELOW else each for each in LINES],
 )
 def test_in_a_plain_lab(line: str, tmp_path: Path) -> None:
     with checked_lab(replace(SPEC, etcd=str(of_line(line).etcd)), tmp_path / "lab") as lab:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab.binaries import fetched_etcd
+from agent.lab.binaries import fetched_etcd, find_etcd
 from agent.lab.spec import LabError
 from tests.etcd_versions import LINES, PRODUCTION_LINE, pinned
 
@@ -35,3 +35,8 @@ def test_without_an_executable_etcd_the_error_says_what_to_do(tmp_path: Path) ->
     fetch(tmp_path, "3.6.18", mode=0o644)
     with pytest.raises(LabError, match="run `make etcd`"):
         fetched_etcd(tmp_path)
+
+
+def test_a_relative_path_becomes_absolute_and_a_bare_name_stays() -> None:
+    assert find_etcd("bin/etcd") == str(Path.cwd() / "bin/etcd")
+    assert find_etcd("etcd-3.6") == "etcd-3.6"
