@@ -1,7 +1,6 @@
-"""moto's server in a process of its own, and in front of it a gateway that can spoil any request on its way.
+"""A moto server in its own process, behind a gateway that can inject a fault into any request. All on 127.0.0.1.
 
-Everything is on 127.0.0.1. What was started here is ended here. A `Fault` either answers instead of moto (the request
-had no effect), or lets moto answer and spoils what comes back (it had).
+A `Fault` either answers instead of moto, so the request has no effect, or replaces moto's answer after the effect.
 """
 
 from __future__ import annotations
@@ -10,12 +9,14 @@ import contextlib
 import http.client
 import os
 import re
+import socket
 import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from datetime import timedelta
 from functools import cache
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
@@ -23,15 +24,19 @@ from typing import Any
 import boto3
 import pytest
 
-REGION, REAL = "eu-west-1", "acme-etcd"
+from agent.aws.session import Aws
+from agent.model.faults import Unavailable
+from agent.model.known import UnknownReason
 
-HANG = "hang"  # say nothing until the test is over
-DROP = "drop"  # close the connection without a word
-CUT = "cut"  # close it in the middle: of the request's body, or (`after`) of the answer's
+REGION, REAL = "eu-west-1", "acme-etcd"
+PATIENT = timedelta(seconds=60)
+
+HANG = "hang"  # send nothing until the gateway closes
+DROP = "drop"  # close the connection without an answer
+CUT = "cut"  # close it halfway through the request's body, or with `after` the answer's
 SLOW = "slow"  # answer as moto does, half a second later
 
-SEEN_BYTES = 4096
-"""Of a body, for the faults to match; a part of a snapshot has megabytes."""
+SEEN_BYTES = 4096  # how much of a body the faults can match; a part of a snapshot has megabytes
 
 
 def s3_error(code: str) -> bytes:
@@ -43,27 +48,54 @@ def ec2_error(code: str) -> bytes:
     return f"<Response><Errors>{said}</Errors><RequestID>r</RequestID></Response>".encode()
 
 
-def asg_error(code: str) -> bytes:
-    said = f"<Error><Type>Sender</Type><Code>{code}</Code><Message>said the test</Message></Error>"
+def asg_error(code: str, message: str = "said the test") -> bytes:
+    """Return an error in the format of Auto Scaling, Elastic Load Balancing and Route 53."""
+    said = f"<Error><Type>Sender</Type><Code>{code}</Code><Message>{message}</Message></Error>"
     return f"<ErrorResponse>{said}<RequestId>r</RequestId></ErrorResponse>".encode()
+
+
+def asg_answer(operation: str, result: str = "") -> bytes:
+    return f"<{operation}Response><{operation}Result>{result}</{operation}Result></{operation}Response>".encode()
+
+
+@contextlib.contextmanager
+def unavailable(why: UnknownReason, match: str | None = None) -> Iterator[None]:
+    """Expect `Unavailable` with this reason and a message of one line."""
+    with pytest.raises(Unavailable, match=match) as raised:
+        yield
+    assert raised.value.unknown.why is why
+    assert "\n" not in str(raised.value)
+
+
+class Calls(list[tuple[str, str, str, float]]):
+    """The calls that a client reported: service, operation, outcome and seconds."""
+
+    def aws(self, timeout: timedelta = PATIENT) -> Aws:
+        return Aws(REGION, timeout, timeout, on_call=lambda *call: self.append(call))
+
+    def take(self) -> list[str]:
+        """Return the operations since the last `take` or `clear`."""
+        operations = [call[1] for call in self]
+        self.clear()
+        return operations
 
 
 @dataclass
 class Fault:
-    """`match` is searched for in "METHOD path?query body"; `after` tells whether moto hears the request first."""
+    """`match` is searched for in "METHOD path?query body"; with `after`, moto handles the request first."""
 
     match: str
     status: int | str = 500
     body: bytes = b""
     after: bool = False
     times: int = 1
-    skip: int = 0  # so many of what matches pass unspoilt first
+    skip: int = 0  # matching requests that pass first
     headers: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass
 class Gateway:
-    """What clients talk to. `heard` is every request that came, as the faults see it."""
+    """The endpoint for clients. `heard` lists every request, in the form that faults match."""
 
     port: int
     faults: list[Fault] = field(default_factory=list)
@@ -81,8 +113,11 @@ class Gateway:
         self.faults.clear()
         self.heard.clear()
 
+    def requests(self, match: str) -> list[str]:
+        return [line for line in self.heard if re.search(match, line)]
+
     def fault_for(self, line: str, early: bool = False) -> Fault | None:
-        """`early`: those that strike before the request's body has come."""
+        """Use up and return a matching fault. `early` selects those that strike before the body has arrived."""
         for fault in self.faults:
             is_early = fault.status == CUT and not fault.after
             if fault.times > 0 and is_early == early and re.search(fault.match, line):
@@ -164,7 +199,7 @@ def _handler(gateway: Gateway, upstream: int) -> type[BaseHTTPRequestHandler]:
 
 @contextlib.contextmanager
 def serving(gateway: Gateway, handler: type[BaseHTTPRequestHandler]) -> Iterator[None]:
-    """Serve with this handler on a free port of 127.0.0.1, which the gateway then knows."""
+    """Serve with this handler on a free port of 127.0.0.1, and set `gateway.port`."""
     server = ThreadingHTTPServer(("127.0.0.1", 0), handler)
     server.daemon_threads = True
     gateway.port = server.server_address[1]
@@ -179,6 +214,47 @@ def serving(gateway: Gateway, handler: type[BaseHTTPRequestHandler]) -> Iterator
         thread.join()
 
 
+@contextlib.contextmanager
+def tcp_server(answer: Callable[[socket.socket], object]) -> Iterator[str]:
+    """Yield the address of a server that calls `answer` with each connection, one at a time."""
+
+    def serve() -> None:
+        with contextlib.suppress(OSError):  # the listener was shut down
+            while True:
+                connection, _ = listener.accept()
+                with connection, contextlib.suppress(OSError):
+                    connection.settimeout(60)
+                    answer(connection)
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        thread = threading.Thread(target=serve, daemon=True)
+        thread.start()
+        try:
+            yield f"127.0.0.1:{listener.getsockname()[1]}"
+        finally:
+            listener.shutdown(socket.SHUT_RDWR)
+            thread.join(60)
+
+
+def answering(pieces: Iterable[bytes]) -> contextlib.AbstractContextManager[str]:
+    """Return a `tcp_server` that reads once and then sends these bytes."""
+
+    def answer(connection: socket.socket) -> None:
+        connection.recv(1 << 16)
+        for piece in pieces:
+            connection.sendall(piece)
+
+    return tcp_server(answer)
+
+
+@contextlib.contextmanager
+def closed_port() -> Iterator[str]:
+    """Yield an address that refuses connections. It is bound, so no other process can listen there."""
+    with socket.socket() as bound:
+        bound.bind(("127.0.0.1", 0))
+        yield f"127.0.0.1:{bound.getsockname()[1]}"
+
+
 MOTO = """
 import threading
 from moto.server import ThreadedMotoServer
@@ -191,7 +267,7 @@ threading.Event().wait()
 
 @contextlib.contextmanager
 def moto_behind_a_gateway() -> Iterator[Gateway]:
-    """The environment of AWS's SDKs points at it, and away from every real account, file and IMDS."""
+    """Run moto, and point the SDK's environment at it and away from any real account, file or IMDS."""
     with pytest.MonkeyPatch.context() as patch:
         use_endpoint(patch, "")
         process = subprocess.Popen(
@@ -199,7 +275,7 @@ def moto_behind_a_gateway() -> Iterator[Gateway]:
         )
         assert process.stdout is not None
         try:
-            port = process.stdout.readline()  # it chose one itself: one chosen for it may be taken by then
+            port = process.stdout.readline()  # moto picks the port: one picked here could be taken meanwhile
             assert port, "moto's server ended"
             gateway = Gateway(0)
             with serving(gateway, _handler(gateway, int(port))):
@@ -212,9 +288,7 @@ def moto_behind_a_gateway() -> Iterator[Gateway]:
 
 
 def client(service: str) -> Any:
-    """boto3's, for the server that the environment names now. A module's server may end and another begin: tests of one
-    module are run in several parts where a worker takes some over from another.
-    """
+    """Return a boto3 client for the current endpoint, which changes whenever a module's moto is restarted."""
     return _client(service, os.environ["AWS_ENDPOINT_URL"])
 
 
@@ -224,7 +298,7 @@ def _client(service: str, url: str) -> Any:
 
 
 def use_endpoint(patch: pytest.MonkeyPatch, url: str) -> None:
-    """Made-up credentials, no configuration files, no IMDS, and this endpoint for every service."""
+    """Set made-up credentials, no configuration files, no IMDS, and this endpoint for every service."""
     patch.setenv("AWS_ENDPOINT_URL", url)
     patch.setenv("AWS_ACCESS_KEY_ID", "AKIATEST")
     patch.setenv("AWS_SECRET_ACCESS_KEY", "test")

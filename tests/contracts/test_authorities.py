@@ -1,12 +1,11 @@
-"""The authorities in Parameter Store against moto's: made once, read to the end, and never replaced."""
+"""Certificate authorities in moto's Parameter Store: created once, read completely, and never replaced."""
 
 from __future__ import annotations
 
 import itertools
 import json
-from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
-from typing import Any
+from uuid import uuid4
 
 import pytest
 
@@ -17,59 +16,42 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.tls.authorities import ALONE, ISSUES, AuthorityStore, authorities_in
 from agent.tls.signing import CertificateSpec, issue
-from tests.contracts.aws_stand_in import REGION, Gateway, client, moto_behind_a_gateway
+from tests.contracts.aws_stand_in import PATIENT, REGION, Gateway, client, unavailable
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 CLUSTER = "s3://acme-etcd/etcd/prod"
-numbers = itertools.count(1)
-
-
-@pytest.fixture(scope="module")
-def gateway() -> Iterator[Gateway]:
-    with moto_behind_a_gateway() as gateway:
-        yield gateway
 
 
 @pytest.fixture(scope="module")
 def aws(gateway: Gateway) -> Aws:
-    """One for all: it reads botocore's tables once. Patient: moto's first answer about parameters takes seconds."""
-    assert gateway.url
-    return Aws(REGION, timedelta(seconds=5), timedelta(seconds=30))
+    return Aws(REGION, PATIENT, PATIENT)  # moto's first answer about parameters takes seconds
 
 
 @pytest.fixture
 def path(gateway: Gateway) -> str:
     gateway.clear()
-    return f"/etcd-asg-agent/prod-{next(numbers)}"
+    return f"/etcd-asg-agent/{uuid4().hex}"
 
 
 @pytest.fixture
 def store(aws: Aws, path: str) -> AuthorityStore:
-    return at(aws, path)
+    return AuthorityStore(aws, path, "", CLUSTER, lambda: NOW)
 
 
-def at(aws: Aws, path: str, cluster: str = CLUSTER) -> AuthorityStore:
-    return AuthorityStore(aws, path, "", cluster, lambda: NOW)
-
-
-def ssm() -> Any:
-    return client("ssm")
-
-
-def test_none_is_none_and_the_first_is_made_once(store: AuthorityStore, path: str) -> None:
+def test_an_authority_is_created_once(store: AuthorityStore, path: str) -> None:
     assert store.authorities() is None
     assert store.create(1, "i-a")
     before = store.keys([1])
-    assert not store.create(1, "i-b"), "whoever comes second is told so"
+    assert not store.create(1, "i-b")
     assert store.keys([1]) == before
     assert store.authorities() == Authorities((1,), 1)
-    found = ssm().get_parameter(Name=f"{path}/000001/authority", WithDecryption=True)["Parameter"]
+    found = client("ssm").get_parameter(Name=f"{path}/000001/authority", WithDecryption=True)["Parameter"]
     assert (found["Type"], found["Version"]) == ("SecureString", 1)
     assert len(found["Value"]) < 4096, "a standard parameter"
     assert json.loads(found["Value"])["created_by"] == "i-a"
 
 
-def test_no_key_is_decrypted_to_learn_whom_to_trust(store: AuthorityStore, gateway: Gateway) -> None:
+def test_listing_the_authorities_decrypts_no_key(store: AuthorityStore, gateway: Gateway) -> None:
     store.create(1, "i-a")
     gateway.clear()
     store.authorities()
@@ -86,20 +68,20 @@ def test_a_lost_answer_makes_no_second_authority(store: AuthorityStore, gateway:
 
 
 @pytest.mark.parametrize(
-    ("status", "code", "why"),
+    ("status", "body", "why"),
     [
-        (400, "ThrottlingException", UnknownReason.THROTTLED),
-        (500, "InternalServerError", UnknownReason.FAILED),
-        (400, "TooManyUpdates", UnknownReason.THROTTLED),
+        (400, b'{"__type": "ThrottlingException"}', UnknownReason.THROTTLED),
+        (400, b'{"__type": "TooManyUpdates"}', UnknownReason.THROTTLED),
+        (500, b'{"__type": "InternalServerError"}', UnknownReason.FAILED),
+        (200, b"{}", UnknownReason.MALFORMED),
     ],
 )
-def test_a_failed_read_is_not_none(
-    store: AuthorityStore, gateway: Gateway, status: int, code: str, why: UnknownReason
+def test_a_failed_read_is_unknown(
+    store: AuthorityStore, gateway: Gateway, status: int, body: bytes, why: UnknownReason
 ) -> None:
-    gateway.spoil("WithDecryption", status, json.dumps({"__type": code}).encode())
-    with pytest.raises(Unavailable) as raised:
+    gateway.spoil("WithDecryption", status, body)
+    with unavailable(why):
         store.authorities()
-    assert raised.value.unknown.why is why
 
 
 def test_a_denied_read_names_the_statement(store: AuthorityStore, gateway: Gateway) -> None:
@@ -111,17 +93,11 @@ def test_a_denied_read_names_the_statement(store: AuthorityStore, gateway: Gatew
         store.create(1, "i-a")
 
 
-def test_an_answer_without_parameters_is_not_none(store: AuthorityStore, gateway: Gateway) -> None:
-    gateway.spoil("WithDecryption", 200, b"{}")
-    with pytest.raises(Unavailable):
-        store.authorities()
-
-
 def test_every_page_is_read(store: AuthorityStore) -> None:
     for number in range(1, 6):
-        store.create(number, "somebody")
-        store.say(number, ISSUES, "somebody")
-        store.say(number, ALONE, "somebody")
+        store.create(number, "i-a")
+        store.say(number, ISSUES, "i-a")
+        store.say(number, ALONE, "i-a")
     assert store.authorities() == Authorities((5,), 5)
     assert set(store.keys([1, 5])) == {1, 5}
 
@@ -130,6 +106,7 @@ def test_the_steps_of_a_rotation() -> None:
     first = {"000001/authority"}
     both = {*first, "000002/authority"}
     assert authorities_in(first) == Authorities((1,), 1)
+    assert authorities_in({"000007/authority"}) == Authorities((7,), 7)
     assert authorities_in(both) == Authorities((1, 2), 1)
     assert authorities_in({*both, "000002/issues"}) == Authorities((1, 2), 2)
     assert authorities_in({*both, "000002/issues", "000002/alone"}) == Authorities((2,), 2)
@@ -138,34 +115,22 @@ def test_the_steps_of_a_rotation() -> None:
 
 
 @pytest.mark.parametrize("names", [{"000001/issues"}, {"notes"}, {"000001/authority", "000002/alone"}])
-def test_what_comes_to_nothing_is_not_none(names: set[str]) -> None:
+def test_parameters_without_a_usable_authority_are_unknown(names: set[str]) -> None:
     with pytest.raises(Unavailable):
         authorities_in(names)
 
 
-def test_an_authority_of_another_cluster_is_refused(store: AuthorityStore, aws: Aws, path: str) -> None:
+def test_a_foreign_authority_is_refused_and_a_missing_one_is_unknown(
+    store: AuthorityStore, aws: Aws, path: str
+) -> None:
     store.create(1, "i-a")
     with pytest.raises(Refused, match=r"choose another tls\.parameters"):
-        at(aws, path, "s3://acme-etcd/etcd/other").keys([1])
-
-
-def test_what_makes_no_sense_is_told_without_quoting_it(store: AuthorityStore, path: str) -> None:
-    client = ssm()
-    for value in ("no JSON", "{}", '{"peers": {}, "clients": {}}', "[1]"):
-        client.put_parameter(Name=f"{path}/000001/authority", Value=value, Type="SecureString", Overwrite=True)
-        with pytest.raises(Unavailable) as raised:
-            store.keys([1])
-        assert raised.value.__suppress_context__
-        assert value not in str(raised.value)
-
-
-def test_one_that_is_missing_is_not_signed_without(store: AuthorityStore) -> None:
-    store.create(1, "i-a")
+        AuthorityStore(aws, path, "", "s3://acme-etcd/etcd/other", lambda: NOW).keys([1])
     with pytest.raises(Unavailable):
         store.keys([1, 2])
 
 
-def test_the_commands_that_make_an_authority_and_tell_whom_to_trust(
+def test_tls_init_and_tls_bundle(
     path: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("AWS_REGION", REGION)
@@ -175,15 +140,14 @@ def test_the_commands_that_make_an_authority_and_tell_whom_to_trust(
     assert main(["tls", "bundle", *given]) == 1
     assert "there is no authority in Parameter Store" in capsys.readouterr().err
     assert main(["tls", "init", "--number", "0", *given]) == 2
-    assert main(["tls", "init", *given]) == 1, "nothing here tells which there were"
+    assert main(["tls", "init", *given]) == 1, "the earlier numbers are unknown"
     assert main(["tls", "init", "--number", "7", *given]) == 0
-    assert main(["tls", "init", "--number", "8", *given]) == 1, "there is one"
+    assert main(["tls", "init", "--number", "8", *given]) == 1, "one exists"
     assert "tls rotate creates the next one" in capsys.readouterr().err
     assert main(["tls", "bundle", *given]) == 0
     bundle = capsys.readouterr().out
     assert bundle.count("BEGIN CERTIFICATE") == 1
     assert "PRIVATE" not in bundle
-    assert authorities_in({"000007/authority"}) == Authorities((7,), 7)
 
 
 def test_keys_do_not_show_in_print(store: AuthorityStore) -> None:
@@ -195,14 +159,16 @@ def test_keys_do_not_show_in_print(store: AuthorityStore) -> None:
         assert "PRIVATE" not in str(each)
 
 
-def test_an_authority_with_any_invalid_field_is_unknown(store: AuthorityStore, path: str) -> None:
+def test_an_invalid_authority_is_unknown_and_is_not_quoted(store: AuthorityStore, path: str) -> None:
     store.create(1, "i-a")
     name = f"{path}/000001/authority"
-    good = json.loads(ssm().get_parameter(Name=name, WithDecryption=True)["Parameter"]["Value"])
-    changes: list[dict[str, object]] = [{"cluster": 7}, {"peers": []}, {"clients": None}]
+    good = json.loads(client("ssm").get_parameter(Name=name, WithDecryption=True)["Parameter"]["Value"])
+    changes: list[dict[str, object]] = [{"cluster": 7}, {"peers": []}, {"clients": None}, {"peers": {}}]
     for (one, other), key in itertools.product(itertools.permutations(["peers", "clients"]), ["certificate", "key"]):
         changes += [{one: good[one] | {key: wrong}} for wrong in (7, "no PEM", good[other][key])]
-    for text in ("[" * 4000, *(json.dumps(good | change) for change in changes)):
-        ssm().put_parameter(Name=name, Type="SecureString", Value=text, Overwrite=True)
-        with pytest.raises(Unavailable, match=r"is not a valid authority$"):
+    for text in ("no JSON", "{}", "[1]", "[" * 4000, *(json.dumps(good | change) for change in changes)):
+        client("ssm").put_parameter(Name=name, Type="SecureString", Value=text, Overwrite=True)
+        with pytest.raises(Unavailable, match=r"is not a valid authority$") as raised:
             store.keys([1])
+        assert raised.value.__suppress_context__
+        assert text not in str(raised.value)

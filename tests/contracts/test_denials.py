@@ -1,4 +1,4 @@
-"""Policies other than the instance role's: the advice names them, and uploads can carry the header that they demand."""
+"""The advice after a denial names the policy at fault, which need not be the instance role's."""
 
 from __future__ import annotations
 
@@ -6,19 +6,14 @@ import pytest
 from botocore.exceptions import ClientError
 
 from agent.aws.errors import ApiCall, translate_error
-from agent.aws.session import Aws
-from agent.bucket.snapshot_store import SnapshotStore
 from agent.doctor.judging.permissions import Trial, judge
 from agent.model.faults import Refused
-from tests.contracts.aws_stand_in import REAL, REGION, Gateway, client
-from tests.contracts.test_retries import PATIENT
-from tests.contracts.test_snapshot_store import BIG, NAME, SMALL, uploaded
 
 KINDS = ["resource-based policy", "service control policy", "VPC endpoint policy", "permissions boundary"]
 
 
 def advice(ending: str, operation: str = "PutObject") -> str:
-    """The log's and the doctor's. The ARN is so long that the ending is cut from the quoted message."""
+    """Return the advice of the log and of `doctor`. The long ARN pushes the ending out of the quoted message."""
     message = f'User: arn:aws:sts::1:{"r" * 300} is not authorized to perform: s3:{operation} on resource: "a" {ending}'
     error = ClientError({"Error": {"Code": "AccessDenied", "Message": message}}, operation)
     refused = translate_error(error, ApiCall("s3", operation))
@@ -42,12 +37,3 @@ def test_only_a_missing_allow_of_the_role_is_added_to_the_role() -> None:
 def test_a_denied_upload_names_the_encryption_setting() -> None:
     assert "storage.encryption" in advice("with an explicit deny")
     assert "storage.encryption" not in advice("with an explicit deny", "GetObject")
-
-
-@pytest.mark.parametrize("database", [SMALL, BIG], ids=["whole", "in parts"])
-def test_every_upload_carries_the_encryption_header(gateway: Gateway, database: bytes) -> None:
-    cluster = f"header-{len(database)}"
-    aws = Aws(REGION, PATIENT, PATIENT, s3_encryption="AES256")
-    uploaded(SnapshotStore(aws, REAL, "etcd", cluster), cluster, database)
-    for key in (NAME.data_key, NAME.manifest_key):
-        assert client("s3").head_object(Bucket=REAL, Key=f"etcd/{cluster}/{key}")["ServerSideEncryption"] == "AES256"

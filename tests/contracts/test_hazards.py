@@ -1,4 +1,4 @@
-"""What is read of AWS's settings: every page, only what concerns the fleet, and nothing where a call is refused."""
+"""Reading the AWS settings that can be hazards: every page, only the fleet's, and unknown where a call is denied."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ QUIET: Answers = {
 }
 
 
-class Told(Aws):
-    """Answers each operation by a value, an error or a function of the parameters."""
+class CannedAws(Aws):
+    """Answers each operation with a value, an error or a function of the parameters."""
 
     def __init__(self, answers: Answers) -> None:
         super().__init__("eu-west-1")
@@ -53,11 +53,11 @@ class Told(Aws):
 
 
 def seen(**answers: Any) -> AwsSettings:
-    return look(Told({**QUIET, **answers}), [ETCD], 9379, agent_tls=False)
+    return look(CannedAws({**QUIET, **answers}), [ETCD], 9379, agent_tls=False)
 
 
-def test_a_quiet_group_is_five_calls_and_nothing_is_found() -> None:
-    aws = Told(QUIET)
+def test_a_group_without_hazards_costs_five_calls() -> None:
+    aws = CannedAws(QUIET)
     quiet = look(aws, [ETCD], 9379, agent_tls=False)
     assert quiet == AwsSettings((GroupSettings("etcd", 3, deletion_protection="prevent-all-deletion"),))
     assert (found(quiet), unread(quiet)) == ((), {})
@@ -106,7 +106,7 @@ def test_a_group_that_names_no_deletion_protection_has_none() -> None:
     assert alone.hazard is Hazard.DELETION
 
 
-def test_a_policy_that_was_taken_back_is_none() -> None:
+def test_a_cleared_policy_is_none() -> None:
     group = {**GROUP, "InstanceMaintenancePolicy": {"MinHealthyPercentage": -1, "MaxHealthyPercentage": -1}}
     assert seen(DescribeAutoScalingGroups={"AutoScalingGroups": [group]}).groups[0].policy is None
 
@@ -137,7 +137,7 @@ CHECKED: Answers = {
 
 
 def concerned(association: Mapping[str, str], **suppressed: str) -> tuple[StatusCheck, ...] | Unknown:
-    """Which checks count for the group's instances, with both associated alike."""
+    """Return the checks that count for the group's instances if both checks have this association."""
     associations = [{"ApplicationStatusCheckId": each, **association} for each in ("asc-1", "asc-2")]
     told = [{"InstanceId": f"i-{each}", "ApplicationStatus": {"Status": said}} for each, said in suppressed.items()]
     answers = {
@@ -165,7 +165,7 @@ def test_a_check_counts_for_instances_by_a_tag_or_an_id(
     assert concerned(association) == ((found,) if instances else ())
 
 
-def test_it_counts_for_none_whose_checks_are_suppressed() -> None:
+def test_a_check_does_not_count_for_a_suppressed_instance() -> None:
     by_id = {"Value": "i-00000002"}
     assert concerned(by_id, **{"00000002": "impaired"}) == concerned(by_id)
     assert concerned(by_id, **{"00000002": "suppressed"}) == ()
@@ -188,7 +188,7 @@ def test_a_check_counts_by_a_tag_that_only_future_instances_have(key: str, count
     assert [each.hazard for each in found(read)] == ([Hazard.APPLICATION_CHECK] if counts else [])
 
 
-def test_whether_it_is_suppressed_may_not_be_told() -> None:
+def test_checks_are_unknown_if_suppression_cannot_be_read() -> None:
     associations = {"Associations": [{"ApplicationStatusCheckId": "asc-1", "Value": "i-00000002"}]}
     answers = {**CHECKED, "DescribeApplicationStatusCheckAssociations": associations}
     denied = Refused("ec2:DescribeApplicationStatus on * was denied: add …")
@@ -212,18 +212,18 @@ def test_a_region_without_the_feature_has_no_hazard_of_it(error: Refused) -> Non
     assert unread(read) == {}
 
 
-def test_an_answer_without_our_group_is_no_answer() -> None:
+def test_an_incomplete_answer_is_unknown() -> None:
     with pytest.raises(Unavailable, match="does not list group etcd"):
         seen(DescribeAutoScalingGroups={"AutoScalingGroups": []})
     assert isinstance(seen(DescribeLifecycleHooks={}).groups[0].has_terminating_hook, Unknown)
 
 
-def test_a_group_that_counts_weights_is_told_with_its_policy_without_them() -> None:
+def test_a_group_that_counts_weights_comes_with_an_unweighted_policy() -> None:
     types = [{"InstanceType": "m7g.large", "WeightedCapacity": "2"}, {"InstanceType": "m6g.large"}]
     which = {"LaunchTemplateId": "lt-1", "LaunchTemplateName": "etcd", "Version": "3"}
     policy = {"LaunchTemplate": {"LaunchTemplateSpecification": which, "Overrides": types}}
     raw = {**GROUP, "DesiredCapacity": 4, "MixedInstancesPolicy": policy}
-    aws = Told({**QUIET, "DescribeAutoScalingGroups": {"AutoScalingGroups": [raw]}})
+    aws = CannedAws({**QUIET, "DescribeAutoScalingGroups": {"AutoScalingGroups": [raw]}})
     said = "its desired capacity counts weights, not instances (WeightedCapacity 2)"
     still_counted, read = (
         look(aws, [Group("etcd", 4, uncounted=each)], 9379, agent_tls=False).groups[0] for each in (None, said)

@@ -1,4 +1,4 @@
-"""journald's native protocol, to a socket of our own that reads as journald does."""
+"""journald's native protocol, against a socket that the test reads as journald does."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def journald(tmp_path: Path) -> Iterator[socket.socket]:
 
 
 def received(journald: socket.socket) -> dict[str, str]:
-    """One event, from a datagram or from the file that came with it."""
+    """Return one event, from a datagram or from the file descriptor sent with it."""
     message, ancillary, _, _ = journald.recvmsg(1 << 20, socket.CMSG_SPACE(4))
     for _, _, data in ancillary:
         (descriptor,) = array.array("i", data)
@@ -67,11 +67,11 @@ def test_an_event_arrives_as_it_was_sent(event: dict[str, str], journald: socket
     assert received(journald) == event
 
 
-def test_nobody_listens(tmp_path: Path) -> None:
-    assert not Journal(tmp_path / "nobody").send({"MESSAGE": "lost"})
+def test_sending_fails_without_journald(tmp_path: Path) -> None:
+    assert not Journal(tmp_path / "missing").send({"MESSAGE": "lost"})
 
 
-def test_a_journald_that_does_not_read_holds_nobody_up(journald: socket.socket) -> None:
+def test_a_journald_that_does_not_read_does_not_block_the_agent(journald: socket.socket) -> None:
     journal = Journal(Path(journald.getsockname()))
     sent = 0
     while journal.send({"MESSAGE": "again"}):
@@ -84,7 +84,7 @@ def test_a_journald_that_does_not_read_holds_nobody_up(journald: socket.socket) 
     ("ours", "theirs"),
     [("rule", "RULE"), ("peer_url", "PEER_URL"), ("_pid", "PID"), ("2nd", "ND"), ("größe", "GR_SSE"), ("", "FIELD")],
 )
-def test_names(ours: str, theirs: str) -> None:
+def test_field_names(ours: str, theirs: str) -> None:
     assert field_name(ours) == theirs
 
 

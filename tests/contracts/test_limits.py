@@ -4,11 +4,8 @@ from __future__ import annotations
 
 import os
 import re
-import socket
-import threading
 import time
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterator
 from datetime import timedelta
 from pathlib import Path
 
@@ -30,32 +27,15 @@ from agent.settings.printing import example
 from agent.settings.schema import Settings, SettingsError
 from agent.system.clock import SystemClock
 from agent.telemetry.plain import plain
+from tests.contracts.aws_stand_in import PATIENT, answering, unavailable
 
 OK = b"HTTP/1.0 200 OK\r\n"
-PATIENT = timedelta(seconds=60)
 
 
 def test_the_reference_names_exactly_the_limits_of_the_code() -> None:
     page = (Path(__file__).resolve().parents[2] / "docs" / "limits.md").read_text(encoding="utf-8")
     declared = {each.what: str(each) for each in vars(limits).values() if isinstance(each, limits.Limit)}
     assert dict(re.findall(r"^\| ([^|]+) \| (\d+ \w+) \|", page, re.MULTILINE)) == declared
-
-
-@contextmanager
-def answering(pieces: Iterable[bytes]) -> Iterator[str]:
-    """The address of a server that sends this to its first client."""
-
-    def serve() -> None:
-        with suppress(OSError), listener.accept()[0] as client:
-            client.recv(1 << 16)
-            for piece in pieces:
-                client.sendall(piece)
-
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        thread = threading.Thread(target=serve, daemon=True)
-        thread.start()
-        yield f"127.0.0.1:{listener.getsockname()[1]}"
-        thread.join()
 
 
 def status_at(address: str) -> object:
@@ -86,9 +66,8 @@ def test_an_answer_that_drips_for_ever_times_out() -> None:
             time.sleep(0.02)
             yield b"a"
 
-    with answering(drops()) as address, pytest.raises(Unavailable) as raised:
+    with answering(drops()) as address, unavailable(UnknownReason.TIMEOUT):
         leader_seen(f"http://{address}", timedelta(seconds=0.2))
-    assert raised.value.unknown.why is UnknownReason.TIMEOUT
 
 
 @pytest.mark.parametrize("body", [b"[" * 50_000, b"[]", b'"{}"'], ids=["deep", "list", "text"])

@@ -1,4 +1,4 @@
-"""sd_notify to a socket of our own: what systemd hears, and that nothing depends on it."""
+"""sd_notify, against a socket that the test reads as systemd does."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from agent.system.notify import LONGEST_STATUS, Notifier
+from tests.contracts.aws_stand_in import closed_port
 
 
 @pytest.fixture
@@ -58,46 +59,33 @@ def test_the_abstract_namespace() -> None:
 
 
 def test_without_systemd_nothing_happens(tmp_path: Path) -> None:
-    for environment in ({}, {"NOTIFY_SOCKET": str(tmp_path / "nobody")}):
+    for environment in ({}, {"NOTIFY_SOCKET": str(tmp_path / "missing")}):
         notifier = Notifier(environment)
         notifier.ready("on a laptop")
         assert notifier.watchdog is None
 
 
-def test_a_watchdog_that_is_meant_for_us() -> None:
+def test_only_a_watchdog_for_this_process_counts() -> None:
     assert Notifier({"WATCHDOG_USEC": "600000000"}).watchdog == timedelta(minutes=10)
     assert Notifier({"WATCHDOG_USEC": "600000000", "WATCHDOG_PID": str(os.getpid())}).watchdog == timedelta(minutes=10)
     assert Notifier({"WATCHDOG_USEC": "600000000", "WATCHDOG_PID": "1"}).watchdog is None
     assert Notifier({"WATCHDOG_USEC": "soon"}).watchdog is None
 
 
-SETTINGS = """
-[cluster]
-name = "prod"
-[storage]
-bucket = "acme-etcd"
-[http]
-listen = "127.0.0.1:{port}"
-"""
-
-
-def test_an_agent_that_waits_for_imds_has_started_and_makes_progress(systemd: socket.socket, tmp_path: Path) -> None:
-    """Else whoever waits for the unit at boot would wait for IMDS, and the watchdog would end an agent that waits."""
-    with closing(socket.create_server(("127.0.0.1", 0))) as probe:
-        port = probe.getsockname()[1]
-    (tmp_path / "config.toml").write_text(SETTINGS.format(port=port))
-    environment = os.environ | {
-        "NOTIFY_SOCKET": systemd.getsockname(),
-        "AWS_EC2_METADATA_SERVICE_ENDPOINT": "http://127.0.0.1:1",
-    }
-    command = [sys.executable, "-m", "agent.cli", "run", "--config", str(tmp_path / "config.toml")]
+def test_an_agent_that_waits_for_imds_is_ready_and_feeds_the_watchdog(systemd: socket.socket, tmp_path: Path) -> None:
+    """Otherwise the boot would wait for IMDS, and the watchdog would kill a waiting agent."""
+    command = [sys.executable, "-m", "agent.cli", "run", "--config", str(config := tmp_path / "config.toml")]
     systemd.settimeout(120)
-    with subprocess.Popen(command, env=environment, stderr=subprocess.DEVNULL) as running:
-        try:
-            ready, *beats = (heard(systemd) for _ in range(3))
-        finally:
-            running.send_signal(signal.SIGTERM)
-        assert running.wait(120) == 0
+    with closed_port() as imds:
+        with closed_port() as listen:
+            config.write_text(f'cluster.name = "prod"\nstorage.bucket = "acme-etcd"\nhttp.listen = "{listen}"\n')
+        variables = {"NOTIFY_SOCKET": systemd.getsockname(), "AWS_EC2_METADATA_SERVICE_ENDPOINT": f"http://{imds}"}
+        with subprocess.Popen(command, env=os.environ | variables, stderr=subprocess.DEVNULL) as running:
+            try:
+                ready, *beats = (heard(systemd) for _ in range(3))
+            finally:
+                running.send_signal(signal.SIGTERM)
+            assert running.wait(120) == 0
     assert ready[0] == "READY=1"
     assert "waiting for the instance metadata service" in ready[1]
     assert [beat[0] for beat in beats] == ["WATCHDOG=1", "WATCHDOG=1"]

@@ -46,11 +46,11 @@ def read(body: Iterable[bytes], tls: ssl.SSLContext | None = None, seconds: floa
             server.shutdown()
 
 
-def test_a_serving_member_tells_its_settings() -> None:
+def test_the_settings_of_a_serving_member_are_read() -> None:
     assert read([status()]) == [SharedSettings(("off",), 2379, "prod")]
 
 
-def test_also_over_tls(tmp_path: Path) -> None:
+def test_settings_are_read_over_tls(tmp_path: Path) -> None:
     pair, context = Authority(tmp_path, "ca").issue("member"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(pair.cert, pair.key)
     assert read([status(issued=SILENT)], context) == [SharedSettings(("ca",), 2379, "prod")]
@@ -61,7 +61,7 @@ def test_also_over_tls(tmp_path: Path) -> None:
     [status(membership=SILENT), status(B), b"<html>", b"[" * 100_000],
     ids=["no-quorum", "other", "html", "deep"],
 )
-def test_other_answers_say_nothing(body: bytes) -> None:
+def test_other_answers_are_ignored(body: bytes) -> None:
     assert read([body]) == []
 
 
@@ -71,5 +71,6 @@ def test_an_answer_that_never_ends_is_cut_off() -> None:
 
 def test_an_agent_is_found_by_its_port() -> None:
     fleet = [replace(instance(A), private_ip="127.0.0.1"), replace(instance(B), private_ip="127.0.0.2")]
-    with socket.create_server(("127.0.0.1", 0)) as server:
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.socket() as closed:
+        closed.bind(("127.0.0.2", server.getsockname()[1]))
         assert HttpAgents(server.getsockname()[1], SystemClock(), timedelta(0)).listening(fleet) == {A}

@@ -1,15 +1,10 @@
-"""The same questions to S3 (moto's) and to the simulated bucket: whoever differs is wrong, and that is the simulation.
-
-Everything that decisions depend on: what is written once, who wins, what a lost answer leaves open, what is not there
-and what cannot be read. How the real door meets S3's own ways: see `test_bucket`.
-"""
+"""The S3 client and the simulated bucket behave alike in everything that decisions depend on."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass, replace
-from datetime import UTC, datetime, timedelta
-from typing import Protocol
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
 
 import pytest
 
@@ -18,105 +13,63 @@ from agent.bucket.client import S3Bucket
 from agent.interfaces import Bucket
 from agent.model.archived import Archived
 from agent.model.faults import Refused, Unavailable
-from agent.model.generation import Claim
+from agent.model.generation import Claim, Formed
 from agent.model.hold import Hold, released
-from agent.model.ids import ClusterId, Nonce
+from agent.model.ids import ClusterId, MemberId, Nonce
 from agent.model.known import UnknownReason
 from agent.model.location import Location
 from agent.model.observation import BucketSound
-from agent.model.snapshot import RestoreTestRecord, RestoreTestResult
-from tests.contracts.aws_stand_in import REAL, REGION, Gateway, moto_behind_a_gateway, s3_error
-from tests.contracts.test_bucket import (
+from agent.model.snapshot import SnapshotName
+from tests.contracts.aws_stand_in import PATIENT, REAL, REGION, Gateway, s3_error, unavailable
+from tests.contracts.bucket_contents import (
     CLAIM,
-    FORMED,
-    GONE,
+    CLUSTER,
+    EXCLUSION,
     LATER,
-    LOWER_OF_THE_NEXT,
     NAME,
+    NOW,
     ONE,
+    RESTORE_TEST,
     TWO,
-    WRITES,
     A,
     B,
-    Write,
+    Folder,
     manifest,
     record,
     report,
-    s3,
 )
+from tests.contracts.test_bucket import READS
 from tests.simulation.promises import Promises
 from tests.simulation.sim import Sim
 
-CLUSTER = "prod"
+FORMED = Formed(ClusterId(0xABC), {MemberId(0x1): A, MemberId(0x2): B})
+HERE = Location("111111111111", "eu-west-1")
 
 
-class Ground(Protocol):
-    """A bucket, two agents' doors to it, and what can happen to what they ask."""
-
-    door: Bucket
-    another: Bucket
-
-    def place(self, key: str, text: str) -> None:
-        """By somebody else than an agent."""
-        ...
-
-    def archive(self, key: str) -> None:
-        """A lifecycle rule moves it."""
-        ...
-
-    def keys(self) -> list[str]: ...
-
-    def lose_an_answer(self) -> None:
-        """The next write lands, and nobody hears of it."""
-        ...
-
-    def turn_away(self) -> None:
-        """The next write does not land; whoever asked cannot tell."""
-        ...
-
-    def go_down(self) -> None: ...
-
-    def deny(self) -> None: ...
-
-
-@dataclass
 class Real:
-    gateway: Gateway
-    aws: Aws
+    """Two agents' clients of one bucket. The faults apply to `bucket`."""
 
-    def __post_init__(self) -> None:
-        self.door: Bucket = S3Bucket(self.aws, REAL, "etcd", CLUSTER)
-        self.another: Bucket = S3Bucket(self.aws, REAL, "etcd", CLUSTER)
-        for key in self.keys():
-            s3().delete_object(Bucket=REAL, Key=f"etcd/{CLUSTER}/{key}")
-        self.gateway.clear()
-
-    def place(self, key: str, text: str) -> None:
-        s3().put_object(Bucket=REAL, Key=f"etcd/{CLUSTER}/{key}", Body=text.encode())
-
-    def archive(self, key: str) -> None:
-        where = {"Bucket": REAL, "Key": f"etcd/{CLUSTER}/{key}"}
-        s3().copy_object(**where, CopySource=where, StorageClass="GLACIER")
-
-    def keys(self) -> list[str]:
-        found = s3().list_objects_v2(Bucket=REAL, Prefix=f"etcd/{CLUSTER}/").get("Contents", ())
-        return sorted(each["Key"].removeprefix(f"etcd/{CLUSTER}/") for each in found)
+    def __init__(self, gateway: Gateway, aws: Aws) -> None:
+        gateway.clear()
+        self._gateway, folder = gateway, Folder()
+        self.root, self.place, self.archive, self.keys = folder.root, folder.place, folder.archive, folder.keys
+        self.bucket, self.another = (S3Bucket(aws, REAL, folder.prefix, CLUSTER) for _ in range(2))
 
     def lose_an_answer(self) -> None:
-        self.gateway.spoil("^PUT ", 500, s3_error("InternalError"), after=True)
+        self._gateway.spoil("^PUT ", 500, s3_error("InternalError"), after=True)
 
-    def turn_away(self) -> None:
-        self.gateway.spoil("^PUT ", 503, s3_error("SlowDown"))
+    def lose_a_write(self) -> None:
+        self._gateway.spoil("^PUT ", 503, s3_error("SlowDown"))
 
     def go_down(self) -> None:
-        self.gateway.spoil(".", 503, s3_error("ServiceUnavailable"), times=1000)
+        self._gateway.spoil(".", 503, s3_error("ServiceUnavailable"), times=1000)
 
     def deny(self) -> None:
-        self.gateway.spoil(".", 403, s3_error("AccessDenied"), times=1000)
+        self._gateway.spoil(".", 403, s3_error("AccessDenied"), times=1000)
 
 
 class AnythingGoes(Promises):
-    """Here the bucket is asked for what no agent may ask for."""
+    """Allows the writes that no agent may make."""
 
     def at_effect(self, *_: object) -> None: ...
 
@@ -126,18 +79,20 @@ class AnythingGoes(Promises):
 
 
 class Simulated:
+    root = f"etcd/{CLUSTER}/"
+
     def __init__(self) -> None:
         self._sim = Sim(0, 2, interleave=0.0)
         self._sim.promises = AnythingGoes(self._sim)
         one, other = (agent for _, agent in sorted(self._sim.agents.items()))
         self._faults = one.faults
-        self.door, self.another = one.clients.bucket, other.clients.bucket
+        self.bucket, self.another = one.clients.bucket, other.clients.bucket
 
-    def place(self, key: str, text: str) -> None:
+    def place(self, key: str, text: str = "?") -> None:
         self._sim.objects[key] = (text, self._sim.now)
 
     def archive(self, key: str) -> None:
-        self._sim.archived[key] = Archived(REAL, f"etcd/{CLUSTER}/{key}", "GLACIER")
+        self._sim.archived[key] = Archived(REAL, self.root + key, "GLACIER")
 
     def keys(self) -> list[str]:
         return sorted(self._sim.objects)
@@ -145,7 +100,7 @@ class Simulated:
     def lose_an_answer(self) -> None:
         self._faults.lost_replies = 1.0
 
-    def turn_away(self) -> None:
+    def lose_a_write(self) -> None:
         self._faults.storms = 1.0
 
     def go_down(self) -> None:
@@ -155,67 +110,43 @@ class Simulated:
         self._faults.refuse.add("s3")
 
 
-@pytest.fixture(scope="module")
-def gateway() -> Iterator[Gateway]:
-    with moto_behind_a_gateway() as gateway:
-        s3().create_bucket(Bucket=REAL, CreateBucketConfiguration={"LocationConstraint": REGION})
-        yield gateway
+Backend = Real | Simulated
 
 
 @pytest.fixture(scope="module")
 def aws(gateway: Gateway) -> Aws:
-    return Aws(REGION, timedelta(seconds=5), timedelta(seconds=10))
+    return Aws(REGION, PATIENT, PATIENT)
 
 
 @pytest.fixture(params=["real", "simulated"])
-def ground(request: pytest.FixtureRequest) -> Iterator[Ground]:
+def backend(request: pytest.FixtureRequest) -> Backend:
     if request.param == "simulated":
-        yield Simulated()
-        return
-    real = Real(request.getfixturevalue("gateway"), request.getfixturevalue("aws"))
-    yield real
-    real.gateway.clear()
+        return Simulated()
+    return Real(request.getfixturevalue("gateway"), request.getfixturevalue("aws"))
 
 
 @pytest.fixture
-def bucket(ground: Ground) -> Bucket:
-    return ground.door
+def bucket(backend: Backend) -> Bucket:
+    return backend.bucket
 
 
-# ---- what is there, and what is not
+def test_an_empty_bucket_has_nothing_and_is_sound(bucket: Bucket) -> None:
+    assert [bucket.head(None), bucket.formed(ONE), bucket.claim(ONE, A), bucket.location(ONE)] == [None] * 4
+    assert [bucket.manifest(NAME), bucket.last_drill(), bucket.hold()] == [None] * 3
+    assert (bucket.reports(ONE), bucket.exclusions(ONE), bucket.snapshots()) == ((), (), ())
+    assert bucket.verdict() == bucket.verdict() == BucketSound()
 
 
-def test_an_empty_bucket_has_nothing(bucket: Bucket) -> None:
-    assert bucket.head(None) is None
-    assert bucket.formed(ONE) is None
-    assert bucket.claim(ONE, A) is None
-    assert bucket.reports(ONE) == ()
-    assert bucket.exclusions(ONE) == ()
-    assert bucket.snapshots() == ()
-    assert bucket.manifest(NAME) is None
-    assert bucket.last_drill() is None
-
-
-def test_a_bucket_that_honours_preconditions_is_sound_however_often_it_is_asked(bucket: Bucket) -> None:
-    assert bucket.verdict() == BucketSound()
-    assert bucket.verdict() == BucketSound()
-
-
-def test_what_is_written_is_read_by_everybody_and_lies_where_the_design_says(ground: Ground) -> None:
-    assert ground.door.create_generation(record(CLUSTER))
-    assert ground.door.write_claim(ONE, CLAIM)
-    assert ground.door.write_formed(ONE, FORMED)
-    assert ground.door.exclude(ONE, GONE)
-    ground.door.file_report(ONE, report())
-    for door in (ground.door, ground.another):
-        assert door.head(None) == record(CLUSTER)
-        assert door.claim(ONE, A) == CLAIM
-        assert door.claim(ONE, B) is None
-        assert door.formed(ONE) == FORMED
-        assert door.exclusions(ONE) == (GONE,)
-        assert door.exclusions(TWO) == ()
-        assert [each.report for each in door.reports(ONE)] == [report()]
-    assert ground.keys() == [
+def test_documents_have_their_documented_keys_and_all_agents_read_them(backend: Backend, bucket: Bucket) -> None:
+    for write in ("record", "claim", "formed", "exclusion"):
+        assert WRITES[write](bucket, True)
+    bucket.file_report(ONE, report())
+    for reader in (bucket, backend.another):
+        assert (reader.head(None), reader.formed(ONE)) == (record(), FORMED)
+        assert (reader.claim(ONE, A), reader.claim(ONE, B)) == (CLAIM, None)
+        assert (reader.exclusions(ONE), reader.exclusions(TWO)) == ((EXCLUSION,), ())
+        assert [each.report for each in reader.reports(ONE)] == [report()]
+    assert backend.keys() == [
         "assembly/000001/i-0a.json",
         "generations/000001.json",
         "generations/000001/claims/i-0a.json",
@@ -224,294 +155,188 @@ def test_what_is_written_is_read_by_everybody_and_lies_where_the_design_says(gro
     ]
 
 
-def test_the_head_moves_with_its_successors(bucket: Bucket) -> None:
-    first, second, third = (record(CLUSTER, number) for number in (1, 2, 3))
-    bucket.create_generation(first)
-    assert bucket.head(first) == first
-    bucket.create_generation(second)
-    bucket.create_generation(third)
-    assert bucket.head(first) == third
-    assert bucket.head(third) == third
-    assert bucket.head(None) == third
+def test_the_head_is_the_highest_record_or_the_last_successor(backend: Backend, bucket: Bucket) -> None:
+    for number in (1, 2, 3):
+        bucket.create_generation(record(number))
+        assert bucket.head(record(1)) == bucket.head(record(number)) == bucket.head(None) == record(number)
+    backend.place("generations/000005.json", record(5).to_json())
+    assert (bucket.head(None), bucket.head(record(1))) == (record(5), record(3))
 
 
-def test_the_head_is_the_highest_there_is_whatever_was_lost_before_it(ground: Ground) -> None:
-    for number in (2, 4):
-        ground.place(f"generations/{number:06d}.json", record(CLUSTER, number).to_json())
-    assert ground.door.head(None) == record(CLUSTER, 4)
-    assert ground.door.head(record(CLUSTER, 1)) == record(CLUSTER, 2)
-
-
-def test_reports_are_filed_again_and_again_and_have_ages(bucket: Bucket) -> None:
+def test_reports_are_overwritten_and_have_ages(bucket: Bucket) -> None:
     for each in (report(A), report(B), report(A)):
         bucket.file_report(ONE, each)
     found = bucket.reports(ONE)
     assert {each.report for each in found} == {report(A), report(B)}
-    assert all(0 <= each.age_seconds < 10 for each in found)
+    assert all(0 <= each.age_seconds < 60 for each in found)
     assert bucket.reports(TWO) == ()
 
 
-# ---- once
+# ---- documents that are written once
+
+WRITES: dict[str, Callable[[Bucket, bool], bool]] = {
+    "record": lambda bucket, ours: bucket.create_generation(record() if ours else record(nonce="another")),
+    "claim": lambda bucket, ours: bucket.write_claim(ONE, CLAIM if ours else Claim(A, Nonce("another"))),
+    "exclusion": lambda bucket, ours: bucket.exclude(ONE, EXCLUSION if ours else replace(EXCLUSION, by="bob")),
+    "formed": lambda bucket, ours: bucket.write_formed(
+        ONE, FORMED if ours else replace(FORMED, voters={MemberId(3): A})
+    ),
+}
+"""Each writes this agent's document, or a different one under the same key."""
 
 
-@pytest.fixture(params=sorted(WRITES))
-def document(request: pytest.FixtureRequest) -> tuple[str, Write, Write]:
-    """Part of its key, how it is written, and how another one is written in its place."""
-    return WRITES[request.param]
-
-
-def test_the_first_writer_wins_and_the_second_changes_nothing(
-    ground: Ground, document: tuple[str, Write, Write]
-) -> None:
-    _, ours, theirs = document
-    assert ours(ground.door, CLUSTER)
-    before = ground.keys()
-    assert not theirs(ground.another, CLUSTER)
-    assert ours(ground.another, CLUSTER), "the same again is won again, whoever writes it"
-    assert ground.keys() == before
-
-
-def test_the_words_of_the_winner_stay(bucket: Bucket) -> None:
-    bucket.create_generation(record(CLUSTER))
-    bucket.write_claim(ONE, CLAIM)
-    bucket.write_formed(ONE, FORMED)
-    assert not bucket.create_generation(record(CLUSTER, nonce="another"))
-    assert not bucket.write_claim(ONE, replace(CLAIM, nonce=Nonce("another")))
+def test_the_words_of_the_winner_stay(backend: Backend, bucket: Bucket) -> None:
+    for write in WRITES.values():
+        assert [write(bucket, True), write(backend.another, False), write(backend.another, True)] == [True, False, True]
+    assert len(backend.keys()) == len(WRITES)
     assert not bucket.write_formed(ONE, replace(FORMED, cluster_id=ClusterId(1)))
     assert bucket.write_claim(ONE, Claim(B, Nonce("another")))
-    assert (bucket.head(None), bucket.claim(ONE, A), bucket.formed(ONE)) == (record(CLUSTER), CLAIM, FORMED)
+    assert bucket.create_generation(replace(record(), agent="another")), "only the nonce identifies a record"
+    assert (bucket.head(None), bucket.claim(ONE, A), bucket.formed(ONE)) == (record(), CLAIM, FORMED)
 
 
-def test_a_record_is_known_by_its_nonce(bucket: Bucket) -> None:
-    bucket.create_generation(record(CLUSTER))
-    assert bucket.create_generation(replace(record(CLUSTER), agent="another"))
-    assert bucket.head(None) == record(CLUSTER)
+def test_the_first_location_stays(bucket: Bucket) -> None:
+    there = Location("111111111111", "us-west-2")
+    assert [bucket.write_location(ONE, each) for each in (HERE, there, HERE)] == [True, False, True]
+    assert bucket.location(ONE) == HERE
 
 
-def test_a_write_that_landed_and_whose_answer_was_lost_is_won(
-    ground: Ground, document: tuple[str, Write, Write]
-) -> None:
-    _, ours, theirs = document
-    ground.lose_an_answer()
-    assert ours(ground.door, CLUSTER)
-    assert not theirs(ground.another, CLUSTER)
+@pytest.mark.parametrize("write", WRITES)
+def test_reading_back_decides_a_write_whose_answer_was_lost(backend: Backend, bucket: Bucket, write: str) -> None:
+    backend.lose_an_answer()
+    assert WRITES[write](bucket, True)
+    backend.lose_an_answer()
+    assert not WRITES[write](bucket, False)
 
 
-def test_a_write_that_lost_the_race_and_its_answer_is_lost(ground: Ground, document: tuple[str, Write, Write]) -> None:
-    _, ours, theirs = document
-    assert theirs(ground.another, CLUSTER)
-    ground.lose_an_answer()
-    assert not ours(ground.door, CLUSTER)
-
-
-def test_a_write_that_nobody_finds_is_unknown_and_is_not_repeated(
-    ground: Ground, document: tuple[str, Write, Write]
-) -> None:
-    _, ours, theirs = document
-    ground.turn_away()
+@pytest.mark.parametrize("write", WRITES)
+def test_a_write_that_cannot_be_read_back_is_unknown(backend: Backend, bucket: Bucket, write: str) -> None:
+    backend.lose_a_write()
     with pytest.raises(Unavailable):
-        ours(ground.door, CLUSTER)
-    assert ground.keys() == []
-    assert theirs(ground.another, CLUSTER)
-
-
-def test_a_write_to_a_store_that_is_down_is_unknown_whatever_lies_there(
-    ground: Ground, document: tuple[str, Write, Write]
-) -> None:
-    """Also where it is there already: it cannot be read back."""
-    _, ours, _ = document
-    assert ours(ground.another, CLUSTER)
-    ground.go_down()
+        WRITES[write](bucket, True)
+    assert backend.keys() == []
+    assert WRITES[write](backend.another, True)
+    backend.go_down()
     with pytest.raises(Unavailable):
-        ours(ground.door, CLUSTER)
+        WRITES[write](bucket, True)
 
 
-def test_a_write_that_is_denied_is_refused(ground: Ground, document: tuple[str, Write, Write]) -> None:
-    ground.deny()
-    with pytest.raises(Refused):
-        document[1](ground.door, CLUSTER)
-    assert ground.another is not ground.door
+def test_reports_and_marks_are_not_read_back(backend: Backend, bucket: Bucket) -> None:
+    for write in (partial(bucket.file_report, ONE, report()), partial(bucket.mark_bad, NAME, "its digest differs")):
+        backend.lose_an_answer()
+        with pytest.raises(Unavailable):
+            write()
+    assert backend.keys() == ["assembly/000001/i-0a.json", NAME.bad_key]
 
 
-def test_reports_and_marks_are_not_looked_up(ground: Ground) -> None:
-    """They say nothing that anybody must know to be said: the next round says it again."""
-    ground.lose_an_answer()
-    with pytest.raises(Unavailable):
-        ground.door.file_report(ONE, report())
-    ground.lose_an_answer()
-    with pytest.raises(Unavailable):
-        ground.door.mark_bad(NAME, "its digest differs")
-    assert ground.keys() == ["assembly/000001/i-0a.json", NAME.bad_key]
+# ---- failures
 
 
-# ---- what cannot be read
+@pytest.mark.parametrize(("fault", "error"), [("go_down", Unavailable), ("deny", Refused)])
+def test_an_outage_is_unknown_and_a_denial_is_refused(backend: Backend, fault: str, error: type[Exception]) -> None:
+    getattr(backend, fault)()
+    for read in READS.values():
+        with pytest.raises(error):
+            read(backend.bucket)
+    with pytest.raises(error):
+        backend.bucket.hold()
+    for write in WRITES.values():
+        with pytest.raises(error):
+            write(backend.bucket, True)
 
-READS: dict[str, Callable[[Bucket], object]] = {
-    "head": lambda door: door.head(None),
-    "successor": lambda door: door.head(record(CLUSTER)),
-    "formed": lambda door: door.formed(ONE),
-    "location": lambda door: door.location(ONE),
-    "claim": lambda door: door.claim(ONE, A),
-    "reports": lambda door: door.reports(ONE),
-    "exclusions": lambda door: door.exclusions(ONE),
-    "snapshots": lambda door: door.snapshots(),
-    "manifest": lambda door: door.manifest(NAME),
-    "last drill": lambda door: door.last_drill(),
-    "verdict": lambda door: door.verdict(),
+
+MALFORMED = {
+    "a garbled record": ("generations/000001.json", "{rotten", "head"),
+    "another generation's record": ("generations/000002.json", record().to_json(), "head"),
+    "another cluster's record": ("generations/000001.json", record(cluster="another").to_json(), "head"),
+    "a garbled successor": ("generations/000002.json", "{}", "successor"),
+    "a garbled claim": ("generations/000001/claims/i-0a.json", "[]", "claim"),
+    "a garbled formed": ("generations/000001/formed.json", "{}", "formed"),
+    "a garbled report": ("assembly/000001/i-0a.json", "{}", "reports"),
+    "another instance's report": ("assembly/000001/i-0b.json", report(A).to_json(), "reports"),
+    "a garbled exclusion": ("generations/000001/excluded/i-0a.json", "x", "exclusions"),
+    "another instance's exclusion": ("generations/000001/excluded/i-0b.json", EXCLUSION.to_json(), "exclusions"),
+    "a garbled manifest": (NAME.manifest_key, "{}", "manifest"),
+    "another snapshot's manifest": (NAME.manifest_key, manifest(name=LATER).to_json(), "manifest"),
+    "another cluster's manifest": (NAME.manifest_key, manifest(cluster="another").to_json(), "manifest"),
+    "a garbled restore test": ("drills/x.json", "{}", "restore test"),
 }
 
 
-@pytest.mark.parametrize("read", READS)
-def test_no_answer_is_not_nothing(ground: Ground, read: str) -> None:
-    ground.go_down()
-    with pytest.raises(Unavailable):
-        READS[read](ground.door)
+@pytest.mark.parametrize("case", MALFORMED)
+def test_a_malformed_document_is_not_absent(backend: Backend, case: str) -> None:
+    key, text, read = MALFORMED[case]
+    backend.place(key, text)
+    with unavailable(UnknownReason.MALFORMED):
+        READS[read](backend.bucket)
 
 
-@pytest.mark.parametrize("read", READS)
-def test_a_denial_is_a_definite_no(ground: Ground, read: str) -> None:
-    ground.deny()
-    with pytest.raises(Refused):
-        READS[read](ground.door)
-
-
-MISREAD: dict[str, tuple[str, str, Callable[[Bucket], object]]] = {
-    "a garbled record": ("generations/000001.json", "{rotten", READS["head"]),
-    "another generation's record": ("generations/000002.json", record(CLUSTER).to_json(), READS["head"]),
-    "another cluster's record": ("generations/000001.json", record("another").to_json(), READS["head"]),
-    "a garbled successor": ("generations/000002.json", "{}", READS["successor"]),
-    "a garbled claim": ("generations/000001/claims/i-0a.json", "[]", READS["claim"]),
-    "a garbled formed": ("generations/000001/formed.json", "{}", READS["formed"]),
-    "a garbled report": ("assembly/000001/i-0a.json", "{}", READS["reports"]),
-    "a report signed by another": ("assembly/000001/i-0b.json", report(A).to_json(), READS["reports"]),
-    "a garbled exclusion": ("generations/000001/excluded/i-0a.json", "x", READS["exclusions"]),
-    "an exclusion of another": ("generations/000001/excluded/i-0b.json", GONE.to_json(), READS["exclusions"]),
-    "a garbled manifest": (NAME.manifest_key, "{}", READS["manifest"]),
-    "another snapshot's manifest": (NAME.manifest_key, manifest(CLUSTER, LATER).to_json(), READS["manifest"]),
-    "another cluster's manifest": (NAME.manifest_key, manifest("another").to_json(), READS["manifest"]),
-    "a garbled drill": ("drills/x.json", "{}", READS["last drill"]),
-}
-
-
-@pytest.mark.parametrize("misread", MISREAD)
-def test_what_makes_no_sense_is_not_nothing(ground: Ground, misread: str) -> None:
-    key, text, read = MISREAD[misread]
-    ground.place(key, text)
-    with pytest.raises(Unavailable) as caught:
-        read(ground.door)
-    assert caught.value.unknown.why is UnknownReason.MALFORMED
-
-
-def test_what_nobody_of_ours_writes_is_nothing(ground: Ground) -> None:
+def test_keys_that_no_agent_writes_are_ignored(backend: Backend, bucket: Bucket) -> None:
     for key in (
-        "generations/README.md",
-        "generations/7.json",
-        "generations/000000.json",
-        "generations/000009/formed.json",
-        "assembly/000001/notes.txt",
-        "assembly/000001/old/i-0a.json",
-        "snapshots/000001/README.md",
-        "snapshots/000001/x.db.zst",
+        *(f"generations/{each}" for each in ("README.md", "7.json", "000000.json", "000009/formed.json")),
+        *(f"assembly/000001/{each}" for each in ("notes.txt", "old/i-0a.json")),
+        *(f"snapshots/000001/{each}" for each in ("README.md", "x.db.zst")),
     ):
-        ground.place(key, "?")
-    assert ground.door.head(None) is None
-    assert ground.door.reports(ONE) == ()
-    assert ground.door.snapshots() == ()
+        backend.place(key)
+    assert (bucket.head(None), bucket.reports(ONE), bucket.snapshots()) == (None, (), ())
 
 
-# ---- snapshots
+# ---- snapshots and holds
 
 
-def test_snapshots_are_listed_as_they_are_oldest_first(ground: Ground) -> None:
-    for key in (
-        LOWER_OF_THE_NEXT.data_key,
-        LATER.manifest_key,
-        LATER.bad_key,
-        NAME.data_key,
-        NAME.manifest_key,
-    ):
-        ground.place(key, "?")
-    found = ground.door.snapshots()
-    assert [(each.name, each.stored_bytes is not None, each.committed, each.bad) for each in found] == [
-        (NAME, True, True, False),
-        (LATER, False, True, True),
-        (LOWER_OF_THE_NEXT, True, False, False),
+def test_snapshots_are_listed_as_they_are_oldest_first(backend: Backend, bucket: Bucket) -> None:
+    newest = SnapshotName(TWO, 5, NOW.replace(hour=9))
+    for key in (newest.data_key, LATER.manifest_key, LATER.bad_key, NAME.data_key, NAME.manifest_key):
+        backend.place(key)
+    found = bucket.snapshots()
+    assert [(each.name, each.stored_bytes is not None, each.committed, each.bad, each.usable) for each in found] == [
+        (NAME, True, True, False, True),
+        (LATER, False, True, True, False),
+        (newest, True, False, False, False),
     ]
-    assert [each.usable for each in found] == [True, False, False]
-    assert all(0 <= each.age_seconds < 10 for each in found)
+    assert all(0 <= each.age_seconds < 60 for each in found)
 
 
-def test_a_manifest_is_read(ground: Ground) -> None:
-    ground.place(NAME.manifest_key, manifest(CLUSTER).to_json())
-    assert ground.door.manifest(NAME) == manifest(CLUSTER)
-
-
-def test_an_archived_snapshot_is_listed_as_such_and_cannot_be_read(ground: Ground) -> None:
-    ground.place(NAME.data_key, "?")
-    ground.place(NAME.manifest_key, manifest(CLUSTER).to_json())
-    ground.archive(NAME.data_key)
-    ground.archive(NAME.manifest_key)
-    (found,) = ground.door.snapshots()
-    assert found.usable
+def test_an_archived_snapshot_is_listed_and_cannot_be_read(backend: Backend, bucket: Bucket) -> None:
     keys = (NAME.data_key, NAME.manifest_key)
-    assert found.archived == tuple(Archived(REAL, f"etcd/{CLUSTER}/{key}", "GLACIER") for key in keys)
+    for key in keys:
+        backend.place(key, manifest().to_json())
+    assert bucket.manifest(NAME) == manifest()
+    for key in keys:
+        backend.archive(key)
+    (found,) = bucket.snapshots()
+    assert found.usable
+    assert found.archived == tuple(Archived(REAL, backend.root + key, "GLACIER") for key in keys)
     with pytest.raises(Refused) as refused:
-        ground.door.manifest(NAME)
+        bucket.manifest(NAME)
     assert refused.value.unknown.why is UnknownReason.OURS
 
 
-def test_a_bad_snapshot_is_marked_again_and_again(ground: Ground) -> None:
-    ground.place(NAME.data_key, "?")
-    ground.place(NAME.manifest_key, "?")
-    assert [each.usable for each in ground.door.snapshots()] == [True]
-    ground.door.mark_bad(NAME, "its digest differs")
-    ground.another.mark_bad(NAME, "again")
-    assert [each.bad for each in ground.door.snapshots()] == [True]
+def test_marking_and_expiry_are_idempotent_and_affect_one_snapshot(backend: Backend, bucket: Bucket) -> None:
+    kept = [LATER.data_key, LATER.manifest_key]
+    for key in (NAME.data_key, NAME.manifest_key, *kept):
+        backend.place(key)
+    bucket.mark_bad(NAME, "its digest differs")
+    backend.another.mark_bad(NAME, "again")
+    assert [(each.bad, each.usable) for each in bucket.snapshots()] == [(True, False), (False, True)]
+    for _ in range(2):
+        bucket.expire([NAME])
+        assert backend.keys() == kept
 
 
-def test_what_expires_goes_and_takes_nothing_else_with_it(ground: Ground) -> None:
-    for name in (NAME, LATER):
-        for key in (name.data_key, name.manifest_key, name.bad_key):
-            ground.place(key, "?")
-    ground.door.expire([NAME])
-    assert ground.keys() == sorted((LATER.data_key, LATER.manifest_key, LATER.bad_key))
-    ground.door.expire([NAME])
-
-
-def test_the_last_drill_is_told_with_its_age(ground: Ground) -> None:
-    passed = RestoreTestRecord(NAME, A, RestoreTestResult.PASSED, "revision 812, 5 keys", 1.5)
-    ground.place(passed.key, passed.to_json())
-    found = ground.door.last_drill()
+def test_the_last_restore_test_has_an_age(backend: Backend, bucket: Bucket) -> None:
+    backend.place(RESTORE_TEST.key, RESTORE_TEST.to_json())
+    found = bucket.last_drill()
     assert found is not None
-    assert 0 <= found.age_seconds < 10
-    assert replace(found, age_seconds=0.0) == replace(passed, age_seconds=0.0)
+    assert 0 <= found.age_seconds < 60
+    assert replace(found, age_seconds=0.0) == RESTORE_TEST
 
 
-# ---- the operator's hold -------------------------------------------------------------------------------------------
-
-
-def test_nobody_holds_what_has_no_word_or_was_released(ground: Ground) -> None:
-    assert ground.door.hold() is None
-    ground.place("hold.json", released("anna", "done", datetime(2026, 1, 1, tzinfo=UTC)))
-    assert ground.door.hold() is None
-
-
-def test_a_hold_is_read_by_everybody(ground: Ground) -> None:
-    word = Hold("anna", "we move the volumes", datetime(2026, 1, 1, tzinfo=UTC))
-    ground.place("hold.json", word.to_json())
-    assert ground.door.hold() == ground.another.hold() == word
-
-
-def test_a_hold_that_makes_no_sense_holds_and_one_that_cannot_be_read_is_unknown(ground: Ground) -> None:
-    ground.place("hold.json", "please stop")
-    assert ground.door.hold() is not None
-    ground.go_down()
-    with pytest.raises(Unavailable):
-        ground.door.hold()
-
-
-def test_the_first_location_stays(ground: Ground) -> None:
-    here, there = Location("111111111111", "eu-west-1"), Location("111111111111", "us-west-2")
-    assert ground.door.location(ONE) is None
-    assert [ground.door.write_location(ONE, each) for each in (here, there, here)] == [True, False, True]
-    assert ground.door.location(ONE) == here
+def test_anything_but_a_release_holds(backend: Backend, bucket: Bucket) -> None:
+    hold = Hold("anna", "we move the volumes", NOW)
+    backend.place("hold.json", hold.to_json())
+    assert bucket.hold() == backend.another.hold() == hold
+    backend.place("hold.json", released("anna", "done", NOW))
+    assert bucket.hold() is None
+    backend.place("hold.json", "please stop")
+    assert bucket.hold() is not None

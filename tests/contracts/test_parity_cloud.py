@@ -1,165 +1,36 @@
-"""The same questions to EC2 and Auto Scaling (moto's) and to the simulated cloud: whoever differs is wrong, and that is
-the simulation.
-
-Everything that decisions depend on: who is in the fleet and in which state, who was asked for and is not known, whose
-end is proven, and which answer is none. How the real door meets AWS's own ways: see `test_cloud`.
-"""
+"""The EC2 client and the simulated cloud behave alike in everything that decisions depend on."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from typing import Protocol
+from collections.abc import Callable
 
 import pytest
 
+from agent.aws.session import Aws
 from agent.interfaces import Cloud
 from agent.model.faults import Refused, Unavailable
-from agent.model.fleet import FleetDescription, Instance, InstanceState, Transition
+from agent.model.fleet import FleetDescription, InstanceState, Transition
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
 from agent.model.unlisted import NoListing, Unlisted
-from tests.contracts import test_cloud as moto
-from tests.contracts.aws_stand_in import Gateway, ec2_error
+from tests.contracts.aws_stand_in import Gateway, unavailable
+from tests.contracts.moto_fleet import NO_IDS, UNKNOWN_ID, MotoFleet, calls, ids
 from tests.contracts.simulated import a_world_of
-from tests.contracts.test_cloud import BEAT, LET_GO, NOBODY, STRANGER, answered, asg, ec2, ids, operations
 
-aws, gateway = moto.aws, moto.gateway
-"""moto, and the way to it."""
-
-
-class Ground(Protocol):
-    """A fleet, and what can be done to it and to those who ask for it."""
-
-    def fleet_of(self, *sizes: int) -> list[InstanceId]:
-        """Groups of these sizes, each in a zone of its own where it has one instance, and their instances."""
-        ...
-
-    def door(self, me: InstanceId) -> Cloud: ...
-
-    def terminate(self, name: InstanceId) -> None: ...
-
-    def stop(self, name: InstanceId) -> None: ...
-
-    def leave_out(self, name: InstanceId) -> None:
-        """EC2's listing is without it; asked for by its ID, it is known."""
-        ...
-
-    def be_late_with(self, name: InstanceId) -> None:
-        """In the next answers EC2 does not know it yet, in no way; its group does."""
-        ...
-
-    def was_ended_by_its_group(self, name: InstanceId) -> None:
-        """With success, says the group; EC2 has forgotten it."""
-        ...
-
-    def leave_the_group(self, names: list[InstanceId]) -> None:
-        """They belong to no group, and are found by their tag alone."""
-        ...
-
-    def end_with_a_hook(self, name: InstanceId) -> None:
-        """Its group terminates it, and waits for its agent."""
-        ...
-
-    def may_go(self, name: InstanceId) -> bool:
-        """Its group was told that it need not wait any longer."""
-        ...
-
-    def was_kept(self, name: InstanceId) -> bool:
-        """Its group was asked for more time."""
-        ...
-
-    def unhealthy(self) -> set[InstanceId]:
-        """Whom their groups replace because somebody called them unhealthy."""
-        ...
-
-    def impair_the_zone_of(self, name: InstanceId) -> None:
-        """EC2 lists nothing meanwhile, and describes nothing in that zone."""
-        ...
-
-    def go_down(self) -> None: ...
-
-    def deny(self) -> None: ...
-
-    def talk_nonsense(self) -> None: ...
-
-
-class Real:
-    def __init__(self, ground: moto.Ground) -> None:
-        self._moto = ground
-        self._all: list[InstanceId] = []
-
-    def fleet_of(self, *sizes: int) -> list[InstanceId]:
-        for number, size in enumerate(sizes):
-            self._all += self._moto.group(f"g{number}", size, zone=number)
-        return list(self._all)
-
-    def door(self, me: InstanceId) -> Cloud:
-        return self._moto.door(me)
-
-    def terminate(self, name: InstanceId) -> None:
-        ec2().terminate_instances(InstanceIds=[name])
-
-    def stop(self, name: InstanceId) -> None:
-        ec2().stop_instances(InstanceIds=[name])
-
-    def leave_out(self, name: InstanceId) -> None:
-        self._moto.gateway.spoil("Action=DescribeInstances", 200, self._without(name))
-
-    def be_late_with(self, name: InstanceId) -> None:
-        self.leave_out(name)
-        self._moto.gateway.spoil("Action=DescribeInstances", 200, moto._described([], state="running"))
-
-    def _without(self, name: InstanceId) -> bytes:
-        return moto._described([each for each in self._all if each != name], state="running")
-
-    def was_ended_by_its_group(self, name: InstanceId) -> None:
-        said = moto._activities(f"Terminating EC2 instance: {name}", "Successful")
-        self._moto.gateway.spoil("Action=DescribeScalingActivities", 200, said)
-
-    def leave_the_group(self, names: list[InstanceId]) -> None:
-        ec2().delete_tags(Resources=names, Tags=[{"Key": "aws:autoscaling:groupName"}])
-        self._moto.gateway.spoil("Action=DescribeAutoScalingGroups", 200, moto._no_groups(), times=9)
-
-    def end_with_a_hook(self, name: InstanceId) -> None:
-        """moto has hooks, and lets nothing wait for them: the answers are as AWS gives them."""
-        where = {"AutoScalingGroupName": f"{self._moto.tag}-g0", "LifecycleHookName": "leave"}
-        asg().put_lifecycle_hook(**where, LifecycleTransition=Transition.TERMINATING)
-        for action in (LET_GO, BEAT):
-            self._moto.gateway.spoil(f"{action}.*{name}", 200, answered(action.removeprefix("Action=")))
-        operations()
-
-    def may_go(self, name: InstanceId) -> bool:
-        return "CompleteLifecycleAction" in operations()
-
-    def was_kept(self, name: InstanceId) -> bool:
-        return "RecordLifecycleActionHeartbeat" in operations()
-
-    def unhealthy(self) -> set[InstanceId]:
-        return {InstanceId(name) for name, said in moto.health_of(self._moto, "g0").items() if said == "Unhealthy"}
-
-    def impair_the_zone_of(self, name: InstanceId) -> None:
-        self._moto.impair(name)
-
-    def go_down(self) -> None:
-        self._moto.gateway.spoil(".", 503, ec2_error("Unavailable"), times=1000)
-
-    def deny(self) -> None:
-        self._moto.gateway.spoil(".", 403, ec2_error("UnauthorizedOperation"), times=1000)
-
-    def talk_nonsense(self) -> None:
-        self._moto.gateway.spoil(".", 200, b"<html>hello</html>", times=1000)
+RUNNING, STOPPED, TERMINATED = InstanceState.RUNNING, InstanceState.STOPPED, InstanceState.TERMINATED
 
 
 class Simulated:
-    def __init__(self) -> None:
-        self._sim = a_world_of(0)
+    """The counterpart of `MotoFleet`."""
 
     def fleet_of(self, *sizes: int) -> list[InstanceId]:
         self._sim = a_world_of(sum(sizes), groups=len(sizes))
         return self._sim.live()
 
-    def door(self, me: InstanceId) -> Cloud:
-        return self._sim.agents[me].cloud
+    def cloud(self, me: InstanceId) -> Cloud:
+        """Return the client of this instance. Later faults apply to it."""
+        self._agent = self._sim.agents[me]
+        return self._agent.cloud
 
     def terminate(self, name: InstanceId) -> None:
         self._sim.terminate(name)
@@ -168,350 +39,231 @@ class Simulated:
         self._sim.stop(name)
 
     def leave_out(self, name: InstanceId) -> None:
-        for agent in self._sim.agents.values():
-            agent.cloud.unlisted.add(name)
+        self._agent.cloud.unlisted.add(name)
 
     def be_late_with(self, name: InstanceId) -> None:
-        for agent in self._sim.agents.values():
-            agent.cloud.hidden.add(name)
+        self._agent.cloud.hidden.add(name)
 
-    def was_ended_by_its_group(self, name: InstanceId) -> None:
+    def record_termination(self, name: InstanceId) -> None:
         self._sim.ended_by_group.add(name)
 
     def leave_the_group(self, names: list[InstanceId]) -> None:
         for name in names:
             self._sim.detach(name)
-            self._sim.agents[name].cloud.groups_unseen = True
+        self._agent.cloud.groups_unseen = True
 
-    def end_with_a_hook(self, name: InstanceId) -> None:
+    def wait_in_a_hook(self, name: InstanceId) -> None:
         self._sim.let_go(name)
         self._sim.skip(60)
 
-    def may_go(self, name: InstanceId) -> bool:
+    def hook_was_completed(self, name: InstanceId) -> bool:
         return self._sim.machines[name].lifecycle == "Terminating:Proceed"
 
-    def was_kept(self, name: InstanceId) -> bool:
+    def hook_was_extended(self, name: InstanceId) -> bool:
         return self._sim.machines[name].beaten_at == self._sim.now
 
     def unhealthy(self) -> set[InstanceId]:
         return {name for name, each in self._sim.machines.items() if each.lifecycle == "Terminating:Wait"}
 
     def impair_the_zone_of(self, name: InstanceId) -> None:
-        for agent in self._sim.agents.values():
-            agent.faults.impaired.add(self._sim.machines[name].zone)
+        self._agent.faults.impaired.add(self._sim.machines[name].zone)
 
     def go_down(self) -> None:
-        for agent in self._sim.agents.values():
-            agent.faults.down.add("ec2")
+        self._agent.faults.down.add("ec2")
 
     def deny(self) -> None:
-        for agent in self._sim.agents.values():
-            agent.faults.refuse.add("ec2")
+        self._agent.faults.refuse.add("ec2")
 
-    def talk_nonsense(self) -> None:
-        for agent in self._sim.agents.values():
-            agent.faults.garbled.add("ec2")
+    def garble(self) -> None:
+        self._agent.faults.garbled.add("ec2")
+
+
+Backend = MotoFleet | Simulated
+
+
+@pytest.fixture(scope="module")
+def aws(gateway: Gateway) -> Aws:
+    return calls.aws()
 
 
 @pytest.fixture(params=["real", "simulated"])
-def ground(request: pytest.FixtureRequest) -> Iterator[Ground]:
+def backend(request: pytest.FixtureRequest) -> Backend:
     if request.param == "simulated":
-        yield Simulated()
-        return
-    way: Gateway = request.getfixturevalue("gateway")
-    way.clear()
-    yield Real(moto.Ground(request.getfixturevalue("aws"), next(moto.names), way))
-    way.clear()
+        return Simulated()
+    return MotoFleet(request.getfixturevalue("aws"), request.getfixturevalue("gateway"))
 
 
-def found(fleet: FleetDescription, name: InstanceId) -> Instance:
-    instance = fleet.find(name)
-    assert instance is not None
-    return instance
+def start(backend: Backend, *sizes: int) -> tuple[Cloud, list[InstanceId]]:
+    """Create groups of these sizes. Return the first instance's client, and all instances."""
+    instances = backend.fleet_of(*sizes)
+    return backend.cloud(instances[0]), instances
 
 
-# ---- who is in the fleet
+def states(fleet: FleetDescription) -> dict[InstanceId, InstanceState]:
+    return {each.id: each.state for each in fleet.instances}
 
 
-def test_everybody_is_told_with_address_zone_and_group(ground: Ground) -> None:
-    everybody = ground.fleet_of(3)
-    fleet = ground.door(everybody[0]).fleet(NOBODY, True)
-    assert ids(fleet) == everybody
-    assert (fleet.unheard_of, fleet.ended_by_group) == (frozenset(), frozenset())
-    assert fleet.desired_capacity == 3
-    (group,) = fleet.groups
-    for each in fleet.instances:
-        assert each.state is InstanceState.RUNNING
-        assert each.live
-        assert (each.group, each.lifecycle) == (group.name, "InService")
-        assert each.private_ip
-        assert each.zone
-        assert each.launched_at.tzinfo is not None
+@pytest.mark.parametrize("sizes", [(3,), (1, 1, 1)], ids=["one group", "three groups"])
+def test_every_instance_is_listed_with_address_zone_and_group(backend: Backend, sizes: tuple[int, ...]) -> None:
+    cloud, instances = start(backend, *sizes)
+    fleet = cloud.fleet(NO_IDS, True)
+    assert (ids(fleet), fleet.unheard_of, fleet.ended_by_group) == (sorted(instances), NO_IDS, NO_IDS)
+    assert (tuple(each.desired_capacity for each in fleet.groups), fleet.desired_capacity) == (sizes, 3)
+    assert {each.group for each in fleet.instances} == {each.name for each in fleet.groups}
+    assert {(each.state, each.live, each.lifecycle) for each in fleet.instances} == {(RUNNING, True, "InService")}
+    assert all(each.private_ip and each.zone and each.launched_at.tzinfo for each in fleet.instances)
     assert len({each.private_ip for each in fleet.instances}) == 3
 
 
-def test_several_groups_are_one_fleet(ground: Ground) -> None:
-    everybody = ground.fleet_of(1, 1, 1)
-    fleet = ground.door(everybody[0]).fleet(NOBODY, True)
-    assert ids(fleet) == sorted(everybody)
-    assert [each.desired_capacity for each in fleet.groups] == [1, 1, 1]
-    assert fleet.desired_capacity == 3
-
-
-def test_whoever_belongs_to_no_group_is_found_by_tag_and_nobody_is_wanted(ground: Ground) -> None:
-    everybody = ground.fleet_of(2)
-    door = ground.door(everybody[0])
-    ground.leave_the_group(everybody)
-    fleet = door.fleet(NOBODY, True)
-    assert ids(fleet) == everybody
-    assert fleet.groups == ()
+def test_instances_without_a_group_are_found_by_tag_and_cannot_be_protected(backend: Backend) -> None:
+    cloud, instances = start(backend, 2)
+    backend.leave_the_group(instances)
+    with pytest.raises(Refused):
+        cloud.protect(True)
+    fleet = cloud.fleet(NO_IDS, True)
+    assert (ids(fleet), fleet.groups) == (instances, ())
     assert {(each.group, each.lifecycle) for each in fleet.instances} == {(None, None)}
 
 
-def test_a_terminated_instance_is_still_listed_as_such(ground: Ground) -> None:
-    me, gone, _ = ground.fleet_of(3)
-    ground.terminate(gone)
-    instance = found(ground.door(me).fleet(frozenset({gone}), True), gone)
-    assert instance.state is InstanceState.TERMINATED
-    assert not instance.live
+@pytest.mark.parametrize("by_id", [True, False])
+def test_stopped_and_terminated_instances_are_listed(backend: Backend, by_id: bool) -> None:
+    cloud, (me, stopped, terminated) = start(backend, 3)
+    backend.stop(stopped)
+    backend.terminate(terminated)
+    fleet = cloud.fleet(frozenset({stopped, terminated}) if by_id else NO_IDS, True)
+    assert states(fleet).items() >= {me: RUNNING, stopped: STOPPED, terminated: TERMINATED}.items()
+    assert {each.id for each in fleet.instances if each.live and each.private_ip} >= {me, stopped}
+    assert [each.id for each in fleet.instances if not each.live] == [terminated]
+    assert fleet.unheard_of == NO_IDS
 
 
-def test_a_stopped_instance_is_one_that_lives(ground: Ground) -> None:
-    me, stopped, _ = ground.fleet_of(3)
-    ground.stop(stopped)
-    fleet = ground.door(me).fleet(frozenset({stopped}), True)
-    instance = found(fleet, stopped)
-    assert instance.state is InstanceState.STOPPED
-    assert instance.live
-    assert instance.private_ip
-    assert fleet.unheard_of == frozenset()
+# ---- instances that are requested by ID
 
 
-# ---- who is asked for by ID
+def test_only_an_instance_id_that_ec2_does_not_know_is_unheard_of(backend: Backend) -> None:
+    """A member that an operator added under another kind of name is not gone because EC2 does not know it."""
+    cloud, instances = start(backend, 2)
+    names = map(InstanceId, ["etcd1", "", "i-", "i-xyz", "ip-10-0-0-1"])
+    fleet = cloud.fleet(frozenset({*instances, *names, UNKNOWN_ID}), False)
+    assert (ids(fleet), fleet.unheard_of, fleet.ended_by_group) == (instances, frozenset({UNKNOWN_ID}), NO_IDS)
 
 
-def test_an_id_that_nobody_knows_is_unheard_of(ground: Ground) -> None:
-    everybody = ground.fleet_of(2)
-    fleet = ground.door(everybody[0]).fleet(frozenset({*everybody, STRANGER}), False)
-    assert ids(fleet) == everybody
-    assert fleet.unheard_of == {STRANGER}
-    assert fleet.ended_by_group == frozenset()
+@pytest.mark.parametrize("known", [True, False])
+def test_a_recorded_termination_counts_only_if_ec2_has_forgotten_the_instance(backend: Backend, known: bool) -> None:
+    cloud, (_, other) = start(backend, 2)
+    backend.record_termination(name := other if known else UNKNOWN_ID)
+    fleet = cloud.fleet(frozenset({name}), False)
+    assert fleet.unheard_of == fleet.ended_by_group == (NO_IDS if known else {name})
 
 
-def test_whom_its_group_has_ended_is_proven_to_have_ended(ground: Ground) -> None:
-    everybody = ground.fleet_of(2)
-    door = ground.door(everybody[0])
-    ground.was_ended_by_its_group(STRANGER)
-    fleet = door.fleet(frozenset({STRANGER}), False)
-    assert fleet.unheard_of == fleet.ended_by_group == {STRANGER}
+def test_an_instance_that_the_listing_omits_is_found_by_id(backend: Backend) -> None:
+    cloud, instances = start(backend, 3)
+    backend.leave_out(instances[2])
+    fleet = cloud.fleet(frozenset(instances), False)
+    assert (ids(fleet), fleet.unheard_of) == (instances, NO_IDS)
 
 
-def test_whom_ec2_knows_was_not_ended_by_anybody(ground: Ground) -> None:
-    everybody = ground.fleet_of(2)
-    door = ground.door(everybody[0])
-    ground.was_ended_by_its_group(everybody[1])
-    fleet = door.fleet(frozenset(everybody), False)
-    assert (fleet.unheard_of, fleet.ended_by_group) == (frozenset(), frozenset())
+def test_an_instance_that_only_its_group_knows_is_neither_listed_nor_unheard_of(backend: Backend) -> None:
+    cloud, (me, other, late) = start(backend, 3)
+    backend.be_late_with(late)
+    fleet = cloud.fleet(frozenset({me, other, late}), False)
+    assert (ids(fleet), fleet.unheard_of, fleet.undescribed) == ([me, other], NO_IDS, ((late, "InService"),))
 
 
-@pytest.mark.parametrize("name", ["etcd1", "", "i-", "i-xyz", "ip-10-0-0-1"])
-def test_of_a_name_that_is_no_instance_id_nothing_is_said(ground: Ground, name: str) -> None:
-    everybody = ground.fleet_of(2)
-    assert ground.door(everybody[0]).fleet(frozenset({InstanceId(name)}), False).unheard_of == frozenset()
+# ---- an impaired zone
 
 
-def test_whom_the_listing_left_out_is_found_by_its_id(ground: Ground) -> None:
-    me, other, left_out = ground.fleet_of(3)
-    door = ground.door(me)
-    ground.leave_out(left_out)
-    fleet = door.fleet(frozenset({me, other, left_out}), False)
-    assert ids(fleet) == [me, other, left_out]
-    assert fleet.unheard_of == frozenset()
-
-
-def test_whom_only_its_group_knows_is_neither_listed_nor_unheard_of(ground: Ground) -> None:
-    me, other, late = ground.fleet_of(3)
-    door = ground.door(me)
-    ground.be_late_with(late)
-    fleet = door.fleet(frozenset({me, other, late}), False)
-    assert ids(fleet) == [me, other]
-    assert (fleet.unheard_of, fleet.undescribed) == (frozenset(), ((late, "InService"),))
-
-
-# ---- while a zone is impaired
-
-
-def by_id(door: Cloud, also: frozenset[InstanceId]) -> FleetDescription:
+def partial_answer(cloud: Cloud, *names: InstanceId) -> FleetDescription:
     with pytest.raises(NoListing) as caught:
-        door.fleet(also, False)
+        cloud.fleet(frozenset(names), False)
     assert isinstance(caught.value.unknown, Unlisted)
     return caught.value.unknown.described
 
 
-def states(told: FleetDescription) -> dict[InstanceId, InstanceState]:
-    return {each.id: each.state for each in told.instances}
+@pytest.mark.parametrize("own_zone", [True, False])
+def test_the_other_zones_are_described_by_id(backend: Backend, own_zone: bool) -> None:
+    cloud, (me, other, dead) = start(backend, 1, 1, 1)
+    impaired, running = (me, other) if own_zone else (other, me)
+    before = cloud.fleet(NO_IDS, True)
+    backend.terminate(dead)
+    backend.impair_the_zone_of(impaired)
+    found = partial_answer(cloud, me, other, dead, UNKNOWN_ID)
+    assert states(found).items() >= {running: RUNNING, dead: TERMINATED}.items()
+    assert (found.find(impaired), found.find(running), found.groups) == (None, before.find(running), before.groups)
 
 
-def test_other_zones_are_described_by_id_while_one_is_impaired(ground: Ground) -> None:
-    me, dead, cut_off = ground.fleet_of(1, 1, 1)
-    door = ground.door(me)
-    everybody = door.fleet(NOBODY, True)
-    ground.terminate(dead)
-    ground.impair_the_zone_of(cut_off)
-    told = by_id(door, frozenset({me, dead, cut_off, STRANGER}))
-    assert states(told).items() >= {me: InstanceState.RUNNING, dead: InstanceState.TERMINATED}.items()
-    assert told.find(cut_off) is None
-    assert told.groups == everybody.groups
-    assert found(told, me) == found(everybody, me)
+@pytest.mark.parametrize(("zones", "impaired"), [(3, 2), (2, 0), (1, 0)], ids=["another", "its own", "the only one"])
+def test_a_new_agent_learns_the_instances_from_their_groups(backend: Backend, zones: int, impaired: int) -> None:
+    cloud, instances = start(backend, *[1] * zones)
+    backend.impair_the_zone_of(hidden := instances.pop(impaired))
+    found = partial_answer(cloud)
+    assert states(found) == dict.fromkeys(instances, RUNNING)
+    assert all(each.lifecycle == "InService" for each in found.instances)
+    assert found.undescribed == ((hidden, "InService"),)
 
 
-def test_a_new_agent_is_told_of_them_too(ground: Ground) -> None:
-    me, other, cut_off = ground.fleet_of(1, 1, 1)
-    door = ground.door(me)
-    ground.impair_the_zone_of(cut_off)
-    told = by_id(door, NOBODY)
-    assert states(told) == dict.fromkeys((me, other), InstanceState.RUNNING)
-    assert found(told, me).lifecycle == "InService"
+# ---- failures
 
 
-def test_an_agent_in_the_impaired_zone_is_told_of_the_others(ground: Ground) -> None:
-    me, other, dead = ground.fleet_of(1, 1, 1)
-    door = ground.door(me)
-    door.fleet(NOBODY, True)
-    ground.terminate(dead)
-    ground.impair_the_zone_of(me)
-    told = by_id(door, frozenset({me, other, dead}))
-    assert states(told).items() >= {other: InstanceState.RUNNING, dead: InstanceState.TERMINATED}.items()
-    assert told.find(me) is None
-
-
-def test_so_is_a_new_one_and_its_group_tells_its_own_state(ground: Ground) -> None:
-    me, other = ground.fleet_of(1, 1)
-    door = ground.door(me)
-    ground.impair_the_zone_of(me)
-    told = by_id(door, NOBODY)
-    assert states(told) == {other: InstanceState.RUNNING}
-    assert told.undescribed == ((me, "InService"),)
-
-
-def test_the_group_tells_its_states_where_ec2_describes_nobody(ground: Ground) -> None:
-    (me,) = ground.fleet_of(1)
-    door = ground.door(me)
-    ground.impair_the_zone_of(me)
-    told = by_id(door, NOBODY)
-    assert (told.instances, told.undescribed) == ((), ((me, "InService"),))
-
-
-# ---- answers that are none
-
-
-def test_a_listing_without_the_asker_is_no_answer(ground: Ground) -> None:
-    me, _ = ground.fleet_of(2)
-    door = ground.door(me)
-    ground.leave_out(me)
-    assert ignorance(door) is UnknownReason.MALFORMED
-
-
-def test_nonsense_is_no_empty_fleet(ground: Ground) -> None:
-    me, _ = ground.fleet_of(2)
-    door = ground.door(me)
-    ground.talk_nonsense()
-    assert ignorance(door) is UnknownReason.MALFORMED
-
-
-def test_an_outage_is_no_empty_fleet(ground: Ground) -> None:
-    me, _ = ground.fleet_of(2)
-    door = ground.door(me)
-    ground.go_down()
-    assert ignorance(door) in {UnknownReason.FAILED, UnknownReason.TIMEOUT}
-
-
-def ignorance(door: Cloud) -> UnknownReason:
-    with pytest.raises(Unavailable) as caught:
-        door.fleet(frozenset({STRANGER}), True)
-    return caught.value.unknown.why
-
-
-def test_a_denial_is_a_definite_no(ground: Ground) -> None:
-    me, _ = ground.fleet_of(2)
-    door = ground.door(me)
-    ground.deny()
-    with pytest.raises(Refused):
-        door.fleet(NOBODY, True)
-
-
-WAYS: dict[str, Callable[[Ground, InstanceId], None]] = {
-    "terminated": lambda ground, name: ground.terminate(name),
-    "stopped": lambda ground, name: ground.stop(name),
-}
-
-
-@pytest.mark.parametrize("way", WAYS)
-def test_whatever_happens_to_one_the_others_are_told_as_they_are(ground: Ground, way: str) -> None:
-    me, other, harmed = ground.fleet_of(3)
-    WAYS[way](ground, harmed)
-    fleet = ground.door(me).fleet(NOBODY, True)
-    assert [found(fleet, each).state for each in (me, other)] == [InstanceState.RUNNING] * 2
-
-
-# ---- what an instance asks of its group
-
-
-def test_a_hook_is_kept_and_then_completed(ground: Ground) -> None:
-    me, _ = ground.fleet_of(2)
-    door = ground.door(me)
-    ground.end_with_a_hook(me)
-    assert not ground.was_kept(me)
-    door.heartbeat_hook(Transition.TERMINATING)
-    assert ground.was_kept(me)
-    assert not ground.may_go(me)
-    door.complete_hook(Transition.TERMINATING)
-    assert ground.may_go(me)
-
-
-def test_where_nothing_waits_there_is_nothing_to_complete(ground: Ground) -> None:
-    me, _ = ground.fleet_of(2)
-    door = ground.door(me)
-    for transition in Transition:
-        door.complete_hook(transition)
-    assert not ground.may_go(me)
-    assert found(door.fleet(NOBODY, True), me).lifecycle == "InService"
-
-
-def test_an_instance_protects_itself_alone_and_the_next_look_tells_so(ground: Ground) -> None:
-    me, other = ground.fleet_of(2)
-    door = ground.door(me)
-    for protected in (True, False):
-        door.protect(protected)
-        fleet = door.fleet(NOBODY, False)
-        assert {each.id: each.protected for each in fleet.instances} == {me: protected, other: False}
-
-
-def test_without_a_group_there_is_nothing_to_be_protected_from(ground: Ground) -> None:
-    everybody = ground.fleet_of(2)
-    door = ground.door(everybody[0])
-    ground.leave_the_group(everybody)
-    with pytest.raises(Refused):
-        door.protect(True)
-
-
-def test_an_instance_calls_itself_unhealthy_and_nobody_else(ground: Ground) -> None:
-    me, _ = ground.fleet_of(2)
-    ground.door(me).set_unhealthy()
-    assert ground.unhealthy() == {me}
+def test_garbage_and_a_listing_without_this_instance_are_malformed(backend: Backend) -> None:
+    cloud, (me, other) = start(backend, 2)
+    backend.leave_out(me)
+    with unavailable(UnknownReason.MALFORMED):
+        cloud.fleet(frozenset({UNKNOWN_ID}), True)
+    cloud = backend.cloud(other)
+    backend.garble()
+    with unavailable(UnknownReason.MALFORMED):
+        cloud.fleet(frozenset({UNKNOWN_ID}), True)
 
 
 @pytest.mark.parametrize("denied", [True, False])
-def test_what_may_not_be_asked_is_refused_and_what_nobody_answers_is_unknown(ground: Ground, denied: bool) -> None:
-    me, _ = ground.fleet_of(2)
-    door = ground.door(me)
-    (ground.deny if denied else ground.go_down)()
-    asked: tuple[Callable[[], None], ...] = (
-        lambda: door.complete_hook(Transition.TERMINATING),
-        lambda: door.heartbeat_hook(Transition.TERMINATING),
-        lambda: door.protect(True),
-        door.set_unhealthy,
+def test_a_denial_is_refused_and_an_outage_is_unknown(backend: Backend, denied: bool) -> None:
+    cloud, _ = start(backend, 2)
+    (backend.deny if denied else backend.go_down)()
+    requests: tuple[Callable[[], object], ...] = (
+        lambda: cloud.fleet(frozenset({UNKNOWN_ID}), True),
+        lambda: cloud.complete_hook(Transition.TERMINATING),
+        lambda: cloud.heartbeat_hook(Transition.TERMINATING),
+        lambda: cloud.protect(True),
+        cloud.set_unhealthy,
     )
-    for ask in asked:
-        with pytest.raises(Refused if denied else Unavailable):
-            ask()
+    for request in requests:
+        with pytest.raises(Refused if denied else Unavailable) as raised:
+            request()
+        if isinstance(raised.value, Unavailable):
+            assert raised.value.unknown.why in {UnknownReason.FAILED, UnknownReason.TIMEOUT}
+
+
+# ---- requests to the group
+
+
+def test_a_hook_is_extended_and_then_completed(backend: Backend) -> None:
+    cloud, (me, _) = start(backend, 2)
+    backend.wait_in_a_hook(me)
+    assert not backend.hook_was_extended(me)
+    cloud.heartbeat_hook(Transition.TERMINATING)
+    assert backend.hook_was_extended(me)
+    assert not backend.hook_was_completed(me)
+    cloud.complete_hook(Transition.TERMINATING)
+    assert backend.hook_was_completed(me)
+
+
+def test_completing_a_hook_that_does_not_wait_changes_nothing(backend: Backend) -> None:
+    cloud, (me, _) = start(backend, 2)
+    for transition in Transition:
+        cloud.complete_hook(transition)
+    assert not backend.hook_was_completed(me)
+    assert {each.lifecycle for each in cloud.fleet(NO_IDS, True).instances} == {"InService"}
+
+
+def test_protection_and_health_apply_to_this_instance_alone(backend: Backend) -> None:
+    cloud, (me, other) = start(backend, 2)
+    assert not any(each.protected for each in cloud.fleet(NO_IDS, True).instances)
+    for protected in (True, False):
+        cloud.protect(protected)
+        assert {each.id: each.protected for each in cloud.fleet(NO_IDS, False).instances} == {
+            me: protected,
+            other: False,
+        }
+    cloud.set_unhealthy()
+    assert backend.unhealthy() == {me}

@@ -1,9 +1,6 @@
-"""Which requests are sent again, how often and for how long: real clients, and a clock that only pauses move."""
+"""Which requests are retried, how often and for how long. Only the pauses advance the clock."""
 
 from __future__ import annotations
-
-from collections.abc import Iterator
-from datetime import timedelta
 
 import pytest
 
@@ -14,10 +11,8 @@ from agent.aws.session import Aws
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
-from tests.contracts.aws_stand_in import DROP, REAL, REGION, Gateway, ec2_error, s3_error
-from tests.contracts.test_snapshot_store import BIG, uploaded
-
-PATIENT = timedelta(seconds=60)
+from tests.contracts.aws_stand_in import DROP, PATIENT, REAL, REGION, Gateway, ec2_error, s3_error
+from tests.contracts.bucket_contents import BIG, CLUSTER, committed
 
 
 def retries(pauses: list[float], jitter: float = 1.0) -> Retries:
@@ -25,10 +20,9 @@ def retries(pauses: list[float], jitter: float = 1.0) -> Retries:
 
 
 @pytest.fixture
-def objects(gateway: Gateway) -> Iterator[Objects]:
+def objects(gateway: Gateway) -> Objects:
     gateway.clear()
-    yield Objects(Aws(REGION, PATIENT, PATIENT, s3_retries=retries([], 0.01)), REAL, "etcd", "retried")
-    gateway.clear()
+    return Objects(Aws(REGION, PATIENT, PATIENT, s3_retries=retries([], 0.01)), REAL, "etcd", "retried")
 
 
 def test_reads_and_writes_outlast_transient_errors(objects: Objects, gateway: Gateway) -> None:
@@ -41,7 +35,7 @@ def test_reads_and_writes_outlast_transient_errors(objects: Objects, gateway: Ga
     assert len(gateway.heard) == 12
 
 
-def test_a_conditional_write_that_landed_unheard_finds_its_own_content(objects: Objects, gateway: Gateway) -> None:
+def test_a_conditional_write_whose_answer_was_lost_finds_its_own_content(objects: Objects, gateway: Gateway) -> None:
     gateway.spoil("^PUT ", 500, s3_error("InternalError"), after=True)
     assert objects.put_once("once", "first", str) == "first"
     gateway.spoil("^PUT ", 503, s3_error("SlowDown"))
@@ -58,18 +52,16 @@ def test_a_denial_and_a_throttle_of_ec2_are_not_retried(objects: Objects, gatewa
     assert len(gateway.heard) == 2
 
 
-def test_each_request_of_a_snapshot_outlasts_more_errors_than_botocore_would(
-    objects: Objects, gateway: Gateway
-) -> None:
+def test_every_request_of_a_snapshot_is_retried(objects: Objects, gateway: Gateway) -> None:
     for request in (r"^POST \S*uploads", "partNumber=2", r"^POST \S*uploadId", "^HEAD ", "^GET "):
         gateway.spoil(request, 503, s3_error("SlowDown"), times=4)
-    store = SnapshotStore(objects.aws, REAL, "etcd", "retried")
-    store.verify(uploaded(store, "retried", BIG))
+    store = SnapshotStore(objects.aws, REAL, "etcd", CLUSTER)
+    store.verify(committed(store, BIG))
     assert not any(each.times for each in gateway.faults)
 
 
 def attempts(policy: Retries, why: UnknownReason = UnknownReason.THROTTLED) -> int:
-    """Of one call that always fails."""
+    """Return the number of attempts of one call that always fails."""
     made = []
 
     def request() -> None:

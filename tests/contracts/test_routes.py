@@ -1,4 +1,4 @@
-"""What the kernel's tables of routes say of the way to IMDS and to AWS, and what botocore is told of it."""
+"""How the kernel's routing tables decide the way to IMDS and AWS, and what botocore is configured with."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ IMDS = {"AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE": "IPv6"}
 AWS = {"AWS_USE_DUALSTACK_ENDPOINT": "true"}
 
 
-def told(folder: Path, ipv4: str, ipv6: str) -> Routes:
+def tables(folder: Path, ipv4: str, ipv6: str) -> Routes:
     (folder / "route").write_text(HEADER + ipv4)
     (folder / "ipv6_route").write_text(NOWHERE + ipv6)
     return routes(folder)
@@ -39,11 +39,12 @@ def told(folder: Path, ipv4: str, ipv6: str) -> Routes:
     ],
     ids=["ipv4", "dual-stack", "ipv6-with-link-local-ipv4", "ipv6", "ipv4-leads-nowhere", "no-network"],
 )
-def test_botocore_is_told_where_only_ipv6_leads(ipv4: str, ipv6: str, added: dict[str, str], tmp_path: Path) -> None:
-    assert botocore_environment({"PATH": "/bin"}, told(tmp_path, ipv4, ipv6), Family.IPV6) == added
-    assert botocore_environment({"PATH": "/bin"}, told(tmp_path, ipv4, ipv6), Family.IPV4) == {}, (
-        "a route may only be late"
-    )
+def test_botocore_uses_ipv6_where_ipv4_has_no_route(
+    ipv4: str, ipv6: str, added: dict[str, str], tmp_path: Path
+) -> None:
+    found = tables(tmp_path, ipv4, ipv6)
+    assert botocore_environment({"PATH": "/bin"}, found, Family.IPV6) == added
+    assert botocore_environment({"PATH": "/bin"}, found, Family.IPV4) == {}, "an IPv4 route may just be late"
 
 
 @pytest.mark.parametrize(
@@ -56,8 +57,8 @@ def test_botocore_is_told_where_only_ipv6_leads(ipv4: str, ipv6: str, added: dic
         ("AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE", AWS),
     ],
 )
-def test_a_variable_that_an_operator_set_has_decided(variable: str, added: dict[str, str], tmp_path: Path) -> None:
-    assert botocore_environment({variable: "anything"}, told(tmp_path, "", IPV6_DEFAULT), Family.IPV6) == added
+def test_a_variable_that_an_operator_set_wins(variable: str, added: dict[str, str], tmp_path: Path) -> None:
+    assert botocore_environment({variable: "anything"}, tables(tmp_path, "", IPV6_DEFAULT), Family.IPV6) == added
 
 
 def test_a_machine_that_shows_no_tables_is_taken_for_one_with_ipv4(tmp_path: Path) -> None:
@@ -65,11 +66,11 @@ def test_a_machine_that_shows_no_tables_is_taken_for_one_with_ipv4(tmp_path: Pat
 
 
 def test_the_bytes_of_an_address_are_in_the_machines_order(tmp_path: Path) -> None:
-    assert told(tmp_path, IPV4_LINK_LOCAL, "").ipv4 == {IPv4Network("169.254.0.0/16")}
+    assert tables(tmp_path, IPV4_LINK_LOCAL, "").ipv4 == {IPv4Network("169.254.0.0/16")}
 
 
-def test_with_that_variable_every_service_of_ours_has_a_dual_stack_endpoint(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What botocore makes of it; nothing is sent."""
+def test_every_service_has_a_dual_stack_endpoint(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Nothing is sent."""
     for name, value in {**AWS, "AWS_ACCESS_KEY_ID": "k", "AWS_SECRET_ACCESS_KEY": "s"}.items():
         monkeypatch.setenv(name, value)
     monkeypatch.delenv("AWS_ENDPOINT_URL", raising=False)
@@ -93,4 +94,4 @@ def test_with_that_variable_every_service_of_ours_has_a_dual_stack_endpoint(monk
     ],
 )
 def test_every_address_is_an_ipv6_one_where_there_is_no_other(host: str, ipv4: str, bound: str, tmp_path: Path) -> None:
-    assert bind_address(host, told(tmp_path, ipv4, IPV6_DEFAULT)) == bound
+    assert bind_address(host, tables(tmp_path, ipv4, IPV6_DEFAULT)) == bound

@@ -1,4 +1,4 @@
-"""Our own descriptions of AWS's services, held against botocore's: smaller, and nowhere different."""
+"""The agent's descriptions of AWS services are subsets of botocore's."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import pytest
 from botocore.loaders import Loader
 
 from agent.aws.session import API_VERSIONS, DESCRIPTIONS, DIAGNOSTICS, METHODS, Aws
-from tests.contracts.aws_stand_in import REGION, use_endpoint
+from tests.contracts.aws_stand_in import REGION, closed_port, use_endpoint
 
 Description = Mapping[str, Any]
 
@@ -31,7 +31,7 @@ def theirs(service: str) -> Description:
 
 
 def differences(mine: Description, full: Description, shape: str, other: str, seen: set[str]) -> Iterator[str]:
-    """What is written of this shape, and of those below it, and is not so in the full description."""
+    """Yield what differs from the full description in this shape and in those below it."""
     if shape in seen:
         return
     here, there = mine["shapes"][shape], full["shapes"][other]
@@ -74,8 +74,9 @@ def test_a_difference_is_noticed() -> None:
 
 @pytest.mark.parametrize("service", API_VERSIONS)
 def test_the_client_uses_it_and_knows_every_call_of_the_agents(service: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    use_endpoint(monkeypatch, "http://127.0.0.1:9")
-    client = Aws(REGION)._client(service)
+    with closed_port() as address:
+        use_endpoint(monkeypatch, f"http://{address}")
+        client = Aws(REGION)._client(service)
     assert client.meta.service_model.api_version == API_VERSIONS[service]
     assert set(client.meta.service_model.operation_names) == set(ours(service)["operations"])
     called = {name for name in METHODS | DIAGNOSTICS if name in theirs(service)["operations"]}

@@ -1,13 +1,11 @@
-"""What EC2 and the root disk say of a data volume: against moto, where each instance has one volume from its launch."""
+"""Whether a data volume is new, from EC2 and the boot records. In moto, each instance launches with one volume."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -42,29 +40,24 @@ class Machine:
         return why_not_new(found.volume, found.others, found.launch)
 
 
-def ec2() -> Any:
-    return client("ec2")
-
-
 @pytest.fixture
-def machine(gateway: Gateway, tmp_path: Path) -> Iterator[Machine]:
-    (launched,) = ec2().run_instances(ImageId="ami-12345678", MinCount=1, MaxCount=1)["Instances"]
+def machine(gateway: Gateway, tmp_path: Path) -> Machine:
+    gateway.clear()
+    (launched,) = client("ec2").run_instances(ImageId="ami-12345678", MinCount=1, MaxCount=1)["Instances"]
     which = [{"Name": "attachment.instance-id", "Values": [launched["InstanceId"]]}]
-    (volume,) = ec2().describe_volumes(Filters=which)["Volumes"]
+    (volume,) = client("ec2").describe_volumes(Filters=which)["Volumes"]
     (tmp_path / BOOT).touch()
-    gateway.clear()
-    yield Machine(gateway, InstanceId(launched["InstanceId"]), volume["VolumeId"], tmp_path)
-    gateway.clear()
+    return Machine(gateway, InstanceId(launched["InstanceId"]), volume["VolumeId"], tmp_path)
 
 
 def test_a_volume_of_the_launch_is_new(machine: Machine) -> None:
     assert machine.why_not_new() is None
 
 
-def test_a_volume_from_a_snapshot_is_not(machine: Machine) -> None:
-    snapshot = ec2().create_snapshot(VolumeId=machine.volume)["SnapshotId"]
-    copy = ec2().create_volume(SnapshotId=snapshot, AvailabilityZone=f"{REGION}a")["VolumeId"]
-    ec2().attach_volume(VolumeId=copy, InstanceId=machine.instance, Device="/dev/sdf")
+def test_a_volume_from_a_snapshot_is_not_new(machine: Machine) -> None:
+    snapshot = client("ec2").create_snapshot(VolumeId=machine.volume)["SnapshotId"]
+    copy = client("ec2").create_volume(SnapshotId=snapshot, AvailabilityZone=f"{REGION}a")["VolumeId"]
+    client("ec2").attach_volume(VolumeId=copy, InstanceId=machine.instance, Device="/dev/sdf")
     assert machine.why_not_new(copy) == f"it was created from {snapshot}"
 
 
@@ -89,7 +82,7 @@ def test_the_boots_are_recorded_where_they_are_looked_for() -> None:
     assert f"\nf {BOOTS}/%b " in TMPFILES.read_text()
 
 
-def test_a_role_without_the_statement_is_told_which(machine: Machine) -> None:
+def test_a_denial_names_the_statement(machine: Machine) -> None:
     machine.gateway.spoil("Action=DescribeVolumes", 403, ec2_error("UnauthorizedOperation"))
     with pytest.raises(Refused, match=r'add \{"Sid":"SeeVolumes".*"ec2:DescribeVolumes"'):
         machine.read()

@@ -1,4 +1,4 @@
-"""Certificate authorities and certificates for loopback, good and bad, made in memory in milliseconds."""
+"""Certificate authorities and certificates for tests."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Authority:
         self.cert.write_bytes(builder.sign(self._key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM))
 
     def issue(self, name: str, addresses: tuple[str, ...] = (), valid: timedelta = timedelta(hours=1)) -> Pair:
-        """A certificate for server and client use; a negative validity is one that ended."""
+        """Issue a certificate for server and client use. A negative `valid` makes an expired one."""
         key = ec.generate_private_key(ec.SECP256R1())
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
         builder = self._builder(subject, key, valid)
