@@ -7,7 +7,7 @@ import json
 
 from agent.aws.permissions import policy
 from agent.cli.config import add_settings_arguments, load_settings
-from agent.daemon.wiring import iam_scope
+from agent.daemon.iam_scope import iam_scope
 
 DESCRIPTION = """\
 Prints JSON for `aws iam put-role-policy --policy-document`, with one statement for each kind of call that the agent

@@ -6,7 +6,6 @@ import os
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass
-from datetime import timedelta
 from typing import TYPE_CHECKING, Protocol
 
 from botocore.exceptions import BotoCoreError
@@ -15,7 +14,6 @@ from agent import __version__
 from agent.aws.ec2 import Ec2Cloud
 from agent.aws.elbv2 import Elbv2
 from agent.aws.imds import Imds, endpoint_from
-from agent.aws.permissions import Scope
 from agent.aws.proxies import imds_without_proxy
 from agent.aws.retries import Retries
 from agent.aws.route53 import Route53
@@ -349,24 +347,4 @@ def _host(settings: Settings, me: Me, disk: DataRoot, clock: SystemClock) -> Ins
     )
     return InstanceHost(
         disk, supervisor(settings, clock), etcd.binary, etcd_settings, settings.timing.etcd_stop_timeout
-    )
-
-
-def iam_scope(settings: Settings, groups: tuple[str, ...] = (), partition: str = "aws") -> Scope:
-    """Return the scope of the IAM policy for these settings. Named groups replace the condition on tags."""
-    storage = settings.storage
-    return Scope(
-        bucket=storage.bucket,
-        root=f"{storage.prefix}/{settings.cluster.name}/".lstrip("/"),
-        tags=() if groups else settings.discovery.tags,
-        groups=groups,
-        kms_key_id=storage.kms_key_id,
-        drills=settings.snapshots.drill_interval > timedelta(0),
-        protects=settings.autoscaling.protect_voters,
-        replaces=settings.autoscaling.replace_unhealthy,
-        zone_id=settings.dns.zone_id,
-        parameters=settings.authority_path,
-        parameters_key_id=settings.tls.kms_key_id,
-        target_groups=settings.load_balancer.target_groups,
-        partition=partition,
     )

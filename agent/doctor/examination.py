@@ -204,7 +204,8 @@ def _region(imds: Imds | Unknown) -> str:
 def _aws(settings: Settings, region: str, imds: Imds | Unknown, me: Me | Unknown) -> Iterator[Finding]:
     from agent.aws.hazards import look
     from agent.aws.objects import Objects
-    from agent.daemon.wiring import OPERATOR, NullCounter, aws_session, cloud_client, iam_scope
+    from agent.daemon.iam_scope import iam_scope
+    from agent.daemon.wiring import OPERATOR, NullCounter, aws_session, cloud_client
     from agent.doctor.judging import bucket, discovery, hazards, permissions
     from agent.doctor.looking import aws as looking_at_aws
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from agent.aws.bucket_lifecycle import expiring_rule
 from agent.aws.permissions import policy
-from agent.daemon.wiring import iam_scope
+from agent.daemon.iam_scope import iam_scope
 from agent.settings.schema import Settings
 from tests.render_policy import AUTHORITY, MODULE, TEMPLATE, rendered, rendered_for_an_authority
 

@@ -11,7 +11,7 @@ import pytest
 from agent.aws.permissions import policy
 from agent.cli.main import main
 from agent.cli.tls import Handshakes, Unchecked, first_unused, issue_client, next_step
-from agent.daemon.wiring import iam_scope
+from agent.daemon.iam_scope import iam_scope
 from agent.lab.iam import Request, allowed
 from agent.model.certificates import Authorities, IssuedCertificates
 from agent.model.faults import Refused
