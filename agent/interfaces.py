@@ -144,7 +144,7 @@ class Bucket(Protocol):
         ...
 
     def manifest(self, name: SnapshotName) -> Manifest | None:
-        """Return the manifest, or None if absent. Raises Unavailable(MALFORMED) if invalid or of another cluster."""
+        """Return the manifest, or None if absent. Raise Unavailable(MALFORMED) if invalid or of another cluster."""
         ...
 
     def mark_bad(self, name: SnapshotName, why: str) -> None:
@@ -160,7 +160,7 @@ class Bucket(Protocol):
         ...
 
     def hold(self) -> Hold | None:
-        """Return the hold in `hold.json`, or None if it is absent or released. A malformed file counts as a hold."""
+        """Return the hold in `hold.json`, or None if it is absent or released. An invalid file counts as a hold."""
         ...
 
     def exclusions(self, generation: GenerationNumber) -> tuple[Exclusion, ...]:
@@ -219,7 +219,7 @@ class Etcd(Protocol):
     def promote(self, endpoint: ClientUrl, member: MemberId) -> None: ...
 
     def remove(self, endpoint: ClientUrl, member: MemberId) -> None:
-        """Remove a member. Raises Refused with "member not found" if it was already removed."""
+        """Remove a member. Raise Refused with "member not found" if it was already removed."""
         ...
 
     def move_leader(self, endpoint: ClientUrl, to: MemberId) -> None:
@@ -296,7 +296,7 @@ class Dns(Protocol):
     """Route 53: one hosted zone."""
 
     def records(self, wanted: Sequence[tuple[str, RecordType]]) -> frozenset[RecordSet]:
-        """Return the existing record sets with these names and types. Raises Refused if one is not a simple one."""
+        """Return the existing record sets with these names and types. Raise Refused if one is not a simple one."""
         ...
 
     def upsert(self, records: Collection[RecordSet]) -> None:
@@ -349,7 +349,7 @@ class TaskRunner(Protocol):
         ...
 
     def begin(self, task: Task) -> None:
-        """Start a task and return at once. Raises Refused while another task runs, unless that is a restore test."""
+        """Start a task and return at once. Raise Refused while another task runs, unless that is a restore test."""
         ...
 
 

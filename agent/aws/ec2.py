@@ -76,11 +76,13 @@ class Ec2Cloud:
         self._me = me
         self._tags = tuple(tags)
         self._own_hooks = frozenset(hooks)
-        self._own_group: str | None = None
-        self._groups: Groups | None = None
         self._instances = Instances(aws)
+
+        # Results of earlier calls. They save requests, and stand in for the listing while it fails.
+        self._own_group: str | None = None  # the name of this instance's Auto Scaling group
+        self._groups: Groups | None = None  # read again on request, or when the live instances change
         self._heartbeat_hooks = dict[Transition, list[dict[str, str]]]()  # the hooks that accepted the last heartbeat
-        self._known_terminated = frozenset[InstanceId]()
+        self._known_terminated = frozenset[InstanceId]()  # unknown to EC2, and terminated according to their group
         self._seen = dict[InstanceId, Instance]()  # from the last complete listing and later queries by ID
         self._listed_last = frozenset[InstanceId]()  # only the groups of these instances are read
 

@@ -3,7 +3,7 @@
 - After a lost response, a 409 or a 412, `put_once` reads the object back, so the caller can tell whether it wrote it.
 - Every prefix ends in a slash, so cluster `c1` never sees the objects of `c10`.
 - Ages use only S3's clock: the object's `Last-Modified` and the `Date` of the same response.
-- A malformed document raises `Unavailable`. It never counts as absent.
+- An invalid document raises `Unavailable`. It never counts as absent.
 """
 
 from __future__ import annotations

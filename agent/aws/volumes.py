@@ -48,7 +48,7 @@ def attached_here(volume_id: str, boots: Path) -> AttachedVolume:
 
 
 def attached(aws: Aws, me: Me, volume_id: str, boots: Path) -> AttachedVolume:
-    """Return the facts about the volume and its instance. Raise `Trouble` if any cannot be read."""
+    """Return the facts about the volume and its instance. Raise `CallError` if any cannot be read."""
     volumes = {each.id: each for each in _volumes(aws, me.instance)}
     volume = volumes.pop(volume_id, None)
     if volume is None:

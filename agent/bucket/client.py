@@ -1,7 +1,7 @@
 """The bucket client: reads and writes the objects of the generation protocol, all below `PREFIX/CLUSTER/`.
 
 - Records, claims and exclusions are written once, with `If-None-Match: *`, and never changed or deleted.
-- Keys that no agent writes are ignored. A malformed document under a known key is an error.
+- Keys that no agent writes are ignored. An invalid document under a known key is an error.
 - See `agent.aws.objects` for lost responses, ages and prefixes.
 """
 

@@ -90,7 +90,7 @@ class SnapshotStore:
         """Stream etcd's snapshot (its pieces, the trailer last) into the bucket and verify the stored object.
 
         `blobs` is read in another thread, and its first error is raised here. Raise `Unavailable` if the stream or S3
-        fails; no usable snapshot is left then. Raise `Refused` if etcd's digest does not match the data. A failed
+        fails; no sound snapshot is left then. Raise `Refused` if etcd's digest does not match the data. A failed
         multipart upload is aborted if S3 is reachable.
         """
         return self._upload(name, CompressedSnapshot(blobs, self._transfers.part_bytes, on_bytes))
@@ -285,7 +285,7 @@ def _transfer_config(transfers: Transfers) -> Any:
 
 
 def _comparable_checksum(answer: Mapping[str, Any]) -> str | None:
-    """Return S3's CRC32 of the object (composite if multipart), or None if there is none that `PartSums` computes."""
+    """Return S3's CRC32 of the object (composite if multipart), or None if `MultipartChecksum` cannot match it."""
     checksum = answer.get("ChecksumCRC32")
     in_parts = "-" in str(answer.get("ETag", ""))
     if checksum is None or (in_parts and answer.get("ChecksumType") == "FULL_OBJECT"):

@@ -32,7 +32,7 @@ def add_settings_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def load_settings(args: argparse.Namespace) -> Settings:
-    """Load the settings from the file, the environment and `--set`. Raises SettingsError with all problems."""
+    """Load the settings from the file, the environment and `--set`. Raise SettingsError with all problems."""
     pairs = [given.partition("=") for given in args.settings]
     malformed = tuple(
         Problem("", "flag --set", repr(key), "KEY=VALUE, such as log.level=debug")

@@ -42,7 +42,7 @@ def _doctor(args: argparse.Namespace) -> int:
 
 
 def _image_settings(args: argparse.Namespace) -> tuple[Settings, Sequence[Problem]]:
-    """Return the settings and the required ones that are missing. Raises SettingsError for any other problem.
+    """Return the settings and the required ones that are missing. Raise SettingsError for any other problem.
 
     User data may supply the required settings later. No image check reads them, so example values stand in.
     """

@@ -70,7 +70,7 @@ def _delete(args: argparse.Namespace) -> int:
 
 
 def _select(root: Path, names: Sequence[str]) -> list[Entry]:
-    """Return the entries with these names. Raises Refused unless all of them can be deleted."""
+    """Return the entries with these names. Raise Refused unless all of them can be deleted."""
     by_name = {each.path.name: each for each in quarantine.entries(root)}
     wanted = dict.fromkeys(name.rstrip("/") for name in names)
     for name in wanted:

@@ -273,7 +273,7 @@ def _older_hint(report: RecoveryReport, name: SnapshotName) -> str:
 
 
 def _confirmed(plan: RecoveryPlan, operator: Operator, cluster: str) -> bool:
-    """Return whether the operator confirms. Raises Refused if there is neither a terminal nor the needed flag."""
+    """Return whether the operator confirms. Raise Refused if there is neither a terminal nor the needed flag."""
     if plan.risk and not (operator.yes and operator.replace_living):
         return _confirmed_by_name(plan, operator, cluster)
     if operator.yes:
@@ -338,7 +338,7 @@ def import_snapshot(
 
 
 def _unchanged(plan: RecoveryPlan, fresh: RecoveryPlan | Refusal) -> RecoveryPlan:
-    """Return the fresh plan. Raises Refused if it is for another generation or riskier than the confirmed one."""
+    """Return the fresh plan. Raise Refused if it is for another generation or riskier than the confirmed one."""
     if isinstance(fresh, Refusal):
         raise Refused(f"things changed meanwhile: {fresh.why}")
     riskier = (fresh.risk and not plan.risk) or (fresh.serves and not plan.serves)

@@ -269,7 +269,7 @@ def latest(head: GenerationRecord | None, listed: Iterable[ListedSnapshot]) -> S
 
 
 def resolve_name(text: str, head: GenerationRecord | None, listed: Sequence[ListedSnapshot]) -> SnapshotName:
-    """Return the snapshot for `latest`, a name or an object key. Raises Refused if there is none."""
+    """Return the snapshot for `latest`, a name or an object key. Raise Refused if there is none."""
     if text == "latest":
         found = latest(head, listed)
         if found is None:
@@ -358,7 +358,7 @@ RESCUE_HINT = "the agents save the data of surviving members; `etcd-asg-agent pl
 
 
 def _local_voter(wired: Wired) -> tuple[GenerationNumber, MemberStatus]:
-    """Return the generation and status of the local etcd. Raises Refused unless it is a voter of a working cluster.
+    """Return the generation and status of the local etcd. Raise Refused unless it is a voter of a working cluster.
 
     Data with another cluster ID was restored manually. It belongs to no generation, so no agent restores it on its own.
     """

@@ -245,7 +245,7 @@ def _issue(args: argparse.Namespace) -> int:
 
 
 def issue_client(issuer: Keys, bundle: str, name: str, out: Path, now: datetime, life: timedelta) -> datetime:
-    """Write NAME.crt, NAME.key (mode 0600) and ca.crt, and return the expiry. Raises Refused if the key exists."""
+    """Write NAME.crt, NAME.key (mode 0600) and ca.crt, and return the expiry. Raise Refused if the key exists."""
     from agent.system import durable
     from agent.tls.signing import CertificateSpec, expiry_of, issue
 
@@ -297,7 +297,7 @@ def _init(args: argparse.Namespace) -> int:
 
 
 def first_unused(issued: IssuedCertificates | None, wanted: int | None) -> int:
-    """Return the number for an authority that replaces a lost one. Raises Refused if it could split the cluster.
+    """Return the number for an authority that replaces a lost one. Raise Refused if it could split the cluster.
 
     Members treat a lower number as a stale read until their certificates are due for renewal. The other members would
     then not trust the renewed certificates.

@@ -102,7 +102,7 @@ def _back(args: argparse.Namespace) -> int:
 
 
 def read_cluster(clients: RecoveryClients) -> Running:
-    """Return the members of the newest generation with their statuses. Raises Unavailable without a quorum."""
+    """Return the members of the newest generation with their statuses. Raise Unavailable without a quorum."""
     found = read_recovery_report(clients)
     membership, formed = found.o.membership, found.memory.bucket.formed
     if found.head and formed and isinstance(membership, Membership) and membership.cluster_id == formed.cluster_id:

@@ -21,7 +21,7 @@ TIMEOUT_SECONDS = 5.0
 
 
 def read_agent_status(settings: Settings) -> dict[str, Any]:
-    """Return the agent's `/status` document. Raises Unavailable if there is no valid response."""
+    """Return the agent's `/status` document. Raise Unavailable if there is no valid response."""
     listen = settings.http.listen
     host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(listen.host, listen.host)
     files = None

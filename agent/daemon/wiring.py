@@ -145,7 +145,7 @@ def _peer_url_on_disk(settings: Settings) -> PeerUrl | None:
 
 
 def wire(settings: Settings, counter: CallCounter | None = None, stop: threading.Event | None = None) -> Wired:
-    """Build all clients. Raises Unavailable if IMDS does not answer."""
+    """Build all clients. Raise Unavailable if IMDS does not answer."""
     counter = counter or NullCounter()
     imds = metadata(settings, counter)
     me = imds.me()
@@ -186,7 +186,7 @@ def bucket_only(settings: Settings) -> BucketClients:
 
 
 def operator_clients(settings: Settings) -> OperatorClients:
-    """Build an operator's clients. Raises Refused if this is not an instance and `discovery.tags` is empty."""
+    """Build an operator's clients. Raise Refused if this is not an instance and `discovery.tags` is empty."""
     aws = aws_session(settings, _region(settings), NullCounter())
     me, tags = _me_or_operator(settings), settings.discovery.tags
     if me is OPERATOR and not tags:
@@ -225,7 +225,7 @@ def _me_or_operator(settings: Settings) -> Me:
 
 
 def aws_session(settings: Settings, region: str, counter: CallCounter, family: Family = Family.IPV6) -> Aws:
-    """Return the AWS session. Raises Refused if the environment names a missing profile or an invalid config file.
+    """Return the AWS session. Raise Refused if the environment names a missing profile or an invalid config file.
 
     `family` is the family of this instance's address. With the default, only the routes decide how AWS is reached.
     """

@@ -51,7 +51,7 @@ class Login:
     password_file: Path
 
     def password(self) -> str:
-        """Read the password. Raises Unavailable(OURS) if the file is unreadable, empty or open to other users."""
+        """Read the password. Raise Unavailable(OURS) if the file is unreadable, empty or open to other users."""
         path = self.password_file
         try:
             with path.open("rb") as file:
@@ -98,7 +98,7 @@ class Tokens:
     def renew(self, link: Link, error: Any, timeout: timedelta) -> bool:
         """Renew the token after a failed call, and return whether to resend the call.
 
-        Returns False if the call failed for another reason or no login is configured. Raises Unavailable(OURS) if the
+        Return False if the call failed for another reason or no login is configured. Raise Unavailable(OURS) if the
         password cannot be read or etcd rejects it.
         """
         if self._login is None or not needs_token(error.details() or ""):

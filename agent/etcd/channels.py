@@ -155,7 +155,7 @@ class LinkPool:
         self._stamp: object = None
 
     def to(self, endpoint: ClientUrl) -> Link:
-        """Return the shared channel to this endpoint. Raises Unavailable if the URL or the TLS files are unusable."""
+        """Return the shared channel to this endpoint. Raise Unavailable if the URL or the TLS files are unusable."""
         with self._lock:
             self._close_if_tls_changed()
             link = self._open.get(endpoint)
@@ -204,7 +204,7 @@ def _open_link(endpoint: ClientUrl, tls: TlsFiles | None) -> Link:
 
 
 def host_and_port(endpoint: ClientUrl) -> tuple[str, int]:
-    """Parse an endpoint. Raises Unavailable if it is not a URL."""
+    """Parse an endpoint. Raise Unavailable if it is not a URL."""
     try:
         url = urlsplit(endpoint)
         host, port = url.hostname, url.port or DEFAULT_PORT

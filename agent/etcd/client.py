@@ -214,14 +214,14 @@ class EtcdClient:
     def hash_kv(self, endpoint: ClientUrl, revision: int) -> HashKv:
         """Return the hash of this member's keyspace up to the revision (0: the current one).
 
-        Raises Refused if the revision is compacted or in the future. A learner does not serve this call.
+        Raise Refused if the revision is compacted or in the future. A learner does not serve this call.
         """
         link = self._links.to(endpoint)
         response = self._call(link, link.hash_kv, lib.etcdrpc.HashKVRequest(revision=revision), self._deadlines.count)
         return HashKv(response.hash, response.compact_revision, revision or response.header.revision)
 
     def count_keys(self, endpoint: ClientUrl, revision: int) -> int:
-        """Return this member's key count at the revision (0: the current one). Raises Refused like `hash_kv`."""
+        """Return this member's key count at the revision (0: the current one). Raise Refused like `hash_kv`."""
         link = self._links.to(endpoint)
         request = lib.etcdrpc.RangeRequest(
             key=b"\0", range_end=b"\0", count_only=True, serializable=True, revision=revision

@@ -22,7 +22,7 @@ SOCKETS = 256
 def accepting(endpoints: Sequence[ClientUrl], within: timedelta) -> list[ClientUrl]:
     """Return the endpoints that accept a connection, in order. Takes up to `within` per `SOCKETS` endpoints.
 
-    Raises Unavailable if this process cannot open a socket, which says nothing about the endpoints.
+    Raise Unavailable if this process cannot open a socket, which says nothing about the endpoints.
     """
     found = set[ClientUrl]()
     try:

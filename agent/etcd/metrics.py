@@ -20,7 +20,7 @@ FSYNC_BUCKET = re.compile(
 
 
 def leader_seen(url: str, deadline: timedelta) -> bool:
-    """Return whether the member is a voter that sees a leader. Raises Unavailable without a valid answer in time.
+    """Return whether the member is a voter that sees a leader. Raise Unavailable without a valid answer in time.
 
     A learner does not count: it reports its last leader for as long as it runs.
     """

@@ -11,7 +11,7 @@ VARINT, FIXED64, BYTES, FIXED32 = 0, 1, 2, 5
 
 
 def varint(data: bytes, at: int) -> tuple[int, int]:
-    """Return the varint at offset `at` and the offset after it. Raises IndexError past the end of the data."""
+    """Return the varint at offset `at` and the offset after it. Raise IndexError past the end of the data."""
     number = shift = 0
     while True:
         byte = data[at]
@@ -25,7 +25,7 @@ def varint(data: bytes, at: int) -> tuple[int, int]:
 
 
 def fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
-    """Yield the number and value of each field, in order. Raises ValueError or IndexError for an invalid message."""
+    """Yield the number and value of each field, in order. Raise ValueError or IndexError for an invalid message."""
     at = 0
     while at < len(data):
         tag, at = varint(data, at)

@@ -22,7 +22,7 @@ CHECKS_PER_TIMEOUT = 10
 
 
 def snapshot_chunks(link: Link, timeout: timedelta, metadata: Metadata = ()) -> Iterator[bytes]:
-    """Yield the snapshot's chunks. Raises gRPC's errors unchanged, and Unavailable(TIMEOUT) if the stream stalls."""
+    """Yield the snapshot's chunks. Raise gRPC's errors unchanged, and Unavailable(TIMEOUT) if the stream stalls."""
     call = link.snapshot.call(lib.etcdrpc.SnapshotRequest(), metadata=metadata)
     watcher = _Watcher(call, timeout.total_seconds())
     try:

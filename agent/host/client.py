@@ -152,7 +152,7 @@ def _has_failed(state: EtcdProcess) -> bool:
 
 
 def v2_requests_in(data: Path) -> int:
-    """Count the v2 requests that etcd 3.7 would replay. Raises Refused without a readable raft log."""
+    """Count the v2 requests that etcd 3.7 would replay. Raise Refused without a readable raft log."""
     try:
         with durable.refusing(f"reading the raft log in {data}"):
             return v2_requests_to_replay(data)

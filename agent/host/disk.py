@@ -67,7 +67,7 @@ class DataRoot:
         return self.scratch / f"restored-{nonce}-{self._boot}"
 
     def read(self) -> Disk:
-        """Read the disk's state. Raises Refused on an OS error, and Unavailable(MALFORMED) for an invalid identity."""
+        """Read the disk's state. Raise Refused on an OS error, and Unavailable(MALFORMED) for an invalid identity."""
         with durable.refusing(f"reading {self.root}"):
             identity = identity_file.read(self._identity)
             data = state_of(self.data)
@@ -151,7 +151,7 @@ class DataRoot:
                 remove_unless_in_use(self.scratch / name)
 
     def quarantine(self, why: str) -> None:
-        """Move data and identity file to the quarantine. Raises Unavailable if only the data moved: call it again."""
+        """Move data and identity file to the quarantine. Raise Unavailable if only the data moved: call it again."""
         doing = f"moving {self.data} to {self._quarantine}"
         folder = self._new_folder(doing, why)
         moved = False

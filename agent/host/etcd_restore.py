@@ -38,7 +38,7 @@ HEADROOM_BYTES: Final = 256 << 20
 
 
 def restore_tool(binary: str | Path) -> Path:
-    """Find the restore tool beside the etcd binary, beside its link target, or on PATH. Raises Refused if absent."""
+    """Find the restore tool beside the etcd binary, beside its link target, or on PATH. Raise Refused if absent."""
     etcd = shutil.which(binary)
     folders = [] if etcd is None else [Path(etcd).parent, Path(etcd).resolve().parent]
     for tool in TOOLS:
@@ -82,7 +82,7 @@ def restore(
     A positive `bump_revision` raises the revision by that amount and marks all earlier revisions as compacted. A
     watching client then gets an error and resynchronizes, instead of silently missing events.
 
-    Raises Refused if the tool fails because of the snapshot. Raises Unavailable if it fails for another reason or
+    Raise Refused if the tool fails because of the snapshot. Raise Unavailable if it fails for another reason or
     exceeds a timeout that grows with the snapshot's size. Partial output is removed.
     """
     if into.exists():

@@ -49,7 +49,7 @@ class _Run:
 def try_flags(
     binary: str, version: str, extra: Mapping[str, str], tls: ServerTls | None = None
 ) -> tuple[FlagVerdict, ...]:
-    """Return a verdict for each flag that etcd does not accept. Raises Unavailable or Refused if the trial fails."""
+    """Return a verdict for each flag that etcd does not accept. Raise Unavailable or Refused if the trial fails."""
     if not extra and tls is None:
         return ()
     run, minor = _run(binary, version, extra, tls), minor_of(version)

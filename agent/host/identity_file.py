@@ -15,7 +15,7 @@ from agent.system import bounded
 
 
 def read(path: Path) -> Identity | None:
-    """Return the identity, or None if the file does not exist. Raises OSError, or Unavailable if it is invalid."""
+    """Return the identity, or None if the file does not exist. Raise OSError, or Unavailable if it is invalid."""
     try:
         return from_json(bounded.file(path, DOCUMENT).decode())
     except FileNotFoundError:

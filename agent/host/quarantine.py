@@ -23,7 +23,7 @@ class Entry:
 
 
 def entries(data_root: Path) -> tuple[Entry, ...]:
-    """Return the entries by name, which puts the agent's oldest first. Raises Refused if a part cannot be read."""
+    """Return the entries by name, which puts the agent's oldest first. Raise Refused if a part cannot be read."""
     folder = data_root / NAME
     with durable.refusing(f"reading {folder}"):
         paths = sorted(folder.iterdir()) if folder.exists() else []

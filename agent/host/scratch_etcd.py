@@ -64,7 +64,7 @@ def scratch_etcd(
     `extra` holds flag names without leading dashes, and their values. The log is written beside the data directory. The
     thread that enters the block must also leave it (see `attached`).
 
-    Raises Refused if etcd exits because of the data. Raises Unavailable if it does not serve within the deadline (by
+    Raise Refused if etcd exits because of the data. Raise Unavailable if it does not serve within the deadline (by
     default `timeout_for`), or if it exits for another reason before the block ends: its files may be incomplete then.
     """
     found = find_on_path(binary)

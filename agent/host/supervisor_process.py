@@ -199,7 +199,7 @@ def _try_lock(descriptor: int, kind: int) -> bool:
 def _is_local_etcd(pid: int, lock: os.stat_result) -> bool:
     """Return whether the process has etcd's environment and has this lock open. An agent has only the latter.
 
-    Returns False if its entries in /proc cannot be read.
+    Return False if its entries in /proc cannot be read.
     """
     with suppress(OSError):
         return b"ETCD_DATA_DIR=" in Path(f"/proc/{pid}/environ").read_bytes() and _has_open(pid, lock)

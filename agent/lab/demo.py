@@ -133,14 +133,18 @@ def _grow(lab: Lab, timeline: Timeline) -> None:
 def _lose_the_majority(lab: Lab, timeline: Timeline, ledger: Ledger) -> Instance:
     """Terminate a majority and wait for the recovery. Return the instance whose data the new generation restored."""
     voters = [each for each in lab.instances() if each.id in _voters(lab)]
-    dead = sorted(voters, key=lambda each: _role(each) != "leader")[: len(voters) // 2 + 1]
+    leader_first = sorted(voters, key=lambda voter: _role(voter) != "leader")
+    dead = leader_first[: len(voters) // 2 + 1]
     names = ", ".join(each.id for each in dead)
     timeline.cause(f"EC2 terminates {names} at once, including the leader: the quorum is permanently lost")
-    began, before = time.monotonic(), {each.id for each in lab.instances()}
+    began = time.monotonic()
+    before = {each.id for each in lab.instances()}
     lab.aws("ec2").terminate_instances(InstanceIds=[each.id for each in dead])
     timeline.event(f"(agents suspect a loss after {GRACE_S} s without a leader here, and after 30 s by default)")
+
     lab.wait_for("the replacements' agents", lambda lab: _new_agents(lab, before) >= len(dead), TIMEOUT_S)
     timeline.event(f"the group launched {len(dead)} replacements; their agents report empty disks", measured=True)
+
     lab.wait_for("the record of generation 2", lambda lab: _record(lab) is not None, TIMEOUT_S)
     record = _record(lab)
     assert record is not None
@@ -150,9 +154,11 @@ def _lose_the_majority(lab: Lab, timeline: Timeline, ledger: Ledger) -> Instance
         f"the best remaining raft log, on {survivor.id}, is a verified snapshot in the bucket", measured=True
     )
     timeline.event(f"generation 2 is recorded: {len(record['founders'])} initial members restore it", measured=True)
+
     acknowledged_before = len(ledger.acknowledged)
     lab.wait_for("a write", lambda _: len(ledger.acknowledged) > acknowledged_before, TIMEOUT_S)
     timeline.event("writes are acknowledged again", measured=True)
+
     lab.wait_for("five voters", lambda lab: len(_voters(lab)) == 5, TIMEOUT_S)
     timeline.event("generation 2 has five voters", measured=True)
     timeline.event(f"the longest time without an acknowledged write was {ledger.longest_gap_s(began):.2f} s")

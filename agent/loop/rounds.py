@@ -159,7 +159,7 @@ def run(
     *,
     on_exception: OnException = reraise,
 ) -> None:
-    """Run rounds until `stopping` returns True. Raises GaveUp.
+    """Run rounds until `stopping` returns True. Raise TooManyFailedRounds.
 
     `tell` receives each round, or the exception that aborted it, for logs, metrics and status. It affects no decision.
     """

@@ -141,7 +141,7 @@ class StampIdentity(ActionTraits):
     ends: bool = False  # fences a terminating instance's data, which a snapshot has and no generation replaced yet
 
     def is_held_back(self, _disk: Disk, /) -> bool:
-        return self.ends or self.identity.stage not in (Stage.MEMBER, Stage.FENCED)  # forming, joining or leaving
+        return self.ends or self.identity.stage not in (Stage.MEMBER, Stage.FENCED)  # forming, joining or terminating
 
 
 @dataclass(frozen=True, slots=True)

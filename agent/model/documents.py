@@ -39,13 +39,13 @@ def dump(**fields: object) -> str:
 
 
 def load(text: str | bytes, limit: Limit = DOCUMENT) -> Any:
-    """Parse JSON within the limits of size and nesting. Raises ValueError only."""
+    """Parse JSON within the limits of size and nesting. Raise ValueError only."""
     limit.check(len(text.encode(errors="replace") if isinstance(text, str) else text))
     return within_nesting_limit(lambda: json.loads(text, object_pairs_hook=_without_duplicates))
 
 
 def within_nesting_limit(parse: Callable[[], T]) -> T:
-    """Return the result of a recursive parser of lists and dicts. Raises OverLimit if it is nested too deeply."""
+    """Return the result of a recursive parser of lists and dicts. Raise OverLimit if it is nested too deeply."""
     try:
         value = parse()
     except RecursionError:

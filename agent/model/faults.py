@@ -1,6 +1,6 @@
 """The errors that clients raise, named by what the caller does next.
 
-    Trouble
+    CallError
     ├── Unavailable   no usable answer: observe again; a write may have taken effect
     └── Refused       a definite refusal: nothing happened, and the same request will be refused again for now
 

@@ -28,7 +28,7 @@ class Hold:
 
     @staticmethod
     def from_json(text: str) -> Hold | None:
-        """Return the hold, or None if it was released. A malformed document counts as a hold until it is fixed."""
+        """Return the hold, or None if it was released. An invalid document counts as a hold until it is fixed."""
         try:
             document = Document(text)
             found = Hold(clipped(document.text("who")), clipped(document.text("why")), document.time("when"))

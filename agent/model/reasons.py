@@ -30,7 +30,7 @@ class Reason(StrEnum):
     """Why the operator is alerted. A metric label, so the set is fixed."""
 
     UNSOUND_BUCKET = "unsound-bucket"  # the bucket ignores preconditions, or expires the generation records
-    MALFORMED_RECORD = "garbled-record"  # a document in the bucket is malformed
+    MALFORMED_RECORD = "garbled-record"  # a document in the bucket is invalid
     DATA_WITHOUT_IDENTITY = "unsigned-data"  # etcd's data has no valid identity file
     FOREIGN_CLUSTER = "foreign-cluster"  # the data belongs to a cluster with another name
     FOREIGN_BUCKET = "foreign-bucket"  # the cluster in this bucket belongs to another account or region

@@ -13,18 +13,18 @@ from agent.model.policy import Policy
 from agent.model.snapshot import MANIFEST, ListedSnapshot, SnapshotName
 
 KEEP_UNUSABLE_FOR = timedelta(days=1)
-"""How long incomplete and bad snapshots are kept behind a newer usable one, so that the operator can inspect them."""
+"""How long incomplete and bad snapshots are kept behind a newer sound one, so that the operator can inspect them."""
 
 
 def expired(listed: Iterable[ListedSnapshot], head: GenerationRecord, policy: Policy) -> tuple[SnapshotName, ...]:
     """Return every snapshot that may be deleted, oldest first.
 
     These are kept regardless of the policy:
-    - the newest usable snapshot, and the last undone one, of each generation;
-    - the newest usable snapshot that S3 has not archived;
-    - the last usable snapshot stored (instances' clocks differ, and its age schedules the next one);
+    - the newest sound snapshot, and the last undone one, of each generation;
+    - the newest sound snapshot that S3 has not archived;
+    - the last sound snapshot stored (instances' clocks differ, and its age schedules the next one);
     - the source snapshot of the newest generation;
-    - every snapshot without a newer usable one.
+    - every snapshot without a newer sound one.
     """
     every = sorted(listed, key=lambda each: each.name)
     kept = kept_for(every, head, policy)

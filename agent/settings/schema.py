@@ -519,7 +519,7 @@ class Settings:
     ) -> Self:
         """Read the file, then the environment, then `flags` (dotted key to text). The last value for a key wins.
 
-        Only the file at the default path may be missing. Raises SettingsError with all problems.
+        Only the file at the default path may be missing. Raise SettingsError with all problems.
         """
         loader = Loader(DECLARED)
         if path is not None:

@@ -17,14 +17,14 @@ DEEP_KEY = re.compile(rf"(?:^|[\[{{,])(?:{KEY_PART}){{{NESTING.most}}}", re.MULT
 
 
 def read(path: Path) -> dict[str, Any]:
-    """Return the tables of a file, which may start with a byte order mark. Raises OSError or ValueError."""
+    """Return the tables of a file, which may start with a byte order mark. Raise OSError or ValueError."""
     tables = parse(bounded.file(path, SETTINGS_FILE).decode("utf-8-sig"))
     SETTINGS_KEYS.check(len(tables) + sum(len(each) for each in tables.values() if isinstance(each, dict)))
     return tables
 
 
 def parse(text: str) -> dict[str, Any]:
-    """Return the tables of a TOML text. Raises only ValueError."""
+    """Return the tables of a TOML text. Raise only ValueError."""
     if DEEP_KEY.search(text):
         raise NESTING.exceeded()
     return within_nesting_limit(lambda: tomllib.loads(text))

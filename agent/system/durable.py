@@ -1,7 +1,7 @@
 """Writes files that survive a crash. A write is atomic, and is synced to disk before it returns.
 
 An OSError becomes `Refused` if nothing has changed. It becomes `Unavailable` if the change may have taken effect, as
-when syncing the folder fails after a rename. The caller must then read the state again.
+when syncing the directory fails after a rename. The caller must then read the state again.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ def refusing(doing: str) -> Iterator[None]:
 
 
 def write(path: Path, text: str, mode: int = 0o644) -> None:
-    """Replace the file atomically: write and sync a new file, rename it over the old one, and sync the folder."""
+    """Replace the file atomically: write and sync a new file, rename it over the old one, and sync the directory."""
     new = path.with_name(f".{path.name}.new")
     with refusing(f"writing {path}"):
         try:
@@ -72,7 +72,7 @@ def _write_new(new: Path, content: bytes, mode: int) -> None:
 
 
 def sync(folder: Path) -> None:
-    """Make the folder's entries durable. Raise OSError on failure."""
+    """Make the directory's entries durable. Raise OSError on failure."""
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(descriptor)
@@ -81,7 +81,7 @@ def sync(folder: Path) -> None:
 
 
 def sync_any(path: Path) -> None:
-    """Make a file's content or a folder's entries durable, without following a symlink. Raise OSError on failure."""
+    """Make a file's content or a directory's entries durable, without following a symlink. Raise OSError on failure."""
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW)
     try:
         os.fsync(descriptor)
@@ -90,7 +90,7 @@ def sync_any(path: Path) -> None:
 
 
 def sync_after(folder: Path, doing: str) -> None:
-    """Sync the folder after a change that cannot be undone. Raise `Unavailable` on failure."""
+    """Sync the directory after a change that cannot be undone. Raise `Unavailable` on failure."""
     try:
         sync(folder)
     except OSError as error:

@@ -1,4 +1,4 @@
-"""Determines whether a folder is on the root volume, and so is lost when that volume is replaced.
+"""Determines whether a directory is on the root volume, and so is lost when that volume is replaced.
 
 It compares the disks behind the mounts, so another partition of the root disk counts as the root volume.
 """
@@ -25,7 +25,7 @@ class Mount:
 
 
 def is_on_root_volume(folder: Path, mounts: Path = MOUNTS, sys: Path = SYS) -> bool | None:
-    """Return whether the folder is on the root volume, or None if that is unknown."""
+    """Return whether the directory is on the root volume, or None if that is unknown."""
     try:
         found = [_parsed(line) for line in mounts.read_text().splitlines()]
         root, here = _mount_of(Path("/"), found), _mount_of(folder.resolve(), found)
@@ -47,7 +47,7 @@ def _parsed(line: str) -> Mount:
 
 
 def _mount_of(folder: Path, mounts: list[Mount]) -> Mount:
-    """Return the mount that contains the folder. Of several at the same mount point, the last one is visible."""
+    """Return the mount that contains the directory. Of several at the same mount point, the last one is visible."""
     above = [each for each in mounts if folder.is_relative_to(each.point)]
     return max(reversed(above), key=lambda each: len(each.point.parts))
 

@@ -84,7 +84,7 @@ class AuthorityStore:
         return self._put(number, step, self._provenance(who, self._now().replace(microsecond=0)), "String")
 
     def keys(self, numbers: Collection[int]) -> dict[int, Keys]:
-        """Return the signing keys of these authorities. Raise `Unavailable` if one is missing or malformed."""
+        """Return the signing keys of these authorities. Raise `Unavailable` if one is missing or invalid."""
         wanted = {f"{number:06d}/{AUTHORITY}": number for number in numbers}
         found = {
             wanted[name]: self._read(name, value) for name, value in self._parameters(decrypted=True) if name in wanted

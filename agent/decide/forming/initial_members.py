@@ -27,31 +27,40 @@ def why_left_out(present: Mapping[Instance, Report], before: GenerationRecord | 
 def left_out(reports: Collection[Report], before: GenerationRecord | None) -> dict[InstanceId, str]:
     """Return the instances that must not be chosen, each with the reason.
 
-    If settings differ, those that clients most likely use win: the previous generation's TLS mode, then the settings of
-    an instance with data, then the most common ones. A field that an older agent does not report matches any value.
+    An instance is left out if it cannot start etcd, or if its settings conflict with those of a preferred instance.
+    A field that an older agent does not report matches any value.
     """
-    reasons = {each.instance: each.cannot_start for each in reports if each.cannot_start}
-    able = [each for each in reports if not each.cannot_start]
-    known = {tls_modes_of(url) for url in before.founders.values()} if before is not None else set()
-    settings = {each.instance: _settings(each) for each in able}
-    clashes = {one: sum(bool(one.differences(other)) for other in settings.values()) for one in set(settings.values())}
+    reasons = {report.instance: report.cannot_start for report in reports if report.cannot_start}
+    candidates = [report for report in reports if not report.cannot_start]
+    accepted: dict[SharedSettings, InstanceId] = {}  # with the first instance that has these settings
+    for report in _by_preference(candidates, before):
+        settings = _settings(report)
+        conflicts = [
+            f"its {key} is {value}, and {other_value} on {other}"
+            for other_settings, other in accepted.items()
+            for key, value, other_value in settings.differences(other_settings)
+        ]
+        if conflicts:
+            reasons[report.instance] = conflicts[0]
+        else:
+            accepted.setdefault(settings, report.instance)
+    return reasons
+
+
+def _by_preference(reports: Collection[Report], before: GenerationRecord | None) -> list[Report]:
+    """Sort the reports so that the settings that clients most likely use come first."""
+    previous_tls_modes = {tls_modes_of(url) for url in before.founders.values()} if before is not None else set()
+    settings = {report.instance: _settings(report) for report in reports}
+    conflict_count = {
+        one: sum(bool(one.differences(other)) for other in settings.values()) for one in set(settings.values())
+    }
 
     def rank(report: Report) -> tuple[bool, bool, int, str]:
-        changed = tls_modes_of(report.peer_url) not in known
-        return changed, report.data is ReportedData.NONE, clashes[settings[report.instance]], report.instance
+        changes_tls_mode = tls_modes_of(report.peer_url) not in previous_tls_modes
+        has_no_data = report.data is ReportedData.NONE
+        return changes_tls_mode, has_no_data, conflict_count[settings[report.instance]], report.instance
 
-    chosen: dict[SharedSettings, InstanceId] = {}
-    for name in (each.instance for each in sorted(able, key=rank)):
-        found = [
-            f"its {key} is {value}, and {other_value} on {other}"
-            for each, other in chosen.items()
-            for key, value, other_value in settings[name].differences(each)
-        ]
-        if found:
-            reasons[name] = found[0]
-        else:
-            chosen.setdefault(settings[name], name)
-    return reasons
+    return sorted(reports, key=rank)
 
 
 def _settings(report: Report) -> SharedSettings:

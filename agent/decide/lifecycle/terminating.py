@@ -280,10 +280,12 @@ def transfer_leadership_before_stop(s: Situation) -> Decision | None:
 def complete_launch(s: Situation) -> Decision | None:
     """Complete the launching hook once this instance is a voter or a standby learner in sync.
 
-    This keeps an instance refresh from outrunning the quorum. The hook is also completed if another standby learner
-    occupies etcd's only learner slot, and at once for an instance that is moving to the warm pool.
+    This keeps an instance refresh from outrunning the quorum. Two kinds of instance do not wait for that:
+    - one that is moving to the warm pool, where it does not join;
+    - one that cannot join, because another standby learner occupies etcd's only learner slot.
     """
-    (fleet, _), membership = s.memory.ec2.last_described, s.o.membership
+    fleet, _ = s.memory.ec2.last_described
+    membership = s.o.membership
     state = None if fleet is None else fleet.lifecycle_of(s.me.instance)
     if state is None or was_just_completed(s, Transition.LAUNCHING):
         return None
@@ -293,8 +295,10 @@ def complete_launch(s: Situation) -> Decision | None:
         return None
     if not s.running:
         standby = _blocking_standby(s, membership)
+        if standby is None:
+            return None
         why = f"the cluster has all its voters and the standby learner {standby}: this instance joins when one leaves"
-        return None if standby is None else check_join_version(s) or do(CompleteHook(Transition.LAUNCHING), why)
+        return check_join_version(s) or do(CompleteHook(Transition.LAUNCHING), why)
     entry = s.own_entry(membership)
     if entry is None or not isinstance(s.o.local, MemberStatus) or s.o.local.leader is None:
         return None

@@ -142,21 +142,30 @@ def _progress(work: TaskRunning) -> str:
 
 
 def _newest_snapshot(s: Situation, record: GenerationRecord) -> Manifest | Decision | None:
-    """Return the newest sound snapshot's manifest, None if there is none, or a decision if it cannot be read."""
+    """Return the manifest of the snapshot that a recovery would restore, or None if there is no sound snapshot.
+
+    Return a decision instead if the listing or that manifest is not available. An older snapshot is no substitute
+    until this one is marked as bad.
+    """
     if isinstance(s.o.snapshots, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"generation lost, and the snapshot listing is {s.o.snapshots}")
     name, manifest = best_snapshot(record, s.o.snapshots), s.o.manifest
     if name is None:
         return None
-    if isinstance(manifest, Unknown) and manifest.why is UnknownReason.MALFORMED:
-        return do(MarkBad(name, manifest.detail), f"the manifest of {name} is invalid: {manifest.detail}")
-    archived = archiving.find(name, s.o.snapshots)
-    if isinstance(manifest, Unknown) and archived is not None and archived.manifest_archived:
-        return archiving.await_s3_restore(archived)
-    if not isinstance(manifest, Manifest) or manifest.name != name:
-        found = "gone" if manifest is None else manifest if isinstance(manifest, Unknown) else manifest.name
-        return wait(Blocker.UNKNOWN_FACT, f"the newest snapshot is {name}, and its manifest is {found}")
-    return manifest
+    if isinstance(manifest, Unknown):
+        if manifest.why is UnknownReason.MALFORMED:
+            return do(MarkBad(name, manifest.detail), f"the manifest of {name} is invalid: {manifest.detail}")
+        archived = archiving.find(name, s.o.snapshots)
+        if archived is not None and archived.manifest_archived:
+            return archiving.await_s3_restore(archived)
+        found = str(manifest)
+    elif manifest is None:
+        found = "gone"
+    elif manifest.name != name:
+        found = str(manifest.name)
+    else:
+        return manifest
+    return wait(Blocker.UNKNOWN_FACT, f"the newest snapshot is {name}, and its manifest is {found}")
 
 
 def _snapshot_supersedes(newest: Manifest | None, survivor: Report) -> bool:

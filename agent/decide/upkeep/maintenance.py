@@ -14,7 +14,7 @@ A standby learner is skipped: etcd answers "rpc not supported for learner" (seen
 A full database (alarm NOSPACE) refuses writes. By default the agent only alerts, because it cannot know which history
 may be dropped or whether the quota is too low. With `maintenance.nospace` it follows "Space quota" in etcd's
 maintenance guide:
-1. Compact up to the newest usable snapshot, so that the dropped history is in the bucket.
+1. Compact up to the newest sound snapshot, so that the dropped history is in the bucket.
 2. Defragment each voter once.
 3. Disarm the alarm if that freed enough space.
 """

@@ -81,12 +81,12 @@ def snapshot_turn(membership: Membership | Unknown, local: MemberStatus | Unknow
 
 
 def newest_snapshot(record: GenerationRecord, listed: tuple[ListedSnapshot, ...]) -> ListedSnapshot | None:
-    """Return this generation's newest usable snapshot. Snapshots of other generations do not protect its writes."""
+    """Return this generation's newest sound snapshot. Snapshots of other generations do not protect its writes."""
     return max(_usable(record, listed), key=history_order, default=None)
 
 
 def last_snapshot_age(record: GenerationRecord, listed: tuple[ListedSnapshot, ...]) -> timedelta | None:
-    """Return the age of this generation's last stored usable snapshot by the bucket's clock, or None if there is none.
+    """Return the age of this generation's last stored sound snapshot by the bucket's clock, or None if there is none.
 
     The last one stored need not be the newest, because a lagging voter may have taken it. If the age of the newest
     counted, another snapshot would be due right away.
@@ -117,7 +117,7 @@ def looks_rolled_back(
     record: GenerationRecord,
     listed: tuple[ListedSnapshot, ...],
 ) -> bool:
-    """Return whether the local etcd is behind a usable snapshot. That is no proof: its status may predate the listing.
+    """Return whether the local etcd is behind a sound snapshot. That is no proof: its status may predate the listing.
 
     A rollback restarts every member. The leader's agent then acts first, and the followers' agents follow in turn.
     """

@@ -66,7 +66,7 @@ NOTHING = Contents(consistent_index=0, term=0, revision=1, members=(), removed=f
 
 
 def read(path: Path) -> Contents:
-    """Read the database. Raises Damage, OSError, or Unavailable if etcd wrote during every attempt."""
+    """Read the database. Raise Damage, OSError, or Unavailable if etcd wrote during every attempt."""
     for _ in range(ATTEMPTS):
         with path.open("rb", buffering=0) as file:
             database = _Database(file.fileno())
@@ -79,7 +79,7 @@ def read(path: Path) -> Contents:
 
 
 def users(path: Path) -> tuple[str, ...] | None:
-    """Return the users in an idle database, or None if authentication is off. Raises Damage or OSError."""
+    """Return the users in an idle database, or None if authentication is off. Raise Damage or OSError."""
     with path.open("rb", buffering=0) as file, _errors_as_damage():
         return _Database(file.fileno()).users()
 
@@ -87,7 +87,7 @@ def users(path: Path) -> tuple[str, ...] | None:
 def as_snapshot(path: Path) -> Iterator[bytes]:
     """Yield the database of a *stopped* etcd in snapshot format: the pages in use, then their SHA-256.
 
-    Unlike etcd's Snapshot call, this works when authentication rejects the loopback client. Raises Damage or OSError.
+    Unlike etcd's Snapshot call, this works when authentication rejects the loopback client. Raise Damage or OSError.
     """
     with path.open("rb", buffering=0) as file:
         meta = _Database(file.fileno()).meta
@@ -288,7 +288,7 @@ def _member(key: bytes, value: bytes) -> MemberEntry:
 
 
 def member_from(member: MemberId, text: bytes) -> MemberEntry:
-    """Parse etcd's membership.Member from JSON. Raises ValueError, TypeError or AttributeError if it is invalid."""
+    """Parse etcd's membership.Member from JSON. Raise ValueError, TypeError or AttributeError if it is invalid."""
     document = load(text)
     urls = tuple(PeerUrl(str(url)) for url in document.get("peerURLs") or ())
     return MemberEntry(member, str(document.get("name") or ""), urls, bool(document.get("isLearner", False)))

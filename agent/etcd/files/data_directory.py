@@ -25,7 +25,7 @@ BOLT_MAGIC = 0xED0CDAED
 
 
 def state_of(data: Path) -> Data:
-    """Return whether the directory is absent, empty or holds data. Raises OSError if it cannot be read."""
+    """Return whether the directory is absent, empty or holds data. Raise OSError if it cannot be read."""
     if not data.exists() and not data.is_symlink():
         return Data.ABSENT
     for path in _walk(data):

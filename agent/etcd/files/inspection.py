@@ -60,7 +60,7 @@ class SegmentCache:
 def survey(data_dir: Path, keep: wal.SegmentLoader = lambda _, make: make()) -> DataInspection | Damaged:
     """Inspect a data directory, read-only. Damage counts only if two reads find it with no write in between.
 
-    Raises Unavailable if a file cannot be read, or if etcd wrote during every attempt.
+    Raise Unavailable if a file cannot be read, or if etcd wrote during every attempt.
     """
     previous: tuple[object, Damaged] | None = None
     for _ in range(ATTEMPTS):
@@ -75,7 +75,7 @@ def survey(data_dir: Path, keep: wal.SegmentLoader = lambda _, make: make()) -> 
 
 
 def _inspect_once(data_dir: Path, keep: wal.SegmentLoader) -> DataInspection | Damaged | None:
-    """Inspect once. Returns None if etcd deleted a file meanwhile."""
+    """Inspect once. Return None if etcd deleted a file meanwhile."""
     try:
         return _build_inspection(*read_files(data_dir, keep))
     except Damage as damage:
@@ -89,7 +89,7 @@ def _inspect_once(data_dir: Path, keep: wal.SegmentLoader) -> DataInspection | D
 
 
 def read_files(data_dir: Path, keep: wal.SegmentLoader) -> tuple[wal.Log, bolt.Contents]:
-    """Return the raft log and the database that etcd would start from. Raises like `wal.read`.
+    """Return the raft log and the database that etcd would start from. Raise like `wal.read`.
 
     The database is read first, so everything that it has applied must be in the log. A shorter log has lost entries
     that this member may have acknowledged. That is damage, even though etcd would run on it.
@@ -156,7 +156,7 @@ def _build_inspection(log: wal.Log, contents: bolt.Contents) -> DataInspection:
 
 
 def _alternative_membership(listed: wal.Membership, at_restart: list[wal.Membership]) -> wal.Membership | None:
-    """Return the membership whose voters differ from `listed`. Raises Unavailable for two: a report holds only one."""
+    """Return the membership whose voters differ from `listed`. Raise Unavailable for two: a report holds only one."""
     others = {each.voters: each for each in at_restart if each.voters != listed.voters}
     if len(others) > 1:
         raise Unavailable(UnknownReason.MALFORMED, "the raft log and the database give three different sets of voters")

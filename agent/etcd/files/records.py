@@ -26,6 +26,7 @@ FRAME = struct.Struct("<q")
 UNUSED = bytes(FRAME.size)  # in place of a frame: the rest of the file is preallocated space
 LENGTH_MASK = (1 << 56) - 1
 SECTOR_BYTES = 512  # etcd's minSectorSize: the unit that a disk writes atomically
+UNWRITTEN_SECTOR = bytes(SECTOR_BYTES)  # stands in for a record that the end of the file cuts off: it counts as torn
 
 METADATA, ENTRY, STATE, CRC, SNAPSHOT = 1, 2, 3, 4, 5  # walpb.Record's types
 
@@ -170,18 +171,20 @@ def _is_v2_request(entry: bytes, at: int) -> bool:
 
 def parse_segment(data: bytes, name: str, last: bool) -> Segment:
     """Parse one segment. Only the last segment of a log may end in a torn record."""
-    builder, at, size = _Builder(name), 0, len(data)
+    builder = _Builder(name)
+    at, size = 0, len(data)
     while at < size:
+        # A frame is: at [length] begin [record] end [padding] padded_end
         begin = at + FRAME.size
-        if begin > size:
-            return _end_at_bad_record(builder, at, last, b"\0" * SECTOR_BYTES)
+        if begin > size:  # the file ends inside the length
+            return _end_at_bad_record(builder, at, last, UNWRITTEN_SECTOR)
         if data.startswith(UNUSED, at):
             break
         end, padded_end = _frame(data, at)
         if end - begin > RAFT_FILE.most:  # far above --max-request-bytes: a flipped bit in the length
             raise Damage(f"log: {name}: the record at byte {at} is too long")
-        if padded_end > size:
-            return _end_at_bad_record(builder, at, last, b"\0" * SECTOR_BYTES)
+        if padded_end > size:  # the file ends inside the record or its padding
+            return _end_at_bad_record(builder, at, last, UNWRITTEN_SECTOR)
         if not _add_if_intact(builder, data, begin, end):
             return _end_at_bad_record(builder, at, last, data[begin:padded_end], begin)
         at = padded_end

@@ -16,7 +16,7 @@ from agent.etcd.files import wal
 
 
 def v2_requests_to_replay(data_dir: Path) -> int:
-    """Count the v2 requests after the last disk snapshot, committed or not. Raises like `wal.read`.
+    """Count the v2 requests after the last disk snapshot, committed or not. Raise like `wal.read`.
 
     Safe to call while etcd runs.
     """

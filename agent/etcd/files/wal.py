@@ -133,7 +133,7 @@ SegmentLoader = Callable[[Path, Callable[[], Segment]], Segment]
 
 
 def read(data_dir: Path, keep: SegmentLoader = lambda _, make: make(), *, snap_files: bool = True) -> Log:
-    """Read the raft log. Raises Damage or OSError; FileNotFoundError means that etcd purged a file meanwhile.
+    """Read the raft log. Raise Damage or OSError; FileNotFoundError means that etcd purged a file meanwhile.
 
     Without `snap_files` the log starts where etcd 3.7 starts it, and has no membership until `Log.on_database`.
     """
@@ -169,7 +169,7 @@ def read(data_dir: Path, keep: SegmentLoader = lambda _, make: make(), *, snap_f
 
 
 def segment_paths(data_dir: Path) -> list[Path]:
-    """Return the segments, oldest first. Raises Damage if one is missing."""
+    """Return the segments, oldest first. Raise Damage if one is missing."""
     folder = data_dir / "member" / "wal"
     try:
         paths = sorted(path for path in folder.iterdir() if NAME.fullmatch(path.name))
@@ -254,7 +254,7 @@ def snapshot_membership(path: Path, mark: Mark) -> Membership | None:
     """Return the membership in a .snap file, or None if the file is missing or corrupt.
 
     snappb.Snapshot {crc, data} wraps raftpb.Snapshot {data, metadata {conf_state {voters, learners}, index, term}}.
-    Raises Unavailable if etcd's member list has an unknown format.
+    Raise Unavailable if etcd's member list has an unknown format.
     """
     try:
         bounded.checked(path, RAFT_FILE)
