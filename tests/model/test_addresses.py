@@ -1,4 +1,4 @@
-"""Which address etcd uses, and how an address is written: one spelling, in brackets where it is IPv6."""
+"""Which address family etcd uses, and the canonical spelling of an address."""
 
 from __future__ import annotations
 
@@ -31,11 +31,13 @@ AT_IPV4, AT_IPV6 = "http://10.0.0.5:2380", "https://[2001:db8::5]:2380"
         ("ipv6", None, Family.IPV6),
     ],
 )
-def test_the_setting_decides_and_then_the_data(setting: str, of_the_data: str | None, family: Family | None) -> None:
+def test_the_setting_takes_precedence_over_the_data(
+    setting: str, of_the_data: str | None, family: Family | None
+) -> None:
     assert wanted(setting, of_the_data).family is family
 
 
-def test_a_setting_waits_for_the_etcd_that_runs() -> None:
+def test_a_running_etcd_keeps_its_family() -> None:
     assert wanted("ipv6", AT_IPV4, lambda: True).family is Family.IPV4
     assert wanted("ipv6", AT_IPV6, lambda: True).because == 'etcd.address_family is "ipv6"'
     assert wanted("ipv6", None, lambda: True).family is Family.IPV6
@@ -50,8 +52,10 @@ def test_the_reason_names_what_an_operator_can_set() -> None:
     assert [each.said for each in Family] == ["IPv4", "IPv6"]
 
 
-def test_ipv6_stands_in_brackets() -> None:
+def test_an_ipv6_host_is_in_brackets() -> None:
     policy = Policy("prod", client_scheme="https")
+    assert Policy("prod").client_url("10.0.0.5") == "http://10.0.0.5:2379"
+    assert Policy("prod").metrics_url("10.0.0.5") == "http://10.0.0.5:2381"
     assert policy.client_url("10.0.0.5") == "https://10.0.0.5:2379"
     assert policy.client_url("2001:db8::5") == "https://[2001:db8::5]:2379"
     assert policy.metrics_url("2001:db8::5") == "http://[2001:db8::5]:2381"
@@ -76,7 +80,7 @@ def test_one_address_has_one_spelling() -> None:
         (None, None, None, None),
     ],
 )
-def test_others_are_reached_in_our_own_family_where_they_have_it(
+def test_the_local_family_is_preferred_for_other_instances(
     ipv4: str | None, ipv6: str | None, from_ipv4: str | None, from_ipv6: str | None
 ) -> None:
     assert preferred_address(ipv4, ipv6, Family.IPV4) == from_ipv4

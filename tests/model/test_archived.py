@@ -1,4 +1,4 @@
-"""The command that orders a restore, as a shell and the AWS CLI take it."""
+"""The AWS CLI command that restores an archived snapshot."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ from agent.model.archived import Archived, restore_commands
         ("DEEP_ARCHIVE_ACCESS", {"GlacierJobParameters": {"Tier": "Standard"}}),
     ],
 )
-def test_each_tier_is_restored_as_fast_as_it_can_be(tier: str, request_: object) -> None:
-    """A number of days is wanted for a copy that expires, and refused by Intelligent-Tiering, which makes none."""
+def test_each_tier_gets_its_fastest_restore(tier: str, request_: object) -> None:
+    """Intelligent-Tiering makes no temporary copy, and refuses a number of days."""
     words = shlex.split(Archived("acme", "a prefix/x.db.zst", tier).restore_command)
     assert words[:7] == ["aws", "s3api", "restore-object", "--bucket", "acme", "--key", "a prefix/x.db.zst"]
     assert words[7] == "--restore-request"
     assert json.loads(words[8]) == request_
 
 
-def test_what_is_being_restored_needs_no_command() -> None:
+def test_a_restore_in_progress_needs_no_command() -> None:
     one, other = Archived("b", "one", "GLACIER", restoring=True), Archived("b", "other", "GLACIER")
     assert restore_commands((one, other)) == other.restore_command
     assert restore_commands((one,)) == ""

@@ -1,4 +1,4 @@
-"""The ledger of attempts stays small, and tells when an action may be tried again."""
+"""The ledger of attempts stays small, and says when an action may be tried again."""
 
 from __future__ import annotations
 

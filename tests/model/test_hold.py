@@ -1,4 +1,4 @@
-"""The operator's pause as it is written down, and as it is remembered."""
+"""The hold, as a document, as a tag and in memory."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.memories import memory_with
 HOLD = Hold("anna@bastion", "we move the volumes", datetime(2026, 11, 22, 7, tzinfo=UTC))
 
 
-def test_it_is_what_was_written_and_released_it_is_none() -> None:
+def test_round_trip_and_release() -> None:
     assert Hold.from_json(HOLD.to_json()) == HOLD
     assert Hold.from_json(released("bert", "done", NOW)) is None
     assert str(HOLD) == "held by anna@bastion since 2026-11-22T07:00:00Z: we move the volumes"
@@ -30,7 +30,7 @@ def test_a_malformed_document_counts_as_a_hold(text: str) -> None:
 
 
 @pytest.mark.parametrize("value", [None, "off", "False", " no "])
-def test_no_tag_and_one_that_says_off_hold_nothing(value: str | None) -> None:
+def test_a_missing_or_negative_tag_is_no_hold(value: str | None) -> None:
     assert from_tag(value, "i-a") is None
 
 

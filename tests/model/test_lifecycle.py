@@ -1,4 +1,4 @@
-"""Every lifecycle state that Auto Scaling's API knows has its meaning, and what it does not know has none."""
+"""The phase of each lifecycle state in Auto Scaling's API."""
 
 from __future__ import annotations
 
@@ -48,20 +48,21 @@ def test_the_table_has_every_state_of_the_api_and_no_other() -> None:
         ("Terminating:Soon", False, False),
     ],
 )
-def test_who_leaves_and_who_is_pooled(state: str, leaves: bool, pooled: bool) -> None:
-    """Of a state that AWS may add one day nothing is concluded."""
+def test_which_states_are_leaving_or_in_the_warm_pool(state: str, leaves: bool, pooled: bool) -> None:
+    """The last state is invented: nothing follows from a state that AWS adds later."""
     assert ((phase_of(state) in TERMINATING_OR_IN_WARM_POOL), (phase_of(state) in IN_WARM_POOL)) == (leaves, pooled)
     found = instance(A, lifecycle=state)
     assert (found.leaving, found.in_warm_pool) == (leaves, pooled)
 
 
-def test_no_state_has_no_meaning() -> None:
+def test_a_missing_state_has_no_phase() -> None:
     assert phase_of(None) is None
     assert phase_of(NOT_ASKED) is None
     assert not replace(instance(A), lifecycle=None).leaving
+    assert not replace(instance(A), lifecycle=None).in_warm_pool
 
 
-def test_hooks_wait_in_five_states_and_one_of_them_is_that_of_a_root_volume() -> None:
+def test_five_states_await_a_hook() -> None:
     waiting = {state: PHASES[state] for state in PHASES if awaits_a_hook(state)}
     assert waiting == {
         "Pending:Wait": LifecyclePhase.LAUNCHING,

@@ -1,4 +1,4 @@
-"""Quorums, targets, fleets and ignorance: the small truths that everything else stands on."""
+"""Quorums, voter targets, member lists, fleets and unknown facts."""
 
 from __future__ import annotations
 
@@ -23,8 +23,6 @@ from tests.decide.examples import (
     D,
     a_healthy_three,
     answers,
-    client,
-    entry,
     fleet,
     instance,
     learner,
@@ -47,7 +45,7 @@ class TestCluster:
     def test_voters_are_odd_or_two_and_at_most_seven(self, desired: int, voters: int) -> None:
         assert voter_target(desired) == voters
 
-    def test_a_list_is_asked_by_id_name_and_address(self) -> None:
+    def test_a_list_is_searched_by_id_name_and_peer_url(self) -> None:
         members = membership(voter(A), voter(B), learner(C), unstarted(D))
         assert members.voters == (voter(A), voter(B))
         assert members.learners == (learner(C), unstarted(D))
@@ -64,17 +62,17 @@ class TestCluster:
         said = answers(A, silent=(B,))
         assert said.answered(MEMBERS[A])
         assert not said.answered(MEMBERS[B])
-        assert not said.answered(MEMBERS[C]), "nor is not having been asked"
+        assert not said.answered(MEMBERS[C]), "it was not asked"
         assert not Answers().answered(MEMBERS[A])
 
-    def test_a_member_leads_when_it_says_so_itself(self) -> None:
+    def test_a_member_leads_if_it_names_itself_as_leader(self) -> None:
         assert status(A, leader=A).leads
         assert not status(B, leader=A).leads
         assert not status(A, leader=None).leads
 
 
 class TestFleet:
-    def test_what_can_come_back_is_live_and_what_can_speak_is_up(self) -> None:
+    def test_stopped_instances_are_live_but_not_up(self) -> None:
         listed = fleet(
             instance(A),
             instance(B, InstanceState.STOPPED),
@@ -84,12 +82,12 @@ class TestFleet:
         assert [each.id for each in listed.up] == [A]
         assert [each.id for each in listed.live] == [A, B]
         assert listed.find(C) == instance(C, InstanceState.TERMINATED)
-        assert listed.find("i-nobody") is None
+        assert listed.find("i-unlisted") is None
 
     def test_the_capacity_of_all_groups_counts(self) -> None:
         assert replace(fleet(), groups=(Group("a", 1), Group("b", 2))).desired_capacity == 3
 
-    def test_a_capacity_in_other_units_is_no_number_of_instances(self) -> None:
+    def test_a_capacity_in_other_units_is_not_counted(self) -> None:
         assert why_uncounted("", ["", "1"]) is why_uncounted("units", []) is None
         assert "counts vcpu, not instances" in str(why_uncounted("vcpu", []))
         assert "counts weights, not instances (WeightedCapacity 2, 4)" in str(why_uncounted("units", ["4", "1", "2"]))
@@ -99,16 +97,8 @@ class TestFleet:
         with pytest.raises(AssertionError):
             Fleet(tuple(replace(instance(A), id=InstanceId(name)) for name in names), ())
 
-    @pytest.mark.parametrize(
-        ("lifecycle", "leaving"), [("InService", False), ("Terminating:Wait", True), ("Terminating", True)]
-    )
-    def test_who_is_being_terminated_is_leaving(self, lifecycle: str, leaving: bool) -> None:
-        assert instance(A, lifecycle=lifecycle).leaving is leaving
-        assert not replace(instance(A), lifecycle=None).leaving
-        assert not replace(instance(A), lifecycle=None).in_warm_pool
 
-
-class TestIgnorance:
+class TestUnknown:
     def test_unknown_is_neither_true_nor_false(self) -> None:
         with pytest.raises(TypeError, match="isinstance"):
             assert not Unknown(UnknownReason.TIMEOUT)
@@ -117,32 +107,20 @@ class TestIgnorance:
         assert str(THROTTLED) == "unknown (throttled: slow down)"
         assert str(NOT_ASKED) == "unknown (not-asked)"
 
-    def test_a_round_tells_what_it_asked_for_in_vain(self) -> None:
+    def test_an_observation_lists_its_failed_reads(self) -> None:
         example = a_healthy_three().seeing(fleet=THROTTLED, head=NOT_ASKED)
         assert example.o.ignorance() == {"fleet": THROTTLED}
 
-    def test_only_the_agent_beside_the_leader_knows_that_it_is(self) -> None:
+    def test_the_local_member_is_leader_only_by_its_own_status(self) -> None:
         assert a_healthy_three(seen_by=A).o.local_is_leader
         assert not a_healthy_three(seen_by=B).o.local_is_leader
         assert not a_healthy_three(seen_by=A).seeing(local=SILENT).o.local_is_leader
 
-
-class TestTrouble:
-    def test_no_answer_and_a_definite_no_leave_different_unknowns(self) -> None:
+    def test_each_call_error_has_its_own_reason(self) -> None:
         assert Unavailable(UnknownReason.TIMEOUT, "s3").unknown == Unknown(UnknownReason.TIMEOUT, "s3")
         assert Refused("403").unknown == Unknown(UnknownReason.DENIED, "403")
         assert Refused("403", UnknownReason.OURS).unknown.why is UnknownReason.OURS
 
 
-def test_the_policy_knows_where_clients_go() -> None:
-    assert Policy(cluster="prod").client_url("10.0.0.1") == client(A)
+def test_the_default_wait_for_all_initial_members() -> None:
     assert Policy(cluster="prod").founding_grace == timedelta(minutes=2)
-
-
-def test_and_where_etcd_tells_its_metrics() -> None:
-    assert Policy(cluster="prod").metrics_url("10.0.0.1") == "http://10.0.0.1:2381"
-
-
-def test_an_entry_of_a_list_is_named_by_its_instance_or_by_where_it_is_to_be() -> None:
-    assert str(entry(A)) == "i-a (a)"
-    assert str(replace(entry(A), name="")) == f"{peer(A)} (a)"

@@ -1,4 +1,4 @@
-"""Which snapshots may go, as properties: whatever a bucket holds, and whatever an operator wants kept."""
+"""Which snapshots expire, for any listing and any retention settings."""
 
 from __future__ import annotations
 
@@ -49,71 +49,37 @@ MANY = settings(max_examples=300, deadline=None)
 
 @MANY
 @given(listings, heads, policies)
-def test_the_last_sound_one_that_was_stored_stays_whatever_its_takers_clock_said(
-    listed: list[ListedSnapshot], head: GenerationRecord, policy: Policy
-) -> None:
-    """The next one is due by its age: without it, that would be at once."""
+def test_what_always_stays(listed: list[ListedSnapshot], head: GenerationRecord, policy: Policy) -> None:
+    gone, kept = expired(listed, head, policy), kept_for(listed, head, policy)
     sound = [each for each in listed if each.usable]
-    gone = expired(listed, head, policy)
-    assert not sound or min(sound, key=lambda each: each.age_seconds).name not in gone
-
-
-@MANY
-@given(listings, heads, policies)
-def test_the_newest_sound_one_of_every_generation_stays(
-    listed: list[ListedSnapshot], head: GenerationRecord, policy: Policy
-) -> None:
-    gone = expired(listed, head, policy)
-    for generation in (1, 2, 3):
-        sound = [each.name for each in listed if each.usable and each.name.generation == generation]
-        assert not sound or max(sound) not in gone
-
-
-@MANY
-@given(listings, heads, policies)
-def test_nothing_goes_that_no_newer_sound_one_stands_before(
-    listed: list[ListedSnapshot], head: GenerationRecord, policy: Policy
-) -> None:
-    gone = expired(listed, head, policy)
-    stays = [each.name for each in listed if each.usable and each.name not in gone]
-    assert all(any(name < other for other in stays) for name in gone)
+    stays = [each.name for each in sound if each.name not in gone]
+    # The next snapshot is due by the age of the last one stored, whatever time its name gives.
+    assert not sound or min(sound, key=lambda each: each.age_seconds).name in stays
+    for generation in {each.name.generation for each in sound}:
+        assert max(each.name for each in sound if each.name.generation == generation) in stays
+    assert all(any(name < other for other in stays) for name in gone), "only behind a newer sound snapshot"
+    assert {each.name for each in listed} >= set(gone)
+    assert all(kept.values())
+    assert all(each.name in gone or each.name in kept for each in listed), "each one that stays has a reason"
 
 
 @MANY
 @given(listings, names, policies)
-def test_the_heads_seed_stays(listed: list[ListedSnapshot], name: SnapshotName, policy: Policy) -> None:
+def test_the_source_snapshot_stays(listed: list[ListedSnapshot], name: SnapshotName, policy: Policy) -> None:
     assert name not in expired(listed, replace(HEAD, seed=seed(manifest(name))), policy)
 
 
 @MANY
-@given(listings, heads, policies)
-def test_once_is_enough(listed: list[ListedSnapshot], head: GenerationRecord, policy: Policy) -> None:
-    gone = expired(listed, head, policy)
-    assert expired([each for each in listed if each.name not in gone], head, policy) == ()
-    assert list(gone) == sorted(gone), "oldest first: what breaks off has let go of the least"
-
-
-@MANY
 @given(listings, heads, policies, st.integers(1, 500))
-def test_nothing_goes_by_the_passing_of_time(
+def test_expiry_is_complete_and_independent_of_time(
     listed: list[ListedSnapshot], head: GenerationRecord, policy: Policy, days: int
 ) -> None:
-    """Where uploads fail, or an agent is idle, what is there stays."""
+    """While uploads fail or the cluster is idle, the remaining snapshots stay."""
     gone = expired(listed, head, policy)
+    assert list(gone) == sorted(gone), "oldest first, in case the deletion is interrupted"
     kept = [each for each in listed if each.name not in gone]
-    later = [replace(each, age_seconds=each.age_seconds + days * 86_400) for each in kept]
-    assert expired(later, head, policy) == ()
-
-
-@MANY
-@given(listings, heads, policies)
-def test_every_one_that_stays_says_why(listed: list[ListedSnapshot], head: GenerationRecord, policy: Policy) -> None:
-    kept = kept_for(listed, head, policy)
-    assert {each.name for each in listed} == {
-        *(kept.keys() & {each.name for each in listed}),
-        *expired(listed, head, policy),
-    }
-    assert all(kept.values())
+    assert expired(kept, head, policy) == ()
+    assert expired([replace(each, age_seconds=each.age_seconds + days * 86_400) for each in kept], head, policy) == ()
 
 
 def one_every_ten_minutes(count: int) -> list[ListedSnapshot]:
@@ -132,7 +98,7 @@ def test_the_newest_stay_and_then_one_an_hour_and_then_one_a_day() -> None:
     assert len(stays) <= POLICY.keep_newest + POLICY.keep_hourly + POLICY.keep_daily
 
 
-def test_where_nothing_is_wanted_the_newest_stays_all_the_same() -> None:
+def test_the_newest_stays_even_if_the_settings_keep_none() -> None:
     listed = one_every_ten_minutes(50)
     nothing = replace(POLICY, keep_newest=0, keep_hourly=0, keep_daily=0)
     assert len(expired(listed, HEAD, nothing)) == 49
@@ -145,8 +111,8 @@ def test_without_a_sound_one_nothing_goes() -> None:
     assert expired([], HEAD, POLICY) == ()
 
 
-def test_what_broke_off_or_is_bad_stays_for_a_day_by_the_buckets_clock() -> None:
-    """An instance whose clock is a year ahead once would have had every upload deleted under way."""
+def test_an_unusable_snapshot_stays_for_a_day_by_the_buckets_clock() -> None:
+    """By the times in the names, one instance with a fast clock would expire every upload in progress."""
     day = KEEP_UNUSABLE_FOR.total_seconds()
     year_ahead = a_snapshot(snapshot_name(900, generation=3, minutes_ago=-525_600), age_seconds=10.0)
     under_way = a_snapshot(snapshot_name(890, generation=3, minutes_ago=0), age_seconds=10.0 + day, committed=False)
@@ -155,13 +121,12 @@ def test_what_broke_off_or_is_bad_stays_for_a_day_by_the_buckets_clock() -> None
     assert expired([year_ahead, old], HEAD, POLICY) == (old.name,)
 
 
-def test_a_seed_that_was_made_elsewhere_has_no_name_to_keep() -> None:
+def test_a_source_snapshot_with_a_foreign_name_is_ignored() -> None:
     foreign = replace(HEAD, seed=replace(seed(manifest()), manifest="elsewhere/backup.json"))
     assert expired(one_every_ten_minutes(3), foreign, POLICY) == ()
 
 
-def test_what_s3_has_archived_is_kept_like_any_other_and_so_is_the_newest_that_can_be_read() -> None:
-    """Archived copies are no reason to delete the last one that needs no restore, nor the other way round."""
+def test_the_newest_archived_and_the_newest_readable_both_stay() -> None:
     moved = (Archived("acme", "key", "GLACIER"),)
     readable, *others = [a_snapshot(snapshot_name(700 + n, generation=3, minutes_ago=90 - 10 * n)) for n in range(5)]
     listed = [readable, *(replace(each, archived=moved) for each in others)]

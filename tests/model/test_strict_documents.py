@@ -82,7 +82,7 @@ def written(kind: str, document: Any) -> Any:
 
 
 def mutated(place: Place, value: Any) -> Any:
-    """What the reader returns for the document with this value in that place, or its ValueError."""
+    """Return the document as read with this value in that place, or the reader's ValueError."""
     kind = place[0]
     documents = {kind: deepcopy(RELEASED[kind])}
     if value is MISSING:
@@ -96,7 +96,7 @@ def mutated(place: Place, value: Any) -> Any:
 
 
 def is_refused(place: Place, value: Any) -> bool:
-    """With a short message that names the field, or the list or table that it is in."""
+    """Return whether the error is short and names the field, or the list or table that contains it."""
     found = mutated(place, value)
     return isinstance(found, ValueError) and len(str(found)) < 300 and any(repr(k) in str(found) for k in place[-2:])
 

@@ -1,10 +1,11 @@
-"""What is known of etcd's versions."""
+"""etcd's version numbers, and the versions that the agent advises against."""
 
 from __future__ import annotations
 
 import pytest
 
-from agent.model.versions import ADVICE, advice_on, can_bump_revisions, fatal_bug, may_have_lost_promotions, number_of
+from agent.model import versions
+from agent.model.versions import ADVICE, advice_on, fatal_bug, is_newer_minor, minor_of, number_of
 
 
 @pytest.mark.parametrize(
@@ -20,6 +21,18 @@ from agent.model.versions import ADVICE, advice_on, can_bump_revisions, fatal_bu
 )
 def test_a_version_is_three_numbers(version: str, number: tuple[int, int, int] | None) -> None:
     assert number_of(version) == number
+
+
+@pytest.mark.parametrize(
+    ("version", "minor"), [("3.5.30", (3, 5)), ("3.6.0-rc.1", (3, 6)), ("3.6-dev", (3, 6)), ("main", None), ("3", None)]
+)
+def test_a_version_has_a_minor(version: str, minor: tuple[int, int] | None) -> None:
+    assert minor_of(version) == minor
+
+
+def test_only_a_known_higher_minor_is_newer() -> None:
+    assert is_newer_minor("3.6.1", than="3.5.30")
+    assert not any(is_newer_minor(each, than="3.5.1") for each in ("3.5.30", "3.4.44", "main"))
 
 
 @pytest.mark.parametrize(
@@ -47,25 +60,14 @@ def test_what_is_advised_against(version: str, kind: str | None) -> None:
 
 
 def test_promotions_are_lost_in_the_3_5_line_only() -> None:
-    assert [may_have_lost_promotions(each) for each in ("3.4.23", "3.5.25", "3.5.26", "3.6.0", "")] == [
-        False,
-        True,
-        False,
-        False,
-        False,
-    ]
+    assert list(filter(versions.may_have_lost_promotions, ("3.4.23", "3.5.25", "3.5.26", "3.6.0", ""))) == ["3.5.25"]
 
 
-def test_revisions_are_bumped_since_3_5_10_and_by_what_nobody_knows() -> None:
-    assert [can_bump_revisions(each) for each in ("3.4.23", "3.5.9", "3.5.10", "3.6.0", "")] == [
-        False,
-        False,
-        True,
-        True,
-        True,
-    ]
+def test_revisions_can_be_bumped_from_3_5_10_and_by_an_unknown_version() -> None:
+    candidates = ("3.4.23", "3.5.9", "3.5.10", "3.6.0", "")
+    assert list(filter(versions.can_bump_revisions, candidates)) == ["3.5.10", "3.6.0", ""]
 
 
 def test_the_versions_never_to_use() -> None:
-    versions = [f"3.{minor}.{patch}" for minor in (5, 6, 7) for patch in range(6)]
-    assert list(filter(fatal_bug, versions)) == ["3.5.0", "3.5.1", "3.5.2", "3.6.0", "3.6.1", "3.6.2", "3.6.3"]
+    candidates = [f"3.{minor}.{patch}" for minor in (5, 6, 7) for patch in range(6)]
+    assert list(filter(fatal_bug, candidates)) == ["3.5.0", "3.5.1", "3.5.2", "3.6.0", "3.6.1", "3.6.2", "3.6.3"]
