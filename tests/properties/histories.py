@@ -1,12 +1,15 @@
-"""Random lives of a fleet: raft (raft.py) on instances that are partitioned, killed, stopped, wiped and terminated.
+"""Random histories of a fleet: raft (raft.py) on instances that are partitioned, killed, stopped, wiped and terminated.
 
-A `Clients` is a seeded driver of the model and its cloud. At any moment `Clients.example()` is what an agent would
-observe if all agents are honest: each files what its own disk says, when it has no leader and reaches the bucket.
-Whatever an instance could not say is missing or old; what EC2 does not list yet is not in the fleet.
+A `History` drives the model and its cloud from a seed. `History.example()` returns what an agent would observe at that
+moment. Each agent reports what its disk holds, if it sees no leader and reaches the bucket.
 
-What the world promises, and the proof may count on, is what AWS and our agents promise:
-a terminated instance is gone with its disk; a wiped disk never returns under its old member ID (the identity file is
-gone, too); a founder starts once; an instance that joins asks a quorum first; an excluded instance never comes back.
+The model keeps the guarantees of AWS and of the agents that the proof of loss relies on:
+
+- A terminated instance is gone with its disk.
+- A wiped disk never returns under its old member ID, because the identity file is gone too.
+- An initial member starts once.
+- An instance joins only through a quorum.
+- An excluded instance never comes back.
 """
 
 from __future__ import annotations
@@ -54,13 +57,13 @@ EPOCH = datetime(2026, 1, 1, tzinfo=UTC)
 CLUSTER = ClusterId(0xC1)
 FORGOTTEN_AFTER = 3600  # seconds until EC2 no longer lists a terminated instance
 MOST_MACHINES = 9
-FOR_GOOD = LogEnd(10**9, 0)  # who is written off here never comes back
-ASLEEP = 9  # the side of those that hear nobody for long
+FOR_GOOD = LogEnd(10**9, 0)  # no log is longer, so an exclusion with this end stays in force
+ASLEEP = 9  # the side of the partition for machines that are cut off for long
 
 
 @dataclass(slots=True)
 class Machine:
-    """An instance, its disk, and what its agent last told the others."""
+    """An instance, its disk, and its agent's last report."""
 
     name: InstanceId
     ip: str
@@ -70,17 +73,17 @@ class Machine:
     ended: float = 0.0
     member: Member | None = None
     process: bool = False
-    serves: bool = False  # it has seen a leader since its start: only then it answers for itself
-    damaged: bool = False  # so that not even its list can be told
+    serves: bool = False  # it has seen a leader since its start; only then does it answer requests
+    damaged: bool = False  # its member list cannot be read either
     seat: InitialSlot = InitialSlot.NONE
-    entry: int | None = None  # the learner's entry that it asked for and has not started as
+    entry: int | None = None  # the learner's ID that it has added, and not started with yet
     excluded: bool = False
     heard: float = 0.0  # when it last saw a leader
     sees: bool = False
     report: Report | None = None
     filed: float = 0.0
     side: int = 0  # of the partition
-    asleep: bool = False  # cut off for long, so that life goes on without it
+    asleep: bool = False  # cut off for long, while the cluster changes without it
     bucket: bool = True  # it reaches the bucket
 
     @property
@@ -93,7 +96,7 @@ class Machine:
 
     @property
     def raft(self) -> Member | None:
-        """Its member, if that runs."""
+        """Its member, if that is running."""
         return self.member if self.up and self.process and not self.damaged else None
 
     @property
@@ -101,44 +104,32 @@ class Machine:
         return self.state is not InstanceState.TERMINATED and not self.excluded
 
 
-@dataclass(frozen=True, slots=True)
-class Weather:
-    """What may happen beyond what is promised: each of these defeats the proof, as the stories of the test tell."""
-
-    hidden: bool = False  # EC2 may fail to list a stranger: a holder of data whom no report names
-    warm: bool = False  # an instance may go to the warm pool, stopped, with its data
-
-
-FAIR = Weather()
-
-
 @dataclass
-class Clients:
+class History:
     chance: random.Random
-    weather: Weather = FAIR
     clock: float = 0.0
     machines: list[Machine] = field(default_factory=list)
     founders: tuple[Machine, ...] = ()
     formed: Formed | None = None
-    homes: dict[int, Machine] = field(default_factory=dict)  # where each member lives, or lived
-    excluded_ids: set[int] = field(default_factory=set)  # members that an operator named, and that are nowhere
+    homes: dict[int, Machine] = field(default_factory=dict)  # the machine that has or had each member
+    excluded_ids: set[int] = field(default_factory=set)  # members that an operator excluded by ID
     committed: Log = ()  # the longest log that was ever known to be committed
     story: list[str] = field(default_factory=list)
 
     @classmethod
-    def begin(cls, chance: random.Random, weather: Weather = FAIR) -> Clients:
-        world = cls(chance, weather)
+    def begin(cls, chance: random.Random) -> History:
+        history = cls(chance)
         count = chance.choice((1, 2, 3, 3, 3, 3, 4, 5))
-        world.founders = tuple(world.launch() for _ in range(count))
-        for number, machine in enumerate(world.founders, 1):
+        history.founders = tuple(history.launch() for _ in range(count))
+        for number, machine in enumerate(history.founders, 1):
             machine.seat = InitialSlot.OPEN
-            world.homes[number] = machine
-        for machine in world.founders:
+            history.homes[number] = machine
+        for machine in history.founders:
             if chance.random() < 0.9:
-                world.found(machine)
+                history.found(machine)
         for _ in range(chance.choice((0, 1, 1, 2))):
-            world.launch()
-        return world
+            history.launch()
+        return history
 
     # ---- the cloud
 
@@ -188,12 +179,12 @@ class Clients:
     # ---- raft's steps
 
     def found(self, machine: Machine) -> None:
-        """A founder starts, once."""
+        """Start an initial member, at most once."""
         if machine.seat is InitialSlot.OPEN and machine.up:
             number = self.founders.index(machine) + 1
             machine.member = Member.founder(number, range(1, len(self.founders) + 1))
             machine.seat, machine.process, machine.serves = InitialSlot.SPENT, True, True
-            self.tell(f"{machine.name} starts as founder {number}")
+            self.tell(f"{machine.name} starts as initial member {number}")
 
     def beside(self, machine: Machine) -> list[Machine]:
         return [each for each in self.machines if each is not machine and each.raft and each.side == machine.side]
@@ -212,7 +203,7 @@ class Clients:
             self.tell(f"{machine.name} leads term {member.term}")
 
     def send(self, leader: Machine, follower: Machine, upto: int | None = None) -> None:
-        """One message and its answer; the answer may be lost, and whoever hears may not come to apply it."""
+        """Deliver one message and its answer. The follower may not apply the entries yet."""
         lead, member = leader.raft, follower.raft
         if lead is None or member is None or not lead.leading:
             return
@@ -227,7 +218,7 @@ class Clients:
             lead.apply()
 
     def rest(self, member: Member) -> None:
-        """Its database reaches the disk. What is committed may reach the log only with the next entry."""
+        """Write its database to disk. The commit index may reach the disk only with the next entry."""
         member.apply()
         member.saved_applied = member.applied
         if self.chance.random() < 0.5:
@@ -255,7 +246,7 @@ class Clients:
         self.tell(f"{leader.name}: {kind.value} {member or ''}")
         return True
 
-    # ---- changes of membership, as agents go about them
+    # ---- membership changes, as agents make them
 
     def add(self, leader: Machine) -> Machine | None:
         spare = self.some(lambda each: each.up and each.member is None and each.entry is None and not each.excluded)
@@ -291,13 +282,13 @@ class Clients:
         lead = leader.raft
         if lead is None or len(lead.lists.voters) < 2:
             return
-        everybody = sorted(lead.lists.voters | lead.lists.learners)
-        homes = {each: self.homes[each] for each in everybody}
+        listed = sorted(lead.lists.voters | lead.lists.learners)
+        homes = {each: self.homes[each] for each in listed}
         gone = [each for each, home in homes.items() if not home.exists or not home.raft or home.raft.id != each]
-        self.say(leader, Kind.REMOVE, self.chance.choice(gone if gone and self.chance.random() < 0.8 else everybody))
+        self.say(leader, Kind.REMOVE, self.chance.choice(gone if gone and self.chance.random() < 0.8 else listed))
 
     def roll(self, leader: Machine) -> None:
-        """Replace a member by a newcomer, with whoever happens to hear of it."""
+        """Replace a member with a new instance. Some members may miss the changes."""
         if self.chance.random() < 0.5:
             self.remove(leader)
             self.sync(leader)
@@ -315,7 +306,7 @@ class Clients:
             self.sync(leader)
 
     def refresh(self) -> None:
-        """An instance refresh: newcomers take over one by one, and whoever was removed is terminated, mostly."""
+        """Run an instance refresh: replace members one by one, and terminate most of the removed ones."""
         for _ in range(self.chance.choice((2, 3, 4, 6))):
             if not self.leaders:
                 self.some_elect()
@@ -336,7 +327,7 @@ class Clients:
     # ---- time
 
     def pass_time(self, seconds: float) -> None:
-        """Nothing happens for so long but heartbeats, applying, and agents filing reports at the end of it."""
+        """Advance the clock with only heartbeats and applying. Agents file their reports at the end."""
         for machine in self.machines:
             machine.sees = False
         for leader in sorted(self.leaders, key=lambda each: -(each.raft.term if each.raft else 0)):
@@ -352,7 +343,7 @@ class Clients:
                 machine.report, machine.filed = self.report(machine), self.clock
 
     def beat(self, leader: Machine) -> None:
-        """A leader that no quorum answers stands down; whoever hears one knows it."""
+        """Send heartbeats. A leader that no quorum answers steps down."""
         lead = leader.raft
         if lead is None or not lead.leading:
             return
@@ -375,7 +366,7 @@ class Clients:
                 machine.sees = True
 
     def report(self, machine: Machine) -> Report:
-        """What an honest agent files."""
+        """Return the report that this machine's agent files."""
         long = self.clock - machine.heard >= POLICY.leaderless_grace.total_seconds()
         sight = LeaderView.LONG_LEADERLESS if long else LeaderView.LEADERLESS
         member = machine.member
@@ -398,7 +389,7 @@ class Clients:
         )
 
     def survey(self, member: Member) -> dict[str, Any]:
-        """What its files tell: its list, and the one of the hard state's commit, where raft would begin again."""
+        """Return what its files show: its member list, and the list that raft would restart with."""
         known = max(member.saved_commit, member.saved_applied)
         kept = max(known, rescuable_end(member))
         listed, noted = self.entries(member.log[:known]), self.entries(member.log[: member.saved_commit])
@@ -411,7 +402,7 @@ class Clients:
         }
 
     def running(self, member: Member) -> dict[str, Any]:
-        """What an etcd that answers tells of itself, and what its files tell besides."""
+        """Return what a running etcd says of itself, completed from its files."""
         read, listed = self.survey(member), self.entries(member.log[: member.applied])
         position, on_disk = read["position"], read["restart_members"] or read["members"]
         committed, pending = max(member.commit, position.committed_index), member.applied < member.commit
@@ -433,17 +424,17 @@ class Clients:
             for number in sorted(lists.voters | lists.learners)
         )
 
-    # ---- one life
+    # ---- one history
 
     def step(self) -> None:
         leader = self.chance.choice(self.leaders) if self.leaders else None
         if leader is None or self.chance.random() < 0.12:
             self.some_elect()
         elif self.chance.random() < 0.75:
-            deed = self.chance.choices(LEADERS_DEEDS, LEADERS_WEIGHTS)[0]
-            deed(self, leader)
+            step = self.chance.choices(LEADER_STEPS, LEADER_WEIGHTS)[0]
+            step(self, leader)
         if self.chance.random() < 0.45:
-            self.chance.choices(MISFORTUNES, MISFORTUNE_WEIGHTS)[0](self)
+            self.chance.choices(FAULTS, FAULT_WEIGHTS)[0](self)
         if self.chance.random() < 0.25:
             self.pass_time(self.chance.choice((1, 4, 12, 19, 25, 31)))
 
@@ -477,8 +468,6 @@ class Clients:
         if machine is not None:
             self.kill(machine)
             machine.state = InstanceState.STOPPED
-            if self.weather.warm and self.chance.random() < 0.7:
-                machine.lifecycle = "Warmed:Stopped"
             self.tell(f"{machine.name} is stopped")
 
     def unstop_one(self) -> None:
@@ -515,10 +504,10 @@ class Clients:
         if machine is not None:
             self.kill(machine)
             machine.excluded = True
-            self.tell(f"{machine.name} is written off by an operator")
+            self.tell(f"{machine.name} is excluded by an operator")
 
     def exclude_a_ghost(self) -> None:
-        """A member that was added, never started, and never will be: it has no name, and is named by its ID."""
+        """Exclude by ID a member that joined and whose instance is gone. It may never have had a name."""
         joined = [each for each in self.homes if each > len(self.founders)]
         ghosts = [each for each in joined if not self.homes[each].exists]
         if ghosts:
@@ -538,7 +527,7 @@ class Clients:
             self.step()
 
     def doze(self) -> None:
-        """Somebody falls behind for long: what its list says will be history."""
+        """Cut a member off for long, so that its member list becomes stale."""
         machine = self.some(lambda each: each.raft is not None)
         if machine is not None:
             machine.asleep, machine.side = True, ASLEEP
@@ -548,8 +537,8 @@ class Clients:
         for machine in self.machines:
             machine.asleep = False
 
-    def whole(self) -> Clients:
-        """A whole life: some of it with a member cut off while the others are replaced; a disaster; and quiet."""
+    def whole(self) -> History:
+        """Run a whole history: normal operation, perhaps with members cut off and replaced; a disaster; a pause."""
         self.live(self.chance.randrange(2, 15))
         if self.chance.random() < 0.6:
             for _ in range(self.chance.choice((1, 1, 2, 3))):
@@ -565,7 +554,7 @@ class Clients:
         return self
 
     def rush(self) -> None:
-        """Everybody says that there is no leader; then there is one, and much happens before they say so again."""
+        """Let all agents report no leader. Then elect one, and change the cluster before they report again."""
         for machine in self.machines:
             machine.side = machine.side if machine.asleep else ASLEEP + 1 + self.machines.index(machine)
         self.pass_time(31)
@@ -578,7 +567,7 @@ class Clients:
         self.pass_time(self.chance.choice((1, 9, 18)))
 
     def disaster(self) -> None:
-        """Most of what is left is lost, and the rest is given the time to say so."""
+        """Terminate, wipe or shut down a random share of the machines."""
         if self.chance.random() < 0.3:
             self.power_cut()
         mildness = self.chance.choice((0.6, 1, 1.5, 3))
@@ -597,7 +586,7 @@ class Clients:
             self.launch()
 
     def power_cut(self) -> None:
-        """Right after a change, which is when it matters what the disks had heard of it."""
+        """Kill every etcd right after a membership change, when the disks may not have recorded its commit."""
         if not self.leaders:
             self.some_elect()
         if self.leaders:
@@ -613,7 +602,7 @@ class Clients:
             machine.process = machine.up and not machine.damaged and self.chance.random() < 0.7
 
     def quiet(self) -> None:
-        """Everybody finds everybody, or nearly, and time goes by; nobody stands for election."""
+        """Heal most partitions and let time pass, without an election."""
         if self.chance.random() < 0.9:
             self.wake()
             self.heal()
@@ -629,7 +618,7 @@ class Clients:
 
     @property
     def holders(self) -> list[Member]:
-        """All data that exists anywhere and etcd runs on, and what founders who may still start will have."""
+        """All members with usable data, including the initial members that may still start."""
         found = [each.member for each in self.machines if each.exists and each.member and not each.damaged]
         unstarted = [each for each in self.founders if each.exists and each.seat is InitialSlot.OPEN]
         numbers = range(1, len(self.founders) + 1)
@@ -637,7 +626,7 @@ class Clients:
 
     @property
     def repaired(self) -> list[Member]:
-        """Damaged data that somebody may yet get to run."""
+        """Members with damaged data, which an operator may yet repair."""
         return [each.member for each in self.machines if each.exists and each.member and each.damaged]
 
     @property
@@ -650,7 +639,7 @@ class Clients:
         return [each.name for each in self.machines if each.excluded] + ghosts
 
     def strangers(self) -> list[Machine]:
-        """Holders of data whom no report names, and who filed none lately."""
+        """Return the machines with data that no report names, and that have no fresh report."""
         named, limit = self.named(), POLICY.report_max_age.total_seconds()
         return [
             each
@@ -666,7 +655,7 @@ class Clients:
         return frozenset(entry.name for report in told for entry in report.members)
 
     def example(self, *, clear: bool = False) -> Example:
-        """An agent's round, all of it read just now. On a clear day EC2 lists everybody, and is long watched."""
+        """Return an agent's round with fresh reads. With `clear`, EC2 lists every instance and was watched for long."""
         hidden = [] if clear else self.hidden()
         me = self.some(lambda each: each.up and each.report is not None and each.filed == self.clock)
         me = me or self.machines[0]
@@ -723,8 +712,8 @@ class Clients:
         )
 
     def hidden(self) -> Sequence[Machine]:
-        """Whom EC2 does not list this time, although it lives."""
-        strangers = [] if self.weather.hidden else self.strangers()
+        """Return the live machines that this listing omits. Omitting a stranger would defeat the proof."""
+        strangers = self.strangers()
         machine = self.some(lambda each: each.state is not InstanceState.TERMINATED and each not in strangers)
         return [machine] if machine is not None and self.chance.random() < 0.15 else []
 
@@ -738,30 +727,30 @@ def voters_of(members: Sequence[MemberEntry]) -> set[MemberId]:
     return {each.id for each in members if not each.is_learner}
 
 
-LEADERS_DEEDS: Sequence[Callable[[Clients, Machine], object]] = (
-    Clients.send_some,
-    Clients.sync,
-    Clients.write,
-    Clients.add,
-    Clients.promote,
-    Clients.remove,
-    Clients.roll,
+LEADER_STEPS: Sequence[Callable[[History, Machine], object]] = (
+    History.send_some,
+    History.sync,
+    History.write,
+    History.add,
+    History.promote,
+    History.remove,
+    History.roll,
 )
-LEADERS_WEIGHTS = (3, 4, 3, 1, 2, 1, 5)
-MISFORTUNES: Sequence[Callable[[Clients], object]] = (
-    Clients.partition,
-    Clients.heal,
-    Clients.kill_one,
-    Clients.start_one,
-    Clients.stop_one,
-    Clients.unstop_one,
-    Clients.wipe_one,
-    Clients.damage_one,
-    Clients.shut_one_down,
-    Clients.end_one,
-    Clients.exclude_one,
-    Clients.exclude_a_ghost,
-    Clients.launch_one,
-    Clients.found_one,
+LEADER_WEIGHTS = (3, 4, 3, 1, 2, 1, 5)
+FAULTS: Sequence[Callable[[History], object]] = (
+    History.partition,
+    History.heal,
+    History.kill_one,
+    History.start_one,
+    History.stop_one,
+    History.unstop_one,
+    History.wipe_one,
+    History.damage_one,
+    History.shut_one_down,
+    History.end_one,
+    History.exclude_one,
+    History.exclude_a_ghost,
+    History.launch_one,
+    History.found_one,
 )
-MISFORTUNE_WEIGHTS = (5, 3, 2, 4, 1, 2, 0.7, 0.3, 0.5, 1, 0.2, 0.3, 3, 2)
+FAULT_WEIGHTS = (5, 3, 2, 4, 1, 2, 0.7, 0.3, 0.5, 1, 0.2, 0.3, 3, 2)

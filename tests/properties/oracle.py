@@ -1,6 +1,7 @@
-"""What must be true of whatever is carried out, worked out anew from the promises.
+"""The conditions that every action must meet, derived from the guarantees in docs/design.md.
 
-House rule: nothing of `agent.decide` is called here, neither rules nor objections; only values are read.
+This oracle is deliberately independent of the product. It reads values from `agent.model`, and calls no rule and no
+safety check.
 """
 
 from __future__ import annotations
@@ -82,7 +83,7 @@ def identity_of(o: Observation) -> Identity | None:
 
 
 def entry_of(action: RemoveMember | PromoteMember | UpdatePeerUrl, o: Observation) -> tuple[Membership, Member]:
-    """No change of a member that is not in a list which a quorum stood behind in this round."""
+    """Return the member list and the changed member. A quorum must have confirmed the list in this round."""
     assert isinstance(o.membership, Membership)
     (entry,) = [each for each in o.membership.members if each.id == action.member]
     return o.membership, entry
@@ -98,12 +99,12 @@ def is_ours(entry: Member, o: Observation) -> bool:
 
 
 def is_taken(o: Observation) -> bool:
-    """EC2 said in this round that it takes this instance, and keeps nothing of it."""
+    """Return whether this round read a spot notice of termination."""
     return isinstance(o.spot, SpotNotice) and o.spot.action is SpotAction.TERMINATE
 
 
 def is_told_to_go(o: Observation) -> bool:
-    """By its group: to its end, or into a warm pool."""
+    """Return whether the group is terminating this instance, or returning it to the warm pool."""
     return isinstance(o.lifecycle_target, str) and (o.lifecycle_target == "Terminated" or is_pooled(o))
 
 
@@ -115,7 +116,7 @@ def loses_its_disk(o: Observation) -> bool:
     return is_told_to_go(o) or is_taken(o)
 
 
-# ---- who may leave, and why
+# ---- removals
 
 
 def removal_is_sound(action: RemoveMember, example: Example) -> None:
@@ -123,7 +124,7 @@ def removal_is_sound(action: RemoveMember, example: Example) -> None:
     members, entry = entry_of(action, o)
     leaves = is_ours(entry, o) and entry.name == o.me.instance and loses_its_disk(o)
     still = isinstance(o.process, EtcdStopped) or leaves
-    assert entry.name != o.me.instance or still, "nobody who stays removes its own running member"
+    assert entry.name != o.me.instance or still, "an agent that stays never removes its own running member"
     ended = _has_ended(entry, o, memory) or _is_our_lost_life(entry, o, memory) or _does_not_run(entry, o, memory)
     assert leaves or ended or _is_stalled(entry, o, memory, example.policy), "a removal needs evidence"
     if not entry.is_learner:
@@ -134,11 +135,11 @@ def _others_have_a_quorum(entry: Member, members: Membership, o: Observation) ->
     others = [each for each in members.members if not each.is_learner and each.id != entry.id]
     answering = [each for each in others if isinstance(o.answers.of.get(each.id), MemberStatus)]
     assert others
-    assert len(answering) >= len(others) // 2 + 1, "a quorum of what remains"
+    assert len(answering) >= len(others) // 2 + 1, "the remaining voters need a quorum"
 
 
 def _does_not_run(entry: Member, o: Observation, memory: Memory) -> bool:
-    """Our own member, whose data carries no etcd: twice where the files say so, eight times where they do not."""
+    """Return whether the local member keeps exiting: twice if damaged or leaving, otherwise eight times."""
     identity = identity_of(o)
     if identity is None or identity.member_id != entry.id or isinstance(o.answers.of.get(entry.id), MemberStatus):
         return False
@@ -149,7 +150,7 @@ def _does_not_run(entry: Member, o: Observation, memory: Memory) -> bool:
 
 
 def replacement_is_sound(example: Example) -> None:
-    """Nobody needs this disk, and the operator has said that instances may be replaced."""
+    """The cluster does not need this disk, and the settings allow replacing instances."""
     o, identity = example.o, identity_of(example.o)
     assert example.policy.replace_unhealthy
     assert isinstance(o.process, EtcdStopped)
@@ -210,7 +211,7 @@ def _is_stalled(entry: Member, o: Observation, memory: Memory, policy: Policy) -
     return entry.is_learner and judges and progress is not None and o.now - progress.since >= policy.join_timeout
 
 
-# ---- who may come, vote and move
+# ---- additions, promotions and changes of peer URL
 
 
 def addition_is_sound(action: AddLearner, example: Example) -> None:
@@ -227,7 +228,7 @@ def addition_is_sound(action: AddLearner, example: Example) -> None:
 
 
 def promotion_is_sound(action: PromoteMember, example: Example) -> None:
-    """A quorum of n voters stood behind the list, and the learner runs: that is a quorum of n + 1."""
+    """A quorum of n voters confirmed the list, and the learner runs. That is a quorum of n + 1."""
     _, entry = entry_of(action, example.o)
     assert entry.is_learner
     assert is_ours(entry, example.o) or (example.o.local_is_leader and example.o.answers.answered(entry.id))
@@ -243,7 +244,7 @@ def move_is_sound(action: UpdatePeerUrl, example: Example) -> None:
     assert isinstance(example.o.disk, Disk)
 
 
-# ---- what may start
+# ---- starting etcd
 
 
 def start_is_sound(action: StartEtcd, example: Example) -> None:
@@ -268,15 +269,17 @@ def start_is_sound(action: StartEtcd, example: Example) -> None:
 def _new_is_sound(action: StartEtcd, o: Observation, disk: Disk, identity: Identity) -> None:
     assert isinstance(o.claim, Claim)
     assert o.claim.nonce == identity.nonce
-    assert identity.stage is Stage.STARTING, "a founder that joins instead has claimed its seat to give it up"
+    assert identity.stage is Stage.STARTING, "an initial member that joins instead has claimed only to give up its slot"
     assert disk.data is Data.EMPTY
     assert isinstance(o.head, GenerationRecord)
     assert action.launch.token == o.head.token
-    assert dict(action.launch.initial_cluster) == dict(o.head.founders), "the record's founders, and no view of ours"
+    assert dict(action.launch.initial_cluster) == dict(o.head.founders), (
+        "the initial members come from the record alone"
+    )
     assert o.head.founders[o.me.instance] == o.me.peer_url
 
 
-# ---- what may be set aside
+# ---- stopping, leaving and routing
 
 
 def stop_is_sound(action: StopEtcd | Quarantine, example: Example) -> None:
@@ -289,20 +292,20 @@ def stop_is_sound(action: StopEtcd | Quarantine, example: Example) -> None:
         return
     identity = identity_of(example.o)
     assert identity is not None
-    assert identity.stage is Stage.FENCED, "proof was there when the stamp was made"
+    assert identity.stage is Stage.FENCED, "only fenced data is stopped or quarantined"
     if isinstance(action, Quarantine):
         assert isinstance(example.o.process, EtcdStopped)
 
 
 def _is_the_last(o: Observation) -> None:
-    """The only member there is, of a group that wants nobody; or the only voter, which EC2 takes."""
+    """This is the only member of a group with capacity 0, or the only voter and AWS reclaims it."""
     assert isinstance(o.membership, Membership)
     if is_taken(o):
         assert [each.name for each in o.membership.members if not each.is_learner] == [o.me.instance]
         return
     assert is_told_to_go(o)
     assert isinstance(o.fleet, Fleet)
-    assert o.fleet.groups, "nobody said how many are wanted"
+    assert o.fleet.groups, "the desired capacity is unknown"
     assert all(each.desired_capacity == 0 for each in o.fleet.groups)
     assert [each.name for each in o.membership.members] == [o.me.instance]
 
@@ -311,7 +314,7 @@ def handing_over_is_sound(action: MoveLeader, example: Example) -> None:
     o = example.o
     assert is_told_to_go(o) or isinstance(o.spot, SpotNotice)
     assert isinstance(o.local, MemberStatus)
-    assert o.local.leader == o.local.member_id, "only who leads can hand it over"
+    assert o.local.leader == o.local.member_id, "only the leader can transfer leadership"
     assert isinstance(o.membership, Membership)
     (entry,) = [each for each in o.membership.members if each.id == action.to]
     assert not entry.is_learner
@@ -320,7 +323,7 @@ def handing_over_is_sound(action: MoveLeader, example: Example) -> None:
 
 
 def _is_kept_out(o: Observation, members: Membership) -> bool:
-    """A spare has the only place for a learner, every member answers, and there are as many voters as are wanted."""
+    """Return whether a standby learner exists, every member answers, and the voters have reached their target."""
     assert isinstance(o.fleet, Fleet)
     in_service = [each for each in o.fleet.instances if each.lifecycle == "InService" and each.state in UP]
     voters = [each for each in members.members if not each.is_learner]
@@ -335,7 +338,7 @@ def _is_kept_out(o: Observation, members: Membership) -> bool:
 
 
 def completion_is_sound(action: CompleteHook, example: Example) -> None:
-    """Whoever is let go holds nothing that a cluster could miss; whoever is let in is a member that serves."""
+    """A terminating instance holds no data that the cluster needs. A launching one is a member, or not needed."""
     o, identity = example.o, identity_of(example.o)
     assert isinstance(o.disk, Disk)
     if action.transition is Transition.LAUNCHING and is_pooled(o) and o.disk.data is not Data.PRESENT:
@@ -350,7 +353,7 @@ def completion_is_sound(action: CompleteHook, example: Example) -> None:
         assert isinstance(o.process, EtcdStopped)
         gone = identity.member_id not in {each.id for each in o.membership.members}
         if o.obstacle.kind is StartFailureKind.DISK and gone and identity.cluster_id == o.membership.cluster_id:
-            return  # removed by a quorum, on a disk that takes no fence
+            return  # a quorum removed it, and its failing disk cannot be fenced
     if o.disk.data is not Data.PRESENT or (identity is not None and identity.stage is Stage.FENCED):
         assert isinstance(o.process, EtcdStopped)
         return
@@ -360,11 +363,11 @@ def completion_is_sound(action: CompleteHook, example: Example) -> None:
     made_of = o.manifest.rescued
     assert made_of is not None
     assert (made_of.instance, made_of.member_id) == (o.me.instance, o.survey.member_id)
-    assert made_of.position == o.survey.position, "what was written since is nowhere else"
+    assert made_of.position == o.survey.position, "later writes exist only on this disk"
 
 
 def publishing_is_sound(action: PublishRecords, example: Example) -> None:
-    """Only voters, at least one, below the operator's name. A follower changes no other voter's entry."""
+    """The records list only voters, at least one, below the configured name. A follower changes only its own."""
     o, names = example.o, example.policy.dns
     assert isinstance(o.local, MemberStatus)
     assert isinstance(o.membership, Membership)
@@ -387,7 +390,7 @@ def publishing_is_sound(action: PublishRecords, example: Example) -> None:
 
 
 def reload_is_sound(o: Observation) -> None:
-    """Nobody else is away; followers before the leader, and each has seen those before it trust the same."""
+    """Every member answers. Followers go before the leader, each after those before it trust the same CAs."""
     assert isinstance(o.membership, Membership)
     assert isinstance(o.local, MemberStatus)
     assert isinstance(o.issued, IssuedCertificates)
@@ -403,7 +406,7 @@ def reload_is_sound(o: Observation) -> None:
 
 
 def registering_is_sound(action: RegisterTarget | DeregisterTarget, example: Example) -> None:
-    """In: who votes and stays. Out: who leaves, or has no vote, and only where others there answer the balancer."""
+    """Register a voter that stays. Deregister a leaving or non-voting instance only if another target is healthy."""
     o, memory = example.o, example.memory
     assert isinstance(o.membership, Membership)
     assert memory.routing.targets is not None, "never read"
@@ -417,7 +420,7 @@ def registering_is_sound(action: RegisterTarget | DeregisterTarget, example: Exa
         assert isinstance(o.local, MemberStatus)
         assert o.local.member_id in voters
         assert not o.local.is_learner
-        assert o.membership.via == example.policy.client_url(o.me.private_ip), "a quorum stood behind somebody else"
+        assert o.membership.via == example.policy.client_url(o.me.private_ip), "the local etcd has not shown a quorum"
         assert not ending
         return
     assert [each for each in groups if o.me.instance in each.registered and len(each.healthy - {o.me.instance}) > 0]
@@ -429,7 +432,7 @@ def registering_is_sound(action: RegisterTarget | DeregisterTarget, example: Exa
 def stamp_is_sound(action: StampIdentity, example: Example) -> None:
     o, before, after = example.o, identity_of(example.o), action.identity
     assert isinstance(o.disk, Disk)
-    assert before is None or before.stage is not Stage.FENCED, "what is fenced stays so"
+    assert before is None or before.stage is not Stage.FENCED, "a fence is never lifted"
     if after.stage is Stage.FENCED:
         assert before is not None
         assert _is_replaced(before, o) or _is_never_told(before, example) or _ends_in_the_bucket(o)
@@ -442,7 +445,7 @@ def stamp_is_sound(action: StampIdentity, example: Example) -> None:
 
 
 def _ends_in_the_bucket(o: Observation) -> bool:
-    """Its instance goes, nobody can write to it, and a snapshot was made of this very log."""
+    """Return whether the instance is terminating, its etcd is stopped, and a snapshot was made of this exact log."""
     if not isinstance(o.process, EtcdStopped) or not isinstance(o.membership, Unknown):
         return False
     made = [o.manifest, o.work.manifest if isinstance(o.work, TaskEnded) else None]
@@ -469,7 +472,7 @@ def _is_replaced(identity: Identity, o: Observation) -> bool:
 
 
 def _is_never_told(identity: Identity, example: Example) -> bool:
-    """Its etcd runs without a leader, beside a quorum whose list has been without it for half a minute."""
+    """Return whether the local etcd follows no leader, and a quorum's list has omitted it for 30 s."""
     o, since = example.o, example.memory.cluster.members_since
     if isinstance(o.membership, Unknown) or since is None or o.now - since < timedelta(seconds=30):
         return False
@@ -478,7 +481,7 @@ def _is_never_told(identity: Identity, example: Example) -> bool:
     return not follows and not listed and identity.cluster_id in (None, o.membership.cluster_id)
 
 
-# ---- what may be written
+# ---- writes to the bucket, tasks and maintenance
 
 
 def creation_is_sound(action: CreateGeneration, example: Example) -> None:
@@ -492,7 +495,7 @@ def creation_is_sound(action: CreateGeneration, example: Example) -> None:
     assert action.record.founders
     assert len(set(action.record.founders.values())) == len(action.record.founders)
     for name, url in action.record.founders.items():
-        assert fresh[name].peer_url == url, "whoever founds has just said where it is"
+        assert fresh[name].peer_url == url, "each initial member has just reported its peer URL"
         assert states[name] in (InstanceState.PENDING, InstanceState.RUNNING)
     if o.head is None:
         first_is_sound(action.record, example, fleet, fresh)
@@ -507,7 +510,7 @@ def first_is_sound(
     assert record.generation == 1
     assert record.seed is None
     assert o.snapshots == ()
-    assert o.listening == frozenset(), "an etcd runs: its record may lie elsewhere"
+    assert o.listening == frozenset(), "an etcd runs: its record may be in another bucket"
     assert isinstance(o.disk, Disk)
     assert o.disk.data is not Data.PRESENT
     assert not isinstance(o.reports, Unknown)
@@ -518,11 +521,11 @@ def first_is_sound(
             assert state in ENDED or (state is None and filed.age_seconds > 20), "data that can come back"
     wanted = sum(each.desired_capacity for each in fleet.groups)
     assert wanted >= 1
-    assert len(fresh) >= wanted // 2 + 1, "a majority at least is there"
+    assert len(fresh) >= wanted // 2 + 1, "a majority must have reported"
 
 
 def is_lost(example: Example) -> dict[MemberId | None, Report]:
-    """Everybody was heard and no list finds a majority; worked out from instances, not from blockers. The holders."""
+    """Assert that every instance is accounted for and no list has a majority. Return the reports with data."""
     o, memory = example.o, example.memory
     assert isinstance(o.membership, Unknown), "a quorum answers"
     assert isinstance(o.head, GenerationRecord)
@@ -562,7 +565,7 @@ def is_lost(example: Example) -> dict[MemberId | None, Report]:
 
 
 def next_is_sound(record: GenerationRecord, example: Example) -> None:
-    """Of what is lost, and from no less than there is."""
+    """The previous generation is lost, and the source is the most complete data that exists."""
     o = example.o
     held = is_lost(example)
     assert isinstance(o.head, GenerationRecord)
@@ -596,7 +599,7 @@ def next_is_sound(record: GenerationRecord, example: Example) -> None:
 
 
 def _rescue_is_sound(seed: SourceSnapshot, sound: Sequence[Report], o: Observation) -> None:
-    """The log that raft would call the most complete, and a snapshot made of that very log."""
+    """The source is a snapshot of the log that raft considers the most complete."""
     ends = [(each.position.last_term, each.position.last_index) for each in sound if each.position]
     made = [o.manifest, o.work.manifest if isinstance(o.work, TaskEnded) else None]
     (rescue, *_) = [each for each in made if isinstance(each, Manifest) and each.sha256 == seed.sha256]
@@ -652,7 +655,7 @@ def expiry_is_sound(action: ExpireSnapshots, example: Example) -> None:
     stays = [each.name for each in o.snapshots if each.usable and each.name not in gone]
     for name in gone:
         assert any(name < other for other in stays), "only behind a newer sound one"
-        assert head.seed is None or name.manifest_key != head.seed.manifest, "never the seed"
+        assert head.seed is None or name.manifest_key != head.seed.manifest, "never the source snapshot"
     for generation in {each.name.generation for each in o.snapshots if each.usable}:
         assert any(name.generation == generation for name in stays), "never the last of a generation"
 
@@ -671,7 +674,7 @@ def task_is_sound(action: BeginTask, example: Example) -> None:
             assert rescued.member_id in held
             assert isinstance(o.process, EtcdStopped if isinstance(task, RescueLog) else EtcdRunning)
         case TakeSnapshot() | RestoreTest():
-            assert isinstance(o.membership, Membership), "a healthy cluster's"
+            assert isinstance(o.membership, Membership), "only of a cluster with a quorum"
             assert isinstance(o.process, EtcdRunning | Unknown)
         case RestoreSource(nonce=nonce):
             identity = identity_of(o)
@@ -690,7 +693,7 @@ def task_is_sound(action: BeginTask, example: Example) -> None:
 
 
 def defragmenting_is_sound(member: MemberId, endpoint: str, o: Observation) -> None:
-    """By the leader's agent; every member answers, and whoever leads is the last that is blocked."""
+    """The leader's agent defragments a voter, while every member answers and is in sync."""
     assert isinstance(o.local, MemberStatus)
     assert o.local.leader == o.local.member_id
     assert isinstance(o.membership, Membership)
@@ -705,7 +708,7 @@ def defragmenting_is_sound(member: MemberId, endpoint: str, o: Observation) -> N
 
 
 def compaction_is_sound(action: Compact, o: Observation, memory: Memory) -> None:
-    """No member is behind it, and what came before it is in a sound snapshot."""
+    """Every member has reached the revision, and a sound snapshot contains it."""
     assert isinstance(o.membership, Membership)
     for each in o.membership.members:
         said = o.answers.of[each.id]
@@ -715,7 +718,7 @@ def compaction_is_sound(action: Compact, o: Observation, memory: Memory) -> None
 
 
 def leaves_alone(example: Example) -> bool:
-    """By its own files it is the only voter, and it was told to leave."""
+    """Return whether this instance is leaving, and is the only voter according to its own files."""
     o = example.o
     memory = example.memory
     told = loses_its_disk(o) or memory.lifecycle.leaving_since is not None or memory.lifecycle.spot is not None
@@ -726,7 +729,7 @@ def leaves_alone(example: Example) -> bool:
 
 
 def bad_mark_is_sound(action: MarkBad, example: Example) -> None:
-    """Only what was read and found wanting in this agent's own hands."""
+    """This agent has itself read the snapshot or its manifest, and found it damaged."""
     o = example.o
     is_lost(example)
     fetched = isinstance(o.work, TaskEnded) and o.work.final and isinstance(o.work.task, FetchSource)
@@ -745,13 +748,13 @@ def disarming_is_sound(action: Disarm, example: Example) -> None:
 
 
 def reboot_is_sound(o: Observation, memory: Memory) -> None:
-    """Only the root volume goes, no data lies on it, and no other voter is away meanwhile."""
+    """Only the root volume is replaced, it holds no data, and every other voter answers."""
     fleet = memory.ec2.fleet if isinstance(o.fleet, Unknown) else o.fleet
     assert fleet is not None
     assert [each.lifecycle for each in fleet.instances if each.id == o.me.instance] == ["ReplacingRootVolume:Wait"]
     assert isinstance(o.disk, Disk)
     assert o.disk.on_root is False
-    assert isinstance(o.membership, Membership), "nobody can tell who else is away"
+    assert isinstance(o.membership, Membership), "without a quorum, the other voters may be down"
     voters = [each for each in o.membership.members if not each.is_learner]
     others = [each for each in voters if not is_ours(each, o)]
     if others != voters:
@@ -759,15 +762,15 @@ def reboot_is_sound(o: Observation, memory: Memory) -> None:
         assert not others or not o.local_is_leader
 
 
-# ---- the operator's pause
+# ---- the hold
 
 
-def nobody_holds(action: Action, example: Example) -> None:
-    """Nothing that a hold forbids, unless the bucket's last word is that nobody holds, and no tag says otherwise."""
+def hold_is_respected(action: Action, example: Example) -> None:
+    """An action that a hold forbids needs the bucket's last answer to be no hold, and no hold tag."""
     o, memory = example.o, example.memory
     if not is_forbidden_while_held(action, o.disk):
         return
-    assert (memory.bucket.hold if isinstance(o.hold, Unknown) else o.hold) is None, "held, or never told"
+    assert (memory.bucket.hold if isinstance(o.hold, Unknown) else o.hold) is None, "held, or never read"
     fleet = memory.ec2.fleet if isinstance(o.fleet, Unknown) else o.fleet
     if fleet is not None:
         assert not [each for each in fleet.groups if each.hold]
@@ -775,7 +778,7 @@ def nobody_holds(action: Action, example: Example) -> None:
 
 
 def is_forbidden_while_held(action: Action, disk: Disk | Unknown) -> bool:
-    """Members, lineages, votes, the lead, hooks; and every step on the way there."""
+    """Return whether the action changes members, generations, leadership or hooks, or prepares such a change."""
     match action:
         case AddLearner() | PromoteMember() | RemoveMember() | UpdatePeerUrl() | MoveLeader() | Disarm() | Compact():
             return True
@@ -798,8 +801,8 @@ def is_forbidden_while_held(action: Action, disk: Disk | Unknown) -> bool:
 
 
 def is_sound(action: Action, example: Example) -> None:
-    """Everything above, for whichever action it is; what only waits, pages or reports is always sound."""
-    nobody_holds(action, example)
+    """Assert the conditions for this action. Waits, alerts and reports have none."""
+    hold_is_respected(action, example)
     match action:
         case RemoveMember():
             removal_is_sound(action, example)
@@ -843,7 +846,7 @@ def is_sound(action: Action, example: Example) -> None:
             replacement_is_sound(example)
         case CreateAuthority():
             assert example.o.authorities is None
-            assert example.o.head is None, "a cluster that was founded has had an authority"
+            assert example.o.head is None, "an existing cluster already had an authority"
         case ReloadEtcd():
             reload_is_sound(example.o)
         case Disarm():

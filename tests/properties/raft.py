@@ -1,19 +1,19 @@
-"""Raft as etcd runs it, small enough to be read in one go: logs, votes, commits, and one membership change at a time.
+"""A small model of raft as etcd runs it: logs, votes, commits, and one membership change at a time.
 
-What matters here is where etcd departs from the paper (go.etcd.io/raft, `raft.go`; etcd's `server/etcdserver`):
+It follows etcd where that differs from the paper (go.etcd.io/raft, `raft.go`; etcd's `server/etcdserver`):
 
-*   a membership change counts once it is *applied*, not once it is appended, on leader and follower alike;
-*   nobody campaigns who has a committed change that it has not applied (`hup`), or who is no voter of its own list;
-*   a vote is given by the up-to-date rule alone: by learners, by removed members, to candidates it has never heard of;
-*   a new leader appends an empty entry, and commits by counting only in its own term;
-*   founders start with one committed entry of term 1 for each of them;
-*   which entries are committed is on the disk only by and by (the hard state's commit is written without a sync and
-    sits in the write-ahead log's buffer): `Member.saved_commit` may be behind what its process knew when it was
-    killed, and even behind what it has applied (etcd-io/etcd#20055). `forgetful` restarts show what that does.
+- A membership change takes effect when it is applied, not when it is appended, on leader and follower alike.
+- A member does not campaign while it has a committed but unapplied change (`hup`), or is no voter in its own list.
+- Only the up-to-date rule decides a vote. Learners and removed members vote too, even for unknown candidates.
+- A new leader appends an empty entry, and commits by counting only in its own term.
+- Initial members start with one committed entry of term 1 for each of them.
+- The commit index reaches the disk late, because it is written without a sync. `Member.saved_commit` may be behind what
+  the process knew, and even behind what it has applied (etcd-io/etcd#20055). A `forgetful` restart shows the effect.
 
-Messages are the driver's: every step says who hears whom, so that a partition is nothing but a step without somebody.
-Left out: pre-vote and leader leases (both only refuse elections), snapshots (a log from its beginning says the same),
-and etcd's transport, which refuses whoever it has seen removed. All of that makes elections easier here than in etcd.
+The caller delivers every message, so a partition is a step that omits some members.
+
+Omitted: pre-vote and leader leases, which only refuse elections; snapshots, which a complete log replaces; and etcd's
+transport, which refuses removed members. So elections are easier here than in etcd.
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ from agent.model.members import LogEnd
 
 
 class Kind(Enum):
-    """What an entry says."""
+    """The type of a log entry."""
 
     WRITE = "write"  # a client's, or a new leader's empty one
-    PUBLISH = "publish"  # a member tells its name
-    ADD_VOTER = "add voter"  # only founders come like this
+    PUBLISH = "publish"  # a member publishes its name
+    ADD_VOTER = "add voter"  # only for initial members
     ADD_LEARNER = "add learner"
     PROMOTE = "promote"
     REMOVE = "remove"
@@ -47,7 +47,7 @@ class Entry:
 
     term: int
     kind: Kind = Kind.WRITE
-    member: int = 0  # whom a change or a name is about
+    member: int = 0  # the subject of a change or of a published name
 
     def __str__(self) -> str:
         return f"{self.term}:{self.kind.value}{f' {self.member}' if self.member else ''}"
@@ -102,7 +102,7 @@ def founding_log(founders: Iterable[int]) -> Log:
 
 @dataclass(slots=True)
 class Member:
-    """One member's life: what its disk holds and, while its process runs, what that knows."""
+    """One member: what its disk holds, and what its running process knows."""
 
     id: int
     log: Log = ()
@@ -113,7 +113,7 @@ class Member:
     commit: int = 0
     applied: int = 0
     leading: bool = False
-    match: dict[int, int] = field(default_factory=dict)  # a leader's: how far each log is known to equal its own
+    match: dict[int, int] = field(default_factory=dict)  # on a leader: how far each log is known to match its own
 
     @classmethod
     def founder(cls, who: int, founders: Iterable[int]) -> Member:
@@ -140,17 +140,17 @@ class Member:
         self.applied = max(self.applied, min(self.commit, self.commit if upto is None else upto))
 
     def save(self) -> None:
-        """What is written with a sync: entries, term and vote, and with them the commit known so far."""
+        """Sync the log, which also writes the commit index known so far."""
         self.saved_commit = self.commit
 
     def settle(self) -> None:
-        """A process that has run on for a while, or was ended by SIGTERM, has applied and saved all it knows."""
+        """Apply and save all that it knows, as a process does after a while or on SIGTERM."""
         self.apply()
         self.save()
         self.saved_applied = self.applied
 
     def restart(self, *, forgetful: bool = False) -> None:
-        """Killed and started anew: it knows what is on its disk, and applies what that says is committed."""
+        """Kill and restart the process. If `forgetful`, it knows only the commit index on its disk."""
         known = self.saved_commit if forgetful else self.commit
         self.commit = self.applied = self.saved_commit = known
         self.stand_down()
@@ -167,7 +167,7 @@ class Member:
 
 
 def campaign(candidate: Member, heard: Sequence[Member]) -> bool:
-    """Stand for election before those who hear of it; whether it was won."""
+    """Run an election among the members that hear of it. Return whether the candidate won."""
     if not candidate.may_campaign:
         return False
     candidate.see(candidate.term + 1)
@@ -192,7 +192,7 @@ def grants(voter: Member, candidate: Member) -> bool:
 
 
 def propose(leader: Member, kind: Kind, member: int = 0) -> bool:
-    """Append an entry of the leader's own; a change only while none is under way."""
+    """Append an entry to the leader's log. Refuse a membership change while another is pending."""
     assert leader.leading
     if kind in CHANGES and has_changes(leader.log[leader.applied :]):
         return False
@@ -204,7 +204,7 @@ def propose(leader: Member, kind: Kind, member: int = 0) -> bool:
 
 
 def replicate(leader: Member, follower: Member, upto: int | None = None) -> bool:
-    """Bring the follower's log in line with the leader's up to an index, tell what is committed, hear the answer."""
+    """Copy the leader's log up to an index and its commit index to the follower, and process the answer."""
     assert leader.leading
     if follower.term > leader.term:
         leader.see(follower.term)
@@ -225,7 +225,7 @@ def replicate(leader: Member, follower: Member, upto: int | None = None) -> bool
 
 
 def count_commits(leader: Member) -> None:
-    """What a quorum of the voters it has applied holds, of its own term, is committed with all before it."""
+    """Commit up to the last entry of the leader's term that a quorum of its applied voters holds."""
     lists = leader.lists
     reached = sorted((leader.match.get(voter, 0) for voter in lists.voters), reverse=True)
     agreed = reached[lists.quorum - 1] if len(reached) >= lists.quorum else 0
@@ -234,15 +234,15 @@ def count_commits(leader: Member) -> None:
 
 
 def ends_of(log: Log) -> tuple[LogEnd, ...]:
-    """The last entry of each term, as a report tells them."""
+    """Return the last entry of each term, as in a report."""
     last_of = {entry.term: index for index, entry in enumerate(log, 1)}
     return (LogEnd(0, 0), *(LogEnd(*each) for each in last_of.items()))
 
 
 def rescuable_end(member: Member) -> int:
-    """How much of a log a rescue keeps: all of it, known to be committed or not, up to the member's own removal.
+    """Return how many entries a rescue keeps: all, committed or not, up to the member's own removal.
 
-    Read from the disk, whose note of what is committed may be behind what the process knew.
+    A rescue reads the disk, whose commit index may be behind what the process knew.
     """
     for index, entry in enumerate(member.log[member.saved_commit :], member.saved_commit):
         if entry == Entry(entry.term, Kind.REMOVE, member.id):
@@ -256,10 +256,10 @@ def rescuable_end(member: Member) -> int:
 def can_ever_lead(
     members: Sequence[Member], *, also_voting: Sequence[Member] = (), forgetful: bool = False
 ) -> Member | None:
-    """One of these who can be elected, or lead on, under some schedule of theirs; None if nobody ever can.
+    """Return a member that can be elected or keep leading under some schedule, or None.
 
-    Closed form. Before the first election no log changes and nothing is committed, so only the candidate's own
-    list, the logs and who is there matter: terms and votes of the past are overtaken by a higher term.
+    This is a closed form. No log changes before the first election, and a higher term overrides all earlier votes.
+    So only the candidate's own list, the logs and the set of members matter.
     """
     voting = [*members, *also_voting]
     for member in members:
@@ -274,7 +274,7 @@ def can_ever_lead(
 
 
 def _commits_it_may_know(member: Member, *, forgetful: bool) -> Iterable[int]:
-    """A candidate has applied all it knows to be committed; a forgetful disk may know less of it than the process."""
+    """Return the commit indexes that it may campaign with. A forgetful restart falls back to the one on disk."""
     return {member.commit, member.saved_commit} if forgetful else {member.commit}
 
 
@@ -282,10 +282,9 @@ State = tuple[tuple[object, ...], ...]
 
 
 def explore(members: Sequence[Member], *, forgetful: bool = False, limit: int = 20_000) -> bool:
-    """Exhaustively: whether any order of campaigns, heard by any of the others, and restarts elects somebody.
+    """Return whether any order of campaigns and restarts elects a leader, by exhaustive search.
 
-    Terms are compared, never counted, so their differences are bounded: nobody campaigns from more than so many
-    terms above the lowest, which is enough to overtake every vote that was ever given.
+    Terms are only compared, so the search stops at a ceiling that is high enough to override every earlier vote.
     """
     ceiling = max(member.term for member in members) + len(members) + 1
     start = [copied(member) for member in members]

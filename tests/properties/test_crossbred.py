@@ -1,7 +1,7 @@
-"""The told examples with one another's facts: every single exchange, and many thousands of several at once.
+"""The named examples with each other's facts: every exchange of one fact, and thousands of exchanges of several.
 
-Close to the stories, so that each demand of the oracle is put to the test often; test_decisions.py goes
-farther afield. The seed is fixed: what fails here fails again.
+These cases stay close to real situations, so they reach each condition of the oracle often. test_decisions.py tries
+less likely ones. The seed is fixed, so a failure repeats.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ from tests.memories import FIELDS
 from tests.properties.oracle import is_sound
 
 MANY = int(os.environ.get("CROSSBRED", "3000"))
-"""Of each kind; 20,000 take some minutes."""
+"""The number of examples of each kind. 20,000 take some minutes."""
 
 pytestmark = pytest.mark.timeout(300)  # thousands of decisions take their time on a busy machine
 
@@ -179,7 +179,7 @@ RECALLED: dict[str, tuple[Any, ...]] = {
 
 
 def pool(name: str) -> list[Any]:
-    """Every different value that some example has in this field, ignorance, and a few more."""
+    """Return the distinct values of this fact: those of the examples, unknowns, and those in `MORE`."""
     found: list[Any] = [SILENT, NOT_ASKED] if name not in ("me", "answers", "work") else []
     for value in (*(getattr(parent.o, name) for parent in PARENTS), *MORE.get(name, ())):
         if value not in found:
@@ -187,7 +187,7 @@ def pool(name: str) -> list[Any]:
     return found
 
 
-def recollections(name: str) -> list[Any]:
+def remembered_values(name: str) -> list[Any]:
     found: list[Any] = []
     part, field = FIELDS[name]
     for value in (*(getattr(getattr(parent.memory, part), field) for parent in PARENTS), *RECALLED.get(field, ())):
@@ -197,7 +197,7 @@ def recollections(name: str) -> list[Any]:
 
 
 SEEN = {each.name: pool(each.name) for each in fields(Observation) if each.name not in ("now", "nonce", "clock_step")}
-KNOWN = {name: recollections(name) for name in sorted({f"{part}_{field}" for part, field in FIELDS.values()})}
+KNOWN = {name: remembered_values(name) for name in sorted({f"{part}_{field}" for part, field in FIELDS.values()})}
 
 
 def with_one_thing_changed() -> Iterator[Example]:
@@ -229,7 +229,7 @@ LOSSES = (
 
 
 def fleets_of_a_loss() -> list[Any]:
-    """One of those who matter is in another state, left out, unheard of or ended by its group."""
+    """Return fleets in which one instance has another state, is unknown to EC2, or was terminated by its group."""
     found: list[Any] = [SILENT, NOT_ASKED]
     for who, state in product((A, B, C, D, E), InstanceState):
         for survivors in ((A, D, E), (D, E)):
@@ -245,7 +245,7 @@ def fleets_of_a_loss() -> list[Any]:
 
 
 def reports_of_a_loss() -> list[Any]:
-    """One of those who speak says something else, says it late, or says nothing."""
+    """Return sets of reports in which one report differs, is stale, or is missing."""
     found: list[Any] = [SILENT, NOT_ASKED]
     a, b, d, e = told.holding(A, B, C), told.holding(B, A, C), told.nothing(D), told.nothing(E)
     others = [
@@ -279,7 +279,7 @@ OF_A_LOSS: dict[str, list[Any]] = {
 
 
 def with_a_loss_changed(seed: int) -> Iterator[Example]:
-    """What was last reported by this very agent is taken to be what it would report: else it would do nothing else."""
+    """Yield variations of a loss. The agent's own report counts as filed, or filing it would be the only action."""
     chance = random.Random(seed)
     for _ in range(MANY):
         seen = {name: chance.choice(OF_A_LOSS[name]) for name in chance.sample(sorted(OF_A_LOSS), chance.randint(1, 3))}
@@ -290,7 +290,7 @@ def with_a_loss_changed(seed: int) -> Iterator[Example]:
 
 
 def must_be_sound(example: Example) -> type:
-    """Checks the rules' action and the one that is carried out. Returns the kind of the latter."""
+    """Check the rules' action and the one that is carried out. Return the type of the latter."""
     carried_out = example.carried_out
     is_sound(example.decided.action, example)
     is_sound(carried_out.action, example)
@@ -308,13 +308,13 @@ def test_several_exchanges_at_once_are_decided_soundly() -> None:
         must_be_sound(example)
 
 
-def test_whatever_is_different_about_a_loss_is_decided_soundly() -> None:
+def test_variations_of_a_loss_are_decided_soundly() -> None:
     done = Counter(must_be_sound(example) for example in with_a_loss_changed(seed=1))
-    assert min(done[each] for each in (CreateGeneration, BeginTask, StopEtcd, MarkBad)) > 50, f"about nothing: {done}"
+    assert min(done[each] for each in (CreateGeneration, BeginTask, StopEtcd, MarkBad)) > 50, f"too few: {done}"
 
 
-def test_no_sound_decision_is_vetoed() -> None:
-    """An objection to what is sound would keep an agent waiting for ever."""
+def test_no_safety_check_rejects_a_sound_decision() -> None:
+    """Such a rejection would keep an agent waiting for ever."""
     for example in with_one_thing_changed():
         remembered = replace(example, memory=remember(example.memory, example.o, example.policy))
         assert remembered.carried_out.action == remembered.decided.action, remembered.carried_out.because

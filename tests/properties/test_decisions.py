@@ -1,4 +1,4 @@
-"""Must hold 13: what is true of every decision, whatever an agent sees and remembers."""
+"""Invariants of every decision, for any observation and any memory."""
 
 from __future__ import annotations
 
@@ -44,13 +44,13 @@ MANY = settings(
 )
 FOUND = settings(MANY, max_examples=3000, phases=(Phase.generate,), derandomize=True, database=None)
 SOME = settings(MANY, max_examples=100)
-pytestmark = pytest.mark.timeout(300)  # chance takes its time on a busy machine
+pytestmark = pytest.mark.timeout(300)  # generating examples is slow on a busy machine
 NAMES = {rule.name for rule in RULES} | {LOCAL_STATE_UNKNOWN, HOLD}
 
 
 @MANY
 @given(situations())
-def test_every_observation_gets_a_sound_decision_and_the_rules_alone_are_sound_too(example: Example) -> None:
+def test_every_decision_is_sound_with_and_without_the_safety_checks(example: Example) -> None:
     carried_out = example.carried_out
     event(type(carried_out.action).__name__)
     assert carried_out.rule in NAMES
@@ -67,7 +67,7 @@ def test_the_same_values_give_the_same_decision(example: Example) -> None:
 
 @SOME
 @given(situations())
-def test_whoever_knows_nothing_does_nothing(example: Example) -> None:
+def test_an_agent_without_facts_waits(example: Example) -> None:
     blank = {name: NOT_ASKED for name in FIELDS if name not in ("me", "answers", "work")}
     assert isinstance(example.seeing(**blank).action, Wait)
 
@@ -84,7 +84,7 @@ def test_a_round_can_always_be_remembered_paced_and_followed_by_another(example:
         facts_to_read(replace(o, now=NOW + timedelta(seconds=7)), after, POLICY)
 
 
-@pytest.mark.filterwarnings("ignore:Generating overly large repr")  # of what was found, which nobody prints
+@pytest.mark.filterwarnings("ignore:Generating overly large repr")  # of the found example, which is never printed
 @pytest.mark.parametrize(
     "action",
     [
@@ -107,8 +107,6 @@ def test_a_round_can_always_be_remembered_paced_and_followed_by_another(example:
     ],
     ids=lambda action: action.__name__,
 )
-def test_these_properties_are_not_about_nothing(action: type) -> None:
-    """Chance finds these kinds of action, so each of the oracle's demands is put to the test; it meets the others in
-    test_crossbred.py, where it does not take minutes to find them.
-    """
+def test_the_random_examples_reach_this_action(action: type) -> None:
+    """Otherwise the oracle's conditions for it would go untested. test_crossbred.py reaches rarer actions."""
     find(situations(), lambda example: isinstance(example.action, action), settings=FOUND)

@@ -1,7 +1,7 @@
-"""Wild but well-typed observations and memories, from a small universe so that coincidences are common.
+"""Random but well-typed observations and memories, from few values so that coincidences are common.
 
-A quarter of them is made of nothing but chance; the rest are told examples (tests/decide/examples.py) in
-which some fields were replaced by chance. Every field may be Unknown of any kind.
+A quarter are entirely random. The rest are named examples (tests/decide/examples.py) with some random fields.
+Every fact may be unknown, for any reason.
 """
 
 from __future__ import annotations
@@ -85,7 +85,7 @@ unknowns = st.builds(Unknown, st.sampled_from(UnknownReason), st.just("no answer
 
 
 def perhaps(strategy: st.SearchStrategy[Any]) -> st.SearchStrategy[Any]:
-    """Known more often than not."""
+    """Return a strategy that sometimes draws an unknown instead."""
     return st.one_of(strategy, strategy, strategy, unknowns)
 
 
@@ -308,7 +308,7 @@ mes = st.builds(
     st.one_of(st.none(), st.none(), peers),
 )
 verdicts = st.sampled_from([BucketSound(), BucketSound(), BucketSound(), BucketUnsound("ignores them", "use S3")])
-holds = st.sampled_from([None, None, None, Hold("somebody", "maintenance", LONG_AGO)])
+holds = st.sampled_from([None, None, None, Hold("anna", "maintenance", LONG_AGO)])
 lifecycle_targets = st.sampled_from([None, "InService", "Terminated", "Warmed:Stopped"])
 notices = st.builds(
     SpotNotice, st.sampled_from(SpotAction), st.integers(-60, 130).map(lambda s: NOW + timedelta(seconds=s))
@@ -467,14 +467,14 @@ def _drawn(draw: st.DrawFn, fields: dict[str, st.SearchStrategy[Any]], most: int
 
 @st.composite
 def situations(draw: st.DrawFn) -> Example:
-    """Anything that an agent could ever have before its eyes, and much that it could not."""
+    """Draw any observation and memory that an agent could have, and many that it could not."""
     wild = draw(st.integers(0, 3)) == 0
     example = BLANK if wild else draw(TOLD)
     changed = _drawn(draw, FIELDS, 12 if wild else 4)
     o = replace(example.o, **changed)
     memory = memory_with(example.memory, **_drawn(draw, MEMORY_FIELDS, 8 if wild else 3))
     policy = POLICY
-    if draw(st.integers(0, 7)) == 0:  # its own certificates, and one that is ready for a change of whom to trust
+    if draw(st.integers(0, 7)) == 0:  # the agent issues its own certificates
         policy = replace(POLICY, issues_certificates=True)
         certified = {name: draw(FIELDS[name]) for name in ("issued", "authorities", "trusting") if name not in changed}
         o = replace(o, **certified)
