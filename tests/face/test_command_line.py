@@ -1,4 +1,4 @@
-"""What is typed wrongly, and every `--help`: answered in lines for people, without a traceback."""
+"""Usage errors and `--help` give readable messages without a traceback. Commands load only what they need."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from agent.cli.main import COMMANDS, main
 
 
 class Said(NamedTuple):
-    """What a command said."""
+    """A command's exit code and output."""
 
     code: int
     out: str
@@ -31,7 +31,7 @@ Typed = Callable[..., Said]
 
 @pytest.fixture
 def typed(capsys: pytest.CaptureFixture[str]) -> Typed:
-    """The command line, in this process."""
+    """Run the command line in this process."""
 
     def typed(*words: str | Path) -> Said:
         try:
@@ -57,7 +57,7 @@ MISTAKES = {
 }
 
 
-def test_config_check_tells_every_mistake_at_once(typed: Typed, tmp_path: Path) -> None:
+def test_config_check_reports_every_mistake_at_once(typed: Typed, tmp_path: Path) -> None:
     config = tmp_path / "config.toml"
     config.write_text("")
     sets = [word for key, (value, _) in MISTAKES.items() for word in ("--set", f"{key}={value}")]
@@ -87,7 +87,7 @@ BROKEN_FILES = {
 
 
 @pytest.mark.parametrize("command", ["plan", "config check"])
-def test_no_settings_file_however_broken_shows_a_traceback(command: str, typed: Typed, tmp_path: Path) -> None:
+def test_a_broken_settings_file_gives_no_traceback(command: str, typed: Typed, tmp_path: Path) -> None:
     config = tmp_path / "config.toml"
     for name, content in BROKEN_FILES.items():
         config.write_bytes(content)
@@ -100,7 +100,7 @@ def test_no_settings_file_however_broken_shows_a_traceback(command: str, typed: 
         assert str(path) in done.err
 
 
-@pytest.mark.parametrize("command", ["plan", "status", "members", "config show"])
+@pytest.mark.parametrize("command", ["plan", "status", "members", "config show", "recover"])
 def test_every_command_refuses_wrong_settings_alike(command: str, typed: Typed, tmp_path: Path) -> None:
     config = tmp_path / "config.toml"
     config.write_bytes(BROKEN_FILES["unknown keys"])
@@ -109,7 +109,7 @@ def test_every_command_refuses_wrong_settings_alike(command: str, typed: Typed, 
     assert [line.split(" ")[0] for line in done.err.splitlines()] == ["cluster.nmae", "etdc"]
 
 
-def test_help_is_there_for_every_command(typed: Typed) -> None:
+def test_every_command_has_help(typed: Typed) -> None:
     for command in ("", *(name for name, _, _ in COMMANDS), "config check", "lab up", "lab demo"):
         done = typed(*command.split(), "--help")
         assert done.code == 0
@@ -128,8 +128,8 @@ def loaded_by(code: str) -> tuple[set[str], str]:
     return set(modules.split()), output
 
 
-def test_an_agent_starts_without_what_only_others_need() -> None:
-    """Each costs as much CPU as a tenth of its start, or more."""
+def test_the_agent_starts_without_the_modules_of_other_commands() -> None:
+    """Each of these adds at least a tenth to the CPU time of a start."""
     needless = {"agent.lab", "agent.doctor", "agent.cli.recover", "cryptography", "grpc", "google.protobuf"}
     loaded, _ = loaded_by("import agent.daemon.run; main(['run', '--help'])")
     assert "agent.loop.rounds" in loaded
@@ -171,7 +171,7 @@ def test_status_loads_no_rules_and_no_clients() -> None:
 
 
 @pytest.mark.parametrize("words", [[""], ["i-0123456789abcdef0"], ["vol-1\n"], ["vol-012345678", "--wait", "nan"]])
-def test_a_volume_or_a_time_that_is_none_is_refused_before_anything_is_asked(words: list[str], typed: Typed) -> None:
+def test_new_volume_refuses_an_invalid_id_or_time(words: list[str], typed: Typed) -> None:
     done = typed("new-volume", *words)
     assert (done.code, done.out) == (2, "")
     assert f"{words[-1]!r} is not a " in done.err

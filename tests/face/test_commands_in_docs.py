@@ -1,4 +1,4 @@
-"""Each command in the docs is one that there is; each block of the operator's pages ran here, or says why not."""
+"""Every command in the docs parses. Every block in the operator's pages runs in a test, or says why not."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.pages import NOT_RUN, OPERATORS, ROOT, Block, all_blocks, blocks
 
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
 ELSEWHERE = ("AWS", "systemd")
-"""What is not here: the real AWS, and an instance that systemd runs."""
+"""The accepted reasons: the tests have no real AWS, and no instance with systemd."""
 
 AGENTS = [
     (block, command)
@@ -29,7 +29,7 @@ READ_NO_SETTINGS = (["config", "example"], ["new-volume"])
 
 @pytest.mark.parametrize(("block", "command"), AGENTS, ids=lambda each: str(each).replace(" ", "_"))
 def test_each_command_of_the_agent_is_parsed(block: Block, command: str, capsys: pytest.CaptureFixture[str]) -> None:
-    """As it is typed, but for settings that are nowhere: those are all that is wrong with it."""
+    """The missing settings file must be the only error."""
     words = shlex.split(re.split(r"\s[|>]\s", command)[0])[1:]
     if words[:2] in READ_NO_SETTINGS or words[:1] in READ_NO_SETTINGS:
         with pytest.raises(SystemExit) as ended:
@@ -44,7 +44,7 @@ def test_each_command_of_the_agent_is_parsed(block: Block, command: str, capsys:
 
 
 @pytest.mark.parametrize("page", OPERATORS, ids=lambda page: page.name)
-def test_what_did_not_run_says_why(page: Path) -> None:
+def test_a_block_that_does_not_run_says_why(page: Path) -> None:
     for block in blocks(page):
         assert block.commands, block
         if block.why_not:
@@ -56,7 +56,7 @@ def test_what_did_not_run_says_why(page: Path) -> None:
             )
 
 
-def test_most_of_them_ran() -> None:
+def test_most_blocks_run() -> None:
     found = all_blocks()
     marked = [block for block in found if block.why_not]
     assert len(marked) * 3 < len(found), f"{len(marked)} of {len(found)} blocks did not run here"

@@ -1,4 +1,4 @@
-"""Text from outside is shown as text: a terminal gets no control character from a command or from the log."""
+"""Control characters in text from outside reach no terminal, from a command or from the log."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from agent.cli.progress import CLEAR, progress
 from agent.system.terminal import escaping
 from agent.telemetry.log import Text
 from agent.telemetry.status import Sources, StatusServer
+from tests.face.test_progress import Terminal
 
 ODD = "Grüße 日本\x1b[2J\r\x07\x9b\u202e\udc80"
 SHOWN = r"Grüße 日本\x1b[2J\r\x07\x9b\u202e\udc80"
@@ -54,10 +55,6 @@ def test_what_the_terminals_encoding_lacks_is_escaped() -> None:
 
 
 def test_the_progress_bar_keeps_its_own_control_sequence() -> None:
-    class Terminal(io.StringIO):
-        def isatty(self) -> bool:
-            return True
-
     with redirect_stderr(Terminal()) as terminal, escaping(), progress(ODD, 1, sys.stderr) as on_bytes:
         on_bytes(1)
     assert terminal.getvalue().startswith(f"{CLEAR}{SHOWN}  [")

@@ -1,6 +1,6 @@
-"""The commands as they run where there is no IMDS: AWS credentials, a region, tags, and moto behind them.
+"""The commands on a machine outside the fleet, without IMDS.
 
-Real doors to S3, EC2 and Auto Scaling; no instance answers, and none of them is this machine.
+The real clients for S3, EC2 and Auto Scaling run against moto. No instance answers.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ def client(service: str) -> Any:
 
 
 class Desk:
-    """One cluster's corner of moto, and the command line."""
+    """One cluster's resources in moto, and the command line."""
 
     def __init__(self, cluster: str, folder: Path) -> None:
         self.cluster = cluster
@@ -72,7 +72,7 @@ class Desk:
         return cli.main([*words, "--config", str(self.config)])
 
     def instances(self, count: int) -> tuple[InstanceId, ...]:
-        """A group of so many, tagged as its instances are."""
+        """Create a tagged group of this size. Return its instances."""
         tag = {"Key": "etcd-cluster", "Value": self.cluster}
         group_tag = {**tag, "ResourceId": self.cluster, "ResourceType": "auto-scaling-group", "PropagateAtLaunch": True}
         image = client("ec2").describe_images(Owners=["amazon"])["Images"][0]["ImageId"]
@@ -110,7 +110,7 @@ class Desk:
         return name
 
     def spoil(self, name: SnapshotName) -> None:
-        """One byte of what is stored turns over."""
+        """Flip one bit of the stored data."""
         key = f"etcd/{self.cluster}/{name.data_key}"
         body = bytearray(client("s3").get_object(Bucket=BUCKET, Key=key)["Body"].read())
         body[len(body) // 2] ^= 1
@@ -124,7 +124,7 @@ def desk(gateway: Gateway, tmp_path: Path) -> Iterator[Desk]:
     gateway.clear()
 
 
-def told(capsys: pytest.CaptureFixture[str]) -> Any:
+def printed(capsys: pytest.CaptureFixture[str]) -> Any:
     return json.loads(capsys.readouterr().out)
 
 
@@ -132,7 +132,7 @@ def test_snapshots_are_listed_verified_marked_and_pruned(desk: Desk, capsys: pyt
     desk.generation(InstanceId("i-a"))
     old, new = desk.snapshot(10, minute=1), desk.snapshot(20, minute=2)
     assert desk.run("snapshot", "list", "--json") == 0
-    rows = told(capsys)["snapshots"]
+    rows = printed(capsys)["snapshots"]
     assert [(row["name"], row["state"], row["recovery_would_use"]) for row in rows] == [
         (str(new), "sound", True),
         (str(old), "sound", False),
@@ -143,13 +143,13 @@ def test_snapshots_are_listed_verified_marked_and_pruned(desk: Desk, capsys: pyt
     assert desk.run("snapshot", "verify", "latest", "--mark") == 1
     assert "(marked)" in capsys.readouterr().out
     assert desk.run("snapshot", "list", "--json") == 0
-    rows = told(capsys)["snapshots"]
+    rows = printed(capsys)["snapshots"]
     assert [(row["state"], row["recovery_would_use"]) for row in rows] == [("bad", False), ("sound", True)]
     assert rows[0]["why"]
     newest = desk.snapshot(30, minute=3)
     few = ("--set", "snapshots.keep_newest=1", "--set", "snapshots.keep_hourly=0", "--set", "snapshots.keep_daily=0")
     assert desk.run("snapshot", "prune", "--json", *few) == 0
-    assert told(capsys)["expired"] == [str(old)]
+    assert printed(capsys)["expired"] == [str(old)]
     assert {each.name for each in desk.side.bucket.snapshots()} == {new, newest}, "the bad one stays for a day"
 
 
@@ -162,14 +162,14 @@ def test_take_and_drill_need_an_instance(desk: Desk, capsys: pytest.CaptureFixtu
 
 
 def test_the_next_generation_from_the_newest_snapshot(desk: Desk, capsys: pytest.CaptureFixture[str]) -> None:
-    """Nobody reports and nobody answers here: so nobody can tell whether the cluster lives."""
+    """No instance reports or answers, so it is unknown whether the cluster is alive."""
     instances = desk.instances(3)
     desk.generation(*instances)
     name = desk.snapshot(10)
     assert desk.run("recover", "--from", "latest", "--yes") == 1
     assert "--replace-living-cluster" in capsys.readouterr().err
     assert desk.run("recover", "--from", "latest", "--yes", "--replace-living-cluster", "--json") == 0
-    found = told(capsys)
+    found = printed(capsys)
     assert found["life"] == "untold"
     assert found["wrote"] == ["generations/000002.json"]
     head = desk.side.bucket.head(None)
@@ -180,7 +180,7 @@ def test_the_next_generation_from_the_newest_snapshot(desk: Desk, capsys: pytest
     assert (head.seed.manifest, head.seed.bump_revision) == (name.manifest_key, 10**9)
 
 
-def test_whoever_is_written_off_is_in_the_bucket(desk: Desk, capsys: pytest.CaptureFixture[str]) -> None:
+def test_exclusions_are_written_to_the_bucket(desk: Desk, capsys: pytest.CaptureFixture[str]) -> None:
     first, second, third = desk.instances(3)
     desk.generation(first, second, third)
     desk.report(first)
@@ -198,7 +198,7 @@ def test_without_tags_the_fleet_is_unknown_here(desk: Desk, capsys: pytest.Captu
     assert "discovery.tags" in capsys.readouterr().err
 
 
-def test_without_a_region_there_is_one_line(
+def test_a_missing_region_is_a_one_line_error(
     desk: Desk, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("AWS_REGION")
@@ -208,7 +208,7 @@ def test_without_a_region_there_is_one_line(
     assert err.count("\n") == 1
 
 
-def test_a_profile_that_there_is_not_and_a_file_that_makes_no_sense_are_one_line(
+def test_an_unknown_profile_or_a_broken_aws_config_is_a_one_line_error(
     desk: Desk, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     broken = tmp_path / "aws-config"
@@ -224,7 +224,7 @@ def test_a_profile_that_there_is_not_and_a_file_that_makes_no_sense_are_one_line
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 def test_a_user_without_a_name_has_a_number() -> None:
-    """As in a container that runs under any UID: `hold on` ended in a traceback."""
+    """A container may run under a UID that has no passwd entry."""
     script = "import os; os.setresuid(54321, 0, 0); from agent.cli.whoami import whoami; print(whoami())"
     done = subprocess.run(
         [sys.executable, "-c", script], env={}, capture_output=True, text=True, check=True, timeout=120
@@ -232,7 +232,7 @@ def test_a_user_without_a_name_has_a_number() -> None:
     assert done.stdout.startswith("54321@")
 
 
-def test_a_bucket_that_does_not_answer_is_one_line(
+def test_an_unavailable_bucket_is_a_one_line_error(
     desk: Desk, gateway: Gateway, capsys: pytest.CaptureFixture[str]
 ) -> None:
     for words in (("snapshot", "list"), ("recover", "--from", "latest")):
@@ -244,18 +244,18 @@ def test_a_bucket_that_does_not_answer_is_one_line(
 
 
 @pytest.mark.etcd
-def test_what_plain_etcd_saved_begins_a_generation(
+def test_a_snapshot_of_plain_etcd_starts_a_generation(
     desk: Desk, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """A fresh bucket: what there was of records is gone, and somebody has a file."""
+    """The bucket has no record, and the operator has only a file."""
     folder = tmp_path / "etcd"
     folder.mkdir()
-    door = EtcdClient()
+    etcd = EtcdClient()
     with scratch_etcd(etcd_versions.default().etcd, folder / "data", "old", force_new_cluster=False) as endpoint:
         put(endpoint, [f"key-{number}" for number in range(5)])
-        revision = door.status(endpoint).revision
-        saved = b"".join(door.snapshot(endpoint))
-    door.close()
+        revision = etcd.status(endpoint).revision
+        saved = b"".join(etcd.snapshot(endpoint))
+    etcd.close()
     client("s3").put_object(Bucket=BUCKET, Key=f"elsewhere/{desk.cluster}.db", Body=saved)
     instances = desk.instances(3)
     url = f"s3://{BUCKET}/elsewhere/{desk.cluster}.db"
@@ -279,7 +279,7 @@ def test_a_cluster_is_held_shown_and_released(desk: Desk, capsys: pytest.Capture
     assert desk.run("hold", "on", "--why", "we move the volumes", "--who", "anna") == 0
     assert "held by anna since" in capsys.readouterr().out
     assert desk.run("hold", "--json") == 0
-    found = told(capsys)
+    found = printed(capsys)
     assert (found["held"], found["hold"]["who"], found["hold"]["why"]) == (True, "anna", "we move the volumes")
     assert desk.run("hold", "off", "--json") == 0
-    assert told(capsys) == {"held": False, "hold": None}
+    assert printed(capsys) == {"held": False, "hold": None}

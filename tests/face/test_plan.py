@@ -1,4 +1,4 @@
-"""`plan` and `status` where a quorum is lost: who stands in the way, one a line, and since when."""
+"""The output of `plan` and `status`, above all after a loss of quorum."""
 
 from __future__ import annotations
 
@@ -17,12 +17,10 @@ from agent.model.hold import Hold
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
 from agent.model.round import Round
-from agent.model.snapshot import SnapshotName
 from agent.model.work import RestoreTest, TaskEnded, TaskRunning
 from agent.telemetry import describe
 from agent.telemetry.recovery import judge
 from tests.decide.examples import (
-    A_MINUTE_AGO,
     NOW,
     A,
     B,
@@ -44,7 +42,7 @@ HOURS_AGO = NOW - timedelta(hours=2)
 
 
 def seen(example: Example) -> Round:
-    """The second look of a `plan`: it has asked for everything, and believes that it has been so for a day."""
+    """Return the example as a finished round."""
     decided = example.decided
     return Round(example.o, decided, (), decided, Result(Outcome.DONE), example.memory, timedelta(0), timedelta(0))
 
@@ -63,19 +61,19 @@ def lines(played: Round) -> list[str]:
     return list(plan_lines(played, a_lost_three(A).policy))
 
 
-def test_since_when_is_what_our_own_report_says() -> None:
+def test_the_loss_is_dated_by_the_local_report() -> None:
     played = planned(OURS, nothing(D, leaderless_since=NOW - timedelta(hours=9)))
     assert (played.memory.cluster.no_quorum_since, played.memory.recovery.leaderless_since) == (HOURS_AGO, HOURS_AGO)
     assert "this began at 2026-01-01T10:00:00Z" in played.decided.because
 
 
-def test_without_a_report_of_our_own_the_earliest_counts() -> None:
+def test_without_a_local_report_the_earliest_counts() -> None:
     played = planned(nothing(D, leaderless_since=HOURS_AGO), nothing(E))
     assert played.memory.cluster.no_quorum_since == HOURS_AGO
-    assert planned().memory.cluster.no_quorum_since == NOW, "nobody says anything: it is so now"
+    assert planned().memory.cluster.no_quorum_since == NOW, "without reports it starts now"
 
 
-def test_a_quorum_that_answers_needs_no_second_thought() -> None:
+def test_a_round_with_a_quorum_is_unchanged() -> None:
     healthy = seen(a_healthy_three())
     assert with_reported_leader_loss(healthy, Memory(), a_healthy_three().policy) is healthy
 
@@ -92,25 +90,25 @@ def test_the_blockers_are_one_a_line() -> None:
     assert any("snapshots  1 of 1 are sound; the newest is" in each for each in found)
 
 
-def test_a_proven_loss_is_said_and_what_follows() -> None:
+def test_a_proven_loss_is_shown_with_its_rule() -> None:
     found = lines(planned(OURS, nothing(D), nothing(E)))
     assert "              loss  proven: the cluster can never have a leader again" in found
     assert not any("recovery waits" in each for each in found)
     assert any("(rule recover)" in each for each in found)
 
 
-def test_with_a_quorum_nothing_is_said_of_recovery() -> None:
+def test_with_a_quorum_recovery_is_not_mentioned() -> None:
     found = lines(seen(a_healthy_three()))
     assert not any("loss" in each or "recovery" in each for each in found)
 
 
-def test_snapshots_that_are_all_unfinished() -> None:
+def test_unfinished_snapshots_are_not_counted_as_sound() -> None:
     example = a_lost_three(A).seeing(snapshots=(a_snapshot(committed=False),))
     assert "         snapshots  0 of 1 are sound" in lines(seen(example))
     assert "         snapshots  []" in lines(seen(example.seeing(snapshots=(), reports=())))
 
 
-def test_objections_are_shown() -> None:
+def test_a_safety_checks_rejection_is_shown() -> None:
     played = replace(seen(a_healthy_three()), objections=("no quorum is left",))
     assert "          rejected  no quorum is left" in lines(played)
 
@@ -118,19 +116,16 @@ def test_objections_are_shown() -> None:
 # ---- status ---------------------------------------------------------------------------------------------------------
 
 
-def test_status_says_the_same_of_the_running_agent() -> None:
+def test_status_shows_the_blockers_and_the_time_of_the_loss() -> None:
     played = planned(OURS)
     found = list(status_lines(describe.round_status(played, judge(played, a_lost_three(A).policy))))
     assert f"    recovery waits  {D}: EC2 says running, and it has not reported" in found
     assert "   no quorum since  2026-01-01T10:00:00+00:00" in found
-    assert A_MINUTE_AGO != HOURS_AGO
 
 
 def test_status_shows_the_hint_the_work_and_what_is_unknown() -> None:
-    name: SnapshotName = snapshot_name()
-    example = a_healthy_three().seeing(
-        work=TaskRunning(RestoreTest(name), NOW, 5_000_000), fleet=a_lost_three().o.membership
-    )
+    running = TaskRunning(RestoreTest(snapshot_name()), NOW, 5_000_000)
+    example = a_healthy_three().seeing(work=running, fleet=Unknown(UnknownReason.TIMEOUT))
     status = describe.round_status(seen(example), None)
     status["decision"]["details"] = {"hint": "look"}
     found = list(status_lines(status))
@@ -147,14 +142,13 @@ def test_status_before_the_first_round() -> None:
     ]
 
 
-def test_ended_work_is_told_with_its_outcome() -> None:
+def test_an_ended_task_is_shown_with_its_outcome() -> None:
     ended = TaskEnded(RestoreTest(snapshot_name()), NOW, NOW)
     assert describe.work(ended)["outcome"] == "done"
     assert describe.work(ended)["task"] == "Drill"
 
 
 def test_a_command_that_would_disturb_the_agent_is_refused() -> None:
-    """Only where an agent says that it works on something."""
     refuse_if_busy({"observation": {"work": {"state": "idle"}}})
     refuse_if_busy({"decision": None})
     with pytest.raises(Refused, match="busy with Drill"):

@@ -1,4 +1,4 @@
-"""A bar on a terminal, and nothing anywhere else."""
+"""The progress bar appears only on a terminal."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ def clock(*moments: float) -> Callable[[], float]:
     return lambda: next(left)
 
 
-def test_where_nobody_watches_nothing_is_written() -> None:
+def test_without_a_terminal_nothing_is_written() -> None:
     stream = io.StringIO()
     with progress("taking", 100, stream) as on_bytes:
         on_bytes(50)
     assert stream.getvalue() == ""
 
 
-def test_how_far_and_how_fast() -> None:
+def test_the_bar_shows_the_share_and_the_rate() -> None:
     stream = Terminal()
     with progress("taking", 100_000_000, stream, clock(0, 1, 1.1, 2)) as on_bytes:
         for done in (25_000_000, 30_000_000, 200_000_000):
@@ -36,7 +36,7 @@ def test_how_far_and_how_fast() -> None:
     assert shown[-1] == "", "the line is gone at the end"
 
 
-def test_a_whole_that_nobody_knows() -> None:
+def test_an_unknown_total_shows_only_the_bytes() -> None:
     stream = Terminal()
     with progress("taking", 0, stream, clock(0, 0)) as on_bytes:
         on_bytes(3_000_000)

@@ -21,7 +21,7 @@ from agent.telemetry.metrics import Metrics
 
 @pytest.fixture
 def root(tmp_path: Path) -> Path:
-    """With two folders that the agent set aside, and current data."""
+    """A data root with current data and two folders in quarantine."""
     disk = DataRoot(tmp_path, SystemClock(), "b")
     for why in ("first", "second", None):
         (disk.data / "member").mkdir(parents=True)

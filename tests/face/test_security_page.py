@@ -1,4 +1,4 @@
-"""docs/security.md names statements, settings, ports and reasons that there are, and forgets no statement."""
+"""The IAM statements, settings, ports and reasons in docs/security.md match the code."""
 
 from __future__ import annotations
 
@@ -13,22 +13,22 @@ PAGE = (ROOT / "docs" / "security.md").read_text(encoding="utf-8")
 MODULE = "".join(path.read_text(encoding="utf-8") for path in (ROOT / "terraform-example").rglob("*.tf"))
 
 
-def test_each_statement_of_the_role_is_judged_and_none_is_invented() -> None:
+def test_the_page_names_exactly_the_statements_of_the_role() -> None:
     ours = {need.sid for need in PERMISSIONS}
     buckets = set(re.findall(r'sid += "(\w+)"', MODULE))
     named = {each for each in re.findall(r"`([A-Z][A-Za-z]+)`", PAGE) if not each.startswith("Etcd")} - {"Terminated"}
-    assert ours <= named, f"say what {ours - named} lets a thief do"
+    assert ours <= named, f"say what stolen credentials can do with {ours - named}"
     assert named <= ours | buckets, named - ours - buckets
 
 
-def test_the_settings_are_there() -> None:
+def test_the_settings_exist() -> None:
     sections = {key.partition(".")[0] for key in DECLARED}
     named = {word for word in re.findall(r"`([a-z]+\.[a-z_]+)", PAGE) if word.partition(".")[0] in sections}
     assert named
     assert named <= set(DECLARED) | {"etcd.service", "etcd.env"}, named - set(DECLARED)
 
 
-def test_the_reasons_and_alerts_are_there() -> None:
+def test_the_reasons_and_alerts_exist() -> None:
     rules = (ROOT / "docs" / "alerts.yaml").read_text(encoding="utf-8")
     for alert in re.findall(r"`(Etcd\w+)`", PAGE):
         assert f"alert: {alert}\n" in rules
@@ -38,7 +38,7 @@ def test_the_reasons_and_alerts_are_there() -> None:
     }
 
 
-def test_what_it_says_of_the_module_stands_in_it() -> None:
+def test_the_terraform_module_matches_the_page() -> None:
     for phrase in ("client_cidr_blocks", "metrics_cidr_blocks", "http_put_response_hop_limit = 1"):
         assert phrase in MODULE
     assert re.search(r'http_tokens += "required"', MODULE)
@@ -47,7 +47,7 @@ def test_what_it_says_of_the_module_stands_in_it() -> None:
         assert port in MODULE
 
 
-def test_polkit_allows_what_it_says() -> None:
+def test_the_polkit_rule_matches_the_page() -> None:
     rule = (ROOT / "systemd" / "etcd-asg-agent.rules").read_text(encoding="utf-8")
     assert '["start", "stop", "reset-failed"]' in rule
     assert 'action.lookup("unit") == "etcd.service"' in rule

@@ -1,4 +1,4 @@
-"""`tls rotate` takes a step only where every member is ready for it; `tls issue` writes a key for its owner alone."""
+"""`tls rotate` takes a step only when every member is ready. `tls issue` writes a key that only its owner reads."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def test_a_rotation_step_by_step() -> None:
         (TWO, seen("i-c", {1, 2}, {2})),
     ],
 )
-def test_one_member_that_is_not_ready_keeps_all_from_the_next_step(
+def test_one_member_that_is_not_ready_blocks_the_next_step(
     authorities: Authorities, late: Handshakes | Unchecked
 ) -> None:
     ready = seen("i-a", set(authorities.trusted), {authorities.issuer})
@@ -60,7 +60,7 @@ def test_one_member_that_is_not_ready_keeps_all_from_the_next_step(
     assert all(each.startswith("i-c") for each in waits)
 
 
-def test_a_clients_key_is_its_owners_alone_and_never_overwritten(tmp_path: Path) -> None:
+def test_a_client_key_is_private_and_never_overwritten(tmp_path: Path) -> None:
     keys = Keys(new_authority("peers", NOW), new_authority("clients", NOW))
     out = tmp_path / "app"
     until = issue_client(keys, keys.clients.certificate, "app", out, NOW, timedelta(days=1))
@@ -79,13 +79,13 @@ def test_a_clients_key_is_its_owners_alone_and_never_overwritten(tmp_path: Path)
         (("--client", "app", "--out", "/nonexistent", "--life", "1s"), "--life"),
     ],
 )
-def test_mistakes_of_issue(words: tuple[str, ...], said: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_issue_refuses_invalid_arguments(words: tuple[str, ...], said: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["tls", "issue", *words, *GIVEN, "--set", "tls.mode=ca"]) == 2
     assert said in capsys.readouterr().err
 
 
-def test_an_authority_that_was_lost_is_followed_by_a_newer_one() -> None:
-    """Members take an older one for a late answer, until their certificates are worn: and then they would part."""
+def test_a_lost_authority_is_replaced_by_a_higher_number() -> None:
+    """Members would ignore a lower number as a stale read until their certificates need renewal, and then split."""
     issued = IssuedCertificates(BOTH, "i-a", "10.0.0.1", NOW, NOW, NOW)
     assert first_unused(issued, None) == 3
     assert first_unused(issued, 7) == 7
@@ -94,17 +94,15 @@ def test_an_authority_that_was_lost_is_followed_by_a_newer_one() -> None:
             first_unused(issued, wanted)
 
 
-def test_where_nothing_tells_which_there_were_a_person_says_so() -> None:
-    """A newcomer's agent calls for help first, and has no certificates: it was authority 1 that was made there."""
+def test_without_certificates_the_operator_must_give_the_number() -> None:
+    """A new instance alerts first, and has no certificates that show which numbers were used."""
     with pytest.raises(Refused, match="run this on an instance with certificates"):
         first_unused(None, None)
     assert first_unused(None, 1) == 1
 
 
 @pytest.mark.parametrize("verb", ["status", "bundle", "rotate", "init"])
-def test_without_an_authority_of_its_own_there_is_nothing_to_show(
-    verb: str, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_tls_commands_refuse_if_tls_is_off(verb: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["tls", verb, *GIVEN]) == 1
     assert 'tls.mode is "off"' in capsys.readouterr().err
 
@@ -118,8 +116,8 @@ def may_the_role_make(number: int, folder: Path) -> bool:
 
 
 @pytest.mark.parametrize(("page", "entry"), [("operate.md", "### no-authority"), ("tls.md", "**Keep people from")])
-def test_who_makes_the_next_authority_is_told_with_whose_credentials(page: str, entry: str, tmp_path: Path) -> None:
-    assert may_the_role_make(1, tmp_path), "the first one is any agent's"
+def test_the_docs_say_that_later_authorities_need_an_operator(page: str, entry: str, tmp_path: Path) -> None:
+    assert may_the_role_make(1, tmp_path), "any agent may create the first one"
     assert not may_the_role_make(2, tmp_path)
     told = (DOCS / page).read_text().partition(entry)[2].partition("\n#")[0]
     assert "an operator's" in told

@@ -28,7 +28,7 @@ CONVERTED = cluster(V7, V7, storage_version="3.6.0", downgrade_to="3.6.0")
 
 @dataclass
 class Scripted:
-    """A cluster that is in the next of these states at each look (None: no quorum), and records what is asked of it."""
+    """A cluster that returns the next state at each read (None: no quorum), and records the calls."""
 
     states: list[Running | None]
     damaged: bool = False
@@ -61,7 +61,7 @@ def test_the_page_shows_a_real_plan(capsys: pytest.CaptureFixture[str]) -> None:
     assert capsys.readouterr().out in PAGE.read_text()
 
 
-def test_the_page_has_one_table_of_the_lines_that_the_agent_knows_and_the_tests_run() -> None:
+def test_the_pages_table_matches_the_known_and_the_tested_lines() -> None:
     rows = [line.strip("| ").split(" | ") for line in PAGE.read_text().splitlines() if line.startswith("|")][2:]
     known = [(dotted(each.minor), dotted(each.minimum), etcd_versions.pinned(dotted(each.minor))) for each in LINES]
     assert [(line, minimum, tested) for line, minimum, _, tested in rows] == known
@@ -112,7 +112,7 @@ def test_without_waiting_it_returns_only_when_the_data_is_converted() -> None:
         (cluster(V7, extra={"feature-gates": "PriorityRequest=true"}), "3.6"),
     ],
 )
-def test_back_begins_nothing_where_something_is_in_the_way(running: Running, target: str) -> None:
+def test_back_starts_nothing_if_a_condition_fails(running: Running, target: str) -> None:
     etcd = Scripted([running])
     with pytest.raises(Refused):
         etcd.driver.run(target, wait=True)
@@ -126,7 +126,7 @@ def test_a_downgrade_that_was_cancelled_elsewhere_is_not_begun_again() -> None:
     assert not etcd.calls
 
 
-def test_a_damaged_snapshot_is_no_end() -> None:
+def test_back_fails_if_the_final_snapshot_is_damaged() -> None:
     with pytest.raises(Refused, match="digest"):
         Scripted([cluster(V6)] * 2, damaged=True).driver.run("3.6", wait=True)
 

@@ -1,4 +1,4 @@
-"""A bucket, a store and an errand runner made of values: what they hold is given, what is asked of them is kept."""
+"""Fakes of the bucket, the snapshot store and the snapshot task. They answer with given values and record writes."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from agent.model.snapshot import BackupInspection, ListedSnapshot, Manifest, Ori
 
 
 @dataclass
-class Shelf:
-    """Reads answer what is here; writes are kept in `written`."""
+class FakeBucket:
+    """A bucket. Reads return its fields, and writes are appended to `written`."""
 
     record: GenerationRecord | None = None
     listed: tuple[ListedSnapshot, ...] = ()
@@ -30,7 +30,7 @@ class Shelf:
     written: list[object] = field(default_factory=list)
 
     def head(self, after: GenerationRecord | None) -> GenerationRecord | None:
-        assert after is None, "a command looks from the beginning"
+        assert after is None, "a command has no cached record"
         return self.record
 
     def location(self, generation: GenerationNumber) -> None:
@@ -76,8 +76,8 @@ class Shelf:
 
 
 @dataclass
-class Store:
-    """What is in `trouble` is raised; everything else is sound."""
+class FakeStore:
+    """A snapshot store. Verifying a snapshot in `trouble` raises its error; all others are sound."""
 
     trouble: dict[SnapshotName, CallError] = field(default_factory=dict)
     database: bytes = b""
@@ -110,8 +110,8 @@ class Store:
 
 
 @dataclass
-class Taker:
-    """Takes the manifest that it is given."""
+class FakeSnapshotTask:
+    """A snapshot task that returns the given manifest."""
 
     manifest: Manifest
     asked: list[object] = field(default_factory=list)

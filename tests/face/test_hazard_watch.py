@@ -1,4 +1,4 @@
-"""The agent's hourly look at AWS's settings: when it looks, what it says and counts, and what `status` shows."""
+"""The hourly check for hazards in AWS: its schedule, its log lines and metrics, and what `status` shows."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ DENIED = Unknown(UnknownReason.DENIED, 'was denied: add {"Sid":"SeeHazards"}')
 
 @dataclass
 class Paused(SystemClock):
-    """Notes how long each pause is, and takes none."""
+    """A clock that records each pause and returns at once."""
 
     pauses: list[timedelta] = field(default_factory=list)
 
@@ -46,8 +46,8 @@ class Paused(SystemClock):
 def looked(
     answers: list[AwsSettings | Exception], groups: list[Collection[Group] | None]
 ) -> tuple[list[object], Paused]:
-    """What was told in as many rounds as there are groups, and the pauses between them."""
-    told: list[object] = []
+    """Run one check for each entry of `groups`. Return what was reported, and the clock."""
+    reported: list[object] = []
     clock, left = Paused(), list(answers)
 
     def look(groups: Collection[Group]) -> AwsSettings:
@@ -58,19 +58,19 @@ def looked(
         return answer
 
     rounds = iter(groups)
-    HazardWatch(lambda: next(rounds), look, told.append, clock).run(lambda: len(clock.pauses) > len(groups))
-    return told, clock
+    HazardWatch(lambda: next(rounds), look, reported.append, clock).run(lambda: len(clock.pauses) > len(groups))
+    return reported, clock
 
 
-def test_it_looks_once_an_hour_and_first_when_its_groups_are_known() -> None:
-    told, clock = looked([WELL, HARMFUL], [None, (ETCD,), (ETCD,)])
-    assert told == [WELL, HARMFUL]
+def test_it_checks_hourly_once_the_groups_are_known() -> None:
+    reported, clock = looked([WELL, HARMFUL], [None, (ETCD,), (ETCD,)])
+    assert reported == [WELL, HARMFUL]
     assert clock.pauses == [FIRST_DELAY, FIRST_DELAY, INTERVAL * 1.05, INTERVAL * 1.05]
 
 
-def test_what_goes_wrong_is_unknown_and_ends_no_look(caplog: pytest.LogCaptureFixture) -> None:
-    told, _ = looked([Refused("denied"), RuntimeError("odd"), WELL], [(ETCD,)] * 3)
-    denied, odd, well = told
+def test_a_failed_check_is_unknown_and_the_watch_continues(caplog: pytest.LogCaptureFixture) -> None:
+    reported, _ = looked([Refused("denied"), RuntimeError("odd"), WELL], [(ETCD,)] * 3)
+    denied, odd, well = reported
     assert isinstance(denied, Unknown)
     assert denied.why is UnknownReason.DENIED
     assert isinstance(odd, Unknown)
@@ -79,7 +79,7 @@ def test_what_goes_wrong_is_unknown_and_ends_no_look(caplog: pytest.LogCaptureFi
     assert [each.message for each in caplog.records] == ["the check for hazards in AWS failed"]
 
 
-def test_an_exception_while_reporting_ends_no_look() -> None:
+def test_the_watch_continues_after_an_exception_while_reporting() -> None:
     def tell(_seen: object) -> None:
         raise KeyError
 
@@ -93,13 +93,9 @@ def test_an_exception_while_reporting_ends_no_look() -> None:
 )
 def test_a_role_without_the_statement_raises_no_alert_on_denied_calls(result: str, counted: str) -> None:
     results: list[str] = []
-    count_refusals_separately(lambda *call: results.append(call[2]))(
-        "ec2", "DescribeApplicationStatusChecks", result, 0.1
-    )
+    count = count_refusals_separately(lambda *call: results.append(call[2]))
+    count("ec2", "DescribeApplicationStatusChecks", result, 0.1)
     assert results == [counted]
-
-
-# ---- what is told of it ---------------------------------------------------------------------------------------------
 
 
 @pytest.fixture
@@ -108,66 +104,66 @@ def metrics() -> Metrics:
 
 
 @pytest.fixture
-def teller(metrics: Metrics) -> Reporter:
-    teller = Reporter(POLICY, metrics)
-    teller.tell(round_of(HEALTHY))
-    return teller
+def reporter(metrics: Metrics) -> Reporter:
+    reporter = Reporter(POLICY, metrics)
+    reporter.tell(round_of(HEALTHY))
+    return reporter
 
 
-def shown(teller: Reporter) -> list[str]:
-    status = plain(teller.status())
+def shown(reporter: Reporter) -> list[str]:
+    status = plain(reporter.status())
     assert isinstance(status, dict)
     return [line.strip() for line in status_lines(status)]
 
 
-def test_a_hazard_is_one_line_until_it_is_gone_and_back(teller: Reporter, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_hazard_is_logged_once_each_time_it_appears(reporter: Reporter, caplog: pytest.LogCaptureFixture) -> None:
     for seen in (HARMFUL, HARMFUL, WELL, HARMFUL):
-        teller.looked(seen)
+        reporter.looked(seen)
     assert [each.message for each in caplog.records] == ["a setting in AWS endangers the quorum"] * 2
     said = caplog.records[0].__dict__["facts"]
     assert said["hazard"] == "maintenance-policy"
     assert said["hint"].startswith("aws autoscaling update-auto-scaling-group")
 
 
-def test_what_could_not_be_looked_at_is_one_line_with_the_statement(
-    teller: Reporter, caplog: pytest.LogCaptureFixture
+def test_a_denied_check_is_logged_once_with_the_missing_statement(
+    reporter: Reporter, caplog: pytest.LogCaptureFixture
 ) -> None:
     for seen in (replace(WELL, launches_first=DENIED), replace(WELL, launches_first=DENIED), DENIED):
-        teller.looked(seen)
+        reporter.looked(seen)
     assert [each.levelno for each in caplog.records] == [logging.WARNING] * 2
     assert all("SeeHazards" in each.__dict__["facts"]["detail"] for each in caplog.records)
 
 
-def test_status_shows_the_fact_the_consequence_and_the_command(teller: Reporter) -> None:
-    assert not any("hazard" in line for line in shown(teller)), "nothing is said before the first look"
-    teller.looked(replace(HARMFUL, launches_first=DENIED))
-    lines = shown(teller)
+def test_status_shows_the_fact_the_consequence_and_the_command(reporter: Reporter) -> None:
+    assert not any("hazard" in line for line in shown(reporter)), "before the first check"
+    reporter.looked(replace(HARMFUL, launches_first=DENIED))
+    lines = shown(reporter)
     assert any(line.startswith("hazard  the maintenance policy of group etcd") for line in lines)
     assert any(line.startswith("so:  ") for line in lines)
     assert any(line.startswith("fix: aws autoscaling") for line in lines)
     assert any(line.startswith(f"hazards unknown  Auto Scaling's account settings: {DENIED.detail}") for line in lines)
-    teller.looked(WELL)
-    assert not any("hazard" in line for line in shown(teller))
-    teller.looked(DENIED)
-    assert any(line.startswith(f"hazards unknown  settings: {DENIED.detail}") for line in shown(teller))
+    reporter.looked(WELL)
+    assert not any("hazard" in line for line in shown(reporter))
+    reporter.looked(DENIED)
+    assert any(line.startswith(f"hazards unknown  settings: {DENIED.detail}") for line in shown(reporter))
 
 
-def test_metrics_know_harmful_well_and_unknown(teller: Reporter, metrics: Metrics) -> None:
+def test_the_metric_is_one_zero_or_nan(reporter: Reporter, metrics: Metrics) -> None:
     def hazard(which: Hazard) -> str:
         return str(value(metrics, "hazard", hazard=which.value))
 
     assert hazard(Hazard.REFRESH) == "nan"
-    teller.looked(replace(HARMFUL, launches_first=DENIED))
+    reporter.looked(replace(HARMFUL, launches_first=DENIED))
     assert hazard(Hazard.MAINTENANCE_POLICY) == "1.0"
     assert hazard(Hazard.REFRESH) == "0.0"
     assert hazard(Hazard.LAUNCH_FIRST) == "nan"
-    teller.looked(DENIED)
+    reporter.looked(DENIED)
     assert hazard(Hazard.MAINTENANCE_POLICY) == "nan"
 
 
-def test_the_groups_are_those_of_the_fleet_that_the_agent_read(teller: Reporter) -> None:
+def test_the_groups_are_those_of_the_fleet_that_the_agent_read(reporter: Reporter) -> None:
     assert Reporter(POLICY, Metrics(version="0", rules=[], blockers=[])).groups() is None
-    assert teller.groups() is None
+    assert reporter.groups() is None
     fleet = Fleet((), (Group("etcd-a", 1), Group("etcd-b", 2)))
-    teller.tell(replace(round_of(HEALTHY), memory=memory_with(fleet=fleet)))
-    assert teller.groups() == fleet.groups
+    reporter.tell(replace(round_of(HEALTHY), memory=memory_with(fleet=fleet)))
+    assert reporter.groups() == fleet.groups

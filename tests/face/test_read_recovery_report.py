@@ -1,0 +1,46 @@
+"""What `recover` concludes from its single read of the bucket, EC2 and etcd."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+from types import SimpleNamespace
+from typing import Any
+
+from agent.cli.read_recovery_report import read_recovery_report
+from agent.decide.recovery.loss import NotProven
+from agent.decide.recovery.report import Liveness, RecoveryReport, liveness_of
+from agent.model.fleet import Fleet
+from agent.model.generation import GenerationRecord
+from tests.decide.examples import NOW, A, B, C, a_healthy_three, client, fleet, instance, me, record
+from tests.face.fakes import FakeBucket
+
+
+def read(head: GenerationRecord | None, listing: Fleet) -> RecoveryReport:
+    """Return the recovery report where no etcd answers, but B's client port is open."""
+    clients: Any = SimpleNamespace(
+        bucket=FakeBucket(head),
+        cloud=SimpleNamespace(fleet=lambda also, desired_capacity_too: listing),
+        etcd=SimpleNamespace(statuses=lambda urls: {}, listening=lambda urls: {client(B)}),
+        clock=SimpleNamespace(now=lambda: NOW, nonce=lambda: "cafe"),
+        policy=a_healthy_three().policy,
+        me=me(A),
+        peer_url=lambda address: f"http://{address}:2380",
+    )
+    return read_recovery_report(clients)
+
+
+def test_without_a_record_an_open_client_port_may_be_a_cluster() -> None:
+    """That etcd may refuse this machine's certificate, and serve other clients."""
+    liveness, why = liveness_of(read(None, fleet(instance(A), instance(B))))
+    assert liveness is Liveness.UNTOLD
+    assert B in why
+
+
+def test_one_listing_without_an_instance_does_not_prove_its_termination() -> None:
+    """The agents need minutes of such listings. The command leaves the decision to the operator."""
+    head = replace(record(A, B, C), created_at=NOW - timedelta(days=9))
+    verdict = read(head, fleet(instance(A), instance(B), unheard_of=frozenset({C}))).verdict
+    assert isinstance(verdict, NotProven)
+    reasons = {each.who: each.why for each in verdict.blockers}
+    assert reasons[C] == "has no fresh report, and EC2 does not prove termination"
