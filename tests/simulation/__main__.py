@@ -1,10 +1,10 @@
-"""`make simulate`: as many seeds as wanted, and the story of each that fails.
+"""`make simulate`: run random walks, and print the timeline of each seed that fails.
 
     python -m tests.simulation [--seeds 1000] [--first 0] [--jobs 2] [--steps 20]
-    python -m tests.simulation --first 4711 --seeds 1 --story       told from beginning to end
+    python -m tests.simulation --first 4711 --seeds 1 --story       prints one whole timeline
 
-Every seed is one world and one walk of faults through it (`tests.simulation.seeds`), the same here as in `make test`.
-Rates are by the processors' time, so that a busy machine says the same as an idle one.
+A seed gives the same fleet and walk here as in `make test` (see `seeds`). Rates use CPU time, so they do not depend on
+the machine's load.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ EVERY = 30
 def main() -> int:
     chosen = _parser().parse_args()
     seeds = range(chosen.first, chosen.first + chosen.seeds)
-    return _tell_whole(seeds, chosen.steps) if chosen.story else _run(seeds, chosen.jobs, chosen.steps)
+    return _print_timelines(seeds, chosen.steps) if chosen.story else _run(seeds, chosen.jobs, chosen.steps)
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -37,10 +37,10 @@ def _parser() -> argparse.ArgumentParser:
         prog="python -m tests.simulation", description="Seeded walks through a whole fleet"
     )
     parser.add_argument("--first", type=int, default=0, help="the first seed")
-    parser.add_argument("--seeds", type=int, default=1000, help="how many")
+    parser.add_argument("--seeds", type=int, default=1000, help="the number of seeds")
     parser.add_argument("--jobs", type=int, default=2, help="processes")
     parser.add_argument("--steps", type=int, default=STEPS, help="faults in each walk")
-    parser.add_argument("--story", action="store_true", help="tell the whole story of each seed, failed or not")
+    parser.add_argument("--story", action="store_true", help="print the whole timeline of each seed, failed or not")
     return parser
 
 
@@ -57,7 +57,7 @@ def _run(seeds: Sequence[int], jobs: int, steps: int) -> int:
         helped += ended.by_an_operator
         if ended.broke is not None:
             failed.append(ended.trial.seed)
-            _tell_failed(ended, steps)
+            _print_failure(ended, steps)
         if time.monotonic() - said >= EVERY:
             said = time.monotonic()
             print(f"{done} of {len(seeds)} seeds, {len(failed)} failed, {said - began:.0f} s", flush=True)
@@ -87,11 +87,11 @@ def _calm_rate() -> float:
     return CALM_SEEDS / (time.process_time() - began)
 
 
-# ---- stories
+# ---- timelines
 
 
-def _tell_failed(ended: Ended, length: int) -> None:
-    """Its shortest story: who saw what, who did what, and which check broke."""
+def _print_failure(ended: Ended, length: int) -> None:
+    """Print the failed check, the shrunk walk and the end of its timeline."""
     seed, steps = ended.trial.seed, ended.trial.steps
     shown = ended.story[-LAST_LINES:]
     print(f"\n== seed {seed} fails: {ended.broke}")
@@ -102,7 +102,7 @@ def _tell_failed(ended: Ended, length: int) -> None:
     print(f"== all of it: python -m tests.simulation --first {seed} --seeds 1 --steps {length} --story\n", flush=True)
 
 
-def _tell_whole(seeds: Sequence[int], steps: int) -> int:
+def _print_timelines(seeds: Sequence[int], steps: int) -> int:
     broken = 0
     for seed in seeds:
         ended = play(trial_of(seed, steps))

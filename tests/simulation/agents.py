@@ -1,4 +1,4 @@
-"""One agent's process in the simulated world: the real loop, its memory and its doors. A crash loses the memory."""
+"""One simulated agent process: the real loop with fake clients. A crash loses its memory."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from agent.model.round import Round
 from tests.simulation.door_bucket import SimBucket
 from tests.simulation.door_certificates import SimCertificates
 from tests.simulation.door_etcd import SimEtcd
-from tests.simulation.door_host import SimHost, SimWorkshop
+from tests.simulation.door_host import SimHost, SimTaskRunner
 from tests.simulation.doors import SimClock, SimCloud, SimDns, SimMetadata, SimTargets
 from tests.simulation.machines import Crash, Machine
 from tests.simulation.s3_requests import S3Requests
@@ -26,7 +26,7 @@ from tests.simulation.s3_requests import S3Requests
 if TYPE_CHECKING:
     from tests.simulation.sim import Sim
 
-AT_EASE = frozenset(
+HEALTHY_RULES = frozenset(
     {
         "issue-certificates",
         "rest",
@@ -41,7 +41,7 @@ AT_EASE = frozenset(
         "shared-bucket",
     }
 )
-"""The rules that speak where all is well."""
+"""The rules that apply in a healthy cluster."""
 
 
 class Agent:
@@ -50,9 +50,9 @@ class Agent:
         self.memory, self.wakes_at = Memory(), sim.now + timedelta(seconds=after)
         self.last: Round | None = None
         self.faults = sim.weather()
-        self.effects = 0  # of this round
-        self.calls: Counter[str] = Counter()  # requests by door
-        self.objects = sim.objects  # below the prefix that its settings name
+        self.effects = 0  # in this round
+        self.calls: Counter[str] = Counter()  # requests by service
+        self.objects = sim.objects  # the objects below its configured prefix
         self.at_crash: Callable[[], None] = lambda: None
         self.policy = Policy(
             cluster="prod",
@@ -64,11 +64,11 @@ class Agent:
             target_groups=tuple(sim.targets),
         )
         self.cloud = SimCloud(self)
-        self._open_doors()
+        self._create_clients()
 
-    def _open_doors(self) -> None:
+    def _create_clients(self) -> None:
         self.s3 = S3Requests(self)
-        self.task_runner = SimWorkshop(self)
+        self.task_runner = SimTaskRunner(self)
         here = SimMetadata(self), self.cloud, SimBucket(self), SimEtcd(self), SimHost(self), self.task_runner
         certificates = SimCertificates(self) if self.sim.certified else None
         self.clients = Clients(
@@ -76,7 +76,7 @@ class Agent:
         )
 
     def keep(self, newest: int, hourly: int, daily: int) -> None:
-        """How many snapshots."""
+        """Set the retention of snapshots."""
         self.policy = replace(self.policy, keep_newest=newest, keep_hourly=hourly, keep_daily=daily)
 
     @property
@@ -89,14 +89,14 @@ class Agent:
 
     @property
     def settled(self) -> bool:
-        return self.rule in AT_EASE
+        return self.rule in HEALTHY_RULES
 
     def turn(self) -> None:
-        """One round."""
+        """Run one round."""
         self._unless_it_dies(self._round)
 
     def step(self) -> None:
-        """One step of the task that is under way."""
+        """Run one step of the current task."""
         self._unless_it_dies(self.task_runner.step)
         self.task_runner.due += self.s3.take_pauses()
 
@@ -114,7 +114,7 @@ class Agent:
     def _begin_anew(self) -> None:
         self.sim.tell(f"the agent of {self.name} dies")
         self.memory, self.wakes_at = Memory(), self.sim.now + timedelta(seconds=1)
-        self._open_doors()
+        self._create_clients()
         self.at_crash()
 
     def _round(self) -> None:

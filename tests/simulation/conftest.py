@@ -1,4 +1,4 @@
-"""Every simulation begins with `begin(seed)`; when its test fails, the end of its story is printed."""
+"""`begin(seed)` creates a simulator. A failing test prints the end of its timeline."""
 
 from __future__ import annotations
 
@@ -22,4 +22,4 @@ def begin() -> Iterator[Callable[..., Sim]]:
 
     yield new
     for sim in begun:
-        print("\n".join(("the story ends so:", *sim.story[-LAST_LINES:])))  # noqa: T201 - shown where a test fails
+        print("\n".join(("the end of the timeline:", *sim.story[-LAST_LINES:])))  # noqa: T201 - shown where a test fails

@@ -1,4 +1,4 @@
-"""The simulated bucket: the store's own rules about what is written once, and what lies in it."""
+"""The fake bucket client, with S3's conditional writes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from agent.model.known import UnknownReason
 from agent.model.location import Location
 from agent.model.observation import BucketSound, BucketUnsound, BucketVerdict
 from agent.model.snapshot import BAD, DATA, MANIFEST, ListedSnapshot, Manifest, RestoreTestRecord, SnapshotName
-from tests.simulation.doors import Door
+from tests.simulation.doors import Fake
 
 T = TypeVar("T")
 
@@ -25,10 +25,10 @@ CLUSTER = "prod"
 RECORD = re.compile(r"generations/(?!000000)\d{6}\.json")
 
 report_of, manifest_of = lru_cache(512)(Report.from_json), lru_cache(512)(Manifest.from_json)
-"""Frozen values, read again and again: most of the simulation's time would go into their JSON."""
+"""Cached, because parsing these frozen values would take most of the simulation's time."""
 
 
-class SimBucket(Door):
+class SimBucket(Fake):
     name = "s3"
 
     def read(self) -> None:
@@ -48,7 +48,7 @@ class SimBucket(Door):
         is_ours: Callable[[T], bool],
         landed: Callable[[], None] = lambda: None,
     ) -> bool:
-        """The store's own rule: 412 where it exists. Whoever is in doubt reads back; our own word means that we won."""
+        """Write with `If-None-Match`, and return whether this write won. After a 412 or no reply, read it back."""
         taken: list[str] = []
 
         def effect() -> None:
@@ -88,7 +88,7 @@ class SimBucket(Door):
         return [key for key in sorted(self.agent.objects) if key.startswith(prefix) and "/" not in key[len(prefix) :]]
 
     def _below(self, prefix: str, parse: Callable[[str], T]) -> list[tuple[str, T, float]]:
-        """Each document with its age when it was read, by a request of its own."""
+        """Return each document with its key and age. Each costs one request."""
         found = []
         for key in [each for each in self._right_below(prefix) if each.endswith(".json")]:
             self.agent.s3.call()
@@ -168,7 +168,7 @@ class SimBucket(Door):
         text = self._get("hold.json")
         return None if text is None else Hold.from_json(text)
 
-    # ---- the assembly
+    # ---- reports
 
     def reports(self, generation: GenerationNumber) -> tuple[FiledReport, ...]:
         found = self._below(f"assembly/{generation:06d}/", report_of)
@@ -205,7 +205,7 @@ class SimBucket(Door):
         return found
 
     def mark_bad(self, name: SnapshotName, why: str) -> None:
-        """The first word stays. A lost answer is not looked up."""
+        """Write the mark unless there is one. A lost reply is not followed by a read."""
 
         def effect() -> None:
             self.agent.objects.setdefault(name.bad_key, (why, self.sim.now))

@@ -1,4 +1,4 @@
-"""The simulated authority, and the certificates on each disk. Who believes whom is for `Promises` to say."""
+"""The fake certificate authority, and the certificates on each disk. `Promises` checks mutual trust."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from agent.model.certificates import UNKNOWN_AUTHORITY, Authorities, IssuedCerti
 from agent.model.faults import Refused
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
-from tests.simulation.doors import Door
+from tests.simulation.doors import Fake
 
 LIFE = timedelta(minutes=16)
 AUTHORITY_LIFE = timedelta(days=3650)
 
 
-class SimCertificates(Door):
+class SimCertificates(Fake):
     name = "ssm"
 
     def issued(self) -> IssuedCertificates | None:
@@ -49,7 +49,7 @@ class SimCertificates(Door):
         self.write(effect)
 
     def trusted_by(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, frozenset[int] | Unknown]:
-        self.knock()
+        self.begin_request()
         issued = self.issued()
         known = () if issued is None else issued.authorities.trusted
         return {each: self._trusted_at(each, known) for each in endpoints}

@@ -1,4 +1,4 @@
-"""The simulated API of etcd: who answers what, and membership changes by etcd's rules."""
+"""The fake etcd client: status, maintenance, and membership changes under etcd's rules."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from agent.model.ids import ClientUrl, MemberId, PeerUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.members import MemberEntry
 from agent.model.versions import dotted, is_newer_minor, number_of
-from tests.simulation.doors import Door
+from tests.simulation.doors import Fake
 from tests.simulation.logs import DataDir, Entry, Lineage
 from tests.simulation.machines import START, Machine, number
 
 CONNECTED = timedelta(seconds=5)
-"""Whoever has been connected for so long counts where etcd guards a quorum (HealthInterval)."""
+"""How long a member must be connected to count in etcd's quorum checks (HealthInterval)."""
 
 WANTS_EVERYBODY = (3, 5, 16)
-"""An etcd as old as this adds nobody while any voter is down; 3.5.30 does where a quorum is left all the same."""
+"""Up to this version etcd adds no member while any voter is down. 3.5.30 does if a quorum remains."""
 
 IN_USE_BYTES = 1_000_000
 
@@ -28,18 +28,18 @@ TOO_FEW_STARTED = "etcdserver: re-configuration failed due to not enough started
 
 
 class Invalid(Refused):
-    """A change is judged once it is committed: this one stays in the log, and changes nothing."""
+    """A change that etcd rejects after committing it: it stays in the log and has no effect."""
 
 
 def entry_of(member: Member) -> MemberEntry:
     return MemberEntry(member.id, member.name, member.peer_urls, member.is_learner)
 
 
-class SimEtcd(Door):
+class SimEtcd(Fake):
     name = "etcd"
 
     def _target(self, endpoint: ClientUrl) -> tuple[Machine, DataDir, Entry]:
-        """Whoever answers there, with its data and what it has applied of it."""
+        """Return the machine that answers at the endpoint, its data, and its last applied entry."""
         machine = self.sim.at(endpoint)
         if machine is None or not machine.running or machine.data is None or not machine.reaches(self.machine):
             raise Unavailable(UnknownReason.UNREACHABLE, f"{endpoint} does not answer")
@@ -50,7 +50,7 @@ class SimEtcd(Door):
         return machine, machine.data, machine.data.applied
 
     def _voter(self, endpoint: ClientUrl) -> tuple[Machine, Entry]:
-        """A learner answers Status, and hardly anything else (isRPCSupportedForLearner)."""
+        """Like `_target`, but refuse at a learner, which serves little besides Status (isRPCSupportedForLearner)."""
         machine, data, applied = self._target(endpoint)
         own = applied.members.get(data.member)
         if own is None or own.is_learner:
@@ -58,7 +58,7 @@ class SimEtcd(Door):
         return machine, applied
 
     def _leader(self, endpoint: ClientUrl) -> tuple[Machine, DataDir]:
-        """The leader that stands behind a linearizable answer."""
+        """Return the leader that backs a linearizable answer from this endpoint."""
         machine, _ = self._voter(endpoint)
         leader = self.sim.raft.leader_of(machine)
         if leader is None or leader.data is None:
@@ -102,7 +102,7 @@ class SimEtcd(Door):
         return found
 
     def listening(self, endpoints: Sequence[ClientUrl]) -> frozenset[ClientUrl]:
-        """Whatever keeps the answer from us looks like silence."""
+        """Return the endpoints that accept a connection. Any failure looks like a closed port."""
         try:
             self.read()
         except (Unavailable, Refused):
@@ -167,8 +167,10 @@ class SimEtcd(Door):
         change: Callable[[Lineage, dict[MemberId, Member]], None],
         guard: Callable[[Machine], None] = lambda asked: None,
     ) -> None:
-        """Judged by etcd's rules at the moment at which it arrives: by the member that is asked, as it sees the others
-        (etcd's strict-reconfig-check), and then, through a leader, by all of them."""
+        """Apply a membership change when it arrives.
+
+        `guard` runs on the member that is asked (etcd's strict-reconfig-check). `change` runs on the leader's list.
+        """
 
         def effect() -> None:
             guard(self._target(endpoint)[0])
@@ -204,8 +206,11 @@ class SimEtcd(Door):
         return added[0]
 
     def _must_be_connected(self, asked: Machine) -> None:
-        """etcd 3.5.30: a quorum of the voters and one more. That is all of two or three, and all but one of four or
-        five; a single voter is enough for itself. An older one wants all."""
+        """Refuse unless the connected voters are a quorum of the enlarged cluster.
+
+        In etcd 3.5.30 that is all of two or three voters, and all but one of four or five. A single voter is enough.
+        Older versions need all voters.
+        """
         voters = _voters(asked)
         wanted = 1 if len(voters) == 1 else quorum_of(len(voters) + 1)
         number = number_of(asked.runs)
@@ -215,7 +220,7 @@ class SimEtcd(Door):
             raise Refused("etcdserver: unhealthy cluster")
 
     def _connected(self, asked: Machine, voters: list[Member]) -> int:
-        """How many voters this member has been connected to for a while; it counts itself."""
+        """Count the voters that this member has been connected to for `CONNECTED`, including itself."""
         near = {each.data.member: each for each in self.sim.raft.group_of(asked) if each.data is not None}
         steady = [each for each in voters if each.id in near and self._is_steady(near[each.id])]
         assert asked.data is not None
@@ -257,7 +262,7 @@ class SimEtcd(Door):
         self._change(endpoint, change, lambda asked: self._must_be_spared(asked, member))
 
     def _must_be_spared(self, asked: Machine, member: MemberId) -> None:
-        """Enough of those who stay were started, and no quorum needs whoever is connected. Any learner may go."""
+        """Refuse to remove a voter unless a quorum of the rest has started and is connected."""
         assert asked.data is not None
         voters = _voters(asked)
         entry = asked.data.members.get(member)
@@ -300,7 +305,7 @@ class SimEtcd(Door):
 
 
 def _voters(asked: Machine) -> list[Member]:
-    """As this member knows them."""
+    """Return the voters in this member's list."""
     assert asked.data is not None
     return [each for each in asked.data.members.values() if not each.is_learner]
 

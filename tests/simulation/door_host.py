@@ -1,4 +1,4 @@
-"""The simulated instance: its disk, its etcd process, and its workshop."""
+"""The fake host (disk and etcd process) and the fake task runner."""
 
 from __future__ import annotations
 
@@ -30,10 +30,10 @@ from agent.model.work import (
     TaskState,
     blocking_task,
 )
-from tests.simulation import putting_back
+from tests.simulation import rollbacks
 from tests.simulation.door_bucket import SimBucket
 from tests.simulation.door_etcd import entry_of
-from tests.simulation.doors import Door
+from tests.simulation.doors import Fake
 from tests.simulation.logs import DataDir, Entry, voters_in
 from tests.simulation.machines import Broken, Crash, number
 from tests.simulation.promises import holding
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from tests.simulation.agents import Agent
 
 
-class SimHost(Door):
+class SimHost(Fake):
     name = "host"
 
     def disk(self) -> Disk:
@@ -144,17 +144,17 @@ def _entries(entry: Entry | None) -> tuple[MemberEntry, ...]:
 
 
 class Final(Exception):
-    """A definite no, which the same task would meet again."""
+    """A failure that a retry of the task would repeat."""
 
 
 Steps = Generator[float, None, Manifest | None]
-"""Seconds until the next step; between two steps anything may happen."""
+"""A task. It yields the seconds until its next step; anything may happen in between."""
 
 
-class SimWorkshop(Door):
-    """Tasks in virtual time. A task dies with its agent, and leaves what its finished steps have left."""
+class SimTaskRunner(Fake):
+    """Runs tasks in virtual time. A task dies with its agent, and the effects of its finished steps remain."""
 
-    name = "workshop"
+    name = "tasks"
 
     def __init__(self, agent: Agent) -> None:
         super().__init__(agent)
@@ -176,12 +176,12 @@ class SimWorkshop(Door):
         self.write(effect)
 
     def step(self) -> None:
-        """The next step of the task that is under way."""
+        """Run the next step of the current task."""
         assert isinstance(self.work, TaskRunning)
         assert self.steps is not None
         task, since = self.work.task, self.work.since
         try:
-            self._fate()
+            self._inject_fault()
             self.due = self.sim.now + timedelta(seconds=next(self.steps))
         except StopIteration as done:
             self._end(TaskEnded(task, since, self._now(), manifest=done.value))
@@ -196,7 +196,7 @@ class SimWorkshop(Door):
         what = f"fails: {ended.trouble}" if ended.trouble is not None else "is done"
         self.sim.tell(f"{self.agent.name}'s {external_name(ended.task)} {what}")
 
-    def _fate(self) -> None:
+    def _inject_fault(self) -> None:
         faults = self.agent.faults
         if faults.die_at_step is not None:
             faults.die_at_step -= 1
@@ -212,7 +212,7 @@ class SimWorkshop(Door):
     def _pause(self) -> float:
         return self.sim.random.uniform(0.1, self.sim.longest_step)
 
-    # ---- the bucket, as a task meets it
+    # ---- a task's requests to the bucket
 
     def _get(self, key: str) -> str | None:
         self.agent.s3.transfer(2)  # its size, then one range
@@ -231,12 +231,12 @@ class SimWorkshop(Door):
         if self.agent.faults.lost_replies and self.sim.random.random() < self.agent.faults.lost_replies:
             raise Unavailable(UnknownReason.TIMEOUT, f"{key}: no answer")
 
-    def _weather_at(self, door: str) -> None:
+    def _weather_at(self, service: str) -> None:
         faults = self.agent.faults
-        if door in faults.down | faults.refuse | faults.garbled:
-            raise Unavailable(UnknownReason.TIMEOUT, f"{door} does not answer")
+        if service in faults.down | faults.refuse | faults.garbled:
+            raise Unavailable(UnknownReason.TIMEOUT, f"{service} does not answer")
         if faults.flaky and self.sim.random.random() < faults.flaky:
-            raise Unavailable(UnknownReason.FAILED, f"{door}: internal error")
+            raise Unavailable(UnknownReason.FAILED, f"{service}: internal error")
 
     # ---- what the tasks do
 
@@ -256,11 +256,11 @@ class SimWorkshop(Door):
                 return self._defragment(member, endpoint)
 
     def _take(self, task: TakeSnapshot) -> Steps:
-        """Of what the running etcd has applied; also without a leader, but not of one that was only just started."""
+        """Snapshot what the running etcd has applied. It needs no leader, but must have seen one since its start."""
         machine = self.machine
         data = machine.data
         if not machine.running or not machine.answers or data is None or data.applied is None:
-            raise Unavailable(UnknownReason.TIMEOUT, "our etcd does not answer")
+            raise Unavailable(UnknownReason.TIMEOUT, "the local etcd does not answer")
         if data.member not in voters_in(data.applied):
             raise Final("etcdserver: rpc not supported for learner")
         listed = SimBucket(self.agent).listing() if task.rescued is None else ()
@@ -271,7 +271,7 @@ class SimWorkshop(Door):
         )
         manifest = yield from self._upload(data, content, task.generation, task.origin, task.rescued)
         for name in rollback.above_revision(listed, task.generation, content.revision):
-            putting_back.at_marking(self.sim, name, data.lineage)
+            rollbacks.at_marking(self.sim, name, data.lineage)
             for key in (name.undone_key, name.bad_key):
                 if key not in self.sim.objects:
                     self._put(key, "undone")
@@ -280,7 +280,7 @@ class SimWorkshop(Door):
         return manifest
 
     def _rescue(self, task: RescueLog) -> Steps:
-        """Of a copy of the whole log, what its end is not known to be committed included."""
+        """Snapshot a copy of the whole log, including entries that are not known to be committed."""
         data = self._stopped()
         yield self._pause()
         assert self._stopped() is data
@@ -347,7 +347,7 @@ class SimWorkshop(Door):
         return None
 
     def _defragment(self, member: MemberId, endpoint: ClientUrl) -> Steps:
-        """Its member answers nobody for as long as it takes; it beats, and keeps its lead."""
+        """Block the member's client port for a while. Its heartbeats continue, so a leader stays leader."""
         self._weather_at("etcd")
         machine = self.sim.at(endpoint)
         if machine is None or machine.data is None or machine.data.member != member or not machine.speaks:

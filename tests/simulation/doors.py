@@ -1,5 +1,7 @@
-"""What every simulated door of an agent shares, which is the weather: every request can fail, every write can be lost,
-lose its answer, or be the last thing that the agent's process does. And the small doors: clock, IMDS and EC2."""
+"""Fault injection for all fake clients, and the small fakes: clock, IMDS, EC2, Route 53 and target groups.
+
+Every request can fail. Every write can be lost, arrive late, lose its reply, or crash the agent.
+"""
 
 from __future__ import annotations
 
@@ -28,57 +30,55 @@ if TYPE_CHECKING:
 
 @dataclass
 class Faults:
-    """What goes wrong for one agent. Rates are per request, from the world's one source of chance."""
+    """The faults of one agent. Sets name services (`Fake.name`). Rates are probabilities per request."""
 
-    refuse: set[str] = field(default_factory=set)  # doors that answer with a definite no
-    down: set[str] = field(default_factory=set)  # doors that do not answer
-    garbled: set[str] = field(default_factory=set)  # doors whose answers make no sense
-    throttled: set[str] = field(default_factory=set)  # doors that want to be asked less often, most of the time
-    flaky: float = 0.0  # reads that fail, the own disk's apart
+    refuse: set[str] = field(default_factory=set)  # refuse every request
+    down: set[str] = field(default_factory=set)  # do not answer
+    garbled: set[str] = field(default_factory=set)  # give malformed answers
+    throttled: set[str] = field(default_factory=set)  # throttle most requests
+    flaky: float = 0.0  # reads that fail, except those of the local disk
     s3_fails: float = 0.0  # single requests that S3 answers with 503; the agent retries them (`s3_requests`)
-    lost_replies: float = 0.0  # writes that land and whose answer is lost
-    late: float = 0.0  # writes that nobody waits for any more when they land
-    storms: float = 0.0  # writes to others that do not land and say so unclearly (503, 409)
+    lost_replies: float = 0.0  # writes that take effect and lose their reply
+    late: float = 0.0  # writes that take effect after their timeout
+    storms: float = 0.0  # remote writes that have no effect and an ambiguous error (503, 409)
     crash_after: int | None = None  # effects until the process dies
     crash_before: int | None = None
     die_at_step: int | None = None  # steps of a task until the process dies
-    tasks_fail: float = 0.0  # steps of tasks that fail, in a way that may pass
+    tasks_fail: float = 0.0  # task steps that fail temporarily
     slow: float = 0.0  # seconds, at most, that a request to AWS takes
-    pause_after: int | None = None  # requests, at least, until the process is stopped, and goes on with what it saw
+    pause_after: int | None = None  # requests, at least, until the process is suspended for `pause`
     pause: float = 0.0  # seconds
-    impaired: set[str] = field(
-        default_factory=set
-    )  # zones in which EC2 describes nothing; it lists nothing at all then
+    impaired: set[str] = field(default_factory=set)  # zones that EC2 cannot describe; every listing fails then
 
     @property
     def blind(self) -> bool:
-        """Who answers may seem silent to this agent for long."""
+        """Whether a healthy member may look silent to this agent for a long time."""
         return self.flaky > 0 or "etcd" in self.throttled
 
 
 BEHIND_AWS = ("s3", "ec2")
 
 THROTTLED = 0.8
-"""How many requests are turned away where there are too many."""
+"""The share of requests that a throttled service rejects."""
 
 DEADLINE = 5.0
-"""Seconds: gRPC sends nothing of a call whose time is over, however long its process was stopped."""
+"""Seconds after which gRPC no longer sends a call, even if the process was suspended meanwhile."""
 
 LATEST = 20.0
-"""Seconds after which a request that its sender has given up is gone from the network, too."""
+"""Seconds after its timeout within which a late write arrives."""
 
 SETTLED = timedelta(hours=1)
-"""EC2 is eventually consistent, and an instance of this age is known to all of it."""
+"""The age at which an instance is visible in all of the eventually consistent EC2 API."""
 
 
-class Door:
-    """What every simulated door shares: the weather at it, and what happens elsewhere meanwhile."""
+class Fake:
+    """The base of the fake clients. It injects faults, and lets other events happen between requests."""
 
     name = ""
 
     def __init__(self, agent: Agent) -> None:
         self.agent = agent
-        self.lands_late = False  # the effect under way, whose sender has given it up
+        self.lands_late = False  # the current effect arrives after its timeout
 
     @property
     def sim(self) -> Sim:
@@ -88,18 +88,18 @@ class Door:
     def machine(self) -> Machine:
         return self.agent.machine
 
-    def knock(self) -> float:
-        """Time for others to act between two requests of ours, in seconds; and this machine may be gone by then."""
+    def begin_request(self) -> float:
+        """Begin a request: let other events happen, and return the seconds taken. Raise Crash if the agent died."""
         began = self.sim.now
         self.sim.meanwhile()
-        self._linger()
+        self._delay()
         self.agent.calls[self.name] += 1
         if not self.agent.alive:
             raise Crash
         return (self.sim.now - began).total_seconds()
 
-    def _linger(self) -> None:
-        """The world goes on while this request is slow, or this agent's process is stopped between two requests."""
+    def _delay(self) -> None:
+        """Let time pass while this request is slow or the agent's process is suspended."""
         faults = self.agent.faults
         if faults.pause_after is not None:
             faults.pause_after -= 1
@@ -111,7 +111,7 @@ class Door:
             self.sim.go_on_without(self.agent, self.sim.random.uniform(0, faults.slow))
 
     def read(self) -> None:
-        self.knock()
+        self.begin_request()
         self.weather()
         flaky = 0.0 if self.name == "host" else self.agent.faults.flaky
         if flaky and self.sim.random.random() < flaky:
@@ -124,13 +124,13 @@ class Door:
         if self.name in faults.refuse:
             raise Refused(f"{self.name} denies access")
         if self.name in faults.garbled:
-            raise Unavailable(UnknownReason.MALFORMED, f"{self.name} talks nonsense")
+            raise Unavailable(UnknownReason.MALFORMED, f"{self.name} gives a malformed answer")
         if self.name in faults.throttled and self.sim.random.random() < THROTTLED:
             raise Unavailable(UnknownReason.THROTTLED, f"{self.name}: slow down")
 
     def write(self, effect: Callable[[], None]) -> None:
-        """One effect, which may crash the agent before or after, be lost, or lose its answer."""
-        waited = self.knock()
+        """Apply one effect. It may be lost or late, lose its reply, or crash the agent before or after."""
+        waited = self.begin_request()
         self.weather()
         if self.name == "etcd" and waited > DEADLINE:
             raise Unavailable(UnknownReason.TIMEOUT, "etcd: deadline exceeded")
@@ -141,7 +141,7 @@ class Door:
             if faults.crash_before < 0:
                 faults.crash_before = None
                 raise Crash
-        if self.name not in ("host", "workshop") and faults.storms and self.sim.random.random() < faults.storms:
+        if self.name not in ("host", "tasks") and faults.storms and self.sim.random.random() < faults.storms:
             raise Unavailable(UnknownReason.THROTTLED, f"{self.name}: slow down")
         if self.name in ("s3", "etcd") and faults.late and self.sim.random.random() < faults.late:
             self.sim.after(self.sim.random.uniform(0.1, LATEST), lambda: self._land(effect))
@@ -152,7 +152,7 @@ class Door:
             if faults.crash_after < 0:
                 faults.crash_after = None
                 raise Crash
-        if self.name != "workshop" and faults.lost_replies and self.sim.random.random() < faults.lost_replies:
+        if self.name != "tasks" and faults.lost_replies and self.sim.random.random() < faults.lost_replies:
             raise Unavailable(UnknownReason.TIMEOUT, f"{self.name}: no answer")
 
     def _land(self, effect: Callable[[], None]) -> None:
@@ -163,7 +163,7 @@ class Door:
         self.lands_late = False
 
 
-class SimClock(Door):
+class SimClock(Fake):
     def __init__(self, agent: Agent) -> None:
         super().__init__(agent)
         self._skew_at_start: timedelta | None = None
@@ -186,7 +186,7 @@ class SimClock(Door):
         return self.sim.random.random()
 
 
-class SimMetadata(Door):
+class SimMetadata(Fake):
     name = "imds"
 
     def me(self) -> Me:
@@ -205,38 +205,38 @@ class SimMetadata(Door):
         return "Terminated" if self.machine.lifecycle.startswith("Terminating") else "InService"
 
     def spot_notice(self) -> SpotNotice | None:
-        """In one breath with the lifecycle state: nothing happens in between."""
+        """Return the notice. It is read together with the lifecycle state, so nothing happens in between."""
         self.weather()
         return self.machine.notice
 
     def rebalance_recommended(self) -> datetime | None:
-        """Never; it steers nothing."""
+        """Return None: no decision depends on it."""
         self.weather()
         return None
 
 
 INSTANCE_ID = re.compile(r"i-[0-9a-f]{4,17}")
-"""Of what is none (a member that somebody added by hand) EC2 says nothing."""
+"""EC2 answers nothing about other names, such as that of a member that an operator added."""
 
 
 LET_IN = {"Warmed:Pending:Wait": "Warmed:Running", "Pending:Wait": "InService"}
-"""What a launching hook waits in, and what follows."""
+"""The states in which a launching hook waits, and the state that follows each."""
 
 
-class SimCloud(Door):
-    """EC2 as this agent sees it: complete, or with some of what AWS has been seen to answer."""
+class SimCloud(Fake):
+    """One agent's view of EC2 and Auto Scaling, with the kinds of wrong answer that AWS is known to give."""
 
     name = "ec2"
 
     def __init__(self, agent: Agent) -> None:
         super().__init__(agent)
-        self.unlisted: set[InstanceId] = set()  # in no listing; asked for by its ID, EC2 knows it
-        self.hidden: set[InstanceId] = set()  # in no listing, and nothing is said of them: only their group knows them
-        self.denied: set[InstanceId] = set()  # EC2 says that it knows no such instance, be it the one that asks
+        self.unlisted: set[InstanceId] = set()  # missing from listings, but described by ID
+        self.hidden: set[InstanceId] = set()  # missing from all of EC2's answers; only their group lists them
+        self.denied: set[InstanceId] = set()  # reported as not found, even to the instance itself
         self.groups_unseen = False  # Auto Scaling knows no group of these instances
-        self.frozen: Fleet | None = None  # an old answer, given again and again
+        self.frozen: Fleet | None = None  # an old answer that is repeated
         self.lag = 0.0  # seconds for which an answer is given again
-        self.partial = 0.0  # how likely an instance is missing from one answer, and the young ones are denied
+        self.partial = 0.0  # the probability that an answer omits an instance; a young one is also denied
         self._last: Fleet | None = None
         self._read_at = self.sim.now
 
@@ -275,7 +275,7 @@ class SimCloud(Door):
         self.write(lambda: self.sim.set_unhealthy(self.agent.name))
 
     def see_clearly(self) -> None:
-        """Answers are complete and of now."""
+        """Make the answers complete and current again."""
         self.unlisted, self.hidden, self.denied, self.frozen = set(), set(), set(), None
         self.groups_unseen, self.lag, self.partial = False, 0.0, 0.0
 
@@ -295,7 +295,7 @@ class SimCloud(Door):
         return Fleet(tuple(map(self._instance, shown)), groups, unheard_of, ended, undescribed=states)
 
     def _without_a_listing(self, also: frozenset[InstanceId]) -> Unavailable:
-        """By ID it knows those in other zones that were listed before, that are in a group, or that it is asked for."""
+        """Return the error of a failed listing. It describes by ID the known instances in the other zones."""
         seen = frozenset[InstanceId]() if self._last is None else {each.id for each in self._last.instances}
         impaired, told = self.agent.faults.impaired, self._answer(also)
         elsewhere = [each for each in told.instances if each.zone not in impaired]
@@ -324,8 +324,8 @@ class SimCloud(Door):
         )
 
 
-class SimDns(Door):
-    """One hosted zone for everybody."""
+class SimDns(Fake):
+    """One hosted zone, shared by all agents."""
 
     name = "route53"
 
@@ -341,8 +341,8 @@ class SimDns(Door):
         self.write(effect)
 
 
-class SimTargets(Door):
-    """The target groups, one load balancer before all of them."""
+class SimTargets(Fake):
+    """The target groups of one load balancer."""
 
     name = "elbv2"
 

@@ -1,4 +1,4 @@
-"""The nouns of the simulated world: instances with their disks, and what breaks a promise."""
+"""Simulated instances with their disks, and the simulator's exceptions."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ START = datetime(2026, 1, 1, tzinfo=UTC)
 
 
 class Broken(AssertionError):
-    """A promise was broken: the seed that shows it is a bug."""
+    """A guarantee was violated. The seed that raises this shows a bug."""
 
 
 class Crash(BaseException):
-    """The agent's process dies here, between two effects."""
+    """The agent's process dies here."""
 
 
 def number(*words: object) -> int:
-    """A number that depends on nothing but these words."""
+    """Return a stable hash of the arguments."""
     digest = hashlib.sha256("|".join(map(str, words)).encode()).digest()
     return int.from_bytes(digest[:8], "big")
 
@@ -40,49 +40,49 @@ class Machine:
     id: InstanceId
     ip: str
     zone: str
-    group: str | None  # None: detached from it
+    group: str | None  # None: detached
     launched_at: datetime
     state: InstanceState = InstanceState.RUNNING
     lifecycle: str | None = "InService"
     skew: timedelta = timedelta(0)  # how far its clock is ahead
     protected: bool = False  # from scale-in
-    awaited: bool = False  # its terminating hook ends when its agent completes it, and not before
-    may_go: bool = False  # its agent has completed it
-    other_hook: float = 0.0  # seconds for which somebody else's hook keeps it after that
-    beaten_at: datetime = START  # when its hook was last kept
-    notice: SpotNotice | None = None  # EC2 takes it back
-    told_at: datetime | None = None  # that it comes to its end, by its group or by EC2
-    target: Callable[[], str | None] | None = None  # what IMDS says of its target state, whatever its group does
-    on_root: bool = False  # its data lies on the volume that it boots from
+    awaited: bool = False  # its terminating hook waits for the agent
+    may_go: bool = False  # the agent has completed the hook
+    other_hook: float = 0.0  # seconds for which a third-party hook keeps it after that
+    beaten_at: datetime = START  # the hook's last heartbeat
+    notice: SpotNotice | None = None  # AWS reclaims it
+    told_at: datetime | None = None  # when its group or EC2 announced the termination
+    target: Callable[[], str | None] | None = None  # overrides the target state in IMDS
+    on_root: bool = False  # etcd's data is on the root volume
     # ---- the disk
     identity: Identity | None = None
     prepared: bool = False
     data: DataDir | None = None
-    seeds: set[str] = field(default_factory=set)  # digests of snapshots that lie here
+    seeds: set[str] = field(default_factory=set)  # digests of the downloaded snapshots
     restored: dict[Nonce, RestoreSource] = field(default_factory=dict)
     quarantine: list[DataDir | None] = field(default_factory=list)
-    broken_at: list[datetime] = field(default_factory=list)  # when data was put aside that etcd kept ending on
-    obstacle: StartFailure | None = None  # no etcd runs here, whatever its data is
+    broken_at: list[datetime] = field(default_factory=list)  # when data was quarantined because etcd kept exiting
+    obstacle: StartFailure | None = None  # keeps etcd from starting, whatever its data is
     issued: IssuedCertificates | None = None  # its certificates
     # ---- etcd
-    peer_port: int = 2380  # by its agent's settings
-    etcd: str = "3.5.30"  # which one is installed
-    runs: str = ""  # which one was started last
+    peer_port: int = 2380  # from the agent's settings
+    etcd: str = "3.5.30"  # the installed version
+    runs: str = ""  # the version that was started last
     running: bool = False
-    frozen: bool = False  # SIGSTOP: it runs, and does nothing
-    blocked: bool = False  # it is being defragmented: it beats, and answers nobody
-    answers: bool = False  # its client port: not before it has seen a leader once since its start
+    frozen: bool = False  # suspended by SIGSTOP
+    blocked: bool = False  # being defragmented: it sends heartbeats, and answers no client
+    answers: bool = False  # its client port answers once it has seen a leader since its start
     followed: MemberId | None = None  # the last leader that it heard since its start
-    trusts: frozenset[int] = frozenset()  # whose certificates its etcd takes, since its last start
+    trusts: frozenset[int] = frozenset()  # the authorities that etcd loaded at its last start
     launched_as: str = ""  # etcd's --name at its last start
-    listens_at: tuple[PeerUrl, ...] = ()  # for its peers, since its last start
-    side: int = 0  # of a partition: it reaches whoever is on the same
-    steady_since: datetime | None = None  # since when etcd runs, and is on this side
+    listens_at: tuple[PeerUrl, ...] = ()  # the peer URLs of its last start
+    side: int = 0  # its network partition
+    steady_since: datetime | None = None  # since when etcd runs in this partition
     exit_code: int | None = None
     unused_bytes: int = 0  # of its database
-    cannot_be_rescued: bool = False  # a copy of its log does not run
-    hook: Transition = Transition.LAUNCHING  # on the way into a warm pool
-    cannot_drill: bool = False  # it has no tool to restore with
+    cannot_be_rescued: bool = False  # etcd does not run on a copy of its log
+    hook: Transition = Transition.LAUNCHING  # the hook that waits on the way into the warm pool
+    cannot_drill: bool = False  # etcdutl is missing
     boot: int = 1
     starts: int = 0
     stops: int = 0  # of etcd, by its agent
@@ -93,7 +93,7 @@ class Machine:
 
     @property
     def speaks(self) -> bool:
-        """Its etcd runs, and would answer whoever reaches it."""
+        """Whether its etcd runs and is not suspended."""
         return self.running and not self.frozen
 
     def reaches(self, other: Machine) -> bool:
@@ -101,7 +101,7 @@ class Machine:
 
     @property
     def ending(self) -> bool:
-        """On its way to its end, which nothing stops any more."""
+        """Whether it is terminating, terminated, being reclaimed or in the warm pool."""
         taken = self.notice is not None and self.notice.is_termination
         return (
             taken
@@ -111,7 +111,7 @@ class Machine:
 
     @property
     def leaving(self) -> bool:
-        """It is, or only its disk is: that is on the root volume, which is about to be replaced."""
+        """Whether it is `ending`, or about to lose its data with the root volume."""
         return self.ending or (self.on_root and phase_of(self.lifecycle) is LifecyclePhase.REPLACING)
 
     @property

@@ -1,21 +1,21 @@
-"""What must hold whatever the weather is, judged by what nobody in the world can see: every disk, every log.
+"""The guarantees, checked against the true state of every disk and log. Each violation raises `Broken`.
 
-1. Never two clusters: from the moment at which a generation's record is written, no older lineage accepts a client's
-   write any more; and of the generations that nothing has superseded, only one lineage ever accepts one.
-2. Never less than the disks hold: every leader that is elected has all acknowledged writes of its lineage (checked in
-   `raft`); and what a new generation starts from holds every acknowledged write that any surviving log of the one
-   before holds, or any sound snapshot of it. A generation that starts empty replaces one that never accepted anything.
-3. Never a guess: when a generation is written, no set of the disks that still exist, and of the founders that may
-   still start, could elect a leader of the one before under any list that any of them has applied.
-4. Never two seeds for one generation: all its founders restore the same bytes in the same way.
-5. Never a deletion: records, claims and `formed.json` stay as they were written; a snapshot goes only behind a newer
-   sound one of its own generation or a later one, and never the one that the head started from.
-6. The data plane is left alone: etcd is stopped, and data is moved away, only where a newer generation or a quorum
-   has replaced it, or where it ends with its instance, nobody else could lead with it, and the bucket has all of it; it
-   is stopped for its own rescue only where it is lost in truth. A member runs on one instance.
-7. The operator's hold: no round that began after it was set does anything of what it forbids, but for an agent that
-   could not read it; and no agent that was told of it does before it is told otherwise.
-8. One thing at a time: an agent's round has one effect, so it never asks for two changes of membership at once.
+1. Never two clusters. Once a generation's record is written, no older lineage accepts a write. At most one lineage that
+   is not superseded ever accepts one.
+2. No more loss than the disks force. Every elected leader has all acknowledged writes (checked in `raft`). A new
+   generation has every acknowledged write in any surviving log or sound snapshot of the previous one. It starts empty
+   only if the previous one accepted no write.
+3. No guesses. When a record is written, the remaining disks and the initial members that may still start cannot elect a
+   leader of the previous generation, under any member list that one of them has applied.
+4. One source snapshot. All initial members of a generation restore the same bytes in the same way.
+5. No deletions. Records, claims and `formed.json` never change. A snapshot expires only after a newer sound one exists,
+   and never while it is the source of the newest generation.
+6. A running etcd is left alone. It is stopped, or its data is quarantined, only if a newer generation or a quorum has
+   replaced it, or if its instance terminates, no election needs it and the bucket has all its writes. It is stopped for
+   a rescue only if its generation is really lost. A member runs on one instance.
+7. A hold stops changes. No round that began during a hold takes a forbidden action, unless the agent could not read the
+   hold. An agent that has read the hold obeys it until it reads the release.
+8. A round has one effect, so an agent never requests two membership changes at once.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from agent.model.names import external_name
 from agent.model.round import Round
 from agent.model.snapshot import MANIFEST, SnapshotName
 from tests.properties.oracle import is_forbidden_while_held
-from tests.simulation import putting_back
+from tests.simulation import rollbacks
 from tests.simulation.logs import DataDir, Entry, Lineage, Members, acknowledged
 from tests.simulation.machines import Broken, Machine, number
 
@@ -50,8 +50,8 @@ class Promises:
     def __init__(self, sim: Sim) -> None:
         self.sim = sim
         self.written_once: dict[str, str] = {}
-        self.excluded_ids: set[tuple[GenerationNumber, InstanceId]] = set()  # by an operator, who is believed
-        self.nobody_else_fails = True  # by itself, while a root volume is replaced
+        self.excluded_ids: set[tuple[GenerationNumber, InstanceId]] = set()  # an operator's exclusions count as true
+        self.no_other_faults = True  # False in walks: a voter may fail during a root volume replacement
 
     # ---- (1) and (5): after every round
 
@@ -70,11 +70,10 @@ class Promises:
         self.written_once.update(kept)
 
     def at_effect(self, agent: Agent) -> None:
-        """One effect a round, so an agent never asks for two changes of membership at once.
+        """Check that a round has only one effect.
 
-        One whose answer was lost may still be under way when a later round asks for the next: nothing tells an agent
-        whether it will land. It does no harm, since etcd judges each by the members of the moment at which it lands
-        (strict reconfig check), and so does `at_removal`.
+        A membership change without a reply may still be in flight when a later round requests the next. That is safe:
+        etcd's strict reconfiguration check uses the member list at the time of arrival, and so does `at_removal`.
         """
         if agent.effects:
             raise Broken(f"{agent.name} has a second effect in one round")
@@ -83,7 +82,7 @@ class Promises:
     # ---- (7): the operator's hold
 
     def at_hold(self, agent: Agent, played: Round, began: datetime) -> None:
-        """An agent reads the hold right before it acts; where that fails, its last answer counts."""
+        """Check the round against the hold. If the agent could not read the hold, its last answer counts."""
         o, action = played.observation, played.decision.action
         if not is_forbidden_while_held(action, o.disk):
             return
@@ -93,7 +92,7 @@ class Promises:
         if since is not None and since < began and not isinstance(o.hold, Unknown):
             raise Broken(f"{agent.name} does {external_name(action)} while the cluster is held")
         if o.hold == NOT_ASKED:
-            raise Broken(f"{agent.name} does {external_name(action)} without looking whether it may")
+            raise Broken(f"{agent.name} does {external_name(action)} without reading the hold")
 
     # ---- (2) and (3): when a generation is written
 
@@ -115,9 +114,9 @@ class Promises:
             return
         seed = self.sim.contents.get(record.seed.sha256)
         if seed is None:
-            raise Broken(f"generation {record.generation} starts from what nobody ever took")
+            raise Broken(f"generation {record.generation} starts from an unknown snapshot")
         if seed.undone and lineage is not None:
-            putting_back.at_restoring(self.sim, lineage, seed)
+            rollbacks.at_restoring(self.sim, lineage, seed)
         self._is_enough(record, before, acknowledged(seed))
 
     def _is_enough(self, record: GenerationRecord, before: GenerationRecord, seed: set[Entry]) -> None:
@@ -136,43 +135,43 @@ class Promises:
     def is_lost(self, record: GenerationRecord, doing: str) -> None:
         electable = self.could_elect(record)
         if electable:
-            who = ", ".join(each.id if isinstance(each, Machine) else f"founder {each}" for each in electable)
+            who = ", ".join(each.id if isinstance(each, Machine) else f"initial member {each}" for each in electable)
             raise Broken(f"{doing}, and {who} could still lead generation {record.generation}")
 
     def could_elect(self, record: GenerationRecord, *, where_they_are: bool = False) -> list[Machine | MemberId]:
-        """Whoever could still be elected, if every disk there is came back; at the addresses that they have now?"""
+        """Return the members that could be elected if all disks ran; with `where_they_are`, at today's addresses."""
         return self.sim.raft.could_elect(
             self.disks(record),
-            self._open_seats(record),
+            self._unstarted(record),
             lambda each: bool(each.data and each.data.damaged),
             where_they_are=where_they_are,
         )
 
     def waits_rightly(self, awaited: str) -> None:
-        """An agent says that only an operator can tell what became of this instance or member. Is that so?
+        """Check that an agent is right to wait for an operator's decision about this instance or member.
 
-        Right is whoever waits for a quorum of any list that a disk goes by, damaged or behind as its data may be; and
-        for a member that was never seen to start, where nobody who is here has its data.
+        The wait is right for an instance whose member list still has a quorum of disks, even damaged or outdated ones.
+        It is right for a member that was never seen to start if no existing instance has its data.
         """
         record = self.sim.newest()
         disks = self.disks(record)
         if InstanceId(awaited) in self.sim.machines:
             electable = self.sim.raft.could_elect(disks, {}, lambda each: False, whatever_is_longer=True)
             if self.sim.machines[InstanceId(awaited)] not in electable:
-                raise Broken(f"agents wait for {awaited}, by whose list nobody can be elected any more")
+                raise Broken(f"agents wait for {awaited}, whose member list has no quorum left")
         elif any(each.data and str(each.data.member) == awaited for each in disks):
             raise Broken(f"agents wait for {awaited}, whose data is here")
 
     def disks(self, record: GenerationRecord) -> list[Machine]:
-        """The machines that exist and hold a generation's data; what is fenced and stopped never starts again."""
+        """Return the existing instances with this generation's data, except excluded or fenced and stopped ones."""
         lineage = self.sim.lineage_of(record)
         found = [each for _, each in sorted(self.sim.machines.items()) if each.exists and each.data is not None]
         mine = [each for each in found if each.data is not None and each.data.lineage is lineage]
         mine = [each for each in mine if (record.generation, each.id) not in self.excluded_ids]
         return [each for each in mine if each.running or not _is_fenced(each)]
 
-    def _open_seats(self, record: GenerationRecord) -> dict[MemberId, Members]:
-        """The founders that have not started, and still may."""
+    def _unstarted(self, record: GenerationRecord) -> dict[MemberId, Members]:
+        """Return the initial members that have not started and still may."""
         ids = {name: MemberId(number(url, record.token)) for name, url in record.founders.items()}
         start = {ids[name]: Member(ids[name], name, (url,)) for name, url in record.founders.items()}
         return {ids[name]: start for name in record.founders if self._is_open(self.sim.machines.get(name), record)}
@@ -188,11 +187,11 @@ class Promises:
         usable = machine.identity.stage is Stage.STARTING and machine.identity.instance == machine.id
         return usable and machine.identity.nonce == Claim.from_json(text[0]).nonce
 
-    # ---- (4): one seed
+    # ---- (4): one source snapshot
 
     def at_founding(self, lineage: Lineage, seed: str | None) -> None:
         if lineage.seed != seed:
-            raise Broken(f"founders of lineage {lineage.cluster_id} start from {lineage.seed} and from {seed}")
+            raise Broken(f"initial members of lineage {lineage.cluster_id} start from {lineage.seed} and from {seed}")
 
     # ---- (5): snapshots
 
@@ -204,59 +203,59 @@ class Promises:
                 raise Broken(f"{name} is deleted, and no newer sound snapshot stays")
             if not any(name < each and name.generation == each.generation for each in left) and self._is_sound(name):
                 raise Broken(f"{name} is deleted, the newest of its generation")
-            if str(name) in seeds and self._is_of_the_head(name):
-                raise Broken(f"{name} is deleted, which the head started from")
+            if str(name) in seeds and self._is_the_newest_source(name):
+                raise Broken(f"{name} is deleted, which is the newest generation's source")
 
     def _is_sound(self, name: SnapshotName) -> bool:
         return any(each == name for each, _ in self.sim.sound_snapshots())
 
-    def _is_of_the_head(self, name: SnapshotName) -> bool:
+    def _is_the_newest_source(self, name: SnapshotName) -> bool:
         head = max(self.sim.records.values(), key=lambda each: each.generation)
         return head.seed is not None and head.seed.manifest == name.manifest_key
 
-    # ---- (6): the data plane
+    # ---- (6): a running etcd
 
     def at_start(self, machine: Machine) -> None:
-        """A member runs on one instance, and never without certificates where others ask for them."""
+        """Check that the member runs on one instance only, and has certificates if the cluster requires them."""
         assert machine.data is not None
         if self.sim.certified and machine.issued is None:
-            raise Broken(f"{machine.id} starts an etcd that nobody would believe")
+            raise Broken(f"{machine.id} starts etcd without certificates")
         for other in self.sim.raft.running(machine.data.lineage):
             if other is not machine and other.data is not None and other.data.member == machine.data.member:
                 raise Broken(f"member {other.data.member} starts on {machine.id}, and runs on {other.id}")
 
     def at_stop(self, machine: Machine) -> None:
-        """Fenced, or lost in truth and about to be rescued; or the only member there is, told to leave."""
+        """Allow a stop only for fenced data, a terminating single voter, new authorities, or a lost generation."""
         if machine.data is None or _is_fenced(machine):
             self.may_be_set_aside(machine, "stops")
             return
         if machine.leaving and {each.id for each in machine.data.lineage.voters} == {machine.data.member}:
             return
         if machine.issued is not None and machine.trusts != frozenset(machine.issued.authorities.trusted):
-            return  # it starts again in place, and `they_believe_each_other` and the stories look after the others
+            return  # a restart in place; `they_believe_each_other` and the tests check the rest
         record = self.sim.record_of(machine.data.lineage)
         if record is None:
-            raise Broken(f"{machine.id} stops what no generation knows")
+            raise Broken(f"{machine.id} stops an etcd of no generation")
         self.is_lost(record, f"{machine.id} stops its etcd")
 
     def at_authority(self) -> None:
-        """Once, and before anything was founded with another."""
+        """Check that no cluster exists when a certificate authority is created."""
         if self.sim.records:
             raise Broken("a certificate authority is made beside a cluster that has had one")
 
     def they_believe_each_other(self) -> None:
-        """Whatever etcds run: each shows a certificate that is valid, and whose authority all the others trust."""
+        """Check that every running etcd has a valid certificate whose authority all the others trust."""
         running = [each for each in self.sim.machines.values() if each.running and each.issued is not None]
         for each in running:
             assert each.issued is not None
             if each.issued.expires_at <= self.sim.now + each.skew:
-                raise Broken(f"{each.id} shows a certificate that is over")
+                raise Broken(f"{each.id} has an expired certificate")
             for other in running:
                 if each.issued.authorities.issuer not in other.trusts:
-                    raise Broken(f"{other.id} does not believe {each.id}")
+                    raise Broken(f"{other.id} does not trust {each.id}")
 
     def may_be_set_aside(self, machine: Machine, doing: str) -> None:
-        """Only what a newer generation, a quorum or a snapshot has replaced: by the disk's word, and in truth."""
+        """Check that the data is fenced, and that a newer generation, a quorum or a snapshot has replaced it."""
         if not _is_fenced(machine):
             raise Broken(f"{machine.id} {doing} what is not fenced")
         data = machine.data
@@ -270,7 +269,7 @@ class Promises:
             raise Broken(f"{machine.id} {doing} voter {entry} of a lineage that lives")
 
     def _ends_in_the_bucket(self, machine: Machine, data: DataDir) -> bool:
-        """The only voter, or one that is left of a lost quorum; its instance is about to end."""
+        """Return whether this is a terminating, fully saved member that is the only voter or has lost its quorum."""
         record = self.sim.record_of(data.lineage)
         if machine.running or record is None or not _goes(machine) or self._unsaved(data):
             return False
@@ -280,14 +279,14 @@ class Promises:
         return alone or not self.sim.raft.could_elect([*others, machine], {}, lambda each: each in damaged)
 
     def _unsaved(self, data: DataDir) -> set[Entry]:
-        """Acknowledged writes that are in no sound snapshot."""
+        """Return the acknowledged writes that are in no sound snapshot."""
         saved = {each for _, content in self.sim.sound_snapshots() for each in acknowledged(content)}
         return acknowledged(data.appended) - saved
 
     def at_removal(self, by: Machine, lineage: Lineage, entry: Member, *, blind: bool, late: bool) -> None:
-        """No voter whose instance can come back with its data, and no learner that is doing well, if it can be seen.
+        """Forbid removing a voter whose data can return, or a healthy learner that the agent can see.
 
-        A removal that lands late was right when it was asked for: whose volume has come back since joins anew.
+        A removal that arrives late was right when it was requested. A member whose volume has returned since rejoins.
         """
         holders = [
             each
@@ -297,11 +296,11 @@ class Promises:
         if late and any(self.sim.is_fresh(each) for each in holders):
             return
         if by in holders and by.id == entry.name and (by.leaving or self._has_only_imds(by)):
-            return  # it is told to leave, and takes itself out
+            return  # a terminating member removes itself
         if any(each.data and each.data.unfit and each.id == entry.name and each is by for each in holders):
-            return  # no etcd runs on its data any more
+            return  # etcd cannot run on its data
         serving = [each for each in holders if each.speaks and each.reaches(by)]
-        if entry.is_learner:  # one that moved while no quorum could be told is not where the leader sends its entries
+        if entry.is_learner:  # a learner that moved without updating its peer URL gets no entries
             serving = [each for each in serving if set(each.listens_at) & set(entry.peer_urls)]
         if serving and not (entry.is_learner and (blind or self.sim.is_fresh(serving[0]))):
             raise Broken(f"{by.id} removes {entry}, which serves on {serving[0].id}")
@@ -309,14 +308,14 @@ class Promises:
             raise Broken(f"{by.id} removes voter {entry}, whose data can come back on {holders[0].id}")
 
     def _has_only_imds(self, machine: Machine) -> bool:
-        """IMDS says `Terminated`, and AWS has not told the agent since that only the root volume is replaced."""
+        """Return whether IMDS says `Terminated` and the agent does not yet know of the root volume replacement."""
         agent = self.sim.agents.get(machine.id)
         if agent is None or machine.target is None or machine.target() != "Terminated":
             return False
         return phase_of(agent.memory.lifecycle.state) is not LifecyclePhase.REPLACING
 
     def at_replacement(self, machine: Machine) -> None:
-        """Its group ends it with its disk: the others serve without it."""
+        """Check that an instance marked unhealthy runs no etcd, and that the others serve without its disk."""
         if machine.running:
             raise Broken(f"{machine.id} asks to be replaced, and its etcd runs")
         lineage = None if machine.data is None else machine.data.lineage
@@ -324,43 +323,43 @@ class Promises:
             raise Broken(f"{machine.id} asks to be replaced, and the others may need its disk")
 
     def at_publishing(self, records: Collection[RecordSet]) -> None:
-        """Clients are never sent nowhere, and only to addresses of voters."""
+        """Check that no DNS record is empty, and that each A record has a voter's address."""
         voters = " ".join(url for each in self._voters() for url in each.client_urls)
         for record in records:
             if not record.values:
                 raise Broken(f"{record.name} is emptied")
             if record.type is RecordType.A and not any(f"//{each}:" in voters for each in record.values):
-                raise Broken(f"{record.name} leads to nobody: {record.values}")
+                raise Broken(f"{record.name} has no voter's address: {record.values}")
 
     def at_registering(self, machine: Machine) -> None:
-        """Clients are sent to voters only."""
+        """Check that only a voter becomes a target."""
         if machine.id not in {each.name for each in self._voters()}:
             raise Broken(f"{machine.id} becomes a target, and is no voter")
 
     def _voters(self) -> list[Member]:
-        """Those of today, also where nobody has written anything to their generation yet."""
+        """Return the current voters, even if their generation has accepted no write yet."""
         alive = [each for each in self.sim.lineages.values() if each.superseded_at is None]
         return [voter for lineage in alive for voter in lineage.voters]
 
     def at_deregistering(self, machine: Machine, group: str) -> None:
-        """By who serves no clients any more, or soon; and never by the last one."""
+        """Check that only a non-voter or a terminating voter deregisters, and never the last target."""
         goes = _goes(machine) or self._has_only_imds(machine)
         if machine.id in {each.name for each in self.sim.current().voters} and not goes:
-            raise Broken(f"{machine.id} is no target any more, and a voter that stays")
+            raise Broken(f"{machine.id} deregisters, but stays a voter")
         if not self.sim.targets[group] - {machine.id}:
             raise Broken(f"{machine.id} was the last target of {group}")
 
     def at_letting_in(self, machine: Machine) -> None:
-        """Into service or into a warm pool, where it is stopped with its disk."""
+        """Check a completed launching hook. An instance that enters the warm pool will be stopped."""
         if machine.leaving:
             self.at_letting_go(machine)
 
     def at_replacing_the_root(self, machine: Machine) -> None:
-        """It reboots: no other voter may be away meanwhile, and what lies on the root volume is lost."""
+        """Check that a voter reboots only as a follower while all other voters serve, and that no data is lost."""
         if machine.on_root:
             self.at_letting_go(machine)
         data = machine.data
-        if data is None or data.member not in {each.id for each in data.lineage.voters} or not self.nobody_else_fails:
+        if data is None or data.member not in {each.id for each in data.lineage.voters} or not self.no_other_faults:
             return
         others = {each.id for each in data.lineage.voters} - {data.member}
         if others - set(self.sim.serving(data.lineage)):
@@ -369,21 +368,21 @@ class Promises:
             raise Broken(f"{machine.id} reboots, and leads")
 
     def at_letting_go(self, machine: Machine) -> None:
-        """Nobody needs its disk any more: its data is fenced, or removed, or every write of it is in the bucket."""
+        """Check that the disk is no longer needed: its member is fenced or removed, or the bucket has its writes."""
         data = machine.data
         if data is None or _is_fenced(machine) or data.lineage.superseded_at is not None or machine.cannot_be_rescued:
             return
         if data.member not in data.lineage.members:
             return
         if self._unsaved(data):
-            raise Broken(f"{machine.id} is let go, and holds what is nowhere else")
+            raise Broken(f"{machine.id} completes its hook with unsaved writes")
         record = self.sim.record_of(data.lineage)
         if record is not None and machine.running:
-            self.is_lost(record, f"{machine.id} is let go while it serves")
+            self.is_lost(record, f"{machine.id} completes its hook while it serves")
 
 
 def _goes(machine: Machine) -> bool:
-    """Its group ends it, or EC2 takes it."""
+    """Return whether its group terminates it or AWS reclaims it."""
     return machine.leaving or (machine.notice is not None and machine.notice.is_termination)
 
 

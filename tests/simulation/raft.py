@@ -1,14 +1,14 @@
-"""etcd's rules, as far as decisions depend on them.
+"""A model of etcd's raft, as far as the agent's decisions depend on it.
 
-A leader is elected by a candidate under the list that it has applied, with the votes of a quorum of that list, from
-members whose logs are no more complete than its own. It replicates its log to whom it reaches; what a quorum of its
-list has appended is committed, applied and acknowledged. The others learn of a commit one message later, and some are
-slow. So whoever is left of a quorum may hold entries that it does not know to be committed, and lists lag as logs do.
-A leader that loses its quorum may keep entries that nobody else ever saw.
-
-Elections and replication take no time. One learner at a time; an add needs voters that have been connected for five
-seconds; a removed member ends, if it knows the address of anybody who can tell it. Two members hear each other while
-one of them knows where the other is.
+- A candidate needs a quorum of the member list that it has applied. A member votes only for a log that is at least as
+  complete as its own.
+- The leader replicates to the members that it reaches. An entry on a quorum is committed, applied and acknowledged.
+- Followers learn of a commit one message later, and some are slow. So a surviving member may have entries that it does
+  not know to be committed, and its member list may lag.
+- A leader that loses its quorum may keep entries that no other member has.
+- Elections and replication take no time.
+- There is one learner at a time. Adding it needs voters that have been connected for five seconds.
+- Two members are connected if either knows the other's address. A removed member exits once it reaches another.
 """
 
 from __future__ import annotations
@@ -28,21 +28,21 @@ if TYPE_CHECKING:
     from tests.simulation.sim import Sim
 
 WRITES = 0.6
-"""How likely a client writes between two rounds of any agents."""
+"""The probability of a client write between two rounds of any agents."""
 SLOW = 0.15
-"""How likely one message to a follower is late, where it is not needed for a quorum."""
+"""The probability that a message to a follower is late, if the quorum does not need it."""
 IN_FLIGHT = 0.5
-"""How likely a leader that loses its quorum has appended something for which it finds nobody."""
+"""The probability that a leader has an unreplicated write when it loses its quorum."""
 
 
 class Raft:
-    """All members of all lineages, by what their machines hold."""
+    """Elections and replication for all lineages. The state is on the machines' disks."""
 
     def __init__(self, sim: Sim) -> None:
         self.sim = sim
         self.idle = False  # clients write nothing
 
-    # ---- who reaches whom
+    # ---- connectivity
 
     def running(self, lineage: Lineage) -> list[Machine]:
         found = [each for each in self.sim.machines.values() if each.speaks and each.data is not None]
@@ -50,7 +50,7 @@ class Raft:
         return sorted(mine, key=_member)
 
     def group_of(self, machine: Machine) -> list[Machine]:
-        """Who can talk with this one, itself included."""
+        """Return the members in this one's partition, including itself."""
         assert machine.data is not None
         if self._is_forgotten(machine):
             return [machine]
@@ -58,24 +58,24 @@ class Raft:
         return [each for each in running if each.reaches(machine) and not self._is_forgotten(each)]
 
     def groups(self, lineage: Lineage) -> Iterator[list[Machine]]:
-        """Those who can talk with each other."""
+        """Yield the running members of each partition."""
         running = [each for each in self.running(lineage) if not self._is_forgotten(each)]
         for side in sorted({each.side for each in running}):
             yield [each for each in running if each.side == side]
 
     def _is_forgotten(self, machine: Machine) -> bool:
-        """It was removed, and whoever it knows is gone, too: nobody dials it, and it finds nobody to dial."""
+        """Return whether it was removed and cannot learn that: it knows no running member, and none knows it."""
         data = machine.data
         if data is None or data.member not in data.lineage.gone:
             return False
         if any(_knows(each, machine) for each in self.running(data.lineage) if each is not machine):
-            return False  # by whose log it was not removed yet
+            return False  # a lagging member still lists it
         known = [url for each in data.members.values() if each.id != data.member for url in each.peer_urls]
         there = [each for each in map(self.sim.at, known) if each is not None and each is not machine and each.speaks]
         return not any(each.data is not None and each.data.lineage is data.lineage for each in there)
 
     def seen_by(self, machine: Machine) -> MemberId | None:
-        """Whom its etcd calls its leader. A learner never campaigns, and so never finds that its leader is gone."""
+        """Return the leader that its etcd reports. A learner never campaigns, so it reports a lost leader for ever."""
         assert machine.data is not None
         leader = self.leader_of(machine)
         if leader is not None:
@@ -83,7 +83,7 @@ class Raft:
         return None if _member(machine) in _voters(machine) else machine.followed
 
     def is_witness(self, machine: Machine) -> bool:
-        """A voter that sees a leader; or who was sent nothing yet, and names its last one like a learner."""
+        """Return whether it is a voter with a leader, or has an empty log and reports its last leader."""
         assert machine.data is not None
         if machine.data.appended is None:
             return machine.followed is not None
@@ -92,11 +92,11 @@ class Raft:
     # ---- elections
 
     def leader_of(self, machine: Machine) -> Machine | None:
-        """Whom this member follows; elected on the spot where there is none."""
+        """Return the leader of its partition, electing one if possible."""
         return self.leader_in(self.group_of(machine))
 
     def leader(self, lineage: Lineage) -> Machine | None:
-        """On whatever side a quorum is."""
+        """Return the leader of the partition that has a quorum."""
         return next(filter(None, map(self.leader_in, self.groups(lineage))), None)
 
     def leader_in(self, group: list[Machine]) -> Machine | None:
@@ -113,7 +113,7 @@ class Raft:
         return leader in here and len(here) >= quorum_of(len(voters))
 
     def lose_touch(self, machine: Machine) -> None:
-        """It hears and says nothing any more; if it leads, it will find when it wakes that nobody follows."""
+        """Disconnect a suspended etcd. A leader steps down."""
         if machine.data is not None and machine.data.leads:
             self._step_down(machine)
 
@@ -150,19 +150,19 @@ class Raft:
     def _append(self, leader: Machine, members: Members, *, write: bool = False) -> None:
         data = leader.data
         assert data is not None
-        assert data.appended is not None, "who leads has a log"
+        assert data.appended is not None, "a leader has a log"
         before = data.appended
         data.appended = Entry(data.term, before.index + 1, members, before.revision + write, before, write)
 
     def append_alone(self, leader: Machine, writes: int) -> None:
-        """What clients send to a leader that has lost its followers, and has not found out yet."""
+        """Append client writes to a leader that has not yet noticed the loss of its followers."""
         for _ in range(writes):
             assert leader.data is not None
             assert leader.data.appended is not None
             self._append(leader, leader.data.appended.members, write=True)
 
     def _replicate(self, leader: Machine, group: list[Machine], *, slow: bool = False) -> None:
-        """One message to everybody: the log, and how far it was committed until then. Then the leader commits."""
+        """Send the log and the previous commit index to the followers, then commit on the leader."""
         data = leader.data
         assert data is not None
         listed = [
@@ -206,16 +206,16 @@ class Raft:
         data.committed = data.applied = data.lineage.committed = data.appended
 
     def read_linearizably(self, machine: Machine) -> Entry:
-        """What this member has applied once it has caught up with its leader."""
+        """Return the entry that this member has applied once it has caught up with its leader."""
         leader = self.leader_of(machine)
         if leader is None or leader.data is None or leader.data.committed is None or not machine.speaks:
             raise Unavailable(UnknownReason.TIMEOUT, "etcdserver: request timed out")
         return leader.data.committed
 
     def propose(self, leader: Machine, members: Members) -> None:
-        """A change of membership, appended, replicated and committed.
+        """Append, replicate and commit a membership change.
 
-        A leader that was removed by it stays for a second, so that the others hear of the commit (etcd: stopWithDelay).
+        A leader that removes itself stays for a second, so the others learn of the commit (etcd: stopWithDelay).
         """
         self._append(leader, members)
         self._replicate(leader, self.group_of(leader))
@@ -223,7 +223,7 @@ class Raft:
             self._replicate(leader, self.group_of(leader))
 
     def move_leader(self, leader: Machine, to: MemberId) -> None:
-        """The other one gets the whole log, and is elected."""
+        """Send the whole log to `to`, and elect it."""
         if to not in _voters(leader):
             raise Refused("etcdserver: bad leader transferee")
         group = self.group_of(leader)
@@ -268,7 +268,7 @@ class Raft:
                 each.answers = True
 
     def _publish(self, leader: Machine, group: list[Machine]) -> None:
-        """Names and client URLs appear once a quorum has committed them."""
+        """Append the members' names and client URLs. They appear once a quorum has committed them."""
         assert leader.data is not None
         members = dict(leader.data.members)
         for each in group:
@@ -278,26 +278,27 @@ class Raft:
         if members != leader.data.members:
             self._append(leader, members)
 
-    # ---- the truth
+    # ---- for `promises`
 
     def could_elect(
         self,
         machines: list[Machine],
-        open_seats: dict[MemberId, Members],
+        unstarted: dict[MemberId, Members],
         is_dead: Callable[[Machine], bool],
         *,
         whatever_is_longer: bool = False,
         where_they_are: bool = False,
     ) -> list[Machine | MemberId]:
-        """Who could win an election if all these disks ran and reached each other; seats start with an empty log.
+        """Return the members that could win an election if all these disks ran and were connected.
 
-        `whatever_is_longer`: by whose list a quorum has its disks, and so could elect somebody, if everybody voted also
-        for those whose logs are less complete. `where_they_are`: only with the votes of whom they would find there.
+        - `unstarted`: initial members that may still start, with an empty log.
+        - `whatever_is_longer`: ignore the logs, and ask only whether a quorum of the member's list has disks.
+        - `where_they_are`: count only the votes of members that the candidate finds at their current addresses.
         """
         holders = {_member(each): each for each in machines if not is_dead(each)}
-        start = (1, len(next(iter(open_seats.values())))) if open_seats else (1, 0)
-        logs = dict.fromkeys(open_seats, start) | {member: _position(each) for member, each in holders.items()}
-        lists: list[tuple[MemberId, Members]] = list(open_seats.items())
+        start = (1, len(next(iter(unstarted.values())))) if unstarted else (1, 0)
+        logs = dict.fromkeys(unstarted, start) | {member: _position(each) for member, each in holders.items()}
+        lists: list[tuple[MemberId, Members]] = list(unstarted.items())
         for member, each in holders.items():
             assert each.data is not None
             lists.append((member, each.data.members))
@@ -322,7 +323,7 @@ def _member(machine: Machine) -> MemberId:
 
 
 def _finds(one: Machine, other: Machine) -> bool:
-    """Whoever knows the other's address dials it, and then both hear each other."""
+    """Return whether they can connect. One of them has to know the other's address."""
     return one is other or _knows(one, other) or _knows(other, one)
 
 
@@ -338,6 +339,6 @@ def _position(machine: Machine) -> tuple[int, int]:
 
 
 def _voters(machine: Machine) -> dict[MemberId, Member]:
-    """Of the list that this member goes by."""
+    """Return the voters in the member list that this member has applied."""
     assert machine.data is not None
     return {member: each for member, each in machine.data.members.items() if not each.is_learner}

@@ -1,9 +1,9 @@
-"""Single requests to S3, of which `Faults.s3_fails` are answered with 503. The product's retry policy repeats them.
+"""Single requests to S3, of which `Faults.s3_fails` get a 503. The product's retry policy repeats them.
 
-Every other fault of a simulated door stands for a call's outcome after its retries.
+Every other fault of a fake client stands for the outcome of a call after its retries.
 
-Pauses are added up. They pass before the round's write to S3, or else before the next round or step of a task. Rounds
-nest on one stack: if each pause passed at once, an agent would wait for the pauses of all others, too.
+Retry pauses are added up. They pass before the round's write to S3, or else before the next round or task step. Rounds
+nest on one stack, so if each pause passed at once, an agent would also wait for the pauses of all others.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class S3Requests:
-    """Those of one agent's process. Each method returns once S3 has accepted the requests, or raises Unavailable."""
+    """The requests of one agent process. A call returns once S3 has accepted them, or raises Unavailable."""
 
     def __init__(self, agent: Agent) -> None:
         self._agent, self._sim = agent, agent.sim
@@ -28,12 +28,12 @@ class S3Requests:
         self._retries = Retries(self._pause, lambda: self._paused / timedelta(seconds=1), self._sim.random.random)
 
     def call(self, requests: int = 1) -> None:
-        """As `Aws.call` makes them."""
+        """Make requests with the retries of `Aws.call`."""
         for _ in range(requests if self._agent.faults.s3_fails else 0):
             self._retries.call(self._attempt)
 
     def transfer(self, requests: int) -> None:
-        """As the client for snapshots makes them."""
+        """Make requests with the retries of the snapshot client."""
         for _ in range(requests if self._agent.faults.s3_fails else 0):
             self._transfer(1)
 
@@ -58,11 +58,11 @@ class S3Requests:
         self._paused += duration
 
     def wait(self) -> None:
-        """Before a write: the pauses so far pass now, so that it lands as late, and on facts as old, as it would."""
+        """Let the pauses pass before a write, so that it is as late and its facts are as old as on AWS."""
         if self._paused and self._sim.can_go_on:
             self._sim.go_on_without(self._agent, self.take_pauses().total_seconds())
 
     def take_pauses(self) -> timedelta:
-        """The time of the pauses that have not passed yet; the caller lets it pass."""
+        """Return and reset the accumulated pauses. The caller lets that time pass."""
         paused, self._paused = self._paused, timedelta(0)
         return paused

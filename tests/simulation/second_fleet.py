@@ -11,7 +11,7 @@ THREE_HOURS = 3 * 3600
 
 
 class SecondFleet(Sim):
-    """Runs beside `first` for so many seconds. Its clock is ahead, so every record looks old to it."""
+    """Runs beside `first` for `seconds`. Its clock is ahead, so every record looks old to it."""
 
     location = Location("111111111111", "us-west-2")
     first_serial = 201

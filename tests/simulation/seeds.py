@@ -1,7 +1,6 @@
-"""One seed, one world, one walk: what `make test` runs for a few seeds, and `make simulate` for as many as wanted.
+"""Turn a seed into a fleet and a walk, run it, and shrink it if it fails.
 
-A seed that fails is shrunk: steps of its walk are left out, halves first and then one by one, as long as the same check
-breaks. What is left is the shortest story of the same bug that this finds.
+Shrinking leaves out steps, halves first and then single ones, as long as the same check fails.
 """
 
 from __future__ import annotations
@@ -15,24 +14,24 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 
 from agent.model.cluster import voter_target
-from tests.simulation.disasters import becomes_whole
 from tests.simulation.machines import Broken
+from tests.simulation.scenarios import becomes_whole
 from tests.simulation.sim import Sim
 from tests.simulation.walk import Step, Walk, draw
 
 WITHIN = 900
-"""Seconds: a learner's time-out, twice (one per ghost), etcd's back-off, a recovery, and everybody's patience."""
+"""Seconds to become whole after a walk: two join timeouts, etcd's back-off, a recovery and the agents' waits."""
 
 STEPS = 20
-"""Of a walk. Shorter walks meet each fault in a healthier cluster, and cost less."""
+"""The length of a walk. Shorter walks meet each fault in a healthier cluster, and cost less."""
 
 SETTINGS = ("replace_unhealthy", "protect_voters", "target_groups")
-"""Of the agent, off by default."""
+"""Agent settings that are off by default."""
 
 
 @dataclass(frozen=True, slots=True)
 class Trial:
-    """What a seed stands for. `fatal` walks may lose a quorum's disks for good; the others never do."""
+    """The fleet and walk of one seed. Only a `fatal` walk may destroy a quorum of the disks."""
 
     seed: int
     instances: int
@@ -52,7 +51,7 @@ def trial_of(seed: int, steps: int = STEPS) -> Trial:
 
 @dataclass(slots=True)
 class Ended:
-    """How it went. `broke` is the check that failed, None where all held."""
+    """The result of a trial. `broke` is the message of the failed check, or None."""
 
     trial: Trial
     story: list[str]
@@ -60,22 +59,22 @@ class Ended:
     broke: str | None = None
     steps: int = 0  # taken
     generations: int = 0
-    by_an_operator: bool = False  # it had to wait for one, and was right to
+    by_an_operator: bool = False  # the agents rightly waited for one
     met: frozenset[str] = frozenset()  # see `Walk.met`
 
     @property
     def trace(self) -> str:
-        """The whole story in one word."""
+        """A hash of the whole timeline."""
         return hashlib.sha256("\n".join(self.story).encode()).hexdigest()[:16]
 
     @property
     def check(self) -> str:
-        """Which check broke, whoever and whatever it was about."""
+        """The failed check's message without its numbers and IDs."""
         return re.sub(r"[\da-f]{6,}|\d+", "*", (self.broke or "").partition("\n")[0])[:60]
 
 
 def play(trial: Trial) -> Ended:
-    """The whole of it: to its good end, or to the first broken check."""
+    """Run the trial to its end, or to the first failed check."""
     sim = Sim(
         trial.seed,
         trial.instances,
@@ -95,21 +94,21 @@ def play(trial: Trial) -> Ended:
             sim.run_until(sim.whole, within=120)
         walk.play()
         by_an_operator = becomes_whole(sim, WITHIN * (1 + 2 * sim.on_root))  # one member after the other joins anew
-        _is_as_it_should_be(sim, walk)
+        _check_final_state(sim, walk)
     except Broken as broken:
         broke = str(broken)
         sim.tell(f"BROKEN: {broke}")
-    except Exception as error:  # noqa: BLE001 - whatever the agent raises is a bug, and has a story
+    except Exception as error:  # noqa: BLE001 - any exception of the agent is a bug, and needs its timeline
         broke = f"{type(error).__name__}: {error}"
         sim.tell(f"CRASHED: {broke}")
     met = frozenset(walk.met)
     return Ended(trial, sim.story, sim.elapsed / 60, broke, walk.taken, len(sim.records), by_an_operator, met)
 
 
-def _is_as_it_should_be(sim: Sim, walk: Walk) -> None:
+def _check_final_state(sim: Sim, walk: Walk) -> None:
     if len(sim.voters()) < voter_target(sim.desired):
         raise Broken(f"{len(sim.voters())} voters for a desired capacity of {sim.desired}")
-    # Who was written off could not be elected any more.
+    # An exclusion gives up a disk, too.
     lost_for_good = walk.took_a_quorum or bool(sim.promises.excluded_ids)
     if not lost_for_good and not walk.to_zero and len([each for each in sim.lineages.values() if each.writes]) != 1:
         raise Broken("a majority of the disks survived, and still there was a recovery")
@@ -119,7 +118,7 @@ def _is_as_it_should_be(sim: Sim, walk: Walk) -> None:
 
 
 def shrink(failed: Ended, play: Callable[[Trial], Ended] = play, tries: int = 60) -> Ended:
-    """The shortest walk found that breaks the same check; the failed one itself where every step is needed."""
+    """Return the shortest walk found that fails the same check."""
     best = failed
     chunk = len(failed.trial.steps)
     while chunk and tries > 0:
@@ -138,16 +137,16 @@ def shrink(failed: Ended, play: Callable[[Trial], Ended] = play, tries: int = 60
 
 
 def _without_a_chunk(trial: Trial, chunk: int) -> Iterator[Trial]:
-    """The later steps first: what came after the cause is the likeliest to be of no use."""
+    """Yield the trial without each chunk, the last first: steps after the cause are the least likely to matter."""
     for start in reversed(range(0, len(trial.steps), chunk)):
         yield replace(trial, steps=trial.steps[:start] + trial.steps[start + chunk :])
 
 
 def play_seed(seed: int, steps: int = STEPS) -> tuple[Ended, float]:
-    """How it ended, and the seconds of a core that it took: what a process of `make simulate` does with each seed.
+    """Run one seed for `make simulate`. Return its result, shrunk if it failed, and its CPU seconds.
 
-    What failed comes back shrunk. A world is full of circles, none of which can go before its seed is done: they are
-    looked for only then.
+    The garbage collector is off meanwhile: a simulator is full of reference cycles, and none can be freed before the
+    end.
     """
     gc.disable()
     began = time.process_time()

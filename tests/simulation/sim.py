@@ -1,11 +1,14 @@
-"""A small world for the real agent: EC2, S3 and etcd as values in one process.
+"""The simulator: EC2, S3 and etcd as values in one process, with the real agent running on them.
 
-The agent's loop, observe, decide and act run unmodified against simulated doors. Time is virtual, every
-choice comes from one seed, and iteration is sorted, so a seed's trace is the same on every run. Between any
-two requests of an agent others may play whole rounds (`interleave`), and between any two steps of its tasks
-anything may happen, so what one has seen may be old when it acts. What is modelled of etcd: see `raft`.
+- The agent's loop runs unmodified against fake clients (`fake_*`). `raft` models etcd.
+- Time is virtual, all randomness comes from one seed, and iteration is sorted. A seed always gives the same run.
+- Other agents may run whole rounds between two requests of an agent (`interleave`), and anything may happen between two
+  steps of a task. So an agent may act on old facts.
+- `promises` checks the guarantees after every event, and raises `Broken`.
 
-What must hold at every moment, whatever the weather is: see `promises`.
+Terms: a `Machine` is an instance with its disk and its etcd. A `Lineage` is one history of a cluster. The `story` is
+the timeline of a run. The `weather` gives each new agent its faults. A cluster is `whole` when it is healthy and has
+its full size. In test parameters `seed` is the random seed; in a record or a lineage it is the source snapshot.
 """
 
 from __future__ import annotations
@@ -42,21 +45,21 @@ from tests.simulation.raft import Raft
 name_of = lru_cache(512)(SnapshotName.parse)
 
 UNWRITTEN = 0.3
-"""How likely the disk of an etcd that is killed does not know the last commit."""
+"""The probability that a killed etcd has not written its last commit index to disk."""
 
 FREED_BYTES = 50_000_000
 
 HEALTH_CHECKS = timedelta(seconds=20)
-"""A load balancer believes that a target is not ready after two or three of them."""
+"""The time that a load balancer needs to see that a target is not ready: two or three health checks."""
 
 DEEPEST = 3
-"""How many agents may be in the middle of a round at once."""
+"""The most agents that may be in the middle of a round at once."""
 
 
 class Sim:
-    """The world; `agents` play their rounds in it."""
+    """One fleet with its bucket. Tests inject faults through its methods, and call `run` to let time pass."""
 
-    location: Location | None = Location("111111111111", "eu-west-1")  # None: agents that do not record one
+    location: Location | None = Location("111111111111", "eu-west-1")  # None: the agents do not record one
     first_serial = 1
 
     def __init__(
@@ -81,50 +84,50 @@ class Sim:
         self.good_clocks = good_clocks
         self.replace_unhealthy = replace_unhealthy
         self.protect_voters = protect_voters
-        self.on_root = on_root  # data lies on the volume that instances boot from
-        self.image = image  # the etcd of whatever is launched
+        self.on_root = on_root  # etcd's data is on the root volume
+        self.image = image  # the etcd version of new instances
         self.names, self.zone = names, dict[tuple[str, RecordType], RecordSet]()
         self.certified = certified
-        self.authorities: Authorities | None = None  # as Parameter Store has them
+        self.authorities: Authorities | None = None  # as stored in Parameter Store
         self.targets: dict[str, set[InstanceId]] = {each: set() for each in target_groups}
         self.now = START
         self.objects: dict[str, tuple[str, datetime]] = {}
-        self.archived: dict[str, Archived] = {}  # of the objects: those that nobody can read until they are restored
-        self.contents: dict[str, Entry] = {}  # what a snapshot with this digest holds
+        self.archived: dict[str, Archived] = {}  # objects that cannot be read until S3 restores them
+        self.contents: dict[str, Entry] = {}  # the log in each snapshot, by digest
         self.alarmed: dict[str, frozenset[Alarm]] = {}
-        self.records: dict[GenerationNumber, GenerationRecord] = {}  # as they were written, whatever the bucket says
+        self.records: dict[GenerationNumber, GenerationRecord] = {}  # as written, even if deleted from the bucket
         self.raft, self.promises = Raft(self), Promises(self)
         self.lineages: dict[str, Lineage] = {}
         self.born: set[MemberId] = set()
         self.machines: dict[InstanceId, Machine] = {}
         self.forgotten: set[InstanceId] = set()
-        self.untagged: set[InstanceId] = set()  # of no group of the fleet either: EC2 describes them only by ID
+        self.untagged: set[InstanceId] = set()  # in no group of the fleet: EC2 describes them only by ID
         self.ended_by_group: set[InstanceId] = set()
         self.group_count = groups
         self.desired = instances if desired is None else desired
         self.honours_preconditions = True
         self.held_since: datetime | None = None
         self.partitions = 0
-        self.longest_step = 3.0  # seconds, of a task: how large the database is
-        self.longest_turn_ms = 40  # turns are taken one after the other: hundreds of agents need shorter ones
+        self.longest_step = 3.0  # seconds per step of a task; stands for the database's size
+        self.longest_turn_ms = 40  # rounds run in sequence, so hundreds of agents need shorter ones
         self.story: list[str] = []
-        self.weather: Callable[[], Faults] = Faults  # what every new agent meets
+        self.weather: Callable[[], Faults] = Faults  # returns the faults of each new agent
         self.planned = 0
-        self.agenda: list[tuple[datetime, int, Callable[[], None]]] = []  # what happens at a time of its own
+        self.agenda: list[tuple[datetime, int, Callable[[], None]]] = []  # a heap of scheduled events
         self.after_round: Callable[[str], None] = lambda rule: None
         self.agents: dict[InstanceId, Agent] = {}
         self.in_turn: list[Agent] = []
         for _ in range(instances):
             self.launch()
 
-    # ---- what AWS and its machines do
+    # ---- AWS events and faults
 
     def groups(self) -> tuple[Group, ...]:
         share, rest = divmod(self.desired, self.group_count)
         return tuple(Group(f"g{each}", share + (each < rest)) for each in range(self.group_count))
 
     def launch(self, *, ip: str | None = None, after: float = 0.0) -> InstanceId:
-        """A new instance, whose agent speaks `after` seconds."""
+        """Launch an instance whose agent starts `after` seconds later."""
         serial = len(self.machines) + self.first_serial
         name = InstanceId(f"i-{serial:04d}")
         zone, group = f"z{(serial - 1) % 3}", f"g{(serial - 1) % self.group_count}"
@@ -137,7 +140,7 @@ class Sim:
         return name
 
     def _off(self) -> float:
-        """Seconds, mostly, and seldom an hour."""
+        """Draw a clock error: usually seconds, rarely up to an hour."""
         return self.random.uniform(-1, 1) * self.random.choices((3, 60, 3600), weights=(20, 2, 1))[0]
 
     def _new_agent(self, name: InstanceId, after: float = 0.0) -> None:
@@ -155,15 +158,16 @@ class Sim:
         self.tell(f"{name} is terminated")
 
     def begin_to_terminate(self, name: InstanceId) -> None:
-        """Its group has chosen it; agent and etcd still run."""
+        """Put the instance into `Terminating:Wait`. Its agent and etcd still run."""
         machine = self.machines[name]
         machine.lifecycle, machine.told_at = "Terminating:Wait", machine.told_at or self.now
-        self.tell(f"{name} is on its way out of its group")
+        self.tell(f"{name} is terminating")
 
     def let_go(self, name: InstanceId, early: float = 0.0, other_hook: float = 0.0) -> None:
-        """The same, with a hook that waits until the agent completes it; IMDS tells of it so many seconds before.
+        """Begin termination with a lifecycle hook that waits for the agent.
 
-        Somebody else's hook keeps the instance for so many seconds after that.
+        IMDS announces it `early` seconds before the hook waits. A third-party hook keeps the instance for `other_hook`
+        seconds after the agent has completed its own.
         """
         machine = self.machines[name]
         machine.awaited, machine.other_hook = True, other_hook
@@ -173,7 +177,7 @@ class Sim:
             self.after(early, lambda: setattr(machine, "lifecycle", "Terminating:Wait"))
 
     def time_out(self, name: InstanceId, seconds: float) -> None:
-        """Its hook ends by itself where nobody has asked for more time for so long."""
+        """Terminate the instance once its hook has had no heartbeat for `seconds`."""
         machine = self.machines[name]
         machine.beaten_at = self.now
 
@@ -186,48 +190,48 @@ class Sim:
         self.after(seconds, look)
 
     def interrupt(self, name: InstanceId, seconds: float) -> None:
-        """EC2 takes this spot instance back so soon, whatever depends on it; Auto Scaling knows nothing of it yet."""
+        """Give a spot notice, and terminate the instance after `seconds`. Auto Scaling does not know of it."""
         machine, at = self.machines[name], self.now + timedelta(seconds=seconds)
         machine.notice, machine.told_at = SpotNotice(SpotAction.TERMINATE, at), machine.told_at or self.now
-        self.tell(f"{name} is to be taken back in {seconds:.0f} s")
+        self.tell(f"{name} will be reclaimed in {seconds:.0f} s")
         self.after(seconds, lambda: self.terminate(name) if self.machines[name].exists else None)
 
     def protect(self, name: InstanceId, protected: bool) -> None:
-        """Only of what is in service, as Auto Scaling has it."""
+        """Set scale-in protection. Auto Scaling allows that only in `InService`."""
         if self.machines[name].lifecycle != "InService":
             raise Refused(f"The instance {name} is not in InService")
         self.machines[name].protected = protected
         self.tell(f"{name} is {'protected' if protected else 'not protected any more'}")
 
     def answers_health_checks(self, name: InstanceId) -> bool:
-        """As a load balancer finds it by `/readyz`: its agent runs, its member serves, and was not long told to go."""
+        """Return the load balancer's view of `/readyz`: agent and etcd run, and no termination is long announced."""
         machine, agent = self.machines[name], self.agents.get(name)
         going = machine.told_at is not None and self.now - machine.told_at >= HEALTH_CHECKS
         return machine.speaks and not machine.side and agent is not None and not going
 
     def set_unhealthy(self, name: InstanceId) -> None:
-        """Its group ends it, with a hook, and launches another."""
+        """Let the group terminate the instance, with a hook, and launch another."""
         if not self.machines[name].leaving:
             self.promises.at_replacement(self.machines[name])
             self.let_go(name)
             self.launch()
 
     def replace_root(self, name: InstanceId, target: Callable[[], str | None] | None = None) -> None:
-        """An instance refresh has chosen it; the terminating hook waits, and IMDS says `target` until it is back."""
+        """Begin a root volume replacement. The terminating hook waits, and IMDS answers with `target`."""
         machine = self.machines[name]
         machine.target, machine.lifecycle = target, "ReplacingRootVolume"
         self.tell(f"the root volume of {name} is to be replaced")
         self.go_on_replacing(name)
 
     def go_on_replacing(self, name: InstanceId) -> None:
-        """What Auto Scaling does next by itself; with the launching hook at the end."""
+        """Schedule Auto Scaling's next step of a root volume replacement. The last one is the launching hook."""
         machine = self.machines[name]
         before = machine.lifecycle
         within = {"ReplacingRootVolume": 2, "ReplacingRootVolume:Proceed": 5, "RootVolumeReplaced": 5}.get(before or "")
 
         def step() -> None:
             if not machine.exists or machine.lifecycle != before:
-                return  # its group has decided otherwise since
+                return  # the group has changed the state since
             if before == "ReplacingRootVolume:Proceed":
                 self.reboot(name, wipe=machine.on_root, after=self.random.uniform(1, 10))
                 machine.lifecycle = "RootVolumeReplaced"
@@ -254,12 +258,12 @@ class Sim:
         machine.may_go = True
         if not machine.other_hook:
             machine.lifecycle = "Terminating:Proceed"
-        self.tell(f"{name} may go")
+        self.tell(f"{name} has completed its hook")
         seconds = machine.other_hook + self.random.uniform(0, 5)
         self.after(seconds, lambda: self.terminate(name) if machine.exists else None)
 
     def shut_down(self, name: InstanceId) -> None:
-        """On its way to `terminated`: agent and etcd still run."""
+        """Put the instance into `shutting-down`. Its agent and etcd still run."""
         self.machines[name].state = InstanceState.SHUTTING_DOWN
         self.tell(f"{name} is shutting down")
 
@@ -276,7 +280,7 @@ class Sim:
             agent.alive = False
 
     def reboot(self, name: InstanceId, *, ip: str | None = None, wipe: bool = False, after: float = 0.0) -> None:
-        """Also starts what was stopped. A wiped disk has lost identity and data."""
+        """Reboot an instance, or start a stopped one. `wipe` loses the identity file and the data."""
         machine = self.machines[name]
         machine.state, machine.boot = InstanceState.RUNNING, machine.boot + 1
         self._cut_off(machine)
@@ -291,7 +295,7 @@ class Sim:
         self.tell(f"the agent of {name} is killed")
 
     def stop_agent(self, name: InstanceId) -> None:
-        """As `systemctl stop`: etcd runs on. `kill_agent` starts it again."""
+        """Stop the agent like `systemctl stop`: etcd keeps running. `kill_agent` starts it again."""
         self._end_agent(name)
         self.tell(f"the agent of {name} is stopped")
 
@@ -300,40 +304,40 @@ class Sim:
         self.tell(f"etcd on {name} is killed")
 
     def _cut_off(self, machine: Machine, exit_code: int | None = None) -> None:
-        """etcd ends without a goodbye. What it appended is on the disk; how far it was committed perhaps not yet."""
+        """End etcd abruptly. Its log is on disk, but its last commit index may not be."""
         data = machine.data
         if machine.running and data is not None and self.random.random() < UNWRITTEN:
             data.forget_a_commit(the_database_too=self.random.random() < 0.5)
         machine.end_etcd(exit_code)
 
     def damage(self, name: InstanceId, *, visibly: bool = True) -> None:
-        """etcd dies, and does not run on this data any more; whether its files show it to whoever reads them, too."""
+        """Kill etcd and make its data unusable. If `visibly`, an inspection of the files finds the damage."""
         machine = self.machines[name]
         assert machine.data is not None
         machine.end_etcd(2)
         machine.data.damaged, machine.data.unfit = "a checksum differs" if visibly else "", True
-        self.tell(f"the data of {name} is damaged{'' if visibly else ', where nobody sees it'}")
+        self.tell(f"the data of {name} is damaged{'' if visibly else ', invisibly'}")
 
     def freeze_etcd(self, name: InstanceId) -> None:
-        """SIGSTOP."""
+        """Suspend etcd like SIGSTOP."""
         machine = self.machines[name]
         if machine.running:
             machine.frozen = True
             self.raft.lose_touch(machine)
-            self.tell(f"etcd on {name} is stopped where it stands")
+            self.tell(f"etcd on {name} is suspended")
 
     def thaw_etcd(self, name: InstanceId) -> None:
         if self.machines[name].frozen:
             self.machines[name].frozen = False
-            self.tell(f"etcd on {name} goes on")
+            self.tell(f"etcd on {name} resumes")
 
     def detach(self, name: InstanceId) -> None:
-        """From its group, which does not count it any more; it runs on, and is found by its tags."""
+        """Detach the instance from its group. It keeps running, and is still found by its tags."""
         self.machines[name].group = self.machines[name].lifecycle = None
         self.tell(f"{name} is detached from its group")
 
     def isolate(self, *names: InstanceId) -> None:
-        """They reach each other, and nobody else; AWS reaches them all."""
+        """Partition the network: these instances reach only each other and AWS."""
         self.partitions += 1
         for name in names:
             self._change_sides(self.machines[name], self.partitions)
@@ -341,24 +345,24 @@ class Sim:
 
     def heal(self, name: InstanceId) -> None:
         self._change_sides(self.machines[name], 0)
-        self.tell(f"{name} is healed")
+        self.tell(f"{name} is reconnected")
 
     def _change_sides(self, machine: Machine, side: int) -> None:
         machine.side, machine.steady_since = side, None
 
     def set_clock(self, name: InstanceId, seconds: float) -> None:
-        """So far ahead, from one moment to the next."""
+        """Step the instance's wall clock to `seconds` ahead of the true time."""
         self.machines[name].skew = timedelta(seconds=seconds)
         self.tell(f"the clock of {name} is {seconds:+.0f} s off")
 
     def hide(self, name: InstanceId) -> None:
-        """Missing from every listing, and cut off; EC2 says nothing of it."""
+        """Isolate the instance, and remove it from all of EC2's answers."""
         for agent in self.agents.values():
             agent.cloud.hidden.add(name)
         self.isolate(name)
 
     def move_volume(self, old: InstanceId, new: InstanceId) -> None:
-        """The old instance is terminated, and its disk attached to the new one."""
+        """Terminate `old` and attach its disk to `new`."""
         self.terminate(old)
         self.machines[new].take_disk_of(self.machines[old])
         self.tell(f"the volume of {old} is attached to {new}")
@@ -368,7 +372,7 @@ class Sim:
         return next((each for each in self.machines.values() if each.ip == host and each.up), None)
 
     def proclaim(self, founders: dict[InstanceId, PeerUrl]) -> GenerationRecord:
-        """Write the next generation by hand, as a recovery would; what lived before must never write again."""
+        """Write the next generation's record directly. Older lineages must not accept a write afterwards."""
         last = max((int(key[12:18]) for key in self.objects if key.startswith("generations/")), default=0)
         generation = GenerationNumber(last + 1)
         record = GenerationRecord(
@@ -388,15 +392,15 @@ class Sim:
         return record
 
     def exclude(self, name: InstanceId) -> None:
-        """An operator's word that this instance will never serve the newest generation again."""
+        """Exclude the instance from the newest generation, as an operator would."""
         generation = max(self.records)
         word = Exclusion(name, "it burnt down", "a test", self.now, self._known_log_end(generation))
         self.objects[f"generations/{generation:06d}/excluded/{word.key}"] = (word.to_json(), self.now)
         self.promises.excluded_ids.add((generation, name))
-        self.tell(f"{name} is written off")
+        self.tell(f"{name} is excluded")
 
     def _known_log_end(self, generation: GenerationNumber) -> LogEnd:
-        """What an operator is shown."""
+        """Return the end of the longest log that reports and snapshots show to an operator."""
         reports = (
             Report.from_json(text)
             for key, (text, _) in self.objects.items()
@@ -422,14 +426,14 @@ class Sim:
         self.tell("the cluster is released")
 
     def skip(self, seconds: float) -> None:
-        """Time in which nothing happens that anybody would care to watch."""
+        """Advance the time without running any round."""
         self.now += timedelta(seconds=seconds)
         self.tell(f"{seconds:.0f} s go by")
 
     # ---- generations
 
     def generation_begins(self, record: GenerationRecord) -> None:
-        """Its record was just written: is it rightly so?"""
+        """Check and register a record that an agent has just written."""
         if record.generation in self.records:
             raise Broken(f"generation {record.generation} is written a second time")
         self.promises.at_creation(record)
@@ -452,13 +456,13 @@ class Sim:
     # ---- snapshots
 
     def snapshot_names(self, objects: Collection[str] | None = None) -> list[SnapshotName]:
-        """Whatever lies there (or below another prefix), whole or not, oldest first."""
+        """Return the names of all snapshots in the bucket (or in `objects`), complete or not, oldest first."""
         keys = [key for key in (self.objects if objects is None else objects) if key.startswith("snapshots/")]
         stems = {key.removesuffix(end) for key in keys for end in (DATA, MANIFEST, BAD) if key.endswith(end)}
         return sorted(name for name in map(name_of, stems) if name is not None)
 
     def sound_snapshots(self) -> Iterator[tuple[SnapshotName, Entry]]:
-        """Those that can be restored in truth, with what they hold."""
+        """Yield each snapshot that can really be restored, with its log."""
         for name in self.snapshot_names():
             data, manifest = self.objects.get(name.data_key), self.objects.get(name.manifest_key)
             content = None if data is None else self.contents.get(data[0])
@@ -473,7 +477,7 @@ class Sim:
     # ---- etcd
 
     def serving(self, lineage: Lineage) -> dict[MemberId, Machine]:
-        """The members of a lineage whose etcd runs, on the side that has a leader, or on the first one."""
+        """Return the members whose etcd runs, in the partition with a leader, or else in the first one."""
         sides = list(self.raft.groups(lineage))
         there = next(filter(self.raft.leader_in, sides), sides[0] if sides else [])
         running = [(each.data.member, each) for each in there if each.data]
@@ -512,7 +516,7 @@ class Sim:
         machine.listens_at = tuple(url for url in (launch.peer_url, launch.known_at) if url)
 
     def _fits(self, machine: Machine, data: DataDir) -> bool:
-        """etcd: "cluster cannot be downgraded"; and a newer one reads one minor version back."""
+        """Return whether the installed etcd starts on the data: no downgrade, and at most one minor version up."""
         installed = minor_of(machine.etcd)
         assert installed is not None
         known = max(data.version, data.lineage.version if data.appended is None else (0, 0))
@@ -527,7 +531,7 @@ class Sim:
         return True
 
     def _determine_versions(self) -> None:
-        """As a leader does: the lowest of all members', where all of them run; whoever runs is told."""
+        """Set the cluster version as etcd's leader does: the lowest of the members, once all of them run."""
         for lineage in self.lineages.values():
             serving = self.serving(lineage)
             if set(serving) != set(lineage.members) or self.leader(lineage) is None:
@@ -551,7 +555,7 @@ class Sim:
         return self._founder(launch.token, launch.initial_cluster, launch.peer_url, None, None)
 
     def restored(self, task: RestoreSource) -> DataDir:
-        """A founder's directory, made of the seed."""
+        """Return an initial member's data directory, restored from the source snapshot."""
         seed = task.seed
         how = f"{seed.sha256} bumped by {seed.bump_revision}"
         return self._born(self._founder(task.token, task.initial_cluster, task.peer_url, how, seed.sha256))
@@ -573,7 +577,7 @@ class Sim:
         self.promises.at_founding(lineage, seed)
         member = MemberId(number(url, token))
         if member in lineage.gone:
-            raise Broken(f"founder {member} starts, which was removed long ago")
+            raise Broken(f"initial member {member} starts after its removal")
         return DataDir(lineage, member, lineage.first, lineage.first, lineage.first)
 
     def _join(self, machine: Machine, launch: Launch) -> DataDir | None:
@@ -587,27 +591,27 @@ class Sim:
         return None
 
     def is_fresh(self, machine: Machine) -> bool:
-        """Its etcd has run, and could be reached by the same others, for a moment only."""
+        """Return whether its etcd has run in its current partition for less than 20 s."""
         since = machine.steady_since
         return since is None or self.now - since < timedelta(seconds=20)
 
     def compacted(self, lineage: Lineage, revision: int) -> None:
-        """Most of what every member has stored is history."""
+        """Record a compaction, which leaves most of each database unused."""
         self.tell(f"the history before revision {revision} is dropped")
         for machine in self.serving(lineage).values():
             machine.unused_bytes = max(machine.unused_bytes, FREED_BYTES)
 
     def fragment(self, unused_bytes: int) -> None:
-        """Of every member's database so much is not in use."""
+        """Set the unused space of every member's database."""
         for machine in self.machines.values():
             machine.unused_bytes = unused_bytes
-        self.tell(f"databases have {unused_bytes / 1e6:.0f} MB that nobody uses")
+        self.tell(f"databases have {unused_bytes / 1e6:.0f} MB unused")
 
     def raise_alarm(self, alarm: Alarm) -> None:
-        """Writes are refused from now on."""
+        """Raise an alarm. etcd refuses writes from now on."""
         self.current().alarms.add(alarm)
 
-    # ---- what must always hold
+    # ---- the check after every event
 
     def check(self) -> None:
         for machine in self.machines.values():
@@ -618,17 +622,17 @@ class Sim:
         if self.certified:
             self.promises.they_believe_each_other()
 
-    # ---- what tests ask
+    # ---- queries for tests
 
     def newest(self) -> GenerationRecord:
         return self.records[max(self.records)]
 
     def kept(self) -> set[Entry]:
-        """Every client's write that the cluster of now still has, and that was acknowledged."""
+        """Return the acknowledged writes that the current cluster has."""
         return acknowledged(self.current().committed)
 
     def acknowledged(self) -> set[Entry]:
-        """All there ever were."""
+        """Return all writes that were ever acknowledged."""
         return {each for lineage in self.lineages.values() for each in acknowledged(lineage.committed)}
 
     def writes(self) -> int:
@@ -652,9 +656,9 @@ class Sim:
         return f"generations/{generation:06d}/formed.json" in self.objects
 
     def whole(self) -> bool:
-        """At least the voters that are wanted, every member serving on its own instance, every agent at rest.
+        """Return whether the cluster has its target of voters, every member serves, and their agents are settled.
 
-        Of more instances than are wanted some may wait: etcd takes one learner at a time, and a spare may be that one.
+        Surplus instances may be waiting to join: etcd allows one learner at a time, and that may be a standby learner.
         """
         alive = [each for each in self.lineages.values() if each.writes and each.superseded_at is None]
         if len(alive) != 1:
@@ -685,7 +689,7 @@ class Sim:
         self.story.append(f"{self.elapsed:8.2f} {line}")
 
     def run(self, seconds: float, until: Callable[[], bool] = lambda: False) -> None:
-        """Let the agents play, in the order in which they wake, ties by chance."""
+        """Run rounds, task steps and scheduled events in the order of their times. Ties are broken at random."""
         end = self.now + timedelta(seconds=seconds)
         while not until():
             due = list(self._due())
@@ -697,7 +701,7 @@ class Sim:
             happen()
 
     def _due(self) -> Iterator[tuple[datetime, Callable[[], None]]]:
-        """Who is in the middle of something goes on when the others have had their time."""
+        """Yield what is due, and when. An agent in the middle of a round continues only when the nested run ends."""
         for agent in self.agents.values():
             if agent in self.in_turn:
                 continue
@@ -713,22 +717,22 @@ class Sim:
         self.check()
 
     def after(self, seconds: float, happen: Callable[[], None]) -> None:
-        """Let something happen by itself, whatever else is under way by then."""
+        """Schedule an event. It may happen in the middle of a round."""
         self.planned += 1
         heappush(self.agenda, (self.now + timedelta(seconds=seconds), self.planned, happen))
 
     @property
     def can_go_on(self) -> bool:
-        """Whether others may act while somebody is in the middle of a round: not too many are already."""
+        """Whether another round may nest inside those in progress."""
         return len(self.in_turn) < DEEPEST
 
     def go_on_without(self, agent: Agent, seconds: float) -> None:
-        """Time for everybody else, while this agent is in the middle of its round."""
+        """Run everything else while this agent is in the middle of its round."""
         if self.can_go_on:
             self.run(seconds, until=lambda: not agent.alive)
 
     def run_until(self, holds: Callable[[], bool], within: float) -> float:
-        """Seconds until it holds; Broken where it does not within the bound."""
+        """Run until `holds` is true, and return the seconds taken. Raise Broken after `within` seconds."""
         began = self.now
         self.run(within, until=holds)
         if not holds():
@@ -736,7 +740,7 @@ class Sim:
         return (self.now - began).total_seconds()
 
     def meanwhile(self) -> None:
-        """Between two requests of one agent, perhaps a whole round of another."""
+        """Sometimes run another agent's whole round between two requests of the current one."""
         if not self.in_turn or not self.can_go_on or self.random.random() >= self.interleave:
             return
         due = [each for each in self.agents.values() if each not in self.in_turn and each.wakes_at <= self.now]

@@ -25,8 +25,8 @@ from agent.model.reasons import Blocker
 from agent.model.round import Round
 from agent.safety.checks import failed_checks
 from tests.simulation.agents import Agent
-from tests.simulation.disasters import Begin, whole
 from tests.simulation.doors import SimClock, SimMetadata
+from tests.simulation.scenarios import Begin, a_follower, whole
 from tests.simulation.sim import Sim
 
 Function = Callable[..., object]
@@ -76,7 +76,7 @@ class Daemon:
     caught: list[Where] = field(default_factory=list)
 
     def run(self, bugs: Sequence[Function | None]) -> None:
-        """One round for each entry."""
+        """Run one round per entry, and raise in the entry's function."""
         agent, left = self.agent, list(bugs)
 
         def tell(played: Round | Exception) -> None:
@@ -107,12 +107,12 @@ class Daemon:
 def sim(begin: Begin) -> Sim:
     """A follower has just been terminated."""
     sim = whole(begin, 0)
-    sim.terminate(next(each for each in sim.live() if each != sim.leader_agent().name))
+    sim.terminate(a_follower(sim))
     return sim
 
 
 @pytest.mark.parametrize("function", PLACES)
-def test_rounds_change_nothing_and_the_agent_gives_up_after_several(sim: Sim, function: Function) -> None:
+def test_failed_rounds_change_nothing_and_end_the_agent(sim: Sim, function: Function) -> None:
     daemon = Daemon(sim.leader_agent())
     with pytest.raises(TooManyFailedRounds):
         daemon.run([function] * 20)
@@ -129,14 +129,14 @@ def test_timers_are_kept_and_healing_goes_on(sim: Sim, function: Function) -> No
     assert len(sim.voters()) == 2
 
 
-def test_one_in_a_safety_check_is_a_veto(sim: Sim) -> None:
+def test_an_exception_in_a_safety_check_rejects_the_action(sim: Sim) -> None:
     daemon = Daemon(sim.leader_agent())
     daemon.run([failed_checks] * (MAX_FAILED_ROUNDS - 1))
     removals = [each for each in daemon.rounds if isinstance(each.decided.action, RemoveMember)]
     assert {each.decision.action for each in removals} == {Wait(Blocker.SAFETY_CHECK)}
 
 
-def test_one_in_a_read_costs_that_fact(sim: Sim) -> None:
+def test_an_exception_in_a_read_makes_only_that_fact_unknown(sim: Sim) -> None:
     daemon = Daemon(sim.leader_agent())
     daemon.run([SimMetadata.spot_notice] * 60)
     assert daemon.caught.count(Where.READ) == len(daemon.caught) > MAX_FAILED_ROUNDS

@@ -1,4 +1,4 @@
-"""What looks like a dead member or a dead cluster, and is none: gaps in EC2's answers, clocks, and copies."""
+"""Gaps in EC2's answers, clock steps and copies must not make a member or a cluster look dead."""
 
 from __future__ import annotations
 
@@ -6,24 +6,25 @@ from copy import copy
 
 import pytest
 
-from agent.model.actions import AlertOperator
 from agent.model.ids import InstanceId
 from agent.model.reasons import Reason
-from tests.simulation.agents import Agent
-from tests.simulation.disasters import AN_HOUR, Begin, backed_up, lose, recovers, replace_the_lost, source, whole
+from tests.simulation.scenarios import (
+    AN_HOUR,
+    Begin,
+    a_follower,
+    alert_of,
+    backed_up,
+    lose,
+    recovers,
+    replace_the_lost,
+    set_faults,
+    source,
+    whole,
+)
 from tests.simulation.second_fleet import SecondFleet
 from tests.simulation.sim import Sim
 
 LOCATION = "generations/000001/location.json"
-
-
-def a_follower(sim: Sim) -> InstanceId:
-    return next(each for each in sim.live() if each != sim.leader_agent().name)
-
-
-def alert_of(agent: Agent) -> Reason | None:
-    action = agent.last and agent.last.decision.action
-    return action.reason if isinstance(action, AlertOperator) else None
 
 
 def with_an_old_member_that_ec2_misses(begin: Begin) -> Sim:
@@ -39,11 +40,9 @@ def with_an_old_member_that_ec2_misses(begin: Begin) -> Sim:
 
 def test_time_without_an_answer_from_ec2_does_not_count(begin: Begin) -> None:
     sim = with_an_old_member_that_ec2_misses(begin)
-    for agent in sim.agents.values():
-        agent.faults.down.add("ec2")
+    set_faults(sim, down={"ec2"})
     sim.run(360)
-    for agent in sim.agents.values():
-        agent.faults.down.clear()
+    set_faults(sim, down=set())
     sim.run(240)
     assert len(sim.voters()) == 3
 
@@ -68,11 +67,11 @@ def test_timers_survive_a_step_of_the_clock(begin: Begin, seconds: int) -> None:
     assert sim.run_until(lambda: gone not in sim.voters(), within=180) > 120
 
 
-# ---- a member that only EC2 tells of
+# ---- a member that only EC2 knows
 
 
 def with_an_unnamed_survivor(begin: Begin) -> tuple[Sim, InstanceId]:
-    """It joined after the last snapshot, and is stopped. The other members end; new agents have listed the fleet."""
+    """Stop a member that joined after the last snapshot, and replace the others. The new agents list the fleet."""
     sim = backed_up(begin, 1)
     lose(sim, a_follower(sim))
     (survivor,) = replace_the_lost(sim, within=1)
@@ -107,7 +106,7 @@ def test_an_agent_that_never_saw_that_instance_learns_of_it_from_reports(begin: 
     assert list(sim.records) == [1]
 
 
-def test_so_do_the_successors_of_all_agents(begin: Begin) -> None:
+def test_a_missing_instance_is_still_awaited_after_all_agents_are_replaced(begin: Begin) -> None:
     sim, survivor = with_an_unnamed_survivor(begin)
     sim.forgotten.add(survivor)
     lose(sim, *sim.live())
@@ -135,7 +134,7 @@ def test_an_instance_that_only_its_group_lists_delays_a_recovery_by_five_minutes
 
 
 def without_a_location(begin: Begin) -> Sim:
-    """A cluster whose agents record no account and region."""
+    """Return a cluster whose agents record no account and region."""
     sim = begin(1)
     sim.location = None
     sim.run(90)

@@ -1,28 +1,23 @@
-"""A fleet whose hooks wait for the agents goes to zero: everybody is let go, and the next ones have every write."""
+"""Scaling to zero with lifecycle hooks: every instance terminates, and the next fleet has every write."""
 
 from __future__ import annotations
-
-from collections.abc import Callable
 
 import pytest
 
 from agent.model.work import TaskRunning
-from tests.simulation.disasters import recovers, replace_the_lost, seeds, snapshots, whole
-from tests.simulation.sim import Sim
-
-Begin = Callable[..., Sim]
+from tests.simulation.scenarios import Begin, recovers, replace_the_lost, seeds, snapshots, whole
 
 ANOTHER_HOOK = 300
-"""Seconds for which somebody else's hook keeps an instance that its agent has let go."""
+"""Seconds for which a third-party hook keeps an instance after the agent has completed its own."""
 
 WITHIN = 300
-"""Seconds: a spare's patience for each that leaves, the grace without a leader, reports, and a rescue."""
+"""Seconds: each voter's wait for a standby learner, the leaderless grace, reports, and a rescue."""
 
 
 @pytest.mark.parametrize("seed", seeds(4))
 @pytest.mark.parametrize("size", [2, 3, 5])
-def test_everybody_is_let_go_and_nothing_is_lost(begin: Begin, seed: int, size: int) -> None:
-    """Also who was removed by the last one, and never heard of it: see `decide/test_leaving.py`."""
+def test_all_instances_terminate_and_no_write_is_lost(begin: Begin, seed: int, size: int) -> None:
+    """That includes a member that never learns of its removal by the last voter."""
     sim = whole(begin, seed, size, interleave=0.2)
     acknowledged = sim.acknowledged()
     sim.desired = 0
@@ -36,7 +31,7 @@ def test_everybody_is_let_go_and_nothing_is_lost(begin: Begin, seed: int, size: 
 
 
 @pytest.mark.parametrize("seed", seeds(4))
-def test_who_has_removed_itself_needs_no_quorum_to_say_so_again(begin: Begin, seed: int) -> None:
+def test_a_removed_member_completes_its_hook_without_a_quorum(begin: Begin, seed: int) -> None:
     """The last voter may stop within the second that a removed member's etcd takes to end."""
     sim = whole(begin, seed)
     acknowledged, last = sim.acknowledged(), sim.leader_agent().name
@@ -56,8 +51,8 @@ def test_who_has_removed_itself_needs_no_quorum_to_say_so_again(begin: Begin, se
 
 @pytest.mark.parametrize("meanwhile", ["held", "restarted", "without-s3"])
 @pytest.mark.parametrize("seed", seeds(4))
-def test_who_is_let_go_and_lives_on_never_serves_again(begin: Begin, seed: int, meanwhile: str) -> None:
-    """Nobody would save what it acknowledged then: the next ones begin with the snapshot, and need not wait."""
+def test_a_member_never_serves_after_completing_its_hook(begin: Begin, seed: int, meanwhile: str) -> None:
+    """Later writes would not be saved: the next fleet starts from the snapshot without waiting."""
     sim = whole(begin, seed, 1)
     name = sim.live()[0]
     sim.desired = 0
@@ -83,7 +78,7 @@ def test_who_is_let_go_and_lives_on_never_serves_again(begin: Begin, seed: int, 
 
 @pytest.mark.parametrize("seed", seeds(4))
 def test_a_hold_in_the_middle_of_the_last_save_keeps_the_cluster(begin: Begin, seed: int) -> None:
-    """An agent that read some minutes ago that nothing is held looks again before the fence."""
+    """The agent reads the hold again before it fences its data."""
     sim = whole(begin, seed, 1)
     sim.run(40)
     name, sim.desired = sim.live()[0], 0
@@ -99,7 +94,7 @@ def test_a_hold_in_the_middle_of_the_last_save_keeps_the_cluster(begin: Begin, s
 
 @pytest.mark.parametrize("seed", seeds(4))
 def test_an_idle_fleet_whose_clocks_were_ahead_goes_to_zero_as_soon(begin: Begin, seed: int) -> None:
-    """Its last snapshot has the revision of the scheduled one, and an earlier name; the next ones begin with it."""
+    """The last snapshot has the revision of the scheduled one and an earlier name. It is still the source."""
     sim = begin(seed, 3)
     for name in sim.live():
         sim.set_clock(name, 3600)

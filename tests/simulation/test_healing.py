@@ -1,12 +1,17 @@
-"""An etcd that cannot run any more: its instance heals by itself, is replaced, or is named to a human."""
+"""An etcd that cannot run: the agent replaces the member or the instance, or alerts the operator."""
 
 from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
 
 import pytest
 
 from agent.model.actions import AlertOperator
-from agent.model.disk import StartFailure, StartFailureKind
-from tests.simulation.disasters import AN_HOUR, Begin, seeds, whole
+from agent.model.cluster import Alarm, AlarmKind
+from agent.model.disk import Identity, StartFailure, StartFailureKind
+from agent.model.ids import GenerationNumber
+from tests.simulation.scenarios import AN_HOUR, Begin, lose, seeds, whole
 
 SEEDS = seeds(2)
 
@@ -29,7 +34,7 @@ def test_damaged_data_is_replaced_by_a_new_member_and_nothing_is_lost(begin: Beg
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("crash", ["crash_before", "crash_after"])
 @pytest.mark.parametrize("effects", range(5))
-def test_it_heals_whenever_its_agent_dies_on_the_way(begin: Begin, seed: int, crash: str, effects: int) -> None:
+def test_healing_survives_an_agent_crash_at_any_step(begin: Begin, seed: int, crash: str, effects: int) -> None:
     sim = whole(begin, seed)
     (name,) = sim.random.sample(sim.live(), 1)
     sim.damage(name)
@@ -39,13 +44,13 @@ def test_it_heals_whenever_its_agent_dies_on_the_way(begin: Begin, seed: int, cr
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_damaged_while_another_is_away_waits_for_it(begin: Begin, seed: int) -> None:
+def test_damaged_data_is_kept_while_another_member_is_down(begin: Begin, seed: int) -> None:
     sim = whole(begin, seed)
     damaged, away = sim.random.sample(sim.live(), 2)
     sim.stop(away)
     sim.damage(damaged)
     sim.run(200)
-    assert not sim.machines[damaged].quarantine, "no quorum is there without it"
+    assert not sim.machines[damaged].quarantine, "there is no quorum without it"
     sim.reboot(away)
     sim.run_until(lambda: bool(sim.machines[damaged].quarantine) and sim.whole(), within=120)
 
@@ -67,11 +72,11 @@ def test_what_any_etcd_would_meet_there_changes_no_membership(begin: Begin, seed
     assert set(sim.current().members) == set(before)
     sim.machines[name].obstacle = None
     sim.run_until(sim.whole, within=60)
-    assert set(sim.current().members) == set(before), "mended, it is the member that it was"
+    assert set(sim.current().members) == set(before), "the same member after the repair"
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_disk_that_fails_is_replaced_where_that_is_wanted(begin: Begin, seed: int) -> None:
+def test_an_instance_with_a_failed_disk_is_replaced_if_configured(begin: Begin, seed: int) -> None:
     sim = whole(begin, seed, replace_unhealthy=True)
     (name,) = sim.random.sample(sim.live(), 1)
     written = sim.acknowledged()
@@ -83,7 +88,7 @@ def test_a_disk_that_fails_is_replaced_where_that_is_wanted(begin: Begin, seed: 
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_second_broken_member_within_the_hour_is_a_humans(begin: Begin, seed: int) -> None:
+def test_a_second_damage_within_an_hour_is_not_healed_at_once(begin: Begin, seed: int) -> None:
     sim = whole(begin, seed)
     (name,) = sim.random.sample(sim.live(), 1)
     for _ in range(2):
@@ -95,3 +100,70 @@ def test_a_second_broken_member_within_the_hour_is_a_humans(begin: Begin, seed: 
     assert len(sim.machines[name].quarantine) == 1
     sim.run(AN_HOUR)
     sim.run_until(sim.whole, within=300)
+
+
+SIGNED_BY: dict[str, Callable[[Identity], Identity | None]] = {
+    "unsigned-data": lambda identity: None,
+    "foreign-cluster": lambda identity: replace(identity, cluster="staging"),
+    "bucket-behind-disk": lambda identity: replace(identity, generation=GenerationNumber(9)),
+}
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("rule", SIGNED_BY)
+def test_data_of_uncertain_origin_is_neither_started_nor_moved(begin: Begin, seed: int, rule: str) -> None:
+    """Its identity file is missing, names another cluster, or names a generation that the bucket lacks."""
+    sim = whole(begin, seed)
+    (name,) = sim.random.sample(sim.live(), 1)
+    machine = sim.machines[name]
+    identity = machine.identity
+    assert identity is not None
+    sim.reboot(name)
+    machine.identity = SIGNED_BY[rule](identity)
+    sim.run(300)
+    assert sim.agents[name].rule == rule
+    assert not machine.running
+    assert not machine.quarantine
+    machine.identity = identity
+    sim.run_until(sim.whole, within=60)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_corrupt_alarm_stops_removals(begin: Begin, seed: int) -> None:
+    """The terminated member may have had the good copy, so an operator must look first."""
+    sim = whole(begin, seed)
+    before = set(sim.current().members)
+    sim.raise_alarm(Alarm(min(before), AlarmKind.CORRUPT))
+    lose(sim, sim.live()[seed % 3])
+    sim.run(300)
+    assert set(sim.current().members) == before
+    sim.current().alarms.clear()
+    sim.launch()
+    sim.run_until(sim.whole, within=60)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_corrupt_alarm_stops_the_healing_of_a_member_that_cannot_start(begin: Begin, seed: int) -> None:
+    """Its copy may be the good one. Its agent learns of the alarm from the other members."""
+    sim = whole(begin, seed)
+    before = set(sim.current().members)
+    sim.raise_alarm(Alarm(min(before), AlarmKind.CORRUPT))
+    name = sim.live()[seed % 3]
+    sim.damage(name, visibly=False)
+    sim.run(400)
+    assert set(sim.current().members) == before
+    assert sim.machines[name].quarantine == []
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_disk_that_fails_is_kept_while_the_others_may_need_it(begin: Begin, seed: int) -> None:
+    """Its group would terminate the instance with the disk."""
+    sim = whole(begin, seed, replace_unhealthy=True)
+    failing, away = sim.random.sample(sim.live(), 2)
+    sim.stop(away)
+    sim.machines[failing].obstacle = StartFailure(StartFailureKind.DISK, "the filesystem is read-only")
+    sim.kill_etcd(failing)
+    sim.run(300)
+    assert not sim.machines[failing].leaving
+    sim.reboot(away)
+    sim.run_until(lambda: not sim.machines[failing].exists and sim.whole(), within=300)

@@ -1,4 +1,4 @@
-"""A heartbeat that does not arrive keeps the agent from nothing else, and whoever is kept waits for a replacement."""
+"""A failed heartbeat blocks no other action, and a voter that a hook keeps waits for its replacement."""
 
 from __future__ import annotations
 
@@ -9,10 +9,19 @@ import pytest
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.fleet import Transition
 from agent.model.known import UnknownReason
-from tests.simulation.disasters import Begin, lose, recovers, seeds, whole
 from tests.simulation.doors import SimCloud
+from tests.simulation.scenarios import (
+    Begin,
+    a_follower,
+    fewest_voters,
+    is_gone,
+    lose,
+    recovers,
+    seeds,
+    the_leader,
+    whole,
+)
 from tests.simulation.sim import Sim
-from tests.simulation.test_leaving import a_follower, fewest_voters, is_gone, the_leader
 
 SEEDS = seeds(2)
 
@@ -31,8 +40,8 @@ def fail_to_heartbeat(sim: Sim, fault: CallError = NOT_ALLOWED) -> None:
 
 @pytest.mark.parametrize("fault", [NOT_ALLOWED, NO_REPLY], ids=["refused", "no-reply"])
 @pytest.mark.parametrize("seed", SEEDS)
-def test_whose_heartbeats_fail_still_leaves_once_it_can(begin: Begin, seed: int, fault: CallError) -> None:
-    """The others had no quorum without it for some minutes."""
+def test_a_terminating_voter_leaves_although_heartbeats_fail(begin: Begin, seed: int, fault: CallError) -> None:
+    """For some minutes the others have no quorum without it."""
     sim = whole(begin, seed)
     fail_to_heartbeat(sim, fault)
     name = a_follower(sim)
@@ -45,8 +54,8 @@ def test_whose_heartbeats_fail_still_leaves_once_it_can(begin: Begin, seed: int,
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_who_may_not_heartbeat_still_arrives(begin: Begin, seed: int) -> None:
-    """No quorum answered for some minutes."""
+def test_a_launching_instance_joins_although_heartbeats_fail(begin: Begin, seed: int) -> None:
+    """For some minutes no quorum answers."""
     sim = whole(begin, seed)
     stopped = sim.live()[:2]
     for each in stopped:
@@ -62,8 +71,8 @@ def test_who_may_not_heartbeat_still_arrives(begin: Begin, seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_the_last_log_is_rescued_from_who_may_not_heartbeat(begin: Begin, seed: int) -> None:
-    """The survivor of a lost quorum is leaving; the others were only silent for some minutes before they ended."""
+def test_the_last_log_is_rescued_although_heartbeats_fail(begin: Begin, seed: int) -> None:
+    """The surviving member is terminating. The others are silent for some minutes before they are terminated."""
     sim = whole(begin, seed)
     *silent, survivor = sim.live()
     for each in silent:
@@ -77,7 +86,7 @@ def test_the_last_log_is_rescued_from_who_may_not_heartbeat(begin: Begin, seed: 
     recovers(sim, within=600)
 
 
-@pytest.mark.parametrize("trouble", ["none", "a load balancer drains first", "ec2 does not answer for 20 s"])
+@pytest.mark.parametrize("trouble", ["a load balancer drains first", "ec2 does not answer for 20 s"])
 @pytest.mark.parametrize("seed", SEEDS)
 def test_the_second_of_two_waits_for_a_replacement(begin: Begin, seed: int, trouble: str) -> None:
     """With a load balancer `Terminating:Wait` begins when the connections are drained (300 s by default)."""
@@ -101,10 +110,8 @@ def no_launching_hook(cloud: SimCloud, transition: Transition) -> None:
 
 @pytest.mark.parametrize("pending", [True, False])
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_refusal_of_the_launching_hook_says_nothing_of_the_terminating_one(
-    begin: Begin, seed: int, pending: bool
-) -> None:
-    """Auto Scaling still calls each instance `Pending` as its agent starts; EC2 is silent for 20 s much later."""
+def test_a_missing_launching_hook_does_not_affect_the_terminating_one(begin: Begin, seed: int, pending: bool) -> None:
+    """Each instance may still be `Pending` when its agent starts. Much later, EC2 is down for 20 s."""
     sim = begin(seed, 3)
     for name in sim.live():
         cloud = sim.agents[name].cloud
@@ -125,7 +132,7 @@ def test_a_refusal_of_the_launching_hook_says_nothing_of_the_terminating_one(
 
 @pytest.mark.parametrize("silent", [20, 60])
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_silent_aws_is_no_refusal(begin: Begin, seed: int, silent: int) -> None:
+def test_an_aws_timeout_is_not_taken_for_a_refused_heartbeat(begin: Begin, seed: int, silent: int) -> None:
     """The hook of terraform-example lasts for 600 s without a heartbeat."""
     sim = whole(begin, seed)
     going = sim.live()[:2]

@@ -1,4 +1,4 @@
-"""An operator holds the cluster, and everything that would have happened waits for the release."""
+"""During a hold, every change waits for the release."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ import pytest
 
 from agent.model.actions import Wait
 from agent.model.reasons import Blocker
-from tests.simulation.disasters import Begin, backed_up, seeds
+from tests.simulation.scenarios import Begin, backed_up, seeds, set_faults
 from tests.simulation.sim import Sim
 
 SEEDS = seeds(2)
 
 
 def held_back(sim: Sim) -> list[str]:
-    """Whose agents wait for the release."""
+    """Return the instances whose agents wait for the release."""
     lasts = [(name, each.last) for name, each in sim.agents.items() if each.last is not None]
     return [name for name, last in lasts if last.decision.action == Wait(Blocker.HOLD)]
 
@@ -53,7 +53,7 @@ def test_nothing_is_done_while_held_and_all_of_it_when_released(
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_nothing_is_founded_while_held(begin: Begin, seed: int) -> None:
+def test_no_cluster_forms_while_held(begin: Begin, seed: int) -> None:
     sim = begin(seed)
     sim.hold()
     sim.run(300)
@@ -73,13 +73,12 @@ def test_a_whole_fleet_that_reboots_while_held_serves_again(begin: Begin, seed: 
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_who_cannot_read_the_hold_keeps_to_its_last_answer(begin: Begin, seed: int) -> None:
+def test_an_agent_that_cannot_read_the_hold_uses_its_last_answer(begin: Begin, seed: int) -> None:
     sim = backed_up(begin, seed)
     members = set(sim.current().members)
     sim.hold()
     lose_one(sim)
     sim.run_until(lambda: sim.leader_agent().name in held_back(sim), within=300)
-    for agent in sim.agents.values():
-        agent.faults.down = {"s3"}
+    set_faults(sim, down={"s3"})
     sim.run(600)
     assert set(sim.current().members) == members

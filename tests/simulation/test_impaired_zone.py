@@ -9,18 +9,10 @@ from __future__ import annotations
 import pytest
 
 from agent.model.ids import InstanceId
-from tests.simulation.disasters import Begin, backed_up, lose, recovers, replace_the_lost, seeds, whole
-from tests.simulation.doors import Faults
+from tests.simulation.scenarios import Begin, backed_up, impair, lose, recovers, replace_the_lost, seeds, whole
 from tests.simulation.sim import Sim
 
 SEEDS = seeds(3)
-
-
-def impair(sim: Sim, *zones: str) -> None:
-    """For every agent, and for those that are still to come; without a zone, all is well again."""
-    sim.weather = lambda: Faults(impaired=set(zones))
-    for agent in sim.agents.values():
-        agent.faults.impaired = set(zones)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -28,7 +20,7 @@ def impair(sim: Sim, *zones: str) -> None:
 def test_a_dead_member_is_replaced_while_another_zone_is_impaired(
     begin: Begin, seed: int, leads: bool, restarts: bool
 ) -> None:
-    """Whether the leader, whose agent removes the dead, is in the impaired zone, or in another one."""
+    """The leader, whose agent removes the member, may be in the impaired zone or in another."""
     sim = whole(begin, seed)
     leader = sim.leader_agent().name
     cut_off = leader if leads else sim.random.choice([each for each in sim.live() if each != leader])
@@ -70,7 +62,7 @@ def test_a_launching_hook_in_the_impaired_zone_does_not_time_out(begin: Begin, s
 
 
 def _launched_outside(sim: Sim, zone: str) -> InstanceId:
-    """Auto Scaling launches nothing in a zone that it knows to be impaired."""
+    """Launch an instance in another zone, as Auto Scaling does when it knows of the impairment."""
     new = sim.launch()
     if sim.machines[new].zone == zone:
         sim.machines[new].zone = f"{zone}-next"

@@ -14,7 +14,7 @@ from agent.telemetry.log import JsonLines
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
 from tests.chaos.bad_day.judge import MOST_LINES, counted
-from tests.simulation.disasters import Begin, backed_up
+from tests.simulation.scenarios import Begin, backed_up
 from tests.simulation.sim import Sim
 
 Trouble = Callable[[Sim], Callable[[], object]]

@@ -1,4 +1,4 @@
-"""Upkeep in a whole fleet: one member at a time, the leader last, and never while something else is under way."""
+"""Defragmentation runs on one member at a time, on the leader last, and only in a healthy cluster."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 from agent.model.actions import AlertOperator
 from agent.model.cluster import Alarm, AlarmKind
 from agent.model.ids import InstanceId
-from tests.simulation.disasters import Begin, backed_up, seeds
+from tests.simulation.scenarios import Begin, a_follower, backed_up, decision_of, seeds
 from tests.simulation.sim import Sim
 
 SEEDS = seeds(2)
@@ -25,7 +25,7 @@ def kept(begin: Begin, seed: int, instances: int = 3, *, nospace: bool = False) 
 
 
 def defragmented(sim: Sim) -> list[InstanceId]:
-    """In turn."""
+    """Return the defragmented instances, in order."""
     lines = [line.split() for line in sim.story if "is being defragmented" in line]
     return [InstanceId(next(word for word in words if word.startswith("i-"))) for words in lines]
 
@@ -66,9 +66,9 @@ def test_a_spare_is_left_as_it_is(begin: Begin, seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_nobody_is_blocked_while_one_is_away_or_the_cluster_is_held(begin: Begin, seed: int) -> None:
+def test_defragmentation_waits_while_a_member_is_down_or_the_cluster_is_held(begin: Begin, seed: int) -> None:
     sim = kept(begin, seed)
-    away = next(name for name in sim.live() if name != sim.leader_agent().name)
+    away = a_follower(sim)
     sim.freeze_etcd(away)
     sim.fragment(UNUSED)
     sim.run(120)
@@ -82,14 +82,12 @@ def test_nobody_is_blocked_while_one_is_away_or_the_cluster_is_held(begin: Begin
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_full_database_calls_a_human_or_is_made_room_in(begin: Begin, seed: int) -> None:
+def test_a_full_database_alerts_or_is_compacted_if_configured(begin: Begin, seed: int) -> None:
     sim = kept(begin, seed)
     alarm = Alarm(next(iter(sim.current().members)), AlarmKind.NOSPACE)
     sim.raise_alarm(alarm)
     sim.run(60)
-    last = sim.leader_agent().last
-    assert last is not None
-    assert isinstance(last.decision.action, AlertOperator)
+    assert isinstance(decision_of(sim.leader_agent()).action, AlertOperator)
     assert alarm in sim.current().alarms
     for agent in sim.agents.values():
         agent.policy = replace(agent.policy, nospace=True)

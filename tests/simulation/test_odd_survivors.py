@@ -1,21 +1,30 @@
-"""Survivors that are not what they seem: damaged data, empty logs, lists that are long out of date, etcds that hang."""
+"""Recovery with unusual surviving members: damaged data, empty logs, outdated member lists, a hanging etcd."""
 
 from __future__ import annotations
 
 import pytest
 
 from agent.model.ids import InstanceId
-from tests.simulation.disasters import Begin, backed_up, lose, recovers, replace_the_lost, seeds, source, whole
-from tests.simulation.logs import acknowledged
-from tests.simulation.seeds import play_seed
+from tests.simulation.scenarios import (
+    Begin,
+    backed_up,
+    decision_of,
+    lose,
+    recovers,
+    replace_the_lost,
+    seeds,
+    source,
+    whole,
+    will_die,
+    writes_on,
+)
 from tests.simulation.sim import Sim
-from tests.simulation.test_founding import will_die
 
 SEEDS = seeds(2)
 
 
 def damage(sim: Sim, name: InstanceId) -> None:
-    """A checksum is wrong: etcd does not start on it any more."""
+    """Corrupt the log, so that etcd no longer starts on it."""
     data = sim.machines[name].data
     assert data is not None
     data.damaged = "the write-ahead log's checksum differs"
@@ -23,7 +32,7 @@ def damage(sim: Sim, name: InstanceId) -> None:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_damaged_survivor_is_no_source_and_the_snapshot_is(begin: Begin, seed: int) -> None:
+def test_the_snapshot_is_restored_if_the_only_survivor_is_damaged(begin: Begin, seed: int) -> None:
     sim = backed_up(begin, seed)
     survivor, *lost = sim.random.sample(sim.live(), 3)
     damage(sim, survivor)
@@ -32,7 +41,7 @@ def test_a_damaged_survivor_is_no_source_and_the_snapshot_is(begin: Begin, seed:
     recovers(sim)
     assert source(sim) == "snapshot"
     (kept,) = sim.machines[survivor].quarantine
-    assert kept is not None, "somebody may yet look into it"
+    assert kept is not None, "quarantined, not deleted"
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -41,7 +50,7 @@ def test_the_sound_one_of_two_survivors_is_the_source(begin: Begin, seed: int) -
     bad, good, *lost = sim.random.sample(sim.live(), 5)
     lose(sim, *lost)
     damage(sim, bad)
-    held = acknowledged(sim.machines[good].data.appended)  # type: ignore[union-attr]
+    held = writes_on(sim, good)
     replace_the_lost(sim)
     recovers(sim)
     assert held <= sim.kept()
@@ -49,12 +58,12 @@ def test_the_sound_one_of_two_survivors_is_the_source(begin: Begin, seed: int) -
 
 @pytest.mark.parametrize("seed", seeds(1))
 def test_damaged_data_of_a_quorum_may_be_repaired_and_is_waited_for(begin: Begin, seed: int) -> None:
-    """Until an operator says that it will not be."""
+    """The wait ends when an operator excludes the damaged member."""
     sim = backed_up(begin, seed)
     good, bad, gone = sim.random.sample(sim.live(), 3)
     lose(sim, gone)
     damage(sim, bad)
-    held = acknowledged(sim.machines[good].data.appended)  # type: ignore[union-attr]
+    held = writes_on(sim, good)
     replace_the_lost(sim)
     sim.run(600)
     assert max(sim.records) == 1
@@ -65,8 +74,8 @@ def test_damaged_data_of_a_quorum_may_be_repaired_and_is_waited_for(begin: Begin
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_joiner_that_was_never_sent_anything_does_not_stand_in_the_way(begin: Begin, seed: int) -> None:
-    """Its etcd started, and its log is empty: whoever has no list campaigns for nothing."""
+def test_a_joiner_with_an_empty_log_does_not_block_a_recovery(begin: Begin, seed: int) -> None:
+    """Without a member list it cannot campaign."""
     sim = whole(begin, seed)
     sim.desired = 5
     joiner = sim.launch()
@@ -77,7 +86,7 @@ def test_a_joiner_that_was_never_sent_anything_does_not_stand_in_the_way(begin: 
     assert data.appended is None
     survivor, *lost = sim.random.sample([name for name in sim.live() if name != joiner], 3)
     lose(sim, *lost)
-    held = acknowledged(sim.machines[survivor].data.appended)  # type: ignore[union-attr]
+    held = writes_on(sim, survivor)
     sim.heal(joiner)
     replace_the_lost(sim)
     recovers(sim)
@@ -86,7 +95,7 @@ def test_a_joiner_that_was_never_sent_anything_does_not_stand_in_the_way(begin: 
 
 @pytest.mark.parametrize("seed", seeds(1))
 def test_a_list_that_is_long_out_of_date_is_waited_for_until_an_operator_speaks(begin: Begin, seed: int) -> None:
-    """Five grew to seven while one was cut off. By its list it and two others are a quorum; by theirs they are none."""
+    """Five grow to seven while one is cut off. It and two others are a quorum by its list, but not by theirs."""
     sim = whole(begin, seed, 5)
     behind, *others = sorted(sim.live(), key=lambda name: name == sim.leader_agent().name)
     sim.isolate(behind)
@@ -95,23 +104,21 @@ def test_a_list_that_is_long_out_of_date_is_waited_for_until_an_operator_speaks(
     sim.run_until(lambda: len(sim.current().voters) == 7, within=120)
     sim.run(60)
     lose(sim, *others[2:], *grown)
-    held = acknowledged(sim.machines[others[0]].data.appended)  # type: ignore[union-attr]
+    held = writes_on(sim, others[0])
     sim.heal(behind)
     replace_the_lost(sim)
     sim.run(600)
     assert max(sim.records) == 1
-    assert not sim.promises.could_elect(sim.newest()), "it is lost in truth, but nobody can prove it"
-    blocked = sim.agents[others[0]].last
-    assert blocked is not None
-    assert f"{behind}: may still be elected" in blocked.decision.because
+    assert not sim.promises.could_elect(sim.newest()), "it is lost, but no agent can prove it"
+    assert f"{behind}: may still be elected" in decision_of(sim.agents[others[0]]).because
     sim.exclude(behind)
     recovers(sim)
     assert held <= sim.kept()
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_an_agent_whose_etcd_tells_nothing_keeps_everybody_waiting(begin: Begin, seed: int) -> None:
-    """A certificate of ours that expired, or an etcd that hangs, is no lost quorum."""
+def test_a_local_etcd_that_does_not_answer_proves_no_loss(begin: Begin, seed: int) -> None:
+    """An expired client certificate or a hanging etcd is not a lost quorum."""
     sim = whole(begin, seed)
     name = sim.random.choice(sim.live())
     for each in sim.live():
@@ -128,13 +135,12 @@ def test_an_agent_whose_etcd_tells_nothing_keeps_everybody_waiting(begin: Begin,
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_power_fails_everywhere_and_half_come_back_with_their_disks(begin: Begin, seed: int) -> None:
-    """Two of five disks are there again: what they hold is there again, too."""
+def test_two_of_five_disks_that_return_after_a_power_failure_keep_their_writes(begin: Begin, seed: int) -> None:
     sim = whole(begin, seed, 5, interleave=0.2)
     survivors = sim.random.sample(sim.live(), 2)
     held = set()
     for name in survivors:
-        held |= acknowledged(sim.machines[name].data.appended)  # type: ignore[union-attr]
+        held |= writes_on(sim, name)
     for name in sim.live():
         (sim.stop if name in survivors else sim.terminate)(name)
     for _ in range(3):
@@ -146,30 +152,9 @@ def test_power_fails_everywhere_and_half_come_back_with_their_disks(begin: Begin
     assert held <= sim.kept()
 
 
-@pytest.mark.parametrize("seed", SEEDS)
-def test_a_moved_volume_is_a_survivor_wherever_it_is(begin: Begin, seed: int) -> None:
-    """All instances are replaced; one disk is attached to a new one."""
-    sim = whole(begin, seed)
-    old, *lost = sim.random.sample(sim.live(), 3)
-    held = acknowledged(sim.machines[old].data.appended)  # type: ignore[union-attr]
-    lose(sim, *lost)
-    new = sim.launch(after=30)
-    sim.move_volume(old, new)
-    replace_the_lost(sim)
-    recovers(sim, within=400)
-    assert source(sim) == f"survivor {new}"
-    assert held <= sim.kept()
-
-
-def test_a_founders_volume_that_moves_before_its_generation_formed_forms_it_elsewhere() -> None:
-    """The only founder's; nobody else could say that it formed, and nobody joins before."""
-    ended, _ = play_seed(141)
-    assert ended.broke is None
-
-
 @pytest.mark.parametrize("seed", range(8))
-def test_a_member_that_comes_back_elsewhere_while_its_removal_is_under_way_stays(begin: Begin, seed: int) -> None:
-    """The leader's agent heard nothing of it and then waits for EC2, which says rightly that its instance has ended."""
+def test_a_volume_may_move_while_its_members_removal_is_in_flight(begin: Begin, seed: int) -> None:
+    """The leader's agent finds the member silent, and then waits for EC2, which rightly reports it as terminated."""
     sim = whole(begin, seed)
     leader = sim.leader_agent()
     moved = next(name for name in sim.live() if name != leader.name)
@@ -178,3 +163,28 @@ def test_a_member_that_comes_back_elsewhere_while_its_removal_is_under_way_stays
     sim.run(60)
     leader.faults.slow = 0
     sim.run_until(sim.whole, within=240)
+
+
+def survivors_that_differ_in_their_tail(sim: Sim) -> tuple[InstanceId, InstanceId] | None:
+    """Return two followers with the same commit index: one with one more acknowledged write, one with a later name."""
+    last = sim.current().last_acknowledged
+    held = [(name, sim.machines[name].data) for name in sim.live() if name != sim.leader_agent().name]
+    logs = [(name, data.appended, data.committed) for name, data in held if data is not None]
+    longer = [(name, known) for name, log, known in logs if log is last and known is not last]
+    shorter = [(name, known) for name, log, known in logs if log is not last]
+    return next(((one, other) for one, c in longer for other, known in shorter if known is c and other > one), None)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_of_two_that_know_the_same_commits_the_longer_log_is_the_source(begin: Begin, seed: int) -> None:
+    """Three of five are lost. No survivor knows that the last write was acknowledged, and only one has it."""
+    sim = whole(begin, seed, 5)
+    sim.run_until(lambda: survivors_that_differ_in_their_tail(sim) is not None, within=1200)
+    found = survivors_that_differ_in_their_tail(sim)
+    assert found is not None
+    lose(sim, *(name for name in sim.live() if name not in found))
+    before = sim.acknowledged()
+    replace_the_lost(sim)
+    recovers(sim)
+    assert source(sim) == f"survivor {found[0]}"
+    assert sim.kept() >= before

@@ -1,4 +1,4 @@
-"""The simulation's own checks, those that no mutant of the agent breaks: each is forced here, and speaks."""
+"""The simulator's checks that no mutant of the agent triggers. Each test forces one to fail."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from agent.model.actions import Launch
 from agent.model.dns import RecordSet, RecordType
 from agent.model.generation import SourceSnapshot
 from agent.model.ids import GenerationNumber, PeerUrl
-from tests.simulation.disasters import Begin, backed_up, snapshots, whole
 from tests.simulation.machines import Broken, Machine
+from tests.simulation.scenarios import Begin, backed_up, snapshots, whole
 from tests.simulation.sim import Sim
 
 RECORD = "generations/000001.json"
@@ -57,7 +57,7 @@ def test_a_member_runs_on_two_instances(begin: Begin) -> None:
         sim.run(10)
 
 
-def test_etcd_is_started_beside_itself_or_on_a_disk_that_nobody_prepared(begin: Begin) -> None:
+def test_etcd_is_started_twice_or_on_an_unprepared_disk(begin: Begin) -> None:
     sim = whole(begin, 0)
     with pytest.raises(Broken, match="starts etcd a second time"):
         sim.start_etcd(one_of(sim), launch_on(one_of(sim)))
@@ -66,11 +66,11 @@ def test_etcd_is_started_beside_itself_or_on_a_disk_that_nobody_prepared(begin: 
         sim.start_etcd(newcomer, launch_on(newcomer))
 
 
-# ---- never less than the disks hold
+# ---- no more loss than the disks force
 
 
 def test_a_leader_lacks_what_was_acknowledged(begin: Begin) -> None:
-    """All disks have forgotten what they said was written."""
+    """All disks lose what they reported as written."""
     sim = whole(begin, 0)
     for machine in sim.machines.values():
         assert machine.data is not None
@@ -80,24 +80,24 @@ def test_a_leader_lacks_what_was_acknowledged(begin: Begin) -> None:
         sim.run(10)
 
 
-def test_a_generation_starts_from_what_nobody_took_or_empty_behind_a_restored_one(begin: Begin) -> None:
+def test_a_generation_starts_from_an_unknown_snapshot_or_empty_after_a_restore(begin: Begin) -> None:
     sim = begin(0, 0)
     first = sim.proclaim({})
     second = replace(first, generation=GenerationNumber(2), seed=seed_of("snapshots/nowhere"))
-    with pytest.raises(Broken, match="starts from what nobody ever took"):
+    with pytest.raises(Broken, match="starts from an unknown snapshot"):
         sim.generation_begins(second)
     sim.records[first.generation] = replace(first, seed=second.seed)
     with pytest.raises(Broken, match="starts empty, and 1 was restored"):
         sim.generation_begins(replace(second, seed=None))
 
 
-def test_founders_start_from_two_seeds(begin: Begin) -> None:
+def test_initial_members_restore_different_snapshots(begin: Begin) -> None:
     sim = whole(begin, 0)
     with pytest.raises(Broken, match="start from None and from another"):
         sim.promises.at_founding(sim.current(), "another")
 
 
-# ---- never a deletion
+# ---- no deletions
 
 
 @pytest.mark.parametrize(
@@ -110,21 +110,21 @@ def test_a_record_is_deleted_or_written_anew(begin: Begin, harm: Callable[[Sim],
         sim.run(10)
 
 
-def test_snapshots_go_that_are_needed(begin: Begin) -> None:
+def test_needed_snapshots_expire(begin: Begin) -> None:
     sim = backed_up(begin, 0)
     sim.run_until(lambda: len(snapshots(sim)) > 1, within=600)
     oldest, *_ = taken = snapshots(sim)
     with pytest.raises(Broken, match="no newer sound snapshot stays"):
         sim.promises.at_expiry(taken)
     sim.records[GenerationNumber(1)] = replace(sim.newest(), seed=seed_of(oldest.manifest_key))
-    with pytest.raises(Broken, match="which the head started from"):
+    with pytest.raises(Broken, match="which is the newest generation's source"):
         sim.promises.at_expiry([oldest])
 
 
-# ---- the data plane is left alone
+# ---- a running etcd is left alone
 
 
-def test_what_serves_is_stopped_moved_or_given_up(begin: Begin) -> None:
+def test_a_serving_member_is_stopped_quarantined_or_marked_unhealthy(begin: Begin) -> None:
     sim = whole(begin, 0)
     machine = one_of(sim)
     with pytest.raises(Broken, match="moves away what is not fenced"):
@@ -132,31 +132,31 @@ def test_what_serves_is_stopped_moved_or_given_up(begin: Begin) -> None:
     with pytest.raises(Broken, match="asks to be replaced, and its etcd runs"):
         sim.set_unhealthy(machine.id)
     sim.records.clear()
-    with pytest.raises(Broken, match="stops what no generation knows"):
+    with pytest.raises(Broken, match="stops an etcd of no generation"):
         sim.promises.at_stop(machine)
 
 
-def test_one_is_let_go_that_still_leads(begin: Begin) -> None:
-    """All that it holds is in the bucket, and it goes on writing."""
+def test_a_serving_member_completes_its_hook(begin: Begin) -> None:
+    """The bucket has all its writes, but it may accept more."""
     sim = backed_up(begin, 0)
     sim.raft.idle = True
     sim.run(600)
-    with pytest.raises(Broken, match="is let go while it serves"):
+    with pytest.raises(Broken, match="completes its hook while it serves"):
         sim.promises.at_letting_go(one_of(sim))
 
 
-def test_an_etcd_trusts_nobody(begin: Begin) -> None:
+def test_an_etcd_trusts_no_authority(begin: Begin) -> None:
     sim = whole(begin, 0, certified=True)
     one_of(sim).trusts = frozenset()
-    with pytest.raises(Broken, match=f"{one_of(sim).id} does not believe"):
+    with pytest.raises(Broken, match=f"{one_of(sim).id} does not trust"):
         sim.run(10)
 
 
 # ---- the hold, and where clients are sent
 
 
-def test_somebody_is_removed_although_the_cluster_is_held(begin: Begin) -> None:
-    """The operator was told that it is held, and whoever asks the bucket is told that it is not."""
+def test_a_member_is_removed_during_a_hold(begin: Begin) -> None:
+    """The simulator considers the cluster held, but the bucket has no hold."""
     sim = whole(begin, 0)
     sim.held_since = sim.now
     sim.terminate(sim.live()[0])
@@ -164,11 +164,11 @@ def test_somebody_is_removed_although_the_cluster_is_held(begin: Begin) -> None:
         sim.run(60)
 
 
-def test_clients_are_sent_nowhere_or_to_nobody(begin: Begin) -> None:
+def test_clients_are_sent_to_no_voter(begin: Begin) -> None:
     sim = whole(begin, 0, target_groups=("clients",))
     with pytest.raises(Broken, match="is emptied"):
         sim.promises.at_publishing([RecordSet("etcd.internal.", RecordType.A, 30, frozenset())])
-    with pytest.raises(Broken, match="is no target any more, and a voter that stays"):
+    with pytest.raises(Broken, match="deregisters, but stays a voter"):
         sim.promises.at_deregistering(one_of(sim), "clients")
     with pytest.raises(Broken, match="becomes a target, and is no voter"):
         sim.promises.at_registering(sim.machines[sim.launch()])

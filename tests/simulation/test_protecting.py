@@ -1,10 +1,10 @@
-"""Protection from scale-in: while the cluster can spare nobody, and not a minute longer than needed."""
+"""Voters are protected from scale-in only while the quorum needs each of them."""
 
 from __future__ import annotations
 
 import pytest
 
-from tests.simulation.disasters import Begin, seeds, whole
+from tests.simulation.scenarios import Begin, seeds, whole
 from tests.simulation.sim import Sim
 
 SEEDS = seeds(2)
@@ -27,7 +27,7 @@ def test_the_two_that_are_left_are_protected_until_the_third_is_back(begin: Begi
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_what_is_scaled_in_meanwhile_is_released(begin: Begin, seed: int) -> None:
+def test_a_scale_in_ends_the_protection(begin: Begin, seed: int) -> None:
     sim = whole(begin, seed, protect_voters=True)
     (away,) = sim.random.sample(sim.live(), 1)
     sim.stop(away)
@@ -38,7 +38,7 @@ def test_what_is_scaled_in_meanwhile_is_released(begin: Begin, seed: int) -> Non
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_protection_whose_answer_was_lost_is_released(begin: Begin, seed: int) -> None:
-    """And the silent member is back before anybody looks again."""
+    """The silent member returns before the agent's next round."""
     sim = whole(begin, seed, protect_voters=True)
     leading = sim.leader_agent().name
     minding, silent = sim.random.sample([each for each in sim.live() if each != leading], 2)
@@ -51,7 +51,7 @@ def test_a_protection_whose_answer_was_lost_is_released(begin: Begin, seed: int)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_it_is_written_only_where_it_changes(begin: Begin, seed: int) -> None:
+def test_protection_is_written_only_when_it_changes(begin: Begin, seed: int) -> None:
     sim = whole(begin, seed, protect_voters=True)
     sim.terminate(sim.random.choice(sim.live()))
     sim.run(600)

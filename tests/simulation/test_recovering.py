@@ -1,4 +1,4 @@
-"""A quorum that is lost for good, and what is left of it: the next generation, from the best there is."""
+"""After a permanent loss of quorum, the next generation starts from the most complete data."""
 
 from __future__ import annotations
 
@@ -9,8 +9,13 @@ import pytest
 
 from agent.model.actions import AlertOperator
 from agent.model.cluster import Alarm, AlarmKind
+from agent.model.faults import Unavailable
 from agent.model.ids import InstanceId
-from tests.simulation.disasters import (
+from agent.model.known import UnknownReason
+from agent.model.snapshot import ListedSnapshot
+from tests.simulation.door_bucket import SimBucket
+from tests.simulation.logs import Entry, acknowledged
+from tests.simulation.scenarios import (
     AN_HOUR,
     RECOVERY,
     Begin,
@@ -19,52 +24,38 @@ from tests.simulation.disasters import (
     recovers,
     replace_the_lost,
     seeds,
+    set_faults,
     snapshots,
     source,
     whole,
+    writes_on,
 )
-from tests.simulation.logs import acknowledged
 from tests.simulation.sim import Sim
 
 SEEDS = seeds(2)
 
 
-# ---- two of three
+# ---- with surviving members
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_two_of_three_terminated_and_the_survivors_log_is_what_counts(begin: Begin, seed: int) -> None:
+def test_two_of_three_are_terminated_and_the_survivors_log_is_the_source(begin: Begin, seed: int) -> None:
     sim = whole(begin, seed, interleave=0.1)
     survivor, *lost = sim.random.sample(sim.live(), 3)
     lose(sim, *lost)
-    held = acknowledged(sim.machines[survivor].data.appended)  # type: ignore[union-attr]
+    held = writes_on(sim, survivor)
     replace_the_lost(sim)
     recovers(sim)
     assert source(sim) == f"survivor {survivor}"
     assert held <= sim.kept()
     assert sim.voters() == sim.live()
     (kept,) = sim.machines[survivor].quarantine
-    assert kept is not None, "the original is put aside, as it was"
-
-
-@pytest.mark.parametrize("seed", SEEDS)
-def test_a_survivor_that_a_reboot_restarted_answers_nothing_and_is_rescued_from_its_files(
-    begin: Begin, seed: int
-) -> None:
-    sim = whole(begin, seed, interleave=0.1)
-    survivor, *lost = sim.random.sample(sim.live(), 3)
-    lose(sim, *lost)
-    held = acknowledged(sim.machines[survivor].data.appended)  # type: ignore[union-attr]
-    sim.reboot(survivor, after=sim.random.uniform(0, 30))
-    replace_the_lost(sim)
-    recovers(sim)
-    assert source(sim) == f"survivor {survivor}"
-    assert held <= sim.kept()
+    assert kept is not None, "quarantined, not deleted"
 
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_tail_that_the_survivor_does_not_know_to_be_committed_is_kept(begin: Begin, seed: int) -> None:
-    """It has been acknowledged: the survivor was half of the quorum, and the leader died right on the last one."""
+    """The write was acknowledged: the survivor was half of the quorum, and the leader died right after it."""
     sim = whole(begin, seed)
     leader = sim.leader_agent().name
     followers = [name for name in sim.live() if name != leader]
@@ -83,8 +74,7 @@ def test_a_tail_that_the_survivor_does_not_know_to_be_committed_is_kept(begin: B
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_leader_that_survives_alone(begin: Begin, seed: int) -> None:
-    """It holds everything, and perhaps what nobody was told of: that may stay or go."""
+def test_a_surviving_leader_keeps_every_acknowledged_write(begin: Begin, seed: int) -> None:
     sim = whole(begin, seed)
     survivor = sim.leader_agent().name
     lose(sim, *(name for name in sim.live() if name != survivor))
@@ -103,7 +93,7 @@ def test_three_of_five_lost_and_the_more_complete_survivor_is_the_source(begin: 
     near = others[0]
     lose(sim, *(name for name in sim.live() if name not in (away, near)))
     sim.heal(away)
-    held = acknowledged(sim.machines[near].data.appended)  # type: ignore[union-attr]
+    held = writes_on(sim, near)
     replace_the_lost(sim)
     recovers(sim)
     assert source(sim) == f"survivor {near}"
@@ -112,7 +102,7 @@ def test_three_of_five_lost_and_the_more_complete_survivor_is_the_source(begin: 
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_two_agents_prove_the_loss_at_once_and_one_of_them_writes_the_record(begin: Begin, seed: int) -> None:
+def test_racing_recoveries_write_one_record(begin: Begin, seed: int) -> None:
     """Of five voters two are left, and the replacements have the same proof."""
     sim = whole(begin, seed, 5, interleave=0.5)
     lose(sim, *sim.random.sample(sim.live(), 3))
@@ -123,7 +113,7 @@ def test_two_agents_prove_the_loss_at_once_and_one_of_them_writes_the_record(beg
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_two_disks_of_three_wiped_are_as_lost_as_terminated(begin: Begin, seed: int) -> None:
+def test_wiped_disks_count_as_lost(begin: Begin, seed: int) -> None:
     sim = whole(begin, seed)
     survivor, *lost = sim.random.sample(sim.live(), 3)
     for name in lost:
@@ -134,7 +124,7 @@ def test_two_disks_of_three_wiped_are_as_lost_as_terminated(begin: Begin, seed: 
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_no_replacement_ever_comes_and_the_survivor_goes_on_alone(begin: Begin, seed: int) -> None:
+def test_a_survivor_recovers_without_replacements(begin: Begin, seed: int) -> None:
     sim = whole(begin, seed)
     lose(sim, *sim.live()[1:])
     sim.run_until(lambda: sim.formed(2), within=RECOVERY)
@@ -160,7 +150,7 @@ def test_a_full_database_that_was_restored_accepts_writes_again(begin: Begin, se
 @pytest.mark.parametrize("voters", [0, 1])
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_spare_that_runs_does_not_stand_in_the_way_and_its_log_counts(begin: Begin, seed: int, voters: int) -> None:
-    """It tells no list, and names its last leader for as long as it runs."""
+    """A learner serves no member list, and reports its last leader for as long as it runs."""
     sim = whole(begin, seed, 4)
     sim.run_until(lambda: any(sim.learners()), within=60)
     sim.run(60)
@@ -168,27 +158,14 @@ def test_a_spare_that_runs_does_not_stand_in_the_way_and_its_log_counts(begin: B
     others = [name for name in sim.live() if name != spare]
     left = [spare, *others[:voters]]
     lose(sim, *others[voters:])
-    before = [acknowledged(sim.machines[name].data.appended) for name in left]  # type: ignore[union-attr]
+    before = [writes_on(sim, name) for name in left]
     replace_the_lost(sim)
     recovers(sim)
     assert source(sim) in {f"survivor {name}" for name in left}
     assert set().union(*before) <= sim.kept()
 
 
-# ---- nothing but snapshots
-
-
-@pytest.mark.parametrize("seed", SEEDS)
-def test_all_terminated_and_the_newest_snapshot_is_restored(begin: Begin, seed: int) -> None:
-    sim = backed_up(begin, seed, interleave=0.1)
-    sim.run(sim.random.uniform(0, 700))
-    newest = snapshots(sim)[-1]
-    lose(sim, *sim.live())
-    replace_the_lost(sim)
-    recovers(sim)
-    assert source(sim) == "snapshot"
-    assert sim.newest().seed.manifest == newest.manifest_key  # type: ignore[union-attr]
-    assert dict(sim.sound_snapshots())[newest].acknowledged or sim.kept()
+# ---- with snapshots only
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -228,7 +205,7 @@ def spoil(sim: Sim, key: str, *, gone: bool = False) -> None:
 
 
 @pytest.mark.parametrize("seed", seeds(2))
-def test_formed_and_nothing_to_restore_from_calls_a_human_and_does_nothing_else(begin: Begin, seed: int) -> None:
+def test_a_lost_cluster_without_snapshots_only_alerts(begin: Begin, seed: int) -> None:
     sim = whole(begin, seed)
     for key in [key for key in sim.objects if key.startswith("snapshots/")]:
         del sim.objects[key]
@@ -249,10 +226,8 @@ def test_formed_and_nothing_to_restore_from_calls_a_human_and_does_nothing_else(
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_long_tail_that_nobody_else_ever_had_does_not_beat_what_the_others_wrote_without_it(
-    begin: Begin, seed: int
-) -> None:
-    """A leader that is cut off appends on and on. The others elect one of theirs, write, are backed up, and end."""
+def test_an_isolated_leaders_long_tail_does_not_beat_a_newer_snapshot(begin: Begin, seed: int) -> None:
+    """The isolated leader keeps appending. The others elect a leader, write, take a snapshot, and are terminated."""
     sim = whole(begin, seed)
     old = sim.leader_agent().name
     others = [name for name in sim.live() if name != old]
@@ -271,9 +246,8 @@ def test_a_long_tail_that_nobody_else_ever_had_does_not_beat_what_the_others_wro
     assert held <= sim.kept()
 
 
-@pytest.mark.parametrize("seed", SEEDS)
-def test_a_snapshot_that_has_more_than_the_survivors_log(begin: Begin, seed: int) -> None:
-    """The survivor was cut off for long, and the others' snapshot is minutes old: nothing that it holds is lost."""
+def with_an_outdated_survivor(begin: Begin, seed: int) -> tuple[Sim, set[Entry]]:
+    """Lose all but a long isolated member. Also return the writes of the newest snapshot, of which it lacks some."""
     sim = backed_up(begin, seed)
     away = sim.random.choice([name for name in sim.live() if name != sim.leader_agent().name])
     sim.isolate(away)
@@ -282,6 +256,12 @@ def test_a_snapshot_that_has_more_than_the_survivors_log(begin: Begin, seed: int
     lose(sim, *(name for name in sim.live() if name != away))
     held = acknowledged(dict(sim.sound_snapshots())[snapshots(sim)[-1]])
     sim.heal(away)
+    return sim, held
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_snapshot_that_has_more_than_the_survivors_log(begin: Begin, seed: int) -> None:
+    sim, held = with_an_outdated_survivor(begin, seed)
     replace_the_lost(sim)
     recovers(sim)
     assert held <= sim.kept()
@@ -301,3 +281,60 @@ def test_a_snapshot_that_is_restored_twice_gets_higher_revisions_the_second_time
     second, third = sources
     assert second is not None
     assert third == replace(second, bump_revision=2 * second.bump_revision)
+
+
+class Unlisted(SimBucket):
+    """A bucket whose listing of snapshots fails."""
+
+    def snapshots(self) -> tuple[ListedSnapshot, ...]:
+        raise Unavailable(UnknownReason.THROTTLED, "slow down")
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_listing_that_failed_is_not_an_empty_one(begin: Begin, seed: int) -> None:
+    sim, held = with_an_outdated_survivor(begin, seed)
+    replace_the_lost(sim, within=20)
+    for agent in sim.agents.values():
+        agent.clients = replace(agent.clients, bucket=Unlisted(agent))
+    sim.run(240)
+    assert max(sim.records) == 1
+    for agent in sim.agents.values():
+        agent.clients = replace(agent.clients, bucket=SimBucket(agent))
+    recovers(sim)
+    assert held <= sim.kept()
+
+
+# ---- the proof and the rescue
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_the_record_of_a_recovery_tells_what_its_proof_used(begin: Begin, seed: int) -> None:
+    sim = whole(begin, seed)
+    survivor, *lost = sim.random.sample(sim.live(), 3)
+    lose(sim, *lost)
+    replace_the_lost(sim)
+    recovers(sim)
+    evidence = sim.newest().cause.evidence
+    assert evidence, "a record without evidence"
+    assert set(evidence["ended"]) == set(lost)
+    assert evidence["reports"][survivor]["data"] == "intact"
+    assert {each["name"] for each in evidence["members"]} >= {survivor, *lost}
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_an_etcd_that_was_stopped_for_its_rescue_stays_down(begin: Begin, seed: int) -> None:
+    """EC2 fails right after the stop. The loss was already proven, so etcd is not started again."""
+    sim = whole(begin, seed)
+    survivor, *lost = sim.random.sample(sim.live(), 3)
+    lose(sim, *lost)
+    sim.reboot(survivor)
+    replace_the_lost(sim, within=20)
+    rescued = sim.machines[survivor]
+    sim.run_until(lambda: rescued.stops == 1, within=RECOVERY)
+    starts = rescued.starts
+    set_faults(sim, down={"ec2"})
+    sim.run(60)
+    assert rescued.starts == starts
+    set_faults(sim, down=set())
+    recovers(sim)
+    assert source(sim) == f"survivor {survivor}"

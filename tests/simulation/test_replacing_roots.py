@@ -1,4 +1,4 @@
-"""An instance refresh replaces root volumes: members stay with their data, or leave first where it goes with them."""
+"""Root volume replacement: a member stays, or leaves first if its data is on the root volume."""
 
 from __future__ import annotations
 
@@ -7,12 +7,10 @@ from collections.abc import Callable
 import pytest
 
 from agent.model.faults import Unavailable
-from agent.model.ids import InstanceId, MemberId
+from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
-from tests.simulation.disasters import Begin, every_seed, seeds, whole
+from tests.simulation.scenarios import Begin, every_seed, fewest_voters, impair, members, seeds, whole
 from tests.simulation.sim import Sim
-from tests.simulation.test_impaired_zone import impair
-from tests.simulation.test_leaving import fewest_voters
 
 SEEDS = seeds(3)
 
@@ -28,21 +26,17 @@ ANSWERS: dict[str, Callable[[], str | None]] = {
     "nothing": lambda: None,
     "silence": silent,
 }
-"""No document says what IMDS tells of the target state meanwhile."""
+"""AWS does not document the target state in IMDS during a replacement."""
 
 every_answer = pytest.mark.parametrize("answer", ANSWERS)
-
-
-def members(sim: Sim) -> set[tuple[MemberId, str]]:
-    return {(each.id, each.name) for each in sim.current().members.values()}
 
 
 def is_back(sim: Sim, name: InstanceId) -> bool:
     return sim.machines[name].lifecycle == "InService" and sim.whole()
 
 
-def leaders_last(sim: Sim) -> list[InstanceId]:
-    """Every instance, the leader's first: each refresh begins where it hurts most."""
+def leader_first(sim: Sim) -> list[InstanceId]:
+    """Return the instances, the leader's first, which is the hardest order."""
     return sorted(sim.live(), key=lambda each: each != sim.leader_agent().name)
 
 
@@ -51,12 +45,12 @@ def leaders_last(sim: Sim) -> list[InstanceId]:
 def test_members_stay_while_one_root_volume_after_the_other_is_replaced(begin: Begin, seed: int, answer: str) -> None:
     sim = whole(begin, seed)
     before, written = members(sim), sim.acknowledged()
-    for name in leaders_last(sim):
+    for name in leader_first(sim):
         boots = sim.machines[name].boot
         sim.replace_root(name, ANSWERS[answer])
         sim.run_until(lambda: is_back(sim, name), within=480)  # noqa: B023 - used in this turn of the loop
         assert sim.machines[name].boot == boots + 1
-        sim.run(30)  # IMDS goes on saying what it said
+        sim.run(30)  # IMDS keeps its answer
         sim.machines[name].target = None
     sim.run_until(sim.whole, within=60)
     assert members(sim) == before
@@ -65,7 +59,7 @@ def test_members_stay_while_one_root_volume_after_the_other_is_replaced(begin: B
 
 
 @pytest.mark.parametrize("seed", seeds(6))
-def test_of_several_at_once_never_two_are_away(begin: Begin, seed: int) -> None:
+def test_simultaneous_replacements_reboot_one_voter_at_a_time(begin: Begin, seed: int) -> None:
     """See `promises.at_replacing_the_root`."""
     sim = whole(begin, seed)
     before = members(sim)
@@ -77,23 +71,23 @@ def test_of_several_at_once_never_two_are_away(begin: Begin, seed: int) -> None:
 
 
 @every_answer
-def test_with_its_data_on_the_root_volume_a_member_leaves_first_and_joins_anew(begin: Begin, answer: str) -> None:
+def test_a_member_with_its_data_on_the_root_volume_leaves_and_rejoins(begin: Begin, answer: str) -> None:
     for seed in every_seed(2):
         sim = whole(begin, seed, on_root=True)
         before, written = members(sim), sim.acknowledged()
-        for name in leaders_last(sim):
+        for name in leader_first(sim):
             sim.replace_root(name, ANSWERS[answer])
             sim.run_until(lambda: is_back(sim, name), within=540)  # noqa: B023 - used in this turn of the loop
             sim.machines[name].target = None
-        assert {name for _, name in members(sim)} == {name for _, name in before}
-        assert not {each for each, _ in members(sim)} & {each for each, _ in before}
+        assert members(sim).keys() == before.keys()
+        assert not {*members(sim).values()} & {*before.values()}
         assert len(sim.lineages) == 1
         assert written <= sim.kept()
 
 
 @pytest.mark.parametrize("seed", seeds(4))
-def test_of_several_at_once_with_their_data_on_it_one_goes_after_the_other(begin: Begin, seed: int) -> None:
-    """So what is acknowledged meanwhile is on two disks, and nobody waits until its patience ends."""
+def test_members_with_their_data_on_the_root_volume_leave_one_at_a_time(begin: Begin, seed: int) -> None:
+    """So every write is on two disks, and no agent waits for a timeout."""
     sim = whole(begin, seed, on_root=True)
     written = sim.acknowledged()
     for name in sim.live():
@@ -107,7 +101,7 @@ def test_of_several_at_once_with_their_data_on_it_one_goes_after_the_other(begin
 @pytest.mark.parametrize(("listed_before", "seconds"), [(False, 40), (True, 120)])
 def test_an_incomplete_listing_confirms_no_end(begin: Begin, lacks: str, listed_before: bool, seconds: int) -> None:
     sim = whole(begin, 1)
-    before, name = members(sim), leaders_last(sim)[-1]
+    before, name = members(sim), leader_first(sim)[-1]
     agent = sim.agents[name]
     sim.replace_root(name, ANSWERS["terminated"])
     if listed_before:
@@ -121,10 +115,10 @@ def test_an_incomplete_listing_confirms_no_end(begin: Begin, lacks: str, listed_
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_an_agent_that_knows_nothing_of_its_group_removes_nobody(begin: Begin, seed: int) -> None:
+def test_a_member_stays_while_its_agent_cannot_read_the_group(begin: Begin, seed: int) -> None:
     """IMDS says `Terminated`, and AWS does not answer for a while."""
     sim = whole(begin, seed)
-    before, name = members(sim), leaders_last(sim)[seed % 3]
+    before, name = members(sim), leader_first(sim)[seed % 3]
     sim.agents[name].faults.down = {"ec2"}
     sim.replace_root(name, ANSWERS["terminated"])
     sim.run(40)
@@ -137,9 +131,9 @@ def test_an_agent_that_knows_nothing_of_its_group_removes_nobody(begin: Begin, s
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("restarts", [True, False])
 def test_a_member_in_an_impaired_zone_stays(begin: Begin, seed: int, restarts: bool) -> None:
-    """EC2 does not describe its instance; Auto Scaling still tells its state."""
+    """EC2 does not describe its instance, but Auto Scaling still reports its state."""
     sim = whole(begin, seed)
-    before, name = members(sim), leaders_last(sim)[seed % 3]
+    before, name = members(sim), leader_first(sim)[seed % 3]
     impair(sim, sim.machines[name].zone)
     if restarts:
         sim.kill_agent(name)
@@ -151,9 +145,9 @@ def test_a_member_in_an_impaired_zone_stays(begin: Begin, seed: int, restarts: b
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_failed_listings_do_not_end_a_member_of_which_imds_keeps_its_old_answer(begin: Begin, seed: int) -> None:
+def test_a_stale_imds_answer_and_failed_listings_remove_no_member(begin: Begin, seed: int) -> None:
     sim = whole(begin, seed)
-    before, name = members(sim), leaders_last(sim)[-1]
+    before, name = members(sim), leader_first(sim)[-1]
     sim.machines[name].target = ANSWERS["terminated"]
     for down in ({"ec2"}, set[str]()) * 5:
         sim.agents[name].faults.down = down
@@ -163,9 +157,9 @@ def test_failed_listings_do_not_end_a_member_of_which_imds_keeps_its_old_answer(
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_nor_does_a_long_outage_of_aws_after_the_reboot(begin: Begin, seed: int) -> None:
+def test_an_aws_outage_after_the_reboot_removes_no_member(begin: Begin, seed: int) -> None:
     sim = whole(begin, seed)
-    before, name = members(sim), leaders_last(sim)[0]
+    before, name = members(sim), leader_first(sim)[0]
     sim.replace_root(name, ANSWERS["terminated"])
     sim.run_until(lambda: sim.machines[name].lifecycle == "RootVolumeReplaced", within=200)
     sim.run_until(lambda: sim.agents[name].memory.lifecycle.launching_since is not None, within=100)
@@ -175,7 +169,7 @@ def test_nor_does_a_long_outage_of_aws_after_the_reboot(begin: Begin, seed: int)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_what_ends_in_a_warm_pool_is_let_go_at_once(begin: Begin, seed: int) -> None:
+def test_an_instance_that_terminates_in_the_warm_pool_completes_its_hook(begin: Begin, seed: int) -> None:
     sim = whole(begin, seed)
     newcomer = sim.launch()
     machine = sim.machines[newcomer]

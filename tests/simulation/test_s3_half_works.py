@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.simulation.disasters import Begin, backed_up, lose, recovers, replace_the_lost, source
 from tests.simulation.doors import Faults
+from tests.simulation.scenarios import Begin, backed_up, lose, recovers, replace_the_lost, set_faults, source
 from tests.simulation.sim import Sim
 
 SEEDS = [0, *(pytest.param(each, marks=pytest.mark.long) for each in range(1, 25))]
@@ -13,8 +13,7 @@ SEEDS = [0, *(pytest.param(each, marks=pytest.mark.long) for each in range(1, 25
 
 def fail_half(sim: Sim) -> None:
     sim.weather = lambda: Faults(s3_fails=0.5)
-    for agent in sim.agents.values():
-        agent.faults.s3_fails = 0.5
+    set_faults(sim, s3_fails=0.5)
 
 
 def each_agent_met_it(sim: Sim) -> bool:

@@ -7,9 +7,19 @@ import pytest
 from agent.model.fleet import Group
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
-from tests.simulation.disasters import AN_HOUR, Begin, backed_up, lose, replace_the_lost, seeds, snapshots, whole
 from tests.simulation.doors import Faults
 from tests.simulation.machines import Machine
+from tests.simulation.scenarios import (
+    AN_HOUR,
+    Begin,
+    backed_up,
+    lose,
+    replace_the_lost,
+    seeds,
+    set_faults,
+    snapshots,
+    whole,
+)
 from tests.simulation.sim import Sim
 
 
@@ -65,11 +75,9 @@ def test_a_member_is_replaced_soon_after_a_throttle_ends(begin: Begin, seed: int
     sim = whole(begin, seed)
     lose(sim, sim.live()[0])
     replace_the_lost(sim, within=5)
-    for agent in sim.agents.values():
-        agent.faults.throttled.add("ec2")
+    set_faults(sim, throttled={"ec2"})
     sim.run(60)
-    for agent in sim.agents.values():
-        agent.faults.throttled.clear()
+    set_faults(sim, throttled=set())
     sim.run_until(sim.whole, within=60)
 
 
@@ -88,7 +96,7 @@ def test_a_group_comes_back_while_four_calls_in_five_are_throttled(
     assert all(each.calls["ec2"] < took / 2 for each in sim.agents.values())
 
 
-def test_an_old_listing_does_not_tell_that_no_etcd_runs(begin: Begin) -> None:
+def test_an_old_listing_does_not_prove_that_no_etcd_runs(begin: Begin) -> None:
     sim = begin(0, 1, desired=3)
     sim.run(5)
     (agent,) = sim.agents.values()
@@ -103,7 +111,7 @@ def test_an_old_listing_does_not_tell_that_no_etcd_runs(begin: Begin) -> None:
 
 
 def reads_a_second(sim: Sim, seconds: float) -> float:
-    """Of the fleet, by all agents. Each is one DescribeInstances, and at most two calls to Auto Scaling."""
+    """Return the fleet reads per second of all agents. Each is one DescribeInstances and up to two other calls."""
     before = sum(each.calls["ec2"] for each in sim.agents.values())
     sim.run(seconds)
     return (sum(each.calls["ec2"] for each in sim.agents.values()) - before) / seconds

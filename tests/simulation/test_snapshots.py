@@ -1,13 +1,28 @@
-"""Snapshots of a healthy cluster: whose turn it is, what an idle one costs, and what may be let go."""
+"""Snapshots of a healthy cluster: which member takes them, what they cost, and which ones expire."""
 
 from __future__ import annotations
 
 import pytest
 
+from agent.model.actions import Wait
 from agent.model.ids import InstanceId, MemberId
+from agent.model.reasons import Blocker, Reason
 from agent.model.snapshot import RestoreTestRecord, RestoreTestResult
-from tests.simulation.disasters import Begin, backed_up, lose, recovers, replace_the_lost, seeds, snapshots, whole
 from tests.simulation.door_bucket import manifest_of
+from tests.simulation.scenarios import (
+    RECOVERY,
+    Begin,
+    alert_of,
+    archive,
+    backed_up,
+    calls_during,
+    lose,
+    recovers,
+    replace_the_lost,
+    seeds,
+    snapshots,
+    whole,
+)
 from tests.simulation.sim import Sim
 
 SEEDS = seeds(2)
@@ -15,7 +30,7 @@ INTERVAL = 300
 
 
 def turns(sim: Sim) -> list[InstanceId]:
-    """In which order the voters take snapshots: by member ID, the leader last."""
+    """Return the voters in their snapshot order: by member ID, the leader last."""
     leader = sim.leader(sim.current())
     order: list[MemberId] = sorted((each.id for each in sim.current().voters), key=lambda each: (each == leader, each))
     return [sim.serving(sim.current())[each].id for each in order]
@@ -36,14 +51,14 @@ def test_one_member_takes_them_and_never_the_leader(begin: Begin, seed: int) -> 
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_the_first_comes_right_after_a_generation_forms(begin: Begin, seed: int) -> None:
+def test_the_first_snapshot_follows_forming_at_once(begin: Begin, seed: int) -> None:
     sim = begin(seed, 3)
     sim.run_until(sim.formed, within=60)
     assert sim.run_until(lambda: bool(snapshots(sim)), within=40) < 40
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_where_the_first_ones_uploads_fail_the_second_takes_over(begin: Begin, seed: int) -> None:
+def test_the_second_voter_takes_over_if_uploads_fail(begin: Begin, seed: int) -> None:
     sim = backed_up(begin, seed)
     first, second, _ = turns(sim)
     sim.agents[first].faults.tasks_fail = 1.0
@@ -57,7 +72,7 @@ def test_where_the_first_ones_uploads_fail_the_second_takes_over(begin: Begin, s
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_where_only_the_leader_is_left_it_takes_its_own(begin: Begin, seed: int) -> None:
+def test_the_leaders_agent_takes_snapshots_if_no_other_runs(begin: Begin, seed: int) -> None:
     sim = backed_up(begin, seed)
     for name in turns(sim)[:2]:
         sim.kill_agent(name, after=10**6)
@@ -72,19 +87,15 @@ def test_an_idle_cluster_writes_none(begin: Begin, seed: int) -> None:
     sim.raft.idle = True
     sim.run(2 * INTERVAL)
     count = len(sim.snapshot_names())
-    for agent in sim.agents.values():
-        agent.calls.clear()
-    sim.run(12 * INTERVAL)
+    assert sum(calls_during(sim, 12 * INTERVAL, "s3")) < 150
     assert len(sim.snapshot_names()) == count
-    asked = sum(agent.calls["s3"] for agent in sim.agents.values())
-    assert asked < 150, "and asks about them next to nothing"
     sim.raft.idle = False
     sim.run_until(lambda: len(sim.snapshot_names()) > count, within=1.1 * INTERVAL)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_write_after_a_long_rest_is_the_first_ones_alone_to_snapshot(begin: Begin, seed: int) -> None:
-    """However old the newest is by then, there was nothing to take, so nobody has been waited for in vain."""
+    """The newest snapshot is old by then, but no voter has missed its turn."""
     sim = backed_up(begin, seed)
     sim.raft.idle = True
     sim.run(6 * INTERVAL)
@@ -95,7 +106,7 @@ def test_a_write_after_a_long_rest_is_the_first_ones_alone_to_snapshot(begin: Be
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_an_upload_that_broke_off_is_nothing_and_the_next_one_counts(begin: Begin, seed: int) -> None:
+def test_a_snapshot_follows_an_interrupted_upload(begin: Begin, seed: int) -> None:
     sim = backed_up(begin, seed)
     first = turns(sim)[0]
     sim.agents[first].faults.die_at_step = 2 + seed % 3
@@ -106,7 +117,7 @@ def test_an_upload_that_broke_off_is_nothing_and_the_next_one_counts(begin: Begi
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_retention_lets_go_only_behind_newer_ones(begin: Begin, seed: int) -> None:
-    """What is deleted is judged by `promises` at every deletion; here only that something is, and what stays."""
+    """`promises` checks each deletion. This test checks that some happen, and what stays."""
     sim = whole(begin, seed)
     for agent in sim.agents.values():
         agent.keep(newest=3, hourly=2, daily=1)
@@ -119,12 +130,12 @@ def test_retention_lets_go_only_behind_newer_ones(begin: Begin, seed: int) -> No
         agent.keep(newest=3, hourly=2, daily=1)
     recovers(sim)
     sim.run(9 * INTERVAL)
-    assert newest in snapshots(sim), "the head started from it, and it is the newest of its generation"
+    assert newest in snapshots(sim), "it is the source snapshot, and the newest of its generation"
     assert 3 <= len(snapshots(sim, 2)) <= 7
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_drill_is_done_once_a_day_and_fails_aloud(begin: Begin, seed: int) -> None:
+def test_restore_tests_run_daily_and_leave_etcd_alone(begin: Begin, seed: int) -> None:
     sim = backed_up(begin, seed)
     sim.run(INTERVAL)
     drills = [RestoreTestRecord.from_json(text) for key, (text, _) in sim.objects.items() if key.startswith("drills/")]
@@ -137,3 +148,74 @@ def test_a_drill_is_done_once_a_day_and_fails_aloud(begin: Begin, seed: int) -> 
     drills = [RestoreTestRecord.from_json(text) for key, (text, _) in sim.objects.items() if key.startswith("drills/")]
     assert len(drills) <= 3
     assert all(each.running and each.stops == 0 for each in sim.machines.values())
+
+
+# ---- archived snapshots
+
+
+A_DAY = 90_000
+"""Seconds after which the first voter in the snapshot order checks that the newest snapshot is still readable."""
+
+
+def actions(sim: Sim) -> list[object]:
+    return [agent.last.decision.action for agent in sim.agents.values() if agent.last is not None]
+
+
+def alerts(sim: Sim) -> bool:
+    return Reason.ARCHIVED_SNAPSHOT in map(alert_of, sim.agents.values())
+
+
+@pytest.mark.parametrize("with_its_manifest", [False, True])
+@pytest.mark.parametrize("seed", SEEDS)
+def test_recovery_waits_for_an_archived_snapshot_instead_of_restoring_an_older_one(
+    begin: Begin, seed: int, with_its_manifest: bool
+) -> None:
+    sim = backed_up(begin, seed)
+    sim.run_until(lambda: len(snapshots(sim)) >= 2, within=900)
+    lose(sim, *sim.live())
+    newest = snapshots(sim)[-1]
+    moved = [newest.data_key, newest.manifest_key] if with_its_manifest else [newest.data_key]
+    archive(sim, *moved)
+    replace_the_lost(sim)
+    sim.run_until(lambda: alerts(sim), within=RECOVERY)
+    sim.run(RECOVERY)
+    assert max(sim.records) == 1
+    archive(sim, *moved, restoring=True)
+    sim.run_until(lambda: Wait(Blocker.RESTORE) in actions(sim) and not alerts(sim), within=RECOVERY)
+    assert max(sim.records) == 1
+    sim.archived.clear()
+    recovers(sim)
+    assert sim.newest().seed.manifest == newest.manifest_key  # type: ignore[union-attr]
+    assert newest.bad_key not in sim.objects
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_late_initial_member_alerts_if_the_source_snapshot_is_archived(begin: Begin, seed: int) -> None:
+    """Two of three have restored the snapshot, and serve."""
+    sim = backed_up(begin, seed)
+    lose(sim, *sim.live())
+    replace_the_lost(sim)
+    sim.run_until(lambda: len(sim.records) == 2, within=RECOVERY)
+    late = sim.live()[seed % 3]
+    sim.stop(late)
+    sim.machines[late].lose_disk()
+    sim.run_until(lambda: sim.formed(2), within=RECOVERY)
+    source = snapshots(sim)[-1]
+    archive(sim, source.data_key, source.manifest_key)
+    sim.reboot(late)
+    sim.run_until(lambda: alerts(sim), within=60)
+    sim.archived.clear()
+    sim.run_until(sim.whole, within=RECOVERY)
+    assert sim.voters() == sim.live()
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_an_idle_cluster_replaces_an_archived_snapshot(begin: Begin, seed: int) -> None:
+    sim = backed_up(begin, seed)
+    sim.raft.idle = True
+    sim.run(2 * INTERVAL)
+    before = snapshots(sim)
+    archive(sim, before[-1].data_key)
+    sim.skip(A_DAY)
+    sim.run(3 * INTERVAL)
+    assert len(set(snapshots(sim)) - set(before)) == 1, "one, and no more"

@@ -1,13 +1,13 @@
-"""A fleet that is rolled to another minor version of etcd, forward and back, by new instances and in place."""
+"""Upgrades and downgrades of etcd's minor version, by new instances and in place."""
 
 from __future__ import annotations
 
 import pytest
 
-from agent.model.actions import AlertOperator, Wait
+from agent.model.actions import Wait
 from agent.model.ids import InstanceId
 from agent.model.reasons import Blocker
-from tests.simulation.disasters import Begin, recovers, seeds, snapshots
+from tests.simulation.scenarios import Begin, alert_of, decision_of, lose, recovers, seeds, set_faults, snapshots, whole
 from tests.simulation.sim import Sim
 
 SEEDS = seeds(2)
@@ -15,7 +15,7 @@ OLD, NEW = "3.5.37", "3.6.18"
 
 
 def rolled_out(begin: Begin, seed: int, version: str, instances: int = 3) -> Sim:
-    """Instances that were all launched with this etcd, and have been serving for a while."""
+    """Return a cluster of this version that has a snapshot."""
     sim: Sim = begin(seed, instances, image=version)
     sim.run_until(sim.whole, within=120)
     sim.run_until(lambda: bool(snapshots(sim)), within=60)
@@ -50,21 +50,17 @@ def test_an_instance_refresh_is_a_rolling_upgrade(begin: Begin, seed: int) -> No
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_the_first_of_the_newer_waits_for_a_fresh_snapshot(begin: Begin, seed: int) -> None:
-    """None has been taken since the last change: what a way back would be made of is a quarter of an hour old."""
+    """The newest snapshot, which a downgrade would need, is 15 minutes old and lacks the last changes."""
     sim = rolled_out(begin, seed, OLD)
     sim.image = NEW
-    for agent in sim.agents.values():
-        agent.faults.tasks_fail = 1.0
+    set_faults(sim, tasks_fail=1.0)
     sim.terminate(sim.live()[0])
     sim.run(900)
     name = sim.launch()
     sim.run(60)
-    last = sim.agents[name].last
-    assert last is not None
-    assert last.decision.action == Wait(Blocker.UPGRADE)
+    assert decision_of(sim.agents[name]).action == Wait(Blocker.UPGRADE)
     assert len(sim.current().members) == 2
-    for agent in sim.agents.values():
-        agent.faults.tasks_fail = 0.0
+    set_faults(sim, tasks_fail=0.0)
     sim.run_until(sim.whole, within=600)
 
 
@@ -74,10 +70,8 @@ def test_an_older_image_joins_nothing_and_leaves_no_entry(begin: Begin, seed: in
     sim.image = OLD
     name = replace_one(sim, sim.live()[0])
     sim.run(180)
-    last = sim.agents[name].last
-    assert last is not None
-    assert isinstance(last.decision.action, AlertOperator)
-    assert "cannot be downgraded" in last.decision.because
+    assert alert_of(sim.agents[name])
+    assert "cannot be downgraded" in decision_of(sim.agents[name]).because
     assert len(sim.current().members) == 2
     assert not too_old(sim)
     sim.image = NEW
@@ -126,10 +120,10 @@ def test_two_of_five_that_are_upgraded_together_do_not_wait_for_each_other(begin
 
 @pytest.mark.parametrize("taken_by", [OLD, NEW])
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_fleet_that_is_half_upgraded_recovers_with_whoever_can_read_the_snapshot(
+def test_a_half_upgraded_fleet_recovers_with_the_instances_that_can_read_the_snapshot(
     begin: Begin, seed: int, taken_by: str
 ) -> None:
-    """Every disk is lost. An instance that is too old for the snapshot founds nothing, and its replacement joins."""
+    """Every disk is lost. An instance that is too old for the snapshot is no initial member."""
     sim = rolled_out(begin, seed, OLD)
     sim.image = NEW
     leaves, *stay = sim.live()
@@ -138,8 +132,7 @@ def test_a_fleet_that_is_half_upgraded_recovers_with_whoever_can_read_the_snapsh
     for name in [newcomer] if taken_by == OLD else stay:
         sim.agents[name].faults.tasks_fail = 1.0
     sim.run_until(lambda: sim.newest_manifest().etcd_version == taken_by, within=1200)
-    for name in sim.live():
-        sim.terminate(name)
+    lose(sim, *sim.live())
     old, *new = (sim.launch() for _ in range(3))
     sim.machines[old].etcd = OLD
     sim.run_until(lambda: sim.formed(2), within=400)
@@ -179,7 +172,7 @@ def test_a_lost_member_is_replaced_during_a_downgrade(begin: Begin, seed: int) -
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_reboot_into_a_bad_version_is_checked_where_no_initial_member_is_left(begin: Begin, seed: int) -> None:
-    """The record's addresses lead nowhere then, so only EC2 says where the quorum is."""
+    """No address in the record answers then, so only EC2 shows where the quorum is."""
     sim = rolled_out(begin, seed, NEW)
     for name in sim.live():
         replace_one(sim, name)
@@ -191,3 +184,16 @@ def test_a_reboot_into_a_bad_version_is_checked_where_no_initial_member_is_left(
     assert machine.runs == NEW
     machine.etcd = NEW
     sim.run_until(sim.whole, within=120)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_an_etcd_that_is_known_to_lose_writes_is_not_started(begin: Begin, seed: int) -> None:
+    sim = whole(begin, seed)
+    (name,) = sim.random.sample(sim.live(), 1)
+    machine = sim.machines[name]
+    sim.reboot(name)
+    machine.etcd = "3.5.2"
+    sim.run(60)
+    assert not machine.running
+    machine.etcd = sim.image
+    sim.run_until(sim.whole, within=60)

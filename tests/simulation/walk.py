@@ -1,11 +1,11 @@
-"""A random walk through everything that can happen.
+"""A random walk: a sequence of faults, applied to one simulated fleet.
 
-A walk is a list of steps, and a step is a value: which fault, when, and what it draws from. So a walk can be replayed,
-and one of its steps left out. Each step harms something; much of what it harms heals by itself after a while, so that
-faults overlap. Steps happen at their own times, also while agents are in the middle of their rounds or stopped there.
-What is lost for good (a terminated instance, a wiped disk) leaves a quorum of the voters' disks, but for some walks'
-worse moments: they leave a survivor or a snapshot. When the walk ends, all faults end, and the cluster must become
-whole again by itself.
+- A step is a value (fault, time and random seed), so a walk can be replayed with any step left out.
+- Many faults end by themselves after a while, so faults overlap.
+- Steps also happen while agents are in the middle of a round.
+- A permanent loss (a terminated instance, a wiped disk) leaves a quorum of the voters' disks. In a `fatal` walk it may
+  leave only one surviving member or a snapshot.
+- When the walk ends, all faults end, and the cluster must become whole by itself.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from agent.model.fleet import InstanceState
 from agent.model.ids import InstanceId
 from agent.model.lifecycle import LifecyclePhase, phase_of
 from tests.memories import memory_with
-from tests.simulation import putting_back
+from tests.simulation import rollbacks
 from tests.simulation.agents import Agent
 from tests.simulation.doors import SETTLED, Faults
 from tests.simulation.logs import Lineage, keeps_a_quorum
@@ -29,10 +29,10 @@ from tests.simulation.machines import Machine
 from tests.simulation.second_fleet import SecondFleet
 from tests.simulation.sim import Sim
 
-DOORS = ("s3", "ec2", "imds", "etcd")
+SERVICES = ("s3", "ec2", "imds", "etcd")
 
-DOORS_FAIL = ("down", "refuse", "garbled", "throttled")
-OF_DOORS = (*DOORS_FAIL, "impaired")  # that is a zone, and EC2 lists nobody meanwhile
+SERVICES_FAIL = ("down", "refuse", "garbled", "throttled")
+SET_VALUED = (*SERVICES_FAIL, "impaired")  # "impaired" takes a zone, not a service
 REQUESTS_FAIL = ("flaky", "storms", "lost_replies", "late", "tasks_fail", "s3_fails")
 LISTINGS_LACK = ("hidden", "unlisted", "denied")
 
@@ -93,16 +93,16 @@ MOMENTS = (
     "give-up-seat",
     "take-snapshot",
 )
-"""Rules in the middle of whose business a fault hurts most."""
+"""The rules after which a fault is most dangerous."""
 
 PAUSES = {0.2: 100, 2: 100, 20: 100, 200: 100, 5000: 1}
 WHILES = (3, 30, 120, 600)
-"""Seconds, at most: between two steps (with weights), and until a fault ends by itself."""
+"""Upper limits in seconds: between two steps (`PAUSES`, with weights), and until a fault ends (`WHILES`)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One fault, `pause` seconds after the one before, or as soon as some agent's rule is `moment`."""
+    """One fault, `pause` seconds after the previous one, or as soon as an agent applies the rule `moment`."""
 
     fault: str
     chance: int
@@ -115,7 +115,6 @@ class Step:
 
 
 def draw(chance: random.Random, length: int) -> tuple[Step, ...]:
-    """The steps of a walk."""
     faults = chance.choices(list(FAULTS), weights=list(FAULTS.values()), k=length)
     return tuple(
         Step(
@@ -129,20 +128,18 @@ def draw(chance: random.Random, length: int) -> tuple[Step, ...]:
 
 
 class Walk:
-    """One walk through one world."""
-
     def __init__(self, sim: Sim, steps: tuple[Step, ...], fatal: float = 0.0) -> None:
         self.sim = sim
         self.steps = steps
-        self.fatal = fatal  # how likely what would end a quorum for good is done all the same
+        self.fatal = fatal  # the probability of allowing a fault that destroys the quorum
         self.taken = 0
-        self.to_zero = False  # there was a time when nobody was wanted: what came afterwards was restored
-        self.took_a_quorum = False  # of the disks, for good: what only they held is lost
+        self.to_zero = False  # the fleet was empty at some time, so a restore is expected
+        self.took_a_quorum = False  # a quorum of the disks is gone, so writes may be lost
         self.random = random.Random(0)
-        self.met: set[str] = set()  # the kinds of trouble that took place: a step may find nothing to harm
-        self.lasts_until = 0.0  # seconds: a step that has a second part keeps the walk from ending
+        self.met: set[str] = set()  # the rare faults that took place; a step may find no target
+        self.lasts_until = 0.0  # seconds: the walk waits for the second part of a step
         self.loses_a_founder_of = 0  # a generation
-        sim.promises.nobody_else_fails = False
+        sim.promises.no_other_faults = False
 
     def play(self) -> None:
         """Take one step after another, and then end all faults."""
@@ -167,7 +164,7 @@ class Walk:
             self.sim.after(0, lambda: self._take(number))
 
     def _take(self, number: int) -> None:
-        """The world's chance begins anew with each step: without one of them the others differ as little as may be."""
+        """Apply a step. It reseeds the simulator, so leaving out one step changes the others as little as possible."""
         if number != self.taken:
             return
         step = self.steps[number]
@@ -178,11 +175,11 @@ class Walk:
         if self.machines() or step.fault == "scale":
             getattr(self, step.fault)()
         elif self.sim.desired:
-            self.sim.launch()  # the group's next one
+            self.sim.launch()  # the group replaces its instances
         self._plan()
 
     def end(self) -> None:
-        """All faults end: everything that still exists is up, and the fleet has its size."""
+        """End all faults, start every stopped instance, and fill the group."""
         self.sim.weather, self.sim.agenda = Faults, []
         self.loses_a_founder_of = 0
         self.sim.release()
@@ -210,29 +207,29 @@ class Walk:
         self._start_agent(machine)
         self.sim.go_on_replacing(machine.id)
 
-    # ---- who
+    # ---- choosing a target
 
     def machines(self) -> list[Machine]:
-        """Who has come to stay."""
+        """Return the instances that exist and are not terminating."""
         return [each for _, each in sorted(self.sim.machines.items()) if each.exists and not each.ending]
 
     def counted(self) -> list[Machine]:
-        """By their group."""
+        """Return those of `machines` that belong to a group."""
         return [each for each in self.machines() if each.group is not None]
 
-    def anybody(self) -> Machine:
+    def any_machine(self) -> Machine:
         return self.random.choice(self.machines())
 
     def some_agent(self) -> Agent | None:
-        return self.sim.agents.get(self.anybody().id)
+        return self.sim.agents.get(self.any_machine().id)
 
     def for_a_while(self, end: Callable[[], None]) -> None:
         self.sim.after(self.random.choice(WHILES) * self.random.random(), end)
 
     def may_lose(self, machine: Machine) -> bool:
-        """Whether its disk may go: a quorum of the voters' disks is left without it; and now and then although none is.
+        """Return whether its disk may be lost: a quorum of the voters' disks remains, or a fatal walk allows it.
 
-        Something to go on from is left even then: another disk with data, a sound snapshot, or nothing ever written.
+        A fatal loss still leaves another disk with data or a sound snapshot, unless nothing was ever written.
         """
         if not self.sim.records:
             return False
@@ -267,7 +264,7 @@ class Walk:
     # ---- instances, agents and etcd
 
     def reboot(self) -> None:
-        self.sim.reboot(self.anybody().id, after=self.random.uniform(0, 30))
+        self.sim.reboot(self.any_machine().id, after=self.random.uniform(0, 30))
 
     def reboot_all(self) -> None:
         for machine in self.machines():
@@ -275,32 +272,32 @@ class Walk:
 
     def move(self) -> None:
         taken = len(self.sim.story)
-        self.sim.reboot(self.anybody().id, ip=f"10.{1 + taken // 65536}.{taken // 256 % 256}.{taken % 256}")
+        self.sim.reboot(self.any_machine().id, ip=f"10.{1 + taken // 65536}.{taken // 256 % 256}.{taken % 256}")
 
     def kill_etcd(self) -> None:
-        self.sim.kill_etcd(self.anybody().id)
+        self.sim.kill_etcd(self.any_machine().id)
 
     def freeze_etcd(self) -> None:
-        name = self.anybody().id
+        name = self.any_machine().id
         self.sim.freeze_etcd(name)
         self.for_a_while(lambda: self.sim.thaw_etcd(name))
 
     def damage(self) -> None:
-        """As `wipe`, but that the old data is still there, and etcd does not run on it; seldom twice on one disk."""
-        machine = self.anybody()
+        """Damage a member's data, unless this disk has already quarantined damaged data."""
+        machine = self.any_machine()
         if machine.data is not None and not machine.broken_at and machine.up and self._leaves_a_quorum(machine):
             self.sim.damage(machine.id, visibly=self.random.random() < 0.7)
 
     def obstruct(self) -> None:
-        """No etcd runs there for a while: its disk is full, or somebody else has its port."""
-        machine, kind = self.anybody(), self.random.choice((StartFailureKind.FULL, StartFailureKind.PORT))
+        """Keep etcd from starting for a while: the disk is full, or the port is in use."""
+        machine, kind = self.any_machine(), self.random.choice((StartFailureKind.FULL, StartFailureKind.PORT))
         machine.obstacle = StartFailure(kind, "a test")
         self.sim.tell(f"etcd cannot run on {machine.id}: {kind}")
         self.sim.kill_etcd(machine.id)
         self.for_a_while(lambda: setattr(machine, "obstacle", None))
 
     def fill_up(self) -> None:
-        """A database is as large as it may be: etcd takes no writes until an operator has made room."""
+        """Raise NOSPACE for a while: etcd accepts no writes until an operator makes room."""
         lineage = self.sim.lineage_of(self.sim.newest()) if self.sim.records else None
         if lineage is not None and lineage.voters:
             lineage.alarms.add(Alarm(self.random.choice(lineage.voters).id, AlarmKind.NOSPACE))
@@ -308,23 +305,23 @@ class Walk:
             self.for_a_while(lineage.alarms.clear)
 
     def kill_agent(self) -> None:
-        machine = self.anybody()
+        machine = self.any_machine()
         if machine.up:
             self.sim.kill_agent(machine.id)
 
     def trouble_one_agent(self) -> None:
         """One agent is stopped or cut off from one service, and another instance is lost meanwhile."""
-        agent, door = self.some_agent(), self.random.choice((None, *DOORS))
+        agent, service = self.some_agent(), self.random.choice((None, *SERVICES))
         if agent is None:
             return
-        self.met.add(f"one agent without {door}" if door else "one agent stopped")
-        if door is None:
+        self.met.add(f"one agent without {service}" if service else "one agent stopped")
+        if service is None:
             self.sim.stop_agent(agent.name)
             self.for_a_while(lambda: self._start_agent(agent.machine))
         else:
-            agent.faults.down.add(door)
-            self.sim.tell(f"{door} does not answer {agent.name}")
-            self.for_a_while(lambda: agent.faults.down.discard(door))
+            agent.faults.down.add(service)
+            self.sim.tell(f"{service} does not answer {agent.name}")
+            self.for_a_while(lambda: agent.faults.down.discard(service))
         self.lose()
 
     def _start_agent(self, machine: Machine) -> None:
@@ -332,14 +329,14 @@ class Walk:
             self.sim.kill_agent(machine.id)
 
     def pause_agent(self) -> None:
-        """Between two of its requests; then it goes on with what it had seen before."""
+        """Suspend an agent between two requests. It then continues with old facts."""
         agent = self.some_agent()
         if agent is not None:
             agent.faults.pause_after, agent.faults.pause = self.random.randrange(30), self.random.uniform(5, 400)
 
     def crash(self) -> None:
-        """The agent will die between two of its next effects, perhaps with its instance or its disk."""
-        machine = self.anybody()
+        """Crash an agent at one of its next effects, perhaps with a reboot or the loss of its disk."""
+        machine = self.any_machine()
         agent = self.sim.agents.get(machine.id)
         if agent is None:
             return
@@ -356,7 +353,7 @@ class Walk:
         agent.at_crash = at_crash
 
     def stop(self) -> None:
-        name = self.anybody().id
+        name = self.any_machine().id
         if self.sim.machines[name].up:
             self.sim.stop(name)
             self.for_a_while(lambda: self._boot(name))
@@ -366,12 +363,12 @@ class Walk:
             self.sim.reboot(name)
 
     def isolate(self) -> None:
-        name = self.anybody().id
+        name = self.any_machine().id
         self.sim.isolate(name)
         self.for_a_while(lambda: self.sim.heal(name))
 
     def partition(self) -> None:
-        """Some of them lose all others at once, perhaps each other, too, and find them again at once."""
+        """Cut some instances off, together or each alone, and later reconnect them all at once."""
         there = self.machines()
         cut = sorted(each.id for each in self.random.sample(there, self.random.randint(1, len(there))))
 
@@ -387,10 +384,10 @@ class Walk:
         self.for_a_while(mend)
 
     def lose(self) -> None:
-        self._replace(self.anybody(), promptly=self.random.random() < 0.8)
+        self._replace(self.any_machine(), promptly=self.random.random() < 0.8)
 
     def _replace(self, machine: Machine, *, promptly: bool) -> None:
-        """Terminated at once, or with a farewell; its group launches another, sooner or later."""
+        """Terminate the instance, abruptly or slowly. If `promptly`, launch its replacement now."""
         if not self.may_lose(machine):
             return
         if self.random.random() < 0.5:
@@ -407,7 +404,7 @@ class Walk:
         self.sim.after(waits + shuts, lambda: self._unless_ended(name, self._ends))
 
     def _ends(self, name: InstanceId) -> None:
-        """Nobody waits here; and those who were to stay when its end was decided may have left since, in good order."""
+        """Terminate the instance. It may be needed by now, because other voters may have left meanwhile."""
         self.took_a_quorum |= self._is_needed(self.sim.machines[name])
         self.sim.terminate(name)
 
@@ -421,12 +418,12 @@ class Walk:
             happen(name)
 
     def wipe(self) -> None:
-        machine = self.anybody()
+        machine = self.any_machine()
         if self.may_lose(machine):
             self.sim.reboot(machine.id, wipe=True, after=self.random.uniform(0, 30))
 
     def disaster(self) -> None:
-        """Many at once: some end, some lose their disks, and the rest at least their power."""
+        """Hit several instances at once: each is terminated, wiped or rebooted."""
         there = self.machines()
         for machine in self.random.sample(there, self.random.randint(1, len(there))):
             if not self.may_lose(machine):
@@ -459,21 +456,21 @@ class Walk:
         self.lasts_until = max(self.lasts_until, self.sim.elapsed + seconds)
 
     def put_back_together(self) -> None:
-        if putting_back.together(self.sim, self.random):
+        if rollbacks.together(self.sim, self.random):
             self.met.add("disks put back together")
 
     def put_back_alone(self) -> None:
-        if putting_back.alone(self.sim, self.random, self.anybody()):
+        if rollbacks.alone(self.sim, self.random, self.any_machine()):
             self.met.add("disks put back alone")
 
     def move_volume(self) -> None:
-        """An instance ends, and its disk goes on in another one."""
-        machine = self.anybody()
+        """Terminate an instance, and attach its disk to a new one."""
+        machine = self.any_machine()
         self.sim.move_volume(machine.id, self.sim.launch(after=self.random.uniform(1, 10)))
 
     def set_clock(self) -> None:
-        """An instance whose clock is an hour off, or right again, from one moment to the next, or with a reboot."""
-        name, seconds = self.anybody().id, self.random.choice((-3600, -60, 0, 60, 3600))
+        """Step a clock by up to an hour, or correct it, sometimes with a reboot."""
+        name, seconds = self.any_machine().id, self.random.choice((-3600, -60, 0, 60, 3600))
         step = seconds - self.sim.machines[name].skew.total_seconds()
         if abs(step) > 30:
             self.met.add(f"a clock steps {'forward' if step > 0 else 'back'}")
@@ -481,46 +478,49 @@ class Walk:
         if self.random.random() < 0.3:
             self.sim.reboot(name)
 
-    # ---- the weather
+    # ---- faults of services
 
     def bad_weather(self) -> None:
-        """For one agent, or for all of them and those that are yet to start."""
-        kind, door = self.random.choice((*DOORS_FAIL, *REQUESTS_FAIL, "slow", "impaired")), self.random.choice(DOORS)
-        door = self.anybody().zone if kind == "impaired" else door
+        """Make requests fail for a while, for one agent or for all, including those that start later."""
+        kind, service = (
+            self.random.choice((*SERVICES_FAIL, *REQUESTS_FAIL, "slow", "impaired")),
+            self.random.choice(SERVICES),
+        )
+        service = self.any_machine().zone if kind == "impaired" else service
         rate = self.random.uniform(1, 10) if kind == "slow" else self.random.choice((0.1, 0.5, 0.9))
-        everybody = self.random.random() < 0.3
-        agents = list(self.sim.agents.values()) if everybody else [each for each in (self.some_agent(),) if each]
+        for_all = self.random.random() < 0.3
+        agents = list(self.sim.agents.values()) if for_all else [each for each in (self.some_agent(),) if each]
 
         def set_in(faults: Faults) -> Faults:
-            if kind in OF_DOORS:
-                getattr(faults, kind).add(door)
+            if kind in SET_VALUED:
+                getattr(faults, kind).add(service)
             else:
                 setattr(faults, kind, rate)
             return faults
 
         def clear_up() -> None:
-            self.sim.weather = Faults if everybody else self.sim.weather
+            self.sim.weather = Faults if for_all else self.sim.weather
             for agent in agents:
-                if kind in OF_DOORS:
-                    getattr(agent.faults, kind).discard(door)
+                if kind in SET_VALUED:
+                    getattr(agent.faults, kind).discard(service)
                 else:
                     setattr(agent.faults, kind, 0.0)
-            self.sim.tell(f"the weather clears up: {kind}")
+            self.sim.tell(f"the fault ends: {kind}")
 
-        if everybody:
+        if for_all:
             self.sim.weather = lambda: set_in(Faults())
         for agent in agents:
             set_in(agent.faults)
-        whom = "everybody" if everybody else ", ".join(each.name for each in agents)
-        self.sim.tell(f"bad weather for {whom}: {kind} {door if kind in OF_DOORS else f'{rate:.1f}'}")
+        affected = "all agents" if for_all else ", ".join(each.name for each in agents)
+        self.sim.tell(f"fault for {affected}: {kind} {service if kind in SET_VALUED else f'{rate:.1f}'}")
         self.for_a_while(clear_up)
 
     def odd_listings(self) -> None:
-        """What EC2 tells one agent, or all of them, is old, or lacks some instances."""
-        machine = self.anybody()
+        """Make EC2's answers stale or incomplete, for one agent or for all."""
+        machine = self.any_machine()
         name, kind = machine.id, self.random.choice((*LISTINGS_LACK, "groups_unseen", "lag", "partial"))
         if kind == "denied" and self.sim.now - machine.launched_at > SETTLED / 2:
-            kind = "unlisted"  # EC2 knows whom it has known for long
+            kind = "unlisted"  # EC2 never denies an old instance
         lag, partial = self.random.choice((10.0, 60.0, 300.0, 3600.0)), self.random.choice((0.1, 0.5))
         agents = self._one_or_all()
         for agent in agents:
@@ -537,8 +537,8 @@ class Walk:
         self.sim.tell(f"EC2's listings for {names}: {kind} {name if kind in LISTINGS_LACK else ''}")
 
     def miss_a_member_twice(self) -> None:
-        """EC2 does not know an old, stopped instance for 25 s, gives no answer for five minutes, and does so again."""
-        machine, agents = self.anybody(), list(self.sim.agents.values())
+        """Let EC2 deny an old, stopped instance for 25 s, fail for five minutes, and deny it again."""
+        machine, agents = self.any_machine(), list(self.sim.agents.values())
         if machine.data is None or not machine.up or any(each.cloud.denied for each in agents):
             return
         machine.launched_at -= SETTLED
@@ -567,7 +567,7 @@ class Walk:
         self._last_for(335)
 
     def copy_the_settings(self) -> None:
-        """For a group in another region, which runs for long enough to believe its EC2."""
+        """Run a group with the same settings in another region, for long enough that it trusts its EC2."""
         if self.sim.records:
             self.met.add("a second group has copied settings")
             SecondFleet(self.sim, 360)
@@ -579,7 +579,7 @@ class Walk:
         return [each for each in (self.some_agent(),) if each is not None]
 
     def forget(self) -> None:
-        """EC2 forgets what ended, though its group's activities mostly do not."""
+        """Let EC2 forget the terminated instances. The group's activities usually still name them."""
         self.sim.forgotten.update(self._ended())
         if self.random.random() < 0.7:
             self.sim.ended_by_group.update(self._ended())
@@ -588,23 +588,22 @@ class Walk:
         return [name for name, each in self.sim.machines.items() if each.state is InstanceState.TERMINATED]
 
     def rot(self) -> None:
-        """What a snapshot holds is not what was stored; never where somebody may have to go on from it."""
+        """Corrupt a snapshot that no recovery depends on."""
         seed = self.sim.newest().seed if self.sim.records else None
         names = [name for name, _ in self.sim.sound_snapshots() if seed is None or name.manifest_key != seed.manifest]
         if names and any(map(self._leaves_a_quorum, self.machines())):
             name = self.random.choice(names)
             self.sim.objects[name.data_key] = ("rotten", self.sim.objects[name.data_key][1])
-            self.sim.tell(f"{name} rots")
+            self.sim.tell(f"{name} is corrupted")
 
     def hold(self) -> None:
-        """By an operator, whatever else happens meanwhile."""
         self.sim.hold()
         self.for_a_while(self.sim.release)
 
     # ---- the group
 
     def scale(self) -> None:
-        """Up by launching; down, even to nothing, by terminating only what the voters' disks allow."""
+        """Change the desired capacity, even to zero. Scale-in terminates only what `may_lose` allows."""
         self.sim.desired = self.random.choice((0, 1, 2, 3, 3, 4, 5, 5, 7))
         self.sim.tell(f"{self.sim.desired} instances are wanted")
         self.fill()
@@ -615,10 +614,10 @@ class Walk:
                 self.sim.desired = len(there)
                 return
             self.sim.terminate(spare.id)
-        self.to_zero |= self.sim.desired == 0  # whoever is leaving has nobody to hand over to
+        self.to_zero |= self.sim.desired == 0  # a terminating voter has no successor
 
     def refresh(self) -> None:
-        """Every instance is replaced by a new one, one after another; the group does not look whether all is well."""
+        """Replace every instance in turn. The group does not check the cluster's health."""
         old, warm_up = [each.id for each in self.counted()], self.random.uniform(20, 200)
         launches_first = self.random.random() < 0.5
         self.sim.tell(f"an instance refresh begins, {warm_up:.0f} s each")
@@ -636,25 +635,25 @@ class Walk:
             replace(0)
 
     def replace_roots(self) -> None:
-        """An instance refresh gives some instances new root volumes; what IMDS says meanwhile is not documented."""
+        """Replace some root volumes. AWS does not document what IMDS answers meanwhile, so the answer is drawn."""
         said = self.random.choice(("Terminated", "InService", None))
-        self.to_zero |= self.sim.on_root  # with the data on it the only voter leaves nobody behind
+        self.to_zero |= self.sim.on_root  # a single voter loses its data with the volume
         there = [each for each in self.counted() if each.lifecycle == "InService"]
         for machine in self.random.sample(there, self.random.randint(min(1, len(there)), len(there))):
             self.sim.replace_root(machine.id, partial(_target_of, machine, said))
 
     def leave(self) -> None:
-        """Whoever it is, and whatever depends on it: its hook waits. Its group launches another, now or afterwards."""
-        self.sim.let_go(self.anybody().id)
+        """Terminate any instance, with a hook that waits. Its replacement is launched now or later."""
+        self.sim.let_go(self.any_machine().id)
         if self.random.random() < 0.5:
             self.launch()
 
     def leave_all(self) -> None:
-        """At once: for others, who come now or later, or because nobody is wanted for a while."""
+        """Terminate all instances at once, with hooks: to replace them, or to scale to zero for a while."""
         leaving = self.machines()
         if self.random.random() < 0.5:
             self.sim.desired, self.to_zero = 0, True
-            self.sim.tell("nobody is wanted")
+            self.sim.tell("0 instances are wanted")
             self.sim.after(self.random.uniform(0, 900), self._want_some)
         other_hook = self.random.choice((0, 0, 300))
         for each in leaving:
@@ -663,8 +662,8 @@ class Walk:
             self.fill()
 
     def interrupt(self) -> None:
-        """EC2 takes a spot instance back, with or without time to step out."""
-        machine = self.anybody()
+        """Let AWS reclaim a spot instance, with or without enough notice to leave the cluster."""
+        machine = self.any_machine()
         if self.may_lose(machine):
             seconds = self.random.choice((1, 5, 30, 120))
             self.sim.after(seconds, lambda: self._unless_ended(machine.id, self._ends))  # others may have left by then
@@ -677,8 +676,8 @@ class Walk:
         self.fill()
 
     def detach(self) -> None:
-        """The group launches another one in its place. AWS detaches only what is in service."""
-        machine = self.anybody()
+        """Detach an instance and launch a replacement. AWS detaches only instances in service."""
+        machine = self.any_machine()
         if machine.group is not None and machine.lifecycle == "InService":
             self.sim.detach(machine.id)
             self.launch()
@@ -692,7 +691,7 @@ class Walk:
             self.sim.launch(after=self.random.uniform(0, 10))
 
     def take_an_old_address(self) -> None:
-        """A new instance gets the address of one that is gone."""
+        """Launch an instance with the address of a terminated one."""
         taken = {each.ip for each in self.sim.machines.values() if each.exists}
         free = sorted({each.ip for each in self.sim.machines.values()} - taken)
         if free and len(self.counted()) < self.sim.desired:
@@ -700,7 +699,7 @@ class Walk:
 
 
 def _target_of(machine: Machine, meanwhile: str | None) -> str | None:
-    """What IMDS says of an instance whose root volume is replaced, and of the same instance later."""
+    """Return the target state in IMDS during and after a root volume replacement."""
     if phase_of(machine.lifecycle) in (LifecyclePhase.REPLACING, LifecyclePhase.LAUNCHING):
         return meanwhile
     return "Terminated" if phase_of(machine.lifecycle) is LifecyclePhase.TERMINATING else "InService"

@@ -1,4 +1,4 @@
-"""Stories happen in the simulation, and begin as everything there does."""
+"""Stories use the simulation's fixture."""
 
 from tests.simulation.conftest import begin
 

@@ -1,15 +1,15 @@
-"""Reads a story: what holds, which neighbour fails at it, and steps in plain English.
+"""The parser of stories. A story is a text file:
 
-    What holds, in a sentence or two.
+    The guarantee, in a sentence or two.
 
-    (who fails at it, and how)
+    (the project that violates it, and how)
 
-    given …     the stage is set
-    when …      something happens
-    then …      so it is
+    given …     the starting state
+    when …      an event
+    then …      an assertion
 
-A step is one line, and every line is understood or refused: see `Unread`. Which sentences there are, `verbs` says; this
-module knows only how a sentence is made: of words and of slots, such as `{count}`, which stand for a value.
+A step is one line, and an unknown line raises `Unread`. `verbs` defines the sentences. A sentence consists of words and
+of slots for values, such as `{count}`.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ SECONDS = {"second": 1, "minute": 60, "hour": 3600, "day": 86400}
 
 
 class Unread(Exception):
-    """A line that nobody understands: the file, the line, and what is understood."""
+    """A story cannot be parsed. The message has the file, the line and the known alternatives."""
 
 
 @dataclass(frozen=True)
@@ -57,7 +57,7 @@ def read(path: Path) -> Story:
             heading += f"{line}\n"
     found = re.fullmatch(r"(.+?)\s*\n\n\((.+)\)\s*", heading, re.DOTALL)
     if found is None:
-        raise Unread(f"{path.name}:1: a story begins with what holds, and then (who fails at it)")
+        raise Unread(f"{path.name}:1: a story begins with a guarantee, and then (the project that violates it)")
     if not steps or steps[-1].word != "then":
         raise Unread(f"{path.name}: a story ends with a then")
     return Story(path.stem, found[1], found[2], tuple(steps))
@@ -76,14 +76,14 @@ def _seconds(text: str) -> float:
 
 
 _NUMBER = rf"(?:{'|'.join(NUMBERS)}|\d+)"
-_PEOPLE = r"(?:a|one|two|three|four|the|it|they|them|everybody)\b[a-z ]*?"
+_INSTANCES = r"(?:a|one|two|three|four|the|it|they|them|all)\b[a-z ]*?"
 
 SLOTS: dict[str, tuple[str, Callable[[str], object]]] = {
     "count": (_NUMBER, _number),
     "generation": (_NUMBER, _number),
     "time": (rf"{_NUMBER} (?:{'|'.join(SECONDS)})s?", _seconds),
-    "who": (_PEOPLE, str),
-    "door": (r"S3|EC2|IMDS|etcd", str.lower),
+    "who": (_INSTANCES, str),
+    "service": (r"S3|EC2|IMDS|etcd", str.lower),
     "quote": (r'"[^"]+"', lambda text: text.strip('"')),
 }
 
@@ -91,7 +91,7 @@ Meaning = TypeVar("Meaning", bound=Callable[..., None])
 
 
 class Vocabulary:
-    """Sentences, and what they mean. `(this|that)` is either word; slots arrive as keyword arguments."""
+    """Sentences and their functions. `(this|that)` matches either word; slots become keyword arguments."""
 
     def __init__(self) -> None:
         self.known: dict[str, tuple[re.Pattern[str], Callable[..., None]]] = {}
@@ -108,11 +108,11 @@ class Vocabulary:
         return keep
 
     def understand(self, step: Step) -> Callable[..., None]:
-        """What this step does to the stage of its story."""
+        """Return the step's function, which takes the stage."""
         for pattern, meaning in self.known.values():
             found = pattern.fullmatch(step.sentence)
             if found is not None:
                 values = {slot: SLOTS[slot][1](text) for slot, text in found.groupdict().items() if text}
                 return partial(meaning, **values)
         known = "\n".join(f"  {step.word} {each}" for each in sorted(self.known))
-        raise Unread(f"{step.where}: nobody knows what this means: {step.word} {step.sentence}\nknown are:\n{known}")
+        raise Unread(f"{step.where}: unknown sentence: {step.word} {step.sentence}\nknown:\n{known}")

@@ -1,7 +1,4 @@
-"""Every way in which the neighbours fail, told in plain English and lived through in the simulation.
-
-A new story is a new file. What the simulation promises is checked at every step of every story (`simulation.promises`).
-"""
+"""Run each story in the simulation, which checks its guarantees at every step, and test the parser."""
 
 from __future__ import annotations
 
@@ -11,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.simulation.disasters import seeds
+from tests.simulation.scenarios import seeds
 from tests.simulation.sim import Sim
 from tests.stories.reader import Story, Unread, read
 from tests.stories.verbs import HAPPENS, HOLDS, Stage
@@ -57,12 +54,12 @@ def test_a_story_has_a_heading_and_steps(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("lines", "said"),
     [
-        (("given a cluster of one", "then the cluster is whole"), "a-story.txt:1: a story begins with what holds"),
+        (("given a cluster of one", "then the cluster is whole"), "a-story.txt:1: a story begins with a guarantee"),
         ((*HEADING, "given a cluster of one", "the cluster is whole"), "a-story.txt:6: a step begins with given, when"),
         ((*HEADING, "given a cluster of one"), "a-story.txt: a story ends with a then"),
     ],
 )
-def test_what_is_no_story_is_refused(tmp_path: Path, lines: tuple[str, ...], said: str) -> None:
+def test_a_malformed_story_is_refused(tmp_path: Path, lines: tuple[str, ...], said: str) -> None:
     with pytest.raises(Unread, match=re.escape(said)):
         written(tmp_path, *lines)
 
@@ -70,23 +67,23 @@ def test_what_is_no_story_is_refused(tmp_path: Path, lines: tuple[str, ...], sai
 def test_an_unknown_sentence_is_refused_before_anything_happens(begin: Callable[..., Sim], tmp_path: Path) -> None:
     story = written(tmp_path, *HEADING, "given a cluster of one", "when pigs fly", "then the cluster is whole")
     stage = Stage(begin, 0)
-    with pytest.raises(Unread, match=r"a-story.txt:6: nobody knows what this means: when pigs fly") as refused:
+    with pytest.raises(Unread, match=r"a-story.txt:6: unknown sentence: when pigs fly") as refused:
         tell(story, stage)
     assert all(f"  when {each}" in str(refused.value) for each in HAPPENS.known)
     assert stage.newcomers == []
 
 
-def test_an_unknown_somebody_is_refused(begin: Callable[..., Sim], tmp_path: Path) -> None:
+def test_unknown_instances_are_refused(begin: Callable[..., Sim], tmp_path: Path) -> None:
     story = written(
         tmp_path, *HEADING, "given a cluster of one", "when the cat is stopped", "then the cluster is whole"
     )
-    with pytest.raises(Unread, match=r"who is 'the cat'\? known are: it, they") as refused:
+    with pytest.raises(Unread, match=r"unknown instances 'the cat'; known: it, they") as refused:
         tell(story, Stage(begin, 0))
     assert refused.value.__notes__ == ["a-story.txt:6: when the cat is stopped"]
 
 
-@pytest.mark.parametrize("untrue", ["generation 2 is the newest", "three members vote", "nobody has started etcd"])
-def test_what_is_not_so_fails_with_its_line(begin: Callable[..., Sim], tmp_path: Path, untrue: str) -> None:
+@pytest.mark.parametrize("untrue", ["generation 2 is the newest", "three members vote", "no instance has started etcd"])
+def test_a_false_assertion_fails_with_its_line(begin: Callable[..., Sim], tmp_path: Path, untrue: str) -> None:
     story = written(tmp_path, *HEADING, "given a cluster of one", f"then {untrue}")
     with pytest.raises(AssertionError) as failed:
         tell(story, Stage(begin, 0))

@@ -1,7 +1,7 @@
-"""The words of the stories: what can happen to a fleet, and what can be said of it afterwards.
+"""The sentences of the stories: events and assertions.
 
-Whoever is spoken of stays in mind: `it` and `they` are the instances that were named last, `the others` all that live
-besides them. What a story says of "before" is what was so when its cluster stood.
+`it` and `they` are the instances that were named last, and `the others` are the remaining running ones. "Before" is the
+last time at which the cluster was whole.
 """
 
 from __future__ import annotations
@@ -24,24 +24,24 @@ from tests.simulation.sim import Sim
 from tests.stories.reader import NUMBERS, Unread, Vocabulary
 
 HAPPENS, HOLDS = Vocabulary(), Vocabulary()
-"""What `given` and `when` say, and what `then` says."""
+"""The sentences of `given` and `when`, and those of `then`."""
 
 FORMING = 240
-"""Seconds: two minutes of grace where somebody is late, and everybody's patience."""
+"""Seconds to form a cluster: two minutes of grace for a late instance, and the agents' waits."""
 
 
 class Stage:
-    """The world of one story, and what the story remembers of it."""
+    """The simulator of one story, and the values that its steps refer to."""
 
     def __init__(self, begin: Callable[..., Sim], seed: int) -> None:
         self._begin, self.seed = begin, seed
         self._sim: Sim | None = None
         self.named: list[InstanceId] = []
         self.newcomers: list[InstanceId] = []
-        self.members: dict[str, MemberId] = {}  # as they were when the cluster stood
+        self.members: dict[str, MemberId] = {}  # when the cluster was last whole
         self.on_disks: set[Entry] = set()  # what was left on disks after the last loss
         self.in_snapshots: set[Entry] = set()
-        self.writes = 0  # when time began to pass last
+        self.writes = 0  # before the last "… pass" step
 
     @property
     def sim(self) -> Sim:
@@ -52,7 +52,7 @@ class Stage:
         self._sim = self._begin(self.seed, instances, interleave=0.1, **choices)
 
     def stands(self) -> None:
-        """The cluster as it is now is what the story compares with."""
+        """Remember the current members as "before"."""
         self.members = {each.name: each.id for each in self.sim.current().members.values()}
 
     def after_a_loss(self) -> None:
@@ -61,12 +61,12 @@ class Stage:
         contents = [content for _, content in self.sim.sound_snapshots()]
         self.in_snapshots = {entry for content in contents for entry in acknowledged(content)}
 
-    # ---- who
+    # ---- naming instances
 
     def who(self, words: str) -> list[InstanceId]:
-        """The instances that these words name; they are the ones in mind from now on."""
+        """Return the instances that the words name, and remember them as `they`."""
         self.named = self._who(words)
-        assert self.named, f"nobody is {words}"
+        assert self.named, f"no instance matches {words!r}"
         return self.named
 
     def _who(self, words: str) -> list[InstanceId]:
@@ -74,7 +74,7 @@ class Stage:
         match words.split():
             case ["it"] | ["they"] | ["them"]:
                 return self.named
-            case ["everybody"]:
+            case ["all", "instances"]:
                 return live
             case ["the", "others"]:
                 return [name for name in live if name not in self.named]
@@ -95,8 +95,9 @@ class Stage:
                 return self._some(number, live)
             case _:
                 raise Unread(
-                    f"who is {words!r}? known are: it, they, everybody, the others, the leader, the survivors, "
-                    "the stopped, the newcomers, the author (of the newest record), two followers, three instances"
+                    f"unknown instances {words!r}; known: it, they, all instances, the others, the leader, "
+                    "the survivors, the stopped, the newcomers, the author (of the newest record), "
+                    "two followers, three instances"
                 )
 
     def _some(self, number: str, names: list[InstanceId]) -> list[InstanceId]:
@@ -146,7 +147,7 @@ def newcomers_boot(stage: Stage, count: int | None = None, time: float | None = 
 
 @HAPPENS.means("the lost are replaced")
 def replaced(stage: Stage) -> None:
-    """By their group, each in its own time; who is only stopped is not lost."""
+    """Launch a replacement for each terminated instance. Stopped instances are not replaced."""
     lost = stage.sim.desired - len(stage.existing())
     stage.newcomers = [stage.sim.launch(after=stage.sim.random.uniform(0, 60)) for _ in range(lost)]
 
@@ -158,7 +159,7 @@ def volume(stage: Stage, who: str) -> None:
     stage.sim.move_volume(old, stage.newcomers[0])
 
 
-# ---- what is done to instances
+# ---- faults of instances
 
 
 @HAPPENS.means("{who} (is|are) terminated")
@@ -226,19 +227,6 @@ def sleeps(stage: Stage, who: str, time: float) -> None:
         stage.sim.kill_agent(name, after=time)
 
 
-@HAPPENS.means("(the agent|the agents) of {who} (dies|die) between two effects")
-def agent_dies(stage: Stage, who: str) -> None:
-    """Its etcd runs on."""
-    for name in stage.who(who):
-        _dies(stage, name, lambda sim, name: None)
-
-
-@HAPPENS.means("{who} (loses|lose) power between two effects")
-def loses_power(stage: Stage, who: str) -> None:
-    for name in stage.who(who):
-        _dies(stage, name, lambda sim, name: sim.reboot(name, after=20))
-
-
 @HAPPENS.means("{who} (is|are) terminated between two effects")
 def terminated_between(stage: Stage, who: str) -> None:
     """And replaced."""
@@ -252,33 +240,28 @@ def terminated_between(stage: Stage, who: str) -> None:
 
 
 def _dies(stage: Stage, name: InstanceId, death: Callable[[Sim, InstanceId], None]) -> None:
-    """Chance says which of its effects is its last one, and whether that still lands."""
+    """Crash the agent before or after one of its next six effects."""
     agent = stage.sim.agents[name]
     setattr(agent.faults, stage.sim.random.choice(("crash_before", "crash_after")), stage.sim.random.randrange(6))
     agent.at_crash = partial(death, stage.sim, name)
 
 
-# ---- what neighbours do
+# ---- faults of services
 
 
-@HAPPENS.means("{door} does not answer( {who})?")
-def down(stage: Stage, door: str, who: str | None = None) -> None:
-    _weather(stage, who, lambda faults: faults.down.add(door))
+@HAPPENS.means("{service} does not answer( {who})?")
+def down(stage: Stage, service: str, who: str | None = None) -> None:
+    _weather(stage, who, lambda faults: faults.down.add(service))
 
 
-@HAPPENS.means("{door} answers( {who})? with errors")
-def refusing(stage: Stage, door: str, who: str | None = None) -> None:
-    _weather(stage, who, lambda faults: faults.refuse.add(door))
+@HAPPENS.means("{service} answers( {who})? with errors")
+def refusing(stage: Stage, service: str, who: str | None = None) -> None:
+    _weather(stage, who, lambda faults: faults.refuse.add(service))
 
 
-@HAPPENS.means("{door} answers( {who})? with nonsense")
-def nonsense(stage: Stage, door: str, who: str | None = None) -> None:
-    _weather(stage, who, lambda faults: faults.garbled.add(door))
-
-
-@HAPPENS.means("every answer to a write is lost")
-def replies_lost(stage: Stage) -> None:
-    _weather(stage, None, lambda faults: setattr(faults, "lost_replies", 1.0))
+@HAPPENS.means("{service} answers( {who})? with malformed data")
+def nonsense(stage: Stage, service: str, who: str | None = None) -> None:
+    _weather(stage, who, lambda faults: faults.garbled.add(service))
 
 
 @HAPPENS.means("every upload fails")
@@ -287,7 +270,7 @@ def uploads_fail(stage: Stage) -> None:
 
 
 @HAPPENS.means("everything answers again")
-def good_weather(stage: Stage) -> None:
+def end_faults(stage: Stage) -> None:
     stage.sim.weather = Faults
     for agent in stage.agents():
         agent.faults = Faults()
@@ -295,7 +278,7 @@ def good_weather(stage: Stage) -> None:
 
 
 def _weather(stage: Stage, who: str | None, worse: Callable[[Faults], object]) -> None:
-    """For those who are named; or for everybody, whoever is yet to come included."""
+    """Apply a fault to the named agents, or else to all, including those that start later."""
     if who is None:
         before = stage.sim.weather
 
@@ -309,19 +292,19 @@ def _weather(stage: Stage, who: str | None, worse: Callable[[Faults], object]) -
         worse(stage.sim.agents[name].faults)
 
 
-@HAPPENS.means("EC2 lists nobody")
-def lists_nobody(stage: Stage) -> None:
+@HAPPENS.means("EC2 lists no instance")
+def lists_nothing(stage: Stage) -> None:
     _lists(stage, lambda fleet, agent: Fleet((), ()))
 
 
-@HAPPENS.means("EC2 lists to everybody only itself")
+@HAPPENS.means("EC2 lists to each agent only its own instance")
 def lists_itself(stage: Stage) -> None:
     _lists(
         stage, lambda fleet, me: replace(fleet, instances=tuple(each for each in fleet.instances if each.id == me.name))
     )
 
 
-@HAPPENS.means("EC2 lists on and on what it lists now")
+@HAPPENS.means("EC2 keeps repeating its current listing")
 def lists_the_past(stage: Stage) -> None:
     _lists(stage, lambda fleet, agent: fleet)
 
@@ -333,7 +316,7 @@ def _lists(stage: Stage, answer: Callable[[Fleet, Agent], Fleet]) -> None:
 
 @HAPPENS.means("EC2 leaves {who} out of its lists")
 def left_out(stage: Stage, who: str) -> None:
-    """Asked for by their IDs, it knows them."""
+    """EC2 still describes them by ID."""
     names = stage.who(who)
     for agent in stage.agents():
         agent.cloud.unlisted.update(names)
@@ -341,23 +324,13 @@ def left_out(stage: Stage, who: str) -> None:
 
 @HAPPENS.means("EC2 tells nothing of {who}")
 def untold(stage: Stage, who: str) -> None:
-    """In no way of asking; only their group lists them."""
+    """Only their group lists them."""
     names = stage.who(who)
     for agent in stage.agents():
         agent.cloud.hidden.update(names)
 
 
-@HAPPENS.means("EC2 has forgotten {who}")
-def forgotten(stage: Stage, who: str) -> None:
-    stage.sim.forgotten.update(stage.who(who))
-
-
-# ---- what is done to the bucket
-
-
-@HAPPENS.means("the bucket is emptied")
-def emptied(stage: Stage) -> None:
-    _delete(stage, "")
+# ---- the bucket
 
 
 @HAPPENS.means("a lifecycle rule expires the generation's record")
@@ -371,7 +344,7 @@ def formed_expired(stage: Stage) -> None:
 
 
 def _delete(stage: Stage, prefix: str) -> None:
-    """By somebody else than us: of these objects the promises are told that they are gone."""
+    """Delete objects as a third party would, without failing the check for deletions."""
     for key in [key for key in stage.sim.objects if key.startswith(prefix)]:
         del stage.sim.objects[key]
         stage.sim.promises.written_once.pop(key, None)
@@ -390,7 +363,7 @@ def taken(stage: Stage) -> None:
     stage.sim.run_until(lambda: bool(set(_snapshots(stage, generation)) - before), within=700)
 
 
-@HAPPENS.means("the newest snapshot of generation {count} turns up once more, with a revision that nobody reached")
+@HAPPENS.means("the newest snapshot of generation {count} turns up once more, with a revision above all others")
 def odd_snapshot(stage: Stage, count: int) -> None:
     sim = stage.sim
     manifest = manifest_of(sim.objects[_snapshots(stage, count)[-1].manifest_key][0])
@@ -403,20 +376,14 @@ def _snapshots(stage: Stage, generation: int) -> list[SnapshotName]:
     return [name for name, _ in stage.sim.sound_snapshots() if name.generation == generation]
 
 
-# ---- what is done to etcd
+# ---- etcd
 
 
-@HAPPENS.means("{who} (is|are) removed by hand")
+@HAPPENS.means("{who} (is|are) removed by an operator")
 def removed_by_hand(stage: Stage, who: str) -> None:
     for machine in stage.machines(who):
         assert machine.data is not None
         stage.sim.raft.remove_by_hand(machine.data.lineage, machine.data.member)
-
-
-@HAPPENS.means("an operator writes {who} off")
-def excluded_ids(stage: Stage, who: str) -> None:
-    for name in stage.who(who):
-        stage.sim.exclude(name)
 
 
 @HAPPENS.means("the database is full")
@@ -433,7 +400,7 @@ def passes(stage: Stage, time: float) -> None:
     stage.sim.run(time)
 
 
-@HAPPENS.means("{time} (passes|pass) in which nobody looks")
+@HAPPENS.means("{time} (passes|pass) without a round")
 def skips(stage: Stage, time: float) -> None:
     stage.sim.skip(time)
 
@@ -446,7 +413,7 @@ def recorded(stage: Stage) -> None:
 
 @HAPPENS.means("the cluster has formed")
 def formed(stage: Stage) -> None:
-    """And somebody has written to it."""
+    """Also wait for its first write."""
     sim = stage.sim
     sim.run_until(lambda: bool(sim.records) and sim.formed(sim.newest().generation) and _is_written_to(sim), FORMING)
     stage.stands()
@@ -473,18 +440,7 @@ def learner_added(stage: Stage) -> None:
     stage.sim.run_until(lambda: "" in stage.sim.learners(), within=60)
 
 
-@HAPPENS.means("a write is acknowledged that {who} does not know to be committed")
-def unknown_commit(stage: Stage, who: str) -> None:
-    """It has it in its log: it was half of the quorum."""
-    (machine,), lineage = stage.machines(who), stage.sim.current()
-    data = machine.data
-    assert data is not None
-    stage.sim.run_until(
-        lambda: data.appended is lineage.last_acknowledged and data.committed is not data.appended, within=300
-    )
-
-
-# ---- what is so then: of clusters
+# ---- assertions about clusters
 
 
 @HOLDS.means("the cluster is whole within {time}")
@@ -542,7 +498,7 @@ def _source(stage: Stage) -> str:
     return "" if seed is None else seed.source
 
 
-# ---- of members
+# ---- about members
 
 
 @HOLDS.means("{count} members vote")
@@ -555,9 +511,9 @@ def same_members(stage: Stage) -> None:
     assert {each.name: each.id for each in stage.sim.current().members.values()} == stage.members
 
 
-@HOLDS.means("the members are the founders")
+@HOLDS.means("the members are the initial members")
 def founders(stage: Stage) -> None:
-    """Each under the ID that its address and the record's token give it."""
+    """The expected IDs follow from the record's peer URLs and token."""
     record = stage.sim.newest()
     expected = {name: MemberId(number(url, record.token)) for name, url in record.founders.items()}
     assert {each.name: each.id for each in stage.sim.current().members.values()} == expected
@@ -575,11 +531,11 @@ def other_members(stage: Stage, who: str) -> None:
         assert now[name] != stage.members[name]
 
 
-# ---- of instances
+# ---- about instances
 
 
-@HOLDS.means("nobody has started etcd")
-def nobody_started(stage: Stage) -> None:
+@HOLDS.means("no instance has started etcd")
+def none_started(stage: Stage) -> None:
     assert [each.id for each in stage.existing() if each.up and each.starts] == []
 
 
@@ -598,7 +554,7 @@ def all_run(stage: Stage) -> None:
     assert [each.id for each in stage.existing() if each.up and not each.running] == []
 
 
-@HOLDS.means("no data was moved away")
+@HOLDS.means("no data was quarantined")
 def none_moved(stage: Stage) -> None:
     assert [each.id for each in stage.existing() if each.quarantine] == []
 
@@ -609,7 +565,7 @@ def data_kept(stage: Stage, who: str) -> None:
         assert any(kept is not None for kept in machine.quarantine)
 
 
-# ---- of data
+# ---- about data
 
 
 @HOLDS.means("no write is lost")
@@ -639,40 +595,22 @@ def snapshots_left(stage: Stage, count: int, generation: int) -> None:
     assert len(_snapshots(stage, generation)) == count
 
 
-# ---- of agents
+# ---- about agents
 
 
-@HOLDS.means("the agents call a human because {quote}")
-def human(stage: Stage, quote: str) -> None:
+@HOLDS.means("the agents alert because {quote}")
+def alerts(stage: Stage, quote: str) -> None:
     calls = [each.last.decision for each in stage.agents() if each.last is not None]
     said = [each.because for each in calls if isinstance(each.action, AlertOperator)]
     assert any(quote in each for each in said), said
 
 
-@HOLDS.means("nobody calls a human")
-def no_human(stage: Stage) -> None:
-    said = [each.last.decision for each in stage.agents() if each.last is not None]
-    assert [each.because for each in said if isinstance(each.action, AlertOperator)] == []
-
-
 @HOLDS.means("{who} (waits|wait) because {quote}")
 def waits(stage: Stage, who: str, quote: str) -> None:
-    """Says so in one of its next rounds: now and then one is spent on a report."""
+    """Look at the next few rounds, because some are spent on a report."""
     for name in stage.who(who):
         stage.sim.run_until(partial(_says, stage.sim.agents[name], quote), within=20)
 
 
 def _says(agent: Agent, quote: str) -> bool:
     return agent.last is not None and quote in agent.last.decision.because
-
-
-@HAPPENS.means("the requests are counted from now on")
-def count(stage: Stage) -> None:
-    for agent in stage.agents():
-        agent.calls.clear()
-
-
-@HOLDS.means("AWS was asked fewer than {count} times")
-def asked(stage: Stage, count: int) -> None:
-    calls = sum(each.calls[door] for each in stage.agents() for door in ("s3", "ec2"))
-    assert calls < count, calls

@@ -1,0 +1,276 @@
+"""Building blocks of the scenario tests: seeds, starting states, faults and queries."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable
+from copy import deepcopy
+from dataclasses import replace
+
+import pytest
+
+from agent.model.actions import AlertOperator, Decision
+from agent.model.archived import Archived
+from agent.model.fleet import InstanceState
+from agent.model.ids import InstanceId, MemberId
+from agent.model.reasons import Reason
+from agent.model.snapshot import SnapshotName
+from tests.simulation.agents import Agent
+from tests.simulation.doors import Faults
+from tests.simulation.logs import Entry, acknowledged
+from tests.simulation.machines import Broken
+from tests.simulation.sim import Sim
+
+Begin = Callable[..., Sim]
+
+RECOVERY = 240
+"""Seconds for a recovery: the grace period, two reports, four short tasks and one join."""
+
+AN_HOUR = 3600
+
+TIMES = int(os.environ.get("SIMULATION_SEEDS_TIMES", "1"))
+"""A multiplier for the number of seeds of each test."""
+
+
+def every_seed(count: int, first: int = 0) -> range:
+    return range(first, first + count * TIMES)
+
+
+def seeds(count: int, first: int = 0) -> list[object]:
+    """Return seeds as test parameters. `make test` runs the first half, and `make long` the second."""
+    half = first + count * TIMES / 2
+    return [pytest.param(each, marks=() if each < half else pytest.mark.long) for each in every_seed(count, first)]
+
+
+def whole(begin: Begin, seed: int, instances: int = 3, **choices: object) -> Sim:
+    """Return a cluster that has been serving for a while."""
+    sim = begin(seed, instances, **choices)
+    sim.run_until(sim.whole, within=120)
+    sim.run(sim.random.uniform(20, 60))
+    return sim
+
+
+def settled(begin: Begin, seed: int, instances: int = 3) -> Sim:
+    """Like `whole`, but after at least 30 s."""
+    sim = begin(seed, instances)
+    sim.run_until(sim.whole, within=120)
+    sim.run(30 + sim.random.uniform(0, 30))
+    return sim
+
+
+def backed_up(begin: Begin, seed: int, instances: int = 3, **choices: object) -> Sim:
+    sim = whole(begin, seed, instances, **choices)
+    sim.run_until(lambda: bool(snapshots(sim)), within=60)
+    return sim
+
+
+def snapshots(sim: Sim, generation: int = 1) -> list[SnapshotName]:
+    return [name for name, _ in sim.sound_snapshots() if name.generation == generation]
+
+
+def archive(sim: Sim, *keys: str, restoring: bool = False) -> None:
+    """Move these objects to an archive. With `restoring`, S3 is already restoring them."""
+    sim.archived.update({key: Archived("acme", f"etcd/prod/{key}", "GLACIER", restoring) for key in keys})
+
+
+def lose(sim: Sim, *names: InstanceId) -> None:
+    for name in names:
+        sim.terminate(name)
+
+
+def replace_the_lost(sim: Sim, within: float = 60) -> list[InstanceId]:
+    """Launch instances up to the desired capacity. Each boots at a random time."""
+    return [sim.launch(after=sim.random.uniform(0, within)) for _ in range(sim.desired - len(sim.live()))]
+
+
+def recovers(sim: Sim, generation: int = 2, within: float = RECOVERY) -> float:
+    """Run until the generation has formed and is whole, and return the seconds taken."""
+    took = sim.run_until(lambda: sim.formed(generation) and sim.whole(), within)
+    assert max(sim.records) == generation
+    return took
+
+
+def source(sim: Sim) -> str:
+    seed = sim.newest().seed
+    return "" if seed is None else seed.source
+
+
+def untouched(sim: Sim) -> list[object]:
+    """Return the stops, quarantines and data of each instance. A temporary loss of quorum must not change them."""
+    return [
+        (each.id, each.stops, len(each.quarantine), each.data is not None)
+        for _, each in sorted(sim.machines.items())
+        if each.exists
+    ]
+
+
+WANTS_AN_OPERATOR = (re.compile(r"`--exclude (\w+)` excludes it"), re.compile(r"(i-\d+): may still be elected"))
+"""The reasons of an agent that waits for an operator, because a real loss cannot be proven.
+
+The causes are a member without a name, a long outdated member list, or a change of all addresses at once.
+"""
+
+UNNAMED = "it exited before it reported its member ID"
+"""The reason of an agent whose data was damaged at its first start: it cannot tell which member to remove."""
+
+
+def becomes_whole(sim: Sim, within: float) -> bool:
+    """Run until the cluster is whole, acting as the operator if needed. Return whether an operator was needed.
+
+    The agents must be right to wait. The operator then tries, in this order:
+
+    1. Wipe the disks whose member is unknown.
+    2. Reboot the instances that may still be elected: a log may hold another member list than the running etcd.
+    3. Exclude the damaged disks. They go first, because the instance that waits for them may have the only good log.
+    4. Exclude the awaited instances, one at a time.
+    """
+    if _comes_back(sim, within):
+        return False
+    unnamed = [agent.name for agent in sim.agents.values() if _said(agent).endswith(UNNAMED)]
+    for each in unnamed:
+        sim.reboot(each, wipe=True)  # its data is moved away, as the agent's hint says
+    if unnamed and _comes_back(sim, within):
+        return True
+    waiting = sorted({found for agent in sim.agents.values() for found in _waits_for(agent)})
+    if not waiting:
+        raise Broken(f"it took longer than {within} s, and no agent waits for an operator")
+    for name in waiting:
+        sim.promises.waits_rightly(name)
+    for name in waiting:
+        if InstanceId(name) in sim.machines:
+            sim.reboot(InstanceId(name))
+    if _comes_back(sim, within):
+        return True
+    disks = sim.promises.disks(sim.newest())
+    unfit = [each.id for each in disks if each.data is not None and each.data.unfit]
+    for name in unfit:
+        sim.exclude(name)
+    if sim.promises.could_elect(sim.newest(), where_they_are=True):
+        raise Broken(f"it took longer than {within} s, and the remaining members could elect a leader")
+    if unfit and _comes_back(sim, within):
+        return True
+    for name in waiting[:-1]:
+        sim.exclude(InstanceId(name))
+        if _comes_back(sim, within):
+            return True
+    sim.exclude(InstanceId(waiting[-1]))
+    sim.run_until(sim.whole, within)
+    return True
+
+
+def _comes_back(sim: Sim, within: float) -> bool:
+    sim.run(within, until=sim.whole)
+    return sim.whole()
+
+
+def _said(agent: Agent) -> str:
+    return "" if agent.last is None else agent.last.decision.because
+
+
+def _waits_for(agent: Agent) -> list[str]:
+    return [name for pattern in WANTS_AN_OPERATOR for name in pattern.findall(_said(agent))]
+
+
+# ---- crashes of an agent, and what dies with it
+
+
+def the_agent_alone(sim: Sim, name: InstanceId) -> None:
+    """Leave etcd running."""
+
+
+def the_instance(sim: Sim, name: InstanceId) -> None:
+    sim.reboot(name, after=sim.random.uniform(0, 20))
+
+
+def the_instance_and_its_disk(sim: Sim, name: InstanceId) -> None:
+    sim.reboot(name, wipe=True, after=sim.random.uniform(0, 20))
+
+
+def the_instance_at_a_new_address(sim: Sim, name: InstanceId) -> None:
+    sim.reboot(name, ip="10.0.9.9", after=sim.random.uniform(0, 20))
+
+
+Death = Callable[[Sim, InstanceId], None]
+
+
+DEATHS = (the_agent_alone, the_instance, the_instance_at_a_new_address, the_instance_and_its_disk)
+
+
+def will_die(agent: Agent, moment: str, effect: int, death: Death) -> None:
+    """Crash the agent `before` or `after` its nth effect, or at the nth step of a `task`."""
+    setattr(agent.faults, "die_at_step" if moment == "task" else f"crash_{moment}", effect)
+    agent.at_crash = lambda: death(agent.sim, agent.name)
+
+
+# ---- faults of all agents
+
+
+def set_faults(sim: Sim, **faults: object) -> None:
+    """Set these fields of `Faults` for every running agent."""
+    for agent in sim.agents.values():
+        agent.faults = replace(agent.faults, **deepcopy(faults))  # type: ignore[arg-type]
+
+
+def impair(sim: Sim, *zones: str) -> None:
+    """Impair the zones for every agent, including later ones. Without zones, end the impairment."""
+    sim.weather = lambda: Faults(impaired=set(zones))
+    for agent in sim.agents.values():
+        agent.faults.impaired = set(zones)
+
+
+# ---- queries
+
+
+def is_gone(sim: Sim, name: InstanceId) -> bool:
+    return sim.machines[name].state is InstanceState.TERMINATED
+
+
+def the_leader(sim: Sim) -> InstanceId:
+    return sim.leader_agent().name
+
+
+def a_follower(sim: Sim) -> InstanceId:
+    return next(each for each in sim.live() if each != the_leader(sim))
+
+
+def fewest_voters(sim: Sim, until: Callable[[], bool], within: float) -> int:
+    """Run until the condition holds, and return the lowest number of voters meanwhile."""
+    seen = len(sim.voters())
+
+    def look() -> bool:
+        nonlocal seen
+        seen = min(seen, len(sim.voters()))
+        return until()
+
+    sim.run_until(look, within)
+    return seen
+
+
+def alert_of(agent: Agent) -> Reason | None:
+    action = agent.last and agent.last.decision.action
+    return action.reason if isinstance(action, AlertOperator) else None
+
+
+def members(sim: Sim) -> dict[str, MemberId]:
+    return {each.name: each.id for each in sim.current().members.values()}
+
+
+def decision_of(agent: Agent) -> Decision:
+    assert agent.last is not None
+    return agent.last.decision
+
+
+def writes_on(sim: Sim, name: InstanceId) -> set[Entry]:
+    """Return the acknowledged writes in this instance's log."""
+    data = sim.machines[name].data
+    assert data is not None
+    return acknowledged(data.appended)
+
+
+def calls_during(sim: Sim, seconds: float, *services: str) -> list[int]:
+    """Run for `seconds`, and return the number of each agent's requests to these services."""
+    for agent in sim.agents.values():
+        agent.calls.clear()
+    sim.run(seconds)
+    return [sum(agent.calls[each] for each in services) for agent in sim.agents.values()]

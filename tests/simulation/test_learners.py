@@ -1,0 +1,130 @@
+"""Joining members and standby learners: a stalled one is removed, and a healthy one is not."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+import pytest
+
+from agent.model.ids import InstanceId
+from tests.simulation.scenarios import Begin, members, seeds, settled, whole
+from tests.simulation.sim import Sim
+
+SEEDS = seeds(2)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("end", ["terminated", "stopped", "asleep"])
+def test_a_learner_that_never_starts_blocks_no_longer_than_its_time(begin: Begin, seed: int, end: str) -> None:
+    sim = settled(begin, seed)
+    sim.desired = 5
+    joiner = sim.launch()
+    sim.run_until(lambda: "" in sim.learners(), within=30)
+    if end == "terminated":
+        sim.terminate(joiner)
+    elif end == "stopped":
+        sim.stop(joiner)
+    else:
+        sim.reboot(joiner, after=100_000)
+    began, timeout = sim.now, sim.leader_agent().policy.join_timeout
+    sim.desired = 4 if end == "terminated" else 5
+    next_one = sim.launch()
+    sim.run_until(lambda: any(next_one in each.name for each in sim.current().members.values()), within=180)
+    assert sim.now - began < timeout + timedelta(seconds=30)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_learner_that_loses_its_disk_joins_again(begin: Begin, seed: int) -> None:
+    sim = settled(begin, seed)
+    sim.desired = 5
+    joiner = sim.launch()
+    sim.run_until(lambda: bool(sim.learners()), within=60)
+    sim.reboot(joiner, wipe=True)
+    sim.run(2)
+    sim.launch()
+    sim.run_until(sim.whole, within=60)
+    assert joiner in sim.voters()
+
+
+def with_an_old_standby(begin: Begin, seed: int) -> tuple[Sim, InstanceId]:
+    """Return three voters, and a standby learner that all have known for ten minutes."""
+    sim = settled(begin, seed, 4)
+    sim.run_until(lambda: any(sim.learners()), within=60)
+    sim.run(600)
+    return sim, InstanceId(sim.learners()[0])
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_spare_is_never_taken_for_stalled_when_the_leader_changes(begin: Begin, seed: int) -> None:
+    """The new leader's agent has known the standby learner for long, but has never probed it."""
+    sim, spare = with_an_old_standby(begin, seed)
+    before = members(sim)
+    leader = sim.leader_agent().name
+    sim.isolate(spare)
+    sim.reboot(leader, after=30)
+    sim.run(10)
+    sim.heal(spare)
+    sim.run(60)
+    assert members(sim) == before
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_suspended_agent_does_not_take_a_standby_learner_for_stalled(begin: Begin, seed: int) -> None:
+    """One lost answer after the suspension is not minutes of silence."""
+    sim, spare = with_an_old_standby(begin, seed)
+    before = members(sim)
+    faults = sim.leader_agent().faults
+    faults.pause_after, faults.pause = sim.random.randrange(30), 400
+    sim.run_until(lambda: faults.pause_after is None, within=120)
+    sim.isolate(spare)
+    sim.run(20)
+    sim.heal(spare)
+    sim.run(60)
+    assert members(sim) == before
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_joiner_that_is_slow_to_start_keeps_its_entry(begin: Begin, seed: int) -> None:
+    """Its instance reboots right after it was added, and takes a minute."""
+    sim = whole(begin, seed)
+    sim.desired = 5
+    joiner = sim.launch()
+    sim.run_until(lambda: "" in sim.learners(), within=30)
+    (entry,) = (each.id for each in sim.current().members.values() if each.is_learner)
+    sim.reboot(joiner, after=60)
+    sim.launch(after=60)
+    sim.run_until(sim.whole, within=180)
+    assert entry in sim.current().members
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_spare_that_moves_gets_no_vote_by_it(begin: Begin, seed: int) -> None:
+    """etcd below 3.5.31 makes a voter of a learner whose address is corrected."""
+    sim = whole(begin, seed, 4)
+    sim.run_until(lambda: any(sim.learners()), within=60)
+    sim.reboot(InstanceId(sim.learners()[0]), ip="10.0.7.7")
+    sim.run_until(sim.whole, within=120)
+    assert len(sim.voters()) == 3
+
+
+@pytest.mark.parametrize("told_to_go", [False, True])
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_removed_member_whose_peers_were_all_replaced_rejoins_or_terminates(
+    begin: Begin, seed: int, told_to_go: bool
+) -> None:
+    """It was removed while it was stopped, and no member that it knows is left to tell it so."""
+    sim = whole(begin, seed, 4)
+    sim.run_until(lambda: any(sim.learners()), within=60)
+    away = InstanceId(sim.learners()[0])
+    sim.stop(away)
+    sim.run_until(lambda: not sim.learners(), within=300)
+    for known in sim.live():
+        sim.terminate(known)
+        sim.launch()
+        sim.run_until(lambda: len(sim.voters()) == 3 and set(sim.voters()) <= {*sim.live()}, within=300)
+    sim.reboot(away)
+    if told_to_go:
+        sim.let_go(away)
+        sim.run_until(lambda: not sim.machines[away].exists, within=120)
+    else:
+        sim.run_until(lambda: sim.learners() == [away] and sim.whole(), within=120)

@@ -1,0 +1,82 @@
+"""Random walks through all faults, and the tools that run and shrink them. `make simulate` runs more seeds."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.simulation.machines import Broken
+from tests.simulation.scenarios import Begin, seeds, whole
+from tests.simulation.seeds import Ended, Trial, play, shrink, trial_of
+from tests.simulation.walk import FAULTS, Step, Walk
+
+LAST_LINES = 60
+ROOT = Path(__file__).resolve().parents[2]
+
+
+@pytest.mark.parametrize("seed", seeds(32))
+def test_after_a_random_walk_the_cluster_is_whole(seed: int) -> None:
+    """With an even seed a majority of the disks survives. With an odd one it may not."""
+    ended = play(trial_of(seed))
+    assert ended.broke is None, "\n".join((ended.broke, "the end of the timeline:", *ended.story[-LAST_LINES:]))
+
+
+def test_every_fault_has_a_method() -> None:
+    assert all(callable(getattr(Walk, fault)) for fault in FAULTS)
+
+
+def test_a_seed_gives_the_same_timeline_with_any_hash_seed() -> None:
+    first, second = (_run("--first", "14", "--seeds", "1", "--story", hash_seed=each) for each in ("1", "2"))
+    assert "all promises held" in first
+    assert first == second
+
+
+def test_seeds_run_in_several_processes() -> None:
+    assert "2 seeds, 0 failed" in _run("--first", "14", "--seeds", "2", "--jobs", "2")
+
+
+def _run(*arguments: str, hash_seed: str = "0") -> str:
+    command = [sys.executable, "-m", "tests.simulation", *arguments]
+    env = {**os.environ, "PYTHONHASHSEED": hash_seed, "PYTHONPATH": str(ROOT)}
+    done = subprocess.run(command, cwd=ROOT, env=env, capture_output=True, text=True, check=False, timeout=240)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def test_waiting_for_a_quorum_that_is_gone_fails_the_walk(begin: Begin) -> None:
+    """An operator could help, but the agents should have recovered by themselves."""
+    sim = whole(begin, 0)
+    survivor, stopped, lost = sim.live()
+    sim.terminate(lost)
+    sim.stop(stopped)
+    sim.promises.waits_rightly(survivor)
+    sim.terminate(stopped)
+    with pytest.raises(Broken, match="has no quorum left"):
+        sim.promises.waits_rightly(survivor)
+
+
+def test_the_larger_partition_keeps_serving(begin: Begin) -> None:
+    sim = whole(begin, 0, 5)
+    before, larger = sim.writes(), sim.live()[:3]
+    sim.isolate(*larger)
+    sim.run(120)
+    assert sim.writes() > before
+    assert sorted(each.id for each in sim.serving(sim.current()).values()) == larger
+
+
+def test_shrinking_keeps_only_the_needed_steps() -> None:
+    """Two of twenty steps are needed. A walk that fails another check shows another bug."""
+    steps = tuple(Step("forget", each, 1.0) for each in range(20))
+    needed = {steps[4], steps[17]}
+
+    def played(trial: Trial) -> Ended:
+        broke = "7 writes are lost" if needed <= {*trial.steps} else "another" if steps[5] in trial.steps else None
+        return Ended(trial, [], 0.0, broke, len(trial.steps))
+
+    shortest = shrink(played(Trial(0, 3, 1, frozenset(), 0.0, True, steps)), played)
+    assert shortest.broke == "7 writes are lost"
+    assert {*shortest.trial.steps} == needed
