@@ -15,11 +15,11 @@ from agent.model.memory import Memory
 from agent.model.names import external_name
 from agent.model.policy import Policy
 from agent.model.round import Round
-from tests.simulation.door_bucket import SimBucket
-from tests.simulation.door_certificates import SimCertificates
-from tests.simulation.door_etcd import SimEtcd
-from tests.simulation.door_host import SimHost, SimTaskRunner
-from tests.simulation.doors import SimClock, SimCloud, SimDns, SimMetadata, SimTargets
+from tests.simulation.fake_bucket import SimBucket
+from tests.simulation.fake_certificates import SimCertificates
+from tests.simulation.fake_etcd import SimEtcd
+from tests.simulation.fake_host import SimHost, SimTaskRunner
+from tests.simulation.fake_services import SimClock, SimCloud, SimDns, SimMetadata, SimTargets
 from tests.simulation.machines import Crash, Machine
 from tests.simulation.s3_requests import S3Requests
 

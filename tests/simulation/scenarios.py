@@ -17,7 +17,7 @@ from agent.model.ids import InstanceId, MemberId
 from agent.model.reasons import Reason
 from agent.model.snapshot import SnapshotName
 from tests.simulation.agents import Agent
-from tests.simulation.doors import Faults
+from tests.simulation.fake_services import Faults
 from tests.simulation.logs import Entry, acknowledged
 from tests.simulation.machines import Broken
 from tests.simulation.sim import Sim

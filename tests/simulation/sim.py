@@ -36,7 +36,7 @@ from agent.model.spot import SpotAction, SpotNotice
 from agent.model.versions import minor_of
 from agent.model.work import RestoreSource, TaskRunning
 from tests.simulation.agents import Agent
-from tests.simulation.doors import Faults
+from tests.simulation.fake_services import Faults
 from tests.simulation.logs import DataDir, Entry, Lineage, acknowledged
 from tests.simulation.machines import START, Broken, Machine, number
 from tests.simulation.promises import Promises

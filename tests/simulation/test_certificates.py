@@ -12,8 +12,8 @@ from agent.model.actions import Wait
 from agent.model.certificates import Authorities
 from agent.model.ids import InstanceId
 from agent.model.reasons import Blocker
-from tests.simulation.door_certificates import LIFE
-from tests.simulation.doors import Faults
+from tests.simulation.fake_certificates import LIFE
+from tests.simulation.fake_services import Faults
 from tests.simulation.scenarios import Begin, a_follower, decision_of, seeds, set_faults, whole
 from tests.simulation.sim import Sim
 

@@ -25,7 +25,7 @@ from agent.model.reasons import Blocker
 from agent.model.round import Round
 from agent.safety.checks import failed_checks
 from tests.simulation.agents import Agent
-from tests.simulation.doors import SimClock, SimMetadata
+from tests.simulation.fake_services import SimClock, SimMetadata
 from tests.simulation.scenarios import Begin, a_follower, whole
 from tests.simulation.sim import Sim
 

@@ -17,9 +17,9 @@ from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import NOT_ASKED, UnknownReason
 from agent.model.reasons import Reason
 from tests.simulation.agents import Agent
-from tests.simulation.door_etcd import SimEtcd
-from tests.simulation.door_host import SimHost
-from tests.simulation.doors import Faults
+from tests.simulation.fake_etcd import SimEtcd
+from tests.simulation.fake_host import SimHost
+from tests.simulation.fake_services import Faults
 from tests.simulation.scenarios import (
     DEATHS,
     Begin,

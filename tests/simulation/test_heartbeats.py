@@ -9,7 +9,7 @@ import pytest
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.fleet import Transition
 from agent.model.known import UnknownReason
-from tests.simulation.doors import SimCloud
+from tests.simulation.fake_services import SimCloud
 from tests.simulation.scenarios import (
     Begin,
     a_follower,

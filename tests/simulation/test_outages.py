@@ -10,7 +10,7 @@ import pytest
 from agent.model.fleet import Fleet
 from agent.model.ids import MemberId
 from tests.simulation.agents import Agent
-from tests.simulation.doors import Faults
+from tests.simulation.fake_services import Faults
 from tests.simulation.machines import Machine
 from tests.simulation.scenarios import Begin
 from tests.simulation.sim import Sim

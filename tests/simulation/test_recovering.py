@@ -13,7 +13,7 @@ from agent.model.faults import Unavailable
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
 from agent.model.snapshot import ListedSnapshot
-from tests.simulation.door_bucket import SimBucket
+from tests.simulation.fake_bucket import SimBucket
 from tests.simulation.logs import Entry, acknowledged
 from tests.simulation.scenarios import (
     AN_HOUR,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.simulation.doors import Faults
+from tests.simulation.fake_services import Faults
 from tests.simulation.scenarios import Begin, backed_up, lose, recovers, replace_the_lost, set_faults, source
 from tests.simulation.sim import Sim
 

@@ -7,7 +7,7 @@ import pytest
 from agent.model.fleet import Group
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
-from tests.simulation.doors import Faults
+from tests.simulation.fake_services import Faults
 from tests.simulation.machines import Machine
 from tests.simulation.scenarios import (
     AN_HOUR,

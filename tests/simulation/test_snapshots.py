@@ -8,7 +8,7 @@ from agent.model.actions import Wait
 from agent.model.ids import InstanceId, MemberId
 from agent.model.reasons import Blocker, Reason
 from agent.model.snapshot import RestoreTestRecord, RestoreTestResult
-from tests.simulation.door_bucket import manifest_of
+from tests.simulation.fake_bucket import manifest_of
 from tests.simulation.scenarios import (
     RECOVERY,
     Begin,

@@ -23,7 +23,7 @@ from agent.model.lifecycle import LifecyclePhase, phase_of
 from tests.memories import memory_with
 from tests.simulation import rollbacks
 from tests.simulation.agents import Agent
-from tests.simulation.doors import SETTLED, Faults
+from tests.simulation.fake_services import SETTLED, Faults
 from tests.simulation.logs import Lineage, keeps_a_quorum
 from tests.simulation.machines import Machine
 from tests.simulation.second_fleet import SecondFleet

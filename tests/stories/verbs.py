@@ -16,8 +16,8 @@ from agent.model.fleet import Fleet, InstanceState
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
 from agent.model.snapshot import SnapshotName
 from tests.simulation.agents import Agent
-from tests.simulation.door_bucket import manifest_of
-from tests.simulation.doors import Faults
+from tests.simulation.fake_bucket import manifest_of
+from tests.simulation.fake_services import Faults
 from tests.simulation.logs import Entry, acknowledged
 from tests.simulation.machines import Machine, number
 from tests.simulation.sim import Sim

@@ -31,9 +31,9 @@ from agent.model.work import (
     blocking_task,
 )
 from tests.simulation import rollbacks
-from tests.simulation.door_bucket import SimBucket
-from tests.simulation.door_etcd import entry_of
-from tests.simulation.doors import Fake
+from tests.simulation.fake_bucket import SimBucket
+from tests.simulation.fake_etcd import entry_of
+from tests.simulation.fake_services import Fake
 from tests.simulation.logs import DataDir, Entry, voters_in
 from tests.simulation.machines import Broken, Crash, number
 from tests.simulation.promises import holding

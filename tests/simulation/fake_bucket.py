@@ -17,7 +17,7 @@ from agent.model.known import UnknownReason
 from agent.model.location import Location
 from agent.model.observation import BucketSound, BucketUnsound, BucketVerdict
 from agent.model.snapshot import BAD, DATA, MANIFEST, ListedSnapshot, Manifest, RestoreTestRecord, SnapshotName
-from tests.simulation.doors import Fake
+from tests.simulation.fake_services import Fake
 
 T = TypeVar("T")
 

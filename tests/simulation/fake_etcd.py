@@ -12,14 +12,14 @@ from agent.model.ids import ClientUrl, MemberId, PeerUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.members import MemberEntry
 from agent.model.versions import dotted, is_newer_minor, number_of
-from tests.simulation.doors import Fake
+from tests.simulation.fake_services import Fake
 from tests.simulation.logs import DataDir, Entry, Lineage
 from tests.simulation.machines import START, Machine, number
 
 CONNECTED = timedelta(seconds=5)
 """How long a member must be connected to count in etcd's quorum checks (HealthInterval)."""
 
-WANTS_EVERYBODY = (3, 5, 16)
+NEEDS_ALL_VOTERS_UP_TO = (3, 5, 16)
 """Up to this version etcd adds no member while any voter is down. 3.5.30 does if a quorum remains."""
 
 IN_USE_BYTES = 1_000_000
@@ -214,7 +214,7 @@ class SimEtcd(Fake):
         voters = _voters(asked)
         wanted = 1 if len(voters) == 1 else quorum_of(len(voters) + 1)
         number = number_of(asked.runs)
-        if number is not None and number <= WANTS_EVERYBODY:
+        if number is not None and number <= NEEDS_ALL_VOTERS_UP_TO:
             wanted = len(voters)
         if self._connected(asked, voters) < wanted:
             raise Refused("etcdserver: unhealthy cluster")

@@ -9,7 +9,7 @@ from agent.model.certificates import UNKNOWN_AUTHORITY, Authorities, IssuedCerti
 from agent.model.faults import Refused
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
-from tests.simulation.doors import Fake
+from tests.simulation.fake_services import Fake
 
 LIFE = timedelta(minutes=16)
 AUTHORITY_LIFE = timedelta(days=3650)
