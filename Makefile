@@ -110,7 +110,7 @@ long-lab: setup etcd ## the long lab tests; on another line than the image's (ET
 .PHONY: quick
 quick: setup ## in under a minute: ruff, the layers, and the tests of the decision logic, settings and commands
 	@$(MAKE) lint
-	@$(BIN)/python -m pytest -q -n 2 -m "not lab and not etcd and not long" $(LOGIC) tests/settings tests/face
+	@$(BIN)/python -m pytest -q -n 2 -m "not lab and not etcd and not long" $(LOGIC) tests/settings tests/face tests/mutants
 
 .PHONY: unit
 unit: setup ## only the tests that need no etcd

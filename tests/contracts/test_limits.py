@@ -29,6 +29,7 @@ from agent.system.clock import SystemClock
 from agent.telemetry.plain import plain
 from tests.contracts.aws_stand_in import PATIENT, answering, unavailable
 
+DEEP_JSON = b"[" * 25_000 + b"]" * 25_000
 OK = b"HTTP/1.0 200 OK\r\n"
 
 
@@ -70,7 +71,7 @@ def test_an_answer_that_drips_for_ever_times_out() -> None:
         leader_seen(f"http://{address}", timedelta(seconds=0.2))
 
 
-@pytest.mark.parametrize("body", [b"[" * 50_000, b"[]", b'"{}"'], ids=["deep", "list", "text"])
+@pytest.mark.parametrize("body", [DEEP_JSON, b"[]", b'"{}"'], ids=["deep", "list", "text"])
 def test_a_status_that_is_no_object_is_no_answer(body: bytes) -> None:
     with answering([OK + b"\r\n" + body]) as address, pytest.raises(Unavailable, match=r"32 levels|expected dict"):
         status_at(address)
@@ -133,7 +134,7 @@ def test_a_large_raft_log_is_unknown_and_not_damaged(tmp_path: Path) -> None:
 
 
 def test_a_deep_membership_change_is_damage() -> None:
-    change = encode_ints(0, 0, 7) + b"\x22" + encode_varint(50_000) + b"[" * 50_000
+    change = encode_ints(0, 0, 7) + b"\x22" + encode_varint(len(DEEP_JSON)) + DEEP_JSON
     entry = encode_ints(1, 1, 1) + b"\x22" + encode_varint(len(change)) + change
     with pytest.raises(Damage, match="limit of 32 levels"):
         etcd_records.parse_segment(etcd_records.encode_record(etcd_records.ENTRY, entry, 0), "0.wal", last=True)

@@ -318,7 +318,7 @@ class TestBehindASnapshot:
 
 class TestAnEmptyLog:
     """Generation 2 was restored from a snapshot of generation 1, has none of its own, and its voters have ended while
-    D was being sent its first data. Real etcd serves an empty database on such a log (contracts/test_sent_nothing.py).
+    D was being sent its first data. Real etcd serves an empty database on such a log (contracts/test_empty_learner.py).
     """
 
     past = manifest(cluster_id=OTHER_CLUSTER)

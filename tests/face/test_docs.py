@@ -21,7 +21,7 @@ PAGE = (Path(__file__).resolve().parents[2] / "docs" / "recovery.md").read_text(
 def test_the_settings_match_the_schema() -> None:
     rows = [row for row in markdown_table().splitlines() if row.startswith("| `snapshots.")]
     assert rows
-    assert "\n".join(rows) in PAGE, "paste the rows from agent.settings.printing.markdown_table()"
+    assert "\n".join(rows) in PAGE, "the table must be:\n" + "\n".join(rows)
     sections = {key.partition(".")[0] for key in DECLARED}
     named = [word for word in re.findall(r"`([a-z]+\.[a-z_]+)`", PAGE) if word.partition(".")[0] in sections]
     assert set(named) <= set(DECLARED)

@@ -477,7 +477,7 @@ def test_a_leader_that_no_report_names_still_leads_while_it_shuts_down() -> None
     assert isinstance(verdict(history.example(clear=True)), NotProven)
 
 
-def test_a_member_in_the_warm_pool_whom_no_report_names_may_be_brought_back() -> None:
+def test_a_member_that_no_report_names_may_return_from_the_warm_pool() -> None:
     history, d = with_an_unnamed_leader()
     assert d.member is not None
     d.member.settle()
@@ -511,7 +511,7 @@ def test_unstarted_initial_members_block_the_proof_when_no_list_is_readable() ->
     assert {each.who for each in found.blockers} == {each.name for each in history.founders[:2]}
 
 
-def test_reports_from_before_a_change_of_leader_say_nothing_about_what_came_after() -> None:
+def test_reports_from_before_a_termination_prove_nothing() -> None:
     """Every report here is fresh, and was true when it was filed.
 
     All four members report a partition of 31 s. It heals, the standby learner D is promoted, and B and C are removed
@@ -546,7 +546,7 @@ def test_reports_from_before_a_change_of_leader_say_nothing_about_what_came_afte
     assert proves(with_fresh_reports)(later)
 
 
-def test_a_reporter_that_is_killed_after_its_report_may_go_back_to_its_old_list() -> None:
+def test_a_member_that_is_killed_after_its_report_may_restart_with_its_old_list() -> None:
     """One voter grows to two, and the second is terminated.
 
     The first has applied the promotion, but has not written its commit index since. After a kill it restarts as the
@@ -584,7 +584,7 @@ def test_a_member_that_is_killed_before_its_report_may_restart_with_its_old_list
     assert reports_with(without_restarts)(example)
 
 
-def test_a_change_that_is_committed_and_not_applied_yet_is_waited_for() -> None:
+def test_a_committed_but_unapplied_change_blocks_the_proof() -> None:
     """One of two voters was removed and terminated. The other has not applied the removal yet."""
     history, (a, b) = fleet_of(2)
     assert a.member is not None

@@ -35,7 +35,10 @@ class Port:
         return self.page, "text/plain"
 
     def connect(self, source: str = "127.0.0.1") -> socket.socket:
-        return self._stack.enter_context(socket.create_connection(("127.0.0.1", self._server.port), 60, (source, 0)))
+        client = self._stack.enter_context(socket.create_connection(("127.0.0.1", self._server.port), 60, (source, 0)))
+        # Otherwise the kernel holds back a second small write, and it may arrive after the server has hung up.
+        client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return client
 
     def send(self, request: bytes, source: str = "127.0.0.1") -> socket.socket:
         client = self.connect(source)
@@ -50,7 +53,7 @@ class Port:
 
 def answer(client: socket.socket) -> bytes:
     found = bytearray()
-    with suppress(ConnectionResetError):
+    with suppress(ConnectionResetError, BrokenPipeError):  # a reset after the end of the stream is EPIPE
         while piece := client.recv(1 << 16):
             found += piece
     return bytes(found)

@@ -18,19 +18,19 @@ MUTANTS = (
     Mutant(
         "nobody-is-told-of-a-lost-identity",
         "A member whose data has no identity file stays down without an alert.",
-        "test_data_that_may_be_somebody_elses_is_neither_started_nor_moved",
+        "test_data_of_uncertain_origin_is_neither_started_nor_moved",
         replaces("alert_on_missing_identity", "holds_data", "s.running"),
     ),
     Mutant(
         "a-disk-of-another-cluster-is-ours",
         "A staging volume is attached by mistake, and its etcd starts in production.",
-        "test_data_that_may_be_somebody_elses_is_neither_started_nor_moved",
+        "test_data_of_uncertain_origin_is_neither_started_nor_moved",
         replaces("alert_on_foreign_cluster", "s.identity is not None", "s.running and s.identity is not None"),
     ),
     Mutant(
         "an-empty-bucket-is-behind-nobody",
         "The records were deleted or the settings name the wrong bucket, and there is no alert.",
-        "test_a_deleted_marker_stops_nobody",
+        "test_a_deleted_marker_stops_no_etcd",
         replaces(
             "alert_on_bucket_behind_disk",
             "isinstance(s.o.head, Unknown)",
@@ -46,7 +46,7 @@ MUTANTS = (
     Mutant(
         "corruption-is-passed-over",
         "A CORRUPT alarm is missed, so the member with the good copy may be removed and get the bad one.",
-        "test_while_the_members_data_differ_nobody_is_removed",
+        "test_a_corrupt_alarm_stops_removals",
         replaces("alert_on_corruption", '"CORRUPT" in ...', '... == "etcdserver: corrupt cluster"'),
     ),
     Mutant(

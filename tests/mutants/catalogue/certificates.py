@@ -15,7 +15,7 @@ MUTANTS = (
     Mutant(
         "a-reload-beside-one-that-is-away",
         "A member restarts while another is down, and the cluster loses its quorum.",
-        "test_nobody_restarts_while_a_member_is_away_or_the_cluster_is_held",
+        "test_a_rotation_pauses_while_a_member_is_down_or_the_cluster_is_held",
         always("_not_now", "_is_healthy"),
         never("_not_now", "since is None"),
         never("_not_now", "HEALTHY_FOR"),

@@ -6,14 +6,14 @@ MUTANTS = (
     Mutant(
         "names-of-nobody",
         "A dead voter stays in DNS.",
-        "test_who_is_stopped_is_a_member_and_not_named",
+        "test_a_stopped_voter_leaves_the_records_until_it_returns",
         always("dns._serves", "is_named"),
         always("dns._serves", "SILENT_FOR"),
     ),
     Mutant(
         "names-come-back",
         "A dead voter returns to DNS for ten seconds whenever the leader changes or an agent restarts.",
-        "test_who_was_taken_out_is_not_named_again_by_an_agent_that_has_just_started",
+        "test_a_restarted_agent_does_not_publish_a_silent_member_again",
         always("dns._serves", "is_named"),
     ),
     Mutant(
@@ -32,7 +32,7 @@ MUTANTS = (
     Mutant(
         "a-target-for-ever",
         "A terminating member is never deregistered, and gets clients after it has removed itself.",
-        "test_who_is_told_to_leave_is_no_target_before_its_member_is_gone",
+        "test_a_terminating_voter_deregisters_before_it_leaves",
         always("_why_deregister", "time_left"),
     ),
     Mutant(

@@ -98,7 +98,7 @@ MUTANTS = (
     Mutant(
         "founding-beside-snapshots",
         "The records were deleted, and an empty cluster forms although snapshots exist.",
-        "test_snapshots_without_a_record_call_a_human",
+        "test_snapshots_without_a_record_alert_and_no_cluster_forms",
         skips("form_first_generation", "s.o.snapshots", "RECORDS_MISSING"),
         sets("_check_first", "there_are_no_snapshots", "True"),
     ),

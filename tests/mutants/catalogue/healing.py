@@ -31,13 +31,13 @@ MUTANTS = (
     Mutant(
         "healing-without-end",
         "An instance on which every etcd fails adds and removes members all day.",
-        "test_a_second_broken_member_within_the_hour_is_a_humans",
+        "test_a_second_damage_within_an_hour_is_not_healed_at_once",
         returns("healed_recently", "False"),
     ),
     Mutant(
         "a-broken-member-is-set-aside-like-any-other",
         "Quarantined data is not marked as broken, so a failing instance joins again and again.",
-        "test_a_second_broken_member_within_the_hour_is_a_humans",
+        "test_a_second_damage_within_an_hour_is_not_healed_at_once",
         replaces("quarantine_fenced_data", "BROKEN_SUFFIX", "'fenced'"),
     ),
     Mutant(

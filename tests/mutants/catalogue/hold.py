@@ -19,7 +19,7 @@ MUTANTS = (
     Mutant(
         "an-unread-hold-is-none",
         "S3 fails during a hold, and all agents act as if it were released.",
-        "test_who_cannot_read_the_hold_keeps_to_its_last_answer",
+        "test_an_agent_that_cannot_read_the_hold_uses_its_last_answer",
         returns("BucketMemory.hold_after", "self.hold if o.hold == NOT_ASKED else known_or(o.hold, None)"),
     ),
     Mutant(

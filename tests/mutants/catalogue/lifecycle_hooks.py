@@ -18,7 +18,7 @@ MUTANTS = (
     Mutant(
         "a-lost-heartbeat-comes-first",
         "Heartbeats get no reply for minutes, and each retry comes before the rescue of the last raft log.",
-        "test_whose_heartbeats_fail_still_leaves_once_it_can",
+        "test_a_terminating_voter_leaves_although_heartbeats_fail",
         never("_pause", "HeartbeatHook"),
     ),
     Mutant(

@@ -6,7 +6,7 @@ MUTANTS = (
     Mutant(
         "one-away-and-one-blocked",
         "A member is defragmented while another is down, so two of three do not answer.",
-        "test_nobody_is_blocked_while_one_is_away_or_the_cluster_is_held",
+        "test_defragmentation_waits_while_a_member_is_down_or_the_cluster_is_held",
         replaces("maintenance._reason_to_wait", "if away: ...", "if len(away) > 1: return 'two members are down'"),
         replaces("_leader_last", "voters", "(each for each in membership.voters if each.id in statuses)"),
         always("_check_defragment", "len(...) == len(...)"),
@@ -40,7 +40,7 @@ MUTANTS = (
     Mutant(
         "room-is-made-unasked",
         "History that the operator wanted to keep is compacted.",
-        "test_a_full_database_calls_a_human_or_is_made_room_in",
+        "test_a_full_database_alerts_or_is_compacted_if_configured",
         always("handle_full_database", "nospace"),
     ),
     Mutant(

@@ -55,7 +55,7 @@ MUTANTS = (
     Mutant(
         "a-removed-member-waits-for-a-leader",
         "All peers of a member were replaced while it was down, so its etcd never learns of its removal.",
-        "test_a_member_that_nobody_can_tell_of_its_removal",
+        "test_a_removed_member_whose_peers_were_all_replaced_rejoins_or_terminates",
         never("fence_removed_member", "_missed_its_removal"),
     ),
     Mutant(

@@ -24,7 +24,7 @@ MUTANTS = (
     Mutant(
         "an-exclusion-lasts-for-good",
         "An excluded instance came back. At the next loss, recovery does not wait for its disk.",
-        "test_who_was_written_off_and_came_back_counts_again",
+        "test_an_excluded_member_that_returns_counts_again",
         always("excluded_ids", "known_to"),
         always("generation_checks._excluded", "known_to"),
     ),
@@ -89,7 +89,7 @@ MUTANTS = (
     Mutant(
         "shutting-down-is-terminated",
         "An instance that is shutting down counts as terminated, although it still serves with a silent peer.",
-        "test_who_is_shutting_down_may_still_serve",
+        "test_a_shutting_down_instance_delays_a_recovery",
         replaces("_Facts.termination", "... is InstanceState.TERMINATED", "not instance.live"),
         returns("Fleet.may_hold_data", "instance.live and not instance.in_warm_pool"),
         replaces("_current_reports", "... is InstanceState.TERMINATED", "not each.live"),
@@ -132,13 +132,13 @@ MUTANTS = (
     Mutant(
         "reports-from-before-an-end-count",
         "A leader that was just terminated changed the others' member lists after they reported.",
-        "test_reports_from_before_a_change_of_leader_say_nothing_about_what_came_after",
+        "test_reports_from_before_a_termination_prove_nothing",
         skips("_report_blockers", "_outdated_reports"),
     ),
     Mutant(
         "the-list-after-a-restart-is-forgotten",
         "An etcd that is killed after its report returns to an older member list, in which it has a quorum.",
-        "test_a_reporter_that_is_killed_after_its_report_may_go_back_to_its_old_list",
+        "test_a_member_that_is_killed_after_its_report_may_restart_with_its_old_list",
         replaces(
             "member_lists_of", "if report.restart_members: ...", "if not report.members: yield report.restart_members"
         ),
@@ -146,13 +146,13 @@ MUTANTS = (
     Mutant(
         "changes-that-are-not-applied-yet-are-overlooked",
         "A reported member list counts although committed changes to it are not applied yet.",
-        "test_a_change_that_is_committed_and_not_applied_yet_is_waited_for",
+        "test_a_committed_but_unapplied_change_blocks_the_proof",
         never("_why_electable", "pending_changes"),
     ),
     Mutant(
         "no-warm-pool-holds-data",
         "A member went back to the warm pool with its disk, and returns after the next generation has begun.",
-        "test_a_member_in_the_warm_pool_whom_no_report_names_may_be_brought_back",
+        "test_a_member_that_no_report_names_may_return_from_the_warm_pool",
         never("Fleet.may_hold_data", "returned"),
     ),
     Mutant(

@@ -58,7 +58,7 @@ MUTANTS = (
     Mutant(
         "the-longer-log-wins",
         "A partitioned leader's long uncommitted tail wins over what the others wrote in a later term.",
-        "test_a_long_tail_that_nobody_else_ever_had_does_not_beat_what_the_others_wrote_without_it",
+        "test_an_isolated_leaders_long_tail_does_not_beat_a_newer_snapshot",
         replaces("holds_all_of", "manifest.end >= ...", "manifest.raft_index >= survivor.position.last_index"),
     ),
     Mutant(
@@ -127,7 +127,7 @@ MUTANTS = (
     Mutant(
         "empty-where-there-was-something",
         "Nothing is left to restore from, and an empty cluster forms instead of an alert.",
-        "test_formed_and_nothing_to_restore_from_calls_a_human_and_does_nothing_else",
+        "test_a_lost_cluster_without_snapshots_only_alerts",
         always("recovering.recover", "s.o.formed is None"),
         always("recovering.recover", "record.seed is None"),
         sets("_check_successor", "no_data_is_replaced_by_an_empty_cluster", "True"),

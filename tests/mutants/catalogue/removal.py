@@ -116,7 +116,7 @@ MUTANTS = (
     Mutant(
         "a-pause-is-a-silence",
         "An agent whose machine was paused for minutes removes a healthy standby learner at the first lost reply.",
-        "test_nor_by_an_agent_that_stood_still_for_minutes",
+        "test_a_suspended_agent_does_not_take_a_standby_learner_for_stalled",
         replaces("_no_progress", "... + unseen", "..."),
     ),
     Mutant(

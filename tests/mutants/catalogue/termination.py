@@ -39,7 +39,7 @@ MUTANTS = (
     Mutant(
         "let-go-without-a-fence",
         "The instance keeps running after its hook is completed. Its etcd restarts, and new writes are lost.",
-        "test_who_is_let_go_and_lives_on_never_serves_again",
+        "test_a_member_never_serves_after_completing_its_hook",
         replaces("fence_saved_disk", "do(StampIdentity(...), ...)", "_complete(s, because)"),
     ),
     Mutant(
@@ -70,7 +70,7 @@ MUTANTS = (
     Mutant(
         "the-lead-is-not-handed-over",
         "The leader removes itself, and writes wait a second or two for an election.",
-        "test_whoever_ec2_takes_is_out_in_time",
+        "test_a_reclaimed_member_leaves_in_time",
         replaces("_next_leave_step", "local_is_leader", "s.o.local_is_leader and not s.leaving"),
     ),
     Mutant(
@@ -95,7 +95,7 @@ MUTANTS = (
     Mutant(
         "the-lead-is-handed-to-oneself",
         "A leader that AWS is about to stop picks itself as the next leader, and writes wait for an election.",
-        "test_whoever_ec2_stops_hands_over_the_lead_and_stays_a_member",
+        "test_a_spot_stop_transfers_leadership_and_keeps_the_member",
         always("transfer_leadership_before_stop", "own_entry"),
         always("_check_move_leader", "o.me.instance"),
     ),
@@ -139,13 +139,13 @@ MUTANTS = (
     Mutant(
         "only-spot-instances-save-their-log",
         "A fleet scales to zero. The last writes are never saved, and no hook is completed.",
-        "test_everybody_is_let_go_and_nothing_is_lost",
+        "test_all_instances_terminate_and_no_write_is_lost",
         never("save_last_voter_log", "_scales_to_zero"),
     ),
     Mutant(
         "a-removal-is-forgotten",
         "The last voter stops before a removed member is terminated, and that member holds its hook for hours.",
-        "test_who_has_removed_itself_needs_no_quorum_to_say_so_again",
+        "test_a_removed_member_completes_its_hook_without_a_quorum",
         returns("fence_after_removal", "None"),
     ),
     Mutant(

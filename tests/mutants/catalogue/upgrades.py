@@ -42,7 +42,7 @@ MUTANTS = (
     Mutant(
         "whoever-is-here-founds",
         "Initial members that cannot read the source snapshot keep the others from a quorum.",
-        "test_a_fleet_that_is_half_upgraded_recovers_with_whoever_can_read_the_snapshot",
+        "test_a_half_upgraded_fleet_recovers_with_the_instances_that_can_read_the_snapshot",
         never("_create", "is_newer_minor"),
         sets("_check_successor", "initial_members_can_read_the_source", "True"),
     ),
