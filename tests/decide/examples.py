@@ -1,14 +1,15 @@
-"""Situations to tell stories with: a healthy three seen by each of them, and the ways into and out of it.
+"""Observations and memories for tests: a healthy cluster of three, and the states before and after it.
 
-Each builder gives an `Example`: one observation with the memory that goes with it. A story changes one
-thing with `seeing(...)` or `remembering(...)` and asks what is carried out: the decision, or its veto.
+Each builder returns an `Example`. A test changes facts with `seeing` or `remembering`, and asserts on the decision.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
-from typing import Any
+from typing import Any, TypeVar
+
+import pytest
 
 from agent.decide import decide
 from agent.model.actions import Action, Decision
@@ -30,13 +31,13 @@ from agent.model.generation import (
 from agent.model.ids import ClientUrl, ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.members import Damaged, DataInspection, LogPosition, MemberEntry
-from agent.model.memory import Memory
+from agent.model.memory import Memory, remember
 from agent.model.memory.cluster import Progress
 from agent.model.observation import BucketSound, Me, Observation
 from agent.model.policy import Policy
 from agent.model.snapshot import ListedSnapshot, Manifest, Origin, Rescued, SnapshotName
 from agent.model.spot import SpotAction, SpotNotice
-from agent.model.work import FetchSource, TaskEnded
+from agent.model.work import FetchSource, Task, TaskEnded
 from agent.safety.checks import failed_checks, rejected
 from tests.memories import memory_with
 
@@ -54,12 +55,15 @@ LONG_AGO = NOW - timedelta(hours=3)
 A_MINUTE_AGO = NOW - timedelta(minutes=1)
 EVERY_MINUTE = tuple(NOW - timedelta(minutes=ago) for ago in range(5, -1, -1))
 POSITION = LogPosition(last_term=7, last_index=1000, committed_index=1000)
-"""Of a member that has nothing beyond what is committed and applied, see `status`."""
+"""The log of a member that has committed and applied all its entries, as in `status`."""
+
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True)
 class Example:
-    """An observation and what its agent remembers."""
+    """One agent's observation, memory and policy."""
 
     o: Observation
     memory: Memory
@@ -71,22 +75,33 @@ class Example:
     def remembering(self, **changes: Any) -> Example:
         return replace(self, memory=memory_with(self.memory, **changes))
 
+    def with_policy(self, **changes: Any) -> Example:
+        return replace(self, policy=replace(self.policy, **changes))
+
+    def answering(self, name: InstanceId, answer: MemberStatus | Unknown) -> Example:
+        """Return the example with another status for one member."""
+        return self.seeing(answers=replace(self.o.answers, of={**self.o.answers.of, MEMBERS[name]: answer}))
+
+    def after_round(self) -> Example:
+        """Return the example with its observation added to its memory."""
+        return replace(self, memory=remember(self.memory, self.o, self.policy))
+
     @property
     def values(self) -> tuple[Observation, Memory, Policy]:
         return self.o, self.memory, self.policy
 
     @property
     def decided(self) -> Decision:
-        """What the rules ask for."""
+        """The decision of the rules, before the safety checks."""
         return decide(self.o, self.memory, self.policy)
 
     def objections_to(self, action: Action) -> tuple[str, ...]:
-        """To this action, whatever the rules ask for."""
+        """Return the safety checks that reject this action, whatever the rules decide."""
         return failed_checks(Decision(action, "because"), self.o, self.memory)
 
     @property
     def carried_out(self) -> Decision:
-        """What is done: the decision, or the wait that a veto makes of it."""
+        """The decision after the safety checks. A rejected action becomes a wait."""
         decided = self.decided
         objections = failed_checks(decided, self.o, self.memory)
         return rejected(decided, objections) if objections else decided
@@ -95,9 +110,20 @@ class Example:
     def action(self) -> Action:
         return self.carried_out.action
 
+    def action_as(self, kind: type[T]) -> T:
+        """Return the action, which must be of this kind."""
+        action = self.action
+        assert isinstance(action, kind), self.carried_out
+        return action
+
     @property
     def rule(self) -> str:
         return self.carried_out.rule
+
+
+def for_each(**cases: Example) -> pytest.MarkDecorator:
+    """Run a test once for each `example`, with the keyword as the test's ID."""
+    return pytest.mark.parametrize("example", cases.values(), ids=list(cases))
 
 
 # ---- parts
@@ -194,24 +220,24 @@ def me(name: InstanceId) -> Me:
 def filed(
     name: InstanceId, data: str = "none", age_seconds: float = 1.0, generation: GenerationNumber | None = None
 ) -> FiledReport:
-    """Where there is no record: before the first generation, or after it was lost."""
+    """Return a report for a bucket that has no generation record."""
     report = Report(name, peer(name), "boot-1", ReportedData(data), generation, sight=LeaderView.UNTOLD)
     return FiledReport(replace(report, tls_mode="off", client_port=2379), age_seconds)
 
 
 def entry(name: InstanceId, *, is_learner: bool = False) -> MemberEntry:
-    """A line of the list that some member's data has applied."""
+    """Return an entry of the member list that a member's data contains."""
     return MemberEntry(MEMBERS[name], name, (peer(name),), is_learner)
 
 
 def nothing(name: InstanceId, **changes: Any) -> Report:
-    """What an agent with an empty disk reports of a generation that has been leaderless for a minute."""
+    """Return the report of an agent with an empty disk that has seen no leader for a minute."""
     report = Report(name, peer(name), "boot-1", ReportedData.NONE, leaderless_since=A_MINUTE_AGO, etcd_version="3.5.30")
     return replace(report, **{"tls_mode": "off", "client_port": 2379, **changes})
 
 
 def holding(name: InstanceId, *others: InstanceId, **changes: Any) -> Report:
-    """What a survivor reports whose etcd still runs, and whose list has itself and these others."""
+    """Return the report of a surviving member whose etcd runs, and whose member list also has `others`."""
     report = nothing(
         name,
         data=ReportedData.INTACT,
@@ -235,13 +261,13 @@ def snapshot_name(revision: int = 800, generation: int = 1, minutes_ago: float =
 
 
 def a_snapshot(name: SnapshotName | None = None, **changes: Any) -> ListedSnapshot:
-    """A sound one as a listing shows it; four minutes old unless it has another name."""
+    """Return the listing entry of a sound snapshot, by default four minutes old."""
     name = name or snapshot_name()
     return replace(ListedSnapshot(name, (NOW - name.taken_at).total_seconds(), 10_000, committed=True), **changes)
 
 
 def manifest(name: SnapshotName | None = None, **changes: Any) -> Manifest:
-    """It was taken by B, when raft's index was at 850."""
+    """Return the manifest of a snapshot that B took at raft index 850."""
     found = Manifest(
         name=name or snapshot_name(),
         cluster="prod",
@@ -262,7 +288,7 @@ def manifest(name: SnapshotName | None = None, **changes: Any) -> Manifest:
 
 
 def rescue_of(report: Report) -> Manifest:
-    """The snapshot that was made of this survivor's log."""
+    """Return the manifest of the snapshot made from this surviving member's log."""
     assert report.member_id is not None
     assert report.position is not None
     return manifest(
@@ -282,11 +308,15 @@ def claim(name: InstanceId, nonce: Nonce = OLD_NONCE) -> Claim:
     return Claim(name, nonce)
 
 
+def task_ended(task: Task, trouble: Unknown | None = None, *, seconds_ago: float = 60, **more: Any) -> TaskEnded:
+    return TaskEnded(task, LONG_AGO, NOW - timedelta(seconds=seconds_ago), trouble, **more)
+
+
 # ---- examples
 
 
 def a_healthy_three(seen_by: InstanceId = A) -> Example:
-    """Three voters of generation 1, all answering; A leads. Their snapshot is four minutes old."""
+    """Three voters of generation 1 answer, and A leads. The newest snapshot is four minutes old."""
     members = membership(voter(A), voter(B), voter(C), via=seen_by)
     listed = fleet(instance(A), instance(B), instance(C))
     o = Observation(
@@ -308,7 +338,7 @@ def a_healthy_three(seen_by: InstanceId = A) -> Example:
         lifecycle_target="InService",
     )
     memory = memory_with(
-        hold=None,  # that is what the bucket said when it was last asked
+        hold=None,  # the last read found no hold
         head=record(A, B, C),
         formed=formed(A, B, C),
         fleet=listed,
@@ -329,14 +359,14 @@ def a_healthy_three(seen_by: InstanceId = A) -> Example:
 
 
 def with_member_down(example: Example, gone: InstanceId, state: InstanceState | None = None) -> Example:
-    """One member is silent; EC2 says `state` of its instance, or has it running."""
+    """One member is silent, and its instance is in `state` (by default running)."""
     listed = [instance(each, state or InstanceState.RUNNING) if each == gone else instance(each) for each in (A, B, C)]
     up = [each for each in (A, B, C) if each != gone]
     return example.seeing(answers=answers(*up, silent=(gone,)), fleet=fleet(*listed))
 
 
 def with_a_forgotten_member(gone: InstanceId = C, minutes: float = 5) -> Example:
-    """A silent member, older than an hour, whose instance EC2 has not known for so long."""
+    """A member older than an hour is silent, and EC2 has not known its instance for `minutes`."""
     listed = fleet(*(instance(each) for each in (A, B, C) if each != gone), unheard_of=frozenset({gone}))
     return (
         with_member_down(a_healthy_three(), gone)
@@ -346,14 +376,14 @@ def with_a_forgotten_member(gone: InstanceId = C, minutes: float = 5) -> Example
 
 
 def with_a_stalled_learner(minutes: float = 3) -> Example:
-    """An entry that nobody ever started, and has not been making progress for so long."""
+    """D was added as a learner `minutes` ago, and never started."""
     members = membership(voter(A), voter(B), voter(C), unstarted(D))
     progress = {MEMBERS[D]: Progress(0, NOW - timedelta(minutes=minutes))}
     return a_healthy_three().seeing(membership=members).remembering(learners=progress)
 
 
 def a_stopped_member(name: InstanceId = B) -> Example:
-    """Its instance was rebooted: data of the head, no etcd running; the others have a quorum."""
+    """The instance rebooted: it has data and no running etcd. The other members have a quorum."""
     return (
         a_healthy_three(seen_by=name)
         .seeing(process=EtcdStopped(), local=NOT_ASKED, membership=membership(voter(A), voter(B), voter(C)))
@@ -362,7 +392,7 @@ def a_stopped_member(name: InstanceId = B) -> Example:
 
 
 def a_broken_member(name: InstanceId = B, lives: int = 2, damaged: bool = True) -> Example:
-    """Its etcd has ended so many times soon after its start, one second ago; nothing else keeps it from running."""
+    """The local etcd exited `lives` times soon after starting, last one second ago. No start failure explains it."""
     found = DataInspection(CLUSTER, MEMBERS[name], tuple(map(entry, (A, B, C))), POSITION, 900)
     return (
         a_stopped_member(name)
@@ -381,7 +411,7 @@ def a_broken_member(name: InstanceId = B, lives: int = 2, damaged: bool = True) 
 
 
 def a_fenced_member(name: InstanceId = B, *, running: bool = False) -> Example:
-    """Generation 2 exists, and this disk of generation 1 has been stamped."""
+    """Generation 2 exists, and this disk of generation 1 is fenced."""
     example = a_healthy_three(name) if running else a_stopped_member(name)
     newer = record(D, E, generation=2)
     return example.seeing(disk=Disk(identity(name, Stage.FENCED), Data.PRESENT), head=newer).remembering(
@@ -390,12 +420,12 @@ def a_fenced_member(name: InstanceId = B, *, running: bool = False) -> Example:
 
 
 def a_moved_member(name: InstanceId = B) -> Example:
-    """Its data came up at another address; etcd has not been started yet."""
+    """The member's data is at a new address, and etcd has not started yet."""
     return a_stopped_member(name).seeing(me=replace(me(name), peer_url=peer(D)))
 
 
 def a_newcomer(name: InstanceId = D) -> Example:
-    """An empty disk beside a cluster of two voters that wants three: its dead member was removed before."""
+    """An instance with an empty disk, beside a cluster that has two voters and needs three."""
     members = membership(voter(A), voter(B))
     listed = fleet(instance(A), instance(B), instance(name))
     example = a_healthy_three(seen_by=A)
@@ -407,24 +437,24 @@ def a_newcomer(name: InstanceId = D) -> Example:
         membership=members,
         answers=answers(A, B),
         fleet=listed,
-        claim=claim(name) if name in (A, B, C) else NOT_ASKED,  # a founder that came back has claimed its start
+        claim=claim(name) if name in (A, B, C) else NOT_ASKED,  # an initial member has used its claim
     ).remembering(membership=members, fleet=listed, etcd_running_since=None)
 
 
 def about_to_join(name: InstanceId = D) -> Example:
-    """The newcomer's disk says that it will ask for an entry."""
+    """The new instance has written its identity file, and adds a learner next."""
     return a_newcomer(name).seeing(disk=Disk(identity(name, Stage.ADDING), Data.EMPTY))
 
 
 def with_an_entry(name: InstanceId = D) -> Example:
-    """The cluster holds an unstarted learner for it, and its disk says so."""
+    """The member list has an unstarted learner for the new instance, and the identity file names it."""
     return a_newcomer(name).seeing(
         disk=Disk(identity(name, Stage.JOINING), Data.EMPTY), membership=membership(voter(A), voter(B), unstarted(name))
     )
 
 
 def a_learner(name: InstanceId = D) -> Example:
-    """The newcomer's etcd runs as a learner; the list was read through A."""
+    """The new instance's etcd runs as a learner. The member list was read through A."""
     members = membership(voter(A), voter(B), learner(name))
     return (
         a_newcomer(name)
@@ -440,7 +470,7 @@ def a_learner(name: InstanceId = D) -> Example:
 
 
 def before_the_first_generation(name: InstanceId = A, *reported: InstanceId) -> Example:
-    """Empty disks, an empty bucket, and reports of those named (of all three, if none is)."""
+    """Disks and bucket are empty. The instances in `reported` (by default all three) have reported."""
     listed = fleet(instance(A), instance(B), instance(C))
     o = Observation(
         now=NOW,
@@ -469,7 +499,7 @@ def before_the_first_generation(name: InstanceId = A, *reported: InstanceId) -> 
 
 
 def a_founder(name: InstanceId = A) -> Example:
-    """The record names it; nothing is claimed and nothing formed."""
+    """The record names this instance as an initial member. There is no claim yet, and no formed cluster."""
     example = before_the_first_generation(name)
     return example.seeing(
         head=record(A, B, C), formed=None, claim=None, reports=NOT_ASKED, snapshots=NOT_ASKED
@@ -477,7 +507,7 @@ def a_founder(name: InstanceId = A) -> Example:
 
 
 def a_prepared_founder(name: InstanceId = A) -> Example:
-    """Identity and empty directory are on the disk; the claim is not written."""
+    """The initial member has its identity file and an empty data directory, but no claim."""
     return a_founder(name).seeing(disk=Disk(identity(name, Stage.STARTING), Data.EMPTY))
 
 
@@ -489,7 +519,7 @@ def a_founder_with_its_claim(name: InstanceId = A) -> Example:
 
 
 def seen_by_a_survivor(example: Example, report: Report) -> Example:
-    """Its etcd runs, leaderless, and its files and its own list say what this report says."""
+    """Return the example as seen by the reporting member, whose etcd runs without a leader."""
     position = report.position or POSITION
     return example.seeing(
         me=me(report.instance),
@@ -503,9 +533,9 @@ def seen_by_a_survivor(example: Example, report: Report) -> Example:
 
 
 def a_lost_three(seen_by: InstanceId = A) -> Example:
-    """B and C were terminated a while ago; the group replaced them with D and E. A has its data and no leader.
+    """B and C were terminated and replaced by D and E. A has its data and no leader.
 
-    Everybody has reported, so it is proven that generation 1 is lost. There is a snapshot, older than A's log.
+    All have reported, which proves that generation 1 is lost. There is a snapshot, older than A's log.
     """
     ended = InstanceState.TERMINATED
     listed = fleet(instance(A), instance(B, ended), instance(C, ended), instance(D), instance(E))
@@ -536,7 +566,7 @@ def a_lost_three(seen_by: InstanceId = A) -> Example:
 
 
 def with_nobody_left(seen_by: InstanceId = D) -> Example:
-    """A has gone the way of the others: D and E are here with empty disks, and there is the snapshot."""
+    """A is terminated too. Only D and E with empty disks, and the snapshot, remain."""
     ended = InstanceState.TERMINATED
     listed = fleet(*(instance(each, ended) for each in (A, B, C)), instance(D), instance(E))
     return (
@@ -547,7 +577,7 @@ def with_nobody_left(seen_by: InstanceId = D) -> Example:
 
 
 def with_a_bad_snapshot(seen_by: InstanceId = D) -> Example:
-    """What there was to restore from has been fetched, and is not what its manifest says."""
+    """The source snapshot was fetched, and does not match its manifest."""
     differs = Unknown(UnknownReason.MALFORMED, "its digest differs")
     return with_nobody_left(seen_by).seeing(
         work=TaskEnded(FetchSource(manifest()), LONG_AGO, LONG_AGO, differs, final=True)
@@ -555,7 +585,7 @@ def with_a_bad_snapshot(seen_by: InstanceId = D) -> Example:
 
 
 def never_formed(seen_by: InstanceId = A) -> Example:
-    """A founder that has claimed its start and lost its disk, as the two others have with their instances."""
+    """One initial member lost its disk after its claim, and the other two are terminated."""
     ended = InstanceState.TERMINATED
     listed = fleet(instance(A), instance(B, ended), instance(C, ended))
     spent = nothing(A, seat=InitialSlot.SPENT)
@@ -579,14 +609,14 @@ def never_formed(seen_by: InstanceId = A) -> Example:
 
 
 def the_next(of: Manifest | None = None, source: str = "snapshot") -> GenerationRecord:
-    """Generation 2, founded by A, D and E from a snapshot."""
+    """Return the record of generation 2, which A, D and E restore from a snapshot."""
     return replace(
         record(A, D, E, generation=2), seed=seed(of or manifest(), source), cause=Cause("quorum-lost", {"reports": {}})
     )
 
 
 def a_founder_that_restores(name: InstanceId = D) -> Example:
-    """Generation 2 is written, its disk is prepared and its start claimed: what is left is the data."""
+    """An initial member of generation 2 has its identity file and claim, but no data yet."""
     head = the_next()
     return (
         a_lost_three(name if name != A else D)
@@ -604,14 +634,14 @@ def a_founder_that_restores(name: InstanceId = D) -> Example:
 
 
 def with_restored_data(name: InstanceId = D) -> Example:
-    """The seed has been restored beside the data directory, for the identity whose start is claimed."""
+    """The source snapshot is restored beside the data directory, for the identity that has the claim."""
     prepared = identity(name, Stage.STARTING, generation=2)
     restored = Disk(prepared, Data.EMPTY, frozenset({manifest().sha256}), frozenset({prepared.nonce}))
     return a_founder_that_restores(name).seeing(disk=restored)
 
 
 def with_superfluous_snapshots(name: InstanceId = B) -> Example:
-    """One was taken every ten minutes for ten hours, and just listed by whoever is first to take the next."""
+    """The agent has just listed one snapshot for every ten minutes of the last ten hours."""
     listed = tuple(a_snapshot(snapshot_name(900 - n, minutes_ago=1 + 10 * n)) for n in range(60, -1, -1))
     return (
         a_healthy_three(name)
@@ -621,6 +651,6 @@ def with_superfluous_snapshots(name: InstanceId = B) -> Example:
 
 
 def taken(example: Example, left: float = 120, ago: float = 0, action: SpotAction = SpotAction.TERMINATE) -> Example:
-    """EC2 takes this spot instance back in so many seconds, and said so so many seconds ago; its group says nothing."""
+    """AWS reclaims this spot instance in `left` seconds, and gave notice `ago` seconds ago."""
     notice = SpotNotice(action, NOW + timedelta(seconds=left))
     return example.seeing(spot=notice).remembering(spot=notice, spot_since=NOW - timedelta(seconds=ago))

@@ -1,4 +1,4 @@
-"""A group that has the cluster's tags and no agent: when its capacity does not count, and what it still blocks."""
+"""A group with the cluster's tags and no agent: when its capacity does not count, and what it still blocks."""
 
 from __future__ import annotations
 
@@ -29,6 +29,7 @@ from tests.decide.examples import (
     a_lost_three,
     before_the_first_generation,
     filed,
+    for_each,
     instance,
     record,
 )
@@ -37,7 +38,7 @@ WEB = Group("web", 14)
 
 
 def beside(example: Example, group: Group = WEB, **changes: Any) -> Example:
-    """With one instance of that group in the listing."""
+    """Add one instance of `group` to the listing."""
     own = example.o.fleet
     assert isinstance(own, Fleet)
     server = replace(instance(D), **{"id": "i-web", "group": group.name, **changes})
@@ -59,9 +60,8 @@ def noting(example: Example, *groups: str) -> Example:
 
 
 @pytest.mark.parametrize("group", [WEB, Group("web", 1, uncounted="it counts vCPUs")])
-def test_the_first_cluster_forms_without_it_and_notes_that(group: Group) -> None:
-    action = beside(after_the_grace(), group).action
-    assert isinstance(action, CreateGeneration)
+def test_the_first_cluster_forms_without_the_group_and_records_that(group: Group) -> None:
+    action = beside(after_the_grace(), group).action_as(CreateGeneration)
     assert (list(action.record.founders), agentless_groups_in(action.record)) == ([A, B, C], ["web"])
 
 
@@ -69,23 +69,20 @@ def test_silent_instances_of_a_group_with_an_agent_are_waited_for() -> None:
     assert beside(after_the_grace(A)).action == Wait(Blocker.REPORTS)
 
 
-COUNTS = {
-    "the grace is not over": beside(after_the_grace().remembering(no_generation_since=NOW)),
-    "its instances are new": beside(after_the_grace(), launched_at=NOW),
-    "its instances are stopped": beside(after_the_grace(), state=InstanceState.STOPPED),
-    "one reported long ago": beside(after_the_grace().seeing(reports=(filed(D, age_seconds=9999),)), id=D),
-    "an agent there uses another bucket": beside(after_the_grace().seeing(agent_ports=frozenset({"i-web"}))),
-    "its ports could not be tried": beside(after_the_grace().seeing(agent_ports=THROTTLED)),
-    "it may be forming its own cluster": beside(after_the_grace(), launched_at=NOW - timedelta(minutes=3)),
-    "the reports are unknown": beside(after_the_grace().seeing(reports=THROTTLED)),
-    "there is a majority anyway": beside(after_the_grace(), Group("web", 2)),
-    "the record does not note it": beside(a_healthy_three()),
-}
-
-
-@pytest.mark.parametrize("case", COUNTS, ids=lambda each: each.replace(" ", "-"))
-def test_it_counts_where(case: str) -> None:
-    assert wanted(COUNTS[case]) > 3
+@for_each(
+    within_the_grace=beside(after_the_grace().remembering(no_generation_since=NOW)),
+    new_instances=beside(after_the_grace(), launched_at=NOW),
+    stopped_instances=beside(after_the_grace(), state=InstanceState.STOPPED),
+    reported_long_ago=beside(after_the_grace().seeing(reports=(filed(D, age_seconds=9999),)), id=D),
+    agent_with_another_bucket=beside(after_the_grace().seeing(agent_ports=frozenset({"i-web"}))),
+    ports_unknown=beside(after_the_grace().seeing(agent_ports=THROTTLED)),
+    may_form_its_own_cluster=beside(after_the_grace(), launched_at=NOW - timedelta(minutes=3)),
+    reports_unknown=beside(after_the_grace().seeing(reports=THROTTLED)),
+    majority_anyway=beside(after_the_grace(), Group("web", 2)),
+    not_in_the_record=beside(a_healthy_three()),
+)
+def test_the_group_counts_unless_it_is_known_to_have_no_agent(example: Example) -> None:
+    assert wanted(example) > 3
 
 
 def test_all_count_again_once_a_noted_group_has_a_member() -> None:

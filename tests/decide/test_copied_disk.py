@@ -1,4 +1,4 @@
-"""D boots with data that B wrote."""
+"""D boots with data that B wrote: a moved volume, or a copy of a disk that is still in use."""
 
 from __future__ import annotations
 
@@ -58,8 +58,7 @@ def test_a_copy_of_a_member_that_answers_is_fenced_whatever_ec2_says() -> None:
 @pytest.mark.parametrize("state", [InstanceState.RUNNING, InstanceState.STOPPED])
 def test_while_the_original_can_come_back_the_data_is_neither_started_nor_fenced(state: InstanceState) -> None:
     clone = with_a_silent_original(state)
-    assert isinstance(clone.action, AlertOperator)
-    assert clone.action.reason is Reason.COPIED_DISK
+    assert clone.action_as(AlertOperator).reason is Reason.COPIED_DISK
     for action in (MOVE, a_stopped_member(B).action, StampIdentity(identity(B, Stage.FENCED))):
         assert clone.objections_to(action)
 
@@ -69,11 +68,11 @@ def test_the_volume_of_a_terminated_instance_has_moved() -> None:
     assert with_a_silent_original(InstanceState.TERMINATED).action == MOVE
 
 
-def test_so_has_that_of_an_instance_that_reports_an_empty_disk() -> None:
+def test_the_volume_of_an_instance_that_reports_an_empty_disk_has_moved() -> None:
     assert with_a_silent_original().seeing(reports=fresh(nothing(B))).action == MOVE
 
 
-def test_one_answer_without_the_original_proves_nothing() -> None:
+def test_one_listing_without_the_original_proves_nothing() -> None:
     clone = with_a_silent_original().seeing(fleet=fleet(*OTHERS, unheard_of=frozenset({B})))
     assert clone.action == Wait(Blocker.UNKNOWN_FACT)
     assert clone.seeing(fleet=TIMEOUT).remembering(fleet=None).action == Wait(Blocker.UNKNOWN_FACT)
@@ -86,7 +85,7 @@ def with_a_forgotten_original() -> Example:
     return clone.remembering(ended_since={B: LONG_AGO}, listed_at=EVERY_MINUTE)
 
 
-def test_minutes_of_such_answers_do_if_ec2_knows_another_member() -> None:
+def test_minutes_of_such_listings_are_proof_if_ec2_knows_another_member() -> None:
     clone = with_a_forgotten_original()
     assert clone.action == MOVE
     assert clone.seeing(fleet=fleet(instance(D), unheard_of=frozenset({A, B, C}))).action == Wait(Blocker.UNKNOWN_FACT)
@@ -115,7 +114,7 @@ def test_the_member_may_have_moved_to_a_third_instance_since_the_copy() -> None:
     assert isinstance(with_a_silent_original().seeing(membership=moved, fleet=listed).action, AlertOperator)
 
 
-def test_an_original_that_ran_beside_this_disk_may_have_written_on_before_it_ended() -> None:
+def test_an_original_that_ran_after_the_copy_may_have_newer_data() -> None:
     first = with_a_silent_original(InstanceState.RUNNING).seeing(disk=Disk(identity(B), Data.PRESENT))
     assert first.action == StampIdentity(SUSPECTED)
     stored = identity_file.from_json(identity_file.to_json(SUSPECTED))
@@ -130,7 +129,7 @@ def test_of_two_copies_neither_starts() -> None:
     assert isinstance(with_a_silent_original().seeing(fleet=listed, reports=twin).action, AlertOperator)
 
 
-def test_an_old_report_of_an_empty_disk_says_nothing() -> None:
+def test_an_old_report_of_an_empty_disk_is_no_proof() -> None:
     clone = with_a_silent_original().seeing(reports=fresh(nothing(B), age_seconds=600))
     assert isinstance(clone.action, AlertOperator)
     assert clone.objections_to(MOVE)

@@ -1,8 +1,7 @@
-"""Who leaves is not ready before it goes: a round at least, and as long as the operator's load balancers take."""
+"""A terminating member reports not ready before it leaves: for one round at least, and for the drain time."""
 
 from __future__ import annotations
 
-from dataclasses import replace
 from datetime import timedelta
 
 import pytest
@@ -10,7 +9,6 @@ import pytest
 from agent.model.actions import RemoveMember, Wait
 from agent.model.disk import EtcdStopped
 from agent.model.reasons import Blocker
-from agent.model.spot import SpotAction, SpotNotice
 from tests.decide.examples import (
     MEMBERS,
     NOW,
@@ -23,44 +21,45 @@ from tests.decide.examples import (
     answers,
     learner,
     membership,
+    taken,
     voter,
 )
 
 
-def told(seconds_ago: float, drain: float = 0) -> Example:
-    """B was told to leave."""
+def terminating(seconds_ago: float, drain: float = 0) -> Example:
+    """B has been terminating for `seconds_ago`."""
     example = a_healthy_three(seen_by=B).seeing(lifecycle_target="Terminated", answers=answers(A, B, C))
     example = example.remembering(leaving_since=NOW - timedelta(seconds=seconds_ago), heartbeat_at=NOW)
-    return replace(example, policy=replace(example.policy, drain=timedelta(seconds=drain)))
+    return example.with_policy(drain=timedelta(seconds=drain))
 
 
-def test_the_round_that_hears_of_it_only_tells_of_it() -> None:
-    assert told(0).action == Wait(Blocker.TERMINATING)
-    assert told(0).rule == "drain"
-    assert told(0.25).action == RemoveMember(MEMBERS[B])
+def test_the_first_round_only_reports_not_ready() -> None:
+    assert terminating(0).action == Wait(Blocker.TERMINATING)
+    assert terminating(0).rule == "drain"
+    assert terminating(0.25).action == RemoveMember(MEMBERS[B])
 
 
 @pytest.mark.parametrize(("seconds", "rule"), [(14.9, "drain"), (15, "leave")])
-def test_it_serves_on_for_as_long_as_clients_need(seconds: float, rule: str) -> None:
-    assert told(seconds, drain=15).rule == rule
+def test_the_member_serves_for_the_drain_time(seconds: float, rule: str) -> None:
+    assert terminating(seconds, drain=15).rule == rule
 
 
-def test_nobody_waits_for_clients_that_cannot_be_there() -> None:
+def test_a_member_without_clients_does_not_drain() -> None:
     as_learner = membership(voter(A), voter(C), learner(B))
-    assert told(1, drain=15).seeing(membership=as_learner).rule == "leave"
-    assert told(1, drain=15).seeing(membership=membership(voter(A), voter(C))).rule == "leave", "its etcd is ending"
-    assert told(1, drain=15).seeing(membership=TIMEOUT).rule != "drain"
-    assert told(1, drain=15).seeing(process=EtcdStopped()).rule != "drain"
+    assert terminating(1, drain=15).seeing(membership=as_learner).rule == "leave"
+    assert terminating(1, drain=15).seeing(membership=membership(voter(A), voter(C))).rule == "leave", (
+        "its etcd is ending"
+    )
+    assert terminating(1, drain=15).seeing(membership=TIMEOUT).rule != "drain"
+    assert terminating(1, drain=15).seeing(process=EtcdStopped()).rule != "drain"
 
 
 @pytest.mark.parametrize(("left", "rule"), [(120, "drain"), (60, "drain"), (59, "leave"), (5, "leave")])
-def test_a_spot_notice_that_leaves_little_time_leaves_none_for_clients(left: float, rule: str) -> None:
-    notice = SpotNotice(SpotAction.TERMINATE, NOW + timedelta(seconds=left))
-    example = a_healthy_three(seen_by=B).seeing(spot=notice, answers=answers(A, B, C))
-    example = example.remembering(spot=notice, spot_since=NOW - timedelta(seconds=0.1))
-    assert replace(example, policy=replace(example.policy, drain=timedelta(seconds=15))).rule == rule
+def test_a_short_spot_notice_skips_draining(left: float, rule: str) -> None:
+    example = taken(a_healthy_three(B), left, ago=0.1)
+    assert example.with_policy(drain=timedelta(seconds=15)).rule == rule
 
 
-def test_nobody_else_drains() -> None:
+def test_draining_starts_once_the_termination_is_remembered() -> None:
     assert a_healthy_three(B).rule == "rest"
     assert a_healthy_three(B).seeing(lifecycle_target="Terminated").rule == "leave", "not remembered yet"

@@ -1,4 +1,4 @@
-"""An instance that may hold data is waited for although a listing lacks it and no member list names it."""
+"""Recovery waits for an instance that may hold data, even if no listing and no member list names it."""
 
 from __future__ import annotations
 
@@ -39,14 +39,14 @@ from tests.decide.examples import (
     record,
 )
 
-ENDED = InstanceState.TERMINATED
+TERMINATED = InstanceState.TERMINATED
 REPORTS = (holding(A, B, C), nothing(D))
 ONLY_E = frozenset({E})
 INCOMPLETE = ("cannot confirm that the listing is complete",)
 
 
 def listing(*more: Instance, **facts: Any) -> Fleet:
-    return fleet(instance(A), instance(B, ENDED), instance(C, ENDED), instance(D), *more, **facts)
+    return fleet(instance(A), instance(B, TERMINATED), instance(C, TERMINATED), instance(D), *more, **facts)
 
 
 WITHOUT_E = a_lost_three().seeing(fleet=listing(), reports=fresh(*REPORTS)).remembering(fleet=listing())
@@ -55,7 +55,7 @@ IN_THE_POOL = listing(undescribed=((E, "Warmed:Stopped"),))
 
 
 def expecting(standing: Standing, minutes: int = 1, unknown_minutes: int = 0, example: Example = WITHOUT_E) -> Example:
-    """E has had this standing for so long, and EC2 has not known it for so long."""
+    """E has had this standing for `minutes`, and EC2 has not known it for `unknown_minutes`."""
     ended = {
         **example.memory.ec2.ended_since,
         **({E: NOW - timedelta(minutes=unknown_minutes)} if unknown_minutes else {}),
@@ -76,7 +76,7 @@ NOT_AWAITED = {
     "never listed": WITHOUT_E,
     "ruled out": expecting(Standing.RULED_OUT),
     "it reports": LISTED_EARLIER.seeing(reports=fresh(*REPORTS, nothing(E))),
-    "terminated": LISTED_EARLIER.seeing(fleet=listing(instance(E, ENDED))),
+    "terminated": LISTED_EARLIER.seeing(fleet=listing(instance(E, TERMINATED))),
     "terminated by its group": LISTED_EARLIER.seeing(fleet=listing(unheard_of=ONLY_E, ended_by_group=ONLY_E)),
     "excluded": LISTED_EARLIER.seeing(exclusions=(Exclusion(E, "gone", "ops", NOW, LogEnd(99, 0)),)),
     "old, and unknown for five minutes": expecting(Standing.DESCRIBED, 60, 5),
@@ -99,7 +99,7 @@ def test_rule_and_safety_check_wait(case: str) -> None:
 
 
 @pytest.mark.parametrize("case", NOT_AWAITED)
-def test_neither_waits(case: str) -> None:
+def test_neither_rule_nor_safety_check_waits(case: str) -> None:
     assert (blockers(NOT_AWAITED[case]), rejections(NOT_AWAITED[case])) == ([], ())
 
 
@@ -112,7 +112,7 @@ def test_the_safety_check_reads_the_group_itself() -> None:
     assert rejections(WITHOUT_E.seeing(fleet=IN_THE_POOL)) == ()
 
 
-def test_the_record_names_the_instance_that_was_given_up() -> None:
+def test_the_record_names_the_instance_that_is_no_longer_awaited() -> None:
     verdict = judge_loss(*expecting(Standing.DESCRIBED, 60, 5).values)
     assert isinstance(verdict, Lost)
     assert verdict.evidence["unlisted"] == [E]
@@ -160,7 +160,7 @@ def standing_after(example: Example) -> Standing | None:
         (IN_SERVICE, Standing.DESCRIBED),
         (listing(unheard_of=ONLY_E), Standing.DESCRIBED),
         (listing(instance(E, InstanceState.SHUTTING_DOWN)), Standing.DESCRIBED),
-        (listing(instance(E, ENDED)), Standing.RULED_OUT),
+        (listing(instance(E, TERMINATED)), Standing.RULED_OUT),
         (listing(unheard_of=ONLY_E, ended_by_group=ONLY_E), Standing.RULED_OUT),
         (listing(replace(instance(E), outsider=True)), Standing.RULED_OUT),
         (listing(instance(E, lifecycle="Warmed:Running")), Standing.RULED_OUT),
@@ -201,8 +201,8 @@ def test_a_report_counts_for_an_hour(minutes: int, standing: Standing | None) ->
     assert standing_after(example) is standing
 
 
-def test_a_report_does_not_bring_back_what_was_ruled_out() -> None:
-    """Or agents would pass a web server that lost the tag back and forth for ever."""
+def test_a_report_does_not_revive_an_instance_that_was_ruled_out() -> None:
+    """Otherwise agents would forever pass on the ID of a web server that lost the tag."""
     example = expecting(Standing.RULED_OUT).seeing(reports=fresh(nothing(D, awaited=(E,))))
     assert standing_after(example) is Standing.RULED_OUT
 
@@ -216,8 +216,7 @@ def test_a_quorum_or_the_next_generation_ends_the_wait() -> None:
 
 
 def report_of(example: Example, reports: Any = ()) -> Report:
-    action = example.seeing(reports=reports).remembering(reported_at=LONG_AGO).action
-    assert isinstance(action, FileReport)
+    action = example.seeing(reports=reports).remembering(reported_at=LONG_AGO).action_as(FileReport)
     return Report.from_json(action.report.to_json())
 
 
@@ -228,8 +227,8 @@ def test_a_report_names_the_described_instances_that_are_silent() -> None:
     assert report_of(expecting(Standing.RULED_OUT)).awaited == ()
 
 
-def test_reports_that_cannot_be_read_show_no_instance_as_heard() -> None:
-    """Or an agent that can read them, and whose listing lacks the instance, restores an older snapshot."""
+def test_unreadable_reports_leave_every_instance_awaited() -> None:
+    """Otherwise an agent that can read them, and whose listing lacks the instance, restores an older snapshot."""
     assert report_of(LISTED_EARLIER.remembering(reported=None), THROTTLED).awaited == (E,)
 
 
@@ -238,5 +237,5 @@ def test_an_agent_that_skips_the_reports_adds_no_instance_and_keeps_none_of_an_e
     assert report_of(LISTED_EARLIER.remembering(reported=nothing(A, awaited=(B, E))), REPORTS_SKIPPED).awaited == (E,)
 
 
-def test_answers_that_keep_changing_do_not_fill_every_round_with_a_report() -> None:
+def test_a_change_of_the_awaited_instances_alone_triggers_no_report() -> None:
     assert not isinstance(LISTED_EARLIER.seeing(reports=fresh(report_of(WITHOUT_E))).action, FileReport)

@@ -1,4 +1,4 @@
-"""What a newer generation or a quorum has replaced is stopped and moved aside; ignorance fences nobody."""
+"""Data that a newer generation or a quorum has replaced is fenced and quarantined. Unknown facts fence nothing."""
 
 from __future__ import annotations
 
@@ -38,6 +38,7 @@ from tests.decide.examples import (
     a_healthy_three,
     a_stopped_member,
     fleet,
+    for_each,
     identity,
     instance,
     membership,
@@ -60,69 +61,65 @@ def fenced(*, running: bool) -> Example:
 
 
 @pytest.mark.parametrize("running", [True, False])
-def test_a_disk_of_an_older_generation_is_stamped_first(running: bool) -> None:
-    """The stamp is what counts: whatever happens after it, this disk never starts again."""
-    action = superseded(running=running).action
-    assert isinstance(action, StampIdentity)
+def test_a_disk_of_an_older_generation_is_fenced_first(running: bool) -> None:
+    """After that step the data never starts again, whatever fails later."""
+    action = superseded(running=running).action_as(StampIdentity)
     assert action.identity == replace(identity(A), stage=Stage.FENCED)
 
 
-def test_then_its_etcd_is_stopped() -> None:
+def test_a_fenced_etcd_is_stopped_and_its_data_quarantined() -> None:
     assert fenced(running=True).action == StopEtcd(StopReason.FENCED)
-
-
-def test_then_its_data_is_moved_aside() -> None:
     assert fenced(running=False).action == Quarantine("generation-1-fenced")
+    example = fenced(running=False).seeing(disk=Disk(identity(A, Stage.FENCED), Data.ABSENT))
+    assert isinstance(example.action, Quarantine)
 
 
 @pytest.mark.parametrize("unread", [TIMEOUT, THROTTLED, NOT_ASKED])
-def test_an_unreadable_bucket_fences_nobody(unread: Any) -> None:
-    """A running etcd serves on, whatever is remembered."""
+def test_an_unreadable_bucket_fences_nothing(unread: Any) -> None:
     assert superseded(running=True).seeing(head=unread).action == NoAction()
 
 
 def test_a_member_that_was_removed_while_away_is_fenced() -> None:
     example = a_stopped_member(B).seeing(membership=membership(voter(A), voter(C)))
-    action = example.action
-    assert isinstance(action, StampIdentity)
+    action = example.action_as(StampIdentity)
     assert action.identity.stage is Stage.FENCED
 
 
-def test_a_founder_that_never_learned_its_member_id_is_known_by_name() -> None:
+def test_an_initial_member_without_a_member_id_is_found_by_name() -> None:
     early = Disk(identity(B, Stage.STARTING), Data.PRESENT)
     example = a_stopped_member(B).seeing(disk=early, membership=membership(voter(A), voter(C)))
     assert example.rule == "fence-removed-member"
     assert example.seeing(membership=membership(voter(A), voter(B), voter(C))).rule == "restart-in-place"
 
 
-def test_a_founder_that_comes_late_with_its_restored_data_is_known_by_its_address() -> None:
-    """The others restored the same seed and serve already; none of them has heard this founder's name."""
+def test_a_late_initial_member_with_restored_data_is_found_by_address() -> None:
+    """The other members restored the same snapshot, and do not know its name yet."""
     restored = Disk(identity(B, Stage.STARTING), Data.PRESENT)
-    seat = replace(unstarted(B), is_learner=False)
-    example = a_stopped_member(B).seeing(disk=restored, membership=membership(voter(A), seat, voter(C)))
+    unnamed = replace(unstarted(B), is_learner=False)
+    example = a_stopped_member(B).seeing(disk=restored, membership=membership(voter(A), unnamed, voter(C)))
     assert example.rule == "restart-in-place"
     assert example.seeing(membership=membership(voter(A), unstarted(B), voter(C))).rule == "fence-removed-member"
 
 
-def test_a_list_of_another_cluster_says_nothing_of_ours() -> None:
-    """Not being on somebody else's list is no removal: other tools wipe here."""
-    members = replace(membership(voter(A), voter(C)), cluster_id=OTHER_CLUSTER)
-    assert a_stopped_member(B).seeing(membership=members).rule == "restart-in-place"
+@for_each(
+    list_of_another_cluster=a_stopped_member(B).seeing(
+        membership=replace(membership(voter(A), voter(C)), cluster_id=OTHER_CLUSTER)
+    ),
+    no_list=a_stopped_member(B).seeing(membership=TIMEOUT),
+)
+def test_a_stopped_member_restarts_without_proof_of_its_removal(example: Example) -> None:
+    assert example.rule == "restart-in-place"
 
 
-def test_an_unstamped_disk_and_an_unformed_generation_give_no_cluster_to_compare_with() -> None:
+def test_without_a_known_cluster_id_a_member_list_proves_no_removal() -> None:
     example = a_stopped_member(B).seeing(
         disk=Disk(identity(B, Stage.STARTING), Data.PRESENT), membership=membership(voter(A), voter(C)), formed=None
     )
     assert example.remembering(formed=None).rule == "restart-in-place"
 
 
-def test_no_list_is_no_removal() -> None:
-    assert a_stopped_member(B).seeing(membership=TIMEOUT).rule == "restart-in-place"
-
-
 def a_removed_member_that_runs(since: float) -> Example:
-    """For so many seconds the list of the others has been without it, and its etcd finds nobody."""
+    """The other members' list has lacked B for `since` seconds, and B's etcd does not answer."""
     others = membership(voter(A), voter(C))
     return (
         a_healthy_three(seen_by=B)
@@ -131,36 +128,33 @@ def a_removed_member_that_runs(since: float) -> Example:
     )
 
 
-def test_a_running_member_is_left_to_etcd_to_end() -> None:
-    """etcd ends by itself when it was removed; a leader needs a moment to tell the others."""
+def test_a_running_member_is_not_fenced_right_after_its_removal() -> None:
+    """etcd exits by itself once it learns of the removal."""
     just_removed = a_removed_member_that_runs(29)
     assert just_removed.action == NoAction()
     assert just_removed.objections_to(StampIdentity(replace(identity(B), stage=Stage.FENCED)))
     assert just_removed.remembering(members_since=None).action == NoAction()
 
 
-def test_one_that_nobody_can_tell_of_its_removal_is_fenced() -> None:
-    """It was away while every peer that it knows was replaced: its etcd would wait for a leader for ever."""
+def test_a_running_member_that_never_learns_of_its_removal_is_fenced() -> None:
+    """All peers that it knows were replaced, so its etcd would wait for a leader forever."""
     assert a_removed_member_that_runs(30).rule == "fence-removed-member"
-    spare = replace(status(B), is_learner=True)
-    assert a_removed_member_that_runs(30).seeing(local=spare).rule == "fence-removed-member", "it names its last leader"
+    as_learner = replace(status(B), is_learner=True)
+    assert a_removed_member_that_runs(30).seeing(local=as_learner).rule == "fence-removed-member", (
+        "it names its last leader"
+    )
 
 
-def test_who_follows_a_leader_is_not_fenced_on_a_list() -> None:
+def test_a_member_that_follows_a_leader_is_not_fenced() -> None:
     follows = a_removed_member_that_runs(30).seeing(local=status(B))
     assert follows.action == NoAction()
     assert follows.objections_to(StampIdentity(replace(identity(B), stage=Stage.FENCED)))
 
 
-def test_what_is_fenced_already_is_not_stamped_again() -> None:
+def test_a_fenced_disk_is_not_fenced_again() -> None:
     example = a_stopped_member(B).seeing(
         disk=Disk(identity(B, Stage.FENCED), Data.PRESENT), membership=membership(voter(A), voter(C))
     )
-    assert isinstance(example.action, Quarantine)
-
-
-def test_a_fenced_identity_without_data_is_moved_aside_too() -> None:
-    example = fenced(running=False).seeing(disk=Disk(identity(A, Stage.FENCED), Data.ABSENT))
     assert isinstance(example.action, Quarantine)
 
 
@@ -174,7 +168,7 @@ def test_a_removal_is_remembered_where_etcd_acknowledged_it_or_its_quorum_shows_
         assert remember(before, three.seeing(membership=listed).o, three.policy).cluster.removed == removed
 
 
-def test_a_remembered_removal_fences_only_what_leaves_a_fleet_that_goes_to_zero() -> None:
+def test_a_remembered_removal_fences_only_a_terminating_member_of_a_fleet_scaled_to_zero() -> None:
     stays = fleet(instance(A), instance(B, lifecycle="Terminating:Wait"))
     zero = replace(stays, groups=(Group("group", 0),))
     left = a_stopped_member(B).seeing(membership=TIMEOUT, lifecycle_target="Terminated", fleet=zero)

@@ -1,4 +1,4 @@
-"""An etcd that cannot run: its instance heals itself while the others hold quorum, or calls for help."""
+"""An etcd that keeps crashing: its member rejoins while the others have a quorum, or the operator is alerted."""
 
 from __future__ import annotations
 
@@ -25,7 +25,6 @@ from agent.model.disk import BROKEN_SUFFIX, Data, Disk, EtcdRunning, EtcdStopped
 from agent.model.fleet import Transition
 from agent.model.known import Unknown
 from agent.model.reasons import Blocker
-from agent.model.spot import SpotAction, SpotNotice
 from tests.decide.examples import (
     LONG_AGO,
     MEMBERS,
@@ -47,6 +46,7 @@ from tests.decide.examples import (
     membership,
     record,
     status,
+    taken,
     voter,
 )
 
@@ -55,19 +55,19 @@ REMOVE_B = RemoveMember(MEMBERS[B])
 FAILS = StartFailure(StartFailureKind.DISK, "the filesystem is read-only")
 
 
-def lately(example: Example, minutes_ago: float = 59) -> Example:
-    """It was given up for a new member so long ago."""
+def healed_before(example: Example, minutes_ago: float = 59) -> Example:
+    """The member on this instance was last replaced `minutes_ago`."""
     disk = example.o.disk
     assert isinstance(disk, Disk)
     return example.seeing(disk=replace(disk, broken_at=(NOW - timedelta(minutes=minutes_ago),)))
 
 
 def replaceable(example: Example) -> Example:
-    return replace(example, policy=replace(example.policy, replace_unhealthy=True))
+    return example.with_policy(replace_unhealthy=True)
 
 
 class TestHealing:
-    def test_damaged_data_is_given_up_after_two_lives(self) -> None:
+    def test_a_member_with_damaged_data_removes_itself_after_two_crashes(self) -> None:
         assert a_broken_member(lives=1).action != REMOVE_B
         assert a_broken_member(lives=2).action == REMOVE_B
         assert a_broken_member(lives=2).rule == "remove-own-broken"
@@ -76,35 +76,33 @@ class TestHealing:
         assert a_broken_member(lives=CRASH_LOOP - 1, damaged=False).action == Wait(Blocker.BACKOFF)
         assert a_broken_member(lives=CRASH_LOOP, damaged=False).action == REMOVE_B
 
-    def test_a_disk_that_was_put_back_is_given_up_on_etcds_message(self) -> None:
+    def test_a_rolled_back_disk_is_recognized_by_etcds_panic(self) -> None:
         panic = EtcdStopped(2, "tocommit(52) is out of range [lastIndex(9)]. Was the raft log corrupted?")
         example = a_broken_member(damaged=False).seeing(process=panic)
         assert example.action == REMOVE_B
-        for doubt in (
+        for unproven in (
             example.seeing(process=EtcdStopped(2, "panic: runtime error: index out of range")),
             example.seeing(answers=answers(A, silent=(B, C))),
             example.seeing(answers=answers(A, B, C)),
             example.seeing(obstacle=TIMEOUT),
         ):
-            assert doubt.decided.action != REMOVE_B
-            assert doubt.objections_to(REMOVE_B)
+            assert unproven.decided.action != REMOVE_B
+            assert unproven.objections_to(REMOVE_B)
 
-    def test_refused_flags_say_nothing_against_the_data(self) -> None:
+    def test_refused_flags_alert_instead(self) -> None:
         example = a_broken_member(lives=CRASH_LOOP, damaged=False).seeing(
             obstacle=StartFailure(StartFailureKind.FLAGS, "10MB")
         )
         assert isinstance(example.action, AlertOperator)
         assert example.decided.because == "10MB"
 
-    def test_then_it_is_fenced_set_aside_by_its_name_and_joins_anew(self) -> None:
+    def test_the_removed_member_is_fenced_and_quarantined_as_broken(self) -> None:
         removed = a_broken_member().seeing(membership=membership(voter(A), voter(C)), answers=answers(A, C))
-        stamp = removed.action
-        assert isinstance(stamp, StampIdentity)
+        stamp = removed.action_as(StampIdentity)
         assert stamp.identity.stage is Stage.FENCED
-        quarantine = removed.seeing(disk=Disk(stamp.identity, Data.PRESENT)).action
-        assert isinstance(quarantine, Quarantine)
+        quarantine = removed.seeing(disk=Disk(stamp.identity, Data.PRESENT)).action_as(Quarantine)
         assert quarantine.why.endswith(f"-{BROKEN_SUFFIX}")
-        assert a_fenced_member().action == Quarantine("generation-1-fenced"), "whose etcd ran well"
+        assert a_fenced_member().action == Quarantine("generation-1-fenced"), "not broken"
 
     @pytest.mark.parametrize(
         "change",
@@ -122,36 +120,35 @@ class TestHealing:
         ids=[
             "no-quorum-answers",
             "too-few-of-the-others",
-            "somebody-answers-as-it",
+            "its-member-answers",
             "another-cluster",
-            "it-is-all-there-is",
+            "only-member",
             "one-of-two",
-            "nobody-could-look-around",
-            "a-cause-that-all-share",
-            "which-member-it-is-is-not-known",
+            "start-failure-unknown",
+            "start-failure",
+            "member-id-unknown",
         ],
     )
-    def test_nothing_is_removed_where(self, change: dict[str, Any]) -> None:
+    def test_the_member_is_not_removed(self, change: dict[str, Any]) -> None:
         assert a_broken_member().seeing(**change).decided.action != REMOVE_B
         assert a_broken_member(lives=CRASH_LOOP).seeing(**change).decided.action != REMOVE_B
 
-    def test_data_that_never_told_whose_it_is_is_a_humans(self) -> None:
+    def test_data_without_a_member_id_raises_an_alert(self) -> None:
         unnamed = Disk(replace(identity(B, Stage.STARTING), member_id=None, cluster_id=None), Data.PRESENT)
-        called = a_broken_member().seeing(disk=unnamed)
-        assert isinstance(called.action, AlertOperator)
-        assert "identity.json" in called.action.hint
-        assert "checksum" in called.carried_out.because
+        alerting = a_broken_member().seeing(disk=unnamed)
+        assert "identity.json" in alerting.action_as(AlertOperator).hint
+        assert "checksum" in alerting.carried_out.because
         assert not isinstance(a_broken_member(lives=1).seeing(disk=unnamed).action, AlertOperator)
-        due = called.remembering(etcd_exited_at=LONG_AGO)
-        assert not isinstance(due.action, AlertOperator), "it is started again all the same"
-        assert not isinstance(called.seeing(membership=TIMEOUT).action, AlertOperator), "what is here may be needed"
+        due = alerting.remembering(etcd_exited_at=LONG_AGO)
+        assert not isinstance(due.action, AlertOperator), "etcd is still restarted"
+        assert not isinstance(alerting.seeing(membership=TIMEOUT).action, AlertOperator), "the data may be needed"
 
-    def test_with_five_the_quorum_of_the_others_is_three(self) -> None:
+    def test_of_five_voters_three_others_must_answer(self) -> None:
         five = membership(*map(voter, (A, B, C, D)), replace(voter(D), id=MEMBERS[C] + 9))  # type: ignore[arg-type]
         assert a_broken_member().seeing(membership=five).action != REMOVE_B, "two of four"
         assert a_broken_member().seeing(membership=five, answers=answers(A, C, D)).action == REMOVE_B
 
-    def test_a_learner_holds_no_vote(self) -> None:
+    def test_a_broken_learner_removes_itself(self) -> None:
         example = a_broken_member().seeing(membership=membership(voter(A), voter(C), learner(B)))
         assert example.action == REMOVE_B
 
@@ -165,52 +162,52 @@ class TestHealing:
         unread = a_broken_member().seeing(head=TIMEOUT).remembering(head=newer)
         assert unread.decided.action != REMOVE_B
 
-    def test_what_was_mended_is_given_its_tries(self) -> None:
-        mended = a_broken_member(lives=CRASH_LOOP).remembering(unexplained_exits=1)
-        assert mended.rule == "restart-in-place" or mended.rule == "back-off"
+    def test_only_unexplained_crashes_count(self) -> None:
+        fixed = a_broken_member(lives=CRASH_LOOP).remembering(unexplained_exits=1)
+        assert fixed.rule in ("restart-in-place", "back-off")
 
 
 class TestOnceAnHour:
-    def test_a_second_member_that_does_not_live_here_calls_a_human(self) -> None:
-        example = lately(a_broken_member())
+    def test_a_second_broken_member_within_an_hour_raises_an_alert(self) -> None:
+        example = healed_before(a_broken_member())
         assert isinstance(example.action, AlertOperator)
         assert "last hour" in example.carried_out.because
-        later = lately(a_broken_member(), minutes_ago=RECENT_HEALING / timedelta(minutes=1) + 1)
+        later = healed_before(a_broken_member(), minutes_ago=RECENT_HEALING / timedelta(minutes=1) + 1)
         assert later.action == REMOVE_B
 
-    def test_a_clock_that_was_set_back_does_not_matter_for_long(self) -> None:
-        assert isinstance(lately(a_broken_member(), minutes_ago=-59).action, AlertOperator)
-        assert lately(a_broken_member(), minutes_ago=-61).action == REMOVE_B
+    def test_a_clock_that_was_set_back_delays_healing_by_two_hours_at_most(self) -> None:
+        assert isinstance(healed_before(a_broken_member(), minutes_ago=-59).action, AlertOperator)
+        assert healed_before(a_broken_member(), minutes_ago=-61).action == REMOVE_B
 
     def test_etcd_is_still_started_when_it_is_due(self) -> None:
-        due = lately(a_broken_member()).remembering(etcd_exited_at=LONG_AGO)
+        due = healed_before(a_broken_member()).remembering(etcd_exited_at=LONG_AGO)
         assert due.rule == "restart-in-place"
 
 
 class TestReplacement:
-    def test_only_where_the_operator_wants_it(self) -> None:
-        example = lately(a_broken_member())
+    def test_a_new_instance_is_requested_only_if_configured(self) -> None:
+        example = healed_before(a_broken_member())
         assert isinstance(example.action, AlertOperator)
         assert replaceable(example).action == AskToBeReplaced()
 
-    def test_a_disk_that_fails_is_no_place_for_another_member(self) -> None:
+    def test_a_failing_disk_needs_a_new_instance(self) -> None:
         example = a_broken_member().seeing(obstacle=FAILS)
         assert isinstance(example.action, AlertOperator)
         assert replaceable(example).action == AskToBeReplaced()
         assert replaceable(example).remembering(quick_exits=0, etcd_refused=True).action == AskToBeReplaced()
 
-    def test_it_is_asked_for_again_after_a_while(self) -> None:
+    def test_the_request_is_repeated_after_a_while(self) -> None:
         example = replaceable(a_broken_member().seeing(obstacle=FAILS))
         asked = example.remembering(replacement_asked_at=NOW - ASK_AGAIN + timedelta(seconds=1))
-        assert isinstance(asked.action, AlertOperator), "meanwhile it is told what the matter is"
+        assert isinstance(asked.action, AlertOperator), "it alerts meanwhile"
         assert example.remembering(replacement_asked_at=NOW - ASK_AGAIN).action == AskToBeReplaced()
 
     @pytest.mark.parametrize("change", [{"membership": TIMEOUT}, {"answers": answers(A, silent=(B, C))}])
-    def test_never_while_the_others_may_need_what_is_here(self, change: dict[str, Any]) -> None:
-        for example in (lately(a_broken_member()), a_broken_member().seeing(obstacle=FAILS)):
+    def test_no_request_while_the_other_members_may_need_this_data(self, change: dict[str, Any]) -> None:
+        for example in (healed_before(a_broken_member()), a_broken_member().seeing(obstacle=FAILS)):
             assert replaceable(example).seeing(**change).decided.action != AskToBeReplaced()
 
-    def test_the_second_look(self) -> None:
+    def test_safety_checks(self) -> None:
         example = a_broken_member()
         assert example.objections_to(AskToBeReplaced()) == ()
         assert a_healthy_three(B).objections_to(AskToBeReplaced()), "it runs"
@@ -219,14 +216,14 @@ class TestReplacement:
         assert example.seeing(disk=TIMEOUT).objections_to(AskToBeReplaced())
 
 
-class TestWhatAnyEtcdWouldMeet:
+class TestStartFailures:
     @pytest.mark.parametrize("kind", StartFailureKind)
-    def test_it_is_named_to_a_human(self, kind: StartFailureKind) -> None:
+    def test_each_kind_raises_an_alert(self, kind: StartFailureKind) -> None:
         example = a_broken_member(lives=CRASH_LOOP).seeing(obstacle=StartFailure(kind, "what was found"))
         assert isinstance(example.action, AlertOperator)
         assert "what was found" in example.carried_out.because
 
-    def test_so_is_an_etcd_that_is_older_than_the_others(self) -> None:
+    def test_an_etcd_older_than_all_other_members_raises_an_alert(self) -> None:
         newer = Answers({MEMBERS[each]: replace(status(each), version="3.6.1") for each in (A, C)})
         example = a_broken_member(lives=CRASH_LOOP, damaged=False).seeing(answers=newer)
         assert isinstance(example.action, AlertOperator)
@@ -234,54 +231,52 @@ class TestWhatAnyEtcdWouldMeet:
         assert example.seeing(etcd_version="3.6.0").action == REMOVE_B
         assert example.seeing(etcd_version=TIMEOUT).action == REMOVE_B
 
-    def test_but_not_while_only_some_of_them_are_newer(self) -> None:
-        """A cluster that is being upgraded takes both."""
+    def test_a_cluster_with_mixed_versions_accepts_the_older_etcd(self) -> None:
         mixed = Answers({**answers(A, C).of, MEMBERS[A]: replace(status(A), version="3.6.1")})
         assert a_broken_member(lives=CRASH_LOOP, damaged=False).seeing(answers=mixed).action == REMOVE_B
 
-    def test_it_is_started_again_all_the_same(self) -> None:
+    def test_etcd_is_still_restarted(self) -> None:
         example = a_broken_member(lives=CRASH_LOOP).seeing(obstacle=FAILS)
         assert example.remembering(etcd_exited_at=LONG_AGO).rule == "restart-in-place"
 
-    def test_one_life_is_too_few_to_say(self) -> None:
+    def test_one_crash_raises_no_alert(self) -> None:
         full = StartFailure(StartFailureKind.FULL, "the disk is full")
         assert a_broken_member(lives=1).seeing(obstacle=full).remembering(etcd_exited_at=NOW).rule == "back-off"
 
 
-class TestLeaving:
+class TestTerminating:
     @staticmethod
-    def told(example: Example) -> Example:
+    def terminating(example: Example) -> Example:
         return example.seeing(lifecycle_target="Terminated").remembering(leaving_since=NOW)
 
-    def test_a_broken_member_that_is_told_to_leave_does_so_whatever_is_wrong(self) -> None:
-        assert self.told(a_broken_member(damaged=False)).action == REMOVE_B
-        assert self.told(lately(a_broken_member())).action == REMOVE_B
-        assert self.told(a_broken_member().seeing(obstacle=FAILS)).action == REMOVE_B
-        assert self.told(a_broken_member().seeing(obstacle=TIMEOUT)).action == REMOVE_B
+    def test_a_broken_member_removes_itself_whatever_the_cause(self) -> None:
+        assert self.terminating(a_broken_member(damaged=False)).action == REMOVE_B
+        assert self.terminating(healed_before(a_broken_member())).action == REMOVE_B
+        assert self.terminating(a_broken_member().seeing(obstacle=FAILS)).action == REMOVE_B
+        assert self.terminating(a_broken_member().seeing(obstacle=TIMEOUT)).action == REMOVE_B
 
-    def test_what_it_was_told_before_is_not_enough(self) -> None:
-        """The objections would say no: no rule counts on that."""
-        for example in (a_broken_member(damaged=False), lately(a_broken_member())):
-            unheard = self.told(example).seeing(lifecycle_target=TIMEOUT)
-            assert unheard.decided.action != REMOVE_B
+    def test_the_termination_must_be_read_in_this_round(self) -> None:
+        for example in (a_broken_member(damaged=False), healed_before(a_broken_member())):
+            unconfirmed = self.terminating(example).seeing(lifecycle_target=TIMEOUT)
+            assert unconfirmed.decided.action != REMOVE_B
 
-    def test_ec2s_word_is_as_good(self) -> None:
-        notice = SpotNotice(SpotAction.TERMINATE, NOW + timedelta(seconds=100))
-        taken = a_broken_member().seeing(obstacle=FAILS, spot=notice).remembering(spot=notice, spot_since=NOW)
-        assert taken.action == REMOVE_B
+    def test_a_spot_notice_counts_as_termination(self) -> None:
+        assert taken(a_broken_member().seeing(obstacle=FAILS), left=100).action == REMOVE_B
 
-    def test_but_not_where_the_others_need_it(self) -> None:
-        needed = self.told(a_broken_member()).seeing(answers=answers(A, silent=(B, C)))
+    def test_the_member_stays_if_the_quorum_needs_it(self) -> None:
+        needed = self.terminating(a_broken_member()).seeing(answers=answers(A, silent=(B, C)))
         assert needed.decided.action != REMOVE_B
 
-    def test_a_disk_that_takes_no_fence_holds_nobody_back(self) -> None:
+    def test_a_disk_that_cannot_be_fenced_does_not_block_the_hook(self) -> None:
         gone = membership(voter(A), voter(C))
-        example = self.told(a_broken_member().seeing(obstacle=FAILS)).seeing(membership=gone, answers=answers(A, C))
+        example = self.terminating(a_broken_member().seeing(obstacle=FAILS)).seeing(
+            membership=gone, answers=answers(A, C)
+        )
         assert example.action == CompleteHook(Transition.TERMINATING)
         done = example.remembering(completed={Transition.TERMINATING: NOW})
         assert done.decided.action != CompleteHook(Transition.TERMINATING)
         again = example.remembering(completed={Transition.TERMINATING: NOW - COMPLETE_EVERY})
-        assert again.action == CompleteHook(Transition.TERMINATING), "it may not have waited yet"
+        assert again.action == CompleteHook(Transition.TERMINATING), "the hook may not have been pending yet"
         elsewhere = example.seeing(membership=replace(gone, cluster_id=OTHER_CLUSTER))
         assert elsewhere.decided.action != CompleteHook(Transition.TERMINATING)
         assert elsewhere.objections_to(CompleteHook(Transition.TERMINATING))
@@ -290,8 +285,8 @@ class TestLeaving:
         assert a_broken_member().seeing(obstacle=FAILS).decided.action != CompleteHook(Transition.TERMINATING)
 
 
-class TestLookingForTheReason:
-    def test_while_etcd_is_down_and_not_for_the_first_time(self) -> None:
+class TestKeepsFailing:
+    def test_after_a_second_crash(self) -> None:
         example = a_broken_member(lives=2)
         assert keeps_failing(example.o, example.memory)
         assert not keeps_failing(a_broken_member(lives=1).o, a_broken_member(lives=1).memory)
@@ -299,6 +294,6 @@ class TestLookingForTheReason:
         assert not keeps_failing(example.seeing(disk=Disk(None, Data.ABSENT)).o, example.memory)
         assert not keeps_failing(example.seeing(process=Unknown(TIMEOUT.why)).o, example.memory)
 
-    def test_or_could_not_be_started_at_all(self) -> None:
+    def test_after_a_refused_start(self) -> None:
         example = a_stopped_member().remembering(etcd_refused=True)
         assert keeps_failing(example.o, example.memory)

@@ -1,4 +1,4 @@
-"""From an empty disk to a learner, one step a round, never as a voter and never twice."""
+"""An instance with an empty disk joins one step per round: always as a learner, and never twice."""
 
 from __future__ import annotations
 
@@ -26,6 +26,7 @@ from tests.decide.examples import (
     about_to_join,
     answers,
     fleet,
+    for_each,
     identity,
     instance,
     learner,
@@ -40,101 +41,85 @@ from tests.decide.examples import (
 )
 
 
-class TestTheWayIn:
-    def test_first_the_disk_says_that_an_entry_will_be_asked_for(self) -> None:
-        action = a_newcomer().action
-        assert isinstance(action, StampIdentity)
+class TestSteps:
+    def test_first_the_identity_file_is_written(self) -> None:
+        action = a_newcomer().action_as(StampIdentity)
         assert (action.identity.stage, action.identity.nonce, action.prepare) == (Stage.ADDING, NONCE, True)
 
-    def test_then_a_learner_is_asked_for_and_never_a_voter(self) -> None:
+    def test_then_a_learner_is_added(self) -> None:
         assert about_to_join().action == AddLearner(peer(D))
 
-    def test_then_the_entry_is_written_down(self) -> None:
-        action = about_to_join().seeing(membership=membership(voter(A), voter(B), unstarted(D))).action
-        assert isinstance(action, StampIdentity)
+    def test_then_its_member_id_is_recorded(self) -> None:
+        action = (
+            about_to_join().seeing(membership=membership(voter(A), voter(B), unstarted(D))).action_as(StampIdentity)
+        )
         assert (action.identity.stage, action.identity.member_id) == (Stage.JOINING, MEMBERS[D])
 
     def test_then_etcd_starts_with_exactly_the_list_of_the_cluster(self) -> None:
-        action = with_an_entry().action
-        assert isinstance(action, StartEtcd)
+        action = with_an_entry().action_as(StartEtcd)
         assert action.launch.state == "existing"
         assert dict(action.launch.initial_cluster) == {A: peer(A), B: peer(B), D: peer(D)}
 
-    def test_others_that_never_started_are_in_the_list_by_their_id(self) -> None:
+    def test_unstarted_members_are_listed_by_id(self) -> None:
         members = membership(voter(A), replace(unstarted(E), is_learner=False), unstarted(D))
-        action = with_an_entry().seeing(membership=members).action
-        assert isinstance(action, StartEtcd)
+        action = with_an_entry().seeing(membership=members).action_as(StartEtcd)
         assert dict(action.launch.initial_cluster)[str(MEMBERS[E])] == peer(E)
 
 
-class TestOldLives:
-    def test_our_entry_of_a_life_whose_disk_is_gone_is_removed_by_its_id(self) -> None:
-        """The same identity on an empty disk makes etcd panic for ever; only remove and add ends it."""
+class TestExistingEntries:
+    def test_the_entry_of_a_lost_disk_is_removed_if_the_quorum_survives(self) -> None:
+        """etcd panics forever if a known member starts on an empty disk."""
         example = a_newcomer(C).seeing(membership=membership(voter(A), voter(B), voter(C)))
         assert example.action == RemoveMember(MEMBERS[C])
-
-    def test_it_stays_while_too_few_others_answer(self) -> None:
         members = membership(voter(A), voter(B), voter(C))
         example = a_newcomer(C).seeing(membership=members, answers=answers(A, silent=(B, C)))
         assert example.action == Wait(Blocker.QUORUM)
 
-    def test_an_entry_at_our_address_that_nobody_ever_started_is_removed(self) -> None:
-        example = a_newcomer().seeing(membership=membership(voter(A), voter(B), unstarted(D)))
+    @for_each(
+        no_identity_file=a_newcomer().seeing(membership=membership(voter(A), voter(B), unstarted(D))),
+        started_with_another_disk=with_an_entry().seeing(membership=membership(voter(A), voter(B), learner(D))),
+        started_before_the_id_was_recorded=about_to_join().seeing(
+            membership=membership(voter(A), voter(B), learner(D))
+        ),
+    )
+    def test_an_entry_at_this_address_is_removed_unless_this_disk_can_use_it(self, example: Example) -> None:
         assert example.action == RemoveMember(MEMBERS[D])
 
-    def test_an_entry_that_somebody_else_runs_under_is_asked_for_anew(self) -> None:
+    def test_joining_restarts_if_another_instance_uses_the_entry(self) -> None:
         theirs = replace(learner(D), name=E)
-        action = with_an_entry().seeing(membership=membership(voter(A), voter(B), theirs)).action
-        assert isinstance(action, StampIdentity)
+        action = with_an_entry().seeing(membership=membership(voter(A), voter(B), theirs)).action_as(StampIdentity)
         assert action.identity.stage is Stage.ADDING
 
-    def test_a_disk_that_came_from_elsewhere_before_etcd_ran_on_it_begins_anew(self) -> None:
-        """Its entry belongs to the other instance: its time will run out, or that instance starts it."""
+    def test_joining_restarts_on_another_instances_empty_disk(self) -> None:
         members = membership(voter(A), voter(B), voter(C))
         example = with_an_entry(C).seeing(me=me(E), head=record(A, B, C), membership=members)
-        action = example.action
-        assert isinstance(action, StampIdentity)
+        action = example.action_as(StampIdentity)
         assert (action.identity.instance, action.identity.stage) == (E, Stage.ADDING)
 
-    def test_an_unstarted_voter_at_our_address_is_not_adopted(self) -> None:
-        """Somebody added it by hand; we would be the voter that the quorum waits for."""
+    def test_an_unstarted_voter_at_this_address_is_removed(self) -> None:
+        """An operator added it, and the quorum would depend on its start."""
         pending = replace(unstarted(D), is_learner=False)
         example = about_to_join().seeing(membership=membership(voter(A), voter(B), voter(C), pending))
         assert example.seeing(answers=answers(A, B, C)).action == RemoveMember(MEMBERS[D])
 
-    def test_an_entry_that_was_removed_before_we_started_is_asked_for_anew(self) -> None:
-        action = with_an_entry().seeing(membership=membership(voter(A), voter(B))).action
-        assert isinstance(action, StampIdentity)
+    def test_joining_restarts_if_the_entry_was_removed(self) -> None:
+        action = with_an_entry().seeing(membership=membership(voter(A), voter(B))).action_as(StampIdentity)
         assert (action.identity.stage, action.identity.member_id) == (Stage.ADDING, None)
 
-    def test_an_entry_that_has_run_elsewhere_than_on_this_empty_disk_is_removed(self) -> None:
-        assert with_an_entry().seeing(membership=membership(voter(A), voter(B), learner(D))).action == RemoveMember(
-            MEMBERS[D]
-        )
-
-    def test_an_adding_disk_meets_its_own_started_entry_and_removes_it(self) -> None:
-        example = about_to_join().seeing(membership=membership(voter(A), voter(B), learner(D)))
-        assert example.action == RemoveMember(MEMBERS[D])
-
-    def test_an_identity_of_an_older_generation_does_not_count(self) -> None:
+    def test_an_identity_of_an_older_generation_is_fenced_first(self) -> None:
         disk = Disk(identity(D, Stage.ADDING, generation=0), Data.EMPTY)
-        action = a_newcomer().seeing(disk=disk).action
-        assert isinstance(action, StampIdentity)
-        assert action.identity.stage is Stage.FENCED, "first it is put aside"
+        action = a_newcomer().seeing(disk=disk).action_as(StampIdentity)
+        assert action.identity.stage is Stage.FENCED, "fenced first"
 
 
 class TestAddresses:
-    def test_a_dead_members_address_is_ours_once_it_is_proven_gone(self) -> None:
+    def test_a_member_at_this_address_is_removed_only_on_proof_of_termination(self) -> None:
         listed = fleet(instance(A), instance(B), instance(C, InstanceState.TERMINATED), instance(D))
         example = self._at_the_address_of_c().seeing(fleet=listed)
         assert example.action == RemoveMember(MEMBERS[C])
-
-    def test_a_silent_members_address_is_not(self) -> None:
         listed = fleet(instance(A), instance(B), instance(C, InstanceState.STOPPED), instance(D))
         example = self._at_the_address_of_c().seeing(fleet=listed)
         assert example.action == Wait(Blocker.ADDRESS)
-
-    def test_nor_is_it_while_ec2_is_throttled(self) -> None:
         assert self._at_the_address_of_c().seeing(fleet=TIMEOUT).action == Wait(Blocker.ADDRESS)
 
     @staticmethod
@@ -153,7 +138,7 @@ class TestWaiting:
     def test_an_instance_on_its_way_to_a_warm_pool_joins_nothing(self) -> None:
         assert a_newcomer().seeing(lifecycle_target="Warmed:Stopped").action == Wait(Blocker.TERMINATING)
 
-    def test_an_unknown_lifecycle_does_not_keep_anybody_out(self) -> None:
+    def test_an_unknown_lifecycle_state_does_not_block(self) -> None:
         assert about_to_join().seeing(lifecycle_target=TIMEOUT).action == AddLearner(peer(D))
 
     def test_a_generation_that_has_not_formed_is_waited_for(self) -> None:
@@ -163,13 +148,13 @@ class TestWaiting:
         ("field", "blocker"),
         [("head", Blocker.UNKNOWN_FACT), ("formed", Blocker.UNKNOWN_FACT), ("membership", Blocker.QUORUM)],
     )
-    def test_what_cannot_be_read_is_waited_for(self, field: str, blocker: Blocker) -> None:
+    def test_an_unreadable_fact_is_waited_for(self, field: str, blocker: Blocker) -> None:
         assert about_to_join().seeing(**{field: TIMEOUT}).action == Wait(blocker)
 
-    def test_a_strange_cluster_at_our_members_addresses_is_a_humans_business(self) -> None:
+    def test_another_cluster_at_the_members_addresses_raises_an_alert(self) -> None:
         members = replace(membership(voter(A), voter(B)), cluster_id=OTHER_CLUSTER)
         assert isinstance(about_to_join().seeing(membership=members).action, AlertOperator)
 
-    def test_an_etcd_that_runs_is_no_newcomer(self) -> None:
+    def test_a_running_etcd_does_not_join_again(self) -> None:
         example = with_an_entry().seeing(process=EtcdRunning(1), local=status(D), head=NOT_ASKED)
         assert example.rule == "stamp-membership"

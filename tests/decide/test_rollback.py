@@ -1,4 +1,4 @@
-"""All disks were put back to an older copy: every decision that orders snapshots, or compares one with a log."""
+"""All disks were rolled back to an older copy: how snapshots are then ordered, and compared with logs."""
 
 from __future__ import annotations
 
@@ -15,7 +15,6 @@ from agent.model.actions import BeginTask, CreateGeneration
 from agent.model.disk import Data, Disk
 from agent.model.generation import FIRST_GENERATION, FiledReport
 from agent.model.ids import InstanceId
-from agent.model.memory import remember
 from agent.model.policy import Policy
 from agent.model.retention import expired
 from agent.model.rollback import above_revision, not_undone
@@ -41,7 +40,7 @@ from tests.decide.examples import (
     snapshot_name,
     with_nobody_left,
 )
-from tests.decide.test_case import case_of, excluded
+from tests.decide.recovery_examples import case_of, excluded
 
 HEAD, TAKES = record(A, B, C), BeginTask(TakeSnapshot(FIRST_GENERATION))
 UNDONE = a_snapshot(snapshot_name(2800, minutes_ago=5), bad=True, undone=True)
@@ -76,7 +75,7 @@ def test_a_follower_behind_the_newest_snapshot_takes_one_at_its_turn() -> None:
 @pytest.mark.parametrize(
     ("taken", "stored", "wins"),
     [(1, 1, 900), (21, 1, 2800), (1, 19, 2800), (18, 0, 2800)],
-    ids=["put-back", "slow-upload", "wrong-clock", "copied-bucket"],
+    ids=["rolled-back", "slow-upload", "wrong-clock", "copied-bucket"],
 )
 def test_without_marks_a_lower_revision_wins_only_by_both_clocks(taken: int, stored: int, wins: int) -> None:
     lower = a_snapshot(snapshot_name(900, minutes_ago=taken), age_seconds=stored * 60)
@@ -93,7 +92,7 @@ def test_a_snapshot_stays_due_until_the_undone_ones_are_marked(
     living = manifest(snapshot_name(900, minutes_ago=minutes_ago), raft_index=1000)
     listed = (a_snapshot(living.name), a_snapshot(snapshot_name(2800, minutes_ago=60), bad=marked, undone=marked))
     example = with_the_newest(a_healthy_three(name), living).seeing(snapshots=listed)
-    example = replace(example, memory=remember(example.memory, example.o, example.policy))
+    example = example.after_round()
     assert (example.action == TAKES) is not marked
     assert (example.remembering(failures=3).action == TAKES) is (not marked and minutes_ago > 0)
     later = example.seeing(now=NOW + timedelta(seconds=15))
@@ -101,13 +100,7 @@ def test_a_snapshot_stays_due_until_the_undone_ones_are_marked(
 
 
 def test_only_a_higher_revision_of_the_same_generation_is_undone() -> None:
-    names = (
-        snapshot_name(900),
-        snapshot_name(901),
-        snapshot_name(999, 2),
-        snapshot_name(999, 0, 60),
-        snapshot_name(1, 0),
-    )
+    names = [snapshot_name(*each) for each in ((900, 1), (901, 1), (999, 2), (999, 0, 60), (1, 0))]
     listed = [a_snapshot(each) for each in names]
     assert above_revision([*listed, UNDONE], FIRST_GENERATION, 900) == [names[1]]
     assert above_revision(listed, IMPORTED_GENERATION, 1) == []
@@ -118,9 +111,9 @@ def test_revisions_are_raised_beyond_the_undone_ones() -> None:
     example = restoring()
     assert isinstance(example.action, CreateGeneration)
     assert example.action.record.seed is not None
-    by_hand = plan_recovery(case_of(example, listed=example.o.snapshots), FromSnapshot(manifest()), (), tool_bumps=True)
-    assert isinstance(by_hand, RecoveryPlan)
-    assert example.action.record.seed.bump_revision == by_hand.bump_revision == 10**9 + 2000
+    manual = plan_recovery(case_of(example, listed=example.o.snapshots), FromSnapshot(manifest()), (), tool_bumps=True)
+    assert isinstance(manual, RecoveryPlan)
+    assert example.action.record.seed.bump_revision == manual.bump_revision == 10**9 + 2000
 
 
 def test_an_operator_may_return_to_the_undone_state() -> None:
@@ -131,14 +124,14 @@ def test_an_operator_may_return_to_the_undone_state() -> None:
 
 
 @pytest.mark.parametrize(("minutes_ago", "holds"), [(6, False), (1, True)])
-def test_an_earlier_exclusion_ends(minutes_ago: int, holds: bool) -> None:
+def test_a_rollback_ends_earlier_exclusions(minutes_ago: int, holds: bool) -> None:
     exclusions = (replace(excluded(A), at=NOW - timedelta(minutes=minutes_ago)),)
     example = restoring().seeing(fleet=fleet(instance(A), instance(D), instance(E)), exclusions=exclusions)
     assert bool(excluded_ids(exclusions, example.o)) is holds
     assert bool(example.objections_to(restoring().action)) is not holds
-    blind = example.seeing(snapshots=TIMEOUT)
-    assert not excluded_ids(exclusions, blind.o)
-    assert any("every live instance has reported" in each for each in blind.objections_to(restoring().action))
+    unread = example.seeing(snapshots=TIMEOUT)
+    assert not excluded_ids(exclusions, unread.o)
+    assert any("every live instance has reported" in each for each in unread.objections_to(restoring().action))
 
 
 def test_a_report_of_the_undone_history_does_not_prolong_an_exclusion() -> None:
@@ -164,9 +157,6 @@ def test_retention_compares_each_snapshot_a_few_times() -> None:
             compared.append(other)
             return super().__eq__(other)
 
-    expired(
-        [a_snapshot(SnapshotName(FIRST_GENERATION, Revision(each), NOW)) for each in range(500)],
-        HEAD,
-        Policy(cluster="prod"),
-    )
+    listed = [a_snapshot(SnapshotName(FIRST_GENERATION, Revision(each), NOW)) for each in range(500)]
+    expired(listed, HEAD, Policy(cluster="prod"))
     assert 500 < len(compared) < 20 * 500

@@ -1,4 +1,4 @@
-"""An etcd that runs: what it has become is written down, and a learner becomes a voter where one is wanted."""
+"""A running etcd: recording its IDs, correcting its peer URL, promoting a learner, clearing inherited alarms."""
 
 from __future__ import annotations
 
@@ -38,6 +38,7 @@ from tests.decide.examples import (
     a_healthy_three,
     a_learner,
     fleet,
+    for_each,
     formed,
     identity,
     instance,
@@ -51,26 +52,25 @@ from tests.decide.examples import (
 )
 
 
-def test_a_healthy_three_rests() -> None:
+def test_a_healthy_cluster_needs_no_action() -> None:
     for name in (A, B, C):
         assert a_healthy_three(seen_by=name).action == NoAction()
 
 
-class TestStamping:
+class TestRecordingTheMemberId:
     @staticmethod
     def first_answer(stage: Stage = Stage.STARTING) -> Example:
         return a_healthy_three().seeing(disk=Disk(identity(A, stage), Data.PRESENT))
 
-    def test_a_founders_disk_learns_its_member_and_cluster(self) -> None:
-        action = self.first_answer().action
-        assert isinstance(action, StampIdentity)
+    def test_an_initial_member_records_its_member_and_cluster_id(self) -> None:
+        action = self.first_answer().action_as(StampIdentity)
         assert (action.identity.stage, action.identity.member_id) == (Stage.MEMBER, MEMBERS[A])
         assert action.identity.cluster_id == CLUSTER
 
-    def test_a_joiner_that_runs_under_its_entry_is_a_member(self) -> None:
+    def test_a_joining_member_records_them_too(self) -> None:
         assert self.first_answer(Stage.JOINING).rule == "stamp-membership"
 
-    def test_another_etcd_at_this_address_is_not_ours(self) -> None:
+    def test_an_etcd_with_another_member_id_raises_an_alert(self) -> None:
         example = self.first_answer(Stage.JOINING).seeing(local=status(B))
         assert isinstance(example.action, AlertOperator)
 
@@ -78,145 +78,126 @@ class TestStamping:
         example = self.first_answer().seeing(local=TIMEOUT, membership=NOT_ASKED)
         assert example.action == Wait(Blocker.STARTUP)
 
-    def test_the_disk_of_a_stopped_etcd_learns_nothing(self) -> None:
+    def test_a_stopped_etcd_is_restarted_first(self) -> None:
         assert self.first_answer().seeing(process=EtcdStopped()).rule == "restart-in-place"
 
 
-class TestForming:
+class TestWritingFormed:
     @staticmethod
     def answered() -> Example:
         return a_healthy_three().seeing(formed=None).remembering(formed=None)
 
-    def test_the_first_quorum_is_written_down_with_its_voters(self) -> None:
+    def test_the_first_quorum_is_recorded_with_its_voters(self) -> None:
         assert self.answered().action == WriteFormed(record(A).generation, formed(A, B, C))
 
     def test_not_without_a_quorum(self) -> None:
         assert self.answered().seeing(membership=TIMEOUT).action == Wait(Blocker.QUORUM)
 
-    def test_not_while_nobody_knows_whether_it_is_written(self) -> None:
-        assert self.answered().seeing(formed=THROTTLED).action == NoAction()
+    @for_each(
+        document_unknown=answered().seeing(formed=THROTTLED),
+        local_etcd_silent=answered().seeing(local=TIMEOUT),
+        another_cluster=answered().seeing(
+            membership=replace(membership(voter(A), voter(B), voter(C)), cluster_id=OTHER_CLUSTER)
+        ),
+        cluster_id_not_recorded=answered().seeing(disk=Disk(replace(identity(A), cluster_id=None), Data.PRESENT)),
+        no_record=answered().seeing(head=NOT_ASKED).remembering(head=None),
+    )
+    def test_not_written(self, example: Example) -> None:
+        assert example.action == NoAction()
 
-    def test_not_before_our_own_etcd_answered(self) -> None:
-        assert self.answered().seeing(local=TIMEOUT).action == NoAction()
-
-    def test_not_for_a_list_of_another_cluster(self) -> None:
-        strange = replace(membership(voter(A), voter(B), voter(C)), cluster_id=OTHER_CLUSTER)
-        assert self.answered().seeing(membership=strange).action == NoAction()
-
-    def test_a_founders_volume_may_have_moved_to_an_instance_that_is_none(self) -> None:
+    def test_written_from_a_volume_that_moved_to_another_instance(self) -> None:
         example = self.answered().seeing(head=record(B, C, D)).remembering(head=record(B, C, D))
         assert isinstance(example.action, WriteFormed)
 
-    def test_not_by_a_disk_that_does_not_know_its_cluster_yet(self) -> None:
-        disk = self.answered().o.disk
-        assert isinstance(disk, Disk)
-        assert disk.identity is not None
-        unknowing = replace(disk, identity=replace(disk.identity, cluster_id=None))
-        assert self.answered().seeing(disk=unknowing).action == NoAction()
-
-    def test_not_without_a_record(self) -> None:
-        assert self.answered().seeing(head=NOT_ASKED).remembering(head=None).action == NoAction()
-
 
 class TestCorrectingTheAddress:
-    """Of D, where the others know A at its own."""
+    """A runs at D's address, and the member list still has the old one."""
 
-    def moved(self, **changes: Any) -> Example:
-        """Its etcd had to start before anybody could be told."""
+    @staticmethod
+    def moved(**changes: Any) -> Example:
+        """etcd had to start before the member list could be updated."""
         seen = {"me": replace(me(A), peer_url=peer(D)), "process": EtcdRunning(42, (peer(D),)), **changes}
         return a_healthy_three().seeing(**seen)
 
-    def test_a_list_that_has_us_elsewhere_is_corrected(self) -> None:
+    def test_the_member_list_is_corrected_and_then_the_identity_file(self) -> None:
         assert self.moved().action == UpdatePeerUrl(MEMBERS[A], peer(D))
-
-    def test_and_then_the_disk(self) -> None:
         there = replace(voter(A), peer_urls=(peer(D),))
-        action = self.moved(membership=membership(there, voter(B), voter(C))).action
-        assert isinstance(action, StampIdentity)
+        action = self.moved(membership=membership(there, voter(B), voter(C))).action_as(StampIdentity)
         assert action.identity.peer_url == peer(D)
 
-    def test_a_new_port_counts_from_etcds_next_start(self) -> None:
-        """Only the agent was restarted: nobody listens there yet."""
+    def test_a_new_port_applies_from_etcds_next_start(self) -> None:
+        """Only the agent was restarted, so etcd does not listen there yet."""
         before_its_start = self.moved(process=EtcdRunning(42, (peer(A),)))
         assert before_its_start.action == NoAction()
         assert "etcd needs a restart" in before_its_start.decided.because
         assert before_its_start.objections_to(UpdatePeerUrl(MEMBERS[A], peer(D)))
 
-    def test_a_list_that_was_told_too_early_is_put_right(self) -> None:
+    def test_a_premature_update_is_reverted(self) -> None:
         there = replace(voter(A), peer_urls=(peer(D),))
-        told = self.moved(process=EtcdRunning(42, (peer(A),)), membership=membership(there, voter(B), voter(C)))
-        assert told.action == UpdatePeerUrl(MEMBERS[A], peer(A))
+        updated = self.moved(process=EtcdRunning(42, (peer(A),)), membership=membership(there, voter(B), voter(C)))
+        assert updated.action == UpdatePeerUrl(MEMBERS[A], peer(A))
 
-    def test_not_where_nobody_can_tell_where_it_listens(self) -> None:
+    def test_not_for_an_unknown_peer_url_a_learner_or_an_unlisted_member(self) -> None:
         assert self.moved(process=EtcdRunning(42)).action == NoAction()
-
-    def test_not_for_a_learner(self) -> None:
         example = a_learner().seeing(me=replace(me(D), peer_url=peer(C)))
         assert example.rule == "promote-myself"
-
-    def test_not_for_who_is_not_listed(self) -> None:
         assert a_healthy_three().seeing(membership=membership(voter(B), voter(C))).action == NoAction()
 
 
 class TestPromoting:
-    def test_a_learner_asks_for_its_vote_while_voters_are_wanted(self) -> None:
+    def test_a_learner_promotes_itself_while_voters_are_needed(self) -> None:
         assert a_learner().action == PromoteMember(MEMBERS[D])
+        example = a_learner().seeing(fleet=fleet(*map(instance, (A, B, D)), desired=4))
+        assert example.action == PromoteMember(MEMBERS[D])
+        assert a_learner().seeing(fleet=NOT_ASKED).action == PromoteMember(MEMBERS[D])
 
-    def test_with_enough_voters_it_is_a_hot_spare(self) -> None:
+    def test_with_enough_voters_it_stays_a_standby_learner(self) -> None:
         members = membership(voter(A), voter(B), voter(C), learner(D))
         example = a_learner().seeing(membership=members, fleet=fleet(*map(instance, (A, B, C, D)), desired=4))
         assert example.action == NoAction()
         assert "standby learner" in example.carried_out.because
 
-    def test_a_voter_has_nothing_to_ask_for_however_many_are_wanted(self) -> None:
-        example = a_healthy_three().seeing(fleet=fleet(*map(instance, (A, B, C)), desired=5))
+    @for_each(
+        already_a_voter=a_healthy_three().seeing(fleet=fleet(*map(instance, (A, B, C)), desired=5)),
+        another_cluster=a_learner().seeing(
+            membership=replace(membership(voter(A), voter(B), learner(D)), cluster_id=OTHER_CLUSTER)
+        ),
+        no_member_id=a_learner().seeing(disk=Disk(identity(D, Stage.ADDING), Data.PRESENT)),
+    )
+    def test_no_promotion(self, example: Example) -> None:
         assert example.action == NoAction()
-
-    def test_it_takes_over_when_a_voter_left(self) -> None:
-        example = a_learner().seeing(fleet=fleet(*map(instance, (A, B, D)), desired=4))
-        assert example.action == PromoteMember(MEMBERS[D])
 
     def test_without_a_desired_capacity_it_waits(self) -> None:
         example = a_learner().seeing(fleet=THROTTLED).remembering(fleet=None, fleet_read_at=None)
         assert example.action == Wait(Blocker.UNKNOWN_FACT)
 
-    def test_one_of_some_seconds_ago_will_do(self) -> None:
-        assert a_learner().seeing(fleet=NOT_ASKED).action == PromoteMember(MEMBERS[D])
-
-    @pytest.mark.parametrize(("seconds", "spare"), [(46, True), (120, True), (121, False)])
-    def test_a_spare_stays_one_until_its_next_look(self, seconds: int, spare: bool) -> None:
-        """It looks at the fleet once a minute. Nobody gets a vote by a look that is so old."""
+    @pytest.mark.parametrize(("seconds", "standby"), [(46, True), (120, True), (121, False)])
+    def test_an_old_listing_keeps_a_standby_learner_but_promotes_none(self, seconds: int, standby: bool) -> None:
+        """A standby learner's agent reads the fleet once a minute."""
         read_at = NOW - timedelta(seconds=seconds)
         wanted = a_learner().seeing(fleet=NOT_ASKED).remembering(fleet_read_at=read_at)
         assert wanted.action == Wait(Blocker.UNKNOWN_FACT)
         enough = wanted.seeing(membership=membership(voter(A), voter(B), voter(C), learner(D)))
-        assert enough.action == (NoAction() if spare else Wait(Blocker.UNKNOWN_FACT))
-
-    def test_not_through_a_list_of_another_cluster(self) -> None:
-        strange = replace(membership(voter(A), voter(B), learner(D)), cluster_id=OTHER_CLUSTER)
-        assert a_learner().seeing(membership=strange).action == NoAction()
+        assert enough.action == (NoAction() if standby else Wait(Blocker.UNKNOWN_FACT))
 
     def test_not_without_a_quorum(self) -> None:
         assert a_learner().seeing(membership=TIMEOUT).action == Wait(Blocker.QUORUM)
 
-    def test_an_identity_that_has_no_member_yet_has_nothing_to_promote(self) -> None:
-        assert a_learner().seeing(disk=Disk(identity(D, Stage.ADDING), Data.PRESENT)).action == NoAction()
 
-
-def test_without_its_identity_a_running_etcd_is_watched_only() -> None:
+def test_a_running_etcd_without_an_identity_file_is_left_alone() -> None:
     example = a_healthy_three().seeing(disk=Disk(None, Data.EMPTY))
     assert example.action == NoAction()
     assert example.seeing(membership=TIMEOUT).action == Wait(Blocker.QUORUM)
 
 
 def test_an_etcd_without_a_leader_is_never_restarted() -> None:
-    """It still answers Status and Snapshot; a restarted one would not."""
+    """It still answers Status and Snapshot requests. A restarted one would not."""
     example = a_healthy_three(seen_by=B).seeing(local=status(B, leader=None), membership=NOT_ASKED)
     assert example.action == Wait(Blocker.QUORUM)
     assert "knows no leader" in example.carried_out.because
 
 
-def test_an_unreadable_disk_or_process_is_no_reason_to_do_anything() -> None:
+def test_nothing_is_done_while_the_disk_or_process_is_unknown() -> None:
     for field in ("disk", "process"):
         example = a_healthy_three().seeing(**{field: TIMEOUT})
         assert example.action == Wait(Blocker.UNKNOWN_FACT)
@@ -224,27 +205,24 @@ def test_an_unreadable_disk_or_process_is_no_reason_to_do_anything() -> None:
 
 
 class TestInheritedAlarms:
-    """A restored cluster has the alarms of the members it was made of, under IDs that are nobody's any more."""
+    """A restored cluster inherits alarms under the IDs of its former members."""
 
-    ghost = Alarm(MemberId(0xDEAD), AlarmKind.NOSPACE)
+    inherited = Alarm(MemberId(0xDEAD), AlarmKind.NOSPACE)
 
     def with_alarms(self, *alarms: Alarm, seen_by: InstanceId = A) -> Example:
         full = replace(status(seen_by), errors=("memberID:57005 alarm:NOSPACE",))
         return a_healthy_three(seen_by).seeing(local=full, alarms=alarms)
 
-    def test_beside_the_leader_a_ghosts_alarm_is_taken_back(self) -> None:
-        assert self.with_alarms(self.ghost).action == Disarm(self.ghost)
-
-    def test_one_at_a_time_and_never_a_members_own(self) -> None:
+    def test_only_a_former_members_alarm_is_disarmed(self) -> None:
         own = Alarm(MEMBERS[B], AlarmKind.NOSPACE)
-        assert self.with_alarms(own, self.ghost).action == Disarm(self.ghost)
+        assert self.with_alarms(own, self.inherited).action == Disarm(self.inherited)
         assert isinstance(self.with_alarms(own).action, AlertOperator)
         assert self.with_alarms().action == NoAction()
 
-    def test_corruption_is_a_humans_whoever_raised_it(self) -> None:
-        assert self.with_alarms(replace(self.ghost, kind=AlarmKind.CORRUPT)).action == NoAction()
+    def test_a_corrupt_alarm_is_never_disarmed(self) -> None:
+        assert self.with_alarms(replace(self.inherited, kind=AlarmKind.CORRUPT)).action == NoAction()
 
-    def test_nobody_else_does_and_nobody_without_a_list(self) -> None:
-        assert self.with_alarms(self.ghost, seen_by=B).action == NoAction()
+    def test_only_by_the_leaders_agent_and_with_a_quorum(self) -> None:
+        assert self.with_alarms(self.inherited, seen_by=B).action == NoAction()
         assert self.with_alarms().seeing(alarms=TIMEOUT).action == NoAction()
-        assert self.with_alarms(self.ghost).seeing(membership=TIMEOUT).action == Wait(Blocker.QUORUM)
+        assert self.with_alarms(self.inherited).seeing(membership=TIMEOUT).action == Wait(Blocker.QUORUM)

@@ -1,4 +1,4 @@
-"""What `recover` says about a backup before it replaces anything."""
+"""The checks of a backup before `recover` replaces anything."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ LOST, LIVING = RecoveryPlan(FIRST_GENERATION), RecoveryPlan(FIRST_GENERATION, ri
         (BackupInspection(kms_key=KEY), Access(), KEY, False),
     ],
 )
-def test_it_warns_and_keeps_a_living_cluster_from_a_certain_failure(
+def test_a_problem_gives_a_warning_and_a_certain_failure_never_replaces_a_serving_cluster(
     found: BackupInspection, access: Access, said: str, certain: bool
 ) -> None:
     warned = check_backup(LOST, found, QUOTA, access)
@@ -36,5 +36,5 @@ def test_it_warns_and_keeps_a_living_cluster_from_a_certain_failure(
 
 @pytest.mark.parametrize("key", [KEY, "abc"])
 @pytest.mark.parametrize("found", [None, BackupInspection(QUOTA - 1, kms_key=KEY)])
-def test_nothing_is_said_of_a_backup_that_fits(found: BackupInspection | None, key: str) -> None:
+def test_a_suitable_backup_gives_no_warning(found: BackupInspection | None, key: str) -> None:
     assert check_backup(LIVING, found, QUOTA, Access(kms_key_id=key)) == LIVING

@@ -1,4 +1,4 @@
-"""Other agents do the work of one that is in trouble."""
+"""Other agents take over the work of an agent that is down."""
 
 from __future__ import annotations
 
@@ -7,18 +7,12 @@ from datetime import timedelta
 
 from agent.decide.polling import Reads, facts_to_read
 from agent.decide.standing_in import has_unhealthy_member, polls_other_members
-from agent.model.actions import (
-    NoAction,
-    Outcome,
-    PromoteMember,
-    RemoveMember,
-    Result,
-)
+from agent.model.actions import NoAction, Outcome, PromoteMember, RemoveMember, Result
 from agent.model.cluster import Answers
 from agent.model.fleet import InstanceState
 from agent.model.founders import instance_of
 from agent.model.hold import Hold
-from agent.model.memory import remember, remember_result
+from agent.model.memory import remember_result
 from tests.decide.examples import (
     LONG_AGO,
     MEMBERS,
@@ -46,7 +40,7 @@ from tests.decide.examples import (
 
 
 def silent_for(seconds: int) -> Example:
-    """As B sees it: C was terminated, and A leads."""
+    """B sees that A leads, and that C is terminated and has been silent for `seconds`."""
     example = with_member_down(a_healthy_three(B), C, InstanceState.TERMINATED)
     return example.remembering(silent_since={MEMBERS[C]: NOW - timedelta(seconds=seconds)})
 
@@ -98,7 +92,7 @@ def test_a_follower_watches_a_learner_that_answers_without_progress_and_removes_
             example = example.seeing(now=NOW + timedelta(seconds=seconds))
             kept = polls_other_members(example.o, example.memory) and has_unhealthy_member(said)
             example = example.seeing(answers=said if kept else Answers())
-            example = replace(example, memory=remember(example.memory, example.o, example.policy))
+            example = example.after_round()
             if example.action == RemoveMember(MEMBERS[D]):
                 return seconds
         return None
@@ -125,7 +119,7 @@ def test_an_initial_member_without_a_name_is_found_by_its_address() -> None:
     assert instance_of(later, record(A, B, C), formed(A, B, C)) == ""
 
 
-def test_a_report_is_renewed_while_the_others_are_unreadable_and_a_failure_leaves_a_round_to_other_rules() -> None:
+def test_a_failed_report_leaves_one_round_to_the_other_rules() -> None:
     example = a_lost_three().seeing(reports=TIMEOUT)
     rules = []
     for _ in range(3):

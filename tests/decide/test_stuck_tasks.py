@@ -1,4 +1,4 @@
-"""A rescue or a fetch that lacks room or a permission alerts the operator, and is tried again."""
+"""A rescue or fetch that lacks disk space or a permission alerts the operator, and is retried."""
 
 from __future__ import annotations
 
@@ -18,8 +18,7 @@ def test_it_alerts_at_once(example: Example, why: UnknownReason) -> None:
     begin, trouble = example.action, Unknown(why, "the cause")
     assert isinstance(begin, BeginTask)
     failed = example.seeing(work=TaskEnded(begin.task, NOW, NOW, trouble))
-    assert isinstance(failed.action, AlertOperator)
-    assert failed.action.reason is Reason.RECOVERY_STUCK
+    assert failed.action_as(AlertOperator).reason is Reason.RECOVERY_STUCK
     assert failed.decided.because.endswith("the cause")
     assert example.seeing(work=TaskEnded(begin.task, LONG_AGO, LONG_AGO, trouble)).action == begin
     assert isinstance(example.seeing(work=TaskEnded(begin.task, NOW, NOW, Unknown(UnknownReason.TIMEOUT))).action, Wait)

@@ -1,4 +1,4 @@
-"""The table of rules, as the docs show it."""
+"""The table of rules."""
 
 from __future__ import annotations
 
@@ -19,25 +19,24 @@ def test_the_docs_show_the_table_of_the_code() -> None:
     assert page == rendered(page), "run `python -m tests.render_docs`"
 
 
-def test_every_rule_has_a_name_of_its_own_and_says_when_it_speaks() -> None:
+def test_every_rule_has_a_unique_name_and_a_docstring() -> None:
     names = [rule.name for rule in RULES]
     assert len(set(names)) == len(names)
     assert all(inspect.getdoc(rule.judge) for rule in RULES)
 
 
-def test_the_last_rule_is_the_one_that_always_speaks() -> None:
+def test_the_last_rule_is_the_one_that_always_applies() -> None:
     assert RULES[-1].name == "rest"
 
 
-def test_contradictions_are_named_before_anything_is_started_or_changed() -> None:
+def test_contradictions_are_checked_before_anything_is_started_or_changed() -> None:
     alerts = [place for place, rule in enumerate(RULES) if inspect.getmodule(rule.judge) is contradictions]
     others = {rule.name for place, rule in enumerate(RULES[: max(alerts)]) if place not in alerts}
     assert others == {"keep-hook", "issue-certificates", "file-report"}
 
 
-def test_a_rule_claims_nothing_that_it_does_not_know() -> None:
-    """The last rules' guards, which the rules before them never let anything through to."""
+def test_guards_that_earlier_rules_make_unreachable() -> None:
     stopped = build_situation(*a_newcomer().values)
     assert stopped is not None
     assert do_nothing(stopped).action == Wait(Blocker.UNKNOWN_FACT)
-    assert stopped.own_entry(membership(voter(A), voter(B))) is None, "without an identity no entry is ours"
+    assert stopped.own_entry(membership(voter(A), voter(B))) is None, "no identity file, so no local member"

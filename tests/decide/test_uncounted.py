@@ -1,4 +1,4 @@
-"""A desired capacity that counts weights, vCPUs or memory founds no cluster, and one that runs is still healed."""
+"""A desired capacity in weights, vCPUs or memory forms no cluster, but a running cluster is still healed."""
 
 from __future__ import annotations
 
@@ -43,11 +43,9 @@ def weighted(listed: Fleet) -> Fleet:
 
 def test_no_first_generation_is_written() -> None:
     example = before_the_first_generation(A)
-    created = example.action
-    assert isinstance(created, CreateGeneration)
+    created = example.action_as(CreateGeneration)
     refused = example.seeing(fleet=weighted(fleet(instance(A), instance(B), instance(C))))
-    assert isinstance(refused.action, AlertOperator)
-    assert refused.action.reason is Reason.UNCOUNTED_CAPACITY
+    assert refused.action_as(AlertOperator).reason is Reason.UNCOUNTED_CAPACITY
     assert "group group: its desired capacity counts weights" in refused.decided.because
     assert "cannot confirm that the desired capacity is known" in refused.objections_to(created)
 
@@ -60,8 +58,8 @@ def test_a_lost_voter_is_replaced_and_none_is_added(voters: tuple[InstanceId, ..
     assert promoted or "the number wanted is not known" in example.decided.because
 
 
-def test_the_voters_that_there_were_are_wanted_while_some_are_replaced() -> None:
-    """Two of three were told to leave, and one of them is gone: a cluster of one voter would be the next."""
+def test_the_voter_count_is_kept_while_voters_are_replaced() -> None:
+    """Two of three were terminating and one has left. The cluster must not shrink to one voter."""
     listed = weighted(fleet(instance(A, lifecycle="Terminating:Wait"), instance(B), instance(D)))
     example = a_learner().seeing(membership=membership(voter(A), voter(B), learner(D)), fleet=listed)
     assert example.action == PromoteMember(MEMBERS[D])
@@ -71,7 +69,7 @@ def test_the_voters_that_there_were_are_wanted_while_some_are_replaced() -> None
     ("voters", "leaving", "wanted"),
     [(1, 0, 1), (1, 1, 1), (2, 0, 3), (2, 1, 3), (3, 0, 3), (3, 2, 3), (4, 1, 3), (4, 0, 5), (5, 1, 5), (7, 0, 7)],
 )
-def test_how_many_voters_are_wanted_is_told_by_those_that_there_are(voters: int, leaving: int, wanted: int) -> None:
+def test_the_voter_target_follows_the_current_voters(voters: int, leaving: int, wanted: int) -> None:
     names = [InstanceId(f"i-{each}") for each in range(voters)]
     states = ["Terminating:Wait"] * leaving + ["InService"] * (voters - leaving)
     listed = weighted(
@@ -92,28 +90,28 @@ def test_two_voters_that_were_lost_at_once_are_replaced(
     assert voters_wanted(membership(*map(voter, voters), learner(D)), impaired) == len(instances)
 
 
-def test_instances_that_a_whole_listing_lacks_raise_no_number_of_voters() -> None:
+def test_instances_missing_from_a_full_listing_do_not_raise_the_target() -> None:
     """They may be another group's web servers."""
     lagging = weighted(fleet(*map(instance, (A, B, C)), undescribed=((D, "InService"), (E, "InService"))))
     assert voters_wanted(membership(*map(voter, (A, B, C))), lagging) == 3
 
 
-def test_a_member_that_leaves_does_not_wait_for_as_many_voters_as_there_are_weights() -> None:
+def test_a_terminating_member_does_not_wait_for_one_voter_per_weight() -> None:
     seen = weighted(fleet(instance(A), instance(B, lifecycle="Terminating:Wait"), instance(C)))
     leaves = a_healthy_three(B).seeing(lifecycle_target="Terminated", fleet=seen, answers=answers(A, B, C))
     leaves = leaves.remembering(leaving_since=NOW - timedelta(seconds=1), heartbeat_at=NOW)
     assert leaves.action == RemoveMember(MEMBERS[B])
 
 
-def test_one_newcomer_at_a_time_is_let_in_beside_a_spare() -> None:
-    """Its group may end a voter for each of them, whatever its capacity counts."""
+def test_one_instance_at_a_time_completes_its_launch_beside_a_standby_learner() -> None:
+    """The group may terminate a voter for each."""
     four = membership(voter(A), voter(B), voter(C), learner(D))
-    said = answers(A, B, C, D)
+    statuses = answers(A, B, C, D)
 
-    def seen(*let_in: InstanceId) -> Example:
-        there = (replace(instance(A), id=each) for each in (A, B, C, D, *let_in))
+    def seen(*in_service: InstanceId) -> Example:
+        there = (replace(instance(A), id=each) for each in (A, B, C, D, *in_service))
         listed = weighted(fleet(*there, instance(E, lifecycle="Pending:Wait")))
-        waits = a_newcomer(E).seeing(membership=four, answers=said, fleet=listed)
+        waits = a_newcomer(E).seeing(membership=four, answers=statuses, fleet=listed)
         return waits.remembering(fleet=listed, fleet_read_at=NOW, launching_since=NOW, heartbeat_at=NOW)
 
     assert seen().action == CompleteHook(Transition.LAUNCHING)

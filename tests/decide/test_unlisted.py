@@ -1,8 +1,6 @@
-"""EC2 lists no instances while a zone is impaired: the dead elsewhere go, and what needs to know everybody waits."""
+"""EC2 lists no instances while a zone is impaired. Removals continue, and steps that need the whole fleet wait."""
 
 from __future__ import annotations
-
-from dataclasses import replace
 
 import pytest
 
@@ -38,56 +36,55 @@ TERMINATED, SHUTTING_DOWN = InstanceState.TERMINATED, InstanceState.SHUTTING_DOW
 
 
 def unlisted(*instances: Instance, desired: int = 3) -> Unlisted:
-    told = FleetDescription(tuple(sorted(instances, key=lambda each: each.id)), (Group("group", desired),))
-    return Unlisted(UnknownReason.FAILED, "EC2 lists no instances", told)
+    known = FleetDescription(tuple(sorted(instances, key=lambda each: each.id)), (Group("group", desired),))
+    return Unlisted(UnknownReason.FAILED, "EC2 lists no instances", known)
 
 
-def without_b(*told: Instance) -> Example:
+def without_b(*known: Instance) -> Example:
     """B does not answer, C's zone is impaired, and EC2 describes these."""
-    return a_healthy_three().seeing(answers=answers(A, C, silent=(B,)), fleet=unlisted(*told))
+    return a_healthy_three().seeing(answers=answers(A, C, silent=(B,)), fleet=unlisted(*known))
 
 
-def test_it_is_unknown_to_everything_that_reads_a_fleet() -> None:
+def test_a_partial_description_counts_as_an_unknown_fleet() -> None:
     trouble = NoListing(UnknownReason.FAILED, "out", FleetDescription((instance(A),), ()))
     assert isinstance(trouble.unknown, Unknown)
-    told = described(trouble.unknown)
-    assert told is not None
-    assert told.find(A) == instance(A)
+    known = described(trouble.unknown)
+    assert known is not None
+    assert known.find(A) == instance(A)
     assert described(Unknown(UnknownReason.FAILED)) is None
     assert described(fleet(instance(A))) == fleet(instance(A))
 
 
-@pytest.mark.parametrize("told", [(instance(A), instance(B, TERMINATED)), (instance(B, TERMINATED),)])
-def test_a_member_that_ec2_calls_terminated_is_removed(told: tuple[Instance, ...]) -> None:
-    """Whether or not this instance is in the impaired zone itself."""
-    assert without_b(*told).action == RemoveMember(MEMBERS[B])
+@pytest.mark.parametrize("known", [(instance(A), instance(B, TERMINATED)), (instance(B, TERMINATED),)])
+def test_a_member_described_as_terminated_is_removed(known: tuple[Instance, ...]) -> None:
+    """This instance may itself be in the impaired zone."""
+    assert without_b(*known).action == RemoveMember(MEMBERS[B])
 
 
 @pytest.mark.parametrize(
-    "told", [(instance(A),), (instance(A), instance(B)), (instance(A), instance(B, InstanceState.STOPPED))]
+    "known", [(instance(A),), (instance(A), instance(B)), (instance(A), instance(B, InstanceState.STOPPED))]
 )
-def test_one_that_it_does_not_describe_or_that_lives_is_not(told: tuple[Instance, ...]) -> None:
-    example = without_b(*told)
+def test_an_undescribed_or_live_member_is_not_removed(known: tuple[Instance, ...]) -> None:
+    example = without_b(*known)
     assert not isinstance(example.action, RemoveMember)
     assert example.objections_to(RemoveMember(MEMBERS[B]))
 
 
-def test_one_that_answers_is_dead_only_when_it_shuts_down() -> None:
-    for state, goes in ((TERMINATED, False), (SHUTTING_DOWN, True)):
+def test_a_member_that_answers_is_removed_only_while_shutting_down() -> None:
+    for state, removed in ((TERMINATED, False), (SHUTTING_DOWN, True)):
         example = a_healthy_three().seeing(fleet=unlisted(instance(A), instance(B, state)))
-        assert (example.action == RemoveMember(MEMBERS[B])) is goes
-        assert bool(example.objections_to(RemoveMember(MEMBERS[B]))) is not goes
+        assert (example.action == RemoveMember(MEMBERS[B])) is removed
+        assert bool(example.objections_to(RemoveMember(MEMBERS[B]))) is not removed
 
 
 def test_a_learner_is_promoted() -> None:
-    seen_by = replace(learner(C))
     example = a_healthy_three(seen_by=C).seeing(
-        membership=membership(voter(A), voter(B), seen_by), fleet=unlisted(instance(A), instance(C))
+        membership=membership(voter(A), voter(B), learner(C)), fleet=unlisted(instance(A), instance(C))
     )
     assert example.action == PromoteMember(MEMBERS[C])
     later = example.seeing(fleet=Unknown(UnknownReason.NOT_ASKED))
-    told = later.remembering(described=FleetDescription((instance(C),), (Group("group", 3),)), described_at=NOW)
-    assert told.action == PromoteMember(MEMBERS[C])
+    known = later.remembering(described=FleetDescription((instance(C),), (Group("group", 3),)), described_at=NOW)
+    assert known.action == PromoteMember(MEMBERS[C])
 
 
 def test_a_loss_is_not_proven() -> None:
@@ -100,24 +97,24 @@ def test_a_loss_is_not_proven() -> None:
 # ---- what is remembered
 
 
-def after(memory: Memory, told: Unlisted) -> Memory:
-    example = a_healthy_three().seeing(fleet=told)
+def after(memory: Memory, known: Unlisted) -> Memory:
+    example = a_healthy_three().seeing(fleet=known)
     return remember(memory, example.o, example.policy)
 
 
-def test_news_of_some_is_added_to_the_last_whole_listing() -> None:
+def test_a_description_updates_the_last_full_listing() -> None:
     before = a_healthy_three().remembering(fleet_read_at=A_MINUTE_AGO, ended_since={D: LONG_AGO, E: LONG_AGO}).memory
     memory = after(before, unlisted(instance(A), instance(B, TERMINATED), instance(D), desired=5))
     assert memory.ec2.fleet is not None
     assert [each.id for each in memory.ec2.fleet.instances] == [A, B, C, D]
     assert memory.ec2.fleet.find(B) == instance(B, TERMINATED)
     assert memory.ec2.fleet.desired_capacity == 5
-    assert memory.ec2.fleet_read_at == A_MINUTE_AGO, "that was the last whole one"
+    assert memory.ec2.fleet_read_at == A_MINUTE_AGO, "the last full listing"
     assert memory.ec2.ended_since == {B: NOW, E: LONG_AGO}, "EC2 knows D again, and says nothing of E"
     assert memory.ec2.last_described == (memory.ec2.described, NOW)
 
 
-def test_some_instances_never_become_a_fleet() -> None:
+def test_a_description_alone_never_becomes_a_fleet() -> None:
     memory = after(Memory(), unlisted(instance(B)))
     assert memory.ec2.fleet is None
     assert memory.lifecycle.protected is None
@@ -127,10 +124,10 @@ def test_some_instances_never_become_a_fleet() -> None:
 
 def test_a_hold_by_a_tag_of_the_group_counts() -> None:
     held = Group("group", 3, Hold("a tag", "we move the volumes"))
-    told = FleetDescription((instance(A), instance(B, TERMINATED)), (held,))
-    example = without_b().seeing(fleet=Unlisted(UnknownReason.FAILED, "", told))
+    known = FleetDescription((instance(A), instance(B, TERMINATED)), (held,))
+    example = without_b().seeing(fleet=Unlisted(UnknownReason.FAILED, "", known))
     assert isinstance(example.action, Wait)
-    new = example.remembering(fleet=None, described=told, described_at=NOW)
+    new = example.remembering(fleet=None, described=known, described_at=NOW)
     assert new.action == Wait(Blocker.HOLD), "an agent that has just started has seen no whole listing"
 
 

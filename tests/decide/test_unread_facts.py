@@ -1,4 +1,4 @@
-"""A fact that could not be read is not taken for its harmless value."""
+"""An unreadable fact is never assumed to have its harmless value."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def test_tags_that_were_never_read_may_hold_the_cluster(example: Example) -> Non
     assert without_ec2(example).objections_to(example.action)
 
 
-def test_they_stop_neither_a_restart_nor_an_instance_that_ends() -> None:
+def test_unread_tags_block_neither_a_restart_nor_a_termination() -> None:
     assert isinstance(without_ec2(a_stopped_member()).action, StartEtcd)
     ends = without_ec2(a_broken_member()).seeing(lifecycle_target="Terminated").remembering(leaving_since=NOW)
     assert isinstance(ends.action, RemoveMember)
@@ -60,12 +60,14 @@ def test_an_older_etcd_does_not_start_on_data_of_an_unknown_version() -> None:
 def test_an_invalid_document_that_recovery_needs_raises_an_alert(lost: Example, document: str) -> None:
     unfiled = lost.seeing(reports=()).remembering(report_failed=True)
     assert unfiled.seeing(**{document: TIMEOUT}).action == Wait(Blocker.QUORUM)
-    alert = unfiled.seeing(**{document: INVALID}).action
-    assert isinstance(alert, AlertOperator)
+    alert = unfiled.seeing(**{document: INVALID}).action_as(AlertOperator)
     assert alert.reason is Reason.MALFORMED_RECORD
 
 
-def test_a_founder_whose_flags_turn_out_to_be_refused_gives_up_its_claim() -> None:
-    action = a_founder_with_its_claim().seeing(obstacle=StartFailure(StartFailureKind.FLAGS, "refused")).action
-    assert isinstance(action, StampIdentity)
+def test_an_initial_member_with_refused_flags_gives_up_its_claim() -> None:
+    action = (
+        a_founder_with_its_claim()
+        .seeing(obstacle=StartFailure(StartFailureKind.FLAGS, "refused"))
+        .action_as(StampIdentity)
+    )
     assert action.identity.stage is Stage.ADDING

@@ -1,4 +1,4 @@
-"""The steps to another version, and the stages of a downgrade."""
+"""The steps to another etcd version, and the stages of a downgrade."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from agent.decide.upgrade.plan import Downgrade, Running, downgrade_stage, is_one_step_back, plan
-from tests.decide import examples as told
+from tests.decide import examples
 from tests.decide.examples import TIMEOUT, A, B, C
 
 V5, V6, V7 = "3.5.37", "3.6.18", "3.7.5"
@@ -17,17 +17,19 @@ V5, V6, V7 = "3.5.37", "3.6.18", "3.7.5"
 def cluster(
     *versions: str | None, snapshot_by: str = "", extra: dict[str, str] | None = None, **status: Any
 ) -> Running:
-    """Members that run these versions (None: silent), and a fresh snapshot by the first one."""
+    """Members run these versions (None: silent), and a fresh snapshot has the first member's version."""
     members = {
-        str(name): None if version is None else replace(told.status(name), version=version, **status)
+        str(name): None if version is None else replace(examples.status(name), version=version, **status)
         for name, version in zip((A, B, C), versions, strict=False)
     }
-    manifest = told.manifest(etcd_version=snapshot_by or versions[0])
-    seen = told.a_healthy_three().seeing(snapshots=(told.a_snapshot(),), manifest=manifest, v2_requests=0)
-    return Running(members, told.record(A, B, C), seen.o, replace(seen.policy, etcd_extra=tuple((extra or {}).items())))
+    manifest = examples.manifest(etcd_version=snapshot_by or versions[0])
+    seen = examples.a_healthy_three().seeing(snapshots=(examples.a_snapshot(),), manifest=manifest, v2_requests=0)
+    return Running(
+        members, examples.record(A, B, C), seen.o, replace(seen.policy, etcd_extra=tuple((extra or {}).items()))
+    )
 
 
-def in_the_way(running: Running, target: str) -> list[list[str]]:
+def problems(running: Running, target: str) -> list[list[str]]:
     return [[each.fact for each in step.problems] for step in plan(running, target)]
 
 
@@ -51,14 +53,14 @@ def test_the_steps(versions: list[str | None], target: str, steps: list[str]) ->
     assert [each.to for each in plan(cluster(*versions), target)] == steps
 
 
-def test_a_healthy_cluster_has_a_clear_way_in_both_directions() -> None:
-    assert in_the_way(cluster(V5, V5), "3.7") == in_the_way(cluster(V7, V7), "3.5") == [[], []]
+def test_a_healthy_cluster_has_no_problems_in_either_direction() -> None:
+    assert problems(cluster(V5, V5), "3.7") == problems(cluster(V7, V7), "3.5") == [[], []]
     assert [each.back for each in plan(cluster(V7), "3.5")] == [True, True]
 
 
-def test_each_problem_stands_at_its_step() -> None:
+def test_each_problem_is_listed_at_its_step() -> None:
     extra = {"v2-deprecation": "not-yet", "experimental-memory-mlock": "true"}
-    first, second, third = in_the_way(cluster("3.5.27", V5, None, extra=extra), "3.7")
+    first, second, third = problems(cluster("3.5.27", V5, None, extra=extra), "3.7")
     assert first == ["i-c does not answer"]
     assert second == [
         "the settings do not fit: etcd 3.6 refuses v2-deprecation in [etcd] extra",
@@ -67,17 +69,17 @@ def test_each_problem_stands_at_its_step() -> None:
     assert "etcd 3.7 ignores experimental-memory-mlock" in third[-1]
 
 
-def test_a_bad_target_an_older_snapshot_and_a_downgrade_are_in_the_way() -> None:
-    assert "must not be used" in str(in_the_way(cluster(V5), "3.6.2"))
-    assert in_the_way(cluster(V6, snapshot_by=V5), "3.7") == [[f"the newest snapshot is by etcd {V5}, not 3.6"]]
-    assert in_the_way(cluster(V6, downgrade_to="3.5.0"), "3.7") == [["a downgrade to 3.5 is under way"]]
-    assert in_the_way(cluster(V6, downgrade_to="3.6.0"), "3.5") == [["a downgrade to 3.6 is under way"]]
+def test_a_bad_target_an_older_snapshot_and_a_downgrade_are_problems() -> None:
+    assert "must not be used" in str(problems(cluster(V5), "3.6.2"))
+    assert problems(cluster(V6, snapshot_by=V5), "3.7") == [[f"the newest snapshot is by etcd {V5}, not 3.6"]]
+    assert problems(cluster(V6, downgrade_to="3.5.0"), "3.7") == [["a downgrade to 3.5 is under way"]]
+    assert problems(cluster(V6, downgrade_to="3.6.0"), "3.5") == [["a downgrade to 3.6 is under way"]]
 
 
-def test_a_log_that_was_not_read_is_not_taken_for_a_clean_one() -> None:
+def test_an_unread_log_is_a_problem() -> None:
     unread = replace(cluster(V6), o=replace(cluster(V6).o, v2_requests=TIMEOUT))
-    assert "raft log is unknown" in str(in_the_way(unread, "3.7.1"))
-    assert in_the_way(unread, V7) == in_the_way(cluster(V6), "3.7.1") == [[]]
+    assert "raft log is unknown" in str(problems(unread, "3.7.1"))
+    assert problems(unread, V7) == problems(cluster(V6), "3.7.1") == [[]]
 
 
 def test_a_flag_that_the_older_line_ignores_is_only_a_warning() -> None:
@@ -109,4 +111,4 @@ def test_the_stages_of_a_downgrade(running: Running, stage: Downgrade) -> None:
 
 def test_no_step_begins_without_a_snapshot() -> None:
     bare = replace(cluster(V6), o=replace(cluster(V6).o, snapshots=()))
-    assert in_the_way(bare, "3.7") == in_the_way(bare, "3.5") == [["no snapshot of this generation can be read"]]
+    assert problems(bare, "3.7") == problems(bare, "3.5") == [["no snapshot of this generation can be read"]]

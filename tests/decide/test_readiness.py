@@ -1,4 +1,4 @@
-"""Whether clients should come to this member: what `/readyz` says."""
+"""Whether clients should use this member, as `/readyz` reports it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.decide.examples import LONG_AGO, TIMEOUT, A, B, C, a_healthy_three, a
 MEMBERS_OF_A = membership(voter(A), voter(B), voter(C))
 
 
-def said(**changes: Any) -> str | None:
+def reason(**changes: Any) -> str | None:
     example = a_healthy_three().seeing(membership=MEMBERS_OF_A)
     remembered = {key: changes.pop(key) for key in ("leaving_since",) if key in changes}
     example = example.seeing(**changes).remembering(**remembered)
@@ -21,7 +21,7 @@ def said(**changes: Any) -> str | None:
 
 
 def test_a_voter_that_served_in_this_round_is_ready() -> None:
-    assert said() is None
+    assert reason() is None
 
 
 @pytest.mark.parametrize(
@@ -35,10 +35,10 @@ def test_a_voter_that_served_in_this_round_is_ready() -> None:
         ({"leaving_since": LONG_AGO}, "is terminating"),
     ],
 )
-def test_else_it_says_why_not(changes: dict[str, Any], why: str) -> None:
-    assert why in str(said(**changes))
+def test_otherwise_the_reason_is_given(changes: dict[str, Any], why: str) -> None:
+    assert why in str(reason(**changes))
 
 
-def test_a_learner_is_not() -> None:
+def test_a_learner_is_not_ready() -> None:
     example = a_learner()
     assert "a learner" in str(why_not_ready(example.o, example.memory, example.policy))

@@ -1,4 +1,4 @@
-"""How often AWS is asked after a throttle, and by the agents of a large fleet."""
+"""How often agents call AWS after throttling, and in a large fleet."""
 
 from __future__ import annotations
 
@@ -15,7 +15,6 @@ from agent.decide.polling import waiting_interval
 from agent.model.actions import FileReport
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
-from agent.model.memory import remember
 from tests.decide.examples import (
     NOW,
     THROTTLED,
@@ -34,14 +33,14 @@ from tests.decide.examples import (
 
 
 def pauses(*answers: object) -> list[int]:
-    """Seconds between the reads of the fleet that get these answers, with a round in every second."""
+    """Return the seconds between the reads of the fleet that get these answers, at one round per second."""
     example, left, asked = a_newcomer().remembering(asked_at={}), list(answers), []
     for second in range(300):
         example = example.seeing(now=NOW + timedelta(seconds=second), fleet=NOT_ASKED).remembering(unsettled_since=None)
         if left and Reads.FLEET in facts_to_read(*example.values):
             example = example.seeing(fleet=left.pop(0))
             asked.append(second)
-        example = replace(example, memory=remember(example.memory, example.o, example.policy))
+        example = example.after_round()
     return [later - earlier for earlier, later in pairwise(asked)]
 
 
@@ -52,7 +51,7 @@ def test_each_throttle_doubles_the_pause_and_an_answer_ends_it() -> None:
 
 
 def behind(example: Example, count: int, **changes: Any) -> Example:
-    """In a fleet of 300, of which so many have a lower ID."""
+    """The fleet has 300 instances, of which `count` have a lower ID than this one."""
     names = (InstanceId(f"i-{'!' if n < count else 'z'}{n}") for n in range(299))
     others = (replace(instance(D), id=name, **changes) for name in names)
     return example.remembering(fleet=fleet(instance(example.o.me.instance), *others, desired=300))
@@ -78,11 +77,11 @@ def test_each_group_and_lifecycle_state_has_its_own_queue(changes: dict[str, str
     assert queue_position(example.o, example.memory) == 0
 
 
-def test_far_back_an_agent_reports_and_does_little_else() -> None:
-    founding = before_the_first_generation(A).remembering(
+def test_an_agent_at_the_end_of_the_queue_only_reports() -> None:
+    forming = before_the_first_generation(A).remembering(
         no_generation_since=NOW, asked_at={"fleet": NOW - timedelta(seconds=20)}
     )
-    first, last = behind(founding, 0), behind(founding, 299)
+    first, last = behind(forming, 0), behind(forming, 299)
     assert facts_to_read(*first.values) - facts_to_read(*last.values) == {Reads.FLEET, Reads.LISTENING}
     assert waiting_interval(*last.values) == last.policy.patient_interval
     assert isinstance(last.seeing(reports=REPORTS_SKIPPED).action, FileReport)

@@ -1,4 +1,4 @@
-"""An instance is a target while its member serves; it goes before its member does, and never as the last one."""
+"""An instance is a target while its member serves. It deregisters before its member leaves, but never as the last."""
 
 from __future__ import annotations
 
@@ -41,10 +41,12 @@ from tests.decide.examples import (
     a_newcomer,
     answers,
     fleet,
+    for_each,
     instance,
     learner,
     membership,
     status,
+    taken,
     voter,
 )
 from tests.memories import memory_with
@@ -58,44 +60,44 @@ def group(*registered: InstanceId, sick: tuple[InstanceId, ...] = (), arn: str =
     return TargetGroup(arn, frozenset(registered), frozenset(registered) - frozenset(sick))
 
 
-def minding(example: Example, *groups: TargetGroup) -> Example:
-    """The operator wants it; so the groups are."""
-    example = replace(example, policy=replace(example.policy, target_groups=(GROUP, SECOND)))
+def configured(example: Example, *groups: TargetGroup) -> Example:
+    """Two target groups are configured, and were last read as `groups`."""
+    example = example.with_policy(target_groups=(GROUP, SECOND))
     return example.remembering(targets=groups, targets_read_at=NOW)
 
 
 def serving(*groups: TargetGroup) -> Example:
-    return minding(a_healthy_three(B), *groups)
+    return configured(a_healthy_three(B), *groups)
 
 
 def leaving(*groups: TargetGroup, seconds_ago: float = 1, **gone: Any) -> Example:
-    """B was told so."""
+    """B is terminating."""
     listed = fleet(instance(A), instance(B, lifecycle="Terminating:Wait"), instance(C, **gone))
-    example = minding(a_healthy_three(B), *groups).seeing(lifecycle_target="Terminated", answers=answers(A, B, C))
+    example = configured(a_healthy_three(B), *groups).seeing(lifecycle_target="Terminated", answers=answers(A, B, C))
     since = NOW - timedelta(seconds=seconds_ago)
     example = example.remembering(leaving_since=since, heartbeat_at=NOW)
     return example.seeing(fleet=listed).remembering(fleet=listed, fleet_read_at=NOW)
 
 
-def spare(*groups: TargetGroup) -> Example:
-    """D is a learner beside the three voters that are wanted."""
+def standby(*groups: TargetGroup) -> Example:
+    """D is a standby learner beside three voters."""
     members = membership(voter(A), voter(B), voter(C), learner(D))
     listed = fleet(instance(A), instance(B), instance(C), instance(D), desired=4)
-    example = minding(a_learner(), *groups).seeing(membership=members, answers=answers(A, B, C, D))
+    example = configured(a_learner(), *groups).seeing(membership=members, answers=answers(A, B, C, D))
     return example.remembering(membership=members, fleet=listed, fleet_read_at=NOW)
 
 
-def homeless(*groups: TargetGroup, minutes: float) -> Example:
-    """D has an empty disk, and waits to join."""
-    return minding(a_newcomer(D), *groups).remembering(unsettled_since=NOW - timedelta(minutes=minutes))
+def without_member(*groups: TargetGroup, minutes: float) -> Example:
+    """D has an empty disk, and has waited `minutes` to join."""
+    return configured(a_newcomer(D), *groups).remembering(unsettled_since=NOW - timedelta(minutes=minutes))
 
 
-def is_silent(example: Example) -> bool:
+def changes_no_target(example: Example) -> bool:
     return not isinstance(example.decided.action, RegisterTarget | DeregisterTarget)
 
 
-class TestIn:
-    def test_who_serves_goes_in(self) -> None:
+class TestRegistering:
+    def test_a_serving_voter_registers(self) -> None:
         assert serving(group(A, C)).action == RegisterTarget(GROUP)
         assert serving(group()).action == RegisterTarget(GROUP), "the first one, too"
         assert serving(group(A, B, C)).action == NoAction()
@@ -114,29 +116,28 @@ class TestIn:
         ],
         ids=["no-quorum", "no-status", "a-learner", "a-quorum-of-others"],
     )
-    def test_nobody_goes_in_who_does_not_serve_or_does_not_know(self, change: dict[str, Any]) -> None:
+    def test_not_unless_it_is_known_to_serve(self, change: dict[str, Any]) -> None:
         own = membership(voter(A), voter(B), voter(C), via=B)
         assert serving(group(A, C)).seeing(membership=own).action == RegisterTarget(GROUP)
-        assert is_silent(serving(group(A, C)).seeing(**{"membership": own, **change}))
+        assert changes_no_target(serving(group(A, C)).seeing(**{"membership": own, **change}))
 
-    def test_nobody_goes_anywhere_before_the_groups_were_read(self) -> None:
-        assert is_silent(serving().remembering(targets=None))
-        assert is_silent(leaving().remembering(targets=None))
+    @for_each(
+        groups_not_read=serving().remembering(targets=None),
+        terminating_and_groups_not_read=leaving().remembering(targets=None),
+        terminating=leaving(group(A, C)),
+        just_terminating=leaving(group(A, C), seconds_ago=0),
+        standby_learner=standby(group(A, B, C)),
+    )
+    def test_no_change(self, example: Example) -> None:
+        assert changes_no_target(example)
 
-    def test_who_leaves_does_not_go_in(self) -> None:
-        assert is_silent(leaving(group(A, C)))
-        assert is_silent(leaving(group(A, C), seconds_ago=0))
 
-    def test_a_spare_does_not_go_in(self) -> None:
-        assert is_silent(spare(group(A, B, C)))
-
-
-class TestOut:
-    def test_who_leaves_goes_before_its_member_does(self) -> None:
+class TestDeregistering:
+    def test_before_the_member_leaves(self) -> None:
         assert leaving(group(A, B, C)).action == DeregisterTarget(GROUP)
         assert leaving(group(A, C)).action == RemoveMember(MEMBERS[B])
 
-    def test_who_else_is_healthy_is_read_once_more(self) -> None:
+    def test_only_on_a_read_made_since_the_termination(self) -> None:
         before = NOW - timedelta(seconds=2)
         assert leaving(group(A, B, C)).remembering(targets_read_at=before).action == RemoveMember(MEMBERS[B])
         assert leaving(group(A, B, C)).remembering(targets_read_at=None).action == RemoveMember(MEMBERS[B])
@@ -152,61 +153,57 @@ class TestOut:
             leaving(group(B, C), lifecycle="Terminating:Wait"),
             leaving(group(B, C), state=InstanceState.TERMINATED),
         ],
-        ids=["alone", "the-others-are-sick", "the-other-leaves-too", "the-other-has-ended-since"],
+        ids=["alone", "others-unhealthy", "other-terminating", "other-terminated"],
     )
-    def test_nobody_goes_as_the_last_one_and_nobody_stays_for_it(self, example: Example) -> None:
+    def test_the_last_healthy_target_stays_registered_and_its_member_leaves(self, example: Example) -> None:
         assert example.action == RemoveMember(MEMBERS[B])
 
-    def test_nobody_is_known_to_stay_where_ec2_is_silent(self) -> None:
+    def test_only_on_a_recent_listing(self) -> None:
         unread = leaving(group(A, B, C)).seeing(fleet=TIMEOUT)
         assert unread.action == DeregisterTarget(GROUP), "it was read a moment ago"
         assert unread.remembering(fleet_read_at=LONG_AGO).action == Wait(Blocker.UNKNOWN_FACT)
 
     @pytest.mark.parametrize("change", [{"membership": TIMEOUT}, {"local": TIMEOUT}])
-    def test_nobody_goes_on_ignorance(self, change: dict[str, Any]) -> None:
-        assert is_silent(leaving(group(A, B, C)).seeing(**change))
+    def test_not_on_unknown_facts(self, change: dict[str, Any]) -> None:
+        assert changes_no_target(leaving(group(A, B, C)).seeing(**change))
 
     @pytest.mark.parametrize("change", [{"membership": TIMEOUT}, {"local": status(B, leader=None)}])
-    def test_who_serves_nobody_for_the_moment_stays(self, change: dict[str, Any]) -> None:
-        assert is_silent(serving(group(A, B, C)).seeing(**change))
+    def test_not_for_a_temporary_outage(self, change: dict[str, Any]) -> None:
+        assert changes_no_target(serving(group(A, B, C)).seeing(**change))
 
-    def test_a_spare_goes_and_a_learner_that_is_to_vote_stays(self) -> None:
-        assert spare(group(A, B, C, D)).action == DeregisterTarget(GROUP)
-        assert is_silent(spare(group(D)))
-        assert is_silent(minding(a_learner(), group(A, B, D)))
+    def test_a_standby_learner_deregisters_but_not_one_that_will_vote(self) -> None:
+        assert standby(group(A, B, C, D)).action == DeregisterTarget(GROUP)
+        assert changes_no_target(standby(group(D)))
+        assert changes_no_target(configured(a_learner(), group(A, B, D)))
 
-    def test_an_instance_without_a_member_goes_after_a_while(self) -> None:
-        assert homeless(group(A, B, D), minutes=5).action == DeregisterTarget(GROUP)
-        assert is_silent(homeless(group(A, B, D), minutes=4.9))
-        assert is_silent(homeless(group(A, B, D), minutes=5).seeing(membership=TIMEOUT))
-        assert is_silent(homeless(group(D), minutes=5))
+    def test_an_instance_without_a_member_deregisters_after_five_minutes(self) -> None:
+        assert without_member(group(A, B, D), minutes=5).action == DeregisterTarget(GROUP)
+        assert changes_no_target(without_member(group(A, B, D), minutes=4.9))
+        assert changes_no_target(without_member(group(A, B, D), minutes=5).seeing(membership=TIMEOUT))
+        assert changes_no_target(without_member(group(D), minutes=5))
         named = membership(voter(A), voter(B), voter(C), voter(D))
-        assert is_silent(homeless(group(A, B, D), minutes=5).seeing(membership=named))
-        assert is_silent(homeless(group(A, B, D), minutes=5).remembering(unsettled_since=None))
+        assert changes_no_target(without_member(group(A, B, D), minutes=5).seeing(membership=named))
+        assert changes_no_target(without_member(group(A, B, D), minutes=5).remembering(unsettled_since=None))
 
-    def test_of_a_spot_notice_nobody_else_hears_so_the_member_goes_first(self) -> None:
-        """Of three that are told so at once the last voter stays, and stays a target."""
-        notice = SpotNotice(SpotAction.TERMINATE, NOW + timedelta(seconds=120))
-        told = serving(group(A, B, C)).seeing(spot=notice, answers=answers(A, B, C))
-        assert told.remembering(spot=notice, spot_since=NOW - A_MOMENT).action == RemoveMember(MEMBERS[B])
-        gone = homeless(group(A, B, D), minutes=0).seeing(spot=notice)
-        assert gone.remembering(spot=notice, spot_since=NOW - A_MOMENT).action == DeregisterTarget(GROUP)
+    def test_after_a_spot_notice_the_member_leaves_first(self) -> None:
+        """Other agents cannot see the notice. If all three get one, the last voter must stay a target."""
+        assert taken(serving(group(A, B, C)), ago=1).action == RemoveMember(MEMBERS[B])
+        assert taken(without_member(group(A, B, D), minutes=0), ago=1).action == DeregisterTarget(GROUP)
 
-    def test_who_is_only_stopped_stays(self) -> None:
-        notice = SpotNotice(SpotAction.STOP, NOW + timedelta(seconds=120))
-        assert is_silent(serving(group(A, B, C)).seeing(spot=notice).remembering(spot=notice, spot_since=NOW))
+    def test_not_for_a_spot_stop(self) -> None:
+        assert changes_no_target(taken(serving(group(A, B, C)), action=SpotAction.STOP))
 
-    def test_a_hold_keeps_no_clients_with_a_member_that_is_not_ready(self) -> None:
-        held = leaving(group(A, B, C)).seeing(hold=Hold("somebody", "looking", LONG_AGO))
+    def test_also_on_hold(self) -> None:
+        held = leaving(group(A, B, C)).seeing(hold=Hold("anna", "looking", LONG_AGO))
         assert held.action == DeregisterTarget(GROUP)
         assert held.remembering(targets=(group(A, C),)).rule == "hold"
 
 
-class TestAgain:
-    def test_not_for_a_minute_and_the_way_out_does_not_wait(self) -> None:
+class TestRetries:
+    def test_a_retry_waits_a_minute_and_does_not_delay_leaving(self) -> None:
         example = leaving(group(A, B, C))
-        lately = example.remembering(registering_tried_at={DeregisterTarget(GROUP): NOW - TRY_AGAIN + A_MOMENT})
-        assert lately.action == RemoveMember(MEMBERS[B])
+        recently = example.remembering(registering_tried_at={DeregisterTarget(GROUP): NOW - TRY_AGAIN + A_MOMENT})
+        assert recently.action == RemoveMember(MEMBERS[B])
         assert example.remembering(registering_tried_at={DeregisterTarget(GROUP): NOW - TRY_AGAIN}).action == (
             DeregisterTarget(GROUP)
         )
@@ -219,7 +216,7 @@ class TestAgain:
         assert two.action == RegisterTarget(SECOND)
 
     @pytest.mark.parametrize("outcome", Outcome)
-    def test_whatever_came_of_it_is_read_at_once(self, outcome: Outcome) -> None:
+    def test_the_groups_are_read_again_after_any_outcome(self, outcome: Outcome) -> None:
         example = serving(group(A)).remembering(asked_at={"targets": NOW, "fleet": NOW})
         decided = Decision(RegisterTarget(GROUP), "because")
         after = remember_result(example.memory, decided, Result(outcome), NOW)
@@ -227,22 +224,22 @@ class TestAgain:
         assert after.attempts.last_at(RegisterTarget(GROUP)) == NOW
 
 
-class TestTheSecondLook:
-    def test_in(self) -> None:
+class TestSafetyChecks:
+    def test_register(self) -> None:
         example = serving(group(A))
         assert example.objections_to(RegisterTarget(GROUP)) == ()
         assert leaving(group(A)).objections_to(RegisterTarget(GROUP))
-        assert spare(group(A)).objections_to(RegisterTarget(GROUP))
+        assert standby(group(A)).objections_to(RegisterTarget(GROUP))
         assert example.seeing(local=replace(status(B), is_learner=True)).objections_to(RegisterTarget(GROUP))
         assert example.seeing(membership=membership(voter(A), voter(C))).objections_to(RegisterTarget(GROUP))
         for change in ({"membership": TIMEOUT}, {"local": TIMEOUT}):
             assert example.seeing(**change).objections_to(RegisterTarget(GROUP))
 
-    def test_out(self) -> None:
+    def test_deregister(self) -> None:
         assert leaving(group(A, B, C)).objections_to(DeregisterTarget(GROUP)) == ()
-        assert spare(group(A, D)).objections_to(DeregisterTarget(GROUP)) == ()
-        assert homeless(group(A, D), minutes=5).objections_to(DeregisterTarget(GROUP)) == ()
-        assert homeless(group(A, D), minutes=5).seeing(membership=TIMEOUT).objections_to(DeregisterTarget(GROUP))
+        assert standby(group(A, D)).objections_to(DeregisterTarget(GROUP)) == ()
+        assert without_member(group(A, D), minutes=5).objections_to(DeregisterTarget(GROUP)) == ()
+        assert without_member(group(A, D), minutes=5).seeing(membership=TIMEOUT).objections_to(DeregisterTarget(GROUP))
         assert serving(group(A, B, C)).objections_to(DeregisterTarget(GROUP)), "a voter that stays"
         silent = serving(group(A, B, C)).seeing(local=TIMEOUT)
         assert silent.objections_to(DeregisterTarget(GROUP)), "a voter whose etcd does not answer"
@@ -251,20 +248,20 @@ class TestTheSecondLook:
         assert leaving().remembering(targets=None).objections_to(DeregisterTarget(GROUP))
 
 
-class TestWhenItIsRead:
+class TestPolling:
     @staticmethod
     def asks(example: Example, seconds_ago: float | None) -> bool:
         asked_at = {} if seconds_ago is None else {"targets": NOW - timedelta(seconds=seconds_ago)}
         return Reads.TARGETS in facts_to_read(example.o, memory_with(example.memory, asked_at=asked_at), example.policy)
 
-    def test_seldom_by_each_voter_and_each_spare(self) -> None:
-        waiting = homeless(minutes=5).remembering(membership=membership(voter(A), voter(B)))
-        for example in (serving(), spare(), waiting):
+    def test_seldom_while_nothing_changes(self) -> None:
+        waiting = without_member(minutes=5).remembering(membership=membership(voter(A), voter(B)))
+        for example in (serving(), standby(), waiting):
             assert self.asks(example, None)
             assert not self.asks(example, 299)
             assert self.asks(example, 300)
 
-    def test_again_soon_where_it_is_not_known(self) -> None:
+    def test_sooner_after_a_failed_read(self) -> None:
         unread = serving().remembering(targets=None)
         assert not self.asks(unread, 14)
         assert self.asks(unread, 15)
@@ -276,13 +273,13 @@ class TestWhenItIsRead:
         unread = remember(example.memory, example.seeing(targets=TIMEOUT).o, example.policy)
         assert (unread.routing.targets, unread.routing.targets_read_at) == ((group(A),), None)
 
-    def test_by_nobody_else(self) -> None:
+    def test_not_without_settings_a_quorum_or_a_settled_member(self) -> None:
         assert not self.asks(a_healthy_three(B), None)
         assert not self.asks(serving().seeing(membership=TIMEOUT), None)
-        assert not self.asks(minding(a_learner()), None)
-        assert not self.asks(homeless(minutes=5).remembering(membership=None), None)
+        assert not self.asks(configured(a_learner()), None)
+        assert not self.asks(without_member(minutes=5).remembering(membership=None), None)
 
-    def test_at_once_where_it_begins_to_serve_or_to_leave(self) -> None:
+    def test_at_once_when_the_member_starts_to_serve_or_terminate(self) -> None:
         assert self.asks(serving().remembering(serving_since=NOW - A_MOMENT), 2)
         assert not self.asks(serving().remembering(serving_since=NOW - A_MOMENT), 1)
         assert self.asks(leaving(seconds_ago=1), 2)
@@ -290,7 +287,7 @@ class TestWhenItIsRead:
         assert self.asks(leaving(seconds_ago=60), 15)
 
     @pytest.mark.parametrize(("left", "asks"), [(60, True), (59, False)])
-    def test_not_where_ec2_leaves_little_time(self, left: float, asks: bool) -> None:
+    def test_not_shortly_before_aws_reclaims_the_instance(self, left: float, asks: bool) -> None:
         notice = SpotNotice(SpotAction.TERMINATE, NOW + timedelta(seconds=left))
         example = serving().remembering(spot=notice, spot_since=NOW - A_MOMENT)
         assert self.asks(example, 9999) is asks

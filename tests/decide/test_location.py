@@ -9,6 +9,7 @@ import pytest
 from agent.decide.recovery.loss import Lost, judge_loss
 from agent.model.actions import (
     AlertOperator,
+    CompleteHook,
     FileReport,
     NoAction,
     Outcome,
@@ -20,7 +21,7 @@ from agent.model.actions import (
 from agent.model.generation import FIRST_GENERATION, FOREIGN, GenerationRecord, Report
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.location import Location
-from agent.model.memory import remember, remember_result
+from agent.model.memory import remember_result
 from tests.decide.examples import (
     LONG_AGO,
     NOW,
@@ -66,7 +67,7 @@ def with_all_forgotten(snapshot_minutes_ago: float = 90) -> Example:
     ("location", "minutes", "lost"),
     [(None, 90, True), (None, 30, False), (HERE, 30, True), (HERE, 1, False), (THERE, 90, False), (TIMEOUT, 90, False)],
 )
-def test_unknown_instances_have_ended_only_in_our_location_and_without_signs_of_life(
+def test_unknown_instances_count_as_terminated_only_in_this_location_and_without_signs_of_life(
     location: object, minutes: int, lost: bool
 ) -> None:
     example = with_all_forgotten(minutes).seeing(location=location)
@@ -96,12 +97,12 @@ def test_the_copy_reports_and_then_names_both_locations(example: Example) -> Non
 
 def test_the_copy_does_not_blame_its_missing_certificate_authority() -> None:
     copy = here(a_newcomer()).seeing(location=THERE, authorities=None, issued=None)
-    assert replace(copy, policy=replace(copy.policy, issues_certificates=True)).rule == "foreign-bucket"
+    assert copy.with_policy(issues_certificates=True).rule == "foreign-bucket"
 
 
 def test_an_instance_of_the_copy_can_be_terminated() -> None:
     copy = here(a_newcomer()).seeing(location=THERE, lifecycle_target="Terminated", membership=NOT_ASKED)
-    assert type(copy.remembering(leaving_since=NOW, heartbeat_at=NOW).action).__name__ == "CompleteHook"
+    assert isinstance(copy.remembering(leaving_since=NOW, heartbeat_at=NOW).action, CompleteHook)
 
 
 def test_a_cluster_that_an_operator_moved_elsewhere_is_fenced() -> None:
@@ -129,11 +130,10 @@ def test_the_location_is_stored_and_read_back() -> None:
 
 def test_an_invalid_location_raises_an_alert() -> None:
     example = here(a_healthy_three()).seeing(location=Unknown(UnknownReason.MALFORMED, "location.json"))
-    assert replace(example, memory=remember(example.memory, example.o, example.policy)).rule == "still-garbled"
+    assert example.after_round().rule == "still-garbled"
 
 
 def test_a_failed_write_of_the_location_waits_for_the_next_read() -> None:
     example = here(a_healthy_three()).remembering(asked_at={"head": NOW})
-    assert remember_result(example.memory, example.decided, Result(Outcome.MAYBE), NOW).polling.asked_at == {
-        "head": NOW
-    }
+    after = remember_result(example.memory, example.decided, Result(Outcome.MAYBE), NOW)
+    assert after.polling.asked_at == {"head": NOW}

@@ -1,4 +1,4 @@
-"""No generation yet: who is waited for, who founds, and what stops the founding."""
+"""Forming the first cluster: the instances that are awaited, the initial members, and what prevents it."""
 
 from __future__ import annotations
 
@@ -28,6 +28,7 @@ from tests.decide.examples import (
     before_the_first_generation,
     filed,
     fleet,
+    for_each,
     identity,
     instance,
     peer,
@@ -36,29 +37,25 @@ from tests.decide.examples import (
 GRACE_OVER = NOW - timedelta(minutes=3)
 
 
-def founders_of(example: Example) -> list[str]:
-    action = example.action
-    assert isinstance(action, CreateGeneration), example.carried_out
+def initial_members(example: Example) -> list[str]:
+    action = example.action_as(CreateGeneration)
     return list(action.record.founders)
 
 
 def waiting_for(example: Example) -> Blocker:
-    action = example.action
-    assert isinstance(action, Wait), example.carried_out
-    return action.blocker
+    return example.action_as(Wait).blocker
 
 
-def test_the_whole_fleet_has_reported_so_one_of_it_writes_generation_1() -> None:
+def test_generation_1_is_written_once_the_whole_fleet_has_reported() -> None:
     example = before_the_first_generation(A)
-    assert founders_of(example) == [A, B, C]
-    action = example.action
-    assert isinstance(action, CreateGeneration)
-    assert action.record.founders[B] == peer(B), "each founder at the address that it reported"
+    assert initial_members(example) == [A, B, C]
+    action = example.action_as(CreateGeneration)
+    assert action.record.founders[B] == peer(B), "the reported address"
     assert action.record.nonce == NONCE
     assert action.record.token.startswith("prod-000001-")
 
 
-def test_whoever_is_too_late_with_its_record_reads_the_others_at_once() -> None:
+def test_the_agent_that_loses_the_race_reads_the_winning_record_at_once() -> None:
     example = before_the_first_generation(A)
     pauses = {
         outcome: pause_after(example.carried_out, Result(outcome), example.o, example.memory, example.policy)
@@ -68,140 +65,119 @@ def test_whoever_is_too_late_with_its_record_reads_the_others_at_once() -> None:
     assert pauses == {Outcome.DONE: timedelta(0), Outcome.STALE: timedelta(0), Outcome.MAYBE: busy}
 
 
-def test_one_is_missing_so_the_others_wait_and_name_it() -> None:
+def test_the_wait_names_the_instance_that_has_not_reported() -> None:
     example = before_the_first_generation(A, A, B)
     assert waiting_for(example) is Blocker.REPORTS
     assert C in example.carried_out.because
 
 
-def test_after_the_grace_a_majority_founds() -> None:
+def test_after_the_grace_a_majority_forms_the_cluster() -> None:
     example = before_the_first_generation(A, A, B).remembering(no_generation_since=GRACE_OVER)
-    assert founders_of(example) == [A, B]
+    assert initial_members(example) == [A, B]
 
 
-def test_even_after_the_grace_a_minority_waits() -> None:
-    example = before_the_first_generation(A, A).remembering(no_generation_since=GRACE_OVER)
+@for_each(
+    minority_after_the_grace=before_the_first_generation(A, A).remembering(no_generation_since=GRACE_OVER),
+    stale_report=before_the_first_generation(A).seeing(reports=(filed(A), filed(B), filed(C, age_seconds=21))),
+    terminated_instance=before_the_first_generation(A).seeing(
+        fleet=fleet(instance(A), instance(B), instance(C, InstanceState.TERMINATED))
+    ),
+)
+def test_it_waits_without_enough_reports(example: Example) -> None:
     assert waiting_for(example) is Blocker.REPORTS
 
 
-def test_one_instance_more_than_desired_does_not_stop_anybody() -> None:
+def test_a_surplus_instance_delays_nothing() -> None:
     listed = fleet(instance(A), instance(B), instance(C), instance(D))
     example = before_the_first_generation(A, A, B, C, D).seeing(fleet=listed)
-    assert len(founders_of(example)) == 3
+    assert len(initial_members(example)) == 3
 
 
-def test_of_four_wanted_three_found_and_one_stays_for_a_spare() -> None:
-    listed = fleet(*map(instance, (A, B, C, D)), desired=4)
-    example = before_the_first_generation(A, A, B, C, D).seeing(fleet=listed)
-    assert len(founders_of(example)) == 3
-
-
-def test_founders_are_spread_over_the_zones() -> None:
-    """Two zones of five: the three founders do not all sit in the first."""
+def test_three_of_four_instances_become_initial_members_spread_over_the_zones() -> None:
     listed = fleet(*(replace(instance(each), zone="one" if each < D else "two") for each in (A, B, C, D)), desired=4)
     example = before_the_first_generation(A, A, B, C, D).seeing(fleet=listed)
-    assert founders_of(example) == [A, B, D]
-
-
-def test_a_stale_report_is_not_presence() -> None:
-    reports = (filed(A), filed(B), filed(C, age_seconds=21))
-    assert waiting_for(before_the_first_generation(A).seeing(reports=reports)) is Blocker.REPORTS
-
-
-def test_a_report_of_a_terminated_instance_is_not_presence() -> None:
-    listed = fleet(instance(A), instance(B), instance(C, InstanceState.TERMINATED))
-    assert waiting_for(before_the_first_generation(A).seeing(fleet=listed)) is Blocker.REPORTS
+    assert initial_members(example) == [A, B, D]
 
 
 @pytest.mark.parametrize("lifecycle", ["Warmed:Running", "Terminating:Wait"])
-def test_warm_and_leaving_instances_found_nothing(lifecycle: str) -> None:
+def test_warm_and_terminating_instances_neither_count_nor_are_awaited(lifecycle: str) -> None:
     listed = fleet(instance(A), instance(B), instance(C, lifecycle=lifecycle))
     example = before_the_first_generation(A).seeing(fleet=listed)
     assert waiting_for(example) is Blocker.REPORTS
-    assert C not in example.carried_out.because, "and nobody waits for them"
+    assert C not in example.carried_out.because, "not awaited"
 
 
-def test_no_group_is_listed_so_nobody_knows_how_many_there_should_be() -> None:
-    listed = replace(fleet(instance(A)), groups=())
-    assert waiting_for(before_the_first_generation(A, A).seeing(fleet=listed)) is Blocker.UNKNOWN_FACT
-
-
-def test_a_fleet_that_is_wanted_to_be_empty_founds_nothing() -> None:
-    example = before_the_first_generation(A, A).seeing(fleet=fleet(instance(A), desired=0))
+@for_each(
+    no_group=before_the_first_generation(A, A).seeing(fleet=replace(fleet(instance(A)), groups=())),
+    desired_capacity_zero=before_the_first_generation(A, A).seeing(fleet=fleet(instance(A), desired=0)),
+    old_listing=before_the_first_generation(A)
+    .seeing(fleet=THROTTLED)
+    .remembering(fleet_read_at=NOW - timedelta(minutes=5)),
+    unreadable_record=before_the_first_generation(A).seeing(head=THROTTLED),
+)
+def test_it_waits_without_a_needed_fact(example: Example) -> None:
     assert waiting_for(example) is Blocker.UNKNOWN_FACT
 
 
-def test_two_founders_at_one_address_are_a_mistake_to_wait_out() -> None:
+def test_it_waits_while_two_instances_report_the_same_address() -> None:
     twice = replace(filed(C), report=replace(filed(C).report, peer_url=peer(B)))
     example = before_the_first_generation(A).seeing(reports=(filed(A), filed(B), twice))
     assert waiting_for(example) is Blocker.ADDRESS
 
 
-def test_snapshots_without_a_generation_are_a_contradiction() -> None:
-    """An emptied generations/ beside backups: a new cluster would hide the old data."""
+def test_snapshots_without_a_generation_raise_an_alert() -> None:
+    """A new cluster would hide the old data."""
     example = before_the_first_generation(A).seeing(snapshots=(a_snapshot(),))
     assert isinstance(example.action, AlertOperator)
 
 
 @pytest.mark.parametrize("age", [1, 100_000])
-def test_data_on_any_live_disk_is_a_contradiction_however_old_its_report(age: float) -> None:
+def test_data_on_a_live_instance_raises_an_alert_however_old_the_report(age: float) -> None:
     reports = (filed(A), filed(B), filed(C, data="intact", age_seconds=age))
     example = before_the_first_generation(A).seeing(reports=reports)
     assert isinstance(example.action, AlertOperator)
     assert C in example.carried_out.because
 
 
-def test_data_that_died_with_its_instance_holds_nobody_up() -> None:
+def test_data_of_a_terminated_instance_does_not_block() -> None:
     listed = fleet(instance(A), instance(B), instance(C), instance(D, InstanceState.TERMINATED))
     reports = (filed(A), filed(B), filed(C), filed(D, data="intact"), filed(E, data="intact", age_seconds=9000))
-    assert founders_of(before_the_first_generation(A).seeing(fleet=listed, reports=reports)) == [A, B, C]
+    assert initial_members(before_the_first_generation(A).seeing(fleet=listed, reports=reports)) == [A, B, C]
 
 
-def test_data_on_an_instance_that_a_partial_listing_left_out_still_counts() -> None:
+def test_data_on_an_unlisted_instance_raises_an_alert() -> None:
     reports = (filed(A), filed(B), filed(C), filed(D, data="intact"))
     assert isinstance(before_the_first_generation(A).seeing(reports=reports).action, AlertOperator)
 
 
-class TestAnEtcdThatRunsInTheFleet:
-    """Its record may lie below another prefix: a second cluster would begin beside it."""
+class TestAnEtcdInTheFleet:
+    """Its record may be under another prefix, and a second cluster would form beside it."""
 
-    def test_keeps_everybody_from_founding(self) -> None:
+    def test_raises_an_alert(self) -> None:
         example = before_the_first_generation(A).seeing(listening=frozenset({D}))
         example = example.remembering(listening_at={D: NOW})
-        action = example.action
-        assert isinstance(action, AlertOperator)
+        action = example.action_as(AlertOperator)
         assert action.reason is Reason.CLUSTER_ELSEWHERE
         assert D in example.carried_out.because
 
-    def test_may_be_slow_for_a_moment(self) -> None:
+    def test_blocks_for_the_grace_after_it_last_listened(self) -> None:
         silent = before_the_first_generation(A)
         assert isinstance(silent.remembering(listening_at={D: NOW - timedelta(minutes=1)}).action, AlertOperator)
-        assert founders_of(silent.remembering(listening_at={D: GRACE_OVER})) == [A, B, C]
+        assert initial_members(silent.remembering(listening_at={D: GRACE_OVER})) == [A, B, C]
 
 
 @pytest.mark.parametrize("unread", ["reports", "snapshots", "fleet", "bucket", "listening"])
-def test_no_answer_is_not_no(unread: str) -> None:
+def test_it_waits_for_each_unreadable_fact(unread: str) -> None:
     example = before_the_first_generation(A).remembering(fleet=None, fleet_read_at=None, report_failed=True)
     assert waiting_for(example.seeing(**{unread: THROTTLED})) is Blocker.UNKNOWN_FACT
 
 
-def test_a_fleet_of_some_seconds_ago_will_do_for_counting() -> None:
-    assert founders_of(before_the_first_generation(A).seeing(fleet=NOT_ASKED)) == [A, B, C]
-
-
-def test_a_fleet_of_minutes_ago_will_not() -> None:
-    example = before_the_first_generation(A).seeing(fleet=THROTTLED)
-    assert waiting_for(example.remembering(fleet_read_at=NOW - timedelta(minutes=5))) is Blocker.UNKNOWN_FACT
-
-
-def test_an_unreadable_head_is_not_an_empty_bucket() -> None:
-    """Sky-uk's and many others' mistake: an error read as `no cluster yet`."""
-    example = before_the_first_generation(A).seeing(head=THROTTLED)
-    assert waiting_for(example) is Blocker.UNKNOWN_FACT
+def test_a_recent_listing_is_enough_for_counting() -> None:
+    assert initial_members(before_the_first_generation(A).seeing(fleet=NOT_ASKED)) == [A, B, C]
 
 
 class TestReports:
-    def test_an_agent_that_the_bucket_does_not_know_reports_first(self) -> None:
+    def test_an_agent_reports_first(self) -> None:
         example = before_the_first_generation(A, B, C)
         assert example.action == FileReport(FIRST_GENERATION, filed(A).report)
 
@@ -214,17 +190,16 @@ class TestReports:
         example = before_the_first_generation(A).seeing(reports=(before, filed(B), filed(C)))
         assert example.rule == "file-report"
 
-    def test_data_is_reported_before_a_human_is_called(self) -> None:
-        """The bucket was emptied: this report is what keeps the others from founding beside our data."""
+    def test_data_is_reported_before_the_alert(self) -> None:
+        """If the bucket was emptied, this report keeps the other agents from forming a second cluster."""
         example = before_the_first_generation(A).seeing(disk=Disk(identity(A), Data.PRESENT))
-        action = example.action
-        assert isinstance(action, FileReport)
+        action = example.action_as(FileReport)
         assert (action.report.data, action.report.generation) == ("intact", 1)
         reported = example.seeing(reports=(filed(A, data="intact", generation=FIRST_GENERATION), filed(B), filed(C)))
         assert reported.rule == "bucket-behind-disk"
         assert isinstance(reported.action, AlertOperator)
 
-    def test_unsigned_data_is_reported_too(self) -> None:
+    def test_data_without_an_identity_file_is_reported_too(self) -> None:
         example = before_the_first_generation(A).seeing(disk=Disk(None, Data.PRESENT))
         assert example.rule == "file-report"
         assert example.seeing(reports=(filed(A, data="intact"),)).rule == "unsigned-data"

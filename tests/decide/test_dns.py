@@ -1,4 +1,4 @@
-"""The names under which clients find the cluster: of voters that serve, kept by the leader's agent, never emptied."""
+"""The cluster's DNS records list the serving voters. The leader's agent maintains them, and never empties them."""
 
 from __future__ import annotations
 
@@ -41,22 +41,22 @@ TRY_AGAIN = timedelta(minutes=1)
 NAMES = DnsNames("etcd.example.internal.", timedelta(seconds=30))
 
 
-def records(*who: InstanceId) -> frozenset[RecordSet]:
-    return NAMES.of(frozenset((IPS[each], 2379) for each in who))
+def records(*names: InstanceId) -> frozenset[RecordSet]:
+    return NAMES.of(frozenset((IPS[each], 2379) for each in names))
 
 
-def known(*who: InstanceId) -> frozenset[RecordSet]:
-    """Those of them that are read."""
-    return frozenset(each for each in records(*who) if (each.name, each.type) in NAMES.watched)
+def known(*names: InstanceId) -> frozenset[RecordSet]:
+    """Return those of the records that the agent reads back."""
+    return frozenset(each for each in records(*names) if (each.name, each.type) in NAMES.watched)
 
 
 def publishing(example: Example, *published: InstanceId) -> Example:
-    """The operator wants it; these are what is published now."""
-    example = replace(example, policy=replace(example.policy, dns=NAMES))
+    """DNS is configured, and the records list `published`."""
+    example = example.with_policy(dns=NAMES)
     return example.remembering(published=known(*published) if published else frozenset())
 
 
-def test_what_is_published_are_the_addresses_and_how_to_find_each() -> None:
+def test_address_and_srv_records() -> None:
     found = {(each.name, each.type.value): each for each in records(A, B)}
     assert found["etcd.example.internal.", "A"].values == {"10.0.0.1", "10.0.0.2"}
     service = found["_etcd-client._tcp.etcd.example.internal.", "SRV"]
@@ -87,25 +87,25 @@ def test_only_an_address_goes_into_an_address_record(url: str, found: Any) -> No
     assert endpoint_of(ClientUrl(url)) == found
 
 
-def test_the_leaders_agent_writes_what_is_not_there() -> None:
+def test_the_leaders_agent_publishes_missing_records() -> None:
     assert publishing(a_healthy_three(A)).action == PublishRecords(records(A, B, C))
     assert publishing(a_healthy_three(A), A, B).action == PublishRecords(records(A, B, C))
     assert "10.0.0.1, 10.0.0.2" in publishing(a_healthy_three(A), A, B).carried_out.because
 
 
-def test_nobody_writes_what_is_there_or_what_was_not_read() -> None:
+def test_nothing_is_published_if_up_to_date_unread_or_not_configured() -> None:
     assert publishing(a_healthy_three(A), A, B, C).action == NoAction()
     assert publishing(a_healthy_three(A)).remembering(published=None).action == NoAction()
-    assert a_healthy_three(A).action == NoAction(), "nobody wants it"
+    assert a_healthy_three(A).action == NoAction(), "not configured"
 
 
-def test_nobody_else_writes() -> None:
+def test_followers_and_learners_leave_it_to_the_leaders_agent() -> None:
     assert publishing(a_healthy_three(B)).seeing(answers=answers(A, B, C)).action == NoAction()
     assert not isinstance(publishing(a_learner()).decided.action, PublishRecords)
 
 
 def following(name: InstanceId, seconds: int, *published: InstanceId) -> Example:
-    """A follower's agent reads the names, so long after a membership change."""
+    """A follower's agent reads the records `seconds` after a membership change."""
     example = publishing(a_healthy_three(name)).seeing(dns=known(*published))
     return example.remembering(members_since=NOW - timedelta(seconds=seconds), membership=example.o.membership)
 
@@ -126,37 +126,35 @@ def test_a_follower_does_not_undo_what_the_leaders_agent_decided() -> None:
     assert dropped.seeing(dns=longer).action == NoAction()
 
 
-def test_another_time_to_live_is_another_record() -> None:
+def test_a_new_ttl_is_published() -> None:
     example = publishing(a_healthy_three(A), A, B, C)
-    longer = replace(example, policy=replace(example.policy, dns=replace(NAMES, ttl=timedelta(minutes=5))))
+    longer = example.with_policy(dns=replace(NAMES, ttl=timedelta(minutes=5)))
     assert isinstance(longer.action, PublishRecords)
 
 
-def test_who_is_silent_goes_after_a_while() -> None:
+def test_a_silent_voter_is_dropped_after_a_while() -> None:
     silent = publishing(a_healthy_three(A), A, B, C).seeing(answers=answers(A, B, silent=(C,)))
-    lately = silent.remembering(silent_since={MEMBERS[C]: NOW - SILENT_FOR + timedelta(seconds=1)})
-    assert lately.action == NoAction()
+    recently = silent.remembering(silent_since={MEMBERS[C]: NOW - SILENT_FOR + timedelta(seconds=1)})
+    assert recently.action == NoAction()
     gone = silent.remembering(silent_since={MEMBERS[C]: NOW - SILENT_FOR})
     assert gone.action == PublishRecords(records(A, B))
 
 
-def test_who_is_silent_is_not_put_in_again() -> None:
-    """By an agent that has just started, or has just come to stand beside the leader, and does not know since when."""
+def test_a_silent_voter_is_not_added_again() -> None:
+    """An agent that just started, or whose member just became leader, does not know how long it was silent."""
     silent = publishing(a_healthy_three(A), A, B).seeing(answers=answers(A, B, silent=(C,)))
     assert silent.remembering(silent_since={MEMBERS[C]: NOW}).action == NoAction()
 
 
-def test_who_knows_no_leader_or_is_leaving_goes_at_once() -> None:
-    said = answers(A, B, C)
-    leaderless = replace(said, of={**said.of, MEMBERS[C]: status(C, leader=None)})
+def test_a_leaderless_or_terminating_voter_is_dropped_at_once() -> None:
     example = publishing(a_healthy_three(A), A, B, C)
-    assert example.seeing(answers=leaderless).action == PublishRecords(records(A, B))
+    assert example.answering(C, status(C, leader=None)).action == PublishRecords(records(A, B))
     leaving = fleet(instance(A), instance(B), instance(C, lifecycle="Terminating:Wait"))
     assert example.remembering(fleet=leaving).action == PublishRecords(records(A, B))
     assert example.remembering(fleet=None).action == NoAction()
 
 
-def test_a_learner_serves_nobody() -> None:
+def test_a_learner_is_not_published() -> None:
     four = membership(voter(A), voter(B), voter(C), learner(D))
     example = publishing(a_healthy_three(A), A, B, C).seeing(membership=four, answers=answers(A, B, C, D))
     assert not isinstance(example.decided.action, PublishRecords)
@@ -165,18 +163,18 @@ def test_a_learner_serves_nobody() -> None:
 @pytest.mark.parametrize(
     "change",
     [{"membership": TIMEOUT}, {"answers": Answers()}, {"local": TIMEOUT}],
-    ids=["no-quorum", "nobody-was-asked", "we-may-not-lead"],
+    ids=["no-quorum", "members-not-polled", "local-status-unknown"],
 )
-def test_nothing_is_ever_emptied(change: dict[str, Any]) -> None:
+def test_the_records_are_never_emptied(change: dict[str, Any]) -> None:
     assert not isinstance(publishing(a_healthy_three(A), A).seeing(**change).decided.action, PublishRecords)
 
 
 def at(url: str) -> Any:
-    """Three voters whose clients are sent there."""
+    """Return three voters with this client URL."""
     return membership(*(replace(voter(each), client_urls=(ClientUrl(url),)) for each in (A, B, C)))
 
 
-def test_without_an_address_that_can_be_published_nothing_is() -> None:
+def test_host_names_are_not_published() -> None:
     assert publishing(a_healthy_three(A), A).seeing(membership=at("http://etcd.internal:2379")).action == NoAction()
 
 
@@ -192,7 +190,7 @@ def test_ipv6_addresses_are_published_as_such_and_an_old_ipv4_record_is_left() -
     assert example.remembering(published=frozenset(records | old)).action == NoAction()
 
 
-def test_the_second_look() -> None:
+def test_safety_checks() -> None:
     example = publishing(a_healthy_three(A))
     assert example.objections_to(PublishRecords(records(A, B, C))) == ()
     assert example.objections_to(PublishRecords(records(D))), "it is no voter"
@@ -202,7 +200,7 @@ def test_the_second_look() -> None:
     assert example.seeing(membership=TIMEOUT).objections_to(PublishRecords(records(A)))
 
 
-class TestWhenItIsRead:
+class TestPolling:
     @staticmethod
     def asks(example: Example, seconds_ago: float) -> bool:
         asked_at = {"dns": NOW - timedelta(seconds=seconds_ago)}
@@ -217,17 +215,16 @@ class TestWhenItIsRead:
     def test_by_a_follower_until_one_read_finds_them_right(self) -> None:
         for published, again in (((A, B), False), ((A, C), True)):
             example = following(B, 60, *published)
-            after = replace(example, memory=remember(example.memory, example.o, example.policy))
+            after = example.after_round()
             assert (self.asks(after, 29), self.asks(after, 30)) == (False, again)
             assert after.memory.routing.published is None
 
     def test_a_follower_pauses_after_a_write_without_a_reply(self) -> None:
         example = following(B, 60, A).remembering(published=None, asked_at={"dns": NOW})
-        assert remember_result(example.memory, example.decided, Result(Outcome.MAYBE), NOW).polling.asked_at == {
-            "dns": NOW
-        }
+        after = remember_result(example.memory, example.decided, Result(Outcome.MAYBE), NOW)
+        assert after.polling.asked_at == {"dns": NOW}
 
-    def test_by_nobody_else(self) -> None:
+    def test_not_without_dns_settings_or_a_quorum(self) -> None:
         assert not self.asks(a_healthy_three(A), 9999)
         assert not self.asks(publishing(a_healthy_three(A)).seeing(membership=TIMEOUT), 9999)
 

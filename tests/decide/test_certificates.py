@@ -1,5 +1,4 @@
-"""Own certificates: issued when they are wanted, an authority made only where nothing was ever founded, and etcds that
-reload one at a time, the leader last."""
+"""Certificates that the agent issues, the first certificate authority, and the rolling reload of etcd."""
 
 from __future__ import annotations
 
@@ -68,8 +67,8 @@ DAY = timedelta(days=1)
 
 
 def certified(example: Example, **changes: Any) -> Example:
-    """The same with `tls.mode = "ca"`: fresh certificates of authority 1, which Parameter Store names."""
-    example = replace(example, policy=replace(example.policy, issues_certificates=True))
+    """Set `tls.mode = "ca"`, with fresh certificates from the current authority."""
+    example = example.with_policy(issues_certificates=True)
     seen: dict[str, Any] = {"issued": issued(example.o.me.instance), "authorities": OLD, **changes}
     return example.seeing(**seen)
 
@@ -92,7 +91,7 @@ def test_fresh_certificates_of_the_right_authority_are_left_alone() -> None:
     assert certified(a_healthy_three()).action == NoAction()
 
 
-def test_without_the_mode_nothing_of_it_is_done() -> None:
+def test_other_tls_modes_issue_and_read_nothing() -> None:
     example = a_healthy_three().seeing(issued=None, authorities=NEW)
     assert example.action == NoAction()
     assert not {Reads.AUTHORITIES, Reads.TRUSTING} & facts_to_read(*example.values)
@@ -108,27 +107,27 @@ def test_without_the_mode_nothing_of_it_is_done() -> None:
         replace(issued(A), instance="i-another"),
         issued(A, Authorities((0, 1), 0)),
     ],
-    ids=["none", "two thirds worn", "expired", "moved", "another's disk", "another authority"],
+    ids=["none", "two thirds used", "expired", "moved", "another's disk", "another authority"],
 )
-def test_certificates_are_issued_when_they_are_wanted(held: IssuedCertificates | None) -> None:
+def test_certificates_are_issued_when_needed(held: IssuedCertificates | None) -> None:
     for example in (a_healthy_three(), a_stopped_member(A)):
         assert certified(example, issued=held).action == IssueCertificates(OLD)
 
 
-@pytest.mark.parametrize("carried", [(), ("old.example.internal",), None], ids=["none", "others", "nobody noted them"])
-def test_names_that_the_settings_have_since_are_carried_at_once(carried: tuple[str, ...] | None) -> None:
+@pytest.mark.parametrize("carried", [(), ("old.example.internal",), None], ids=["none", "others", "not recorded"])
+def test_new_names_in_the_settings_cause_an_issue_at_once(carried: tuple[str, ...] | None) -> None:
     wanted = ("etcd.example.internal",)
     named = certified(a_healthy_three(), issued=replace(issued(A), names=carried))
-    named = replace(named, policy=replace(named.policy, certificate_names=wanted))
+    named = named.with_policy(certificate_names=wanted)
     assert named.action == IssueCertificates(OLD)
     lately = named.remembering(asked_at={Reads.AUTHORITIES: NOW - timedelta(seconds=20)})
     assert Reads.AUTHORITIES in facts_to_read(*lately.values), "one that failed is tried again"
-    assert named.seeing(issued=replace(issued(A, NEW), names=carried)).action == NoAction(), "not by a late answer"
+    assert named.seeing(issued=replace(issued(A, NEW), names=carried)).action == NoAction(), "outdated authorities"
     done = named.seeing(issued=replace(issued(A), names=wanted))
     assert done.action == NoAction()
 
 
-def test_an_answer_of_before_the_last_step_is_late_and_not_followed() -> None:
+def test_an_outdated_list_of_authorities_is_ignored() -> None:
     issuing = Authorities((1, 2), 2)
     for late, held in ((BOTH, issuing), (issuing, NEW), (OLD, NEW)):
         assert certified(a_healthy_three(), issued=issued(A, held), authorities=late).action == NoAction()
@@ -140,15 +139,15 @@ def test_renewal_begins_with_a_third_of_its_life_left() -> None:
     assert certified(a_healthy_three(), issued=issued(A, age=4 * DAY, left=2.1 * DAY)).action == NoAction()
 
 
-@pytest.mark.parametrize("ignorance", [{"authorities": THROTTLED}, {"issued": TIMEOUT}])
-def test_ignorance_issues_nothing_and_creates_nothing(ignorance: dict[str, Any]) -> None:
+@pytest.mark.parametrize("unknown", [{"authorities": THROTTLED}, {"issued": TIMEOUT}])
+def test_nothing_is_issued_or_created_on_unknown_facts(unknown: dict[str, Any]) -> None:
     for example in (a_healthy_three(), before_the_first_generation()):
-        seen: dict[str, Any] = {"issued": None, **ignorance}
+        seen: dict[str, Any] = {"issued": None, **unknown}
         decided = certified(example, **seen).decided.action
         assert not isinstance(decided, IssueCertificates | CreateAuthority)
 
 
-def test_an_issue_that_failed_is_not_tried_again_at_once_and_the_rest_goes_on() -> None:
+def test_a_failed_issue_is_retried_after_a_pause() -> None:
     worn = certified(a_healthy_three(), issued=issued(A, age=5 * DAY, left=DAY))
     assert worn.remembering(issuing_failed_at=NOW).action == NoAction()
     assert worn.remembering(issuing_failed_at=NOW - ISSUE_RETRY_INTERVAL).action == IssueCertificates(OLD)
@@ -157,8 +156,8 @@ def test_an_issue_that_failed_is_not_tried_again_at_once_and_the_rest_goes_on() 
     assert none.remembering(issuing_failed_at=NOW - timedelta(seconds=5)).action == IssueCertificates(OLD)
 
 
-def test_an_operators_hold_lets_nothing_expire() -> None:
-    held = Hold("somebody", "maintenance")
+def test_renewal_continues_on_hold() -> None:
+    held = Hold("anna", "maintenance")
     worn = certified(a_healthy_three(), issued=issued(A, age=5 * DAY, left=DAY), hold=held)
     assert worn.action == IssueCertificates(OLD)
     assert worn.seeing(authorities=None, head=None, issued=None).objections_to(CreateAuthority())
@@ -167,13 +166,13 @@ def test_an_operators_hold_lets_nothing_expire() -> None:
 # ---- the authority
 
 
-def test_the_first_authority_is_made_where_nothing_was_founded() -> None:
+def test_the_first_authority_is_created_before_the_first_generation() -> None:
     first = certified(before_the_first_generation(), issued=None, authorities=None)
     assert first.action == CreateAuthority()
     assert not isinstance(first.remembering(issuing_failed_at=NOW).action, CreateAuthority)
 
 
-def test_the_second_look_at_an_authority() -> None:
+def test_safety_checks_for_creating_an_authority() -> None:
     first = certified(before_the_first_generation(), issued=None, authorities=None)
     assert first.objections_to(CreateAuthority()) == ()
     assert first.seeing(authorities=THROTTLED).objections_to(CreateAuthority())
@@ -183,12 +182,12 @@ def test_the_second_look_at_an_authority() -> None:
 
 
 @pytest.mark.parametrize("changes", [{"head": THROTTLED}, {"head": TIMEOUT}])
-def test_where_it_cannot_be_told_none_is_made(changes: dict[str, Any]) -> None:
+def test_no_authority_is_created_while_the_record_is_unknown(changes: dict[str, Any]) -> None:
     first = certified(before_the_first_generation(), issued=None, authorities=None, **changes)
     assert not isinstance(first.decided.action, CreateAuthority | AlertOperator)
 
 
-def test_a_founded_cluster_without_an_authority_calls_a_human_once_it_matters() -> None:
+def test_a_missing_authority_raises_an_alert_once_certificates_are_needed() -> None:
     assert isinstance(certified(a_newcomer(), issued=None, authorities=None).action, AlertOperator)
     assert certified(a_healthy_three(), authorities=None).action == NoAction()
     nearly = issued(A, age=6.5 * DAY, left=0.5 * DAY)
@@ -196,23 +195,22 @@ def test_a_founded_cluster_without_an_authority_calls_a_human_once_it_matters() 
 
 
 @pytest.mark.parametrize("name", [A, B])
-def test_the_call_goes_on_once_they_have_ended(name: InstanceId) -> None:
-    """Our own etcd refuses us then: we know no quorum, and no rule behind `wait-for-quorum` has a word."""
+def test_the_alert_continues_after_the_certificates_expire(name: InstanceId) -> None:
+    """The local etcd then refuses the agent, so no rule after `wait-for-quorum` is reached."""
     refused = Unknown(UnknownReason.OURS, "CERTIFICATE_VERIFY_FAILED: certificate has expired")
     over = issued(name, age=7 * DAY, left=-timedelta(hours=2))
-    blind = certified(a_healthy_three(name), authorities=None, issued=over, local=refused, membership=refused)
-    action = blind.remembering(no_quorum_since=LONG_AGO, unsettled_since=LONG_AGO).action
-    assert isinstance(action, AlertOperator)
+    locked_out = certified(a_healthy_three(name), authorities=None, issued=over, local=refused, membership=refused)
+    action = locked_out.remembering(no_quorum_since=LONG_AGO, unsettled_since=LONG_AGO).action_as(AlertOperator)
     assert action.reason is Reason.NO_AUTHORITY
 
 
-def test_that_keeps_nobody_from_what_certificates_still_allow() -> None:
-    """All of a fleet's are nearly over at about the same time."""
+def test_a_missing_authority_does_not_prevent_a_restart() -> None:
+    """All certificates of a fleet expire at about the same time."""
     nearly = issued(B, age=6.5 * DAY, left=0.5 * DAY)
     assert isinstance(certified(a_stopped_member(B), authorities=None, issued=nearly).action, StartEtcd)
 
 
-def test_data_without_a_record_is_no_first_start() -> None:
+def test_no_authority_is_created_beside_data_without_a_record() -> None:
     odd = certified(a_stopped_member(), issued=None, authorities=None, head=None)
     assert isinstance(odd.action, AlertOperator)
 
@@ -220,7 +218,7 @@ def test_data_without_a_record_is_no_first_start() -> None:
 # ---- starting
 
 
-def test_no_etcd_is_started_without_certificates_and_old_ones_will_do() -> None:
+def test_etcd_starts_with_expired_certificates_but_not_without_any() -> None:
     assert certified(a_stopped_member(B), issued=None, authorities=THROTTLED).action == Wait(Blocker.CERTIFICATES)
     assert certified(a_stopped_member(B), issued=TIMEOUT).action == Wait(Blocker.CERTIFICATES)
     expired = issued(B, age=9 * DAY, left=-DAY)
@@ -237,7 +235,7 @@ def test_a_member_that_moved_gets_its_certificates_first() -> None:
 
 
 def rotating(name: InstanceId, **trusting: int | tuple[int, ...]) -> Example:
-    """Authority 2 is trusted, too, and every agent has been issued that; these are what the etcds trust."""
+    """Every agent's certificates trust authorities 1 and 2. `trusting` is what each running etcd trusts."""
     example = certified(a_healthy_three(name), issued=issued(name, BOTH), authorities=BOTH, trusting=trusts(**trusting))
     return example.remembering(all_answer_since=NOW - HEALTHY_FOR, must_reload=True)
 
@@ -275,13 +273,13 @@ def test_followers_reload_in_the_order_of_their_ids_and_the_leader_last() -> Non
         {"work": TaskRunning(RestoreTest(snapshot_name()), NOW)},
     ],
 )
-def test_nobody_reloads_where_somebody_is_away_or_anything_is_unknown(changes: dict[str, Any]) -> None:
+def test_no_reload_while_a_member_is_absent_or_a_fact_is_unknown(changes: dict[str, Any]) -> None:
     assert reloads(rotating(B, a=1, b=1, c=1))
     assert not isinstance(rotating(B, a=1, b=1, c=1).seeing(**changes).decided.action, ReloadEtcd)
 
 
-def test_a_hot_spare_has_its_turn_too() -> None:
-    """Everybody behind it waits for it, and a rotation would never be over."""
+def test_a_standby_learner_reloads_too() -> None:
+    """Otherwise the members after it would wait, and the rotation would never end."""
     names = (A, B, C, D)
     members = membership(voter(A), voter(B), voter(C), learner(D))
     spare = certified(a_learner(D), issued=issued(D, BOTH), authorities=BOTH)
@@ -294,19 +292,18 @@ def test_a_hot_spare_has_its_turn_too() -> None:
     assert reloads(spare.remembering(all_answer_since=NOW - HEALTHY_FOR, must_reload=True))
 
 
-def test_nobody_reloads_beside_a_member_that_is_behind_or_leaderless() -> None:
+def test_no_reload_while_a_member_lags_or_has_no_leader() -> None:
     for odd in (replace(status(C), applied_index=0, committed_index=5000), status(C, leader=None)):
-        said = replace(answers(A, B, C), of={**answers(A, B, C).of, MEMBERS[C]: odd})
-        assert not reloads(rotating(B, a=1, b=1, c=1).seeing(answers=said))
+        assert not reloads(rotating(B, a=1, b=1, c=1).answering(C, odd))
 
 
-def test_all_is_well_for_a_while_before_the_next_one_goes() -> None:
+def test_no_reload_until_all_members_have_been_healthy_for_a_while() -> None:
     for since in (None, NOW, NOW - HEALTHY_FOR + timedelta(seconds=1)):
         assert not reloads(rotating(B, a=1, b=1, c=1).remembering(all_answer_since=since))
 
 
 def test_a_hold_keeps_every_etcd_running() -> None:
-    held = rotating(B, a=1, b=1, c=1).seeing(hold=Hold("somebody", "maintenance"))
+    held = rotating(B, a=1, b=1, c=1).seeing(hold=Hold("anna", "maintenance"))
     assert held.action == Wait(Blocker.HOLD)
 
 
@@ -319,7 +316,7 @@ def test_a_hold_keeps_every_etcd_running() -> None:
         {"issued": issued(B, BOTH, age=9 * DAY, left=-DAY)},
     ],
 )
-def test_the_second_look_at_a_reload(changes: dict[str, Any]) -> None:
+def test_safety_checks_for_a_reload(changes: dict[str, Any]) -> None:
     example = rotating(B, a=1, b=1, c=1)
     assert example.objections_to(ReloadEtcd()) == ()
     assert example.seeing(**changes).objections_to(ReloadEtcd())
@@ -327,14 +324,14 @@ def test_the_second_look_at_a_reload(changes: dict[str, Any]) -> None:
     assert example.seeing(disk=fenced).objections_to(ReloadEtcd())
 
 
-# ---- what is asked, and remembered
+# ---- polling and memory
 
 
 def asks(example: Example) -> set[Reads]:
     return {Reads.AUTHORITIES, Reads.TRUSTING} & facts_to_read(*example.values)
 
 
-def test_whom_to_trust_is_asked_seldom_while_all_is_well_and_often_while_it_is_not() -> None:
+def test_authorities_are_read_often_only_while_work_is_pending() -> None:
     example = certified(a_healthy_three(), authorities=THROTTLED)
     assert asks(example) == {Reads.AUTHORITIES, Reads.TRUSTING}
     lately = example.remembering(asked_at=dict.fromkeys(Reads, NOW - timedelta(seconds=20)))
@@ -346,7 +343,7 @@ def test_whom_to_trust_is_asked_seldom_while_all_is_well_and_often_while_it_is_n
     assert asks(lately.seeing(local=SILENT).remembering(must_reload=True)) == {Reads.AUTHORITIES}
 
 
-def test_what_our_etcd_trusts_is_remembered_and_the_wait_begins_anew() -> None:
+def test_a_pending_reload_is_remembered_and_restarts_the_health_timer() -> None:
     o, memory, policy = rotating(B, a=1, b=1, c=1).values
     begins = remember(memory_with(memory, must_reload=False), o, policy)
     assert (begins.etcd.must_reload, begins.cluster.all_answer_since) == (True, None)
@@ -367,7 +364,7 @@ def test_what_our_etcd_trusts_is_remembered_and_the_wait_begins_anew() -> None:
 
 
 @pytest.mark.parametrize("action", [CreateAuthority(), IssueCertificates(OLD)])
-def test_a_failed_issue_is_remembered_until_one_goes_well(action: Action) -> None:
+def test_a_failed_issue_is_remembered_until_one_succeeds(action: Action) -> None:
     decision = Decision(action, "because")
     failed = Memory()
     for outcome in (Outcome.REFUSED, Outcome.MAYBE, Outcome.STALE):
@@ -376,7 +373,7 @@ def test_a_failed_issue_is_remembered_until_one_goes_well(action: Action) -> Non
     assert remember_result(failed, decision, Result(Outcome.DONE), NOW).attempts.failed_at(action) is None
 
 
-def test_a_reload_is_no_life_that_was_too_short() -> None:
+def test_a_reload_does_not_count_as_a_crash() -> None:
     before = memory_with(etcd_running_since=NOW)
     after = remember_result(before, Decision(ReloadEtcd(), "because"), Result(Outcome.DONE), NOW)
     assert after.etcd.running_since is None

@@ -1,4 +1,4 @@
-"""An instance whose settings do not fit says so, replaces no member, and is not chosen as an initial member."""
+"""An instance with wrong settings alerts the operator, replaces no member, and is not chosen as an initial member."""
 
 from __future__ import annotations
 
@@ -48,10 +48,6 @@ CA: dict[str, Any] = {**FILES, "issues_certificates": True}
 REFUSED = StartFailure(StartFailureKind.FLAGS, "etcd refuses log-level")
 
 
-def having(example: Example, **policy: Any) -> Example:
-    return replace(example, policy=replace(example.policy, **policy))
-
-
 def cut_off(example: Example, *serving: SharedSettings) -> Example:
     members = tuple(ServingMember(name, each) for name, each in zip((A, B), serving, strict=False))
     return example.seeing(membership=SILENT, serving=members).remembering(no_quorum_since=LONG_AGO)
@@ -74,7 +70,7 @@ class TestANewInstance:
         ids=["tls-on", "tls-off", "another-mode", "client-port"],
     )
     def test_names_both_values(self, ours: dict[str, Any], theirs: SharedSettings, said: str) -> None:
-        example = cut_off(having(a_newcomer(), **ours), theirs)
+        example = cut_off(a_newcomer().with_policy(**ours), theirs)
         assert reason(example) is Reason.SETTINGS_DIFFER
         assert example.decided.because.endswith(f"{said} on {A}")
 
@@ -84,15 +80,15 @@ class TestANewInstance:
         assert 'cluster.name is "prod" here and "live"' in example.decided.because
 
     @pytest.mark.parametrize("authorities", [None, NOT_ASKED])
-    def test_misses_no_authority_that_never_was(self, authorities: object) -> None:
-        example = cut_off(having(a_newcomer(), **CA)).seeing(issued=None, authorities=authorities)
+    def test_blames_the_tls_mode_and_not_a_missing_authority(self, authorities: object) -> None:
+        example = cut_off(a_newcomer().with_policy(**CA)).seeing(issued=None, authorities=authorities)
         assert example.decided.because.endswith('tls.mode is "ca" here and "off" in generation 1')
         assert example.seeing(lifecycle_target="Terminated").action == CompleteHook(Transition.TERMINATING)
 
     def test_keeps_its_launching_hook_however_long(self) -> None:
         example = cut_off(a_newcomer(), PLAIN).remembering(launching_since=LONG_AGO, unsettled_since=LONG_AGO)
         assert example.action == Wait(Blocker.QUORUM)
-        assert having(example, **FILES).action == HeartbeatHook(Transition.LAUNCHING)
+        assert example.with_policy(**FILES).action == HeartbeatHook(Transition.LAUNCHING)
 
     def test_with_refused_flags_adds_no_member(self) -> None:
         assert reason(a_newcomer().seeing(obstacle=REFUSED)) is Reason.UNFIT_FLAG
@@ -110,7 +106,7 @@ class TestANewInstance:
         ids=["a-quorum-answers", "one-member-agrees", "an-election", "warm-pool", "initial-member", "outdated-record"],
     )
     def test_raises_no_false_alert(self, example: Example) -> None:
-        assert reason(having(example, **FILES)) is None
+        assert reason(example.with_policy(**FILES)) is None
 
     @pytest.mark.parametrize(
         "seen",
@@ -121,8 +117,7 @@ class TestANewInstance:
         ],
     )
     def test_reports_that_it_cannot_start(self, seen: dict[str, Any]) -> None:
-        action = having(a_lost_three(D), **CA).seeing(**seen).action
-        assert isinstance(action, FileReport)
+        action = a_lost_three(D).with_policy(**CA).seeing(**seen).action_as(FileReport)
         assert action.report.cannot_start
         assert Report.from_json(action.report.to_json()) == action.report
 
@@ -155,11 +150,10 @@ class TestInitialMembers:
         ],
     )
     def test_only_instances_that_can_start_are_chosen(self, others: list[Report], chosen: set[str]) -> None:
-        action = rescued(holding(A, B, C), *others).action
-        assert isinstance(action, CreateGeneration)
+        action = rescued(holding(A, B, C), *others).action_as(CreateGeneration)
         assert set(action.record.founders) == chosen
 
-    def test_without_any_no_generation_is_written(self) -> None:
+    def test_without_any_able_instance_no_generation_is_written(self) -> None:
         reports = (holding(A, B, C), nothing(D), nothing(E))
         example = rescued(*(replace(each, cannot_start="its etcd refuses the settings") for each in reports))
         decided = example.seeing(obstacle=REFUSED).decided
@@ -180,6 +174,5 @@ class TestInitialMembers:
     def test_the_first_cluster_forms_without_it_after_the_grace(self) -> None:
         example = before_the_first_generation(B).seeing(reports=(*fresh(over_tls(A)), filed(B), filed(C)))
         assert f"{A} is left out: its tls.mode" in example.decided.because
-        action = example.remembering(no_generation_since=LONG_AGO).action
-        assert isinstance(action, CreateGeneration)
+        action = example.remembering(no_generation_since=LONG_AGO).action_as(CreateGeneration)
         assert A not in action.record.founders

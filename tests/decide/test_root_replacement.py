@@ -1,4 +1,4 @@
-"""The root volume is replaced and the instance reboots: its member stays, leads nobody, and no two are away at once."""
+"""A root volume replacement: the member stays in the cluster, gives up leadership, and reboots one at a time."""
 
 from __future__ import annotations
 
@@ -27,7 +27,6 @@ from agent.model.hold import Hold
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
 from agent.model.members import DataInspection
-from agent.model.memory import remember
 from agent.model.reasons import Blocker
 from agent.model.snapshot import Origin, Rescued
 from agent.model.work import RescueLog, TakeSnapshot
@@ -64,17 +63,17 @@ from tests.decide.examples import (
 )
 
 WAITS, PROCEEDS = "ReplacingRootVolume:Wait", "ReplacingRootVolume:Proceed"
-LET_GO = LetRootBeReplaced()
+ALLOW = LetRootBeReplaced()
 WAIT = Wait(Blocker.TERMINATING)
 
 
 def replaced(example: Example, seconds_ago: float = FLEET_READ_TIME.total_seconds(), **others: str) -> Example:
-    """Its own root volume is replaced, for so long; and `others` are in these lifecycle states."""
+    """This instance's root volume replacement began `seconds_ago`. `others` are the other lifecycle states."""
     me, since = example.o.me.instance, NOW - timedelta(seconds=seconds_ago)
     states = {**dict.fromkeys((A, B, C), "InService"), me: WAITS, **{InstanceId(k): v for k, v in others.items()}}
     listed = fleet(*(instance(name, lifecycle=state) for name, state in states.items()))
-    told = example.seeing(lifecycle_target="Terminated", fleet=listed, answers=answers(A, B, C))
-    return told.remembering(fleet=listed, fleet_read_at=NOW, leaving_since=since, heartbeat_at=NOW)
+    example = example.seeing(lifecycle_target="Terminated", fleet=listed, answers=answers(A, B, C))
+    return example.remembering(fleet=listed, fleet_read_at=NOW, leaving_since=since, heartbeat_at=NOW)
 
 
 def of(name: InstanceId, **more: Any) -> Example:
@@ -82,115 +81,103 @@ def of(name: InstanceId, **more: Any) -> Example:
 
 
 class TestWithItsDataOnAnotherVolume:
-    def test_it_stays_where_ec2_has_listed_nothing_since_its_agent_started(self) -> None:
-        """A zone is impaired: EC2 describes this instance by ID, and not in every round."""
-        told = FleetDescription((instance(B, lifecycle=WAITS),), ())
+    def test_the_member_stays_without_any_full_listing(self) -> None:
+        """While a zone is impaired, EC2 describes this instance only by ID, and not in every round."""
+        by_id = FleetDescription((instance(B, lifecycle=WAITS),), ())
         restarted = of(B).seeing(fleet=NOT_ASKED).remembering(fleet=None, fleet_read_at=None)
-        restarted = restarted.remembering(described=told, described_at=NOW)
+        restarted = restarted.remembering(described=by_id, described_at=NOW)
         assert restarted.action == WAIT
         assert restarted.objections_to(RemoveMember(MEMBERS[B]))
 
-    def test_a_follower_stays_a_member_and_lets_its_root_volume_go(self) -> None:
-        assert of(B).action == LET_GO
-
-    def test_the_leader_hands_its_lead_over_first(self) -> None:
+    def test_the_leader_first_transfers_leadership_to_a_voter_that_stays_up(self) -> None:
         assert of(A).action == MoveLeader(MEMBERS[B])
-
-    def test_to_one_that_stays_up(self) -> None:
         assert of(A, **{B: WAITS}).action == MoveLeader(MEMBERS[C])
         assert of(A, **{B: WAITS, C: "Terminating:Wait"}).action == WAIT
 
     @pytest.mark.parametrize("state", [WAITS, PROCEEDS, "ReplacingRootVolume"])
     @pytest.mark.parametrize("on_root", [False, None])
-    def test_ec2_that_takes_the_instance_back_comes_first(self, state: str, on_root: bool | None) -> None:
-        """All of its disks end with it, whatever Auto Scaling was about to do."""
+    def test_a_spot_notice_takes_precedence(self, state: str, on_root: bool | None) -> None:
+        """All disks of a reclaimed instance are lost."""
         for name, step in ((A, MoveLeader(MEMBERS[B])), (B, RemoveMember(MEMBERS[B]))):
             listed = fleet(*(instance(each, lifecycle=state if each == name else "InService") for each in (A, B, C)))
             example = taken(of(name).seeing(fleet=listed).remembering(fleet=listed), ago=1)
             assert isinstance(example.o.disk, Disk)
             assert example.seeing(disk=replace(example.o.disk, on_root=on_root)).action == step
 
-    def test_the_hook_is_kept_meanwhile(self) -> None:
+    def test_the_hook_gets_heartbeats(self) -> None:
         assert of(B).remembering(heartbeat_at=None).action == HeartbeatHook(Transition.TERMINATING)
 
-    def test_so_is_the_next_one_where_the_replacement_failed(self) -> None:
-        """The instance is terminated instead, and Auto Scaling begins to wait once more."""
-        let_go = of(B).remembering(completed={Transition.TERMINATING: NOW - COMPLETE_EVERY})
+    def test_the_termination_hook_after_a_failed_replacement_gets_heartbeats(self) -> None:
+        allowed = of(B).remembering(completed={Transition.TERMINATING: NOW - COMPLETE_EVERY})
         ends = fleet(instance(A), instance(B, lifecycle="Terminating:Wait"), instance(C))
-        failed = let_go.seeing(fleet=ends)
-        told = replace(failed, memory=remember(failed.memory, failed.o, failed.policy))
-        later = told.seeing(now=NOW + HEARTBEAT_EVERY)
+        failed = allowed.seeing(fleet=ends)
+        example = failed.after_round()
+        later = example.seeing(now=NOW + HEARTBEAT_EVERY)
         assert later.action == HeartbeatHook(Transition.TERMINATING)
 
-    def test_clients_go_first(self) -> None:
+    def test_clients_are_drained_first(self) -> None:
         example = of(B, seconds_ago=20)
-        slow = replace(example, policy=replace(example.policy, drain=timedelta(seconds=30)))
+        slow = example.with_policy(drain=timedelta(seconds=30))
         assert slow.rule == "drain"
         assert of(B, seconds_ago=0).rule == "drain"
 
-    def test_who_else_is_about_to_be_away_is_looked_up_first(self) -> None:
+    def test_the_other_instances_states_are_read_first(self) -> None:
         assert of(B, seconds_ago=FLEET_READ_TIME.total_seconds() - 1).action == WAIT
         assert of(B).seeing(fleet=TIMEOUT).action == WAIT
         assert of(B).remembering(leaving_since=None).action == WAIT
 
-    def test_never_two_are_away_at_once(self) -> None:
+    def test_it_waits_while_another_voter_is_silent_or_lags(self) -> None:
         assert of(B).seeing(answers=answers(A, B, silent=(C,))).action == WAIT
-        behind = answers(A, B, C)
-        behind = replace(behind, of={**behind.of, MEMBERS[C]: replace(status(C), applied_index=10)})
-        assert of(B).seeing(answers=behind).action == WAIT
+        assert of(B).answering(C, replace(status(C), applied_index=10)).action == WAIT
 
-    def test_those_that_wait_together_go_in_the_order_of_their_ids_the_leader_last(self) -> None:
-        assert of(B, **{C: WAITS}).action == LET_GO
+    def test_voters_reboot_in_the_order_of_their_ids_and_the_leader_last(self) -> None:
+        assert of(B, **{C: WAITS}).action == ALLOW
         assert of(C, **{B: WAITS}).action == WAIT
-        assert of(B, **{A: WAITS}).action == LET_GO, "A leads"
+        assert of(B, **{A: WAITS}).action == ALLOW, "A leads"
 
-    def test_one_that_was_let_go_before_comes_first_whatever_its_id_is(self) -> None:
+    def test_a_voter_that_already_proceeds_goes_first(self) -> None:
         assert of(B, **{C: PROCEEDS}).action == WAIT
         assert of(B, **{A: PROCEEDS}).action == WAIT
-        assert of(B, **{C: "RootVolumeReplaced"}).action == LET_GO, "it is back, and answers"
+        assert of(B, **{C: "RootVolumeReplaced"}).action == ALLOW, "it is back, and answers"
 
-    def test_a_voter_that_is_missing_is_waited_for_but_not_for_ever(self) -> None:
+    def test_a_missing_voter_is_awaited_until_a_timeout(self) -> None:
         two = membership(voter(A), voter(B), via=B)
         example = of(B).seeing(membership=two, answers=answers(A, B))
         assert example.action == WAIT
-        patience = REPLACEMENT_TIMEOUT.total_seconds()
-        late = of(B, seconds_ago=patience).seeing(membership=two, answers=answers(A, B))
-        assert late.action == LET_GO
+        timeout = REPLACEMENT_TIMEOUT.total_seconds()
+        late = of(B, seconds_ago=timeout).seeing(membership=two, answers=answers(A, B))
+        assert late.action == ALLOW
 
-    def test_what_is_written_while_it_waits_is_backed_up(self) -> None:
+    def test_snapshots_continue_while_it_waits(self) -> None:
         old = a_snapshot(snapshot_name(minutes_ago=6))
         due = {"snapshots": (old,), "manifest": manifest(old.name)}
         waits = of(B, **{C: PROCEEDS}).seeing(**due).remembering(behind_since=LONG_AGO)
         assert waits.action == BeginTask(TakeSnapshot(identity(B).generation, Origin.SCHEDULE))
-        assert of(B).seeing(**due).remembering(behind_since=LONG_AGO).action == LET_GO
+        assert of(B).seeing(**due).remembering(behind_since=LONG_AGO).action == ALLOW
 
-    def test_an_unlisted_voter_keeps_nobody(self) -> None:
+    def test_an_unlisted_voter_does_not_block(self) -> None:
         example = of(B)
         listed = fleet(instance(A), instance(B, lifecycle=WAITS))
-        assert example.seeing(fleet=listed).remembering(fleet=listed).action == LET_GO
+        assert example.seeing(fleet=listed).remembering(fleet=listed).action == ALLOW
 
-    def test_the_only_voter_keeps_its_data_and_goes(self) -> None:
+    def test_the_only_voter_reboots_with_its_data(self) -> None:
         listed = fleet(instance(A, lifecycle=WAITS), desired=1)
         alone = of(A).seeing(membership=membership(voter(A)), answers=answers(A), fleet=listed)
-        assert alone.remembering(fleet=listed).action == LET_GO
+        assert alone.remembering(fleet=listed).action == ALLOW
 
-    def test_an_instance_without_a_member_goes_at_once(self) -> None:
-        here = replaced(a_newcomer())
-        assert here.action == LET_GO
-
-    def test_by_the_groups_word_of_this_very_round(self) -> None:
-        """The same hook waits before an instance is terminated, and the group may have thought better of it."""
+    def test_the_groups_state_must_be_read_in_this_round(self) -> None:
+        """The same hook precedes a termination, and the group may have switched to that."""
         for example in (replaced(a_newcomer()), of(B)):
-            assert example.action == LET_GO
-            assert example.objections_to(LET_GO) == ()
+            assert example.action == ALLOW
+            assert example.objections_to(ALLOW) == ()
             before = example.seeing(fleet=NOT_ASKED)
             assert isinstance(before.action, Wait)
-            assert before.objections_to(LET_GO)
+            assert before.objections_to(ALLOW)
 
-    def test_it_is_completed_once_and_again_where_it_waits_still(self) -> None:
+    def test_the_hook_is_completed_again_if_it_is_still_pending(self) -> None:
         just = of(B).remembering(completed={Transition.TERMINATING: NOW})
         assert just.action == WAIT
-        assert of(B).remembering(completed={Transition.TERMINATING: NOW - COMPLETE_EVERY}).action == LET_GO
+        assert of(B).remembering(completed={Transition.TERMINATING: NOW - COMPLETE_EVERY}).action == ALLOW
 
     @pytest.mark.parametrize("state", ["ReplacingRootVolume", PROCEEDS])
     def test_a_hook_that_does_not_wait_is_not_completed(self, state: str) -> None:
@@ -198,12 +185,12 @@ class TestWithItsDataOnAnotherVolume:
         assert of(B).seeing(fleet=listed).remembering(fleet=listed).action == WAIT
 
     def test_an_initial_member_starts_first(self) -> None:
-        """The others have formed without it, and wait for it in their turn."""
-        founder = replaced(with_restored_data(D)).seeing(membership=membership(voter(A), voter(E)))
-        assert founder.action == PutInPlace(OLD_NONCE)
+        """The other members have formed the cluster, and would wait for it before their own reboot."""
+        initial_member = replaced(with_restored_data(D)).seeing(membership=membership(voter(A), voter(E)))
+        assert initial_member.action == PutInPlace(OLD_NONCE)
 
-    def test_so_does_a_member_join_anew_whose_disk_was_lost(self) -> None:
-        """Two of them would wait for each other."""
+    def test_a_member_with_a_lost_disk_rejoins_first(self) -> None:
+        """Two such members would wait for each other."""
         wiped = replaced(a_newcomer(C)).seeing(
             membership=membership(voter(A), voter(B), voter(C)), answers=answers(A, B, silent=(C,))
         )
@@ -215,13 +202,13 @@ class TestWithItsDataOnAnotherVolume:
     def test_etcd_is_started_again_meanwhile(self) -> None:
         assert isinstance(replaced(a_stopped_member(B)).action, StartEtcd)
 
-    def test_a_member_whose_etcd_keeps_ending_is_not_given_up_for_a_reboot(self) -> None:
-        """What is in the new image may be what it lacks."""
-        ailing = replaced(a_stopped_member(B)).seeing(answers=answers(A, C, silent=(B,)))
-        ailing = ailing.remembering(quick_exits=2, etcd_exited_at=NOW)
-        assert ailing.decided.action == Wait(Blocker.BACKOFF)
+    def test_a_crashing_member_is_not_removed(self) -> None:
+        """The new image may fix it."""
+        crashing = replaced(a_stopped_member(B)).seeing(answers=answers(A, C, silent=(B,)))
+        crashing = crashing.remembering(quick_exits=2, etcd_exited_at=NOW)
+        assert crashing.decided.action == Wait(Blocker.BACKOFF)
 
-    def test_an_operators_hold_keeps_it(self) -> None:
+    def test_a_hold_delays_it(self) -> None:
         held = of(B).remembering(hold=Hold("an operator", "a look"))
         assert held.action == Wait(Blocker.HOLD)
 
@@ -242,23 +229,23 @@ class TestWithItsDataOnTheRootVolume:
         assert self.on_root(of(B, **{C: PROCEEDS})).action == WAIT, "it is back soon"
         assert self.on_root(of(B, **{A: WAITS})).action == RemoveMember(MEMBERS[B]), "A leads, and goes last"
 
-    def test_before_one_that_ends_for_good(self) -> None:
+    def test_it_leaves_before_a_terminating_member(self) -> None:
         ends = "Terminating:Wait"
         assert self.on_root(of(C, **{B: ends})).action == RemoveMember(MEMBERS[C])
         both = fleet(instance(A), instance(B, lifecycle=ends), instance(C, lifecycle=WAITS))
         assert of(B).seeing(fleet=both).remembering(fleet=both).action == WAIT
 
-    def test_where_that_cannot_be_told_nothing_is_done_and_the_hook_is_kept(self) -> None:
+    def test_it_waits_if_the_datas_volume_is_unknown(self) -> None:
         example = of(B).seeing(disk=Disk(identity(B), Data.PRESENT, on_root=None))
         assert example.action == Wait(Blocker.UNKNOWN_FACT)
 
-    def test_the_only_voter_that_is_wanted_saves_its_log(self) -> None:
+    def test_the_only_voter_of_a_group_of_one_saves_its_log(self) -> None:
         listed = fleet(instance(A, lifecycle=WAITS), desired=1)
         alone = self.on_root(of(A)).seeing(membership=membership(voter(A)), answers=answers(A), fleet=listed)
         assert alone.action == StopEtcd(StopReason.LEAVE)
         more = fleet(instance(A, lifecycle=WAITS), desired=3)
         assert alone.seeing(fleet=more).decided.action == WAIT
-        survey = DataInspection(CLUSTER, MEMBERS[A], (entry(A),), POSITION, 900)
-        stopped = alone.seeing(process=EtcdStopped(), local=TIMEOUT, membership=TIMEOUT, survey=survey)
+        inspection = DataInspection(CLUSTER, MEMBERS[A], (entry(A),), POSITION, 900)
+        stopped = alone.seeing(process=EtcdStopped(), local=TIMEOUT, membership=TIMEOUT, survey=inspection)
         task = RescueLog(identity(A).generation, Rescued(A, MEMBERS[A], POSITION))
         assert stopped.decided.action == BeginTask(task)
