@@ -251,8 +251,11 @@ class TestWritingTheIdentity:
         for stage in (Stage.STARTING, Stage.ADDING):
             assert is_rejected(StampIdentity(identity(B, stage, nonce=NONCE)), a_stopped_member())
         assert is_rejected(StampIdentity(identity(B, Stage.MEMBER, generation=2)), a_stopped_member())
-        assert is_rejected(StampIdentity(identity(B)), a_stopped_member().seeing(disk=Disk(None, Data.PRESENT)))
         assert not is_rejected(StampIdentity(replace(identity(B), peer_url=peer(D))), a_stopped_member())
+
+    @pytest.mark.parametrize("stage", [Stage.STARTING, Stage.ADDING, Stage.MEMBER])
+    def test_data_without_an_identity_file_never_gets_one(self, stage: Stage) -> None:
+        assert is_rejected(StampIdentity(identity(B, stage)), a_stopped_member().seeing(disk=Disk(None, Data.PRESENT)))
 
     def test_a_fenced_disk_never_comes_back(self) -> None:
         example = a_stopped_member().seeing(disk=Disk(identity(B, Stage.FENCED), Data.PRESENT))
