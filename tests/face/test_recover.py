@@ -40,7 +40,7 @@ from tests.decide.examples import (
     voter,
     with_nobody_left,
 )
-from tests.decide.test_case import case_of, excluded, seeing, two_of_three_unknown
+from tests.decide.recovery_examples import case_of, excluded, seeing, two_of_three_unknown
 from tests.face.fakes import FakeBucket, FakeStore
 
 NAME, OLDER = snapshot_name(), snapshot_name(700, minutes_ago=64)

@@ -49,12 +49,12 @@ MANY = int(os.environ.get("CROSSBRED", "3000"))
 pytestmark = pytest.mark.timeout(300)  # thousands of decisions take their time on a busy machine
 
 TAIL = replace(told.POSITION, last_index=1004)
-HOLDING_MORE = told.holding(A, B, C, position=TAIL)
+HOLDING_MORE = told.data_report(A, B, C, position=TAIL)
 WITH_A_TAIL = told.seen_by_a_survivor(told.a_lost_three(), HOLDING_MORE).seeing(
-    reports=told.fresh(HOLDING_MORE, told.nothing(D), told.nothing(E))
+    reports=told.fresh(HOLDING_MORE, told.empty_report(D), told.empty_report(E))
 )
 OF_A = Rescued(A, told.MEMBERS[A], told.POSITION)
-MADE = told.rescue_of(told.holding(A, B, C))
+MADE = told.rescue_of(told.data_report(A, B, C))
 BROKEN = Unknown(UnknownReason.MALFORMED, "its digest differs")
 
 PARENTS: tuple[Example, ...] = (
@@ -122,13 +122,13 @@ MORE: dict[str, tuple[Any, ...]] = {
         (told.filed(A), told.filed(B, age_seconds=30), told.filed(C, age_seconds=30)),
         (told.filed(A), told.filed(B), told.filed(C), told.filed(D, "intact", age_seconds=30)),
         (told.filed(A),),
-        told.fresh(told.holding(A, B, C), told.holding(C, A, B), told.nothing(D), told.nothing(E)),
-        told.fresh(told.holding(A, B, C, trouble="etcd panics"), told.nothing(D), told.nothing(E)),
-        told.fresh(told.holding(A, B, C), told.nothing(D, seat=InitialSlot.OPEN), told.nothing(E)),
-        told.fresh(told.holding(A, B, C), told.nothing(D, sight=LeaderView.LEADER), told.nothing(E)),
-        told.fresh(told.nothing(D), told.nothing(E)),
+        told.fresh(told.data_report(A, B, C), told.data_report(C, A, B), told.empty_report(D), told.empty_report(E)),
+        told.fresh(told.data_report(A, B, C, trouble="etcd panics"), told.empty_report(D), told.empty_report(E)),
+        told.fresh(told.data_report(A, B, C), told.empty_report(D, seat=InitialSlot.OPEN), told.empty_report(E)),
+        told.fresh(told.data_report(A, B, C), told.empty_report(D, sight=LeaderView.LEADER), told.empty_report(E)),
+        told.fresh(told.empty_report(D), told.empty_report(E)),
         told.fresh(
-            told.holding(A, data=ReportedData.DAMAGED, position=None, members=()), told.nothing(D), told.nothing(E)
+            told.data_report(A, data=ReportedData.DAMAGED, position=None, members=()), told.empty_report(D), told.empty_report(E)
         ),
     ),
     "exclusions": (
@@ -247,7 +247,7 @@ def fleets_of_a_loss() -> list[Any]:
 def reports_of_a_loss() -> list[Any]:
     """Return sets of reports in which one report differs, is stale, or is missing."""
     found: list[Any] = [SILENT, NOT_ASKED]
-    a, b, d, e = told.holding(A, B, C), told.holding(B, A, C), told.nothing(D), told.nothing(E)
+    a, b, d, e = told.data_report(A, B, C), told.data_report(B, A, C), told.empty_report(D), told.empty_report(E)
     others = [
         *(replace(each, sight=sight) for each in (a, d) for sight in LeaderView),
         *(replace(each, seat=InitialSlot.OPEN) for each in (d, e)),
@@ -258,8 +258,8 @@ def reports_of_a_loss() -> list[Any]:
         replace(a, data=ReportedData.DAMAGED, position=None, members=()),
         replace(a, members=(told.entry(A), told.entry(D)), member_id=told.MEMBERS[A]),
         replace(a, restart_members=(told.entry(A),)),
-        told.holding(D, A, B),
-        told.holding(D, E, member_id=told.MEMBERS[D]),
+        told.data_report(D, A, B),
+        told.data_report(D, E, member_id=told.MEMBERS[D]),
         b,
         replace(b, position=replace(told.POSITION, last_index=1010)),
     ]

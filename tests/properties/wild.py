@@ -224,9 +224,9 @@ said = st.builds(
     trouble=st.sampled_from(["", "", "", "etcd panics"]),
 )
 told_said = st.one_of(
-    st.builds(told.nothing, instances),
+    st.builds(told.empty_report, instances),
     st.builds(
-        lambda who, others: told.holding(who, *(others - {who})), instances, st.frozensets(instances, max_size=3)
+        lambda who, others: told.data_report(who, *(others - {who})), instances, st.frozensets(instances, max_size=3)
     ),
     said,
 )

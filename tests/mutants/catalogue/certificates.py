@@ -25,13 +25,13 @@ MUTANTS = (
     Mutant(
         "a-lost-authority-is-missed-too-late",
         "There is no alert when certificates are about to expire and no new ones can be issued.",
-        "tests/decide/test_certifying.py",
+        "tests/decide/test_certificates.py",
         never("alert_on_missing_authority", "is_nearly_expired"),
     ),
     Mutant(
         "a-lost-authority-is-forgotten",
         "The alert about a lost authority ends when the certificates expire and the cluster stops.",
-        "tests/decide/test_certifying.py",
+        "tests/decide/test_certificates.py",
         returns("alert_on_missing_authority_without_quorum", "None"),
     ),
     Mutant(
@@ -50,7 +50,7 @@ MUTANTS = (
     Mutant(
         "a-new-name-waits-for-the-renewal",
         "The load balancer gets a new name, and for days its clients reject the members' certificates.",
-        "tests/decide/test_certifying.py",
+        "tests/decide/test_certificates.py",
         never("_why_issue", "issued.names != ..."),
     ),
     Mutant(
@@ -64,7 +64,7 @@ MUTANTS = (
     Mutant(
         "a-refused-certificate-is-asked-for-in-every-round",
         "Parameter Store denies access, and the agent does nothing but retry.",
-        "tests/decide/test_certifying.py",
+        "tests/decide/test_certificates.py",
         never("issue_certificates", "_failed_recently"),
     ),
 )

@@ -19,14 +19,14 @@ MUTANTS = (
     Mutant(
         "learners-are-named",
         "DNS sends clients to a learner, which serves no reads.",
-        "test_a_learner_serves_nobody",
+        "test_a_learner_is_not_published",
         replaces("dns._endpoints", "remaining_voters(...)", "membership.members"),
         sets("_check_publish_records", "every_address_belongs_to_a_voter", "True"),
     ),
     Mutant(
         "everybody-keeps-the-names",
         "All agents write the records, each from its own view, so the records keep changing.",
-        "tests/decide/test_naming.py",
+        "tests/decide/test_dns.py",
         always("publish_dns_records", "local_is_leader"),
     ),
     Mutant(
@@ -58,13 +58,13 @@ MUTANTS = (
     Mutant(
         "who-only-knows-a-quorum-is-a-target",
         "An instance is registered because the others answer, although its own etcd does not.",
-        "tests/decide/test_registering.py",
+        "tests/decide/test_target_groups.py",
         replaces("register", "why_not_ready(...) is not None", "isinstance(s.o.membership, Unknown)"),
     ),
     Mutant(
         "the-way-out-waits-for-a-balancer",
         "A deregistration that keeps failing stops an instance from leaving.",
-        "tests/decide/test_registering.py",
+        "tests/decide/test_target_groups.py",
         always("target_groups.deregister", "may_try"),
     ),
     Mutant(

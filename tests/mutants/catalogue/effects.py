@@ -18,7 +18,7 @@ MUTANTS = (
     Mutant(
         "identity-before-its-directory",
         "A crash between the identity file and the data directory makes a new disk look like a lost one.",
-        "test_a_stamp_that_is_killed_at_any_step_leaves_the_old_or_the_new_and_never_names_a_missing_directory",
+        "test_a_killed_stamp_never_leaves_an_identity_without_its_directory",
         skips("DataRoot.stamp", "_prepare"),
         replaces("DataRoot.stamp", "write(...)", "durable.write(...)\nif prepare: self._prepare()"),
     ),
@@ -37,7 +37,7 @@ MUTANTS = (
     Mutant(
         "no-objections",
         "The safety checks are off, so a mistake in a rule is carried out.",
-        "tests/decide/test_objections.py",
+        "tests/decide/test_safety_checks.py",
         returns("_check_action", "()"),
     ),
 )

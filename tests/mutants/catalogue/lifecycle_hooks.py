@@ -6,13 +6,13 @@ MUTANTS = (
     Mutant(
         "a-hook-is-not-kept",
         "No heartbeat is sent, so work that takes longer than the hook's timeout is cut off.",
-        "tests/decide/test_leaving.py",
+        "tests/decide/test_terminating.py",
         replaces("send_hook_heartbeat", "may_try(...)", "False"),
     ),
     Mutant(
         "a-new-agent-takes-its-time-with-the-hook",
         "An agent that restarts just before a heartbeat is due lets a short hook time out.",
-        "tests/decide/test_leaving.py",
+        "tests/decide/test_terminating.py",
         replaces("send_hook_heartbeat", "FIRST_HEARTBEAT", "HEARTBEAT_EVERY"),
     ),
     Mutant(
@@ -43,13 +43,13 @@ MUTANTS = (
     Mutant(
         "a-learner-that-is-behind-has-arrived",
         "An instance refresh terminates the next voter while the new learner has no data yet.",
-        "tests/decide/test_leaving.py",
+        "tests/decide/test_terminating.py",
         always("complete_launch", "_is_in_sync"),
     ),
     Mutant(
         "a-learner-is-let-in-before-it-votes",
         "An instance refresh terminates the next voter before the new learner is promoted.",
-        "tests/decide/test_leaving.py",
+        "tests/decide/test_terminating.py",
         always("complete_launch", "_is_known_standby"),
     ),
     Mutant(
@@ -61,13 +61,13 @@ MUTANTS = (
     Mutant(
         "several-are-let-in-past-a-spare",
         "Several groups complete a launch at once, and each terminates a voter in exchange.",
-        "tests/decide/test_leaving.py",
+        "tests/decide/test_terminating.py",
         replaces("_blocking_standby", "waiting[:1] == [s.me.instance] and ...", "bool(waiting) or ..."),
     ),
     Mutant(
         "a-slow-join-times-out",
         "A large database takes longer than the launching hook, so each new instance is terminated mid-join.",
-        "tests/decide/test_leaving.py",
+        "tests/decide/test_terminating.py",
         replaces("_why_launch_is_delayed", "s.running and not hangs and ...", "hangs"),
     ),
     Mutant(

@@ -27,13 +27,13 @@ MUTANTS = (
     Mutant(
         "defragmented-all-day",
         "A database that fragments again at once keeps its member blocked.",
-        "tests/decide/test_maintaining.py",
+        "tests/decide/test_maintenance.py",
         replaces("defragment", "... < MIN_DEFRAGMENT_INTERVAL", "s.o.now < last"),
     ),
     Mutant(
         "history-goes-nowhere",
         "Compaction discards history that no snapshot has.",
-        "tests/decide/test_maintaining.py",
+        "tests/decide/test_maintenance.py",
         replaces("_make_room", "min(..., *...)", "min(each.revision for each in statuses.values())"),
         sets("_check_compact", "a_sound_snapshot_has_this_revision", "True"),
     ),
@@ -46,7 +46,7 @@ MUTANTS = (
     Mutant(
         "disarmed-while-full",
         "The alarm is cleared and raised again for ever, without an alert.",
-        "tests/decide/test_maintaining.py",
+        "tests/decide/test_maintenance.py",
         replaces("_make_room", "ROOM", "9"),
     ),
     Mutant(

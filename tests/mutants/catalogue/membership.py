@@ -68,7 +68,7 @@ MUTANTS = (
     Mutant(
         "what-nobody-signed-may-be-signed",
         "The safety check lets a rule treat data without an identity file as an empty disk.",
-        "tests/decide/test_objections.py",
+        "tests/decide/test_safety_checks.py",
         replaces("_check_stamp_identity", "... is not Data.PRESENT", "before is None"),
     ),
     Mutant(

@@ -77,7 +77,7 @@ MUTANTS = (
     Mutant(
         "revisions-of-two-generations-are-compared",
         "A generation began at a lower revision, so its predecessor's snapshot seems newer than its own.",
-        "tests/decide/test_seeding.py",
+        "tests/decide/test_source.py",
         sets("best_snapshot", "key", "lambda each: each.name.revision"),
     ),
     Mutant(
@@ -89,7 +89,7 @@ MUTANTS = (
     Mutant(
         "what-the-fenced-wrote-on-is-our-past",
         "A replaced generation kept writing for a moment, and its snapshot replaces the new one's data.",
-        "tests/decide/test_recovering.py tests/decide/test_seeding.py",
+        "tests/decide/test_recovering.py tests/decide/test_source.py",
         replaces("is_in_history", "name <= source", "name.generation <= source.generation"),
     ),
     Mutant(
@@ -114,7 +114,7 @@ MUTANTS = (
     Mutant(
         "a-survivor-stops-beside-a-quorum",
         "The safety check lets an outdated proof stop a member of a cluster that has its quorum back.",
-        "tests/decide/test_objections.py",
+        "tests/decide/test_safety_checks.py",
         sets("check_stop_for_rescue", "no_quorum_answered", "True"),
     ),
     Mutant(
@@ -135,7 +135,7 @@ MUTANTS = (
     Mutant(
         "an-initial-member-cannot-start",
         "An instance that cannot start etcd becomes an initial member, so the next generation has no quorum.",
-        "tests/decide/test_checking_settings.py",
+        "tests/decide/test_settings.py",
         replaces("_create", "able_to_start(...)", "present"),
     ),
     Mutant(

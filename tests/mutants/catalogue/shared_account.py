@@ -18,13 +18,13 @@ MUTANTS = (
     Mutant(
         "a-throttle-is-ignored",
         "Agents keep calling EC2 while it throttles them.",
-        "tests/decide/test_quotas.py",
+        "tests/decide/test_large_fleet.py",
         never("_due", "until"),
     ),
     Mutant(
         "a-large-fleet-asks-like-a-small-one",
         "300 agents use up the account's API quota.",
-        "tests/decide/test_quotas.py",
+        "tests/decide/test_large_fleet.py",
         returns("SMALL_FLEET", "1000"),
     ),
 )

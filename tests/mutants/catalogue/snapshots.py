@@ -24,19 +24,19 @@ MUTANTS = (
     Mutant(
         "uploads-that-broke-off-count",
         "Data without a manifest counts as the newest snapshot, which delays the next one.",
-        "tests/decide/test_snapshotting.py",
+        "tests/decide/test_snapshots.py",
         replaces("_usable", "not_undone(...)", "..."),
     ),
     Mutant(
         "a-failed-snapshot-is-tried-again-at-once",
         "The bucket refuses an upload, and gets the whole database again in every round.",
-        "tests/decide/test_snapshotting.py",
+        "tests/decide/test_snapshots.py",
         always("take_snapshot", "task_is_due"),
     ),
     Mutant(
         "a-restart-is-a-drill",
         "Every start of an agent downloads the whole database for a restore test.",
-        "tests/decide/test_snapshotting.py",
+        "tests/decide/test_snapshots.py",
         replaces("run_restore_test", "... < every", "... < s.policy.snapshot_interval"),
     ),
     Mutant(
@@ -50,7 +50,7 @@ MUTANTS = (
     Mutant(
         "old-snapshots-go-while-no-new-ones-come",
         "Uploads fail for weeks, and the last snapshots expire.",
-        "tests/decide/test_snapshotting.py",
+        "tests/decide/test_snapshots.py",
         never("expire_snapshots", "_is_due"),
     ),
     Mutant(

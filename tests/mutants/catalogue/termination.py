@@ -6,7 +6,7 @@ MUTANTS = (
     Mutant(
         "a-leaver-takes-the-quorum-along",
         "A voter removes itself while another is down, and the remaining one cannot write.",
-        "tests/decide/test_leaving.py",
+        "tests/decide/test_terminating.py",
         replaces(
             "_next_leave_step", "not quorum_survives_without(...)", "not quorum_survives_without(...) and not s.leaving"
         ),
@@ -15,7 +15,7 @@ MUTANTS = (
     Mutant(
         "the-last-voter-removes-itself",
         "The only voter removes itself although the group still wants an instance.",
-        "tests/decide/test_leaving.py",
+        "tests/decide/test_terminating.py",
         replaces("_next_leave_step", "_leave_as_only_voter(...)", "do(RemoveMember(entry.id), 'leaving')"),
         sets("_check_remove_member", "a_quorum_of_the_remaining_voters_answers", "True"),
     ),
@@ -63,7 +63,7 @@ MUTANTS = (
     Mutant(
         "nobody-looks-who-else-leaves",
         "Two voters start terminating at the same moment, and one transfers leadership to the other.",
-        "tests/decide/test_leaving.py",
+        "tests/decide/test_terminating.py",
         replaces("_transfer_leadership", "_deadline_is_near(...)", "s.leaving"),
         times=MANY,
     ),
@@ -82,14 +82,14 @@ MUTANTS = (
     Mutant(
         "stopped-is-taken",
         "A spot instance that AWS only stops removes its member.",
-        "tests/decide/test_leaving.py",
+        "tests/decide/test_terminating.py",
         always("Situation.leaving", "is_termination"),
         always("_is_reclaimed", "SpotAction.TERMINATE"),
     ),
     Mutant(
         "two-that-are-stopped-play-ball",
         "Two voters that AWS is about to stop keep transferring leadership to each other.",
-        "tests/decide/test_leaving.py",
+        "tests/decide/test_terminating.py",
         replaces("transfer_leadership_before_stop", "... < LONGEST_NOTICE", "s.leaving"),
     ),
     Mutant(
@@ -114,7 +114,7 @@ MUTANTS = (
     Mutant(
         "two-count-on-each-other",
         "Two of three voters leave at once, because each expects the other to stay.",
-        "tests/decide/test_leaving.py",
+        "tests/decide/test_terminating.py",
         replaces("_next_leave_step", "... - _count_going_first(...)", "..."),
     ),
     Mutant(
@@ -132,7 +132,7 @@ MUTANTS = (
     Mutant(
         "the-only-voter-stops-too-soon",
         "The only voter stops while it is being replaced, so clients wait until its raft log is restored.",
-        "tests/decide/test_leaving.py",
+        "tests/decide/test_terminating.py",
         replaces("_leave_as_only_voter", "not _scales_to_zero(...)", "False"),
         replaces("_check_stop_last_voter", "isinstance(o.fleet, Fleet) and ...", "True"),
     ),
@@ -151,7 +151,7 @@ MUTANTS = (
     Mutant(
         "an-unused-entry-stays",
         "An instance terminates before its etcd ever started, and its entry blocks joins for two minutes.",
-        "tests/decide/test_leaving.py",
+        "tests/decide/test_terminating.py",
         never("leave", "_remove_unstarted_learner"),
     ),
 )

@@ -49,19 +49,19 @@ MUTANTS = (
     Mutant(
         "who-leaves-is-kept-by-its-version",
         "A terminating member fails the version check, and its hook waits for an operator.",
-        "tests/decide/test_upgrading.py",
+        "tests/decide/test_upgrade_rules.py",
         never("check_restart_version", "leaving"),
     ),
     Mutant(
         "a-newcomer-is-checked-too-late",
         "An instance that cannot join still removes its old member and prepares its disk for a new one.",
-        "tests/decide/test_upgrading.py",
+        "tests/decide/test_upgrade_rules.py",
         replaces("check_join_version", "holds_data", "s.identity is None"),
     ),
     Mutant(
         "a-bad-version-forms-a-cluster",
         "A cluster forms on etcd 3.6.2, and can never replace a member.",
-        "tests/decide/test_upgrading.py",
+        "tests/decide/test_upgrade_rules.py",
         returns("check_initial_version", "None"),
     ),
     Mutant(
@@ -74,7 +74,7 @@ MUTANTS = (
     Mutant(
         "a-downgrade-may-end-too-early",
         "The safety check lets a downgrade end before the new entry holds the cluster's version down.",
-        "tests/decide/test_upgrading.py",
+        "tests/decide/test_upgrade_rules.py",
         sets("_check_end_downgrade", "this_member_is_unstarted", "True"),
     ),
     Mutant(
