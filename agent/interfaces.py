@@ -155,7 +155,7 @@ class Bucket(Protocol):
         """Delete snapshots: the manifest first, then the data. Only keys below this cluster's `snapshots/`."""
         ...
 
-    def last_drill(self) -> RestoreTestRecord | None:
+    def last_restore_test(self) -> RestoreTestRecord | None:
         """Return the newest restore test record, with its age, or None if there is none."""
         ...
 
@@ -264,11 +264,11 @@ class Host(Protocol):
         """Move the data directory and the identity file to a quarantine folder that records the time and reason."""
         ...
 
-    def survey(self) -> DataInspection | Damaged:
+    def inspect_data(self) -> DataInspection | Damaged:
         """Inspect etcd's files, whether or not etcd is running. Nothing is written."""
         ...
 
-    def obstacle(self) -> StartFailure | None:
+    def start_failure(self) -> StartFailure | None:
         """Return what prevents etcd from running here, regardless of its data. While etcd runs, only flags are checked.
 
         None means that a small file could be written and synced, etcd's ports are free, and etcd is installed.

@@ -191,11 +191,11 @@ class S3Bucket:
     def expire(self, names: Sequence[SnapshotName]) -> None:
         snapshot_listing.expire(self._objects, names)
 
-    def last_drill(self) -> RestoreTestRecord | None:
-        return snapshot_listing.last_drill(self._objects)
+    def last_restore_test(self) -> RestoreTestRecord | None:
+        return snapshot_listing.last_restore_test(self._objects)
 
-    def file_drill(self, record: RestoreTestRecord) -> None:
-        snapshot_listing.file_drill(self._objects, record)
+    def record_restore_test(self, record: RestoreTestRecord) -> None:
+        snapshot_listing.record_restore_test(self._objects, record)
 
     # ---- holds and exclusions ----------------------------------------------------------------------------------------
 

@@ -1,7 +1,7 @@
 """Lists the bucket's snapshots, and reads and writes their manifests, markers and restore test records.
 
 - A key that does not exactly match the naming scheme (`agent.model.snapshot`) is ignored and never deleted.
-- Incomplete snapshots are listed too. `ListedSnapshot.usable` says whether a snapshot counts.
+- Incomplete snapshots are listed too. `ListedSnapshot.sound` says whether a snapshot counts.
 - IAM: s3:ListBucket, s3:GetObject, s3:PutObject, and s3:DeleteObject below `snapshots/`.
 """
 
@@ -125,7 +125,7 @@ def expire(objects: Objects, names: Iterable[SnapshotName]) -> None:
             objects.delete(key)
 
 
-def last_drill(objects: Objects) -> RestoreTestRecord | None:
+def last_restore_test(objects: Objects) -> RestoreTestRecord | None:
     """Return the most recently written restore test record, with its age."""
     newest = min(objects.listed(RESTORE_TESTS_PREFIX), key=lambda each: each.age_seconds, default=None)
     if newest is None:
@@ -136,6 +136,6 @@ def last_drill(objects: Objects) -> RestoreTestRecord | None:
     return None if record is None else replace(record, age_seconds=newest.age_seconds)
 
 
-def file_drill(objects: Objects, record: RestoreTestRecord) -> None:
+def record_restore_test(objects: Objects, record: RestoreTestRecord) -> None:
     """Write the record of a restore test. Replaces an earlier one for the same snapshot and instance."""
     objects.put(record.key, record.to_json(), once=False)

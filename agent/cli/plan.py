@@ -82,7 +82,7 @@ def _evidence_lines(o: Observation, name: str, value: Any) -> list[str]:
     if name == "reports" and not isinstance(o.reports, Unknown) and o.reports:
         return [report_line(each) for each in o.reports]
     if name == "snapshots" and not isinstance(o.snapshots, Unknown) and o.snapshots:
-        sound = [each for each in o.snapshots if each.usable]
+        sound = [each for each in o.snapshots if each.sound]
         newest = f"; the newest is {sound[-1].name}, {sound[-1].age_seconds:.0f} s old" if sound else ""
         return [f"{len(sound)} of {len(o.snapshots)} are sound{newest}"]
     return [value if isinstance(value, str) else json.dumps(value)]

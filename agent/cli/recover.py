@@ -419,7 +419,7 @@ def evidence_lines(report: RecoveryReport) -> list[str]:
         lines += ["", "not proven lost, because of:", *(f"  {each['who']}: {each['why']}" for each in blockers)]
         if report.fleet.find(report.o.me.instance) is None:
             lines.append("  (this machine is not in the cluster, so an instance unknown to EC2 may still exist)")
-    sound = [each for each in sorted(report.listed, key=lambda each: each.name, reverse=True) if each.usable]
+    sound = [each for each in sorted(report.listed, key=lambda each: each.name, reverse=True) if each.sound]
     lines += ["", "sound snapshots:" if sound else "sound snapshots: none"]
     best = latest(head, report.listed)
     lines += [
@@ -459,7 +459,7 @@ def _print_json(report: RecoveryReport, plan: RecoveryPlan | None, wrote: tuple[
         "reports": [{"age_seconds": each.age_seconds, **json.loads(each.report.to_json())} for each in report.filed],
         "unheard": list(without_fresh_report(report)),
         "excluded": sorted(report.excluded_ids),
-        "snapshots": [str(each.name) for each in report.listed if each.usable],
+        "snapshots": [str(each.name) for each in report.listed if each.sound],
         "plan": None if plan is None else _plan_as_json(plan),
         "wrote": list(wrote),
         "said": message,

@@ -64,7 +64,7 @@ class SnapshotBucket(Protocol):
 
     def expire(self, names: Sequence[SnapshotName]) -> None: ...
 
-    def last_drill(self) -> RestoreTestRecord | None: ...
+    def last_restore_test(self) -> RestoreTestRecord | None: ...
 
 
 class Verifier(Protocol):
@@ -78,7 +78,7 @@ class SnapshotTasks(Protocol):
 
     def take(self, generation: GenerationNumber, origin: Origin, rescued: None, on_bytes: OnBytes) -> Manifest: ...
 
-    def drill(self, name: SnapshotName, on_bytes: OnBytes) -> Manifest | None: ...
+    def restore_test(self, name: SnapshotName, on_bytes: OnBytes) -> Manifest | None: ...
 
 
 # ---- the command line -----------------------------------------------------------------------------------------------
@@ -178,7 +178,7 @@ def _drill(args: argparse.Namespace) -> int:
     settings = load_settings(args)
     clients, wired = bucket_only(settings), wire(settings)
     refuse_if_agent_is_busy(settings)
-    return drill(clients.bucket, wired.tasks, args.name, wired.me.instance, as_json=args.json)
+    return restore_test(clients.bucket, wired.tasks, args.name, wired.me.instance, as_json=args.json)
 
 
 # ---- list -----------------------------------------------------------------------------------------------------------
@@ -406,13 +406,13 @@ def take(tasks: SnapshotTasks, generation: GenerationNumber, expected_bytes: int
 # ---- drill ----------------------------------------------------------------------------------------------------------
 
 
-def drill(bucket: SnapshotBucket, tasks: SnapshotTasks, which: str, me: InstanceId, *, as_json: bool) -> int:
+def restore_test(bucket: SnapshotBucket, tasks: SnapshotTasks, which: str, me: InstanceId, *, as_json: bool) -> int:
     """Run a restore test and print the result that it recorded in the bucket."""
     name = resolve_name(which, bucket.head(None), bucket.snapshots())
     manifest = bucket.manifest(name)
     with progress("fetching the snapshot", 0 if manifest is None else manifest.size_bytes, sys.stderr) as on_bytes:
-        tasks.drill(name, on_bytes)
-    record = bucket.last_drill()
+        tasks.restore_test(name, on_bytes)
+    record = bucket.last_restore_test()
     if record is None or (record.name, record.instance) != (name, me):
         raise Unavailable(UnknownReason.FAILED, f"the restore test of {name} ran, but its result is not in the bucket")
     if as_json:

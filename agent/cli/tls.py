@@ -273,7 +273,7 @@ def _rotate(args: argparse.Namespace) -> int:
     if args.dry_run:
         print("It is safe now; nothing was changed.")
         return 0
-    written = store.create(number, whoami()) if step == "authority" else store.say(number, step, whoami())
+    written = store.create(number, whoami()) if step == "authority" else store.record_step(number, step, whoami())
     print(f"{'Done' if written else DONE_BEFORE}. {AFTER_STEP[step]}")
     return 0
 

@@ -169,7 +169,7 @@ def _run_loop(startup: _Startup, reporter: Reporter) -> int:
         local, root = outcome.observation.local, startup.settings.etcd.data_root
         if isinstance(local, MemberStatus):
             attempt(Where.OTHER, lambda: version_note.keep(root, local.version), log_exception)
-        reporter.tell(outcome)
+        reporter.report_round(outcome)
 
     hazards = HazardWatch(
         reporter.groups, hazard_check(startup.settings, wired.aws, startup.metrics), reporter.looked, startup.clock

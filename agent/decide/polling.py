@@ -74,7 +74,7 @@ class Reads(StrEnum):
     OTHERS = "others"  # the other members, for the member list
     REPORTS = "reports"  # the other agents' reports, and everything that the proof of a loss needs
     SNAPSHOTS = "snapshots"
-    DRILL = "last_drill"
+    RESTORE_TEST = "last_drill"
     ALARMS = "alarms"
     HOLD = "hold"
     DNS = "dns"
@@ -98,7 +98,7 @@ def facts_to_read(o: Observation, memory: Memory, policy: Policy) -> frozenset[R
         Reads.OTHERS: timedelta(0) if terminating or not isinstance(o.membership, Membership) else None,
         Reads.REPORTS: timedelta(0) if without_a_cluster(o, memory, policy) else None,
         Reads.SNAPSHOTS: _snapshots_every(o, memory, policy),
-        Reads.DRILL: _restore_test_every(o, memory, policy),
+        Reads.RESTORE_TEST: _restore_test_every(o, memory, policy),
         Reads.DNS: _dns_every(o, memory, policy),
         Reads.TARGETS: _targets_every(o, memory, policy),
         Reads.ALARMS: policy.patient_interval if _reports_nospace(o) else None,

@@ -262,7 +262,7 @@ class EtcdClient:
             except Unavailable as fault:
                 if fault.unknown.why is not UnknownReason.FAILED:
                     raise
-                raise Unavailable(UnknownReason.STRANGER, fault.unknown.detail) from error
+                raise Unavailable(UnknownReason.UNAUTHENTICATED, fault.unknown.detail) from error
             if not renewed:
                 raise
             yield from snapshot_chunks(link, timeout, self._tokens.metadata(link.endpoint))

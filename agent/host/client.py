@@ -67,7 +67,7 @@ class InstanceHost:
         self._require_stopped("moving data aside")
         self._disk.quarantine(why)
 
-    def survey(self) -> DataInspection | Damaged:
+    def inspect_data(self) -> DataInspection | Damaged:
         return survey(self._disk.data, self._segments)
 
     def data_version(self) -> str | None:
@@ -84,7 +84,7 @@ class InstanceHost:
     def v2_requests(self) -> int:
         return v2_requests_in(self._disk.data)
 
-    def obstacle(self) -> StartFailure | None:
+    def start_failure(self) -> StartFailure | None:
         etcd, state = self._settings, self._supervisor.state()
         ports = (etcd.client_port, etcd.peer_port, etcd.metrics_port)
         idle = isinstance(state, EtcdStopped) and self._disk.root.exists()  # the first identity file creates it
@@ -101,7 +101,7 @@ class InstanceHost:
     def _data_is_at_fault(self) -> bool:
         state = self.process()
         with suppress(CallError):
-            return (isinstance(state, EtcdStopped) and state.lost_entries) or isinstance(self.survey(), Damaged)
+            return (isinstance(state, EtcdStopped) and state.lost_entries) or isinstance(self.inspect_data(), Damaged)
         return False
 
     def can_bump_revisions(self) -> bool:

@@ -65,9 +65,9 @@ def observe(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Observa
         # before the cluster has formed there is no member list, and a starting etcd makes callers wait
         o = _with_others(clients, o, memory, policy)
     if keeps_failing(o, memory):
-        o = replace(o, survey=try_read(clients.host.survey), obstacle=try_read(clients.host.obstacle))
+        o = replace(o, survey=try_read(clients.host.inspect_data), obstacle=try_read(clients.host.start_failure))
     elif may_be_last_voter(o, memory):
-        o = replace(o, survey=try_read(clients.host.survey))
+        o = replace(o, survey=try_read(clients.host.inspect_data))
     o = _with_start_checks(clients, o, reads, memory)
     o = _with_agent_ports(clients, o)
     o = _with_snapshots(clients, o, reads, memory)
@@ -251,7 +251,7 @@ def _with_start_checks(clients: Clients, o: Observation, reads: frozenset[Reads]
     new = isinstance(o.process, EtcdStopped) and isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
     alone = isinstance(o.membership, Unknown) and (o.head is None or Reads.REPORTS in reads or o.issued is None)
     if (new or alone) and o.obstacle == NOT_ASKED:
-        o = replace(o, obstacle=try_read(clients.host.obstacle))
+        o = replace(o, obstacle=try_read(clients.host.start_failure))
     fleet = described(o.fleet) or memory.ec2.known_fleet
     if not alone or fleet is None or clients.agents is None:
         return o
@@ -317,8 +317,8 @@ def _with_upkeep(clients: Clients, o: Observation, reads: frozenset[Reads], poli
         o = replace(o, targets=try_read(clients.targets.groups))
     if Reads.FOREIGN in reads:
         o = replace(o, foreign_reports=try_read(lambda: clients.bucket.reports(FOREIGN)))
-    if Reads.DRILL in reads:
-        o = replace(o, last_drill=try_read(clients.bucket.last_drill))
+    if Reads.RESTORE_TEST in reads:
+        o = replace(o, last_drill=try_read(clients.bucket.last_restore_test))
     return o
 
 
@@ -357,7 +357,7 @@ def _with_local_data(clients: Clients, o: Observation, policy: Policy) -> Observ
     if not isinstance(o.disk, Disk) or o.disk.data is not Data.PRESENT:
         return o
     if o.survey == NOT_ASKED:  # it may have been read earlier in this round, to find out why etcd keeps exiting
-        o = replace(o, survey=try_read(clients.host.survey))
+        o = replace(o, survey=try_read(clients.host.inspect_data))
     if not isinstance(o.local, MemberStatus) or o.local.is_learner:
         return o  # a learner refuses to list the members
     return replace(o, own_list=try_read(partial(clients.etcd.local_member_list, policy.client_url(o.me.private_ip))))

@@ -153,7 +153,7 @@ def run(
     clients: Clients,
     policy: Policy,
     me: Me,
-    tell: Callable[[Round | Exception], None],
+    on_round: Callable[[Round | Exception], None],
     stopping: Callable[[], bool],
     memory: Memory | None = None,
     *,
@@ -161,12 +161,13 @@ def run(
 ) -> None:
     """Run rounds until `stopping` returns True. Raise TooManyFailedRounds.
 
-    `tell` receives each round, or the exception that aborted it, for logs, metrics and status. It affects no decision.
+    `on_round` receives each round, or the exception that aborted it, for logs, metrics and status. It affects no
+    decision.
     """
     memory, failures = memory or Memory(), 0
     while not stopping():
         played = attempt(Where.ROUND, partial(run_round, clients, me, memory, policy, on_exception), on_exception)
-        attempt(Where.TELEMETRY, partial(tell, played), on_exception)
+        attempt(Where.TELEMETRY, partial(on_round, played), on_exception)
         if isinstance(played, Round):
             memory = played.memory
         if isinstance(played, Round) and not played.failed:

@@ -190,7 +190,7 @@ class LeaderView(StrEnum):
     LEADER = "leader"
     LEADERLESS = "leaderless"  # no leader, for less than `leaderless_grace`
     LONG_LEADERLESS = "long-leaderless"  # no leader, for at least `leaderless_grace`
-    UNTOLD = "untold"  # unknown: its etcd runs but does not answer, because of a bad certificate or during startup
+    UNKNOWN = "untold"  # unknown: its etcd runs but does not answer, because of a bad certificate or during startup
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,7 +23,7 @@ class UnknownReason(StrEnum):
     FAILED = "failed"  # the service answered with a failure (5xx, no leader)
     DENIED = "denied"  # the agent lacks the permission
     OURS = "ours"  # this agent's certificate, credentials or configuration is at fault
-    STRANGER = "stranger"  # etcd requires authentication, which is impossible without a leader
+    UNAUTHENTICATED = "stranger"  # etcd requires authentication, which is impossible without a leader
     MALFORMED = "malformed"  # the answer could not be parsed, or is invalid
 
 

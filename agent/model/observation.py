@@ -154,7 +154,7 @@ class Observation:
         """Whether this instance is in a warm pool or entering one."""
         return phase_of(self.lifecycle_target) in IN_WARM_POOL
 
-    def ignorance(self) -> dict[str, Unknown]:
+    def failed_reads(self) -> dict[str, Unknown]:
         """Return the fields whose read failed, by name."""
         found = {name: getattr(self, name) for name in FACTS}
         return {name: v for name, v in found.items() if isinstance(v, Unknown) and v.why is not UnknownReason.NOT_ASKED}

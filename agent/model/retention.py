@@ -34,39 +34,39 @@ def expired(listed: Iterable[ListedSnapshot], head: GenerationRecord, policy: Po
 def kept_for(listed: Iterable[ListedSnapshot], head: GenerationRecord, policy: Policy) -> Mapping[SnapshotName, str]:
     """Return every snapshot that is kept, each with its most important reason."""
     every = sorted(listed, key=lambda each: each.name)
-    usable = [each.name for each in every if each.usable]
-    if not usable:
-        return {each.name: "there is no usable snapshot" for each in every}
-    reasons = {**dict(_by_policy(usable, policy)), **dict(_always_kept(usable, head))}
-    readable = max((each.name for each in every if each.usable and not each.archived), default=None)
+    sound = [each.name for each in every if each.sound]
+    if not sound:
+        return {each.name: "there is no sound snapshot" for each in every}
+    reasons = {**dict(_by_policy(sound, policy)), **dict(_always_kept(sound, head))}
+    readable = max((each.name for each in every if each.sound and not each.archived), default=None)
     if readable is not None:
-        reasons.setdefault(readable, "the newest usable snapshot that S3 has not archived")
-    youngest = min(each.age_seconds for each in every if each.usable)
-    newest = usable[-1]
+        reasons.setdefault(readable, "the newest sound snapshot that S3 has not archived")
+    youngest = min(each.age_seconds for each in every if each.sound)
+    newest = sound[-1]
     undone = sorted((each.name for each in every if each.undone), key=lambda name: name.taken_at)
     for name in {name.generation: name for name in undone}.values():
         reasons.setdefault(name, "the last snapshot before the disks were rolled back")
     for each in every:
-        if each.usable and each.age_seconds == youngest:
-            reasons.setdefault(each.name, "the last usable snapshot that was stored")
+        if each.sound and each.age_seconds == youngest:
+            reasons.setdefault(each.name, "the last sound snapshot that was stored")
         if each.name >= newest:
-            reasons.setdefault(each.name, "there is no newer usable snapshot")
-        elif not each.usable and each.age_seconds - youngest <= KEEP_UNUSABLE_FOR.total_seconds():
-            reasons.setdefault(each.name, "not usable, and kept for a day for inspection")
+            reasons.setdefault(each.name, "there is no newer sound snapshot")
+        elif not each.sound and each.age_seconds - youngest <= KEEP_UNUSABLE_FOR.total_seconds():
+            reasons.setdefault(each.name, "not sound, and kept for a day for inspection")
     return reasons
 
 
-def _always_kept(usable: Sequence[SnapshotName], head: GenerationRecord) -> Iterator[tuple[SnapshotName, str]]:
-    for name in {name.generation: name for name in sorted(usable)}.values():
-        yield name, f"the newest usable snapshot of generation {name.generation}"
+def _always_kept(sound: Sequence[SnapshotName], head: GenerationRecord) -> Iterator[tuple[SnapshotName, str]]:
+    for name in {name.generation: name for name in sorted(sound)}.values():
+        yield name, f"the newest sound snapshot of generation {name.generation}"
     source = None if head.seed is None else SnapshotName.parse(head.seed.manifest.removesuffix(MANIFEST))
     if source is not None:
         yield source, f"generation {head.generation} was restored from it"
 
 
-def _by_policy(usable: Sequence[SnapshotName], policy: Policy) -> Iterator[tuple[SnapshotName, str]]:
+def _by_policy(sound: Sequence[SnapshotName], policy: Policy) -> Iterator[tuple[SnapshotName, str]]:
     """Yield the last snapshot of each of the newest days and hours that have any, then the newest snapshots."""
-    by_time = sorted(usable, key=lambda name: (name.taken_at, name))
+    by_time = sorted(sound, key=lambda name: (name.taken_at, name))
     for unit, count, what in (("%Y%m%d", policy.keep_daily, "day"), ("%Y%m%d%H", policy.keep_hourly, "hour")):
         last_in = {f"{name.taken_at:{unit}}": name for name in by_time}
         for period in sorted(last_in)[-count:] if count else ():

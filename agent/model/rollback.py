@@ -38,7 +38,7 @@ def is_current(manifest: Manifest, status: MemberStatus) -> bool:
 
 def above_revision(listed: Iterable[ListedSnapshot], generation: GenerationNumber, revision: int) -> list[SnapshotName]:
     """Return a generation's sound snapshots with a higher revision. Imported ones share no history, so never count."""
-    names = (each.name for each in listed if each.usable and each.name.generation == generation != IMPORTED_GENERATION)
+    names = (each.name for each in listed if each.sound and each.name.generation == generation != IMPORTED_GENERATION)
     return sorted(name for name in names if name.revision > revision)
 
 
@@ -48,7 +48,7 @@ def not_undone(listed: Iterable[ListedSnapshot]) -> list[ListedSnapshot]:
     The last stored snapshot overrides a higher revision only if it is clearly later by both S3's clock and the
     instances' clocks. A slow upload or a copy distorts the former, a wrong clock the latter.
     """
-    usable = [each for each in listed if each.usable]
+    usable = [each for each in listed if each.sound]
     last = {each.name.generation: each for each in sorted(usable, key=lambda each: (-each.age_seconds, each.name))}
     return [each for each in usable if not _undoes(last[each.name.generation], each)]
 

@@ -229,7 +229,7 @@ class ListedSnapshot:
     undone: bool = False  # it is `bad` because all disks were rolled back to an earlier state
 
     @property
-    def usable(self) -> bool:
+    def sound(self) -> bool:
         return self.committed and self.stored_bytes is not None and not self.bad
 
     @property

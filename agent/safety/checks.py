@@ -638,7 +638,7 @@ def _check_put_in_place(nonce: Nonce, o: Observation) -> tuple[str, ...]:
 def _check_expire_snapshots(names: tuple[SnapshotName, ...], o: Observation) -> tuple[str, ...]:
     if isinstance(o.snapshots, Unknown) or not isinstance(o.head, GenerationRecord):
         return ("the snapshots or the newest generation are unknown",)
-    sound = [each.name for each in o.snapshots if each.usable and each.name not in names]
+    sound = [each.name for each in o.snapshots if each.sound and each.name not in names]
     source = "" if o.head.seed is None else o.head.seed.manifest
     return failing(
         a_newer_sound_snapshot_remains=bool(sound) and all(name < max(sound) for name in names),
@@ -664,7 +664,7 @@ def _check_compact(revision: int, o: Observation, memory: Memory) -> tuple[str, 
     """Compact only a full database, and only to a revision that a snapshot and every member have."""
     members = o.membership.members if isinstance(o.membership, Membership) else ()
     statuses = [found for each in members if isinstance(found := o.answers.of.get(each.id), MemberStatus)]
-    sound = [each.name.revision for each in memory.snapshots.listed or () if each.usable]
+    sound = [each.name.revision for each in memory.snapshots.listed or () if each.sound]
     return failing(
         every_member_has_this_revision=len(statuses) == len(members) > 0
         and all(each.revision >= revision for each in statuses),

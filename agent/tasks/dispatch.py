@@ -70,7 +70,7 @@ class Tasks:
                 self._restore(task)
                 return None
             case RestoreTest(name=name):
-                return self.drill(name, on_bytes)
+                return self.restore_test(name, on_bytes)
             case Defragment(endpoint=endpoint):
                 self._etcd.defragment(endpoint)
                 return None
@@ -89,7 +89,7 @@ class Tasks:
         """Take a snapshot of the running local etcd."""
         return self._snapshots.take(generation, origin, rescued, on_bytes)
 
-    def drill(self, name: SnapshotName, on_bytes: OnBytes) -> Manifest:
+    def restore_test(self, name: SnapshotName, on_bytes: OnBytes) -> Manifest:
         """Run a restore test of the snapshot, and store the result in the bucket."""
         return self._restore_tests.run(name, on_bytes)
 

@@ -53,7 +53,7 @@ class RestoreTests:
         began = perf_counter()
         result, detail = self._test(manifest, on_bytes)
         took = perf_counter() - began
-        self._bucket.file_drill(RestoreTestRecord(name, self._context.instance, result, detail, took))
+        self._bucket.record_restore_test(RestoreTestRecord(name, self._context.instance, result, detail, took))
         return manifest
 
     def _test(self, manifest: Manifest, on_bytes: OnBytes) -> tuple[RestoreTestResult, str]:

@@ -88,7 +88,7 @@ def _of_newest_snapshot(memory: Memory, value: Callable[[ListedSnapshot, datetim
 def _snapshots(_: Observation, memory: Memory) -> Value:
     if memory.snapshots.listed is None or memory.snapshots.read_at is None:
         return KEEP
-    return Counter("bad" if each.bad else "sound" if each.usable else "unfinished" for each in memory.snapshots.listed)
+    return Counter("bad" if each.bad else "sound" if each.sound else "unfinished" for each in memory.snapshots.listed)
 
 
 def _behind_since(o: Observation, memory: Memory) -> Value:

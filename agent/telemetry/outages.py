@@ -54,7 +54,7 @@ class Outages:
         """Log the outages that begin or end with this round's reads."""
         starting = etcd_running_since is not None and o.now - etcd_running_since < STARTUP
         failed: dict[tuple[str, UnknownReason | None], dict[str, Unknown]] = {}
-        for name, unknown in o.ignorance().items():
+        for name, unknown in o.failed_reads().items():
             failed.setdefault((FACTS[name], outage_kind(unknown.why)), {})[name] = unknown
         ended = []
         for key, outage in list(self._outages.items()):

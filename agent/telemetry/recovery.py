@@ -14,7 +14,7 @@ LEADER_VIEWS = {
     LeaderView.LEADER: "SEES A LEADER",
     LeaderView.LEADERLESS: "no leader, for less than the grace period",
     LeaderView.LONG_LEADERLESS: "no leader",
-    LeaderView.UNTOLD: "leader unknown",
+    LeaderView.UNKNOWN: "leader unknown",
 }
 
 

@@ -64,7 +64,7 @@ class Reporter:
         """Set what `/status` shows as `waiting` until the first round has ended."""
         self._waiting = what_for
 
-    def tell(self, round_: Round) -> None:
+    def report_round(self, round_: Round) -> None:
         """Log, count and store one round. An exception in one step does not skip the others."""
         self._last, self._round_error = round_, ""
         o, memory = round_.observation, round_.memory
@@ -194,7 +194,7 @@ class Reporter:
     # -- metrics
 
     def _count_unknown(self, o: Observation) -> None:
-        for name, why in o.ignorance().items():
+        for name, why in o.failed_reads().items():
             self._metrics.unknown_read(FACTS[name], why.why)
 
     def _count_decision(self, round_: Round) -> None:

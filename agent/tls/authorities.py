@@ -79,7 +79,7 @@ class AuthorityStore:
         }
         return self._put(number, AUTHORITY, document, "SecureString")
 
-    def say(self, number: int, step: str, who: str) -> bool:
+    def record_step(self, number: int, step: str, who: str) -> bool:
         """Record a step of the rotation. Return False if it is already recorded."""
         return self._put(number, step, self._provenance(who, self._now().replace(microsecond=0)), "String")
 

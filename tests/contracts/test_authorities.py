@@ -96,8 +96,8 @@ def test_a_denied_read_names_the_statement(store: AuthorityStore, gateway: Gatew
 def test_every_page_is_read(store: AuthorityStore) -> None:
     for number in range(1, 6):
         store.create(number, "i-a")
-        store.say(number, ISSUES, "i-a")
-        store.say(number, ALONE, "i-a")
+        store.record_step(number, ISSUES, "i-a")
+        store.record_step(number, ALONE, "i-a")
     assert store.authorities() == Authorities((5,), 5)
     assert set(store.keys([1, 5])) == {1, 5}
 

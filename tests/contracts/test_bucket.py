@@ -169,11 +169,11 @@ def test_the_data_stays_if_the_manifest_cannot_be_deleted(bucket: Bucket, folder
     gateway.spoil("^DELETE", 403, s3_error("AccessDenied"))
     with pytest.raises(Refused, match="s3:DeleteObject"):
         bucket.expire([NAME])
-    assert bucket.snapshots()[0].usable
+    assert bucket.snapshots()[0].sound
 
 
 def test_a_restore_test_is_filed_under_its_key(bucket: S3Bucket, folder: Folder) -> None:
-    bucket.file_drill(RESTORE_TEST)
+    bucket.record_restore_test(RESTORE_TEST)
     assert folder.read(RESTORE_TEST.key).decode() == RESTORE_TEST.to_json()
 
 
@@ -262,7 +262,7 @@ READS: dict[str, Callable[[Bucket], object]] = {
     "exclusions": lambda bucket: bucket.exclusions(ONE),
     "snapshots": lambda bucket: bucket.snapshots(),
     "manifest": lambda bucket: bucket.manifest(NAME),
-    "restore test": lambda bucket: bucket.last_drill(),
+    "restore test": lambda bucket: bucket.last_restore_test(),
     "verdict": lambda bucket: bucket.verdict(),
 }
 FAULTS: dict[str, tuple[int | str, str, UnknownReason]] = {

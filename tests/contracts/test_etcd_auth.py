@@ -125,7 +125,7 @@ def test_without_a_token_and_a_quorum_a_snapshot_fails_as_unauthenticated(versio
         for server in others:
             server.kill()
         restarted = EtcdClient(deadlines=QUICK, login=login(tmp_path))
-        with unavailable(UnknownReason.STRANGER):
+        with unavailable(UnknownReason.UNAUTHENTICATED):
             list(restarted.snapshot(survivor.client_url))
         restarted.close()
 

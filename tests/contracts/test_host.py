@@ -618,6 +618,6 @@ def test_a_trial_that_cannot_run_does_not_shield_damaged_data(
     host = InstanceHost(disk, supervisor, str(binary), settings)
     supervisor.now = EtcdStopped(1)
     with pytest.raises(Unavailable, match="a trial of"):
-        host.obstacle()
+        host.start_failure()
     with_data(root)
-    assert host.obstacle() is None
+    assert host.start_failure() is None

@@ -132,7 +132,7 @@ def bucket(backend: Backend) -> Bucket:
 
 def test_an_empty_bucket_has_nothing_and_is_sound(bucket: Bucket) -> None:
     assert [bucket.head(None), bucket.formed(ONE), bucket.claim(ONE, A), bucket.location(ONE)] == [None] * 4
-    assert [bucket.manifest(NAME), bucket.last_drill(), bucket.hold()] == [None] * 3
+    assert [bucket.manifest(NAME), bucket.last_restore_test(), bucket.hold()] == [None] * 3
     assert (bucket.reports(ONE), bucket.exclusions(ONE), bucket.snapshots()) == ((), (), ())
     assert bucket.verdict() == bucket.verdict() == BucketSound()
 
@@ -289,7 +289,7 @@ def test_snapshots_are_listed_as_they_are_oldest_first(backend: Backend, bucket:
     for key in (newest.data_key, LATER.manifest_key, LATER.bad_key, NAME.data_key, NAME.manifest_key):
         backend.place(key)
     found = bucket.snapshots()
-    assert [(each.name, each.stored_bytes is not None, each.committed, each.bad, each.usable) for each in found] == [
+    assert [(each.name, each.stored_bytes is not None, each.committed, each.bad, each.sound) for each in found] == [
         (NAME, True, True, False, True),
         (LATER, False, True, True, False),
         (newest, True, False, False, False),
@@ -305,7 +305,7 @@ def test_an_archived_snapshot_is_listed_and_cannot_be_read(backend: Backend, buc
     for key in keys:
         backend.archive(key)
     (found,) = bucket.snapshots()
-    assert found.usable
+    assert found.sound
     assert found.archived == tuple(Archived(REAL, backend.root + key, "GLACIER") for key in keys)
     with pytest.raises(Refused) as refused:
         bucket.manifest(NAME)
@@ -318,7 +318,7 @@ def test_marking_and_expiry_are_idempotent_and_affect_one_snapshot(backend: Back
         backend.place(key)
     bucket.mark_bad(NAME, "its digest differs")
     backend.another.mark_bad(NAME, "again")
-    assert [(each.bad, each.usable) for each in bucket.snapshots()] == [(True, False), (False, True)]
+    assert [(each.bad, each.sound) for each in bucket.snapshots()] == [(True, False), (False, True)]
     for _ in range(2):
         bucket.expire([NAME])
         assert backend.keys() == kept
@@ -326,7 +326,7 @@ def test_marking_and_expiry_are_idempotent_and_affect_one_snapshot(backend: Back
 
 def test_the_last_restore_test_has_an_age(backend: Backend, bucket: Bucket) -> None:
     backend.place(RESTORE_TEST.key, RESTORE_TEST.to_json())
-    found = bucket.last_drill()
+    found = bucket.last_restore_test()
     assert found is not None
     assert 0 <= found.age_seconds < 60
     assert replace(found, age_seconds=0.0) == RESTORE_TEST

@@ -157,7 +157,7 @@ def serves(backend: Backend) -> bool:
 
 
 def inspection_of(backend: Backend) -> DataInspection:
-    found = backend.host.survey()
+    found = backend.host.inspect_data()
     assert isinstance(found, DataInspection), found
     return found
 
@@ -179,10 +179,10 @@ def test_a_new_disk_holds_nothing_and_nothing_runs(backend: Backend) -> None:
     assert backend.host.disk() == Disk(None, Data.ABSENT)
     assert backend.host.process() == EtcdStopped(None)
     assert backend.host.data_version() is None
-    assert backend.host.obstacle() is None
+    assert backend.host.start_failure() is None
     assert backend.host.can_bump_revisions()
     with pytest.raises(Unavailable):
-        backend.host.survey()
+        backend.host.inspect_data()
 
 
 def test_a_stamp_is_read_back_and_preparing_is_idempotent(backend: Backend) -> None:
@@ -192,7 +192,7 @@ def test_a_stamp_is_read_back_and_preparing_is_idempotent(backend: Backend) -> N
     for each in (first, second):
         backend.host.stamp(each, prepare=True)
         assert backend.host.disk() == Disk(each, Data.EMPTY)
-    assert isinstance(backend.host.survey(), Damaged), "the agent never inspects an empty directory"
+    assert isinstance(backend.host.inspect_data(), Damaged), "the agent never inspects an empty directory"
 
 
 def test_the_data_identifies_its_member_while_etcd_runs_and_after(backend: Backend) -> None:
@@ -248,7 +248,7 @@ def test_on_damaged_data_etcd_exits_and_the_damage_is_reported(backend: Backend)
     form_alone(backend)
     backend.kill_etcd()
     backend.damage()
-    assert isinstance(backend.host.survey(), Damaged)
+    assert isinstance(backend.host.inspect_data(), Damaged)
     backend.host.start(Launch(ME, backend.peer_url, "existing", "", ((ME, backend.peer_url),)))
     backend.until(lambda: not_running(backend), "it runs on damaged data")
     ended = backend.host.process()
@@ -256,8 +256,8 @@ def test_on_damaged_data_etcd_exits_and_the_damage_is_reported(backend: Backend)
     assert ended.exit_code is not None
     assert ended.exit_code > 0
     assert backend.host.disk().data is Data.PRESENT
-    assert isinstance(backend.host.survey(), Damaged)
-    assert backend.host.obstacle() is None
+    assert isinstance(backend.host.inspect_data(), Damaged)
+    assert backend.host.start_failure() is None
 
 
 # ---- quarantine and restored data -----------------------------------------------------------------------------------

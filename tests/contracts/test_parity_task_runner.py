@@ -112,7 +112,7 @@ def test_a_snapshot_is_taken_of_an_etcd_that_runs(backend: Backend) -> None:
     manifest = backend.bucket.manifest(listed.name)
     assert manifest is not None
     assert manifest == getattr(backend.task_runner.state(), "manifest", None)
-    assert listed.usable
+    assert listed.sound
     assert (manifest.cluster_id, manifest.member_id) == (member.cluster_id, member.member_id)
     assert (manifest.name.generation, manifest.origin, manifest.rescued) == (GENERATION, Origin.SCHEDULE, None)
     assert [each.id for each in manifest.members] == [member.member_id]
@@ -152,9 +152,9 @@ def test_damaged_data_is_never_rescued_and_stays_as_it_is(backend: Backend) -> N
     task = rescue(backend)
     backend.kill_etcd()
     backend.damage()
-    before = backend.host.survey()
+    before = backend.host.inspect_data()
     fails(backend, task, final=True)
-    assert backend.host.survey() == before
+    assert backend.host.inspect_data() == before
     assert backend.host.disk().data is Data.PRESENT
     assert backend.bucket.snapshots() == ()
 

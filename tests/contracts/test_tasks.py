@@ -395,7 +395,7 @@ def source_rig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TaskRig]:
 def run_restore_test(rig: TaskRig, manifest: Manifest) -> tuple[RestoreTestResult, str]:
     """Run a restore test, and return the result that it stored."""
     assert rig.run(RestoreTest(manifest.name)) == manifest
-    record = rig.bucket.last_drill()
+    record = rig.bucket.last_restore_test()
     assert record is not None
     assert (record.name, record.instance) == (manifest.name, ME)
     assert rig.left_in_scratch == []
@@ -484,7 +484,7 @@ def test_a_local_fault_is_raised_and_not_recorded_against_the_snapshot(
     with pytest.raises(Refused) as raised:
         rig.run(RestoreTest(manifest.name))
     assert raised.value.unknown.why is UnknownReason.DENIED
-    assert rig.bucket.last_drill() is None
+    assert rig.bucket.last_restore_test() is None
     assert rig.left_in_scratch == []
 
 
@@ -516,7 +516,7 @@ def test_a_killed_restore_test_can_be_repeated(tested: tuple[TaskRig, Manifest],
     rig, manifest = tested
     is_killed_at_its_moment(DoomedTask(rig.where, RestoreTest(manifest.name), moment), rig)
     assert rig.left_in_scratch != []
-    assert rig.bucket.last_drill() is None
+    assert rig.bucket.last_restore_test() is None
     assert run_restore_test(rig, manifest)[0] is RestoreTestResult.PASSED
 
 
@@ -557,7 +557,7 @@ def test_a_killed_snapshot_leaves_nothing_and_can_be_repeated(
     manifest = rig.run(TakeSnapshot(GENERATION))
     assert manifest is not None
     rig.store.verify(manifest)
-    assert [each.name for each in rig.bucket.snapshots() if each.usable] == [manifest.name]
+    assert [each.name for each in rig.bucket.snapshots() if each.sound] == [manifest.name]
 
 
 def test_a_failed_upload_closes_the_snapshot_stream_at_once(
@@ -600,7 +600,7 @@ def test_only_what_was_ahead_before_the_snapshot_began_is_marked_as_undone(
 
     second = rig.take(slowly)
     assert [each.name for each in rig.bucket.snapshots() if each.undone] == [ahead]
-    assert [each.name for each in rig.bucket.snapshots() if each.usable] == [first.name, second.name, *overtaking]
+    assert [each.name for each in rig.bucket.snapshots() if each.sound] == [first.name, second.name, *overtaking]
     rig.store.delete([ahead])
     assert len(rig.bucket.snapshots()) == 3
 
@@ -614,7 +614,7 @@ def test_a_member_without_a_quorum_undoes_nothing(version: EtcdVersion, tmp_path
         cluster.servers[1].kill()
         with pytest.raises(Unavailable):
             rig.take()
-    assert [each.usable for each in rig.bucket.snapshots()] == [True, True]
+    assert [each.sound for each in rig.bucket.snapshots()] == [True, True]
 
 
 def test_a_backup_is_inspected_for_its_size_users_key_and_archive(version: EtcdVersion, tmp_path: Path) -> None:

@@ -95,12 +95,12 @@ class Example:
         """The decision of the rules, before the safety checks."""
         return decide(self.o, self.memory, self.policy)
 
-    def objections_to(self, action: Action) -> tuple[str, ...]:
+    def checks_against(self, action: Action) -> tuple[str, ...]:
         """Return the safety checks that reject this action, whatever the rules decide."""
         return failed_checks(Decision(action, "because"), self.o, self.memory)
 
     @property
-    def carried_out(self) -> Decision:
+    def checked(self) -> Decision:
         """The decision after the safety checks. A rejected action becomes a wait."""
         decided = self.decided
         objections = failed_checks(decided, self.o, self.memory)
@@ -108,17 +108,17 @@ class Example:
 
     @property
     def action(self) -> Action:
-        return self.carried_out.action
+        return self.checked.action
 
     def action_as(self, kind: type[T]) -> T:
         """Return the action, which must be of this kind."""
         action = self.action
-        assert isinstance(action, kind), self.carried_out
+        assert isinstance(action, kind), self.checked
         return action
 
     @property
     def rule(self) -> str:
-        return self.carried_out.rule
+        return self.checked.rule
 
 
 def for_each(**cases: Example) -> pytest.MarkDecorator:
@@ -221,7 +221,7 @@ def filed(
     name: InstanceId, data: str = "none", age_seconds: float = 1.0, generation: GenerationNumber | None = None
 ) -> FiledReport:
     """Return a report for a bucket that has no generation record."""
-    report = Report(name, peer(name), "boot-1", ReportedData(data), generation, sight=LeaderView.UNTOLD)
+    report = Report(name, peer(name), "boot-1", ReportedData(data), generation, sight=LeaderView.UNKNOWN)
     return FiledReport(replace(report, tls_mode="off", client_port=2379), age_seconds)
 
 
@@ -230,15 +230,15 @@ def entry(name: InstanceId, *, is_learner: bool = False) -> MemberEntry:
     return MemberEntry(MEMBERS[name], name, (peer(name),), is_learner)
 
 
-def nothing(name: InstanceId, **changes: Any) -> Report:
+def empty_report(name: InstanceId, **changes: Any) -> Report:
     """Return the report of an agent with an empty disk that has seen no leader for a minute."""
     report = Report(name, peer(name), "boot-1", ReportedData.NONE, leaderless_since=A_MINUTE_AGO, etcd_version="3.5.30")
     return replace(report, **{"tls_mode": "off", "client_port": 2379, **changes})
 
 
-def holding(name: InstanceId, *others: InstanceId, **changes: Any) -> Report:
+def data_report(name: InstanceId, *others: InstanceId, **changes: Any) -> Report:
     """Return the report of a surviving member whose etcd runs, and whose member list also has `others`."""
-    report = nothing(
+    report = empty_report(
         name,
         data=ReportedData.INTACT,
         generation=GenerationNumber(1),
@@ -424,7 +424,7 @@ def a_moved_member(name: InstanceId = B) -> Example:
     return a_stopped_member(name).seeing(me=replace(me(name), peer_url=peer(D)))
 
 
-def a_newcomer(name: InstanceId = D) -> Example:
+def a_new_instance(name: InstanceId = D) -> Example:
     """An instance with an empty disk, beside a cluster that has two voters and needs three."""
     members = membership(voter(A), voter(B))
     listed = fleet(instance(A), instance(B), instance(name))
@@ -443,12 +443,12 @@ def a_newcomer(name: InstanceId = D) -> Example:
 
 def about_to_join(name: InstanceId = D) -> Example:
     """The new instance has written its identity file, and adds a learner next."""
-    return a_newcomer(name).seeing(disk=Disk(identity(name, Stage.ADDING), Data.EMPTY))
+    return a_new_instance(name).seeing(disk=Disk(identity(name, Stage.ADDING), Data.EMPTY))
 
 
-def with_an_entry(name: InstanceId = D) -> Example:
+def an_added_learner(name: InstanceId = D) -> Example:
     """The member list has an unstarted learner for the new instance, and the identity file names it."""
-    return a_newcomer(name).seeing(
+    return a_new_instance(name).seeing(
         disk=Disk(identity(name, Stage.JOINING), Data.EMPTY), membership=membership(voter(A), voter(B), unstarted(name))
     )
 
@@ -457,7 +457,7 @@ def a_learner(name: InstanceId = D) -> Example:
     """The new instance's etcd runs as a learner. The member list was read through A."""
     members = membership(voter(A), voter(B), learner(name))
     return (
-        a_newcomer(name)
+        a_new_instance(name)
         .seeing(
             disk=Disk(identity(name), Data.PRESENT),
             process=EtcdRunning(42, (peer(name),)),
@@ -498,7 +498,7 @@ def before_the_first_generation(name: InstanceId = A, *reported: InstanceId) -> 
     return Example(o, memory)
 
 
-def a_founder(name: InstanceId = A) -> Example:
+def an_initial_member(name: InstanceId = A) -> Example:
     """The record names this instance as an initial member. There is no claim yet, and no formed cluster."""
     example = before_the_first_generation(name)
     return example.seeing(
@@ -506,13 +506,13 @@ def a_founder(name: InstanceId = A) -> Example:
     ).remembering(head=record(A, B, C), no_generation_since=None)
 
 
-def a_prepared_founder(name: InstanceId = A) -> Example:
+def ready_to_claim(name: InstanceId = A) -> Example:
     """The initial member has its identity file and an empty data directory, but no claim."""
-    return a_founder(name).seeing(disk=Disk(identity(name, Stage.STARTING), Data.EMPTY))
+    return an_initial_member(name).seeing(disk=Disk(identity(name, Stage.STARTING), Data.EMPTY))
 
 
-def a_founder_with_its_claim(name: InstanceId = A) -> Example:
-    return a_prepared_founder(name).seeing(claim=claim(name))
+def with_its_claim(name: InstanceId = A) -> Example:
+    return ready_to_claim(name).seeing(claim=claim(name))
 
 
 # ---- a quorum is lost
@@ -539,11 +539,11 @@ def a_lost_three(seen_by: InstanceId = A) -> Example:
     """
     ended = InstanceState.TERMINATED
     listed = fleet(instance(A), instance(B, ended), instance(C, ended), instance(D), instance(E))
-    example = a_newcomer(seen_by if seen_by in (D, E) else D).seeing(
+    example = a_new_instance(seen_by if seen_by in (D, E) else D).seeing(
         membership=SILENT,
         answers=Answers(),
         fleet=listed,
-        reports=fresh(holding(A, B, C), nothing(D), nothing(E)),
+        reports=fresh(data_report(A, B, C), empty_report(D), empty_report(E)),
         exclusions=(),
         snapshots=(a_snapshot(),),
         manifest=manifest(),
@@ -562,16 +562,16 @@ def a_lost_three(seen_by: InstanceId = A) -> Example:
         snapshots_read_at=NOW,
         manifest=manifest(),
     )
-    return seen_by_a_survivor(example, holding(A, B, C)) if seen_by == A else example
+    return seen_by_a_survivor(example, data_report(A, B, C)) if seen_by == A else example
 
 
-def with_nobody_left(seen_by: InstanceId = D) -> Example:
+def all_terminated(seen_by: InstanceId = D) -> Example:
     """A is terminated too. Only D and E with empty disks, and the snapshot, remain."""
     ended = InstanceState.TERMINATED
     listed = fleet(*(instance(each, ended) for each in (A, B, C)), instance(D), instance(E))
     return (
         a_lost_three(seen_by)
-        .seeing(fleet=listed, reports=fresh(nothing(D), nothing(E)))
+        .seeing(fleet=listed, reports=fresh(empty_report(D), empty_report(E)))
         .remembering(fleet=listed, ended_since=dict.fromkeys((A, B, C), A_MINUTE_AGO))
     )
 
@@ -579,7 +579,7 @@ def with_nobody_left(seen_by: InstanceId = D) -> Example:
 def with_a_bad_snapshot(seen_by: InstanceId = D) -> Example:
     """The source snapshot was fetched, and does not match its manifest."""
     differs = Unknown(UnknownReason.MALFORMED, "its digest differs")
-    return with_nobody_left(seen_by).seeing(
+    return all_terminated(seen_by).seeing(
         work=TaskEnded(FetchSource(manifest()), LONG_AGO, LONG_AGO, differs, final=True)
     )
 
@@ -588,7 +588,7 @@ def never_formed(seen_by: InstanceId = A) -> Example:
     """One initial member lost its disk after its claim, and the other two are terminated."""
     ended = InstanceState.TERMINATED
     listed = fleet(instance(A), instance(B, ended), instance(C, ended))
-    spent = nothing(A, seat=InitialSlot.SPENT)
+    spent = empty_report(A, seat=InitialSlot.SPENT)
     return (
         a_lost_three(D)
         .seeing(
@@ -608,16 +608,16 @@ def never_formed(seen_by: InstanceId = A) -> Example:
 # ---- the next generation is restored
 
 
-def the_next(of: Manifest | None = None, source: str = "snapshot") -> GenerationRecord:
+def next_record(of: Manifest | None = None, source: str = "snapshot") -> GenerationRecord:
     """Return the record of generation 2, which A, D and E restore from a snapshot."""
     return replace(
         record(A, D, E, generation=2), seed=seed(of or manifest(), source), cause=Cause("quorum-lost", {"reports": {}})
     )
 
 
-def a_founder_that_restores(name: InstanceId = D) -> Example:
+def ready_to_restore(name: InstanceId = D) -> Example:
     """An initial member of generation 2 has its identity file and claim, but no data yet."""
-    head = the_next()
+    head = next_record()
     return (
         a_lost_three(name if name != A else D)
         .seeing(
@@ -626,7 +626,7 @@ def a_founder_that_restores(name: InstanceId = D) -> Example:
             formed=None,
             claim=claim(name),
             disk=Disk(identity(name, Stage.STARTING, generation=2), Data.EMPTY),
-            reports=fresh(*(nothing(each, seat=InitialSlot.OPEN) for each in (A, D, E))),
+            reports=fresh(*(empty_report(each, seat=InitialSlot.OPEN) for each in (A, D, E))),
             fleet=NOT_ASKED,
         )
         .remembering(head=head, formed=None, no_quorum_since=NOW, leaderless_since=NOW)
@@ -637,7 +637,7 @@ def with_restored_data(name: InstanceId = D) -> Example:
     """The source snapshot is restored beside the data directory, for the identity that has the claim."""
     prepared = identity(name, Stage.STARTING, generation=2)
     restored = Disk(prepared, Data.EMPTY, frozenset({manifest().sha256}), frozenset({prepared.nonce}))
-    return a_founder_that_restores(name).seeing(disk=restored)
+    return ready_to_restore(name).seeing(disk=restored)
 
 
 def with_superfluous_snapshots(name: InstanceId = B) -> Example:
@@ -650,7 +650,9 @@ def with_superfluous_snapshots(name: InstanceId = B) -> Example:
     )
 
 
-def taken(example: Example, left: float = 120, ago: float = 0, action: SpotAction = SpotAction.TERMINATE) -> Example:
+def reclaimed(
+    example: Example, left: float = 120, ago: float = 0, action: SpotAction = SpotAction.TERMINATE
+) -> Example:
     """AWS reclaims this spot instance in `left` seconds, and gave notice `ago` seconds ago."""
     notice = SpotNotice(action, NOW + timedelta(seconds=left))
     return example.seeing(spot=notice).remembering(spot=notice, spot_since=NOW - timedelta(seconds=ago))

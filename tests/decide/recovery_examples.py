@@ -18,16 +18,16 @@ from tests.decide.examples import (
     C,
     Example,
     a_lost_three,
+    data_report,
     fleet,
     fresh,
-    holding,
     instance,
     peer,
 )
 from tests.memories import memory_with
 
 
-def case_of(example: Example, **changes: Any) -> RecoveryReport:
+def recovery_report_of(example: Example, **changes: Any) -> RecoveryReport:
     """Return the recovery report that the command line would read in this example."""
     o = example.o
     assert isinstance(o.fleet, Fleet)
@@ -52,12 +52,12 @@ def case_of(example: Example, **changes: Any) -> RecoveryReport:
 def seeing(*reports: Report, within: Fleet | None = None, age_seconds: float = 1.0, **changes: Any) -> RecoveryReport:
     """Return the recovery report of a lost cluster with these reports, in the fleet `within`."""
     example = a_lost_three(A).seeing(reports=fresh(*reports, age_seconds=age_seconds))
-    return case_of(example if within is None else example.seeing(fleet=within), **changes)
+    return recovery_report_of(example if within is None else example.seeing(fleet=within), **changes)
 
 
 def two_of_three_unknown() -> RecoveryReport:
     """A reports, B runs without reporting, and C is stopped."""
-    return seeing(holding(A, B, C), within=fleet(instance(A), instance(B), instance(C, InstanceState.STOPPED)))
+    return seeing(data_report(A, B, C), within=fleet(instance(A), instance(B), instance(C, InstanceState.STOPPED)))
 
 
 def excluded(name: InstanceId) -> Exclusion:

@@ -28,17 +28,17 @@ from tests.decide.examples import (
     A,
     B,
     Example,
-    a_founder_that_restores,
-    a_founder_with_its_claim,
     a_healthy_three,
     a_lost_three,
     a_snapshot,
+    all_terminated,
     manifest,
+    ready_to_restore,
     record,
     snapshot_name,
-    with_nobody_left,
+    with_its_claim,
 )
-from tests.decide.recovery_examples import case_of
+from tests.decide.recovery_examples import recovery_report_of
 from tests.memories import memory_with
 
 NEWEST, OLDER = snapshot_name(), snapshot_name(700, minutes_ago=64)
@@ -54,7 +54,7 @@ def archived(*suffixes: str, restoring: bool = False, tier: str = "GLACIER") -> 
 def lost(newest: ListedSnapshot, **seen: Any) -> Example:
     """No instance has data, and an older snapshot is readable."""
     listed = (a_snapshot(OLDER), newest)
-    return with_nobody_left().seeing(snapshots=listed, **seen).remembering(snapshots=listed)
+    return all_terminated().seeing(snapshots=listed, **seen).remembering(snapshots=listed)
 
 
 # ---- the agent
@@ -118,7 +118,7 @@ def test_a_surviving_member_needs_only_the_manifest() -> None:
 
 def late(newest: ListedSnapshot, **seen: Any) -> Example:
     """The other initial members have restored the source snapshot, and its restored copy has expired since."""
-    return a_founder_that_restores().seeing(**seen).remembering(snapshots=(newest,))
+    return ready_to_restore().seeing(**seen).remembering(snapshots=(newest,))
 
 
 def test_an_initial_member_alerts_if_the_source_snapshot_is_archived_again() -> None:
@@ -136,7 +136,7 @@ def test_an_initial_member_polls_the_snapshots_until_it_has_restored_one() -> No
         memory = memory_with(example.memory, asked_at={"snapshots": NOW - timedelta(seconds=seconds)})
         return Reads.SNAPSHOTS in facts_to_read(example.o, memory, example.policy)
 
-    restores, serves = late(a_snapshot()), a_founder_with_its_claim()
+    restores, serves = late(a_snapshot()), with_its_claim()
     interval = restores.policy.patient_interval.total_seconds()
     assert asks(restores, interval)
     assert not asks(restores, interval - 1)
@@ -193,7 +193,7 @@ def consequences(case: RecoveryReport, source: Source = FromSurvivor()) -> str: 
 
 
 def test_the_dry_run_names_the_command_and_the_newest_readable_snapshot() -> None:
-    text = consequences(case_of(lost(archived(".db.zst"))))
+    text = consequences(recovery_report_of(lost(archived(".db.zst"))))
     assert f"the agents wait: {NEWEST}" in text
     assert "aws s3api restore-object" in text
     assert f"`recover --from {OLDER}` does not wait" in text
@@ -201,26 +201,28 @@ def test_the_dry_run_names_the_command_and_the_newest_readable_snapshot() -> Non
 
 
 def test_the_dry_run_names_no_command_while_s3_restores() -> None:
-    text = consequences(case_of(lost(archived(".db.zst", restoring=True))))
+    text = consequences(recovery_report_of(lost(archived(".db.zst", restoring=True))))
     assert "S3 is restoring it" in text
     assert "restore-object" not in text
 
 
 def test_the_dry_run_offers_no_alternative_without_an_older_snapshot() -> None:
     example = lost(archived(".db.zst"))
-    assert "--from" not in consequences(case_of(example.seeing(snapshots=(archived(".db.zst"),))))
+    assert "--from" not in consequences(recovery_report_of(example.seeing(snapshots=(archived(".db.zst"),))))
 
 
 def test_recovery_from_a_surviving_member_waits_only_if_the_snapshot_may_hold_more() -> None:
     survivor = a_lost_three(A).seeing(snapshots=(archived(".db.zst"),))
-    assert f"from {A}" in consequences(case_of(survivor))
+    assert f"from {A}" in consequences(recovery_report_of(survivor))
     more = replace(manifest(), raft_term=POSITION.last_term, raft_index=POSITION.last_index + 1)
-    assert "the agents wait" in consequences(case_of(survivor.seeing(manifest=more)))
-    assert "the agents wait" in consequences(case_of(survivor.seeing(snapshots=(archived(".json"),), manifest=REFUSED)))
+    assert "the agents wait" in consequences(recovery_report_of(survivor.seeing(manifest=more)))
+    assert "the agents wait" in consequences(
+        recovery_report_of(survivor.seeing(snapshots=(archived(".json"),), manifest=REFUSED))
+    )
 
 
 def test_choosing_an_older_snapshot_shows_what_the_archived_one_holds() -> None:
-    case = case_of(lost(archived(".db.zst")))
+    case = recovery_report_of(lost(archived(".db.zst")))
     text = consequences(case, FromSnapshot(manifest(OLDER)))
     assert archiving.lost_by(OLDER, NEWEST) in text
     assert "aws s3api restore-object" in text

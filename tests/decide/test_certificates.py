@@ -47,7 +47,7 @@ from tests.decide.examples import (
     a_healthy_three,
     a_learner,
     a_moved_member,
-    a_newcomer,
+    a_new_instance,
     a_stopped_member,
     answers,
     before_the_first_generation,
@@ -151,7 +151,7 @@ def test_a_failed_issue_is_retried_after_a_pause() -> None:
     worn = certified(a_healthy_three(), issued=issued(A, age=5 * DAY, left=DAY))
     assert worn.remembering(issuing_failed_at=NOW).action == NoAction()
     assert worn.remembering(issuing_failed_at=NOW - ISSUE_RETRY_INTERVAL).action == IssueCertificates(OLD)
-    none = certified(a_newcomer(), issued=None).remembering(issuing_failed_at=NOW)
+    none = certified(a_new_instance(), issued=None).remembering(issuing_failed_at=NOW)
     assert none.action == Wait(Blocker.CERTIFICATES)
     assert none.remembering(issuing_failed_at=NOW - timedelta(seconds=5)).action == IssueCertificates(OLD)
 
@@ -160,7 +160,7 @@ def test_renewal_continues_on_hold() -> None:
     held = Hold("anna", "maintenance")
     worn = certified(a_healthy_three(), issued=issued(A, age=5 * DAY, left=DAY), hold=held)
     assert worn.action == IssueCertificates(OLD)
-    assert worn.seeing(authorities=None, head=None, issued=None).objections_to(CreateAuthority())
+    assert worn.seeing(authorities=None, head=None, issued=None).checks_against(CreateAuthority())
 
 
 # ---- the authority
@@ -174,11 +174,11 @@ def test_the_first_authority_is_created_before_the_first_generation() -> None:
 
 def test_safety_checks_for_creating_an_authority() -> None:
     first = certified(before_the_first_generation(), issued=None, authorities=None)
-    assert first.objections_to(CreateAuthority()) == ()
-    assert first.seeing(authorities=THROTTLED).objections_to(CreateAuthority())
-    assert first.seeing(authorities=OLD).objections_to(CreateAuthority())
-    assert first.seeing(head=TIMEOUT).objections_to(CreateAuthority())
-    assert certified(a_stopped_member(), authorities=None, head=None).objections_to(CreateAuthority())
+    assert first.checks_against(CreateAuthority()) == ()
+    assert first.seeing(authorities=THROTTLED).checks_against(CreateAuthority())
+    assert first.seeing(authorities=OLD).checks_against(CreateAuthority())
+    assert first.seeing(head=TIMEOUT).checks_against(CreateAuthority())
+    assert certified(a_stopped_member(), authorities=None, head=None).checks_against(CreateAuthority())
 
 
 @pytest.mark.parametrize("changes", [{"head": THROTTLED}, {"head": TIMEOUT}])
@@ -188,7 +188,7 @@ def test_no_authority_is_created_while_the_record_is_unknown(changes: dict[str, 
 
 
 def test_a_missing_authority_raises_an_alert_once_certificates_are_needed() -> None:
-    assert isinstance(certified(a_newcomer(), issued=None, authorities=None).action, AlertOperator)
+    assert isinstance(certified(a_new_instance(), issued=None, authorities=None).action, AlertOperator)
     assert certified(a_healthy_three(), authorities=None).action == NoAction()
     nearly = issued(A, age=6.5 * DAY, left=0.5 * DAY)
     assert isinstance(certified(a_healthy_three(), authorities=None, issued=nearly).action, AlertOperator)
@@ -318,10 +318,10 @@ def test_a_hold_keeps_every_etcd_running() -> None:
 )
 def test_safety_checks_for_a_reload(changes: dict[str, Any]) -> None:
     example = rotating(B, a=1, b=1, c=1)
-    assert example.objections_to(ReloadEtcd()) == ()
-    assert example.seeing(**changes).objections_to(ReloadEtcd())
+    assert example.checks_against(ReloadEtcd()) == ()
+    assert example.seeing(**changes).checks_against(ReloadEtcd())
     fenced = Disk(identity(B, Stage.FENCED), Data.PRESENT)
-    assert example.seeing(disk=fenced).objections_to(ReloadEtcd())
+    assert example.seeing(disk=fenced).checks_against(ReloadEtcd())
 
 
 # ---- polling and memory

@@ -22,9 +22,8 @@ from tests.decide.examples import (
     B,
     C,
     Example,
-    a_founder_with_its_claim,
     a_healthy_three,
-    a_newcomer,
+    a_new_instance,
     a_snapshot,
     a_stopped_member,
     before_the_first_generation,
@@ -34,26 +33,27 @@ from tests.decide.examples import (
     identity,
     record,
     status,
+    with_its_claim,
 )
 
 INVALID = Unknown(UnknownReason.MALFORMED, "generations/000001.json: field 'token'")
 
 
 def assert_alerts(example: Example, rule: str) -> None:
-    assert isinstance(example.action, AlertOperator), example.carried_out
+    assert isinstance(example.action, AlertOperator), example.checked
     assert example.rule == rule
     assert example.action.hint
-    assert example.carried_out.because
+    assert example.checked.because
 
 
-@pytest.mark.parametrize("example", [before_the_first_generation(), a_founder_with_its_claim(), a_healthy_three()])
+@pytest.mark.parametrize("example", [before_the_first_generation(), with_its_claim(), a_healthy_three()])
 def test_a_bucket_that_ignores_preconditions(example: Example) -> None:
     assert_alerts(example.seeing(bucket=BucketUnsound("it ignores If-None-Match", "use S3")), "unsound-bucket")
 
 
 @pytest.mark.parametrize("field", ["head", "formed", "claim"])
 def test_an_invalid_document(field: str) -> None:
-    assert_alerts(a_founder_with_its_claim().seeing(**{field: INVALID}), "garbled-record")
+    assert_alerts(with_its_claim().seeing(**{field: INVALID}), "garbled-record")
 
 
 def test_data_without_an_identity_file() -> None:
@@ -115,7 +115,7 @@ def test_a_corrupt_alarm() -> None:
     assert_alerts(a_healthy_three().seeing(local=alarmed), "corruption")
 
 
-@pytest.mark.parametrize("example", [a_stopped_member(B), a_newcomer()], ids=["a stopped member", "a new instance"])
+@pytest.mark.parametrize("example", [a_stopped_member(B), a_new_instance()], ids=["a stopped member", "a new instance"])
 def test_a_corrupt_alarm_of_another_member(example: Example) -> None:
     """Otherwise the member with the good copy could be replaced by a copy of the bad one."""
     alarmed = replace(status(A), errors=("memberID:10 alarm:CORRUPT",))
@@ -129,9 +129,9 @@ def test_a_corrupt_alarm_of_another_member(example: Example) -> None:
 def test_the_alert_names_the_corrupt_member(member: str, named: str) -> None:
     alarmed = replace(status(A), errors=(f"memberID:{member} alarm:CORRUPT ",))
     for example in (a_healthy_three(), a_healthy_three().seeing(membership=TIMEOUT)):
-        assert named in example.seeing(local=alarmed).carried_out.because
+        assert named in example.seeing(local=alarmed).checked.because
     unlisted = a_healthy_three().seeing(local=alarmed, membership=TIMEOUT).remembering(membership=None)
-    assert "it names" in unlisted.carried_out.because
+    assert "it names" in unlisted.checked.because
 
 
 @pytest.mark.parametrize("version", ["3.5.0", "3.5.1", "3.5.2"])

@@ -26,14 +26,14 @@ from tests.decide.examples import (
     a_snapshot,
     a_stopped_member,
     answers,
+    data_report,
+    empty_report,
     fleet,
     fresh,
-    holding,
     identity,
     instance,
     me,
     membership,
-    nothing,
     peer,
     voter,
 )
@@ -52,7 +52,7 @@ def with_a_silent_original(state: InstanceState = InstanceState.STOPPED) -> Exam
 def test_a_copy_of_a_member_that_answers_is_fenced_whatever_ec2_says() -> None:
     clone = with_a_silent_original(InstanceState.TERMINATED).seeing(answers=answers(A, B, C))
     assert clone.action == StampIdentity(identity(B, Stage.FENCED))
-    assert clone.objections_to(MOVE)
+    assert clone.checks_against(MOVE)
 
 
 @pytest.mark.parametrize("state", [InstanceState.RUNNING, InstanceState.STOPPED])
@@ -60,7 +60,7 @@ def test_while_the_original_can_come_back_the_data_is_neither_started_nor_fenced
     clone = with_a_silent_original(state)
     assert clone.action_as(AlertOperator).reason is Reason.COPIED_DISK
     for action in (MOVE, a_stopped_member(B).action, StampIdentity(identity(B, Stage.FENCED))):
-        assert clone.objections_to(action)
+        assert clone.checks_against(action)
 
 
 def test_the_volume_of_a_terminated_instance_has_moved() -> None:
@@ -69,15 +69,15 @@ def test_the_volume_of_a_terminated_instance_has_moved() -> None:
 
 
 def test_the_volume_of_an_instance_that_reports_an_empty_disk_has_moved() -> None:
-    assert with_a_silent_original().seeing(reports=fresh(nothing(B))).action == MOVE
+    assert with_a_silent_original().seeing(reports=fresh(empty_report(B))).action == MOVE
 
 
 def test_one_listing_without_the_original_proves_nothing() -> None:
     clone = with_a_silent_original().seeing(fleet=fleet(*OTHERS, unheard_of=frozenset({B})))
     assert clone.action == Wait(Blocker.UNKNOWN_FACT)
     assert clone.seeing(fleet=TIMEOUT).remembering(fleet=None).action == Wait(Blocker.UNKNOWN_FACT)
-    assert clone.objections_to(MOVE)
-    assert clone.seeing(fleet=TIMEOUT).remembering(fleet=None).objections_to(MOVE)
+    assert clone.checks_against(MOVE)
+    assert clone.seeing(fleet=TIMEOUT).remembering(fleet=None).checks_against(MOVE)
 
 
 def with_a_forgotten_original() -> Example:
@@ -120,19 +120,19 @@ def test_an_original_that_ran_after_the_copy_may_have_newer_data() -> None:
     stored = identity_file.from_json(identity_file.to_json(SUSPECTED))
     later = with_a_silent_original(InstanceState.TERMINATED).seeing(disk=Disk(stored, Data.PRESENT))
     assert isinstance(later.action, AlertOperator)
-    assert later.objections_to(MOVE)
+    assert later.checks_against(MOVE)
 
 
 def test_of_two_copies_neither_starts() -> None:
     listed = fleet(*OTHERS, instance(B, InstanceState.TERMINATED), instance(E))
-    twin = fresh(holding(E, member_id=MEMBERS[B]))
+    twin = fresh(data_report(E, member_id=MEMBERS[B]))
     assert isinstance(with_a_silent_original().seeing(fleet=listed, reports=twin).action, AlertOperator)
 
 
 def test_an_old_report_of_an_empty_disk_is_no_proof() -> None:
-    clone = with_a_silent_original().seeing(reports=fresh(nothing(B), age_seconds=600))
+    clone = with_a_silent_original().seeing(reports=fresh(empty_report(B), age_seconds=600))
     assert isinstance(clone.action, AlertOperator)
-    assert clone.objections_to(MOVE)
+    assert clone.checks_against(MOVE)
 
 
 def test_a_suspected_copy_can_be_terminated_while_a_quorum_answers() -> None:

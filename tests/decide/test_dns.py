@@ -90,7 +90,7 @@ def test_only_an_address_goes_into_an_address_record(url: str, found: Any) -> No
 def test_the_leaders_agent_publishes_missing_records() -> None:
     assert publishing(a_healthy_three(A)).action == PublishRecords(records(A, B, C))
     assert publishing(a_healthy_three(A), A, B).action == PublishRecords(records(A, B, C))
-    assert "10.0.0.1, 10.0.0.2" in publishing(a_healthy_three(A), A, B).carried_out.because
+    assert "10.0.0.1, 10.0.0.2" in publishing(a_healthy_three(A), A, B).checked.because
 
 
 def test_nothing_is_published_if_up_to_date_unread_or_not_configured() -> None:
@@ -192,12 +192,12 @@ def test_ipv6_addresses_are_published_as_such_and_an_old_ipv4_record_is_left() -
 
 def test_safety_checks() -> None:
     example = publishing(a_healthy_three(A))
-    assert example.objections_to(PublishRecords(records(A, B, C))) == ()
-    assert example.objections_to(PublishRecords(records(D))), "it is no voter"
-    assert example.objections_to(PublishRecords(frozenset()))
+    assert example.checks_against(PublishRecords(records(A, B, C))) == ()
+    assert example.checks_against(PublishRecords(records(D))), "it is no voter"
+    assert example.checks_against(PublishRecords(frozenset()))
     emptied = RecordSet(NAMES.name, RecordType.A, 30, frozenset())
-    assert example.objections_to(PublishRecords(frozenset({emptied})))
-    assert example.seeing(membership=TIMEOUT).objections_to(PublishRecords(records(A)))
+    assert example.checks_against(PublishRecords(frozenset({emptied})))
+    assert example.seeing(membership=TIMEOUT).checks_against(PublishRecords(records(A)))
 
 
 class TestPolling:

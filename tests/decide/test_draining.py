@@ -21,7 +21,7 @@ from tests.decide.examples import (
     answers,
     learner,
     membership,
-    taken,
+    reclaimed,
     voter,
 )
 
@@ -56,7 +56,7 @@ def test_a_member_without_clients_does_not_drain() -> None:
 
 @pytest.mark.parametrize(("left", "rule"), [(120, "drain"), (60, "drain"), (59, "leave"), (5, "leave")])
 def test_a_short_spot_notice_skips_draining(left: float, rule: str) -> None:
-    example = taken(a_healthy_three(B), left, ago=0.1)
+    example = reclaimed(a_healthy_three(B), left, ago=0.1)
     assert example.with_policy(drain=timedelta(seconds=15)).rule == rule
 
 

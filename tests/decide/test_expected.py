@@ -31,16 +31,16 @@ from tests.decide.examples import (
     a_healthy_three,
     a_lost_three,
     before_the_first_generation,
+    data_report,
+    empty_report,
     fleet,
     fresh,
-    holding,
     instance,
-    nothing,
     record,
 )
 
 TERMINATED = InstanceState.TERMINATED
-REPORTS = (holding(A, B, C), nothing(D))
+REPORTS = (data_report(A, B, C), empty_report(D))
 ONLY_E = frozenset({E})
 INCOMPLETE = ("cannot confirm that the listing is complete",)
 
@@ -75,7 +75,7 @@ AWAITED = {
 NOT_AWAITED = {
     "never listed": WITHOUT_E,
     "ruled out": expecting(Standing.RULED_OUT),
-    "it reports": LISTED_EARLIER.seeing(reports=fresh(*REPORTS, nothing(E))),
+    "it reports": LISTED_EARLIER.seeing(reports=fresh(*REPORTS, empty_report(E))),
     "terminated": LISTED_EARLIER.seeing(fleet=listing(instance(E, TERMINATED))),
     "terminated by its group": LISTED_EARLIER.seeing(fleet=listing(unheard_of=ONLY_E, ended_by_group=ONLY_E)),
     "excluded": LISTED_EARLIER.seeing(exclusions=(Exclusion(E, "gone", "ops", NOW, LogEnd(99, 0)),)),
@@ -90,7 +90,7 @@ def blockers(example: Example) -> list[str]:
 
 
 def rejections(example: Example) -> tuple[str, ...]:
-    return example.objections_to(StopEtcd(StopReason.RESCUE))
+    return example.checks_against(StopEtcd(StopReason.RESCUE))
 
 
 @pytest.mark.parametrize("case", AWAITED)
@@ -128,7 +128,7 @@ def test_no_first_cluster_forms_while_the_listing_lacks_an_instance() -> None:
     lacking = expecting(Standing.IN_A_GROUP, example=complete)
     assert lacking.decided.action == Wait(Blocker.UNKNOWN_FACT)
     assert lacking.decided.because.endswith(f"lacks {E}")
-    assert lacking.objections_to(complete.action) == INCOMPLETE
+    assert lacking.checks_against(complete.action) == INCOMPLETE
     assert isinstance(expecting(Standing.IN_A_GROUP, 5, 5, complete).action, CreateGeneration)
 
 
@@ -138,10 +138,10 @@ def test_an_old_report_of_data_counts_while_the_group_lists_its_instance() -> No
     assert isinstance(complete.o.reports, tuple)
     example = expecting(Standing.IN_A_GROUP, 5, 5, complete).seeing(
         fleet=replace(complete.o.fleet, undescribed=((E, "InService"),)),
-        reports=complete.o.reports + fresh(holding(E), age_seconds=900),
+        reports=complete.o.reports + fresh(data_report(E), age_seconds=900),
     )
     assert example.decided.because.endswith(f"{E} holds data")
-    assert example.objections_to(complete.action) == ("cannot confirm that no instance reports data",)
+    assert example.checks_against(complete.action) == ("cannot confirm that no instance reports data",)
 
 
 # ---- what is remembered
@@ -197,13 +197,13 @@ def test_the_last_listing_before_the_loss_counts_for_an_hour(minutes: int, stand
 
 @pytest.mark.parametrize(("minutes", "standing"), [(59, Standing.DESCRIBED), (60, None)])
 def test_a_report_counts_for_an_hour(minutes: int, standing: Standing | None) -> None:
-    example = WITHOUT_E.seeing(reports=fresh(nothing(D, awaited=(E,)), age_seconds=60 * minutes))
+    example = WITHOUT_E.seeing(reports=fresh(empty_report(D, awaited=(E,)), age_seconds=60 * minutes))
     assert standing_after(example) is standing
 
 
 def test_a_report_does_not_revive_an_instance_that_was_ruled_out() -> None:
     """Otherwise agents would forever pass on the ID of a web server that lost the tag."""
-    example = expecting(Standing.RULED_OUT).seeing(reports=fresh(nothing(D, awaited=(E,))))
+    example = expecting(Standing.RULED_OUT).seeing(reports=fresh(empty_report(D, awaited=(E,))))
     assert standing_after(example) is Standing.RULED_OUT
 
 
@@ -221,8 +221,8 @@ def report_of(example: Example, reports: Any = ()) -> Report:
 
 
 def test_a_report_names_the_described_instances_that_are_silent() -> None:
-    assert report_of(LISTED_EARLIER, fresh(nothing(E), age_seconds=300)).awaited == (E,)
-    assert report_of(LISTED_EARLIER, fresh(nothing(E))).awaited == ()
+    assert report_of(LISTED_EARLIER, fresh(empty_report(E), age_seconds=300)).awaited == (E,)
+    assert report_of(LISTED_EARLIER, fresh(empty_report(E))).awaited == ()
     assert report_of(expecting(Standing.IN_A_GROUP)).awaited == ()
     assert report_of(expecting(Standing.RULED_OUT)).awaited == ()
 
@@ -234,7 +234,9 @@ def test_unreadable_reports_leave_every_instance_awaited() -> None:
 
 def test_an_agent_that_skips_the_reports_adds_no_instance_and_keeps_none_of_an_earlier_loss() -> None:
     assert report_of(LISTED_EARLIER.remembering(reported=None), REPORTS_SKIPPED).awaited == ()
-    assert report_of(LISTED_EARLIER.remembering(reported=nothing(A, awaited=(B, E))), REPORTS_SKIPPED).awaited == (E,)
+    assert report_of(LISTED_EARLIER.remembering(reported=empty_report(A, awaited=(B, E))), REPORTS_SKIPPED).awaited == (
+        E,
+    )
 
 
 def test_a_change_of_the_awaited_instances_alone_triggers_no_report() -> None:

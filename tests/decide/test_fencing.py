@@ -132,7 +132,7 @@ def test_a_running_member_is_not_fenced_right_after_its_removal() -> None:
     """etcd exits by itself once it learns of the removal."""
     just_removed = a_removed_member_that_runs(29)
     assert just_removed.action == NoAction()
-    assert just_removed.objections_to(StampIdentity(replace(identity(B), stage=Stage.FENCED)))
+    assert just_removed.checks_against(StampIdentity(replace(identity(B), stage=Stage.FENCED)))
     assert just_removed.remembering(members_since=None).action == NoAction()
 
 
@@ -148,7 +148,7 @@ def test_a_running_member_that_never_learns_of_its_removal_is_fenced() -> None:
 def test_a_member_that_follows_a_leader_is_not_fenced() -> None:
     follows = a_removed_member_that_runs(30).seeing(local=status(B))
     assert follows.action == NoAction()
-    assert follows.objections_to(StampIdentity(replace(identity(B), stage=Stage.FENCED)))
+    assert follows.checks_against(StampIdentity(replace(identity(B), stage=Stage.FENCED)))
 
 
 def test_a_fenced_disk_is_not_fenced_again() -> None:
@@ -175,7 +175,7 @@ def test_a_remembered_removal_fences_only_a_terminating_member_of_a_fleet_scaled
     left = left.remembering(removed=frozenset({MEMBERS[B]}))
     fence = StampIdentity(identity(B, Stage.FENCED))
     assert left.action == fence
-    assert not left.objections_to(fence)
+    assert not left.checks_against(fence)
     assert left.seeing(fleet=stays).action != fence
     for other in (
         left.remembering(removed=frozenset({MEMBERS[C]})),
@@ -183,4 +183,4 @@ def test_a_remembered_removal_fences_only_a_terminating_member_of_a_fleet_scaled
         left.seeing(process=a_healthy_three(B).o.process),
     ):
         assert other.action != fence
-        assert other.objections_to(fence)
+        assert other.checks_against(fence)

@@ -58,7 +58,7 @@ def test_generation_1_is_written_once_the_whole_fleet_has_reported() -> None:
 def test_the_agent_that_loses_the_race_reads_the_winning_record_at_once() -> None:
     example = before_the_first_generation(A)
     pauses = {
-        outcome: pause_after(example.carried_out, Result(outcome), example.o, example.memory, example.policy)
+        outcome: pause_after(example.checked, Result(outcome), example.o, example.memory, example.policy)
         for outcome in (Outcome.DONE, Outcome.STALE, Outcome.MAYBE)
     }
     busy = example.policy.busy_interval
@@ -68,7 +68,7 @@ def test_the_agent_that_loses_the_race_reads_the_winning_record_at_once() -> Non
 def test_the_wait_names_the_instance_that_has_not_reported() -> None:
     example = before_the_first_generation(A, A, B)
     assert waiting_for(example) is Blocker.REPORTS
-    assert C in example.carried_out.because
+    assert C in example.checked.because
 
 
 def test_after_the_grace_a_majority_forms_the_cluster() -> None:
@@ -104,7 +104,7 @@ def test_warm_and_terminating_instances_neither_count_nor_are_awaited(lifecycle:
     listed = fleet(instance(A), instance(B), instance(C, lifecycle=lifecycle))
     example = before_the_first_generation(A).seeing(fleet=listed)
     assert waiting_for(example) is Blocker.REPORTS
-    assert C not in example.carried_out.because, "not awaited"
+    assert C not in example.checked.because, "not awaited"
 
 
 @for_each(
@@ -136,7 +136,7 @@ def test_data_on_a_live_instance_raises_an_alert_however_old_the_report(age: flo
     reports = (filed(A), filed(B), filed(C, data="intact", age_seconds=age))
     example = before_the_first_generation(A).seeing(reports=reports)
     assert isinstance(example.action, AlertOperator)
-    assert C in example.carried_out.because
+    assert C in example.checked.because
 
 
 def test_data_of_a_terminated_instance_does_not_block() -> None:
@@ -158,7 +158,7 @@ class TestAnEtcdInTheFleet:
         example = example.remembering(listening_at={D: NOW})
         action = example.action_as(AlertOperator)
         assert action.reason is Reason.CLUSTER_ELSEWHERE
-        assert D in example.carried_out.because
+        assert D in example.checked.because
 
     def test_blocks_for_the_grace_after_it_last_listened(self) -> None:
         silent = before_the_first_generation(A)

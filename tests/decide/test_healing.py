@@ -44,9 +44,9 @@ from tests.decide.examples import (
     identity,
     learner,
     membership,
+    reclaimed,
     record,
     status,
-    taken,
     voter,
 )
 
@@ -87,7 +87,7 @@ class TestHealing:
             example.seeing(obstacle=TIMEOUT),
         ):
             assert unproven.decided.action != REMOVE_B
-            assert unproven.objections_to(REMOVE_B)
+            assert unproven.checks_against(REMOVE_B)
 
     def test_refused_flags_alert_instead(self) -> None:
         example = a_broken_member(lives=CRASH_LOOP, damaged=False).seeing(
@@ -137,7 +137,7 @@ class TestHealing:
         unnamed = Disk(replace(identity(B, Stage.STARTING), member_id=None, cluster_id=None), Data.PRESENT)
         alerting = a_broken_member().seeing(disk=unnamed)
         assert "identity.json" in alerting.action_as(AlertOperator).hint
-        assert "checksum" in alerting.carried_out.because
+        assert "checksum" in alerting.checked.because
         assert not isinstance(a_broken_member(lives=1).seeing(disk=unnamed).action, AlertOperator)
         due = alerting.remembering(etcd_exited_at=LONG_AGO)
         assert not isinstance(due.action, AlertOperator), "etcd is still restarted"
@@ -171,7 +171,7 @@ class TestOnceAnHour:
     def test_a_second_broken_member_within_an_hour_raises_an_alert(self) -> None:
         example = healed_before(a_broken_member())
         assert isinstance(example.action, AlertOperator)
-        assert "last hour" in example.carried_out.because
+        assert "last hour" in example.checked.because
         later = healed_before(a_broken_member(), minutes_ago=RECENT_HEALING / timedelta(minutes=1) + 1)
         assert later.action == REMOVE_B
 
@@ -209,11 +209,11 @@ class TestReplacement:
 
     def test_safety_checks(self) -> None:
         example = a_broken_member()
-        assert example.objections_to(AskToBeReplaced()) == ()
-        assert a_healthy_three(B).objections_to(AskToBeReplaced()), "it runs"
-        assert example.seeing(answers=answers(A, silent=(B, C))).objections_to(AskToBeReplaced())
-        assert example.seeing(membership=TIMEOUT).objections_to(AskToBeReplaced())
-        assert example.seeing(disk=TIMEOUT).objections_to(AskToBeReplaced())
+        assert example.checks_against(AskToBeReplaced()) == ()
+        assert a_healthy_three(B).checks_against(AskToBeReplaced()), "it runs"
+        assert example.seeing(answers=answers(A, silent=(B, C))).checks_against(AskToBeReplaced())
+        assert example.seeing(membership=TIMEOUT).checks_against(AskToBeReplaced())
+        assert example.seeing(disk=TIMEOUT).checks_against(AskToBeReplaced())
 
 
 class TestStartFailures:
@@ -221,13 +221,13 @@ class TestStartFailures:
     def test_each_kind_raises_an_alert(self, kind: StartFailureKind) -> None:
         example = a_broken_member(lives=CRASH_LOOP).seeing(obstacle=StartFailure(kind, "what was found"))
         assert isinstance(example.action, AlertOperator)
-        assert "what was found" in example.carried_out.because
+        assert "what was found" in example.checked.because
 
     def test_an_etcd_older_than_all_other_members_raises_an_alert(self) -> None:
         newer = Answers({MEMBERS[each]: replace(status(each), version="3.6.1") for each in (A, C)})
         example = a_broken_member(lives=CRASH_LOOP, damaged=False).seeing(answers=newer)
         assert isinstance(example.action, AlertOperator)
-        assert "3.6.1" in example.carried_out.because
+        assert "3.6.1" in example.checked.because
         assert example.seeing(etcd_version="3.6.0").action == REMOVE_B
         assert example.seeing(etcd_version=TIMEOUT).action == REMOVE_B
 
@@ -261,7 +261,7 @@ class TestTerminating:
             assert unconfirmed.decided.action != REMOVE_B
 
     def test_a_spot_notice_counts_as_termination(self) -> None:
-        assert taken(a_broken_member().seeing(obstacle=FAILS), left=100).action == REMOVE_B
+        assert reclaimed(a_broken_member().seeing(obstacle=FAILS), left=100).action == REMOVE_B
 
     def test_the_member_stays_if_the_quorum_needs_it(self) -> None:
         needed = self.terminating(a_broken_member()).seeing(answers=answers(A, silent=(B, C)))
@@ -279,9 +279,9 @@ class TestTerminating:
         assert again.action == CompleteHook(Transition.TERMINATING), "the hook may not have been pending yet"
         elsewhere = example.seeing(membership=replace(gone, cluster_id=OTHER_CLUSTER))
         assert elsewhere.decided.action != CompleteHook(Transition.TERMINATING)
-        assert elsewhere.objections_to(CompleteHook(Transition.TERMINATING))
+        assert elsewhere.checks_against(CompleteHook(Transition.TERMINATING))
         unknown = example.seeing(membership=TIMEOUT)
-        assert unknown.objections_to(CompleteHook(Transition.TERMINATING))
+        assert unknown.checks_against(CompleteHook(Transition.TERMINATING))
         assert a_broken_member().seeing(obstacle=FAILS).decided.action != CompleteHook(Transition.TERMINATING)
 
 

@@ -82,14 +82,14 @@ def a_launching_voter() -> Example:
 CASES: dict[str, tuple[Example, type]] = {
     "removing": (examples.with_member_down(examples.a_healthy_three(), C, InstanceState.TERMINATED), RemoveMember),
     "removing a stalled learner": (examples.with_a_stalled_learner(60), RemoveMember),
-    "joining": (examples.a_newcomer(D), StampIdentity),
+    "joining": (examples.a_new_instance(D), StampIdentity),
     "adding a learner": (examples.about_to_join(D), AddLearner),
     "promoting": (examples.a_learner(D), PromoteMember),
     "forming": (examples.before_the_first_generation(), CreateGeneration),
-    "preparing an initial member": (examples.a_founder(A), StampIdentity),
-    "claiming": (examples.a_prepared_founder(A), WriteClaim),
-    "starting an initial member": (examples.a_founder_with_its_claim(A), StartEtcd),
-    "restoring": (examples.a_founder_that_restores(A), BeginTask),
+    "preparing an initial member": (examples.an_initial_member(A), StampIdentity),
+    "claiming": (examples.ready_to_claim(A), WriteClaim),
+    "starting an initial member": (examples.with_its_claim(A), StartEtcd),
+    "restoring": (examples.ready_to_restore(A), BeginTask),
     "recovering": (examples.a_lost_three(A), object),
     "clearing an alarm": (with_inherited_alarm(), Disarm),
     "leaving": (a_terminating_voter(), RemoveMember),
@@ -101,16 +101,16 @@ CASES: dict[str, tuple[Example, type]] = {
 @pytest.mark.parametrize("name", CASES)
 def test_the_action_is_taken_only_without_a_hold(name: str) -> None:
     example, kind = CASES[name]
-    free = example.carried_out
+    free = example.checked
     assert isinstance(free.action, kind)
     assert free.action != Wait(Blocker.HOLD)
-    left = held(example).carried_out
+    left = held(example).checked
     assert left.action == Wait(Blocker.HOLD), left
     assert left.rule == "hold"
     assert free.rule in left.because
     assert "anna" in left.because
-    assert held(example).objections_to(free.action) != ()
-    assert held(example).seeing(hold=None).carried_out == free, "released, and resumed"
+    assert held(example).checks_against(free.action) != ()
+    assert held(example).seeing(hold=None).checked == free, "released, and resumed"
 
 
 def test_a_moved_member_starts_without_updating_its_peer_url() -> None:
@@ -122,7 +122,7 @@ def test_a_moved_member_starts_without_updating_its_peer_url() -> None:
 def test_a_stopped_etcd_is_restarted() -> None:
     stopped = examples.a_stopped_member(B)
     assert isinstance(held(stopped).action, StartEtcd)
-    assert held(stopped).carried_out == stopped.carried_out
+    assert held(stopped).checked == stopped.checked
 
 
 def test_fenced_data_is_stopped_and_quarantined() -> None:
@@ -140,14 +140,14 @@ def test_snapshots_and_restore_tests_continue() -> None:
         .remembering(behind_since=examples.LONG_AGO)
     )
     assert due.action == BeginTask(TakeSnapshot(examples.record(A).generation))
-    assert due.objections_to(BeginTask(RestoreTest(examples.snapshot_name()))) == ()
+    assert due.checks_against(BeginTask(RestoreTest(examples.snapshot_name()))) == ()
 
 
 def test_a_rescue_is_rejected() -> None:
     rescued = Rescued(A, MEMBERS[A], examples.POSITION)
     generation = examples.record(A).generation
     for task in (RescueLog(generation, rescued), TakeSnapshot(generation, rescued=rescued)):
-        assert held(examples.a_healthy_three()).objections_to(BeginTask(task)) != ()
+        assert held(examples.a_healthy_three()).checks_against(BeginTask(task)) != ()
 
 
 def test_a_healthy_cluster_needs_no_action() -> None:
@@ -167,12 +167,12 @@ def test_a_healthy_cluster_needs_no_action() -> None:
     ids=lambda action: type(action).__name__,
 )
 def test_the_safety_check_rejects_other_changes_too(action: Any) -> None:
-    assert any("is not on hold" in each for each in held(examples.a_healthy_three()).objections_to(action))
+    assert any("is not on hold" in each for each in held(examples.a_healthy_three()).checks_against(action))
 
 
 def test_reports_and_heartbeats_continue() -> None:
-    report = FileReport(examples.record(A).generation, examples.nothing(A))
-    assert held(examples.a_lost_three(A)).objections_to(report) == ()
+    report = FileReport(examples.record(A).generation, examples.empty_report(A))
+    assert held(examples.a_lost_three(A)).checks_against(report) == ()
     a_while_ago = NOW - timedelta(seconds=21)
     leaving = held(a_terminating_voter()).remembering(leaving_since=a_while_ago, heartbeat_at=a_while_ago)
     assert leaving.action == HeartbeatHook()
@@ -196,7 +196,7 @@ class TestATag:
         assert isinstance(example.o.fleet, Fleet)
         fleet = replace(example.o.fleet, groups=(Group("group", 5, HELD),))
         assert example.seeing(fleet=fleet).action == Wait(Blocker.HOLD)
-        assert any("tag" in each for each in example.seeing(fleet=fleet).objections_to(example.action))
+        assert any("tag" in each for each in example.seeing(fleet=fleet).checks_against(example.action))
         assert example.seeing(fleet=TIMEOUT).remembering(fleet=fleet).action == Wait(Blocker.HOLD), "as last known"
 
     def test_on_an_instance_holds_only_its_agent(self) -> None:
@@ -209,22 +209,22 @@ class TestATag:
             return example.seeing(fleet=replace(fleet, instances=marked))
 
         assert tagged(A).action == Wait(Blocker.HOLD)
-        assert tagged(B).carried_out == example.carried_out
+        assert tagged(B).checked == example.checked
 
 
 class TestAnUnreadableHold:
     def test_the_last_value_stays_in_force(self) -> None:
         example, _ = CASES["removing"]
         assert held(example).seeing(hold=TIMEOUT).action == Wait(Blocker.HOLD)
-        assert example.seeing(hold=TIMEOUT).carried_out == example.carried_out
+        assert example.seeing(hold=TIMEOUT).checked == example.checked
 
     @pytest.mark.parametrize("answer", [NOT_ASKED, TIMEOUT])
     def test_an_agent_that_never_read_it_waits(self, answer: Any) -> None:
         example, _ = CASES["removing"]
         never = example.seeing(hold=answer).remembering(hold=TIMEOUT)
         assert never.action == Wait(Blocker.HOLD)
-        assert "could not be read yet" in never.carried_out.because
-        assert any("the hold state is known" in each for each in never.objections_to(example.action))
+        assert "could not be read yet" in never.checked.because
+        assert any("the hold state is known" in each for each in never.checks_against(example.action))
 
     def test_etcd_is_still_restarted(self) -> None:
         never = examples.a_stopped_member(B).remembering(hold=TIMEOUT)
@@ -233,7 +233,7 @@ class TestAnUnreadableHold:
 
 def test_rounds_on_hold_use_the_normal_interval() -> None:
     example, _ = CASES["removing"]
-    decision = held(example).carried_out
+    decision = held(example).checked
     pause = pause_after(decision, Result(Outcome.DONE), example.o, example.memory, example.policy)
     assert pause == example.policy.loop_interval
 
@@ -250,5 +250,5 @@ def test_the_read_interval_of_an_idle_agent(hold: Any, seconds: int, asked: bool
 
 def test_a_joining_member_does_not_start() -> None:
     empty = Disk(examples.identity(D, Stage.JOINING), Data.EMPTY)
-    example = held(examples.with_an_entry(D)).seeing(disk=empty, process=EtcdStopped())
+    example = held(examples.an_added_learner(D)).seeing(disk=empty, process=EtcdStopped())
     assert not isinstance(example.action, StartEtcd)

@@ -22,8 +22,9 @@ from tests.decide.examples import (
     D,
     E,
     Example,
-    a_newcomer,
+    a_new_instance,
     about_to_join,
+    an_added_learner,
     answers,
     fleet,
     for_each,
@@ -37,13 +38,12 @@ from tests.decide.examples import (
     status,
     unstarted,
     voter,
-    with_an_entry,
 )
 
 
 class TestSteps:
     def test_first_the_identity_file_is_written(self) -> None:
-        action = a_newcomer().action_as(StampIdentity)
+        action = a_new_instance().action_as(StampIdentity)
         assert (action.identity.stage, action.identity.nonce, action.prepare) == (Stage.ADDING, NONCE, True)
 
     def test_then_a_learner_is_added(self) -> None:
@@ -56,28 +56,28 @@ class TestSteps:
         assert (action.identity.stage, action.identity.member_id) == (Stage.JOINING, MEMBERS[D])
 
     def test_then_etcd_starts_with_exactly_the_list_of_the_cluster(self) -> None:
-        action = with_an_entry().action_as(StartEtcd)
+        action = an_added_learner().action_as(StartEtcd)
         assert action.launch.state == "existing"
         assert dict(action.launch.initial_cluster) == {A: peer(A), B: peer(B), D: peer(D)}
 
     def test_unstarted_members_are_listed_by_id(self) -> None:
         members = membership(voter(A), replace(unstarted(E), is_learner=False), unstarted(D))
-        action = with_an_entry().seeing(membership=members).action_as(StartEtcd)
+        action = an_added_learner().seeing(membership=members).action_as(StartEtcd)
         assert dict(action.launch.initial_cluster)[str(MEMBERS[E])] == peer(E)
 
 
 class TestExistingEntries:
     def test_the_entry_of_a_lost_disk_is_removed_if_the_quorum_survives(self) -> None:
         """etcd panics forever if a known member starts on an empty disk."""
-        example = a_newcomer(C).seeing(membership=membership(voter(A), voter(B), voter(C)))
+        example = a_new_instance(C).seeing(membership=membership(voter(A), voter(B), voter(C)))
         assert example.action == RemoveMember(MEMBERS[C])
         members = membership(voter(A), voter(B), voter(C))
-        example = a_newcomer(C).seeing(membership=members, answers=answers(A, silent=(B, C)))
+        example = a_new_instance(C).seeing(membership=members, answers=answers(A, silent=(B, C)))
         assert example.action == Wait(Blocker.QUORUM)
 
     @for_each(
-        no_identity_file=a_newcomer().seeing(membership=membership(voter(A), voter(B), unstarted(D))),
-        started_with_another_disk=with_an_entry().seeing(membership=membership(voter(A), voter(B), learner(D))),
+        no_identity_file=a_new_instance().seeing(membership=membership(voter(A), voter(B), unstarted(D))),
+        started_with_another_disk=an_added_learner().seeing(membership=membership(voter(A), voter(B), learner(D))),
         started_before_the_id_was_recorded=about_to_join().seeing(
             membership=membership(voter(A), voter(B), learner(D))
         ),
@@ -87,12 +87,12 @@ class TestExistingEntries:
 
     def test_joining_restarts_if_another_instance_uses_the_entry(self) -> None:
         theirs = replace(learner(D), name=E)
-        action = with_an_entry().seeing(membership=membership(voter(A), voter(B), theirs)).action_as(StampIdentity)
+        action = an_added_learner().seeing(membership=membership(voter(A), voter(B), theirs)).action_as(StampIdentity)
         assert action.identity.stage is Stage.ADDING
 
     def test_joining_restarts_on_another_instances_empty_disk(self) -> None:
         members = membership(voter(A), voter(B), voter(C))
-        example = with_an_entry(C).seeing(me=me(E), head=record(A, B, C), membership=members)
+        example = an_added_learner(C).seeing(me=me(E), head=record(A, B, C), membership=members)
         action = example.action_as(StampIdentity)
         assert (action.identity.instance, action.identity.stage) == (E, Stage.ADDING)
 
@@ -103,12 +103,12 @@ class TestExistingEntries:
         assert example.seeing(answers=answers(A, B, C)).action == RemoveMember(MEMBERS[D])
 
     def test_joining_restarts_if_the_entry_was_removed(self) -> None:
-        action = with_an_entry().seeing(membership=membership(voter(A), voter(B))).action_as(StampIdentity)
+        action = an_added_learner().seeing(membership=membership(voter(A), voter(B))).action_as(StampIdentity)
         assert (action.identity.stage, action.identity.member_id) == (Stage.ADDING, None)
 
     def test_an_identity_of_an_older_generation_is_fenced_first(self) -> None:
         disk = Disk(identity(D, Stage.ADDING, generation=0), Data.EMPTY)
-        action = a_newcomer().seeing(disk=disk).action_as(StampIdentity)
+        action = a_new_instance().seeing(disk=disk).action_as(StampIdentity)
         assert action.identity.stage is Stage.FENCED, "fenced first"
 
 
@@ -136,13 +136,13 @@ class TestWaiting:
         assert example.action == Wait(Blocker.LEARNER_SLOT)
 
     def test_an_instance_on_its_way_to_a_warm_pool_joins_nothing(self) -> None:
-        assert a_newcomer().seeing(lifecycle_target="Warmed:Stopped").action == Wait(Blocker.TERMINATING)
+        assert a_new_instance().seeing(lifecycle_target="Warmed:Stopped").action == Wait(Blocker.TERMINATING)
 
     def test_an_unknown_lifecycle_state_does_not_block(self) -> None:
         assert about_to_join().seeing(lifecycle_target=TIMEOUT).action == AddLearner(peer(D))
 
     def test_a_generation_that_has_not_formed_is_waited_for(self) -> None:
-        assert a_newcomer().seeing(formed=None).action == Wait(Blocker.FORMATION)
+        assert a_new_instance().seeing(formed=None).action == Wait(Blocker.FORMATION)
 
     @pytest.mark.parametrize(
         ("field", "blocker"),
@@ -156,5 +156,5 @@ class TestWaiting:
         assert isinstance(about_to_join().seeing(membership=members).action, AlertOperator)
 
     def test_a_running_etcd_does_not_join_again(self) -> None:
-        example = with_an_entry().seeing(process=EtcdRunning(1), local=status(D), head=NOT_ASKED)
+        example = an_added_learner().seeing(process=EtcdRunning(1), local=status(D), head=NOT_ASKED)
         assert example.rule == "stamp-membership"

@@ -23,18 +23,18 @@ from tests.decide.examples import (
     D,
     Example,
     a_learner,
-    a_newcomer,
+    a_new_instance,
     about_to_join,
+    an_added_learner,
     before_the_first_generation,
     fleet,
     instance,
-    with_an_entry,
 )
 
 
 def pauses(*answers: object) -> list[int]:
     """Return the seconds between the reads of the fleet that get these answers, at one round per second."""
-    example, left, asked = a_newcomer().remembering(asked_at={}), list(answers), []
+    example, left, asked = a_new_instance().remembering(asked_at={}), list(answers), []
     for second in range(300):
         example = example.seeing(now=NOW + timedelta(seconds=second), fleet=NOT_ASKED).remembering(unsettled_since=None)
         if left and Reads.FLEET in facts_to_read(*example.values):
@@ -45,7 +45,7 @@ def pauses(*answers: object) -> list[int]:
 
 
 def test_each_throttle_doubles_the_pause_and_an_answer_ends_it() -> None:
-    answer = a_newcomer().o.fleet
+    answer = a_new_instance().o.fleet
     assert pauses(*[THROTTLED] * 5, answer, THROTTLED, answer) == [4, 8, 16, 30, 30, 2, 4]
     assert pauses(TIMEOUT, TIMEOUT, TIMEOUT) == [2, 2]
 
@@ -58,7 +58,7 @@ def behind(example: Example, count: int, **changes: Any) -> Example:
 
 
 def test_300_instances_that_wait_read_the_fleet_less_than_three_times_a_second() -> None:
-    example = behind(a_newcomer(), 0)
+    example = behind(a_new_instance(), 0)
     assert example.memory.ec2.fleet is not None
     agents = (example.seeing(me=replace(example.o.me, instance=each.id)) for each in example.memory.ec2.fleet.instances)
     seconds = [min_fleet_interval(*each.values).total_seconds() for each in agents]
@@ -67,13 +67,13 @@ def test_300_instances_that_wait_read_the_fleet_less_than_three_times_a_second()
 
 
 def test_an_instance_that_has_or_starts_a_member_does_not_queue() -> None:
-    examples = (behind(each, 100) for each in (a_learner(), with_an_entry(), about_to_join()))
+    examples = (behind(each, 100) for each in (a_learner(), an_added_learner(), about_to_join()))
     assert [queue_position(each.o, each.memory) for each in examples] == [0, 0, 100]
 
 
 @pytest.mark.parametrize("changes", [{"group": "web"}, {"lifecycle": "Pending:Wait"}])
 def test_each_group_and_lifecycle_state_has_its_own_queue(changes: dict[str, str]) -> None:
-    example = behind(a_newcomer(), 100, **changes)
+    example = behind(a_new_instance(), 100, **changes)
     assert queue_position(example.o, example.memory) == 0
 
 

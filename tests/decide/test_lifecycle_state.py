@@ -13,7 +13,19 @@ from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import remember
 from agent.model.reasons import Blocker
 from agent.model.unlisted import Unlisted
-from tests.decide.examples import LONG_AGO, NOW, TIMEOUT, A, B, C, Example, a_healthy_three, a_newcomer, fleet, instance
+from tests.decide.examples import (
+    LONG_AGO,
+    NOW,
+    TIMEOUT,
+    A,
+    B,
+    C,
+    Example,
+    a_healthy_three,
+    a_new_instance,
+    fleet,
+    instance,
+)
 
 IMDS_ANSWERS = ("Terminated", "InService", "RootVolumeReplaced", None, TIMEOUT)
 """What IMDS may answer during a root volume replacement. AWS does not document it."""
@@ -166,4 +178,4 @@ def test_a_settled_member_reads_its_group_periodically() -> None:
     tried = {**due, "asked_at": {"fleet": NOW - settled.policy.fleet_interval / 2}}
     assert not asks(settled.remembering(**tried)), "AWS did not answer: it is not asked again in every round"
     assert asks(settled.remembering(**due, asked_at={"fleet": NOW - settled.policy.fleet_interval}))
-    assert not asks(a_newcomer().seeing(fleet=NOT_ASKED).remembering(**due))
+    assert not asks(a_new_instance().seeing(fleet=NOT_ASKED).remembering(**due))

@@ -34,18 +34,18 @@ from tests.decide.examples import (
     Example,
     a_healthy_three,
     a_lost_three,
-    a_newcomer,
+    a_new_instance,
     a_snapshot,
     a_stopped_member,
+    all_terminated,
+    data_report,
+    empty_report,
     fleet,
     fresh,
-    holding,
     instance,
     manifest,
-    nothing,
     record,
     snapshot_name,
-    with_nobody_left,
 )
 
 HERE, THERE = Location("111111111111", "eu-west-1"), Location("222222222222", "eu-west-1")
@@ -59,7 +59,7 @@ def with_all_forgotten(snapshot_minutes_ago: float = 90) -> Example:
     """EC2 has not known A, B and C for hours. B took the last snapshot."""
     name = snapshot_name(minutes_ago=snapshot_minutes_ago)
     listed = fleet(instance(D), instance(E), unheard_of=frozenset({A, B, C}))
-    example = here(with_nobody_left()).seeing(fleet=listed, snapshots=(a_snapshot(name),), manifest=manifest(name))
+    example = here(all_terminated()).seeing(fleet=listed, snapshots=(a_snapshot(name),), manifest=manifest(name))
     return example.remembering(ended_since=dict.fromkeys((A, B, C), LONG_AGO))
 
 
@@ -76,16 +76,16 @@ def test_unknown_instances_count_as_terminated_only_in_this_location_and_without
 
 @pytest.mark.parametrize(("seconds", "lost"), [(600, False), (4000, True)])
 def test_a_members_report_is_a_sign_of_life(seconds: int, lost: bool) -> None:
-    reports = fresh(nothing(D), nothing(E)) + fresh(holding(A, B, C), age_seconds=seconds)
+    reports = fresh(empty_report(D), empty_report(E)) + fresh(data_report(A, B, C), age_seconds=seconds)
     assert isinstance(judge_loss(*with_all_forgotten().seeing(reports=reports).values), Lost) is lost
 
 
 def test_the_safety_check_compares_the_locations_too() -> None:
-    assert not here(a_lost_three()).seeing(location=HERE).objections_to(StopEtcd(StopReason.RESCUE))
-    assert here(a_lost_three()).seeing(location=THERE).objections_to(StopEtcd(StopReason.RESCUE))
+    assert not here(a_lost_three()).seeing(location=HERE).checks_against(StopEtcd(StopReason.RESCUE))
+    assert here(a_lost_three()).seeing(location=THERE).checks_against(StopEtcd(StopReason.RESCUE))
 
 
-@pytest.mark.parametrize("example", [a_newcomer(), a_stopped_member()], ids=["empty disk", "copied disk"])
+@pytest.mark.parametrize("example", [a_new_instance(), a_stopped_member()], ids=["empty disk", "copied disk"])
 def test_the_copy_reports_and_then_names_both_locations(example: Example) -> None:
     copy = here(example).seeing(location=THERE)
     assert isinstance(copy.action, FileReport)
@@ -96,12 +96,12 @@ def test_the_copy_reports_and_then_names_both_locations(example: Example) -> Non
 
 
 def test_the_copy_does_not_blame_its_missing_certificate_authority() -> None:
-    copy = here(a_newcomer()).seeing(location=THERE, authorities=None, issued=None)
+    copy = here(a_new_instance()).seeing(location=THERE, authorities=None, issued=None)
     assert copy.with_policy(issues_certificates=True).rule == "foreign-bucket"
 
 
 def test_an_instance_of_the_copy_can_be_terminated() -> None:
-    copy = here(a_newcomer()).seeing(location=THERE, lifecycle_target="Terminated", membership=NOT_ASKED)
+    copy = here(a_new_instance()).seeing(location=THERE, lifecycle_target="Terminated", membership=NOT_ASKED)
     assert isinstance(copy.remembering(leaving_since=NOW, heartbeat_at=NOW).action, CompleteHook)
 
 
@@ -113,19 +113,19 @@ def test_a_cluster_that_an_operator_moved_elsewhere_is_fenced() -> None:
 def test_only_a_serving_member_adds_a_missing_location() -> None:
     assert here(a_healthy_three()).action == WriteLocation(FIRST_GENERATION, HERE)
     assert here(a_healthy_three()).seeing(location=TIMEOUT).action == NoAction()
-    assert not isinstance(here(a_newcomer()).action, WriteLocation)
+    assert not isinstance(here(a_new_instance()).action, WriteLocation)
 
 
 @pytest.mark.parametrize(("seconds", "rule"), [(60, "shared-bucket"), (600, "rest")])
 def test_the_cluster_alerts_while_the_copy_reports(seconds: int, rule: str) -> None:
-    reports = fresh(nothing(D, location=THERE), age_seconds=seconds)
+    reports = fresh(empty_report(D, location=THERE), age_seconds=seconds)
     assert here(a_healthy_three()).seeing(location=HERE).remembering(foreign_reports=reports).rule == rule
 
 
 def test_the_location_is_stored_and_read_back() -> None:
     assert Location.from_json(HERE.to_json()) == HERE
     assert GenerationRecord.from_json(replace(record(A), location=HERE).to_json()).location == HERE
-    assert Report.from_json(nothing(D, location=HERE).to_json()).location == HERE
+    assert Report.from_json(empty_report(D, location=HERE).to_json()).location == HERE
 
 
 def test_an_invalid_location_raises_an_alert() -> None:

@@ -32,21 +32,21 @@ from tests.decide.examples import (
     E,
     Example,
     a_lost_three,
+    all_terminated,
     before_the_first_generation,
+    data_report,
+    empty_report,
     entry,
     fleet,
     for_each,
     formed,
     fresh,
-    holding,
     instance,
     manifest,
     never_formed,
-    nothing,
     peer,
     record,
     snapshot_name,
-    with_nobody_left,
 )
 
 TERMINATED = InstanceState.TERMINATED
@@ -115,7 +115,7 @@ def test_the_evidence_for_the_record() -> None:
 
 
 @for_each(
-    all_members_terminated=with_nobody_left(),
+    all_members_terminated=all_terminated(),
     initial_member_lost_its_disk=never_formed(),
     snapshots_unreadable=LOST.seeing(snapshots=THROTTLED, manifest=THROTTLED),
     terminated_according_to_its_group=LOST.seeing(fleet=without_c(ended_by_group=frozenset({C}))),
@@ -158,14 +158,16 @@ def test_without_a_generation_none_is_lost() -> None:
     [
         (LeaderView.LEADER, "sees a leader"),
         (LeaderView.LEADERLESS, "less than the grace"),
-        (LeaderView.UNTOLD, "cannot tell"),
+        (LeaderView.UNKNOWN, "cannot tell"),
     ],
 )
 @pytest.mark.parametrize("who", [A, D])
 def test_an_agent_that_sees_a_leader_or_cannot_tell_blocks(who: InstanceId, sight: LeaderView, why: str) -> None:
     """With an expired certificate an agent cannot ask its etcd, which may have a leader."""
-    a, d = holding(A, B, C), nothing(D)
-    example = reporting(*(replace(each, sight=sight) if each.instance == who else each for each in (a, d)), nothing(E))
+    a, d = data_report(A, B, C), empty_report(D)
+    example = reporting(
+        *(replace(each, sight=sight) if each.instance == who else each for each in (a, d)), empty_report(E)
+    )
     found = blockers(example)
     assert list(found) == [who]
     assert why in found[who]
@@ -182,14 +184,14 @@ def test_a_stopped_member_can_come_back_with_its_disk(state: InstanceState) -> N
 
 
 def test_a_running_instance_without_a_report_blocks() -> None:
-    found = blockers(reporting(holding(A, B, C), nothing(D)))
+    found = blockers(reporting(data_report(A, B, C), empty_report(D)))
     assert found == {E: "EC2 says running, and it has not reported"}
-    verdict = judged(reporting(holding(A, B, C), nothing(D)))
+    verdict = judged(reporting(data_report(A, B, C), empty_report(D)))
     assert str(verdict) == "i-e: EC2 says running, and it has not reported"
 
 
 def test_a_stale_report_blocks() -> None:
-    stale = fresh(holding(A, B, C), nothing(D)) + fresh(nothing(E), age_seconds=21)
+    stale = fresh(data_report(A, B, C), empty_report(D)) + fresh(empty_report(E), age_seconds=21)
     assert blockers(LOST.seeing(reports=stale)) == {E: "EC2 says running, and its last report is 21 s old"}
 
 
@@ -201,20 +203,20 @@ def test_a_member_that_is_shutting_down_may_still_serve() -> None:
 def test_an_instance_that_is_shutting_down_blocks_even_if_no_list_names_it() -> None:
     """A's list may be outdated: D and E may be members that have acknowledged writes."""
     dying = (instance(each, InstanceState.SHUTTING_DOWN) for each in (D, E))
-    example = reporting(holding(A, B, C)).seeing(fleet=fleet(*OLD_THREE, *dying))
+    example = reporting(data_report(A, B, C)).seeing(fleet=fleet(*OLD_THREE, *dying))
     assert set(blockers(example)) == {D, E}
 
 
-@pytest.mark.parametrize("report", [nothing(D), holding(D, E, B)])
+@pytest.mark.parametrize("report", [empty_report(D), data_report(D, E, B)])
 def test_the_report_of_an_instance_that_is_shutting_down_counts(report: Report) -> None:
     example = LOST.seeing(fleet=fleet(*OLD_THREE, instance(D, InstanceState.SHUTTING_DOWN)))
-    found = judged(example.seeing(reports=fresh(holding(A, B, C), report)))
+    found = judged(example.seeing(reports=fresh(data_report(A, B, C), report)))
     assert isinstance(found, Lost) is (report.data is ReportedData.NONE)
 
 
 def test_an_unlisted_instance_that_once_reported_data_blocks() -> None:
-    silent = fresh(holding(D, E), age_seconds=300)
-    example = LOST.seeing(fleet=fleet(*OLD_THREE), reports=fresh(holding(A, B, C)) + silent)
+    silent = fresh(data_report(D, E), age_seconds=300)
+    example = LOST.seeing(fleet=fleet(*OLD_THREE), reports=fresh(data_report(A, B, C)) + silent)
     found = blockers(example)
     assert "has data, is not listed as live, and last reported 300 s ago" in found[D]
     assert set(found) == {D, str(entry(D)), str(entry(E))}
@@ -222,9 +224,9 @@ def test_an_unlisted_instance_that_once_reported_data_blocks() -> None:
 
 def test_the_warm_pool_is_awaited_only_if_instances_return_to_it() -> None:
     warm = fleet(*OLD_THREE, instance(D, InstanceState.STOPPED, "Warmed:Stopped"), instance(E))
-    assert proven(LOST.seeing(fleet=warm, reports=fresh(holding(A, B, C), nothing(E))))
+    assert proven(LOST.seeing(fleet=warm, reports=fresh(data_report(A, B, C), empty_report(E))))
     returned = replace(warm, groups=(Group("group", 3, takes_back=True),))
-    found = blockers(LOST.seeing(fleet=returned, reports=fresh(holding(A, B, C), nothing(E))))
+    found = blockers(LOST.seeing(fleet=returned, reports=fresh(data_report(A, B, C), empty_report(E))))
     assert found == {D: "EC2 says stopped, and it has not reported"}, "it may have been a member, and gone back"
 
 
@@ -235,9 +237,9 @@ def test_a_member_in_the_warm_pool_is_awaited() -> None:
 
 def test_an_instance_in_the_warm_pool_that_once_reported_data_is_awaited() -> None:
     asleep = instance(D, InstanceState.STOPPED, "Warmed:Stopped")
-    report = holding(D, members=(entry(D, is_learner=True),))
+    report = data_report(D, members=(entry(D, is_learner=True),))
     example = LOST.seeing(
-        fleet=fleet(*OLD_THREE, asleep), reports=fresh(holding(A, B, C)) + fresh(report, age_seconds=300)
+        fleet=fleet(*OLD_THREE, asleep), reports=fresh(data_report(A, B, C)) + fresh(report, age_seconds=300)
     )
     assert D in blockers(example)
 
@@ -248,9 +250,9 @@ def test_an_instance_in_the_warm_pool_that_once_reported_data_is_awaited() -> No
 def test_a_report_from_before_a_termination_blocks() -> None:
     """B may have replicated data to D between D's report and B's termination."""
     just_now = LOST.remembering(ended_since={B: NOW - timedelta(seconds=3), C: A_MINUTE_AGO})
-    old = fresh(holding(A, B, C), nothing(E)) + fresh(nothing(D), age_seconds=5)
+    old = fresh(data_report(A, B, C), empty_report(E)) + fresh(empty_report(D), age_seconds=5)
     assert blockers(just_now.seeing(reports=old)) == {D: "last reported 5 s ago, before i-b was known to be terminated"}
-    assert proven(just_now.seeing(reports=fresh(holding(A, B, C), nothing(D), nothing(E), age_seconds=2)))
+    assert proven(just_now.seeing(reports=fresh(data_report(A, B, C), empty_report(D), empty_report(E), age_seconds=2)))
     assert proven(just_now.seeing(reports=old).remembering(ended_since={})), "no termination is known"
 
 
@@ -274,59 +276,65 @@ class TestAccountedFor:
     def test_a_listing_without_this_instance_proves_nothing(self) -> None:
         """It may be from another account or region."""
         elsewhere = fleet(unheard_of=frozenset({A, B, C}), ended_by_group=frozenset({B, C}))
-        example = LOST.seeing(fleet=elsewhere, reports=fresh(holding(A, B, C))).remembering(
+        example = LOST.seeing(fleet=elsewhere, reports=fresh(data_report(A, B, C))).remembering(
             ended_since=dict.fromkeys((A, B, C), LONG_AGO), named_since=dict.fromkeys((A, B, C), LONG_AGO)
         )
         assert set(blockers(example)) == {str(entry(B)), str(entry(C))}
 
     def test_an_initial_member_that_may_still_start_blocks(self) -> None:
-        c = nothing(C, seat=InitialSlot.OPEN)
-        example = with_c(InstanceState.RUNNING).seeing(reports=fresh(holding(A, B, C), c, nothing(D), nothing(E)))
+        c = empty_report(C, seat=InitialSlot.OPEN)
+        example = with_c(InstanceState.RUNNING).seeing(
+            reports=fresh(data_report(A, B, C), c, empty_report(D), empty_report(E))
+        )
         assert blockers(example) == {str(entry(C)): "has no data, and may still start as an initial member"}
-        spent = fresh(holding(A, B, C), replace(c, seat=InitialSlot.SPENT), nothing(D), nothing(E))
+        spent = fresh(data_report(A, B, C), replace(c, seat=InitialSlot.SPENT), empty_report(D), empty_report(E))
         assert proven(example.seeing(reports=spent))
 
     def test_a_report_of_an_empty_disk_accounts_for_a_member(self) -> None:
         example = with_c(InstanceState.RUNNING)
-        assert proven(example.seeing(reports=fresh(holding(A, B, C), nothing(C), nothing(D), nothing(E))))
+        assert proven(
+            example.seeing(reports=fresh(data_report(A, B, C), empty_report(C), empty_report(D), empty_report(E)))
+        )
 
     def test_a_report_with_another_member_id_accounts_for_the_old_member(self) -> None:
-        again = holding(C, A, B, member_id=MEMBERS[D], members=(entry(A), entry(B), replace(entry(D), name=C)))
-        example = with_c(InstanceState.RUNNING).seeing(reports=fresh(holding(A, B, C), again, nothing(D), nothing(E)))
+        again = data_report(C, A, B, member_id=MEMBERS[D], members=(entry(A), entry(B), replace(entry(D), name=C)))
+        example = with_c(InstanceState.RUNNING).seeing(
+            reports=fresh(data_report(A, B, C), again, empty_report(D), empty_report(E))
+        )
         assert str(entry(C)) not in blockers(example), "it is accounted for"
         assert blockers(example) == {C: "may still be elected: 2 of its 3 voters still have their data (i-a, i-c)"}
 
     @pytest.mark.parametrize("is_learner", [False, True])
     def test_a_missing_learner_blocks_because_it_may_have_been_promoted(self, is_learner: bool) -> None:
         missing = MemberEntry(MEMBERS[D], "i-missing", (peer(D),), is_learner)
-        a = holding(A, members=(entry(A), entry(B), entry(C), missing))
-        assert set(blockers(reporting(a, nothing(D), nothing(E)))) == {str(missing)}
+        a = data_report(A, members=(entry(A), entry(B), entry(C), missing))
+        assert set(blockers(reporting(a, empty_report(D), empty_report(E)))) == {str(missing)}
 
     def test_an_unstarted_member_blocks(self) -> None:
         nowhere = MemberEntry(MEMBERS[D], "", (peer(B),), is_learner=True)
-        a = holding(A, members=(entry(A), entry(B), entry(C), nowhere))
-        found = blockers(reporting(a, nothing(D), nothing(E)))
+        a = data_report(A, members=(entry(A), entry(B), entry(C), nowhere))
+        found = blockers(reporting(a, empty_report(D), empty_report(E)))
         assert list(found) == [f"{peer(B)} (d)"]
         assert "is not known to have started, and its instance is unknown" in found[f"{peer(B)} (d)"]
 
     def test_an_empty_disk_at_its_address_accounts_for_an_unstarted_member(self) -> None:
         here = MemberEntry(MEMBERS[D], "", (peer(D),), is_learner=True)
-        a = holding(A, members=(entry(A), entry(B), entry(C), here))
-        assert proven(reporting(a, nothing(D, member_id=MEMBERS[D]), nothing(E)))
+        a = data_report(A, members=(entry(A), entry(B), entry(C), here))
+        assert proven(reporting(a, empty_report(D, member_id=MEMBERS[D]), empty_report(E)))
 
     def test_a_members_name_counts_if_any_list_has_it(self) -> None:
         unnamed = MemberEntry(MEMBERS[E], "", (peer(E),), is_learner=True)
         named = replace(unnamed, name="i-missing")
-        a = holding(A, members=(entry(A), entry(B), entry(C), unnamed))
+        a = data_report(A, members=(entry(A), entry(B), entry(C), unnamed))
         for one, other in ((named, unnamed), (unnamed, named)):
-            d = holding(D, members=(entry(D, is_learner=True), entry(B), entry(C), one))
-            a = holding(A, members=(entry(A), entry(B), entry(C), other))
-            assert str(named) in blockers(reporting(a, d, nothing(E)))
+            d = data_report(D, members=(entry(D, is_learner=True), entry(B), entry(C), one))
+            a = data_report(A, members=(entry(A), entry(B), entry(C), other))
+            assert str(named) in blockers(reporting(a, d, empty_report(E)))
 
     def test_a_member_named_only_by_a_stale_report_is_awaited(self) -> None:
-        report_of_b = holding(B, C, members=(entry(B), entry(C), MemberEntry(MEMBERS[E], "i-missing", ())))
+        report_of_b = data_report(B, C, members=(entry(B), entry(C), MemberEntry(MEMBERS[E], "i-missing", ())))
         example = LOST.seeing(
-            reports=fresh(holding(A, B, C), nothing(D), nothing(E)) + fresh(report_of_b, age_seconds=999)
+            reports=fresh(data_report(A, B, C), empty_report(D), empty_report(E)) + fresh(report_of_b, age_seconds=999)
         )
         assert set(blockers(example)) == {"i-missing (e)"}
 
@@ -336,7 +344,7 @@ class TestWithoutData:
 
     @pytest.mark.parametrize("by", ["founders", "formed", "manifest"])
     def test_every_member_that_a_document_names_is_awaited(self, by: str) -> None:
-        example, missing = with_nobody_left(), InstanceId("i-missing")
+        example, missing = all_terminated(), InstanceId("i-missing")
         founders = {each: peer(each) for each in (A, B, C)}
         changed = {
             "founders": example.seeing(head=replace(record(A), founders={**founders, missing: peer(E)})),
@@ -356,7 +364,7 @@ class TestWithoutData:
         assert set(blockers(never_formed().seeing(fleet=running))) == {C}
 
     def test_initial_members_with_empty_logs_may_still_be_starting(self) -> None:
-        begun = [holding(name, members=(), position=LogPosition(0, 0, 0)) for name in (A, B, C)]
+        begun = [data_report(name, members=(), position=LogPosition(0, 0, 0)) for name in (A, B, C)]
         starting = never_formed().seeing(
             fleet=fleet(*(instance(name) for name in (A, B, C))), reports=fresh(*begun, age_seconds=1)
         )
@@ -365,7 +373,7 @@ class TestWithoutData:
 
     def test_a_manifest_of_an_older_generation_is_ignored(self) -> None:
         old = manifest(snapshot_name(generation=0), members=(MemberEntry(MEMBERS[E], "i-missing", ()),))
-        assert proven(with_nobody_left().seeing(manifest=old))
+        assert proven(all_terminated().seeing(manifest=old))
 
     def test_a_reported_member_list_overrides_the_documents(self) -> None:
         """An initial member that was removed long ago is not awaited."""
@@ -378,64 +386,72 @@ class TestWithoutData:
 
 class TestQuorums:
     def test_two_of_three_voters_with_data_may_still_elect_a_leader(self) -> None:
-        c = holding(C, A, B)
-        example = with_c(InstanceState.RUNNING).seeing(reports=fresh(holding(A, B, C), c, nothing(D), nothing(E)))
+        c = data_report(C, A, B)
+        example = with_c(InstanceState.RUNNING).seeing(
+            reports=fresh(data_report(A, B, C), c, empty_report(D), empty_report(E))
+        )
         assert set(blockers(example)) == {A, C}
 
     def test_damaged_data_counts_as_data(self) -> None:
         """An operator may still repair it."""
-        c = holding(C, A, B, data=ReportedData.DAMAGED, position=None, running=False, members=(), trouble="a checksum")
-        example = with_c(InstanceState.RUNNING).seeing(reports=fresh(holding(A, B, C), c, nothing(D), nothing(E)))
+        c = data_report(
+            C, A, B, data=ReportedData.DAMAGED, position=None, running=False, members=(), trouble="a checksum"
+        )
+        example = with_c(InstanceState.RUNNING).seeing(
+            reports=fresh(data_report(A, B, C), c, empty_report(D), empty_report(E))
+        )
         assert blockers(example) == {A: "may still be elected: 2 of its 3 voters still have their data (i-a, i-c)"}
 
     def test_a_member_with_damaged_data_cannot_be_elected(self) -> None:
-        damaged = holding(A, data=ReportedData.DAMAGED, position=None, running=False, members=())
-        example = with_c(TERMINATED).seeing(reports=fresh(damaged, nothing(D), nothing(E)))
+        damaged = data_report(A, data=ReportedData.DAMAGED, position=None, running=False, members=())
+        example = with_c(TERMINATED).seeing(reports=fresh(damaged, empty_report(D), empty_report(E)))
         assert proven(example)
 
     def test_data_with_an_unknown_log_end_or_member_list_blocks(self) -> None:
-        for a in (holding(A, B, C, position=None), holding(A, members=())):
-            assert "log end or members are unknown" in blockers(reporting(a, nothing(D), nothing(E)))[A]
-        why = blockers(reporting(holding(A, B, C, position=None, trouble="unreadable"), nothing(D), nothing(E)))[A]
+        for a in (data_report(A, B, C, position=None), data_report(A, members=())):
+            assert "log end or members are unknown" in blockers(reporting(a, empty_report(D), empty_report(E)))[A]
+        why = blockers(
+            reporting(data_report(A, B, C, position=None, trouble="unreadable"), empty_report(D), empty_report(E))
+        )[A]
         assert why.endswith("(unreadable)")
 
     def test_a_pending_membership_change_blocks(self) -> None:
-        a = holding(A, B, C, position=LogPosition(7, 1000, 1000, pending_changes=True))
-        assert blockers(reporting(a, nothing(D), nothing(E))) == {
+        a = data_report(A, B, C, position=LogPosition(7, 1000, 1000, pending_changes=True))
+        assert blockers(reporting(a, empty_report(D), empty_report(E))) == {
             A: "has membership changes that are committed and not applied yet"
         }
 
     def test_the_member_list_after_a_restart_is_judged_too(self) -> None:
         """Raft writes the commit index to disk late, so a restart may use an older list."""
         older = (entry(A),)
-        found = blockers(reporting(holding(A, B, C, restart_members=older), nothing(D), nothing(E)))
+        found = blockers(reporting(data_report(A, B, C, restart_members=older), empty_report(D), empty_report(E)))
         assert found == {A: "may still be elected: 1 of its 1 voters still have their data (i-a)"}
         missing = MemberEntry(MEMBERS[E], "i-missing", (peer(E),))
         named = (entry(A), entry(B), missing)
-        assert set(blockers(reporting(holding(A, B, C, restart_members=named), nothing(D), nothing(E)))) == {
-            str(missing)
-        }
+        assert set(
+            blockers(reporting(data_report(A, B, C, restart_members=named), empty_report(D), empty_report(E)))
+        ) == {str(missing)}
 
     def test_a_learner_with_an_empty_log_cannot_be_elected(self) -> None:
-        d = holding(D, members=(), position=LogPosition(0, 0, 0))
-        assert proven(reporting(holding(A, B, C), d, nothing(E)))
+        d = data_report(D, members=(), position=LogPosition(0, 0, 0))
+        assert proven(reporting(data_report(A, B, C), d, empty_report(E)))
 
     def test_each_member_is_judged_by_its_own_list(self) -> None:
         """A was cut off before D joined. By A's list one voter of three is left, by D's list two."""
-        d = holding(D, A, B, members=(entry(A), entry(B), entry(D)))
-        found = blockers(reporting(holding(A, B, C), d, nothing(E)))
+        d = data_report(D, A, B, members=(entry(A), entry(B), entry(D)))
+        found = blockers(reporting(data_report(A, B, C), d, empty_report(E)))
         assert set(found) == {D}
         assert "2 of its 3 voters" in found[D]
 
     def test_a_learner_has_no_vote(self) -> None:
-        d = holding(D, members=(entry(A), entry(B), entry(C), entry(D, is_learner=True)))
-        a = holding(A, members=(entry(A), entry(B), entry(C), entry(D, is_learner=True)))
-        assert proven(reporting(a, d, nothing(E)))
+        d = data_report(D, members=(entry(A), entry(B), entry(C), entry(D, is_learner=True)))
+        a = data_report(A, members=(entry(A), entry(B), entry(C), entry(D, is_learner=True)))
+        assert proven(reporting(a, d, empty_report(E)))
 
     def test_a_voter_without_a_name_is_shown_by_its_id(self) -> None:
         d = replace(entry(D), name="")
-        a, other = holding(A, members=(entry(A), entry(B), d)), holding(D, members=(entry(A), entry(B), d))
-        assert "(d, i-a)" in blockers(reporting(a, other, nothing(E)))[A]
+        a, other = data_report(A, members=(entry(A), entry(B), d)), data_report(D, members=(entry(A), entry(B), d))
+        assert "(d, i-a)" in blockers(reporting(a, other, empty_report(E)))[A]
 
 
 # ---- exclusions
@@ -456,46 +472,53 @@ class TestExcluded:
 
     def test_an_unstarted_member_is_excluded_by_its_id(self) -> None:
         missing = MemberEntry(MEMBERS[E], "", (PeerUrl("https://10.0.9.9:2380"),), is_learner=True)
-        a = holding(A, members=(entry(A), entry(B), entry(C), missing))
-        example = reporting(a, nothing(D), nothing(E))
+        a = data_report(A, members=(entry(A), entry(B), entry(C), missing))
+        example = reporting(a, empty_report(D), empty_report(E))
         assert f"`--exclude {missing.id}`" in blockers(example)[str(missing)]
         exclusion = Exclusion(InstanceId(str(missing.id)), "never started", "admin", NOW, POSITION.end)
         assert proven(example.seeing(exclusions=(exclusion,)))
 
     def test_its_data_does_not_count_even_while_it_reports(self) -> None:
         running = with_c(InstanceState.RUNNING).o.fleet
-        both = fresh(holding(A, B, C), holding(C, A, B), nothing(D), nothing(E))
+        both = fresh(data_report(A, B, C), data_report(C, A, B), empty_report(D), empty_report(E))
         example = self.but_for(C).seeing(fleet=running, reports=both)
         assert proven(example)
         assert not proven(example.seeing(exclusions=()))
 
     def test_its_stale_report_does_not_block(self) -> None:
-        old = fresh(holding(A, B, C), nothing(D), nothing(E)) + fresh(holding(C, A, B), age_seconds=300)
+        old = fresh(data_report(A, B, C), empty_report(D), empty_report(E)) + fresh(
+            data_report(C, A, B), age_seconds=300
+        )
         assert proven(self.but_for(C).seeing(fleet=without_c(), reports=old))
 
     def test_an_exclusion_ends_when_the_cluster_serves_again(self) -> None:
         """C returned and the generation continued. Then B was terminated, and A and C see no leader."""
         running = with_c(InstanceState.RUNNING).o.fleet
         led_on = replace(POSITION, last_term=8, last_index=1001)
-        a, c = holding(A, B, C, position=led_on), holding(C, A, B, position=led_on)
-        example = self.but_for(C).seeing(fleet=running, reports=fresh(a, c, nothing(D), nothing(E)))
+        a, c = data_report(A, B, C, position=led_on), data_report(C, A, B, position=led_on)
+        example = self.but_for(C).seeing(fleet=running, reports=fresh(a, c, empty_report(D), empty_report(E)))
         assert set(blockers(example)) == {A, C}, "two of three disks are there"
-        silent = example.seeing(reports=fresh(a, nothing(D), nothing(E)))
+        silent = example.seeing(reports=fresh(a, empty_report(D), empty_report(E)))
         assert set(blockers(silent)) == {C, str(entry(C))}, "and it is waited for"
         again = tuple(Exclusion(C, "burned", "admin", NOW, each) for each in (POSITION.end, led_on.end))
         assert proven(silent.seeing(exclusions=again))
 
     def test_an_exclusion_ends_if_the_instance_returns_with_the_longest_log(self) -> None:
-        a, c = holding(A, B, C), holding(C, A, B, position=replace(POSITION, last_index=POSITION.last_index + 3))
+        a, c = (
+            data_report(A, B, C),
+            data_report(C, A, B, position=replace(POSITION, last_index=POSITION.last_index + 3)),
+        )
         running = with_c(InstanceState.RUNNING).o.fleet
         example = self.but_for(C).seeing(fleet=running)
-        assert not proven(example.seeing(reports=fresh(a, c, nothing(D), nothing(E)))), "two of three disks are there"
+        assert not proven(example.seeing(reports=fresh(a, c, empty_report(D), empty_report(E)))), (
+            "two of three disks are there"
+        )
 
     def test_a_later_snapshot_ends_an_exclusion(self) -> None:
         asleep = fleet(
             *(instance(each, TERMINATED) for each in (A, B)), instance(C, InstanceState.STOPPED), instance(D)
         )
-        example = self.but_for(C).seeing(fleet=asleep, reports=fresh(nothing(D)))
+        example = self.but_for(C).seeing(fleet=asleep, reports=fresh(empty_report(D)))
         served = manifest(raft_term=8, raft_index=2000)
         assert proven(example)
         assert C in blockers(example.seeing(manifest=served))
@@ -503,7 +526,9 @@ class TestExcluded:
 
     def test_an_excluded_instance_that_sees_a_leader_blocks(self) -> None:
         running = with_c(InstanceState.RUNNING).o.fleet
-        both = fresh(holding(A, B, C), holding(C, A, B, sight=LeaderView.LEADER), nothing(D), nothing(E))
+        both = fresh(
+            data_report(A, B, C), data_report(C, A, B, sight=LeaderView.LEADER), empty_report(D), empty_report(E)
+        )
         assert "sees a leader" in str(judged(self.but_for(C).seeing(fleet=running, reports=both)))
 
     def test_a_surviving_member_can_be_excluded(self) -> None:

@@ -86,12 +86,12 @@ class TestDefragmenting:
     def test_not_while_a_member_is_unhealthy(self, status: Any) -> None:
         unwell = databases(500, 100).answering(C, status)
         assert not isinstance(unwell.action, BeginTask)
-        assert unwell.objections_to(defragments(B)) != ()
+        assert unwell.checks_against(defragments(B)) != ()
 
     def test_not_while_an_alarm_is_raised(self) -> None:
         alarmed = databases(500, 100).answering(C, sized(C, 500, 100, errors=("memberID:12 alarm:CORRUPT",)))
         assert isinstance(alarmed.action, AlertOperator)
-        assert alarmed.objections_to(defragments(B)) != ()
+        assert alarmed.checks_against(defragments(B)) != ()
 
     def test_not_with_a_version_that_it_can_corrupt(self) -> None:
         assert databases(500, 100).answering(C, sized(C, 500, 100, version="3.5.5")).action == NoAction()
@@ -146,13 +146,13 @@ class TestDefragmenting:
             assert example.action == defragments(name)
             example = example.answering(name, sized(name, 101, 100))
         assert example.action == NoAction()
-        assert example.objections_to(defragments(D)) != ()
+        assert example.checks_against(defragments(D)) != ()
 
     def test_the_safety_check_needs_the_members_own_client_url(self) -> None:
         example = databases(500, 100)
-        assert example.objections_to(defragments(B)) == ()
-        assert example.objections_to(BeginTask(Defragment(MEMBERS[B], examples.client(C)))) != ()
-        assert example.seeing(membership=TIMEOUT).objections_to(defragments(B)) != ()
+        assert example.checks_against(defragments(B)) == ()
+        assert example.checks_against(BeginTask(Defragment(MEMBERS[B], examples.client(C)))) != ()
+        assert example.seeing(membership=TIMEOUT).checks_against(defragments(B)) != ()
 
 
 @pytest.mark.parametrize(
@@ -180,13 +180,13 @@ class TestAFullDatabase:
     def test_the_operator_is_alerted_by_default(self) -> None:
         alerting = full(nospace=False)
         assert "maintenance.nospace" in alerting.action_as(AlertOperator).hint
-        assert f"{B} " in alerting.carried_out.because
-        assert "NOSPACE" in alerting.carried_out.because
+        assert f"{B} " in alerting.checked.because
+        assert "NOSPACE" in alerting.checked.because
 
     def test_compact_defragment_each_and_disarm(self) -> None:
         example = full()
         assert example.action == Compact(800), "what came before is in a snapshot"
-        memory = remember_result(example.memory, example.carried_out, Result(Outcome.DONE), NOW)
+        memory = remember_result(example.memory, example.checked, Result(Outcome.DONE), NOW)
         assert (memory.attempts.compacted_revision, memory.tasks.defragmented) == (800, {})
         example = replace(example, memory=memory)
         for name in (B, C, A):
@@ -197,19 +197,19 @@ class TestAFullDatabase:
 
     def test_an_unconfirmed_compaction_is_repeated(self) -> None:
         for outcome in (Outcome.MAYBE, Outcome.REFUSED):
-            memory = remember_result(full().memory, full().carried_out, Result(outcome), NOW)
+            memory = remember_result(full().memory, full().checked, Result(outcome), NOW)
             assert memory.attempts.compacted_revision is None
 
     def test_compaction_stops_at_the_lowest_members_revision(self) -> None:
         behind = full().answering(C, sized(C, 2100, 100, revision=700))
         assert behind.action == Compact(700)
-        assert behind.objections_to(Compact(800)) != ()
+        assert behind.checks_against(Compact(800)) != ()
 
     @pytest.mark.parametrize("listed", [None, (), (examples.a_snapshot(examples.snapshot_name(generation=2)),)])
     def test_nothing_is_compacted_before_there_is_a_snapshot(self, listed: Any) -> None:
         waiting = full().remembering(snapshots=listed)
         assert waiting.action == Wait(Blocker.MAINTENANCE)
-        assert full().remembering(snapshots=None).objections_to(Compact(800)) != ()
+        assert full().remembering(snapshots=None).checks_against(Compact(800)) != ()
         assert full().remembering(head=None).seeing(head=TIMEOUT).action == Wait(Blocker.MAINTENANCE)
 
     def test_nothing_is_compacted_for_a_snapshot_of_an_undone_history(self) -> None:
@@ -218,7 +218,7 @@ class TestAFullDatabase:
     def test_it_waits_while_a_member_is_unhealthy(self) -> None:
         unwell = full().answering(C, SILENT)
         assert unwell.action == Wait(Blocker.MAINTENANCE)
-        pause = pause_after(unwell.carried_out, Result(Outcome.DONE), unwell.o, unwell.memory, unwell.policy)
+        pause = pause_after(unwell.checked, Result(Outcome.DONE), unwell.o, unwell.memory, unwell.policy)
         assert pause == unwell.policy.loop_interval
 
     def test_a_database_that_stays_full_raises_an_alert(self) -> None:
@@ -231,14 +231,14 @@ class TestAFullDatabase:
         assert with_standby(roomy, 101, 100).action == Disarm(NOSPACE)
         still_full = with_standby(roomy, 2100, 100)
         assert "terminate" in still_full.action_as(AlertOperator).hint
-        assert D in still_full.carried_out.because
+        assert D in still_full.checked.because
 
     def test_safety_checks_for_compacting_and_disarming(self) -> None:
         healthy = databases(500, 100).remembering(snapshots=(examples.a_snapshot(),))
-        assert healthy.objections_to(Compact(800)) != ()
-        assert full().objections_to(Disarm(NOSPACE)) != ()
-        assert full(compacted=800).objections_to(Disarm(NOSPACE)) == ()
-        assert full(compacted=800).objections_to(Disarm(Alarm(MEMBERS[B], AlarmKind.CORRUPT))) != ()
+        assert healthy.checks_against(Compact(800)) != ()
+        assert full().checks_against(Disarm(NOSPACE)) != ()
+        assert full(compacted=800).checks_against(Disarm(NOSPACE)) == ()
+        assert full(compacted=800).checks_against(Disarm(Alarm(MEMBERS[B], AlarmKind.CORRUPT))) != ()
 
     @pytest.mark.parametrize("changes", [{"alarms": TIMEOUT}, {"alarms": ()}, {"membership": TIMEOUT}])
     def test_no_alert_without_a_readable_alarm(self, changes: Any) -> None:

@@ -43,23 +43,23 @@ from tests.decide.examples import (
     a_lost_three,
     a_snapshot,
     a_stopped_member,
+    all_terminated,
+    data_report,
+    empty_report,
     filed,
     fleet,
     fresh,
-    holding,
     identity,
     instance,
     manifest,
     membership,
-    nothing,
+    next_record,
     peer,
     seed,
     snapshot_name,
-    the_next,
     voter,
-    with_nobody_left,
 )
-from tests.decide.recovery_examples import case_of, excluded, seeing, two_of_three_unknown
+from tests.decide.recovery_examples import excluded, recovery_report_of, seeing, two_of_three_unknown
 
 LATEST = FromSnapshot(manifest())
 BUMP = Policy(cluster="prod").bump_revision
@@ -87,7 +87,7 @@ def text_of(found: RecoveryPlan) -> str:
 
 
 def test_a_proven_loss_needs_no_manual_recovery() -> None:
-    found = planned(case_of(a_lost_three(A)), FromSurvivor(), B)
+    found = planned(recovery_report_of(a_lost_three(A)), FromSurvivor(), B)
     assert found.idle
     assert f"begin the next generation from {A}" in text_of(found)
 
@@ -96,17 +96,17 @@ def test_reports_from_before_the_first_generation_prove_no_loss() -> None:
     """They stay fresh for a while, and say "no data"."""
     example = a_lost_three(A).seeing(fleet=fleet(instance(A), instance(B), instance(C)))
     example = example.seeing(reports=(filed(A), filed(B), filed(C)))
-    assert not isinstance(case_of(example).verdict, Lost)
-    assert isinstance(case_of(example.seeing(reports=fresh(*map(nothing, (A, B, C))))).verdict, Lost), (
+    assert not isinstance(recovery_report_of(example).verdict, Lost)
+    assert isinstance(recovery_report_of(example.seeing(reports=fresh(*map(empty_report, (A, B, C))))).verdict, Lost), (
         "reports about this generation"
     )
-    found = planned(case_of(example), FromSurvivor(), B, C)
+    found = planned(recovery_report_of(example), FromSurvivor(), B, C)
     assert [each.instance for each in found.exclusions] == [B, C], "both are excluded"
 
 
 def test_a_cluster_that_answers_is_not_recovered() -> None:
     example = a_lost_three(A).seeing(membership=membership(voter(A), voter(B), voter(C)))
-    assert "generation 1 is serving" in refused(case_of(example), FromSurvivor(), B)
+    assert "generation 1 is serving" in refused(recovery_report_of(example), FromSurvivor(), B)
 
 
 def test_without_an_exclusion_the_agents_go_on_waiting() -> None:
@@ -116,12 +116,12 @@ def test_without_an_exclusion_the_agents_go_on_waiting() -> None:
 
 
 def test_an_exclusion_needs_a_generation() -> None:
-    assert "--from" in refused(seeing(nothing(A), head=None), FromSurvivor(), A)
+    assert "--from" in refused(seeing(empty_report(A), head=None), FromSurvivor(), A)
 
 
 def test_an_unlisted_instance_can_be_excluded() -> None:
-    reported = seeing(holding(A, B, C, awaited=(E,)), within=fleet(instance(A)))
-    grouped = seeing(holding(A, B, C), within=fleet(instance(A), undescribed=((E, "InService"),)))
+    reported = seeing(data_report(A, B, C, awaited=(E,)), within=fleet(instance(A)))
+    grouped = seeing(data_report(A, B, C), within=fleet(instance(A), undescribed=((E, "InService"),)))
     for case in (reported, grouped):
         found = planned(case, FromSurvivor(), E)
         assert found.exclusions == (excluded(E),)
@@ -140,7 +140,7 @@ def test_an_unknown_instance_is_refused() -> None:
 def test_an_instance_that_any_source_names_is_accepted(name: InstanceId) -> None:
     listed = fleet(instance(A), instance(D))
     unstarted = MemberEntry(MemberId(0xF00), "", (peer(E),))
-    case = seeing(holding(A, B, C, E), within=listed)
+    case = seeing(data_report(A, B, C, E), within=listed)
     case = replace(case, o=replace(case.o, manifest=manifest(members=(unstarted,))))
     assert planned(case, FromNothing(), name).generation == 2
 
@@ -156,7 +156,7 @@ def test_excluding_a_silent_running_instance_is_a_risk() -> None:
 
 def test_excluding_a_stopped_instance_is_no_risk() -> None:
     listed = fleet(instance(A), instance(B, InstanceState.STOPPED), instance(C, InstanceState.STOPPED))
-    found = planned(seeing(holding(A, B, C), within=listed), FromSurvivor(), B, C)
+    found = planned(seeing(data_report(A, B, C), within=listed), FromSurvivor(), B, C)
     assert found.risk == ""
     assert f"from {A}: nothing is lost that reached its log" in text_of(found)
 
@@ -164,20 +164,22 @@ def test_excluding_a_stopped_instance_is_no_risk() -> None:
 def test_excluding_an_instance_with_data_gives_a_warning() -> None:
     short = LogPosition(last_term=7, last_index=990, committed_index=990)
     listed = fleet(instance(A), instance(B), instance(C, InstanceState.STOPPED))
-    reports = (holding(A, B, C), holding(B, A, C, position=short))
+    reports = (data_report(A, B, C), data_report(B, A, C, position=short))
     found = planned(seeing(*reports, within=listed), FromSurvivor(), B)
     assert f"{B} is up and reports intact data to index 990: it will be left out" in found.warnings
-    unread = (holding(A, B, C), holding(B, A, C, position=None))
+    unread = (data_report(A, B, C), data_report(B, A, C, position=None))
     assert "reports intact data: it" in text_of(planned(seeing(*unread, within=listed), FromSurvivor(), B))
 
 
 def test_the_automatic_recovery_is_described() -> None:
     behind = LogPosition(last_term=7, last_index=800, committed_index=800)
-    case = case_of(a_lost_three(A))
+    case = recovery_report_of(a_lost_three(A))
     assert "nothing is lost that reached its log" in describe_automatic_recovery(case)
-    returned = case_of(a_lost_three(A).seeing(reports=fresh(holding(A, B, C, position=behind), nothing(D), nothing(E))))
+    returned = recovery_report_of(
+        a_lost_three(A).seeing(reports=fresh(data_report(A, B, C, position=behind), empty_report(D), empty_report(E)))
+    )
     assert f"from {snapshot_name()}, which has all that {A} has" in describe_automatic_recovery(returned)
-    no_data = case_of(with_nobody_left())
+    no_data = recovery_report_of(all_terminated())
     assert f"from {snapshot_name()}, 240 s old: what was written since is lost" in describe_automatic_recovery(no_data)
     assert "alert the operator" in describe_automatic_recovery(replace(no_data, listed=()))
 
@@ -186,7 +188,7 @@ def test_the_automatic_recovery_is_described() -> None:
 
 
 def test_the_plan_for_the_newest_snapshot() -> None:
-    found = planned(case_of(with_nobody_left()))
+    found = planned(recovery_report_of(all_terminated()))
     assert found.generation == 2
     assert found.founders == {D: peer(D), E: peer(E)}
     assert found.bump_revision == BUMP
@@ -200,14 +202,14 @@ def test_the_plan_for_the_newest_snapshot() -> None:
 
 
 def test_ignoring_a_surviving_member_gives_a_warning() -> None:
-    found = planned(case_of(a_lost_three(A)))
+    found = planned(recovery_report_of(a_lost_three(A)))
     assert f"{A} reports data to term 7, index 1000: --from survivor would keep it" in found.warnings
     assert "is lost: at least 100 revisions" in text_of(found)
 
 
 def test_replacing_a_cluster_that_serves_or_may_serve_is_a_risk() -> None:
     alive = a_lost_three(A).seeing(membership=membership(voter(A), voter(B), voter(C)))
-    assert "a quorum answers" in planned(case_of(alive)).risk
+    assert "a quorum answers" in planned(recovery_report_of(alive)).risk
     assert f"and possibly running: {B}" in planned(two_of_three_unknown()).risk
     assert f"and possibly running: {B}" in planned(two_of_three_unknown(), LATEST, B).risk, "it may still serve"
     assert planned(two_of_three_unknown().with_exclusions((excluded(B),))).risk == "", (
@@ -216,7 +218,7 @@ def test_replacing_a_cluster_that_serves_or_may_serve_is_a_risk() -> None:
 
 
 def test_an_excluded_instance_is_no_initial_member() -> None:
-    case = case_of(with_nobody_left())
+    case = recovery_report_of(all_terminated())
     assert set(planned(case, LATEST, D).founders) == {E}
     assert set(planned(case.with_exclusions((excluded(E),))).founders) == {D}
     assert "no instance is up" in refused(case, LATEST, D, E)
@@ -229,8 +231,8 @@ def test_a_terminating_instance_or_one_without_an_address_is_no_initial_member()
 
 
 def test_an_instance_that_cannot_start_is_no_initial_member() -> None:
-    full = nothing(D, cannot_start="its disk is full")
-    case = seeing(full, nothing(E), within=fleet(instance(D), instance(E)))
+    full = empty_report(D, cannot_start="its disk is full")
+    case = seeing(full, empty_report(E), within=fleet(instance(D), instance(E)))
     assert set(planned(case).founders) == {E}
     assert f"{D}: its disk is full" in refused(case, LATEST, E)
 
@@ -242,21 +244,23 @@ def test_without_reports_initial_members_are_chosen_by_address() -> None:
 
 def test_reporting_instances_are_preferred() -> None:
     listed = fleet(*(instance(each) for each in (A, B, C, D, E)))
-    reported = seeing(nothing(C), nothing(D), nothing(E), within=listed)
+    reported = seeing(empty_report(C), empty_report(D), empty_report(E), within=listed)
     assert set(planned(reported).founders) == {C, D, E}
-    few = seeing(nothing(E), within=fleet(instance(A), instance(E)))
+    few = seeing(empty_report(E), within=fleet(instance(A), instance(E)))
     found = planned(few)
     assert set(found.founders) == {A, E}
     assert f"no recent report from {A}: check that their agents are running" in found.warnings
 
 
 def test_two_instances_with_one_peer_url_are_refused() -> None:
-    case = case_of(with_nobody_left().seeing(reports=fresh(nothing(D), nothing(E, peer_url=peer(D)))))
+    case = recovery_report_of(
+        all_terminated().seeing(reports=fresh(empty_report(D), empty_report(E, peer_url=peer(D))))
+    )
     assert "same peer URL" in refused(case)
 
 
 def test_the_generation_number_exceeds_every_trace_of_a_generation() -> None:
-    empty = seeing(nothing(A), head=None, listed=())
+    empty = seeing(empty_report(A), head=None, listed=())
     fifth = snapshot_name(generation=5)
     assert next_generation_number(empty) == 1
     assert next_generation_number(replace(empty, listed=(a_snapshot(fifth),))) == 6
@@ -269,17 +273,17 @@ def test_the_generation_number_exceeds_that_of_reported_disks() -> None:
     old = replace(identity(A), generation=GenerationNumber(5))
     example = a_stopped_member(A).seeing(head=None, formed=NOT_ASKED, reports=(), disk=Disk(old, Data.PRESENT))
     action = example.remembering(head=None, formed=None).action_as(FileReport)
-    empty = seeing(nothing(D), head=None, listed=())
+    empty = seeing(empty_report(D), head=None, listed=())
     assert next_generation_number(replace(empty, filed=(FiledReport(action.report, age_seconds=1.0),))) == 6
 
 
 def test_an_imported_snapshot_is_no_trace_of_a_generation() -> None:
     imported = a_snapshot(snapshot_name(generation=IMPORTED_GENERATION))
-    assert next_generation_number(seeing(nothing(A), head=None, listed=(imported,))) == 1
+    assert next_generation_number(seeing(empty_report(A), head=None, listed=(imported,))) == 1
 
 
 def test_an_empty_first_generation_fences_nothing() -> None:
-    found = planned(seeing(nothing(A), nothing(B), nothing(C), head=None, listed=()), FromNothing())
+    found = planned(seeing(empty_report(A), empty_report(B), empty_report(C), head=None, listed=()), FromNothing())
     assert (found.generation, found.risk, found.bump_revision) == (1, "", 0)
     assert "quarantine" not in text_of(found)
     assert "EMPTY" in text_of(found)
@@ -287,7 +291,7 @@ def test_an_empty_first_generation_fences_nothing() -> None:
 
 
 def test_the_plan_for_a_url_states_no_age() -> None:
-    found = planned(case_of(with_nobody_left()), FromUrl("s3://b/k"), bumps=None)
+    found = planned(recovery_report_of(all_terminated()), FromUrl("s3://b/k"), bumps=None)
     assert "generation 2 begins with what is in s3://b/k: every later write is lost" in found.consequences
     assert found.bump_revision == 2 * BUMP, "generation 1 may have started from the same file"
 
@@ -308,7 +312,7 @@ def test_the_plan_for_a_url_states_no_age() -> None:
 def test_revisions_are_raised_where_the_tool_can(version: str, tool: bool | None, bump: int) -> None:
     source = FromSnapshot(manifest(etcd_version=version))
     assert revision_bump_for(Policy(cluster="prod"), source, tool) == bump
-    found = planned(case_of(with_nobody_left()), source, bumps=tool)
+    found = planned(recovery_report_of(all_terminated()), source, bumps=tool)
     assert found.bump_revision == bump
     assert ("revisions are not raised" in text_of(found)) == (bump == 0)
 
@@ -323,28 +327,30 @@ def holding_snapshots(case: RecoveryReport, *more: FromSnapshot) -> RecoveryRepo
 
 def test_a_snapshot_that_expired_meanwhile_is_refused() -> None:
     """The old members would be fenced, and the initial members would wait for the snapshot."""
-    assert "not in the bucket any more" in refused(case_of(with_nobody_left()), another(1))
+    assert "not in the bucket any more" in refused(recovery_report_of(all_terminated()), another(1))
 
 
 def test_another_history_and_a_bad_mark_give_warnings() -> None:
-    found = planned(holding_snapshots(case_of(with_nobody_left()), another(9)), another(9, marked_bad=True))
+    found = planned(holding_snapshots(recovery_report_of(all_terminated()), another(9)), another(9, marked_bad=True))
     assert any("not in the history" in each for each in found.warnings)
     assert any("is marked as bad" in each for each in found.warnings)
 
 
 def test_the_history_of_a_restored_generation_includes_its_source() -> None:
-    head = the_next(manifest())
+    head = next_record(manifest())
     assert head.seed == seed(manifest())
     later = FromSnapshot(manifest(snapshot_name(801)))
-    case = holding_snapshots(seeing(nothing(D), nothing(E), head=head), another(2), later)
+    case = holding_snapshots(seeing(empty_report(D), empty_report(E), head=head), another(2), later)
     assert not any("history" in each for each in planned(case, LATEST).warnings)
     assert not any("history" in each for each in planned(case, another(2)).warnings)
     assert any("history" in each for each in planned(case, later).warnings)
 
 
 def test_a_stale_report_counts_only_for_its_revision() -> None:
-    gone: Report = holding(A, B, C)
-    case = case_of(with_nobody_left().seeing(reports=(*fresh(nothing(D), nothing(E)), *fresh(gone, age_seconds=999))))
+    gone: Report = data_report(A, B, C)
+    case = recovery_report_of(
+        all_terminated().seeing(reports=(*fresh(empty_report(D), empty_report(E)), *fresh(gone, age_seconds=999)))
+    )
     found = planned(case)
     assert not any("--from survivor" in each for each in found.warnings)
     assert "at least 100 revisions" in text_of(found)

@@ -27,7 +27,7 @@ from tests.decide.examples import (
     a_learner,
     a_lost_three,
     a_moved_member,
-    a_newcomer,
+    a_new_instance,
     a_snapshot,
     a_stopped_member,
     answers,
@@ -37,10 +37,10 @@ from tests.decide.examples import (
     instance,
     manifest,
     membership,
+    next_record,
     record,
     snapshot_name,
     status,
-    the_next,
     voter,
 )
 from tests.memories import memory_with
@@ -56,7 +56,7 @@ def asked(example: Example, seconds_ago: float | None = 0.0) -> frozenset[Reads]
 
 
 def test_the_lifecycle_state_is_read_every_few_seconds_and_without_data_in_every_round() -> None:
-    for example, every in ((a_healthy_three(seen_by=B), 3), (a_newcomer(), 0.25)):
+    for example, every in ((a_healthy_three(seen_by=B), 3), (a_new_instance(), 0.25)):
         for seconds, due in ((every - 0.1, False), (every, True)):
             memory = memory_with(example.memory, asked_at={Reads.LIFECYCLE: NOW - timedelta(seconds=seconds)})
             assert (Reads.LIFECYCLE in facts_to_read(example.o, memory, example.policy)) is due
@@ -107,12 +107,12 @@ def test_client_ports_are_probed_only_before_the_first_generation() -> None:
 
 
 def test_the_bucket_is_checked_only_once() -> None:
-    assert Reads.BUCKET not in asked(a_newcomer(), None)
-    assert Reads.BUCKET in asked(a_newcomer().remembering(bucket_verdict=None), 5)
+    assert Reads.BUCKET not in asked(a_new_instance(), None)
+    assert Reads.BUCKET in asked(a_new_instance().remembering(bucket_verdict=None), 5)
 
 
 def test_an_instance_without_data_reads_all_that_it_needs_to_join() -> None:
-    assert asked(a_newcomer().seeing(membership=NOT_ASKED), 3) == {Reads.HEAD, Reads.FLEET, Reads.OTHERS}
+    assert asked(a_new_instance().seeing(membership=NOT_ASKED), 3) == {Reads.HEAD, Reads.FLEET, Reads.OTHERS}
     assert Reads.FLEET in asked(before_the_first_generation(), 3)
 
 
@@ -268,25 +268,25 @@ class TestRestoreTests:
 
     def test_the_first_voter_reads_the_record_when_a_test_is_due(self) -> None:
         for example in (self.due, self.due.remembering(restore_test_at=NOW - timedelta(days=1))):
-            assert asked(example, 5) == {Reads.DRILL}
+            assert asked(example, 5) == {Reads.RESTORE_TEST}
             assert asked(example, 4) == frozenset()
 
     def test_it_is_not_read_for_a_day_after_a_test(self) -> None:
         done = TaskEnded(RestoreTest(snapshot_name()), LONG_AGO, NOW - timedelta(minutes=1))
         lately = self.due.remembering(restore_test_at=NOW - timedelta(hours=23)).seeing(work=done)
-        assert Reads.DRILL not in asked(lately.remembering(snapshots_read_at=NOW), 9999)
+        assert Reads.RESTORE_TEST not in asked(lately.remembering(snapshots_read_at=NOW), 9999)
 
     def test_it_is_not_read_before_the_retry_is_due(self) -> None:
         failed = self.due.remembering(restore_test_failed_at=NOW - RESTORE_TEST_RETRY + timedelta(seconds=1))
-        assert Reads.DRILL not in asked(failed, 9999)
-        assert Reads.DRILL in asked(failed.remembering(restore_test_failed_at=NOW - RESTORE_TEST_RETRY), 5)
+        assert Reads.RESTORE_TEST not in asked(failed, 9999)
+        assert Reads.RESTORE_TEST in asked(failed.remembering(restore_test_failed_at=NOW - RESTORE_TEST_RETRY), 5)
 
     @pytest.mark.parametrize("seen_by", [B, C])
     def test_an_agent_that_read_a_failed_test_keeps_reading(self, seen_by: InstanceId) -> None:
         """A passed test by the operator or another agent then ends the alert within minutes."""
         in_doubt = TestSnapshots.listed(4, seen_by).remembering(restore_test_in_doubt=True)
-        assert Reads.DRILL not in asked(in_doubt, 299)
-        assert Reads.DRILL in asked(in_doubt, 300)
+        assert Reads.RESTORE_TEST not in asked(in_doubt, 299)
+        assert Reads.RESTORE_TEST in asked(in_doubt, 300)
 
     def test_it_is_not_read_by_other_voters_or_without_need(self) -> None:
         unwanted = replace(self.due, policy=replace(self.due.policy, drill_interval=timedelta(0)))
@@ -297,7 +297,7 @@ class TestRestoreTests:
             self.due.seeing(local=TIMEOUT),
             unwanted,
         ):
-            assert Reads.DRILL not in asked(example, 9999)
+            assert Reads.RESTORE_TEST not in asked(example, 9999)
 
 
 class TestALostQuorum:
@@ -331,7 +331,7 @@ class TestALostQuorum:
         proven = self.lost.remembering(proven_lost=record(A).generation, proven_lost_at=NOW - timedelta(minutes=2))
         assert Reads.FLEET in asked(proven, 0)
         assert Reads.FLEET not in asked(proven.remembering(proven_lost_at=NOW - timedelta(minutes=3)), 0)
-        assert Reads.FLEET not in asked(proven.remembering(proven_lost=the_next().generation), 0)
+        assert Reads.FLEET not in asked(proven.remembering(proven_lost=next_record().generation), 0)
         assert Reads.FLEET not in asked(proven.remembering(head=None), 0)
 
     def test_a_quorum_restores_the_normal_schedule(self) -> None:

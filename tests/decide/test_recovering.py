@@ -50,23 +50,25 @@ from tests.decide.examples import (
     D,
     E,
     Example,
-    a_founder,
     a_healthy_three,
     a_lost_three,
     a_snapshot,
     a_stopped_member,
+    all_terminated,
+    an_initial_member,
     claim,
+    data_report,
+    empty_report,
     fleet,
     for_each,
     formed,
     fresh,
-    holding,
     identity,
     instance,
     manifest,
     me,
     never_formed,
-    nothing,
+    next_record,
     peer,
     record,
     rescue_of,
@@ -75,8 +77,6 @@ from tests.decide.examples import (
     snapshot_name,
     status,
     task_ended,
-    the_next,
-    with_nobody_left,
 )
 
 TAIL = LogPosition(last_term=7, last_index=1004, committed_index=1000)
@@ -88,7 +88,7 @@ CORRUPT = Unknown(UnknownReason.MALFORMED, "its digest differs")
 
 
 def assert_waits(example: Example, blocker: Blocker, *words: str) -> None:
-    decision = example.carried_out
+    decision = example.checked
     assert decision.action == Wait(blocker), decision
     assert all(word in decision.because for word in words), decision.because
 
@@ -113,8 +113,8 @@ def next_of(example: Example) -> GenerationRecord:
 
 def with_a_tail(*, running: bool = True) -> Example:
     """A's log has entries that its etcd has not applied."""
-    report = holding(A, B, C, position=TAIL, running=running)
-    example = seen_by_a_survivor(a_lost_three(), report).seeing(reports=fresh(report, nothing(D), nothing(E)))
+    report = data_report(A, B, C, position=TAIL, running=running)
+    example = seen_by_a_survivor(a_lost_three(), report).seeing(reports=fresh(report, empty_report(D), empty_report(E)))
     return example if running else example.seeing(process=EtcdStopped(), local=NOT_ASKED, own_list=NOT_ASKED)
 
 
@@ -135,7 +135,7 @@ class TestRescue:
 
     def test_an_etcd_that_no_longer_accepts_the_agents_token_is_stopped(self) -> None:
         """A new token needs a quorum."""
-        unauthenticated = Unknown(UnknownReason.STRANGER, "Authenticate: request timed out")
+        unauthenticated = Unknown(UnknownReason.UNAUTHENTICATED, "Authenticate: request timed out")
         assert a_lost_three(A).seeing(work=task_ended(STREAM, unauthenticated)).action == StopEtcd(StopReason.RESCUE)
         expired = Unknown(UnknownReason.OURS, "S3 says ExpiredToken")
         assert task_of(a_lost_three(A).seeing(work=task_ended(STREAM, expired))) == STREAM, "not etcd's error"
@@ -145,8 +145,8 @@ class TestRescue:
         assert task_of(with_a_tail(running=False)) == RescueLog(GenerationNumber(1), replace(OF_A, position=TAIL))
 
     def test_a_restarted_etcd_that_does_not_answer_is_stopped(self) -> None:
-        report = holding(A, B, C, running=False)
-        example = a_lost_three(A).seeing(local=TIMEOUT, own_list=NOT_ASKED, reports=fresh(report, nothing(D)))
+        report = data_report(A, B, C, running=False)
+        example = a_lost_three(A).seeing(local=TIMEOUT, own_list=NOT_ASKED, reports=fresh(report, empty_report(D)))
         both_here = fleet(instance(A), *(instance(each, InstanceState.TERMINATED) for each in (B, C)), instance(D))
         assert example.seeing(fleet=both_here).action == StopEtcd(StopReason.RESCUE)
 
@@ -158,7 +158,7 @@ class TestRescue:
         assert_waits(unknown.remembering(proven_lost_at=None, report_failed=True), Blocker.RESCUE)
 
     def test_an_empty_instance_bound_for_the_warm_pool_takes_no_part(self) -> None:
-        pooled = with_nobody_left().seeing(lifecycle_target="Warmed:Stopped")
+        pooled = all_terminated().seeing(lifecycle_target="Warmed:Stopped")
         assert pooled.action == Wait(Blocker.TERMINATING)
         silent = pooled.seeing(lifecycle_target=TIMEOUT)
         assert silent.remembering(pooled=True).action == Wait(Blocker.TERMINATING)
@@ -167,7 +167,7 @@ class TestRescue:
     def test_a_restore_test_is_not_awaited(self) -> None:
         testing = TaskRunning(RestoreTest(snapshot_name()), NOW)
         assert isinstance(task_of(with_a_tail(running=False).seeing(work=testing)), RescueLog)
-        assert isinstance(task_of(with_nobody_left().seeing(work=testing)), FetchSource)
+        assert isinstance(task_of(all_terminated().seeing(work=testing)), FetchSource)
 
     def test_a_running_stream_is_awaited(self) -> None:
         example = a_lost_three(A).seeing(work=TaskRunning(STREAM, NOW))
@@ -184,7 +184,7 @@ class TestRescue:
         )
 
     def test_the_rescue_becomes_the_source_of_the_next_generation(self) -> None:
-        made = rescue_of(holding(A, B, C))
+        made = rescue_of(data_report(A, B, C))
         done = task_ended(STREAM, manifest=made)
         created = next_of(a_lost_three(A).seeing(work=done))
         assert created.generation == 2
@@ -195,13 +195,13 @@ class TestRescue:
         assert created.cause.evidence["judged_by"] == A
 
     def test_a_restarted_agent_finds_the_rescue_by_its_manifest(self) -> None:
-        made = rescue_of(holding(A, B, C))
+        made = rescue_of(data_report(A, B, C))
         found = a_lost_three(A).seeing(snapshots=(a_snapshot(), a_snapshot(made.name)), manifest=made)
         assert next_of(found).seed == seed(made, "survivor i-a")
 
     def test_a_rescue_of_a_shorter_log_is_not_reused(self) -> None:
         """A leader may have been elected since, and extended the log."""
-        made = rescue_of(holding(A, B, C, position=replace(POSITION, last_index=900)))
+        made = rescue_of(data_report(A, B, C, position=replace(POSITION, last_index=900)))
         example = a_lost_three(A).seeing(snapshots=(a_snapshot(made.name),), manifest=made)
         assert isinstance(task_of(example), TakeSnapshot)
 
@@ -218,38 +218,38 @@ class TestChoosingTheLog:
         return seen_by_a_survivor(example, more[0] if seen_by == A else more[1]).seeing(reports=fresh(*more))
 
     def test_the_longer_log_wins(self) -> None:
-        a = holding(A, B, C, D, E)
-        b = holding(B, A, C, D, E, position=replace(POSITION, last_index=1001))
+        a = data_report(A, B, C, D, E)
+        b = data_report(B, A, C, D, E, position=replace(POSITION, last_index=1001))
         assert_waits(self.five(a, b), Blocker.RESCUE, "i-b has the most complete log", "index 1001")
         assert self.five(a, b, seen_by=B).action == StopEtcd(StopReason.RESCUE)
 
     def test_a_higher_term_wins_over_a_longer_log(self) -> None:
-        a = holding(A, B, C, D, E)
-        b = holding(B, A, C, D, E, position=LogPosition(6, 2000, 999))
+        a = data_report(A, B, C, D, E)
+        b = data_report(B, A, C, D, E, position=LogPosition(6, 2000, 999))
         assert isinstance(self.five(a, b).action, BeginTask)
 
     def test_a_tie_does_not_depend_on_which_etcd_runs(self) -> None:
         """A rescue stops etcd, so the choice would alternate and stop both."""
-        a = holding(A, B, C, D, E)
+        a = data_report(A, B, C, D, E)
         for running in (True, False):
-            b = holding(B, A, C, D, E, running=running)
+            b = data_report(B, A, C, D, E, running=running)
             assert_waits(self.five(a, b), Blocker.RESCUE, "i-b has")
 
     def test_the_next_best_log_is_used_if_a_rescue_is_impossible(self) -> None:
-        b = holding(B, A, C, D, E, position=LogPosition(7, 1010, 1010), trouble="etcd panics on it")
-        assert isinstance(task_of(self.five(holding(A, B, C, D, E), b)), TakeSnapshot)
+        b = data_report(B, A, C, D, E, position=LogPosition(7, 1010, 1010), trouble="etcd panics on it")
+        assert isinstance(task_of(self.five(data_report(A, B, C, D, E), b)), TakeSnapshot)
 
     def test_a_permanent_failure_is_reported_and_a_snapshot_is_used(self) -> None:
         example = a_lost_three(A).remembering(rescue_trouble="etcd panics on it")
-        decision = example.carried_out
+        decision = example.checked
         assert decision.rule == "file-report"
-        reported = holding(A, B, C, trouble="etcd panics on it")
-        heard = example.seeing(reports=fresh(reported, nothing(D), nothing(E)))
+        reported = data_report(A, B, C, trouble="etcd panics on it")
+        heard = example.seeing(reports=fresh(reported, empty_report(D), empty_report(E)))
         assert task_of(heard) == FetchSource(manifest()), "no other member has data"
 
     def test_damaged_data_is_no_source(self) -> None:
-        a = holding(A, data=ReportedData.DAMAGED, position=None, running=False, members=(), trouble="a checksum")
-        example = a_lost_three(D).seeing(reports=fresh(a, nothing(D), nothing(E)))
+        a = data_report(A, data=ReportedData.DAMAGED, position=None, running=False, members=(), trouble="a checksum")
+        example = a_lost_three(D).seeing(reports=fresh(a, empty_report(D), empty_report(E)))
         assert task_of(example) == FetchSource(manifest())
 
 
@@ -284,7 +284,9 @@ class TestALogBehindTheSnapshot:
         branch = LogPosition(8, 1000, 990, ends=(LogEnd(7, 995), LogEnd(8, 1000)))
         ended = [instance(each, InstanceState.TERMINATED) for each in (C, D)]
         listed = fleet(instance(A), instance(B), *ended, instance(E))
-        reported = fresh(holding(A, B, C, D, position=best), holding(B, A, C, D, position=branch), nothing(E))
+        reported = fresh(
+            data_report(A, B, C, D, position=best), data_report(B, A, C, D, position=branch), empty_report(E)
+        )
         example = a_lost_three(E).seeing(fleet=listed, reports=reported, manifest=self.newer, disk=fetched(self.newer))
         assert next_of(example.remembering(fleet=listed, manifest=self.newer, ended_since={})).seed == seed(self.newer)
 
@@ -294,7 +296,7 @@ class TestALogBehindTheSnapshot:
         assert isinstance(task_of(a_lost_three(A).seeing(manifest=foreign)), TakeSnapshot)
 
     def test_a_rescue_of_the_same_log_does_not_replace_its_member(self) -> None:
-        made = rescue_of(holding(A, B, C))
+        made = rescue_of(data_report(A, B, C))
         example = a_lost_three(D).seeing(snapshots=(a_snapshot(made.name),), manifest=made)
         assert_waits(example, Blocker.RESCUE, "i-a has the most complete log")
 
@@ -314,15 +316,15 @@ class TestAnEmptyLog:
     """
 
     past = manifest(cluster_id=OTHER_CLUSTER)
-    joiner = holding(D, position=LogPosition(0, 0, 0), members=(), running=False, generation=GenerationNumber(2))
+    joiner = data_report(D, position=LogPosition(0, 0, 0), members=(), running=False, generation=GenerationNumber(2))
 
     def example(self) -> Example:
         head = replace(record(A, B, C, generation=2), seed=seed(self.past))
         disk = Disk(identity(D, generation=2), Data.PRESENT)
         down = {"disk": disk, "process": EtcdStopped(), "local": NOT_ASKED, "own_list": NOT_ASKED}
         known = {"head": head, "snapshots": (a_snapshot(self.past.name),), "manifest": self.past}
-        example = seen_by_a_survivor(with_nobody_left(D), self.joiner).seeing(**down, **known)
-        return example.seeing(reports=fresh(self.joiner, nothing(E))).remembering(head=head)
+        example = seen_by_a_survivor(all_terminated(D), self.joiner).seeing(**down, **known)
+        return example.seeing(reports=fresh(self.joiner, empty_report(E))).remembering(head=head)
 
     def test_is_no_source(self) -> None:
         assert task_of(self.example()) == FetchSource(self.past)
@@ -335,7 +337,7 @@ class TestAnEmptyLog:
             disk=here, fleet=listed, reports=fresh(self.joiner), lifecycle_target="Terminated"
         )
         example = leaving.remembering(fleet=listed, leaving_since=LONG_AGO, heartbeat_at=NOW)
-        assert example.carried_out.action == CompleteHook(Transition.TERMINATING)
+        assert example.checked.action == CompleteHook(Transition.TERMINATING)
 
     def test_does_not_block_the_snapshot(self) -> None:
         here = Disk(identity(D, generation=2), Data.PRESENT, seeds=frozenset({self.past.sha256}))
@@ -345,8 +347,8 @@ class TestAnEmptyLog:
 def test_a_committed_log_wins_over_the_rescue_of_an_uncommitted_branch() -> None:
     """B was rescued while A was excluded. B was terminated before the record was written, and A returned."""
     branch = LogPosition(8, 960, 940, ends=(LogEnd(7, 955), LogEnd(8, 960)))
-    made = rescue_of(holding(B, A, C, D, E, position=branch))
-    survivor = holding(A, B, C, D, E, position=replace(POSITION, ends=(LogEnd(7, 1000),)))
+    made = rescue_of(data_report(B, A, C, D, E, position=branch))
+    survivor = data_report(A, B, C, D, E, position=replace(POSITION, ends=(LogEnd(7, 1000),)))
     dead = (instance(each, InstanceState.TERMINATED) for each in (B, C, D, E))
     example = seen_by_a_survivor(a_lost_three(A), survivor)
     example = example.seeing(fleet=fleet(instance(A), *dead, desired=5), reports=fresh(survivor))
@@ -359,31 +361,31 @@ def test_a_committed_log_wins_over_the_rescue_of_an_uncommitted_branch() -> None
 class TestTheNewestSnapshot:
     def test_every_agent_fetches_it(self) -> None:
         for name in (D, E):
-            assert task_of(with_nobody_left(name)) == FetchSource(manifest())
+            assert task_of(all_terminated(name)) == FetchSource(manifest())
 
     def test_the_wait_shows_the_progress(self) -> None:
-        example = with_nobody_left().seeing(work=TaskRunning(FetchSource(manifest()), NOW, 5_000_000))
+        example = all_terminated().seeing(work=TaskRunning(FetchSource(manifest()), NOW, 5_000_000))
         assert_waits(example, Blocker.RESTORE, "5 MB")
 
     def test_the_first_agent_with_a_verified_copy_writes_the_record(self) -> None:
         here = fetched(manifest())
-        created = next_of(with_nobody_left().seeing(disk=here, work=task_ended(FetchSource(manifest()))))
+        created = next_of(all_terminated().seeing(disk=here, work=task_ended(FetchSource(manifest()))))
         assert created.seed == seed(manifest())
         assert list(created.founders) == [D, E]
 
     def test_a_failed_fetch_is_retried(self) -> None:
         failed = task_ended(FetchSource(manifest()), THROTTLED, seconds_ago=1)
-        example = with_nobody_left().seeing(work=failed).remembering(failures=1)
+        example = all_terminated().seeing(work=failed).remembering(failures=1)
         assert_waits(example, Blocker.RESTORE, "throttled")
         assert task_of(example.seeing(work=replace(failed, at=NOW - timedelta(seconds=2)))) == FetchSource(manifest())
 
     def test_a_corrupt_snapshot_is_marked_as_bad(self) -> None:
         bad = task_ended(FetchSource(manifest()), CORRUPT, final=True)
-        assert with_nobody_left().seeing(work=bad).action == MarkBad(snapshot_name(), "its digest differs")
+        assert all_terminated().seeing(work=bad).action == MarkBad(snapshot_name(), "its digest differs")
 
     def test_the_next_best_replaces_a_bad_one(self) -> None:
         older = snapshot_name(700, minutes_ago=9)
-        example = with_nobody_left().seeing(
+        example = all_terminated().seeing(
             work=task_ended(FetchSource(manifest()), CORRUPT, final=True),
             snapshots=(a_snapshot(older), a_snapshot(bad=True)),
             manifest=manifest(older),
@@ -392,16 +394,16 @@ class TestTheNewestSnapshot:
 
     def test_an_invalid_manifest_marks_it_as_bad(self) -> None:
         invalid = Unknown(UnknownReason.MALFORMED, "field 'sha256'")
-        assert with_nobody_left().seeing(manifest=invalid).action == MarkBad(snapshot_name(), "field 'sha256'")
+        assert all_terminated().seeing(manifest=invalid).action == MarkBad(snapshot_name(), "field 'sha256'")
 
     @pytest.mark.parametrize(
         ("found", "said"), [(None, "gone"), (TIMEOUT, "timeout"), (manifest(snapshot_name(1)), "0000001-")]
     )
     def test_a_missing_manifest_is_read_again(self, found: Any, said: str) -> None:
-        assert_waits(with_nobody_left().seeing(manifest=found), Blocker.UNKNOWN_FACT, said)
+        assert_waits(all_terminated().seeing(manifest=found), Blocker.UNKNOWN_FACT, said)
 
     def test_another_running_task_is_awaited(self) -> None:
-        example = with_nobody_left().seeing(work=TaskRunning(TakeSnapshot(GenerationNumber(1)), NOW))
+        example = all_terminated().seeing(work=TaskRunning(TakeSnapshot(GenerationNumber(1)), NOW))
         assert_waits(example, Blocker.RESTORE, "fetching")
 
     @pytest.mark.parametrize("name", [snapshot_name(9_000, generation=1), snapshot_name(9_000, generation=3)])
@@ -410,7 +412,7 @@ class TestTheNewestSnapshot:
         origin = snapshot_name(800, generation=1)
         head = replace(record(A, B, C, generation=2), seed=seed(manifest(origin)))
         own = snapshot_name(810, generation=2)
-        example = with_nobody_left().seeing(
+        example = all_terminated().seeing(
             head=head,
             snapshots=(a_snapshot(origin), a_snapshot(name), a_snapshot(own)),
             manifest=manifest(own),
@@ -423,21 +425,21 @@ class TestTheNewestSnapshot:
         """An older snapshot would lose data, and the operator only needs to install the newer etcd."""
         newer = replace(manifest(), etcd_version="3.6.4")
         older = a_snapshot(snapshot_name(700, minutes_ago=9))
-        action = with_nobody_left().seeing(manifest=newer, snapshots=(older, a_snapshot())).action_as(AlertOperator)
+        action = all_terminated().seeing(manifest=newer, snapshots=(older, a_snapshot())).action_as(AlertOperator)
         assert "3.6.4" in action.hint
-        said = fresh(*(nothing(each, etcd_version="3.6.0") for each in (D, E)))
-        upgraded = with_nobody_left().seeing(manifest=newer, etcd_version="3.6.0", reports=said)
+        said = fresh(*(empty_report(each, etcd_version="3.6.0") for each in (D, E)))
+        upgraded = all_terminated().seeing(manifest=newer, etcd_version="3.6.0", reports=said)
         assert task_of(upgraded) == FetchSource(newer)
 
     def test_it_waits_while_etcds_version_is_unknown(self) -> None:
-        unknown = with_nobody_left().seeing(etcd_version=TIMEOUT).remembering(etcd_version="3.5.30")
+        unknown = all_terminated().seeing(etcd_version=TIMEOUT).remembering(etcd_version="3.5.30")
         assert_waits(unknown, Blocker.UNKNOWN_FACT, "version")
 
 
 class TestNothingToRestoreFrom:
     @for_each(
-        no_snapshot=with_nobody_left().seeing(snapshots=(), manifest=NOT_ASKED),
-        only_bad_snapshots=with_nobody_left().seeing(snapshots=(a_snapshot(bad=True),), manifest=NOT_ASKED),
+        no_snapshot=all_terminated().seeing(snapshots=(), manifest=NOT_ASKED),
+        only_bad_snapshots=all_terminated().seeing(snapshots=(a_snapshot(bad=True),), manifest=NOT_ASKED),
     )
     def test_the_operator_is_alerted(self, example: Example) -> None:
         assert isinstance(example.action, AlertOperator)
@@ -448,9 +450,9 @@ class TestNothingToRestoreFrom:
 
     def test_damaged_data_prevents_an_empty_generation(self) -> None:
         """A quorum may have served briefly before formed.json was written."""
-        damaged = holding(A, data=ReportedData.DAMAGED, position=None, running=False, members=())
+        damaged = data_report(A, data=ReportedData.DAMAGED, position=None, running=False, members=())
         seen_by_d = never_formed(D).seeing(
-            reports=fresh(damaged, nothing(D)),
+            reports=fresh(damaged, empty_report(D)),
             claim=NOT_ASKED,
             fleet=fleet(*(instance(each, InstanceState.TERMINATED) for each in (B, C)), instance(A), instance(D)),
         )
@@ -458,7 +460,7 @@ class TestNothingToRestoreFrom:
 
     def test_a_restored_generation_that_never_formed_is_restored_again(self) -> None:
         head = replace(record(A, generation=2), seed=seed(manifest()))
-        example = with_nobody_left().seeing(head=head, formed=None).remembering(head=head, formed=None)
+        example = all_terminated().seeing(head=head, formed=None).remembering(head=head, formed=None)
         assert task_of(example) == FetchSource(manifest())
 
     def test_a_snapshot_counts_without_formed_json(self) -> None:
@@ -470,7 +472,7 @@ class TestNothingToRestoreFrom:
 
 
 class TestTheRecord:
-    ready = with_nobody_left().seeing(disk=fetched(manifest()))
+    ready = all_terminated().seeing(disk=fetched(manifest()))
 
     def test_revisions_are_bumped_if_the_tool_can_and_the_operator_wants_it(self) -> None:
         assert bump_of(self.ready) == self.ready.policy.bump_revision > 0
@@ -481,29 +483,32 @@ class TestTheRecord:
     def test_no_bump_if_another_initial_members_tool_cannot(self) -> None:
         """All initial members must restore the snapshot in the same way."""
         older = manifest(etcd_version="3.4.23")
-        mixed = fresh(nothing(D), nothing(E, etcd_version="3.4.23"))
+        mixed = fresh(empty_report(D), empty_report(E, etcd_version="3.4.23"))
         example = self.ready.seeing(reports=mixed, manifest=older)
         assert bump_of(example) == 0
         assert set(next_of(example).founders) == {D, E}
-        gone = (*fresh(nothing(D), nothing(E)), *fresh(nothing(A, etcd_version="3.4.23"), age_seconds=600))
+        gone = (
+            *fresh(empty_report(D), empty_report(E)),
+            *fresh(empty_report(A, etcd_version="3.4.23"), age_seconds=600),
+        )
         assert bump_of(self.ready.seeing(reports=gone, manifest=older)) > 0
 
     def test_an_instance_whose_etcd_is_too_old_for_the_source_is_no_initial_member(self) -> None:
-        mixed = self.ready.seeing(reports=fresh(nothing(D), nothing(E, etcd_version="3.4.23")))
+        mixed = self.ready.seeing(reports=fresh(empty_report(D), empty_report(E, etcd_version="3.4.23")))
         record = next_of(mixed)
         assert set(record.founders) == {D}
         both = replace(record, founders={each: peer(each) for each in (D, E)})
-        assert mixed.objections_to(CreateGeneration(record)) == ()
-        assert mixed.objections_to(CreateGeneration(both)) == (
+        assert mixed.checks_against(CreateGeneration(record)) == ()
+        assert mixed.checks_against(CreateGeneration(both)) == (
             "cannot confirm that initial members can read the source",
         )
-        no_version = self.ready.seeing(reports=fresh(nothing(D), nothing(E, etcd_version="")))
+        no_version = self.ready.seeing(reports=fresh(empty_report(D), empty_report(E, etcd_version="")))
         assert set(next_of(no_version).founders) == {D, E}
 
     def test_a_missing_restore_tool_raises_an_alert(self) -> None:
         missing = Unknown(UnknownReason.OURS, "there is no etcdutl beside etcd")
         assert isinstance(self.ready.seeing(can_bump_revisions=missing).action, AlertOperator)
-        done = task_ended(STREAM, manifest=rescue_of(holding(A, B, C)))
+        done = task_ended(STREAM, manifest=rescue_of(data_report(A, B, C)))
         assert isinstance(a_lost_three(A).seeing(work=done, can_bump_revisions=missing).action, AlertOperator)
 
     def test_a_tool_that_timed_out_is_tried_again(self) -> None:
@@ -521,7 +526,7 @@ class TestTheRecord:
         assert_waits(self.ready.seeing(fleet=leaving), Blocker.REPORTS, "terminating")
 
     def test_it_waits_while_two_instances_report_the_same_address(self) -> None:
-        twice = fresh(nothing(D), nothing(E, peer_url=peer(D)))
+        twice = fresh(empty_report(D), empty_report(E, peer_url=peer(D)))
         assert_waits(self.ready.seeing(reports=twice), Blocker.ADDRESS)
 
     def test_an_excluded_instance_that_reports_may_be_an_initial_member(self) -> None:
@@ -541,17 +546,19 @@ class TestBeforeTheProof:
         assert early.action == Wait(Blocker.QUORUM)
 
     def test_the_wait_names_the_awaited_instance(self) -> None:
-        example = a_lost_three(A).seeing(reports=fresh(holding(A, B, C), nothing(D)))
+        example = a_lost_three(A).seeing(reports=fresh(data_report(A, B, C), empty_report(D)))
         assert_waits(example, Blocker.QUORUM, "the local etcd knows no leader", "i-e: EC2 says running")
-        example = a_lost_three(D).seeing(reports=fresh(holding(A, B, C), nothing(D)))
+        example = a_lost_three(D).seeing(reports=fresh(data_report(A, B, C), empty_report(D)))
         assert_waits(example, Blocker.QUORUM, "no quorum of generation 1 answers", "i-e: EC2 says running")
 
     def test_the_reason_stays_the_same_in_rounds_that_do_not_read_ec2(self) -> None:
-        example = a_lost_three(A).seeing(reports=fresh(holding(A, B, C), nothing(D)), fleet=NOT_ASKED, head=NOT_ASKED)
+        example = a_lost_three(A).seeing(
+            reports=fresh(data_report(A, B, C), empty_report(D)), fleet=NOT_ASKED, head=NOT_ASKED
+        )
         assert_waits(example, Blocker.QUORUM, "i-e: EC2 says running")
 
     def test_the_reason_names_no_blocker_if_only_a_fresh_listing_is_missing(self) -> None:
-        because = a_lost_three(A).seeing(fleet=NOT_ASKED).carried_out.because
+        because = a_lost_three(A).seeing(fleet=NOT_ASKED).checked.because
         assert "recovery waits for" not in because
         unknown = a_lost_three(A).seeing(fleet=NOT_ASKED, head=NOT_ASKED).remembering(fleet=None, head=None)
         assert unknown.remembering(formed=None).action == Wait(Blocker.QUORUM)
@@ -563,7 +570,7 @@ class TestBeforeTheProof:
         led = early.seeing(local=status(A, leader=B))
         assert_waits(led, Blocker.QUORUM, "the local etcd sees leader b")
         late = a_lost_three(A).seeing(
-            local=TIMEOUT, own_list=NOT_ASKED, fleet=THROTTLED, reports=fresh(holding(A, B, C, running=False))
+            local=TIMEOUT, own_list=NOT_ASKED, fleet=THROTTLED, reports=fresh(data_report(A, B, C, running=False))
         )
         assert_waits(late, Blocker.QUORUM, "the local etcd runs but does not answer")
 
@@ -591,18 +598,18 @@ class TestStayingDown:
 
     def test_the_proof_does_not_keep_the_next_generation_down(self) -> None:
         restored = Disk(identity(A, Stage.STARTING, generation=2), Data.PRESENT)
-        head = the_next()
+        head = next_record()
         example = self.down.seeing(head=head, formed=None, disk=restored).remembering(head=head, formed=None)
         assert example.seeing(fleet=NOT_ASKED).remembering(no_quorum_since=NOW).rule == "restart-in-place"
 
 
 class TestAfterTheNextRecord:
     def survivor(self, **changes: Any) -> Example:
-        head = the_next()
+        head = next_record()
         return a_lost_three(A).seeing(head=head, formed=None, **changes).remembering(head=head, formed=None)
 
     def test_the_old_disk_is_fenced_stopped_and_quarantined(self) -> None:
-        reported = fresh(nothing(A, seat=InitialSlot.OPEN, member_id=None), nothing(D), nothing(E))
+        reported = fresh(empty_report(A, seat=InitialSlot.OPEN, member_id=None), empty_report(D), empty_report(E))
         assert isinstance(self.survivor(reports=reported).action, StampIdentity)
         fenced = Disk(identity(A, Stage.FENCED), Data.PRESENT)
         assert self.survivor(reports=reported, disk=fenced).action == StopEtcd(StopReason.FENCED)
@@ -612,9 +619,9 @@ class TestAfterTheNextRecord:
         assert stopped.action == Quarantine("generation-1-fenced")
 
     def test_an_old_disk_is_fenced_before_the_new_generation_is_judged(self) -> None:
-        head = replace(the_next(), founders={D: peer(D)})
+        head = replace(next_record(), founders={D: peer(D)})
         dead = fleet(instance(A), instance(D, InstanceState.TERMINATED))
-        example = self.survivor(fleet=dead, reports=fresh(nothing(A))).seeing(head=head)
+        example = self.survivor(fleet=dead, reports=fresh(empty_report(A))).seeing(head=head)
         assert example.remembering(head=head).rule == "fence-older-generation"
 
 
@@ -622,7 +629,7 @@ class TestGivingUpAnInitialSlot:
     @staticmethod
     def moved(**changes: Any) -> Example:
         """An initial member that never started has another address than the record names."""
-        return a_founder().seeing(me=replace(me(A), peer_url=peer(D)), **changes)
+        return an_initial_member().seeing(me=replace(me(A), peer_url=peer(D)), **changes)
 
     def adding(self, **changes: Any) -> Example:
         stage = Disk(replace(identity(A, Stage.ADDING), peer_url=peer(D)), Data.EMPTY)
@@ -651,7 +658,7 @@ class TestGivingUpAnInitialSlot:
         assert self.adding(claim=known).action == Wait(Blocker.FORMATION)
 
     def test_other_instances_keep_their_slot(self) -> None:
-        assert a_founder().rule == "start-as-founder"
+        assert an_initial_member().rule == "start-as-founder"
         assert not isinstance(self.moved(head=record(B, C)).action, StampIdentity)
         assert self.moved(head=TIMEOUT).action == Wait(Blocker.UNKNOWN_FACT)
         assert a_stopped_member(A).seeing(me=replace(me(A), peer_url=peer(D)), formed=None).rule == "tell-of-move"

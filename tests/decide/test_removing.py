@@ -48,7 +48,7 @@ C_TERMINATED = with_member_down(a_healthy_three(), C, InstanceState.TERMINATED)
 def test_a_terminated_member_is_removed(state: InstanceState) -> None:
     example = with_member_down(a_healthy_three(), C, state)
     assert example.action == RemoveMember(MEMBERS[C])
-    assert state in example.carried_out.because
+    assert state in example.checked.because
 
 
 @pytest.mark.parametrize("state", sorted(LIVE))
@@ -160,7 +160,7 @@ def test_a_minute_without_an_answer_restarts_the_count(gap_seconds: int, removed
 
 def test_the_safety_check_needs_a_listing_in_each_of_the_five_minutes() -> None:
     twice = with_a_forgotten_member().remembering(listed_at=(NOW - timedelta(minutes=5), NOW))
-    assert twice.objections_to(RemoveMember(MEMBERS[C]))
+    assert twice.checks_against(RemoveMember(MEMBERS[C]))
 
 
 @pytest.mark.parametrize(("seconds", "asks"), [(10, False), (30, True), (90, False)])

@@ -33,14 +33,14 @@ from tests.decide.examples import (
     a_healthy_three,
     a_lost_three,
     claim,
+    data_report,
+    empty_report,
     entry,
     fresh,
-    holding,
     identity,
-    nothing,
+    next_record,
     record,
     status,
-    the_next,
 )
 
 LIST = tuple(entry(each) for each in (A, B, C))
@@ -75,7 +75,7 @@ class TestWhen:
         assert unreported().seeing(head=THROTTLED).remembering(head=None).rule != "file-report"
 
     def test_every_five_seconds_and_at_once_when_something_changed(self) -> None:
-        report = holding(A, B, C)
+        report = data_report(A, B, C)
         assert unreported().seeing(reports=fresh(report, age_seconds=5)).rule == "file-report"
         assert unreported().seeing(reports=fresh(report, age_seconds=4.9)).rule != "file-report"
         other = replace(report, sight=LeaderView.LEADERLESS)
@@ -83,7 +83,7 @@ class TestWhen:
 
     def test_a_longer_log_alone_is_not_reported_early(self) -> None:
         """An etcd that serves clients but not its agent keeps writing."""
-        report = holding(A, B, C)
+        report = data_report(A, B, C)
         shorter = replace(report, position=LogPosition(7, 900, 900), revision=890)
         assert unreported().seeing(reports=fresh(shorter, age_seconds=4.9)).rule != "file-report"
         assert unreported().seeing(reports=fresh(shorter, age_seconds=5)).rule == "file-report"
@@ -91,14 +91,14 @@ class TestWhen:
         assert recently.rule != "file-report"
 
     def test_a_report_that_is_not_listed_yet_is_not_rewritten_in_every_round(self) -> None:
-        recently = unreported().remembering(reported=holding(A, B, C), reported_at=NOW - timedelta(seconds=4))
+        recently = unreported().remembering(reported=data_report(A, B, C), reported_at=NOW - timedelta(seconds=4))
         assert recently.rule != "file-report"
         assert recently.remembering(reported_at=NOW - timedelta(seconds=5)).rule == "file-report"
 
     def test_before_any_alert_or_fence(self) -> None:
         corrupt = replace(status(A, leader=None), errors=("alarm:CORRUPT",))
         assert unreported().seeing(local=corrupt).rule == "file-report"
-        assert unreported().seeing(head=the_next()).rule == "file-report"
+        assert unreported().seeing(head=next_record()).rule == "file-report"
 
     def test_rounds_are_at_least_as_frequent_as_reports(self) -> None:
         """Otherwise the reports of two agents would never be fresh at the same time."""
@@ -113,7 +113,7 @@ class TestWhen:
 
 class TestASurvivingMember:
     def test_a_running_etcd_reports_its_members_and_log_position(self) -> None:
-        assert report_of(unreported()) == holding(A, B, C)
+        assert report_of(unreported()) == data_report(A, B, C)
 
     def test_the_commit_index_comes_from_the_running_etcd(self) -> None:
         ahead = replace(status(A, leader=None), committed_index=1003, applied_index=1003)
@@ -147,14 +147,14 @@ class TestASurvivingMember:
     def test_the_list_after_a_restart_is_reported_if_its_voters_differ(self) -> None:
         older = (entry(A),)
         for files in (replace(INSPECTION, members=older), replace(INSPECTION, restart_members=older)):
-            assert report_of(unreported().seeing(survey=files)) == holding(A, B, C, restart_members=older)
+            assert report_of(unreported().seeing(survey=files)) == data_report(A, B, C, restart_members=older)
         with_learner = (*LIST, entry(D, is_learner=True))
         assert report_of(unreported().seeing(survey=replace(INSPECTION, members=with_learner))).restart_members == ()
 
     def test_rafts_voters_are_reported_if_the_database_lists_others(self) -> None:
         """etcd 3.6 serves the database's list, but elects by raft's."""
         files = replace(INSPECTION, members=(entry(A),), restart_members=LIST)
-        assert report_of(unreported().seeing(survey=files)) == holding(A, B, C, restart_members=(entry(A),))
+        assert report_of(unreported().seeing(survey=files)) == data_report(A, B, C, restart_members=(entry(A),))
 
     def test_three_different_lists_are_reported_as_unknown(self) -> None:
         files = replace(INSPECTION, members=(entry(A),), restart_members=(entry(A), entry(B)))
@@ -199,7 +199,7 @@ class TestASurvivingMember:
 
 class TestNoData:
     def test_an_empty_disk(self) -> None:
-        assert report_of(unreported(D)) == nothing(D)
+        assert report_of(unreported(D)) == empty_report(D)
 
     def test_a_joining_instance_reports_its_member_id(self) -> None:
         joining = Disk(identity(D, Stage.JOINING), Data.EMPTY)
@@ -207,7 +207,7 @@ class TestNoData:
 
     @pytest.mark.parametrize(
         ("on_disk", "head"),
-        [(None, record(A, B, C)), (identity(A), the_next()), (identity(A, Stage.FENCED), record(A, B, C))],
+        [(None, record(A, B, C)), (identity(A), next_record()), (identity(A, Stage.FENCED), record(A, B, C))],
         ids=["no identity file", "older", "fenced"],
     )
     def test_data_that_cannot_serve_this_generation_is_reported_as_none(self, on_disk: Any, head: Any) -> None:
@@ -260,8 +260,8 @@ class TestTheLeaderView:
         assert report_of(unreported().seeing(leader_seen=True)).sight is LeaderView.LEADER
 
     def test_unknown_if_the_local_etcd_does_not_answer(self) -> None:
-        assert report_of(unreported().seeing(local=TIMEOUT, leader_seen=TIMEOUT)).sight is LeaderView.UNTOLD
+        assert report_of(unreported().seeing(local=TIMEOUT, leader_seen=TIMEOUT)).sight is LeaderView.UNKNOWN
 
     def test_unknown_while_etcd_starts_on_an_empty_disk(self) -> None:
         starting = unreported(D).seeing(process=EtcdRunning(1), disk=Disk(identity(D, Stage.JOINING), Data.EMPTY))
-        assert report_of(starting).sight is LeaderView.UNTOLD
+        assert report_of(starting).sight is LeaderView.UNKNOWN

@@ -32,15 +32,15 @@ from tests.decide.examples import (
     Example,
     a_healthy_three,
     a_snapshot,
+    all_terminated,
+    data_report,
     fleet,
-    holding,
     instance,
     manifest,
     record,
     snapshot_name,
-    with_nobody_left,
 )
-from tests.decide.recovery_examples import case_of, excluded
+from tests.decide.recovery_examples import excluded, recovery_report_of
 
 HEAD, TAKES = record(A, B, C), BeginTask(TakeSnapshot(FIRST_GENERATION))
 UNDONE = a_snapshot(snapshot_name(2800, minutes_ago=5), bad=True, undone=True)
@@ -53,7 +53,7 @@ def with_the_newest(example: Example, newest: Manifest) -> Example:
 
 def restoring() -> Example:
     verified = Disk(None, Data.ABSENT, frozenset({manifest().sha256}))
-    return with_nobody_left().seeing(snapshots=(a_snapshot(), UNDONE), disk=verified)
+    return all_terminated().seeing(snapshots=(a_snapshot(), UNDONE), disk=verified)
 
 
 @pytest.mark.parametrize("ahead", [manifest(snapshot_name(901)), manifest(raft_index=1001), manifest(raft_term=8)])
@@ -111,14 +111,16 @@ def test_revisions_are_raised_beyond_the_undone_ones() -> None:
     example = restoring()
     assert isinstance(example.action, CreateGeneration)
     assert example.action.record.seed is not None
-    manual = plan_recovery(case_of(example, listed=example.o.snapshots), FromSnapshot(manifest()), (), tool_bumps=True)
+    manual = plan_recovery(
+        recovery_report_of(example, listed=example.o.snapshots), FromSnapshot(manifest()), (), tool_bumps=True
+    )
     assert isinstance(manual, RecoveryPlan)
     assert example.action.record.seed.bump_revision == manual.bump_revision == 10**9 + 2000
 
 
 def test_an_operator_may_return_to_the_undone_state() -> None:
     source = FromSnapshot(manifest(UNDONE.name), marked_bad=True)
-    found = plan_recovery(case_of(restoring(), listed=(UNDONE,)), source, (), tool_bumps=True)
+    found = plan_recovery(recovery_report_of(restoring(), listed=(UNDONE,)), source, (), tool_bumps=True)
     assert isinstance(found, RecoveryPlan)
     assert "was undone" in found.warnings[-1]
 
@@ -128,14 +130,14 @@ def test_a_rollback_ends_earlier_exclusions(minutes_ago: int, holds: bool) -> No
     exclusions = (replace(excluded(A), at=NOW - timedelta(minutes=minutes_ago)),)
     example = restoring().seeing(fleet=fleet(instance(A), instance(D), instance(E)), exclusions=exclusions)
     assert bool(excluded_ids(exclusions, example.o)) is holds
-    assert bool(example.objections_to(restoring().action)) is not holds
+    assert bool(example.checks_against(restoring().action)) is not holds
     unread = example.seeing(snapshots=TIMEOUT)
     assert not excluded_ids(exclusions, unread.o)
-    assert any("every live instance has reported" in each for each in unread.objections_to(restoring().action))
+    assert any("every live instance has reported" in each for each in unread.checks_against(restoring().action))
 
 
 def test_a_report_of_the_undone_history_does_not_prolong_an_exclusion() -> None:
-    assert known_log_end(restoring().seeing(reports=(FiledReport(holding(A, B, C), 600),)).o) == manifest().end
+    assert known_log_end(restoring().seeing(reports=(FiledReport(data_report(A, B, C), 600),)).o) == manifest().end
 
 
 def test_a_bucket_without_a_generation_has_no_rollback() -> None:

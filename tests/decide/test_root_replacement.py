@@ -45,7 +45,7 @@ from tests.decide.examples import (
     E,
     Example,
     a_healthy_three,
-    a_newcomer,
+    a_new_instance,
     a_snapshot,
     a_stopped_member,
     answers,
@@ -55,9 +55,9 @@ from tests.decide.examples import (
     instance,
     manifest,
     membership,
+    reclaimed,
     snapshot_name,
     status,
-    taken,
     voter,
     with_restored_data,
 )
@@ -87,7 +87,7 @@ class TestWithItsDataOnAnotherVolume:
         restarted = of(B).seeing(fleet=NOT_ASKED).remembering(fleet=None, fleet_read_at=None)
         restarted = restarted.remembering(described=by_id, described_at=NOW)
         assert restarted.action == WAIT
-        assert restarted.objections_to(RemoveMember(MEMBERS[B]))
+        assert restarted.checks_against(RemoveMember(MEMBERS[B]))
 
     def test_the_leader_first_transfers_leadership_to_a_voter_that_stays_up(self) -> None:
         assert of(A).action == MoveLeader(MEMBERS[B])
@@ -100,7 +100,7 @@ class TestWithItsDataOnAnotherVolume:
         """All disks of a reclaimed instance are lost."""
         for name, step in ((A, MoveLeader(MEMBERS[B])), (B, RemoveMember(MEMBERS[B]))):
             listed = fleet(*(instance(each, lifecycle=state if each == name else "InService") for each in (A, B, C)))
-            example = taken(of(name).seeing(fleet=listed).remembering(fleet=listed), ago=1)
+            example = reclaimed(of(name).seeing(fleet=listed).remembering(fleet=listed), ago=1)
             assert isinstance(example.o.disk, Disk)
             assert example.seeing(disk=replace(example.o.disk, on_root=on_root)).action == step
 
@@ -167,12 +167,12 @@ class TestWithItsDataOnAnotherVolume:
 
     def test_the_groups_state_must_be_read_in_this_round(self) -> None:
         """The same hook precedes a termination, and the group may have switched to that."""
-        for example in (replaced(a_newcomer()), of(B)):
+        for example in (replaced(a_new_instance()), of(B)):
             assert example.action == ALLOW
-            assert example.objections_to(ALLOW) == ()
+            assert example.checks_against(ALLOW) == ()
             before = example.seeing(fleet=NOT_ASKED)
             assert isinstance(before.action, Wait)
-            assert before.objections_to(ALLOW)
+            assert before.checks_against(ALLOW)
 
     def test_the_hook_is_completed_again_if_it_is_still_pending(self) -> None:
         just = of(B).remembering(completed={Transition.TERMINATING: NOW})
@@ -191,7 +191,7 @@ class TestWithItsDataOnAnotherVolume:
 
     def test_a_member_with_a_lost_disk_rejoins_first(self) -> None:
         """Two such members would wait for each other."""
-        wiped = replaced(a_newcomer(C)).seeing(
+        wiped = replaced(a_new_instance(C)).seeing(
             membership=membership(voter(A), voter(B), voter(C)), answers=answers(A, B, silent=(C,))
         )
         assert wiped.action == RemoveMember(MEMBERS[C])

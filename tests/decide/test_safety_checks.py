@@ -60,40 +60,40 @@ from tests.decide.examples import (
     D,
     E,
     Example,
-    a_founder_that_restores,
-    a_founder_with_its_claim,
     a_healthy_three,
     a_learner,
     a_lost_three,
-    a_newcomer,
-    a_prepared_founder,
+    a_new_instance,
     a_snapshot,
     a_stopped_member,
+    all_terminated,
     answers,
     before_the_first_generation,
     claim,
+    data_report,
+    empty_report,
     entry,
     filed,
     fleet,
     for_each,
     fresh,
-    holding,
     identity,
     instance,
     learner,
     manifest,
     membership,
-    nothing,
+    next_record,
     peer,
+    ready_to_claim,
+    ready_to_restore,
     record,
     rescue_of,
     seed,
     snapshot_name,
-    the_next,
     unstarted,
     voter,
+    with_its_claim,
     with_member_down,
-    with_nobody_left,
 )
 
 NEW = Launch(A, peer(A), "new", "token", ((A, peer(A)),))
@@ -102,17 +102,17 @@ missing = MemberEntry(MEMBERS[C], "i-missing", (peer(C),))
 
 
 def is_rejected(action: Action, example: Example) -> bool:
-    return bool(example.objections_to(action))
+    return bool(example.checks_against(action))
 
 
 def test_a_rejection_is_a_wait_that_names_the_rule_and_the_check() -> None:
     example = a_healthy_three()
     decision = Decision(RemoveMember(MEMBERS[C]), "it looked odd", "remove-departed")
-    carried_out = rejected(decision, failed_checks(decision, example.o, example.memory))
-    assert carried_out.action == Wait(Blocker.SAFETY_CHECK)
-    assert carried_out.rule == "remove-departed"
-    assert "it looked odd" in carried_out.because
-    assert "dead" in carried_out.because
+    checked = rejected(decision, failed_checks(decision, example.o, example.memory))
+    assert checked.action == Wait(Blocker.SAFETY_CHECK)
+    assert checked.rule == "remove-departed"
+    assert "it looked odd" in checked.because
+    assert "dead" in checked.because
 
 
 def test_waiting_and_reporting_are_never_rejected() -> None:
@@ -158,7 +158,7 @@ class TestRemoving:
         assert is_rejected(RemoveMember(MEMBERS[C]), elsewhere.remembering(ended_since={C: LONG_AGO}))
 
     def test_the_local_member_is_allowed_only_with_an_empty_disk(self) -> None:
-        wiped = a_newcomer(C).seeing(membership=membership(voter(A), voter(B), voter(C)))
+        wiped = a_new_instance(C).seeing(membership=membership(voter(A), voter(B), voter(C)))
         assert not is_rejected(RemoveMember(MEMBERS[C]), wiped)
         assert is_rejected(RemoveMember(MEMBERS[C]), wiped.seeing(disk=Disk(identity(C), Data.PRESENT)))
 
@@ -166,14 +166,14 @@ class TestRemoving:
         def pending(name: InstanceId) -> Member:
             return replace(unstarted(name), is_learner=False)
 
-        ours = a_newcomer().seeing(membership=membership(voter(A), voter(B), pending(D)))
-        others = a_newcomer().seeing(membership=membership(voter(A), voter(B), pending(E)))
+        ours = a_new_instance().seeing(membership=membership(voter(A), voter(B), pending(D)))
+        others = a_new_instance().seeing(membership=membership(voter(A), voter(B), pending(E)))
         assert not is_rejected(RemoveMember(MEMBERS[D]), ours)
         assert is_rejected(RemoveMember(MEMBERS[E]), others)
 
 
 class TestAdding:
-    ready = a_newcomer().seeing(disk=Disk(identity(D, Stage.ADDING), Data.EMPTY))
+    ready = a_new_instance().seeing(disk=Disk(identity(D, Stage.ADDING), Data.EMPTY))
 
     def test_allowed_with_a_prepared_disk(self) -> None:
         assert not is_rejected(AddLearner(peer(D)), self.ready)
@@ -262,7 +262,7 @@ class TestWritingTheIdentity:
         assert is_rejected(StampIdentity(identity(B, Stage.MEMBER)), example)
 
     def test_only_the_newest_known_generation_is_joined(self) -> None:
-        example = a_newcomer().seeing(disk=Disk(None, Data.ABSENT))
+        example = a_new_instance().seeing(disk=Disk(None, Data.ABSENT))
         assert is_rejected(StampIdentity(identity(D, Stage.ADDING, generation=0)), example)
         assert not is_rejected(StampIdentity(identity(D, Stage.ADDING, generation=1)), example)
 
@@ -274,21 +274,21 @@ class TestWritingTheIdentity:
 
 class TestStartingNew:
     def test_allowed_with_the_claim_and_an_empty_disk(self) -> None:
-        assert not is_rejected(StartEtcd(NEW), a_founder_with_its_claim())
+        assert not is_rejected(StartEtcd(NEW), with_its_claim())
 
     @for_each(
-        no_claim=a_prepared_founder(),
-        claim_unknown=a_founder_with_its_claim().seeing(claim=TIMEOUT),
-        another_nonce=a_founder_with_its_claim().seeing(claim=claim(A, NONCE)),
-        slot_given_up=a_founder_with_its_claim().seeing(disk=Disk(identity(A, Stage.ADDING), Data.EMPTY)),
-        data_present=a_founder_with_its_claim().seeing(disk=Disk(identity(A, Stage.STARTING), Data.PRESENT)),
-        no_data_directory=a_founder_with_its_claim().seeing(disk=Disk(identity(A, Stage.STARTING), Data.ABSENT)),
-        no_identity_file=a_founder_with_its_claim().seeing(disk=Disk(None, Data.EMPTY)),
-        disk_unknown=a_founder_with_its_claim().seeing(disk=TIMEOUT),
-        another_generation=a_founder_with_its_claim().seeing(head=record(A, B, C, generation=2)),
-        not_in_the_record=a_founder_with_its_claim().seeing(head=record(B, C)),
-        record_unknown=a_founder_with_its_claim().seeing(head=TIMEOUT),
-        running=a_founder_with_its_claim().seeing(process=EtcdRunning(1)),
+        no_claim=ready_to_claim(),
+        claim_unknown=with_its_claim().seeing(claim=TIMEOUT),
+        another_nonce=with_its_claim().seeing(claim=claim(A, NONCE)),
+        slot_given_up=with_its_claim().seeing(disk=Disk(identity(A, Stage.ADDING), Data.EMPTY)),
+        data_present=with_its_claim().seeing(disk=Disk(identity(A, Stage.STARTING), Data.PRESENT)),
+        no_data_directory=with_its_claim().seeing(disk=Disk(identity(A, Stage.STARTING), Data.ABSENT)),
+        no_identity_file=with_its_claim().seeing(disk=Disk(None, Data.EMPTY)),
+        disk_unknown=with_its_claim().seeing(disk=TIMEOUT),
+        another_generation=with_its_claim().seeing(head=record(A, B, C, generation=2)),
+        not_in_the_record=with_its_claim().seeing(head=record(B, C)),
+        record_unknown=with_its_claim().seeing(head=TIMEOUT),
+        running=with_its_claim().seeing(process=EtcdRunning(1)),
     )
     def test_rejected(self, example: Example) -> None:
         assert is_rejected(StartEtcd(NEW), example)
@@ -296,7 +296,7 @@ class TestStartingNew:
 
 class TestStartingExisting:
     def test_allowed_with_data_or_as_an_unstarted_member(self) -> None:
-        joining = a_newcomer().seeing(
+        joining = a_new_instance().seeing(
             disk=Disk(identity(D, Stage.JOINING), Data.EMPTY), membership=membership(voter(A), unstarted(D))
         )
         assert not is_rejected(StartEtcd(EXISTING), a_stopped_member())
@@ -362,29 +362,27 @@ class TestCreatingTheFirstGeneration:
 
 class TestClaiming:
     def test_allowed_for_a_prepared_initial_member(self) -> None:
-        assert not is_rejected(WriteClaim(FIRST_GENERATION, claim(A)), a_prepared_founder())
+        assert not is_rejected(WriteClaim(FIRST_GENERATION, claim(A)), ready_to_claim())
 
     @for_each(
-        already_claimed=a_founder_with_its_claim(),
-        claim_unknown=a_prepared_founder().seeing(claim=TIMEOUT),
-        not_in_the_record=a_prepared_founder().seeing(head=record(B, C)),
-        record_unknown=a_prepared_founder().seeing(head=TIMEOUT),
-        no_data_directory=a_prepared_founder().seeing(disk=Disk(identity(A, Stage.STARTING), Data.ABSENT)),
-        disk_unknown=a_prepared_founder().seeing(disk=TIMEOUT),
+        already_claimed=with_its_claim(),
+        claim_unknown=ready_to_claim().seeing(claim=TIMEOUT),
+        not_in_the_record=ready_to_claim().seeing(head=record(B, C)),
+        record_unknown=ready_to_claim().seeing(head=TIMEOUT),
+        no_data_directory=ready_to_claim().seeing(disk=Disk(identity(A, Stage.STARTING), Data.ABSENT)),
+        disk_unknown=ready_to_claim().seeing(disk=TIMEOUT),
     )
     def test_rejected(self, example: Example) -> None:
         assert is_rejected(WriteClaim(FIRST_GENERATION, claim(A)), example)
 
     def test_the_claim_must_match_the_identity_file(self) -> None:
-        assert is_rejected(WriteClaim(FIRST_GENERATION, claim(A, NONCE)), a_prepared_founder())
-        assert is_rejected(WriteClaim(FIRST_GENERATION, claim(B)), a_prepared_founder())
-        assert is_rejected(
-            WriteClaim(FIRST_GENERATION, claim(A)), a_prepared_founder().seeing(disk=Disk(None, Data.EMPTY))
-        )
+        assert is_rejected(WriteClaim(FIRST_GENERATION, claim(A, NONCE)), ready_to_claim())
+        assert is_rejected(WriteClaim(FIRST_GENERATION, claim(B)), ready_to_claim())
+        assert is_rejected(WriteClaim(FIRST_GENERATION, claim(A)), ready_to_claim().seeing(disk=Disk(None, Data.EMPTY)))
 
 
 class TestReplacingAGeneration:
-    ready = with_nobody_left().seeing(disk=Disk(None, Data.ABSENT, seeds=frozenset({manifest().sha256})))
+    ready = all_terminated().seeing(disk=Disk(None, Data.ABSENT, seeds=frozenset({manifest().sha256})))
     create = CreateGeneration(replace(record(D, E, generation=2), seed=seed(manifest())))
 
     def of(self, **changes: Any) -> CreateGeneration:
@@ -401,8 +399,10 @@ class TestReplacingAGeneration:
     @for_each(
         source_not_verified=ready.seeing(disk=Disk(None, Data.ABSENT)),
         disk_unknown=ready.seeing(disk=TIMEOUT),
-        initial_member_may_start=ready.seeing(reports=fresh(nothing(D, seat=InitialSlot.OPEN), nothing(E))),
-        majority_has_data=ready.seeing(reports=fresh(holding(D, A, E, trouble="x"), holding(E, A, D, trouble="x"))),
+        initial_member_may_start=ready.seeing(reports=fresh(empty_report(D, seat=InitialSlot.OPEN), empty_report(E))),
+        majority_has_data=ready.seeing(
+            reports=fresh(data_report(D, A, E, trouble="x"), data_report(E, A, D, trouble="x"))
+        ),
     )
     def test_rejected(self, example: Example) -> None:
         assert is_rejected(self.create, example)
@@ -411,7 +411,9 @@ class TestReplacingAGeneration:
         empty = self.of(seed=None)
         assert is_rejected(empty, self.ready)
         assert is_rejected(empty, self.ready.seeing(formed=None, head=replace(record(A), seed=seed(manifest()))))
-        damaged = fresh(holding(A, data=ReportedData.DAMAGED, members=(), position=None), nothing(D), nothing(E))
+        damaged = fresh(
+            data_report(A, data=ReportedData.DAMAGED, members=(), position=None), empty_report(D), empty_report(E)
+        )
         here = fleet(*map(instance, (A, D, E)))
         assert is_rejected(empty, self.ready.seeing(formed=None, fleet=here, reports=damaged))
         assert not is_rejected(empty, self.ready.seeing(formed=None))
@@ -424,17 +426,17 @@ class TestReplacingAGeneration:
     def test_never_while_an_instance_that_is_not_terminated_lacks_a_fresh_report(self, state: InstanceState) -> None:
         listed = fleet(instance(A, state), *map(instance, (D, E)))
         assert is_rejected(self.create, self.ready.seeing(fleet=listed))
-        old = fresh(nothing(D), nothing(E)) + fresh(nothing(A), age_seconds=61)
+        old = fresh(empty_report(D), empty_report(E)) + fresh(empty_report(A), age_seconds=61)
         assert is_rejected(self.create, self.ready.seeing(fleet=listed, reports=old))
         off = (Exclusion(A, "burned", "admin", NOW, POSITION.end),)
         assert not is_rejected(self.create, self.ready.seeing(fleet=listed, exclusions=off))
 
-    @pytest.mark.parametrize("sight", [LeaderView.LEADER, LeaderView.LEADERLESS, LeaderView.UNTOLD])
+    @pytest.mark.parametrize("sight", [LeaderView.LEADER, LeaderView.LEADERLESS, LeaderView.UNKNOWN])
     def test_never_while_an_agent_may_see_a_leader(self, sight: LeaderView) -> None:
-        assert is_rejected(self.create, self.ready.seeing(reports=fresh(nothing(D, sight=sight), nothing(E))))
+        assert is_rejected(self.create, self.ready.seeing(reports=fresh(empty_report(D, sight=sight), empty_report(E))))
 
     def test_never_while_a_listed_member_is_unaccounted_for(self) -> None:
-        alone = fresh(holding(D, A, B, C, trouble="x", members=(*map(entry, (A, B, D)), missing)), nothing(E))
+        alone = fresh(data_report(D, A, B, C, trouble="x", members=(*map(entry, (A, B, D)), missing)), empty_report(E))
         assert is_rejected(self.create, self.ready.seeing(reports=alone))
         gone = fleet(*(instance(each, InstanceState.TERMINATED) for each in (A, B)), instance(D), instance(E))
         known = replace(gone, unheard_of=frozenset({InstanceId(missing.name)}))
@@ -456,7 +458,7 @@ class TestTheSource:
         assert is_rejected(self.from_(manifest()), self.ready)
 
     def test_the_members_rescue_is_allowed(self) -> None:
-        made = rescue_of(holding(A, B, C))
+        made = rescue_of(data_report(A, B, C))
         for seen in ({"manifest": made}, {"work": TaskEnded(TakeSnapshot(FIRST_GENERATION), NOW, NOW, manifest=made)}):
             example = a_lost_three(A).seeing(**seen)
             assert not is_rejected(self.from_(made, "survivor i-a"), example)
@@ -476,10 +478,10 @@ class TestTheSource:
 
     def test_data_that_cannot_be_rescued_does_not_count(self) -> None:
         for report in (
-            holding(A, B, C, trouble="etcd panics"),
-            holding(A, data=ReportedData.DAMAGED, position=None, members=()),
+            data_report(A, B, C, trouble="etcd panics"),
+            data_report(A, data=ReportedData.DAMAGED, position=None, members=()),
         ):
-            example = self.ready.seeing(reports=fresh(report, nothing(D), nothing(E)))
+            example = self.ready.seeing(reports=fresh(report, empty_report(D), empty_report(E)))
             assert not is_rejected(self.from_(manifest()), example)
 
 
@@ -489,14 +491,14 @@ class TestStoppingEtcdForARescue:
     def test_allowed_only_after_a_proven_loss(self) -> None:
         assert not is_rejected(self.stop, a_lost_three(A))
         assert is_rejected(self.stop, a_lost_three(A).seeing(membership=a_healthy_three().o.membership))
-        assert is_rejected(self.stop, a_lost_three(A).seeing(reports=fresh(nothing(D), nothing(E))))
-        assert is_rejected(self.stop, a_lost_three(A).seeing(reports=fresh(holding(A, B, C), nothing(D))))
+        assert is_rejected(self.stop, a_lost_three(A).seeing(reports=fresh(empty_report(D), empty_report(E))))
+        assert is_rejected(self.stop, a_lost_three(A).seeing(reports=fresh(data_report(A, B, C), empty_report(D))))
         assert is_rejected(self.stop, a_healthy_three())
 
 
 class TestRestoring:
     restored = Disk(identity(D, Stage.STARTING, generation=2), Data.EMPTY, restored=frozenset({OLD_NONCE}))
-    ready = a_founder_that_restores().seeing(disk=restored)
+    ready = ready_to_restore().seeing(disk=restored)
     put = PutInPlace(OLD_NONCE)
 
     def test_data_restored_for_the_claim_may_be_put_in_place(self) -> None:
@@ -520,7 +522,7 @@ class TestRestoring:
             {"claim": claim(D, NONCE)},
             {"head": TIMEOUT},
             {"head": record(A, D, E, generation=2)},
-            {"head": replace(the_next(), founders={A: peer(A)})},
+            {"head": replace(next_record(), founders={A: peer(A)})},
         ],
         ids=str,
     )
@@ -530,7 +532,7 @@ class TestRestoring:
     def test_a_generation_with_a_source_snapshot_never_starts_as_new(self) -> None:
         launch = Launch(D, peer(D), "new", "token", ())
         assert is_rejected(StartEtcd(launch), self.ready)
-        head = replace(the_next(), seed=None)
+        head = replace(next_record(), seed=None)
         assert not is_rejected(StartEtcd(launch), self.ready.seeing(head=head))
 
 

@@ -27,16 +27,16 @@ from tests.decide.examples import (
     D,
     E,
     Example,
-    a_founder,
     a_healthy_three,
     a_lost_three,
-    a_newcomer,
+    a_new_instance,
     a_snapshot,
+    an_initial_member,
     before_the_first_generation,
+    data_report,
+    empty_report,
     filed,
     fresh,
-    holding,
-    nothing,
     peer,
     record,
     rescue_of,
@@ -70,7 +70,7 @@ class TestANewInstance:
         ids=["tls-on", "tls-off", "another-mode", "client-port"],
     )
     def test_names_both_values(self, ours: dict[str, Any], theirs: SharedSettings, said: str) -> None:
-        example = cut_off(a_newcomer().with_policy(**ours), theirs)
+        example = cut_off(a_new_instance().with_policy(**ours), theirs)
         assert reason(example) is Reason.SETTINGS_DIFFER
         assert example.decided.because.endswith(f"{said} on {A}")
 
@@ -81,26 +81,26 @@ class TestANewInstance:
 
     @pytest.mark.parametrize("authorities", [None, NOT_ASKED])
     def test_blames_the_tls_mode_and_not_a_missing_authority(self, authorities: object) -> None:
-        example = cut_off(a_newcomer().with_policy(**CA)).seeing(issued=None, authorities=authorities)
+        example = cut_off(a_new_instance().with_policy(**CA)).seeing(issued=None, authorities=authorities)
         assert example.decided.because.endswith('tls.mode is "ca" here and "off" in generation 1')
         assert example.seeing(lifecycle_target="Terminated").action == CompleteHook(Transition.TERMINATING)
 
     def test_keeps_its_launching_hook_however_long(self) -> None:
-        example = cut_off(a_newcomer(), PLAIN).remembering(launching_since=LONG_AGO, unsettled_since=LONG_AGO)
+        example = cut_off(a_new_instance(), PLAIN).remembering(launching_since=LONG_AGO, unsettled_since=LONG_AGO)
         assert example.action == Wait(Blocker.QUORUM)
         assert example.with_policy(**FILES).action == HeartbeatHook(Transition.LAUNCHING)
 
     def test_with_refused_flags_adds_no_member(self) -> None:
-        assert reason(a_newcomer().seeing(obstacle=REFUSED)) is Reason.UNFIT_FLAG
+        assert reason(a_new_instance().seeing(obstacle=REFUSED)) is Reason.UNFIT_FLAG
 
     @pytest.mark.parametrize(
         "example",
         [
-            a_newcomer(),
-            cut_off(a_newcomer(), PLAIN, replace(PLAIN, tls_modes=("files",))),
-            cut_off(a_newcomer(), PLAIN).remembering(no_quorum_since=NOW),
-            cut_off(a_newcomer(), PLAIN).seeing(lifecycle_target="Warmed:Stopped"),
-            cut_off(a_founder(C), PLAIN),
+            a_new_instance(),
+            cut_off(a_new_instance(), PLAIN, replace(PLAIN, tls_modes=("files",))),
+            cut_off(a_new_instance(), PLAIN).remembering(no_quorum_since=NOW),
+            cut_off(a_new_instance(), PLAIN).seeing(lifecycle_target="Warmed:Stopped"),
+            cut_off(an_initial_member(C), PLAIN),
             cut_off(a_healthy_three(C)),
         ],
         ids=["a-quorum-answers", "one-member-agrees", "an-election", "warm-pool", "initial-member", "outdated-record"],
@@ -123,7 +123,7 @@ class TestANewInstance:
 
 
 def over_tls(name: InstanceId, mode: str = "files") -> Report:
-    return nothing(name, peer_url=peer(name).replace("http:", "https:"), tls_mode=mode)
+    return empty_report(name, peer_url=peer(name).replace("http:", "https:"), tls_mode=mode)
 
 
 def as_released(report: Report) -> Report:
@@ -134,7 +134,7 @@ def as_released(report: Report) -> Report:
 
 
 def rescued(*reports: Report) -> Example:
-    made = rescue_of(holding(A, B, C))
+    made = rescue_of(data_report(A, B, C))
     return a_lost_three().seeing(reports=fresh(*reports), snapshots=(a_snapshot(made.name),), manifest=made)
 
 
@@ -144,17 +144,17 @@ class TestInitialMembers:
         [
             ([over_tls(D), over_tls(E)], {A}),
             ([as_released(over_tls(each)) for each in (D, E)], {A}),
-            ([nothing(each, client_port=4001) for each in (D, E)], {A}),
-            ([nothing(each, cannot_start="its disk is full") for each in (D, E)], {A}),
-            ([as_released(nothing(each)) for each in (D, E)], {A, D, E}),
+            ([empty_report(each, client_port=4001) for each in (D, E)], {A}),
+            ([empty_report(each, cannot_start="its disk is full") for each in (D, E)], {A}),
+            ([as_released(empty_report(each)) for each in (D, E)], {A, D, E}),
         ],
     )
     def test_only_instances_that_can_start_are_chosen(self, others: list[Report], chosen: set[str]) -> None:
-        action = rescued(holding(A, B, C), *others).action_as(CreateGeneration)
+        action = rescued(data_report(A, B, C), *others).action_as(CreateGeneration)
         assert set(action.record.founders) == chosen
 
     def test_without_any_able_instance_no_generation_is_written(self) -> None:
-        reports = (holding(A, B, C), nothing(D), nothing(E))
+        reports = (data_report(A, B, C), empty_report(D), empty_report(E))
         example = rescued(*(replace(each, cannot_start="its etcd refuses the settings") for each in reports))
         decided = example.seeing(obstacle=REFUSED).decided
         assert decided.action == Wait(Blocker.REPORTS)
@@ -164,7 +164,7 @@ class TestInitialMembers:
         assert left_out([over_tls(D), over_tls(E)], record(A, B, C)) == {}
 
     def test_the_mode_of_the_last_generation_wins_and_else_the_majority(self) -> None:
-        reports = [nothing(C), over_tls(D), over_tls(E)]
+        reports = [empty_report(C), over_tls(D), over_tls(E)]
         assert set(left_out(reports, record(A, B))) == {D, E}
         assert left_out(reports, None) == {C: f'its tls.mode is "off", and "files" on {D}'}
 

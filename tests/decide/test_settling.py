@@ -130,7 +130,7 @@ class TestCorrectingTheAddress:
         before_its_start = self.moved(process=EtcdRunning(42, (peer(A),)))
         assert before_its_start.action == NoAction()
         assert "etcd needs a restart" in before_its_start.decided.because
-        assert before_its_start.objections_to(UpdatePeerUrl(MEMBERS[A], peer(D)))
+        assert before_its_start.checks_against(UpdatePeerUrl(MEMBERS[A], peer(D)))
 
     def test_a_premature_update_is_reverted(self) -> None:
         there = replace(voter(A), peer_urls=(peer(D),))
@@ -155,7 +155,7 @@ class TestPromoting:
         members = membership(voter(A), voter(B), voter(C), learner(D))
         example = a_learner().seeing(membership=members, fleet=fleet(*map(instance, (A, B, C, D)), desired=4))
         assert example.action == NoAction()
-        assert "standby learner" in example.carried_out.because
+        assert "standby learner" in example.checked.because
 
     @for_each(
         already_a_voter=a_healthy_three().seeing(fleet=fleet(*map(instance, (A, B, C)), desired=5)),
@@ -194,7 +194,7 @@ def test_an_etcd_without_a_leader_is_never_restarted() -> None:
     """It still answers Status and Snapshot requests. A restarted one would not."""
     example = a_healthy_three(seen_by=B).seeing(local=status(B, leader=None), membership=NOT_ASKED)
     assert example.action == Wait(Blocker.QUORUM)
-    assert "knows no leader" in example.carried_out.because
+    assert "knows no leader" in example.checked.because
 
 
 def test_nothing_is_done_while_the_disk_or_process_is_unknown() -> None:

@@ -9,11 +9,11 @@ from agent.model.disk import EtcdStopped
 from agent.model.known import Unknown, UnknownReason
 from agent.model.reasons import Reason
 from agent.model.work import TaskEnded
-from tests.decide.examples import LONG_AGO, NOW, Example, a_lost_three, with_nobody_left
+from tests.decide.examples import LONG_AGO, NOW, Example, a_lost_three, all_terminated
 
 
 @pytest.mark.parametrize("why", [UnknownReason.OURS, UnknownReason.DENIED])
-@pytest.mark.parametrize("example", [a_lost_three().seeing(process=EtcdStopped(0)), with_nobody_left()])
+@pytest.mark.parametrize("example", [a_lost_three().seeing(process=EtcdStopped(0)), all_terminated()])
 def test_it_alerts_at_once(example: Example, why: UnknownReason) -> None:
     begin, trouble = example.action, Unknown(why, "the cause")
     assert isinstance(begin, BeginTask)

@@ -10,7 +10,7 @@ from agent.decide.no_action import do_nothing
 from agent.decide.table import build_situation
 from agent.model.actions import Wait
 from agent.model.reasons import Blocker
-from tests.decide.examples import A, B, a_newcomer, membership, voter
+from tests.decide.examples import A, B, a_new_instance, membership, voter
 from tests.render_docs import PAGE, rendered
 
 
@@ -36,7 +36,7 @@ def test_contradictions_are_checked_before_anything_is_started_or_changed() -> N
 
 
 def test_guards_that_earlier_rules_make_unreachable() -> None:
-    stopped = build_situation(*a_newcomer().values)
+    stopped = build_situation(*a_new_instance().values)
     assert stopped is not None
     assert do_nothing(stopped).action == Wait(Blocker.UNKNOWN_FACT)
     assert stopped.own_entry(membership(voter(A), voter(B))) is None, "no identity file, so no local member"

@@ -38,15 +38,15 @@ from tests.decide.examples import (
     Example,
     a_healthy_three,
     a_learner,
-    a_newcomer,
+    a_new_instance,
     answers,
     fleet,
     for_each,
     instance,
     learner,
     membership,
+    reclaimed,
     status,
-    taken,
     voter,
 )
 from tests.memories import memory_with
@@ -89,7 +89,7 @@ def standby(*groups: TargetGroup) -> Example:
 
 def without_member(*groups: TargetGroup, minutes: float) -> Example:
     """D has an empty disk, and has waited `minutes` to join."""
-    return configured(a_newcomer(D), *groups).remembering(unsettled_since=NOW - timedelta(minutes=minutes))
+    return configured(a_new_instance(D), *groups).remembering(unsettled_since=NOW - timedelta(minutes=minutes))
 
 
 def changes_no_target(example: Example) -> bool:
@@ -187,11 +187,11 @@ class TestDeregistering:
 
     def test_after_a_spot_notice_the_member_leaves_first(self) -> None:
         """Other agents cannot see the notice. If all three get one, the last voter must stay a target."""
-        assert taken(serving(group(A, B, C)), ago=1).action == RemoveMember(MEMBERS[B])
-        assert taken(without_member(group(A, B, D), minutes=0), ago=1).action == DeregisterTarget(GROUP)
+        assert reclaimed(serving(group(A, B, C)), ago=1).action == RemoveMember(MEMBERS[B])
+        assert reclaimed(without_member(group(A, B, D), minutes=0), ago=1).action == DeregisterTarget(GROUP)
 
     def test_not_for_a_spot_stop(self) -> None:
-        assert changes_no_target(taken(serving(group(A, B, C)), action=SpotAction.STOP))
+        assert changes_no_target(reclaimed(serving(group(A, B, C)), action=SpotAction.STOP))
 
     def test_also_on_hold(self) -> None:
         held = leaving(group(A, B, C)).seeing(hold=Hold("anna", "looking", LONG_AGO))
@@ -227,25 +227,25 @@ class TestRetries:
 class TestSafetyChecks:
     def test_register(self) -> None:
         example = serving(group(A))
-        assert example.objections_to(RegisterTarget(GROUP)) == ()
-        assert leaving(group(A)).objections_to(RegisterTarget(GROUP))
-        assert standby(group(A)).objections_to(RegisterTarget(GROUP))
-        assert example.seeing(local=replace(status(B), is_learner=True)).objections_to(RegisterTarget(GROUP))
-        assert example.seeing(membership=membership(voter(A), voter(C))).objections_to(RegisterTarget(GROUP))
+        assert example.checks_against(RegisterTarget(GROUP)) == ()
+        assert leaving(group(A)).checks_against(RegisterTarget(GROUP))
+        assert standby(group(A)).checks_against(RegisterTarget(GROUP))
+        assert example.seeing(local=replace(status(B), is_learner=True)).checks_against(RegisterTarget(GROUP))
+        assert example.seeing(membership=membership(voter(A), voter(C))).checks_against(RegisterTarget(GROUP))
         for change in ({"membership": TIMEOUT}, {"local": TIMEOUT}):
-            assert example.seeing(**change).objections_to(RegisterTarget(GROUP))
+            assert example.seeing(**change).checks_against(RegisterTarget(GROUP))
 
     def test_deregister(self) -> None:
-        assert leaving(group(A, B, C)).objections_to(DeregisterTarget(GROUP)) == ()
-        assert standby(group(A, D)).objections_to(DeregisterTarget(GROUP)) == ()
-        assert without_member(group(A, D), minutes=5).objections_to(DeregisterTarget(GROUP)) == ()
-        assert without_member(group(A, D), minutes=5).seeing(membership=TIMEOUT).objections_to(DeregisterTarget(GROUP))
-        assert serving(group(A, B, C)).objections_to(DeregisterTarget(GROUP)), "a voter that stays"
+        assert leaving(group(A, B, C)).checks_against(DeregisterTarget(GROUP)) == ()
+        assert standby(group(A, D)).checks_against(DeregisterTarget(GROUP)) == ()
+        assert without_member(group(A, D), minutes=5).checks_against(DeregisterTarget(GROUP)) == ()
+        assert without_member(group(A, D), minutes=5).seeing(membership=TIMEOUT).checks_against(DeregisterTarget(GROUP))
+        assert serving(group(A, B, C)).checks_against(DeregisterTarget(GROUP)), "a voter that stays"
         silent = serving(group(A, B, C)).seeing(local=TIMEOUT)
-        assert silent.objections_to(DeregisterTarget(GROUP)), "a voter whose etcd does not answer"
-        assert leaving(group(B)).objections_to(DeregisterTarget(GROUP)), "the last one"
-        assert leaving(group(A, B), group(B, arn=SECOND)).objections_to(DeregisterTarget(SECOND))
-        assert leaving().remembering(targets=None).objections_to(DeregisterTarget(GROUP))
+        assert silent.checks_against(DeregisterTarget(GROUP)), "a voter whose etcd does not answer"
+        assert leaving(group(B)).checks_against(DeregisterTarget(GROUP)), "the last one"
+        assert leaving(group(A, B), group(B, arn=SECOND)).checks_against(DeregisterTarget(SECOND))
+        assert leaving().remembering(targets=None).checks_against(DeregisterTarget(GROUP))
 
 
 class TestPolling:

@@ -64,9 +64,11 @@ from tests.decide.examples import (
     a_healthy_three,
     a_learner,
     a_lost_three,
-    a_newcomer,
+    a_new_instance,
     a_snapshot,
     a_stopped_member,
+    all_terminated,
+    an_added_learner,
     answers,
     entry,
     fleet,
@@ -75,12 +77,10 @@ from tests.decide.examples import (
     learner,
     manifest,
     membership,
+    reclaimed,
     snapshot_name,
     status,
-    taken,
     voter,
-    with_an_entry,
-    with_nobody_left,
 )
 
 SECOND = timedelta(seconds=1)
@@ -116,7 +116,7 @@ class TestAVoter:
         assert leaving(B).seeing(lifecycle_target="InService").action == NoAction()
         unconfirmed = leaving(B).seeing(lifecycle_target=TIMEOUT)
         assert unconfirmed.action == Wait(Blocker.UNKNOWN_FACT), "only remembered"
-        assert unconfirmed.objections_to(REMOVE_B)
+        assert unconfirmed.checks_against(REMOVE_B)
 
     def test_the_leader_transfers_leadership_first(self) -> None:
         assert leaving(A).answering(B, replace(status(B), applied_index=1001)).action == MoveLeader(MEMBERS[B])
@@ -134,7 +134,7 @@ class TestAVoter:
         assert unread.action == Wait(Blocker.UNKNOWN_FACT)
         assert terminating(unread, FLEET_READ_TIME.total_seconds()).action == MoveLeader(MEMBERS[B])
         assert unread.remembering(leaving_since=None).action == MoveLeader(MEMBERS[B])
-        assert taken(unread, 5).action == MoveLeader(MEMBERS[B]), "no time for that"
+        assert reclaimed(unread, 5).action == MoveLeader(MEMBERS[B]), "no time for that"
 
     def test_leadership_does_not_go_to_a_silent_voter(self) -> None:
         five = membership(*map(voter, (A, B, C, D, E)))
@@ -219,8 +219,8 @@ class TestSeveralAtOnce:
 
     def test_no_wait_shortly_before_aws_reclaims_the_instance(self) -> None:
         seconds = LEAVE_NOW_BELOW.total_seconds()
-        assert taken(self.second, seconds).action == WAIT
-        assert taken(self.second, seconds - 1).action == REMOVE_B
+        assert reclaimed(self.second, seconds).action == WAIT
+        assert reclaimed(self.second, seconds - 1).action == REMOVE_B
 
     def test_the_last_listing_counts_while_ec2_is_silent(self) -> None:
         unread = self.second.seeing(fleet=THROTTLED).remembering(fleet_read_at=LONG_AGO)
@@ -293,7 +293,7 @@ class TestTheOnlyVoter:
         assert due.action == task
         assert due.seeing(lifecycle_target=TIMEOUT).action == task
         assert due.seeing(work=TaskRunning(task.task, NOW)).action == WAIT
-        assert taken(due, 100).action == WAIT, "it would delay the rescue"
+        assert reclaimed(due, 100).action == WAIT, "it would delay the rescue"
 
     def test_at_capacity_zero_etcd_is_stopped_to_save_its_log(self) -> None:
         assert self.alone.seeing(fleet=self.scaled_to_zero).action == StopEtcd(StopReason.LEAVE)
@@ -305,7 +305,7 @@ class TestTheOnlyVoter:
     def test_etcd_is_not_stopped_without_a_desired_capacity(self) -> None:
         no_group = replace(self.scaled_to_zero, groups=())
         assert self.alone.seeing(fleet=no_group).action == WAIT
-        assert self.alone.seeing(fleet=no_group).objections_to(StopEtcd(StopReason.LEAVE))
+        assert self.alone.seeing(fleet=no_group).checks_against(StopEtcd(StopReason.LEAVE))
 
     def test_etcd_is_not_stopped_on_an_old_listing(self) -> None:
         example = self.alone.seeing(fleet=TIMEOUT).remembering(fleet=self.scaled_to_zero, fleet_read_at=NOW)
@@ -346,7 +346,7 @@ class TestTheLastLog:
 
     def test_etcd_stays_stopped_until_its_files_are_inspected(self) -> None:
         assert stopped_for_good().seeing(survey=NOT_ASKED).action == Wait(Blocker.RESCUE)
-        assert stopped_for_good().seeing(survey=NOT_ASKED, work=NoTask()).carried_out.rule == "save-last-log"
+        assert stopped_for_good().seeing(survey=NOT_ASKED, work=NoTask()).checked.rule == "save-last-log"
 
     def test_the_saved_disk_is_fenced_before_the_hook_is_completed(self) -> None:
         """Another hook may keep the instance alive, and writes acknowledged then would be lost."""
@@ -363,7 +363,7 @@ class TestTheLastLog:
     def test_the_fence_needs_the_termination_read_in_this_round(self) -> None:
         unconfirmed = stopped_for_good().seeing(manifest=RESCUED, lifecycle_target=TIMEOUT)
         assert unconfirmed.action == Wait(Blocker.UNKNOWN_FACT)
-        assert unconfirmed.objections_to(FENCE)
+        assert unconfirmed.checks_against(FENCE)
 
     def test_on_hold_etcd_restarts_instead(self) -> None:
         """A hold must not cause an outage."""
@@ -371,7 +371,7 @@ class TestTheLastLog:
         assert isinstance(held.action, StartEtcd)
         running = held.seeing(process=EtcdRunning(1), hold=None)
         assert running.action == Wait(Blocker.STARTUP), "it is about to write again"
-        assert running.objections_to(FENCE)
+        assert running.checks_against(FENCE)
 
     @pytest.mark.parametrize("other", [manifest(), manifest(rescued=Rescued(B, MEMBERS[B], POSITION)), None])
     def test_a_snapshot_of_another_log_does_not_count(self, other: object) -> None:
@@ -412,15 +412,15 @@ class TestASurvivingMember:
         shorter = replace(POSITION, last_index=POSITION.last_index - 1)
         less = replace(made, rescued=Rescued(B, MEMBERS[B], shorter))
         assert last.seeing(manifest=less).action != COMPLETE_TERMINATION
-        assert last.seeing(manifest=less).objections_to(COMPLETE_TERMINATION)
+        assert last.seeing(manifest=less).checks_against(COMPLETE_TERMINATION)
 
 
 class TestTheTerminationHook:
     def test_it_is_completed_for_an_instance_without_a_member(self) -> None:
-        assert terminating(a_newcomer()).action == COMPLETE_TERMINATION
+        assert terminating(a_new_instance()).action == COMPLETE_TERMINATION
 
     def test_it_is_completed_during_a_recovery_without_fetching_a_snapshot(self) -> None:
-        assert terminating(with_nobody_left(), 5).action == COMPLETE_TERMINATION
+        assert terminating(all_terminated(), 5).action == COMPLETE_TERMINATION
 
     @pytest.mark.parametrize(("ago", "beat"), [(0.9, False), (1, True)])
     def test_the_first_heartbeat_comes_after_a_second(self, ago: float, beat: bool) -> None:
@@ -442,14 +442,14 @@ class TestTheTerminationHook:
         assert (again.action == HeartbeatHook()) is beat
 
     def test_an_unstarted_learner_is_removed_first(self) -> None:
-        unused = terminating(with_an_entry(D))
+        unused = terminating(an_added_learner(D))
         assert unused.action == RemoveMember(MEMBERS[D])
         assert unused.seeing(membership=membership(voter(A), voter(B))).action == COMPLETE_TERMINATION
         assert unused.seeing(membership=TIMEOUT).action == COMPLETE_TERMINATION
 
     def test_it_is_completed_again_while_the_instance_lives(self) -> None:
         """IMDS may report the termination before the hook is pending, so the first call can be lost."""
-        example = terminating(a_newcomer())
+        example = terminating(a_new_instance())
         waits = example.remembering(completed={Transition.TERMINATING: NOW - COMPLETE_EVERY + SECOND})
         assert waits.action == WAIT
         assert (
@@ -458,15 +458,15 @@ class TestTheTerminationHook:
         assert timedelta(seconds=30) > COMPLETE_EVERY, "Auto Scaling's shortest timeout"
 
     def test_no_heartbeat_follows_the_completion(self) -> None:
-        assert terminating(a_newcomer(), 100).remembering(completed=JUST_COMPLETED).action == WAIT
+        assert terminating(a_new_instance(), 100).remembering(completed=JUST_COMPLETED).action == WAIT
         assert timedelta(seconds=30) > HEARTBEAT_EVERY, "Auto Scaling's shortest timeout"
 
     def test_the_safety_check_keeps_an_instance_whose_member_is_still_listed(self) -> None:
         for example in (leaving(B), terminating(a_stopped_member(B)), terminating(a_learner())):
-            assert example.objections_to(COMPLETE_TERMINATION)
+            assert example.checks_against(COMPLETE_TERMINATION)
         fenced = Disk(identity(B, Stage.FENCED), Data.PRESENT)
-        assert not leaving(B).seeing(disk=fenced, process=EtcdStopped()).objections_to(COMPLETE_TERMINATION)
-        assert a_newcomer().objections_to(COMPLETE_TERMINATION), "not terminating"
+        assert not leaving(B).seeing(disk=fenced, process=EtcdStopped()).checks_against(COMPLETE_TERMINATION)
+        assert a_new_instance().checks_against(COMPLETE_TERMINATION), "not terminating"
 
 
 class TestCompletingTheLaunch:
@@ -487,28 +487,28 @@ class TestCompletingTheLaunch:
         assert self.waiting(a_healthy_three(seen_by=B)).remembering(completed=pooled_at).action == COMPLETE_LAUNCH
 
     def test_termination_from_the_warm_pool_is_completed_at_once(self) -> None:
-        ends = self.waiting(a_newcomer(), "Warmed:Terminating:Wait").seeing(lifecycle_target="Warmed:Terminated")
+        ends = self.waiting(a_new_instance(), "Warmed:Terminating:Wait").seeing(lifecycle_target="Warmed:Terminated")
         assert ends.action == COMPLETE_TERMINATION
         assert ends.remembering(completed=JUST_COMPLETED).action == WAIT
-        assert self.waiting(a_newcomer(), "Warmed:Terminating").action != COMPLETE_TERMINATION, (
+        assert self.waiting(a_new_instance(), "Warmed:Terminating").action != COMPLETE_TERMINATION, (
             "its hook does not wait yet"
         )
 
     def test_an_instance_bound_for_the_warm_pool_completes_both_hooks_without_joining(self) -> None:
-        pooled = self.waiting(a_newcomer(), "Warmed:Pending:Wait").seeing(lifecycle_target="Warmed:Stopped")
+        pooled = self.waiting(a_new_instance(), "Warmed:Pending:Wait").seeing(lifecycle_target="Warmed:Stopped")
         assert pooled.action == CompleteHook(Transition.TERMINATING), "if it comes from its group"
         asked = pooled.remembering(completed={Transition.TERMINATING: NOW})
         assert asked.action == COMPLETE_LAUNCH, "and if it is new"
         both = dict.fromkeys(Transition, NOW)
         assert pooled.remembering(completed=both).action == WAIT
-        assert pooled.seeing(lifecycle_target="InService").objections_to(COMPLETE_LAUNCH)
-        assert pooled.seeing(disk=a_healthy_three().o.disk).objections_to(COMPLETE_LAUNCH)
+        assert pooled.seeing(lifecycle_target="InService").checks_against(COMPLETE_LAUNCH)
+        assert pooled.seeing(disk=a_healthy_three().o.disk).checks_against(COMPLETE_LAUNCH)
 
     def test_a_member_leaves_before_it_returns_to_the_warm_pool(self) -> None:
         """It would be a stopped voter there."""
         back = leaving(B).seeing(lifecycle_target="Warmed:Stopped")
         assert back.action == REMOVE_B
-        assert back.objections_to(COMPLETE_LAUNCH)
+        assert back.checks_against(COMPLETE_LAUNCH)
         slow = back.remembering(leaving_since=A_MINUTE_AGO, heartbeat_at=A_MINUTE_AGO)
         assert slow.action == HeartbeatHook(Transition.TERMINATING)
 
@@ -541,7 +541,7 @@ class TestCompletingTheLaunch:
         listed = fleet(*map(instance, (A, B, C, D)), instance(E, lifecycle="Pending:Wait"), desired=4)
         members = membership(*map(voter, (A, B, C)), learner(D))
         return (
-            a_newcomer(E)
+            a_new_instance(E)
             .seeing(fleet=listed, membership=members, answers=answers(A, B, C, D))
             .remembering(fleet=listed, launching_since=NOW)
         )
@@ -549,7 +549,7 @@ class TestCompletingTheLaunch:
     def test_an_instance_that_waits_for_the_learner_slot_completes_the_hook(self) -> None:
         """Otherwise no instance would be terminated in exchange, and the slot would never be free."""
         assert self.behind_a_standby().action == COMPLETE_LAUNCH
-        assert self.behind_a_standby().seeing(disk=a_healthy_three().o.disk).objections_to(COMPLETE_LAUNCH)
+        assert self.behind_a_standby().seeing(disk=a_healthy_three().o.disk).checks_against(COMPLETE_LAUNCH)
 
     @pytest.mark.parametrize("version", ["3.4.23", "3.6.2", "3.7.5"])
     def test_it_does_not_with_an_etcd_that_could_not_join(self, version: str) -> None:
@@ -592,7 +592,7 @@ class TestCompletingTheLaunch:
             "not listed": example.seeing(membership=membership(voter(A), voter(C))),
         }[why]
         assert outside.action != COMPLETE_LAUNCH
-        assert self.waiting(a_newcomer()).objections_to(COMPLETE_LAUNCH)
+        assert self.waiting(a_new_instance()).checks_against(COMPLETE_LAUNCH)
 
 
 class TestLaunchHeartbeats:
@@ -611,7 +611,7 @@ class TestLaunchHeartbeats:
         assert learning.remembering(heartbeat_at=NOW - HEARTBEAT_EVERY).action == self.KEPT
 
     def test_while_no_quorum_answers(self) -> None:
-        unanswered = self.arriving(a_newcomer()).seeing(membership=TIMEOUT)
+        unanswered = self.arriving(a_new_instance()).seeing(membership=TIMEOUT)
         assert unanswered.remembering(unsettled_since=None).action == self.KEPT
         assert unanswered.remembering(unsettled_since=NOW - LAUNCH_TIMEOUT + SECOND).action == self.KEPT
         assert unanswered.remembering(unsettled_since=NOW - LAUNCH_TIMEOUT).action != self.KEPT, (
@@ -619,13 +619,13 @@ class TestLaunchHeartbeats:
         )
 
     def test_while_the_hold_is_unknown(self) -> None:
-        assert self.arriving(a_newcomer()).remembering(hold=TIMEOUT).action == self.KEPT
+        assert self.arriving(a_new_instance()).remembering(hold=TIMEOUT).action == self.KEPT
 
     def test_none_if_the_hook_can_be_completed(self) -> None:
         assert self.arriving(a_healthy_three(seen_by=B)).action == COMPLETE_LAUNCH
 
     def test_none_if_another_instance_may_do_better(self) -> None:
-        assert self.arriving(a_newcomer()).action != self.KEPT
+        assert self.arriving(a_new_instance()).action != self.KEPT
         assert self.arriving(a_learner()).remembering(quick_exits=1).action != self.KEPT
         hangs = self.arriving(a_learner()).remembering(launching_since=NOW - LAUNCH_TIMEOUT)
         assert hangs.action != self.KEPT, "it never catches up"
@@ -633,37 +633,37 @@ class TestLaunchHeartbeats:
 
 def test_safety_checks_for_transferring_leadership_and_stopping_etcd() -> None:
     leads = a_healthy_three()
-    assert leads.objections_to(MoveLeader(MEMBERS[B]))
-    assert leads.objections_to(StopEtcd(StopReason.LEAVE))
-    assert leaving(A).objections_to(MoveLeader(MEMBERS[A])), "to itself"
-    assert with_standby(leaving(A)).objections_to(MoveLeader(MEMBERS[D])), "to a learner"
-    assert leaving(A).seeing(answers=answers(A, B)).objections_to(MoveLeader(MEMBERS[C])), "to one that is silent"
-    assert leaving(A).objections_to(StopEtcd(StopReason.LEAVE)), "there are others"
+    assert leads.checks_against(MoveLeader(MEMBERS[B]))
+    assert leads.checks_against(StopEtcd(StopReason.LEAVE))
+    assert leaving(A).checks_against(MoveLeader(MEMBERS[A])), "to itself"
+    assert with_standby(leaving(A)).checks_against(MoveLeader(MEMBERS[D])), "to a learner"
+    assert leaving(A).seeing(answers=answers(A, B)).checks_against(MoveLeader(MEMBERS[C])), "to one that is silent"
+    assert leaving(A).checks_against(StopEtcd(StopReason.LEAVE)), "there are others"
     gone = fleet(instance(A, InstanceState.RUNNING), desired=0)
-    assert TestTheOnlyVoter.alone.seeing(fleet=gone).objections_to(StopEtcd(StopReason.LEAVE)) == ()
+    assert TestTheOnlyVoter.alone.seeing(fleet=gone).checks_against(StopEtcd(StopReason.LEAVE)) == ()
 
 
 def interrupted(name: InstanceId = B, left: float = 120, ago: float = 1) -> Example:
     """AWS reclaims one of three healthy voters."""
-    return taken(a_healthy_three(name), left, ago)
+    return reclaimed(a_healthy_three(name), left, ago)
 
 
 class TestASpotNotice:
     def test_the_member_leaves_without_a_hook(self) -> None:
         assert interrupted(B).action == REMOVE_B
         assert interrupted(A).action == MoveLeader(MEMBERS[B])
-        gone = taken(a_newcomer(), left=10, ago=110)
+        gone = reclaimed(a_new_instance(), left=10, ago=110)
         assert gone.action == WAIT, "nothing to complete, and nothing to heartbeat"
-        assert gone.objections_to(COMPLETE_TERMINATION)
+        assert gone.checks_against(COMPLETE_TERMINATION)
 
     def test_a_pending_hook_is_completed_too(self) -> None:
-        assert terminating(taken(a_newcomer())).action == COMPLETE_TERMINATION
-        assert terminating(taken(a_newcomer(), 90, 30), 30).action == HeartbeatHook()
+        assert terminating(reclaimed(a_new_instance())).action == COMPLETE_TERMINATION
+        assert terminating(reclaimed(a_new_instance(), 90, 30), 30).action == HeartbeatHook()
 
     def test_the_notice_must_be_read_in_this_round(self) -> None:
         unconfirmed = interrupted(B).seeing(spot=TIMEOUT)
         assert unconfirmed.action == Wait(Blocker.UNKNOWN_FACT)
-        assert unconfirmed.objections_to(REMOVE_B)
+        assert unconfirmed.checks_against(REMOVE_B)
 
     def test_a_withdrawn_notice_is_ignored(self) -> None:
         assert interrupted(B).seeing(spot=None).action == NoAction()
@@ -708,7 +708,7 @@ class TestTheOnlyVoterOfASpotFleet:
     def test_it_serves_while_a_learner_may_still_take_over(self) -> None:
         with_time = self.alone(LAST_SAVE.total_seconds() + 1)
         assert with_time.seeing(answers=self.SILENT_STANDBY).action == WAIT
-        assert self.alone(100).objections_to(StopEtcd(StopReason.LEAVE))
+        assert self.alone(100).checks_against(StopEtcd(StopReason.LEAVE))
 
     @pytest.mark.parametrize(
         "left", [LAST_SAVE.total_seconds() + 1, LAST_SAVE.total_seconds(), PROMOTION_TIME.total_seconds(), 1]
@@ -726,33 +726,33 @@ class TestTheOnlyVoterOfASpotFleet:
     def test_otherwise_etcd_stops_in_time_to_save_its_log(self, left: float, ago: float) -> None:
         assert self.alone(left, ago).seeing(answers=self.SILENT_STANDBY).action == StopEtcd(StopReason.LEAVE)
         with_another = self.alone(left, ago).seeing(membership=membership(voter(A), voter(B)))
-        assert with_another.objections_to(StopEtcd(StopReason.LEAVE))
+        assert with_another.checks_against(StopEtcd(StopReason.LEAVE))
 
     def test_its_whole_log_is_saved_and_it_is_not_started_again(self) -> None:
-        stopped = taken(stopped_for_good(), 40).seeing(lifecycle_target="InService", fleet=fleet(instance(A)))
+        stopped = reclaimed(stopped_for_good(), 40).seeing(lifecycle_target="InService", fleet=fleet(instance(A)))
         stopped = stopped.remembering(leaving_since=None)
         assert stopped.action == BeginTask(TASK)
         assert stopped.seeing(manifest=RESCUED).action == FENCE
-        assert isinstance(taken(stopped, 100).action, StartEtcd), "there is still time to serve"
+        assert isinstance(reclaimed(stopped, 100).action, StartEtcd), "there is still time to serve"
 
 
 class TestStoppedByEc2:
     @pytest.mark.parametrize("action", [SpotAction.STOP, SpotAction.HIBERNATE])
     def test_it_stays_a_member_and_gives_up_leadership(self, action: SpotAction) -> None:
-        example = taken(a_healthy_three(seen_by=B), action=action).seeing(answers=answers(A, B, C))
+        example = reclaimed(a_healthy_three(seen_by=B), action=action).seeing(answers=answers(A, B, C))
         assert example.action == NoAction()
-        assert example.objections_to(REMOVE_B)
-        leads = taken(a_healthy_three(), action=action).seeing(answers=answers(A, B, C))
+        assert example.checks_against(REMOVE_B)
+        leads = reclaimed(a_healthy_three(), action=action).seeing(answers=answers(A, B, C))
         assert leads.action == MoveLeader(MEMBERS[B])
 
     def test_leadership_is_transferred_only_once(self) -> None:
         """Two instances that are stopped together would pass it back and forth."""
-        leads = taken(a_healthy_three(), action=SpotAction.STOP).seeing(answers=answers(A, B, C))
+        leads = reclaimed(a_healthy_three(), action=SpotAction.STOP).seeing(answers=answers(A, B, C))
         assert leads.remembering(handed_over_at=NOW - LONGEST_NOTICE + SECOND).action == NoAction()
         assert leads.remembering(handed_over_at=NOW - LONGEST_NOTICE).action == MoveLeader(MEMBERS[B])
 
     def test_the_only_voter_keeps_leadership(self) -> None:
-        alone = taken(a_healthy_three(), action=SpotAction.STOP)
+        alone = reclaimed(a_healthy_three(), action=SpotAction.STOP)
         assert alone.seeing(membership=membership(voter(A)), answers=answers(A)).action == NoAction()
 
     def test_a_rebalance_recommendation_changes_nothing(self) -> None:

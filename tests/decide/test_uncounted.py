@@ -24,7 +24,7 @@ from tests.decide.examples import (
     Example,
     a_healthy_three,
     a_learner,
-    a_newcomer,
+    a_new_instance,
     answers,
     before_the_first_generation,
     fleet,
@@ -47,7 +47,7 @@ def test_no_first_generation_is_written() -> None:
     refused = example.seeing(fleet=weighted(fleet(instance(A), instance(B), instance(C))))
     assert refused.action_as(AlertOperator).reason is Reason.UNCOUNTED_CAPACITY
     assert "group group: its desired capacity counts weights" in refused.decided.because
-    assert "cannot confirm that the desired capacity is known" in refused.objections_to(created)
+    assert "cannot confirm that the desired capacity is known" in refused.checks_against(created)
 
 
 @pytest.mark.parametrize(("voters", "promoted"), [((A, B), True), ((A, B, C), False)])
@@ -111,7 +111,7 @@ def test_one_instance_at_a_time_completes_its_launch_beside_a_standby_learner() 
     def seen(*in_service: InstanceId) -> Example:
         there = (replace(instance(A), id=each) for each in (A, B, C, D, *in_service))
         listed = weighted(fleet(*there, instance(E, lifecycle="Pending:Wait")))
-        waits = a_newcomer(E).seeing(membership=four, answers=statuses, fleet=listed)
+        waits = a_new_instance(E).seeing(membership=four, answers=statuses, fleet=listed)
         return waits.remembering(fleet=listed, fleet_read_at=NOW, launching_since=NOW, heartbeat_at=NOW)
 
     assert seen().action == CompleteHook(Transition.LAUNCHING)

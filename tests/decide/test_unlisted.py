@@ -67,14 +67,14 @@ def test_a_member_described_as_terminated_is_removed(known: tuple[Instance, ...]
 def test_an_undescribed_or_live_member_is_not_removed(known: tuple[Instance, ...]) -> None:
     example = without_b(*known)
     assert not isinstance(example.action, RemoveMember)
-    assert example.objections_to(RemoveMember(MEMBERS[B]))
+    assert example.checks_against(RemoveMember(MEMBERS[B]))
 
 
 def test_a_member_that_answers_is_removed_only_while_shutting_down() -> None:
     for state, removed in ((TERMINATED, False), (SHUTTING_DOWN, True)):
         example = a_healthy_three().seeing(fleet=unlisted(instance(A), instance(B, state)))
         assert (example.action == RemoveMember(MEMBERS[B])) is removed
-        assert bool(example.objections_to(RemoveMember(MEMBERS[B]))) is not removed
+        assert bool(example.checks_against(RemoveMember(MEMBERS[B]))) is not removed
 
 
 def test_a_learner_is_promoted() -> None:
@@ -136,5 +136,5 @@ def test_no_first_generation_is_written() -> None:
     record = example.memory.bucket.head
     assert record is not None
     why = "cannot confirm that ec2 lists the whole fleet"
-    assert why not in example.objections_to(CreateGeneration(record))
-    assert why in example.seeing(fleet=unlisted(instance(A))).objections_to(CreateGeneration(record))
+    assert why not in example.checks_against(CreateGeneration(record))
+    assert why in example.seeing(fleet=unlisted(instance(A))).checks_against(CreateGeneration(record))

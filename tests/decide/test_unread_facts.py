@@ -14,13 +14,13 @@ from tests.decide.examples import (
     D,
     Example,
     a_broken_member,
-    a_founder_with_its_claim,
     a_lost_three,
     a_stopped_member,
     about_to_join,
+    all_terminated,
     fleet,
     instance,
-    with_nobody_left,
+    with_its_claim,
 )
 
 INVALID = Unknown(UnknownReason.MALFORMED, "it is no JSON")
@@ -30,10 +30,10 @@ def without_ec2(example: Example) -> Example:
     return example.seeing(fleet=TIMEOUT).remembering(fleet=None, fleet_read_at=None)
 
 
-@pytest.mark.parametrize("example", [a_broken_member(), about_to_join(), a_founder_with_its_claim()])
+@pytest.mark.parametrize("example", [a_broken_member(), about_to_join(), with_its_claim()])
 def test_tags_that_were_never_read_may_hold_the_cluster(example: Example) -> None:
     assert without_ec2(example).action == Wait(Blocker.HOLD)
-    assert without_ec2(example).objections_to(example.action)
+    assert without_ec2(example).checks_against(example.action)
 
 
 def test_unread_tags_block_neither_a_restart_nor_a_termination() -> None:
@@ -56,7 +56,7 @@ def test_an_older_etcd_does_not_start_on_data_of_an_unknown_version() -> None:
 
 
 @pytest.mark.parametrize("document", ["reports", "exclusions", "location"])
-@pytest.mark.parametrize("lost", [a_lost_three(), with_nobody_left()])
+@pytest.mark.parametrize("lost", [a_lost_three(), all_terminated()])
 def test_an_invalid_document_that_recovery_needs_raises_an_alert(lost: Example, document: str) -> None:
     unfiled = lost.seeing(reports=()).remembering(report_failed=True)
     assert unfiled.seeing(**{document: TIMEOUT}).action == Wait(Blocker.QUORUM)
@@ -65,9 +65,5 @@ def test_an_invalid_document_that_recovery_needs_raises_an_alert(lost: Example, 
 
 
 def test_an_initial_member_with_refused_flags_gives_up_its_claim() -> None:
-    action = (
-        a_founder_with_its_claim()
-        .seeing(obstacle=StartFailure(StartFailureKind.FLAGS, "refused"))
-        .action_as(StampIdentity)
-    )
+    action = with_its_claim().seeing(obstacle=StartFailure(StartFailureKind.FLAGS, "refused")).action_as(StampIdentity)
     assert action.identity.stage is Stage.ADDING

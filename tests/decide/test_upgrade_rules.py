@@ -67,7 +67,7 @@ class TestJoining:
         assert isinstance(example.action, AddLearner)
 
     def test_it_is_checked_before_its_disk_is_prepared(self) -> None:
-        example = joining(OLD, NEW, NEW).seeing(disk=examples.a_newcomer().o.disk)
+        example = joining(OLD, NEW, NEW).seeing(disk=examples.a_new_instance().o.disk)
         assert isinstance(example.action, AlertOperator)
         assert isinstance(example.seeing(etcd_version=NEW).action, StampIdentity)
 
@@ -75,8 +75,8 @@ class TestJoining:
         refused = joining(OLD, NEW, NEW)
         assert refused.rule == "check-version"
         assert "install etcd 3.5" in refused.action_as(AlertOperator).hint
-        assert "cannot be downgraded" in refused.carried_out.because
-        assert "cannot confirm that not all voters run a newer etcd" in refused.objections_to(
+        assert "cannot be downgraded" in refused.checked.because
+        assert "cannot confirm that not all voters run a newer etcd" in refused.checks_against(
             AddLearner(examples.peer(D))
         )
 
@@ -84,7 +84,7 @@ class TestJoining:
         silent = Answers({**running(NEW, of=(A,)).of, MEMBERS[B]: SILENT})
         example = joining(OLD, NEW, NEW).seeing(answers=silent)
         assert example.action == Wait(Blocker.UPGRADE)
-        assert example.objections_to(AddLearner(examples.peer(D))) == ()
+        assert example.checks_against(AddLearner(examples.peer(D))) == ()
         assert joining(NEW, OLD, OLD).seeing(answers=silent).rule != "check-version"
 
     def test_no_upgrade_while_a_member_is_unhealthy(self) -> None:
@@ -92,7 +92,7 @@ class TestJoining:
         for unwell in ({MEMBERS[B]: SILENT}, leaderless):
             example = joining(NEW, OLD, OLD).seeing(answers=Answers({**running(OLD, of=(A,)).of, **unwell}))
             assert example.action == Wait(Blocker.UPGRADE)
-            assert "i-b" in example.carried_out.because
+            assert "i-b" in example.checked.because
 
     def test_no_minor_version_is_skipped(self) -> None:
         skips = joining(NEWER, OLD, OLD)
@@ -125,7 +125,7 @@ class TestAFreshSnapshot:
         made = examples.manifest(name, etcd_version=OLD, raft_index=850)
         old = joining(NEW, OLD, OLD).seeing(snapshots=(examples.a_snapshot(name),), manifest=made)
         assert old.action == Wait(Blocker.UPGRADE)
-        assert "1:00:00 old" in old.carried_out.because
+        assert "1:00:00 old" in old.checked.because
         assert isinstance(old.seeing(manifest=replace(made, raft_index=1000)).action, AddLearner)
 
     def test_one_from_the_new_version_does_not_count(self) -> None:
@@ -158,14 +158,14 @@ class TestARestart:
             refused = stopped(OLD, "3.5.0", *others)
             assert refused.rule == "check-upgrade"
             assert isinstance(refused.action, AlertOperator)
-            assert "this data stays as it is" in refused.carried_out.because
+            assert "this data stays as it is" in refused.checked.because
 
     def test_the_safety_check_rejects_newer_data_too(self) -> None:
         start = StartEtcd(Launch(B, examples.peer(B), "existing", "", ((B, examples.peer(B)),)))
         words = "cannot confirm that the data is not from a newer etcd"
-        assert words in stopped(OLD, "3.5.0", NEW, NEW).objections_to(start)
-        assert words not in stopped(NEW, "3.5.0", NEW, NEW).objections_to(start)
-        assert words not in stopped(OLD, "3.5.0").seeing(lifecycle_target="Terminated").objections_to(start)
+        assert words in stopped(OLD, "3.5.0", NEW, NEW).checks_against(start)
+        assert words not in stopped(NEW, "3.5.0", NEW, NEW).checks_against(start)
+        assert words not in stopped(OLD, "3.5.0").seeing(lifecycle_target="Terminated").checks_against(start)
 
     def test_a_terminating_member_starts_anyway(self) -> None:
         assert isinstance(stopped(OLD, "3.5.0").seeing(lifecycle_target="Terminated").action, StartEtcd)
@@ -325,10 +325,12 @@ class TestADowngrade:
         assert isinstance(with_status(joining(NEXT, NEXT, NEXT), storage_version="3.5.0").action, AddLearner)
 
     def test_it_is_cancelled_between_adding_the_member_and_starting_it(self) -> None:
-        added = examples.with_an_entry().seeing(etcd_version=NEW, data_version=None, answers=running(NEWER, NEWER))
+        added = examples.an_added_learner().seeing(etcd_version=NEW, data_version=None, answers=running(NEWER, NEWER))
         assert with_status(added, downgrade_to="3.5.0", storage_version="3.5.0").action == EndDowngrade()
         assert isinstance(with_status(added, storage_version="3.5.0").action, StartEtcd)
-        assert joining(NEW, NEW, NEW).objections_to(EndDowngrade()) == ("cannot confirm that this member is unstarted",)
+        assert joining(NEW, NEW, NEW).checks_against(EndDowngrade()) == (
+            "cannot confirm that this member is unstarted",
+        )
 
     def test_the_leaders_agent_takes_a_snapshot_once_no_member_could_restore_the_newest(self) -> None:
         newer = examples.manifest(etcd_version=NEWER)
@@ -344,7 +346,7 @@ class TestADowngrade:
             assert (Reads.SNAPSHOTS in facts_to_read(example.o, example.memory, example.policy)) is listed
 
     def test_a_failed_join_cancels_a_downgrade_that_3_5_does_not_report(self) -> None:
-        failed = examples.with_an_entry().remembering(quick_exits=1)
+        failed = examples.an_added_learner().remembering(quick_exits=1)
         assert failed.action == EndDowngrade()
         tried = replace(
             failed, memory=remember_result(failed.memory, failed.decided, Result(Outcome.REFUSED), examples.NOW)

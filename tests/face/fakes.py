@@ -71,7 +71,7 @@ class FakeBucket:
     def expire(self, names: Sequence[SnapshotName]) -> None:
         self.written.append(tuple(names))
 
-    def last_drill(self) -> RestoreTestRecord | None:
+    def last_restore_test(self) -> RestoreTestRecord | None:
         return self.drill
 
 
@@ -121,6 +121,6 @@ class FakeSnapshotTask:
         on_bytes(1)
         return self.manifest
 
-    def drill(self, name: SnapshotName, on_bytes: OnBytes) -> Manifest | None:
+    def restore_test(self, name: SnapshotName, on_bytes: OnBytes) -> Manifest | None:
         self.asked.append(name)
         return self.manifest

@@ -20,7 +20,7 @@ from agent.telemetry.metrics import Metrics
 from agent.telemetry.plain import plain
 from agent.telemetry.reporter import Reporter
 from tests.memories import memory_with
-from tests.telemetry.test_teller import HEALTHY, POLICY, round_of, value
+from tests.telemetry.test_reporter import HEALTHY, POLICY, round_of, value
 
 ETCD = Group("etcd", 3)
 WELL = AwsSettings((GroupSettings("etcd", 3, deletion_protection="prevent-all-deletion"),))
@@ -106,7 +106,7 @@ def metrics() -> Metrics:
 @pytest.fixture
 def reporter(metrics: Metrics) -> Reporter:
     reporter = Reporter(POLICY, metrics)
-    reporter.tell(round_of(HEALTHY))
+    reporter.report_round(round_of(HEALTHY))
     return reporter
 
 
@@ -165,5 +165,5 @@ def test_the_groups_are_those_of_the_fleet_that_the_agent_read(reporter: Reporte
     assert Reporter(POLICY, Metrics(version="0", rules=[], blockers=[])).groups() is None
     assert reporter.groups() is None
     fleet = Fleet((), (Group("etcd-a", 1), Group("etcd-b", 2)))
-    reporter.tell(replace(round_of(HEALTHY), memory=memory_with(fleet=fleet)))
+    reporter.report_round(replace(round_of(HEALTHY), memory=memory_with(fleet=fleet)))
     assert reporter.groups() == fleet.groups

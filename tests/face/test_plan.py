@@ -31,9 +31,9 @@ from tests.decide.examples import (
     a_healthy_three,
     a_lost_three,
     a_snapshot,
+    data_report,
+    empty_report,
     fresh,
-    holding,
-    nothing,
     snapshot_name,
 )
 from tests.memories import memory_with
@@ -54,7 +54,7 @@ def planned(*reports: Report, example: Example | None = None) -> Round:
     return with_reported_leader_loss(second, seeded, example.policy)
 
 
-OURS = holding(A, B, C, leaderless_since=HOURS_AGO)
+OURS = data_report(A, B, C, leaderless_since=HOURS_AGO)
 
 
 def lines(played: Round) -> list[str]:
@@ -62,13 +62,13 @@ def lines(played: Round) -> list[str]:
 
 
 def test_the_loss_is_dated_by_the_local_report() -> None:
-    played = planned(OURS, nothing(D, leaderless_since=NOW - timedelta(hours=9)))
+    played = planned(OURS, empty_report(D, leaderless_since=NOW - timedelta(hours=9)))
     assert (played.memory.cluster.no_quorum_since, played.memory.recovery.leaderless_since) == (HOURS_AGO, HOURS_AGO)
     assert "this began at 2026-01-01T10:00:00Z" in played.decided.because
 
 
 def test_without_a_local_report_the_earliest_counts() -> None:
-    played = planned(nothing(D, leaderless_since=HOURS_AGO), nothing(E))
+    played = planned(empty_report(D, leaderless_since=HOURS_AGO), empty_report(E))
     assert played.memory.cluster.no_quorum_since == HOURS_AGO
     assert planned().memory.cluster.no_quorum_since == NOW, "without reports it starts now"
 
@@ -91,7 +91,7 @@ def test_the_blockers_are_one_a_line() -> None:
 
 
 def test_a_proven_loss_is_shown_with_its_rule() -> None:
-    found = lines(planned(OURS, nothing(D), nothing(E)))
+    found = lines(planned(OURS, empty_report(D), empty_report(E)))
     assert "              loss  proven: the cluster can never have a leader again" in found
     assert not any("recovery waits" in each for each in found)
     assert any("(rule recover)" in each for each in found)

@@ -33,7 +33,7 @@ def read(head: GenerationRecord | None, listing: Fleet) -> RecoveryReport:
 def test_without_a_record_an_open_client_port_may_be_a_cluster() -> None:
     """That etcd may refuse this machine's certificate, and serve other clients."""
     liveness, why = liveness_of(read(None, fleet(instance(A), instance(B))))
-    assert liveness is Liveness.UNTOLD
+    assert liveness is Liveness.UNKNOWN
     assert B in why
 
 

@@ -29,18 +29,18 @@ from tests.decide.examples import (
     E,
     a_lost_three,
     a_snapshot,
+    all_terminated,
+    empty_report,
     manifest,
     me,
     membership,
-    nothing,
+    next_record,
     record,
     seed,
     snapshot_name,
-    the_next,
     voter,
-    with_nobody_left,
 )
-from tests.decide.recovery_examples import case_of, excluded, seeing, two_of_three_unknown
+from tests.decide.recovery_examples import excluded, recovery_report_of, seeing, two_of_three_unknown
 from tests.face.fakes import FakeBucket, FakeStore
 
 NAME, OLDER = snapshot_name(), snapshot_name(700, minutes_ago=64)
@@ -49,8 +49,12 @@ URL = "s3://backups/prod.db"
 FULL = OSError(errno.ENOSPC, "No space left on device")
 
 
-ALIVE = case_of(a_lost_three(A).seeing(membership=membership(voter(A), voter(B), voter(C))))
-SURVIVOR, NO_DATA, UNPROVEN = case_of(a_lost_three(A)), case_of(with_nobody_left()), two_of_three_unknown()
+ALIVE = recovery_report_of(a_lost_three(A).seeing(membership=membership(voter(A), voter(B), voter(C))))
+SURVIVOR, NO_DATA, UNPROVEN = (
+    recovery_report_of(a_lost_three(A)),
+    recovery_report_of(all_terminated()),
+    two_of_three_unknown(),
+)
 EMPTY_BUCKET = seeing(head=None, listed=())
 
 
@@ -134,7 +138,7 @@ def test_a_dry_run_shows_the_evidence_and_the_plan_and_writes_nothing(capsys: py
 def test_an_archived_snapshot_is_refused_and_an_older_one_must_be_named(capsys: pytest.CaptureFixture[str]) -> None:
     """Naming it is the operator's consent to lose the writes in between."""
     listed = (a_snapshot(OLDER), a_snapshot(archived=(IN_GLACIER,)))
-    desk = Desk([case_of(with_nobody_left().seeing(snapshots=listed), listed=listed)])
+    desk = Desk([recovery_report_of(all_terminated().seeing(snapshots=listed), listed=listed)])
     with pytest.raises(Refused, match="name a source"):
         desk.recover(dry_run=True)
     out = capsys.readouterr().out
@@ -187,7 +191,7 @@ def test_the_evidence_fits_the_situation(
 
 
 def test_only_the_newest_snapshots_are_shown(capsys: pytest.CaptureFixture[str]) -> None:
-    Desk([case_of(with_nobody_left(), listed=SEVEN, head=None)]).recover(source="empty", dry_run=True)
+    Desk([recovery_report_of(all_terminated(), listed=SEVEN, head=None)]).recover(source="empty", dry_run=True)
     assert "and 2 more" in capsys.readouterr().out
 
 
@@ -247,7 +251,9 @@ def test_without_survivors_it_refuses_and_shows_what_the_agents_will_do(
     listed: tuple[ListedSnapshot, ...], outlook: str, dry_run: bool, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Scripts rely on this refusal's exit code to go on to `--from`."""
-    desk = Desk([case_of(with_nobody_left().seeing(snapshots=listed, manifest=manifest() if listed else None))])
+    desk = Desk(
+        [recovery_report_of(all_terminated().seeing(snapshots=listed, manifest=manifest() if listed else None))]
+    )
     with pytest.raises(Refused, match="name a source, with --from"):
         desk.recover(dry_run=dry_run)
     assert outlook in capsys.readouterr().out.partition("\n\nwithout this command:\n  - ")[2]
@@ -259,11 +265,11 @@ def test_without_survivors_it_refuses_and_shows_what_the_agents_will_do(
 
 REFUSED: dict[str, tuple[RecoveryReport, dict[str, Any], str]] = {
     "no source": (EMPTY_BUCKET, {}, "--from latest"),
-    "no snapshot": (case_of(with_nobody_left(), listed=()), {"source": "latest"}, "no sound snapshot"),
+    "no snapshot": (recovery_report_of(all_terminated(), listed=()), {"source": "latest"}, "no sound snapshot"),
     "no name": (NO_DATA, {"source": "yesterday"}, "is not a snapshot name"),
     "not there": (NO_DATA, {"source": str(snapshot_name(1))}, "there is no snapshots/"),
     "no manifest": (
-        case_of(with_nobody_left(), listed=(a_snapshot(snapshot_name(1), committed=False),)),
+        recovery_report_of(all_terminated(), listed=(a_snapshot(snapshot_name(1), committed=False),)),
         {"source": str(snapshot_name(1))},
         "has no manifest",
     ),
@@ -399,7 +405,13 @@ def test_a_bad_source_is_refused_before_any_write(store: FakeStore, source: str,
 LATEST, CHANGED = {"source": "latest"}, "things changed meanwhile"
 MEANWHILE: dict[str, tuple[RecoveryReport, RecoveryReport, Operator, dict[str, Any], str]] = {
     "a lost cluster is back": (NO_DATA, ALIVE, SURE, LATEST, CHANGED),
-    "a new generation": (NO_DATA, case_of(with_nobody_left(), head=the_next(manifest())), SURE, LATEST, CHANGED),
+    "a new generation": (
+        NO_DATA,
+        recovery_report_of(all_terminated(), head=next_record(manifest())),
+        SURE,
+        LATEST,
+        CHANGED,
+    ),
     "a quorum before the record": (UNPROVEN, ALIVE, typing("prod"), LATEST, CHANGED),
     "a quorum before the exclusion": (UNPROVEN, ALIVE, typing("prod"), {"exclude": (B,)}, CHANGED),
     "the instances are gone": (NO_DATA, seeing(within=NO_DATA.fleet, peer_urls={}), SURE, LATEST, "no instance is up"),
@@ -444,7 +456,7 @@ def test_a_file_is_imported_before_the_record_names_it() -> None:
 
 
 def test_a_file_starts_generation_1_in_an_empty_bucket() -> None:
-    desk = Desk([seeing(nothing(A), head=None, listed=())], store=FakeStore(no_room=FULL))
+    desk = Desk([seeing(empty_report(A), head=None, listed=())], store=FakeStore(no_room=FULL))
     assert desk.recover(source=URL) == 0
     assert desk.record.generation == 1
 
@@ -458,8 +470,8 @@ def test_an_imported_file_without_a_record_is_never_restored() -> None:
     left = a_snapshot(replace(name, revision=10**9))
     assert latest(record(A, B, C), (a_snapshot(), left)) == a_snapshot().name
     assert latest(record(A, B, C), (left,)) is None
-    assert latest(the_next(manifest()), (left,)) is None
-    assert latest(the_next(manifest(left.name)), (left,)) == left.name, "only the generation that started from it"
+    assert latest(next_record(manifest()), (left,)) is None
+    assert latest(next_record(manifest(left.name)), (left,)) == left.name, "only the generation that started from it"
 
 
 @pytest.mark.parametrize("dry_run", [True, False])

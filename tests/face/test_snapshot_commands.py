@@ -9,14 +9,14 @@ from typing import Any
 import pytest
 
 from agent.cli import main as cli
-from agent.cli.snapshot import age, drill, latest, prune, resolve_name, show_list, take, verify
+from agent.cli.snapshot import age, latest, prune, resolve_name, restore_test, show_list, take, verify
 from agent.model.archived import Archived
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
 from agent.model.policy import Policy
 from agent.model.snapshot import ListedSnapshot, Manifest, Origin, RestoreTestRecord, RestoreTestResult, SnapshotName
-from tests.decide.examples import A, B, a_snapshot, manifest, record, snapshot_name, the_next
+from tests.decide.examples import A, B, a_snapshot, manifest, next_record, record, snapshot_name
 from tests.face.fakes import FakeBucket, FakeSnapshotTask, FakeStore
 
 OLD, NEW = snapshot_name(700, minutes_ago=9), snapshot_name(800, minutes_ago=4)
@@ -97,7 +97,7 @@ def test_the_list_as_json(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 def test_the_source_snapshot_is_marked(capsys: pytest.CaptureFixture[str]) -> None:
-    assert show_list(a_bucket(record=the_next(manifest(OLD))), as_json=True) == 0
+    assert show_list(a_bucket(record=next_record(manifest(OLD))), as_json=True) == 0
     assert [each["revision"] for each in printed(capsys)["snapshots"] if each["seed_of_head"]] == [700]
 
 
@@ -206,9 +206,9 @@ def test_a_dry_run_shows_what_expires_and_why_the_rest_stays(capsys: pytest.Capt
     assert bucket.written == []
     lines = capsys.readouterr().out.splitlines()
     assert [line.split("  ")[0].strip() for line in lines[:-1]] == ["keep", "keep", "keep", "delete"]
-    assert lines[0] == f"keep    {TORN}  there is no newer usable snapshot"
-    assert lines[1] == f"keep    {NEW}  the newest usable snapshot of generation 1"
-    assert lines[2] == f"keep    {BAD}  not usable, and kept for a day for inspection"
+    assert lines[0] == f"keep    {TORN}  there is no newer sound snapshot"
+    assert lines[1] == f"keep    {NEW}  the newest sound snapshot of generation 1"
+    assert lines[2] == f"keep    {BAD}  not sound, and kept for a day for inspection"
     assert lines[-1] == "1 would be deleted, 3 kept."
 
 
@@ -251,17 +251,17 @@ def test_take_prints_the_manifest(capsys: pytest.CaptureFixture[str]) -> None:
 @pytest.mark.parametrize(("result", "code"), [("passed", 0), ("failed", 1), ("skipped", 1)])
 def test_drill_prints_the_result(result: str, code: int, capsys: pytest.CaptureFixture[str]) -> None:
     task, word = FakeSnapshotTask(manifest(NEW)), RestoreTestRecord(NEW, A, RestoreTestResult(result), "compared", 2.5)
-    assert drill(a_bucket(drill=word), task, "latest", A, as_json=False) == code
+    assert restore_test(a_bucket(drill=word), task, "latest", A, as_json=False) == code
     assert task.asked == [NEW]
     assert capsys.readouterr().out == f"{result}  {NEW}  in 2.5 s: compared\n"
-    assert drill(a_bucket(drill=word), task, str(NEW), A, as_json=True) == code
+    assert restore_test(a_bucket(drill=word), task, str(NEW), A, as_json=True) == code
     assert printed(capsys)["result"] == result
 
 
 @pytest.mark.parametrize("found", [None, RestoreTestRecord(NEW, B, RestoreTestResult.PASSED, "another's", 1.0)])
 def test_drill_fails_without_its_own_record(found: RestoreTestRecord | None) -> None:
     with pytest.raises(Unavailable, match="not in the bucket"):
-        drill(a_bucket(drill=found), FakeSnapshotTask(manifest(NEW)), "latest", A, as_json=False)
+        restore_test(a_bucket(drill=found), FakeSnapshotTask(manifest(NEW)), "latest", A, as_json=False)
 
 
 # ---- the command line -----------------------------------------------------------------------------------------------

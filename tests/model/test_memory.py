@@ -45,20 +45,20 @@ from tests.decide.examples import (
     a_lost_three,
     answers,
     before_the_first_generation,
+    data_report,
+    empty_report,
     fleet,
     formed,
     fresh,
-    holding,
     identity,
     instance,
     learner,
     manifest,
     membership,
-    nothing,
+    next_record,
     peer,
     record,
     status,
-    the_next,
     unstarted,
     voter,
 )
@@ -380,7 +380,7 @@ class TestRecovery:
             LOST,
             formed=THROTTLED,
             manifest=manifest(members=(replace(named, name="i-in-a-manifest"), unnamed)),
-            reports=fresh(holding(A, members=(named, unnamed)), nothing(D)),
+            reports=fresh(data_report(A, members=(named, unnamed)), empty_report(D)),
         )
         again = after(first, LOST, reports=THROTTLED, manifest=NOT_ASKED)
         assert set(first.recovery.named_since) == {A, B, C, D, "i-formed", "i-in-a-list"}
@@ -391,7 +391,7 @@ class TestRecovery:
         named_since = after(example=LOST, now=LATER).recovery.named_since
         assert (named_since[B], named_since[D]) == (A_MINUTE_AGO, LATER)
 
-    @pytest.mark.parametrize(("head", "since", "trouble"), [(the_next(), NOW, ""), (LOST.o.head, LONG_AGO, "panic")])
+    @pytest.mark.parametrize(("head", "since", "trouble"), [(next_record(), NOW, ""), (LOST.o.head, LONG_AGO, "panic")])
     def test_only_a_new_generation_restarts_the_times(self, head: object, since: object, trouble: str) -> None:
         old = memory_with(LOST.memory, no_quorum_since=LONG_AGO, leaderless_since=LONG_AGO, rescue_trouble="panic")
         memory = after(old, LOST, head=head)
@@ -446,7 +446,7 @@ class TestSnapshots:
 
     def test_it_is_behind_without_a_manifest_of_this_generation(self) -> None:
         assert after().snapshots.behind_since == NOW
-        assert after(after(manifest=manifest(raft_index=10**6)), head=the_next()).snapshots.behind_since == NOW
+        assert after(after(manifest=manifest(raft_index=10**6)), head=next_record()).snapshots.behind_since == NOW
 
     def test_a_permanently_failed_restore_test_counts_as_one(self) -> None:
         for final, at in ((True, NOW), (False, LONG_AGO)):

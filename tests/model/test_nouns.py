@@ -109,7 +109,7 @@ class TestUnknown:
 
     def test_an_observation_lists_its_failed_reads(self) -> None:
         example = a_healthy_three().seeing(fleet=THROTTLED, head=NOT_ASKED)
-        assert example.o.ignorance() == {"fleet": THROTTLED}
+        assert example.o.failed_reads() == {"fleet": THROTTLED}
 
     def test_the_local_member_is_leader_only_by_its_own_status(self) -> None:
         assert a_healthy_three(seen_by=A).o.local_is_leader

@@ -51,7 +51,7 @@ MANY = settings(max_examples=300, deadline=None)
 @given(listings, heads, policies)
 def test_what_always_stays(listed: list[ListedSnapshot], head: GenerationRecord, policy: Policy) -> None:
     gone, kept = expired(listed, head, policy), kept_for(listed, head, policy)
-    sound = [each for each in listed if each.usable]
+    sound = [each for each in listed if each.sound]
     stays = [each.name for each in sound if each.name not in gone]
     # The next snapshot is due by the age of the last one stored, whatever time its name gives.
     assert not sound or min(sound, key=lambda each: each.age_seconds).name in stays

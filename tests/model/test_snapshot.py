@@ -17,12 +17,12 @@ from agent.model.snapshot import (
     RestoreTestResult,
     SnapshotName,
 )
-from tests.decide.examples import A, holding, manifest, rescue_of
+from tests.decide.examples import A, data_report, manifest, rescue_of
 
 NAME = SnapshotName(GenerationNumber(1), 123_456, datetime(2026, 11, 22, 7, tzinfo=UTC))
 TEXT = "snapshots/000001/00000000000000123456-20261122T070000Z"
 MANIFEST = replace(manifest(NAME), fingerprint=Fingerprint(12, 0xFFFF_FFFF, 3))
-RESCUE = rescue_of(holding(A, position=LogPosition(7, 12, 10, pending_changes=True)))
+RESCUE = rescue_of(data_report(A, position=LogPosition(7, 12, 10, pending_changes=True)))
 IMPORTED = replace(manifest(NAME), cluster_id=None, member_id=None, members=())
 DRILL = RestoreTestRecord(NAME, A, RestoreTestResult.FAILED, "revision 3 instead of 4", 1.5)
 
@@ -78,4 +78,4 @@ class TestDocuments:
     [({}, True), ({"bad": True}, False), ({"committed": False}, False), ({"stored_bytes": None}, False)],
 )
 def test_usable_needs_data_a_manifest_and_no_bad_mark(changes: dict[str, Any], usable: bool) -> None:
-    assert replace(ListedSnapshot(NAME, 1.0, 100, committed=True), **changes).usable is usable
+    assert replace(ListedSnapshot(NAME, 1.0, 100, committed=True), **changes).sound is usable

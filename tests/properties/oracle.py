@@ -573,7 +573,7 @@ def next_is_sound(record: GenerationRecord, example: Example) -> None:
     assert record.token != o.head.token
     assert not isinstance(o.snapshots, Unknown)
     past = o.head.seed.manifest if o.head.seed is not None else ""
-    mine = [each.name for each in o.snapshots if each.usable and each.name.generation == o.head.generation]
+    mine = [each.name for each in o.snapshots if each.sound and each.name.generation == o.head.generation]
     sound = [each for each in held.values() if each.data is ReportedData.INTACT and each.position and not each.trouble]
     if record.seed is None:
         assert o.formed is None
@@ -652,11 +652,11 @@ def expiry_is_sound(action: ExpireSnapshots, example: Example) -> None:
     assert isinstance(head, GenerationRecord), "read in this very round"
     gone = set(action.names)
     assert gone <= {each.name for each in o.snapshots}
-    stays = [each.name for each in o.snapshots if each.usable and each.name not in gone]
+    stays = [each.name for each in o.snapshots if each.sound and each.name not in gone]
     for name in gone:
         assert any(name < other for other in stays), "only behind a newer sound one"
         assert head.seed is None or name.manifest_key != head.seed.manifest, "never the source snapshot"
-    for generation in {each.name.generation for each in o.snapshots if each.usable}:
+    for generation in {each.name.generation for each in o.snapshots if each.sound}:
         assert any(name.generation == generation for name in stays), "never the last of a generation"
 
 
@@ -714,7 +714,7 @@ def compaction_is_sound(action: Compact, o: Observation, memory: Memory) -> None
         said = o.answers.of[each.id]
         assert isinstance(said, MemberStatus)
         assert said.revision >= action.revision
-    assert any(each.usable and each.name.revision >= action.revision for each in memory.snapshots.listed or ())
+    assert any(each.sound and each.name.revision >= action.revision for each in memory.snapshots.listed or ())
 
 
 def leaves_alone(example: Example) -> bool:

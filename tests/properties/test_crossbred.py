@@ -62,21 +62,21 @@ PARENTS: tuple[Example, ...] = (
     *map(told.a_stopped_member, (A, B, C)),
     *map(told.a_moved_member, (A, B)),
     *(told.a_broken_member(who, lives, damaged) for who in (A, B) for lives, damaged in ((2, True), (8, False))),
-    *map(told.a_newcomer, (C, D)),
+    *map(told.a_new_instance, (C, D)),
     *map(told.about_to_join, (C, D)),
-    *map(told.with_an_entry, (C, D)),
+    *map(told.an_added_learner, (C, D)),
     *map(told.a_learner, (C, D)),
     *map(told.before_the_first_generation, (A, B)),
-    *map(told.a_founder, (A, B)),
-    *map(told.a_prepared_founder, (A, B)),
-    *map(told.a_founder_with_its_claim, (A, B)),
+    *map(told.an_initial_member, (A, B)),
+    *map(told.ready_to_claim, (A, B)),
+    *map(told.with_its_claim, (A, B)),
     *(told.a_fenced_member(name, running=running) for name, running in product((A, B), (False, True))),
     *(told.with_a_forgotten_member(C, looks) for looks in (1, 2)),
     *(told.with_a_stalled_learner(minutes) for minutes in (1.9, 2.1)),
     *map(told.a_lost_three, (A, D)),
-    *map(told.with_nobody_left, (D, E)),
+    *map(told.all_terminated, (D, E)),
     told.never_formed(),
-    *map(told.a_founder_that_restores, (A, D)),
+    *map(told.ready_to_restore, (A, D)),
     WITH_A_TAIL,
     WITH_A_TAIL.seeing(process=EtcdStopped(), local=NOT_ASKED, own_list=NOT_ASKED),
     told.a_healthy_three(B).seeing(snapshots=(), last_drill=None),
@@ -128,7 +128,9 @@ MORE: dict[str, tuple[Any, ...]] = {
         told.fresh(told.data_report(A, B, C), told.empty_report(D, sight=LeaderView.LEADER), told.empty_report(E)),
         told.fresh(told.empty_report(D), told.empty_report(E)),
         told.fresh(
-            told.data_report(A, data=ReportedData.DAMAGED, position=None, members=()), told.empty_report(D), told.empty_report(E)
+            told.data_report(A, data=ReportedData.DAMAGED, position=None, members=()),
+            told.empty_report(D),
+            told.empty_report(E),
         ),
     ),
     "exclusions": (
@@ -222,8 +224,8 @@ LOSSES = (
     ),
     WITH_A_TAIL,
     told.a_lost_three(D),
-    told.with_nobody_left(),
-    HERE := told.with_nobody_left().seeing(disk=Disk(None, Data.ABSENT, frozenset({told.manifest().sha256}))),
+    told.all_terminated(),
+    HERE := told.all_terminated().seeing(disk=Disk(None, Data.ABSENT, frozenset({told.manifest().sha256}))),
     HERE.seeing(fleet=told.a_lost_three().o.fleet, reports=told.a_lost_three().o.reports),
 )
 
@@ -291,11 +293,11 @@ def with_a_loss_changed(seed: int) -> Iterator[Example]:
 
 def must_be_sound(example: Example) -> type:
     """Check the rules' action and the one that is carried out. Return the type of the latter."""
-    carried_out = example.carried_out
+    checked = example.checked
     is_sound(example.decided.action, example)
-    is_sound(carried_out.action, example)
-    assert carried_out.because
-    return type(carried_out.action)
+    is_sound(checked.action, example)
+    assert checked.because
+    return type(checked.action)
 
 
 def test_every_single_exchange_is_decided_soundly() -> None:
@@ -317,4 +319,4 @@ def test_no_safety_check_rejects_a_sound_decision() -> None:
     """Such a rejection would keep an agent waiting for ever."""
     for example in with_one_thing_changed():
         remembered = replace(example, memory=remember(example.memory, example.o, example.policy))
-        assert remembered.carried_out.action == remembered.decided.action, remembered.carried_out.because
+        assert remembered.checked.action == remembered.decided.action, remembered.checked.because

@@ -51,18 +51,18 @@ NAMES = {rule.name for rule in RULES} | {LOCAL_STATE_UNKNOWN, HOLD}
 @MANY
 @given(situations())
 def test_every_decision_is_sound_with_and_without_the_safety_checks(example: Example) -> None:
-    carried_out = example.carried_out
-    event(type(carried_out.action).__name__)
-    assert carried_out.rule in NAMES
-    assert carried_out.because.strip()
-    is_sound(carried_out.action, example)
+    checked = example.checked
+    event(type(checked.action).__name__)
+    assert checked.rule in NAMES
+    assert checked.because.strip()
+    is_sound(checked.action, example)
     is_sound(example.decided.action, example)  # no rule may rely on a safety check to reject its action
 
 
 @SOME
 @given(situations())
 def test_the_same_values_give_the_same_decision(example: Example) -> None:
-    assert copy.deepcopy(example).carried_out == example.carried_out == example.carried_out
+    assert copy.deepcopy(example).checked == example.checked == example.checked
 
 
 @SOME
@@ -77,7 +77,7 @@ def test_an_agent_without_facts_waits(example: Example) -> None:
 def test_a_round_can_always_be_remembered_paced_and_followed_by_another(example: Example) -> None:
     o = example.o
     memory = remember(example.memory, o, POLICY)
-    decision = example.carried_out
+    decision = example.checked
     for outcome in Outcome:
         after = remember_result(memory, decision, Result(outcome), o.now)
         assert timedelta(0) <= pause_after(decision, Result(outcome), o, after, POLICY) <= timedelta(minutes=1)

@@ -223,7 +223,7 @@ class SimBucket(Fake):
         self.agent.s3.call(3 * len(names) - 1)  # one request for each object
         self.write(effect)
 
-    def last_drill(self) -> RestoreTestRecord | None:
+    def last_restore_test(self) -> RestoreTestRecord | None:
         self.read()
         keys = [key for key in sorted(self.agent.objects) if key.startswith("drills/")]
         if not keys:

@@ -89,7 +89,7 @@ class SimHost(Fake):
 
         self.write(effect)
 
-    def survey(self) -> DataInspection | Damaged:
+    def inspect_data(self) -> DataInspection | Damaged:
         self.read()
         data = self.machine.data
         if data is None and not self.machine.prepared:
@@ -104,7 +104,7 @@ class SimHost(Fake):
             data.lineage.cluster_id, data.member, _entries(known), position, revision, after_a_restart
         )
 
-    def obstacle(self) -> StartFailure | None:
+    def start_failure(self) -> StartFailure | None:
         self.read()
         return self.machine.obstacle
 

@@ -140,7 +140,7 @@ def test_an_exception_in_a_read_makes_only_that_fact_unknown(sim: Sim) -> None:
     daemon = Daemon(sim.leader_agent())
     daemon.run([SimMetadata.spot_notice] * 60)
     assert daemon.caught.count(Where.READ) == len(daemon.caught) > MAX_FAILED_ROUNDS
-    assert "spot" in daemon.rounds[-1].observation.ignorance()
+    assert "spot" in daemon.rounds[-1].observation.failed_reads()
     assert len(sim.voters()) == 2
 
 

@@ -80,7 +80,7 @@ def test_a_lasting_trouble(begin: Begin, caplog: pytest.LogCaptureFixture, troub
             if agent.last is not None and agent.last is not told.get(name):
                 told[name] = agent.last
                 caplog.clear()
-                tellers[name].tell(agent.last)
+                tellers[name].report_round(agent.last)
                 lines[name] += counted(map(JsonLines(journal=False).format, caplog.records))
         return False
 

@@ -13,7 +13,7 @@ from agent.telemetry.exceptions import AGAIN_AFTER_SECONDS, RepeatFilter, log_ex
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
 from tests.decide import examples
-from tests.telemetry.test_teller import POLICY, round_of, value
+from tests.telemetry.test_reporter import POLICY, round_of, value
 
 ODD: Any = "of the wrong type"
 
@@ -54,12 +54,12 @@ def test_a_warning_that_comes_with_each_call_is_logged_once(metrics: Metrics, lo
 
 def test_an_exception_in_a_gauge_loses_only_that_gauge(metrics: Metrics, caplog: pytest.LogCaptureFixture) -> None:
     played = round_of(replace(examples.a_healthy_three().o, spot=ODD, last_drill=None))
-    Reporter(POLICY, metrics, log_exception).tell(played)
+    Reporter(POLICY, metrics, log_exception).report_round(played)
     assert caplog.messages.count("unexpected exception") == 1
     assert value(metrics, "drill_last_timestamp_seconds") == 0
     assert value(metrics, "loop_seconds_count") == 1
     with pytest.raises(AttributeError):
-        Reporter(POLICY, metrics).tell(played)
+        Reporter(POLICY, metrics).report_round(played)
 
 
 def test_an_exception_in_a_request_metric_does_not_reach_the_client(metrics: Metrics) -> None:
@@ -70,7 +70,7 @@ def test_an_exception_in_a_request_metric_does_not_reach_the_client(metrics: Met
 def test_a_round_without_an_observation_ends_readiness_and_a_failed_rule_does_not(metrics: Metrics) -> None:
     reporter, example = Reporter(POLICY, metrics), examples.a_healthy_three(examples.B)
     for _ in range(2):
-        reporter.tell(replace(round_of(example.o), memory=example.memory, failed=True))
+        reporter.report_round(replace(round_of(example.o), memory=example.memory, failed=True))
         assert reporter.ready()[0]
         reporter.record_failed_round(KeyError())
         assert not reporter.ready()[0]

@@ -18,7 +18,7 @@ from agent.telemetry.reporter import Reporter
 from tests.decide import examples
 from tests.decide.examples import NOW, TIMEOUT, A, B, C, Example, a_snapshot, snapshot_name
 from tests.memories import memory_with
-from tests.telemetry.test_teller import HEALTHY, POLICY, round_of
+from tests.telemetry.test_reporter import HEALTHY, POLICY, round_of
 
 VOTER, LEARNER = examples.a_healthy_three(B), examples.a_learner()
 LEADER = examples.a_healthy_three(A)
@@ -44,7 +44,7 @@ LISTINGS = [UNREAD, LISTED, UNREAD, LISTED.remembering(snapshots=())]
 ONE_SILENT = [LEADER, LEADER.seeing(answers=examples.answers(A, B, silent=(C,))), UNREAD]
 
 CASES: dict[str, tuple[list[Example], list[float]]] = {
-    "generation": ([VOTER, UNREAD, examples.a_newcomer()], [1, nan, 0]),
+    "generation": ([VOTER, UNREAD, examples.a_new_instance()], [1, nan, 0]),
     "member": ([VOTER, UNREAD], [1, nan]),
     "learner": ([VOTER, LEARNER, UNREAD], [0, 1, nan]),
     "leader": ([VOTER, LEADER, UNREAD], [0, 1, nan]),
@@ -84,6 +84,6 @@ def test_the_value_after_each_round(series: str) -> None:
     metrics = Metrics(version="0", rules=[], blockers=[])
     reporter, (name, *labels) = Reporter(POLICY, metrics), series.split()
     for example, expected in zip(*CASES[series], strict=True):
-        reporter.tell(replace(round_of(example.o), memory=example.memory))
+        reporter.report_round(replace(round_of(example.o), memory=example.memory))
         found = metrics.registry.get_sample_value(f"etcd_asg_agent_{name}", dict(each.split("=") for each in labels))
         assert str(found) == str(float(expected))  # as text, because NaN equals nothing

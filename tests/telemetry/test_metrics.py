@@ -11,7 +11,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from agent.decide import RULES
 from agent.model.reasons import Blocker
 from agent.telemetry.metrics import Metrics
-from tests.telemetry.test_teller import value
+from tests.telemetry.test_reporter import value
 
 NOT_BASE_UNITS = ("milliseconds", "ms", "minutes", "hours", "kilobytes", "megabytes", "percent")
 

@@ -32,7 +32,7 @@ from agent.model.work import TakeSnapshot, TaskEnded
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
 from tests.memories import memory_with
-from tests.telemetry.test_teller import HEALTHY, NOW, POLICY, THROTTLED, round_of
+from tests.telemetry.test_reporter import HEALTHY, NOW, POLICY, THROTTLED, round_of
 
 REST, TIMEOUT, DENIED = NoAction(), Unknown(UnknownReason.TIMEOUT), Unknown(UnknownReason.DENIED)
 
@@ -54,7 +54,9 @@ class Rounds:
             played = replace(
                 round_of(replace(HEALTHY, now=self.now, **seen)), memory=memory_with(etcd_running_since=NOW)
             )
-            self.reporter.tell(replace(played, decision=Decision(action, "because", "rule"), result=Result(outcome)))
+            self.reporter.report_round(
+                replace(played, decision=Decision(action, "because", "rule"), result=Result(outcome))
+            )
             self.now += timedelta(seconds=10)
         return self.caplog.messages
 

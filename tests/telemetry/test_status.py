@@ -13,7 +13,7 @@ from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
 from agent.telemetry.status import CannotListen, Pulse, Sources, StatusServer
 from tests.decide.examples import a_healthy_three
-from tests.telemetry.test_teller import POLICY, round_of
+from tests.telemetry.test_reporter import POLICY, round_of
 
 STATUS: Mapping[str, object] = {
     "cluster": {"generation": 3, "members": [{"id": MemberId(255), "name": "<script>alert(1)</script>"}]},
@@ -67,7 +67,7 @@ def test_not_ready_says_why() -> None:
 def test_a_stuck_loop_ends_readiness_and_makes_the_cluster_gauges_unknown() -> None:
     """etcd may have exited since. A stale gauge must not suppress the alert for a lost quorum."""
     metrics, beats = Metrics(version="1", rules=["rest"], blockers=[]), [True]
-    Reporter(POLICY, metrics).tell(round_of(a_healthy_three().o))
+    Reporter(POLICY, metrics).report_round(round_of(a_healthy_three().o))
     stuck = replace(sources(), metrics=metrics.exposition, alive=lambda: (beats[0], "4 s ago"))
     with serving(stuck) as server:
         assert "\netcd_asg_agent_has_leader 1.0\n" in get(server, "/metrics")[1]

@@ -9,7 +9,7 @@ from agent.cli.status import status_lines
 from agent.telemetry.versions import version_notes
 from tests.decide import examples as told
 from tests.memories import memory_with
-from tests.telemetry.test_teller import HEALTHY, POLICY, round_of
+from tests.telemetry.test_reporter import HEALTHY, POLICY, round_of
 
 
 def notes(version: str, snapshot_by: str, extra: tuple[tuple[str, str], ...] = (), **status: Any) -> str:

@@ -396,7 +396,7 @@ def _next_leave_step(s: Situation, entry: Member, membership: Membership) -> Dec
     standby = _standby_in_sync(s, membership) if _count_staying(s, others) < wanted and _can_promote(s) else None
     if standby is not None:
         return _promote_standby(standby)
-    if len(others) - _count_going_first(s, entry, others) < wanted - 1 and has_time_for_replacement(s):
+    if len(others) - _count_voters_ahead(s, entry, others) < wanted - 1 and has_time_for_replacement(s):
         return wait(Blocker.TERMINATING, f"waiting for a new voter: {len(others)} others vote, and {wanted} are wanted")
     return _remove(s, entry, "this instance is terminating, and the others have a quorum without it")
 
@@ -477,7 +477,7 @@ def _count_staying(s: Situation, others: list[Member]) -> int:
     return sum(fleet is None or not _leaves(fleet, each) for each in others)
 
 
-def _count_going_first(s: Situation, entry: Member, others: list[Member]) -> int:
+def _count_voters_ahead(s: Situation, entry: Member, others: list[Member]) -> int:
     """Count the voters that go down before this one. Without an order, each would rely on the others staying.
 
     Voters whose root volume is replaced are back soon, and go before terminating ones. Within each kind the lowest

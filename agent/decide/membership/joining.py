@@ -62,7 +62,7 @@ def join(s: Situation) -> Decision | None:
 
 
 def _join(s: Situation, record: GenerationRecord, membership: Membership) -> Decision:
-    if "location" in s.o.ignorance() and not ec2_knows_a_member(s.memory.ec2.known_fleet, membership):
+    if "location" in s.o.failed_reads() and not ec2_knows_a_member(s.memory.ec2.known_fleet, membership):
         return wait(
             Blocker.UNKNOWN_FACT, f"EC2 knows no member, and the cluster's account and region are {s.o.location}"
         )

@@ -224,7 +224,7 @@ def sign_of_life(o: Observation, fleet: Fleet, generation: GenerationNumber) -> 
     for filed in (each for each in o.reports if each.report.data is not ReportedData.NONE):
         if filed.report.instance in unknown and filed.age_seconds < window:
             return f"{filed.report.instance} reported {filed.age_seconds:.0f} s ago, {MAY_RUN_ELSEWHERE}"
-    ages = [each.age_seconds for each in o.snapshots if each.usable and each.name.generation == generation]
+    ages = [each.age_seconds for each in o.snapshots if each.sound and each.name.generation == generation]
     manifest = _manifest_of(o, generation)
     if min(ages, default=window) < window and (manifest is None or manifest.instance in unknown):
         return f"a snapshot was stored {min(ages):.0f} s ago, {MAY_RUN_ELSEWHERE}"
@@ -273,7 +273,7 @@ def known_log_end(o: Observation) -> LogEnd:
 
 BLOCKING_LEADER_VIEWS = {
     LeaderView.LEADER: "sees a leader",
-    LeaderView.UNTOLD: "cannot tell whether its etcd sees a leader",
+    LeaderView.UNKNOWN: "cannot tell whether its etcd sees a leader",
     LeaderView.LEADERLESS: "has been without a leader for less than the grace period",
 }
 

@@ -241,7 +241,7 @@ def _plan_replacement(
         bump_revision=bump,
         consequences=(*_losses(facts, source, number), *_next_steps(facts, number, members, bump, source)),
         warnings=tuple(_replacement_warnings(facts, source, members)),
-        risk=why if state in (Liveness.SERVES, Liveness.UNTOLD) else "",
+        risk=why if state in (Liveness.SERVES, Liveness.UNKNOWN) else "",
         serves=state is Liveness.SERVES,
     )
 
@@ -305,7 +305,7 @@ def _losses(
 def _describe_lost_revisions(facts: RecoveryReport, revision: int, generation: GenerationNumber) -> str:
     """Return a message suffix with the number of revisions known to be lost, or ""."""
     known = [each.report.revision or 0 for each in facts.filed if each.report.generation == generation]
-    known += [each.name.revision for each in facts.listed if each.usable and each.name.generation == generation]
+    known += [each.name.revision for each in facts.listed if each.sound and each.name.generation == generation]
     more = max(known, default=0) - revision
     return f": at least {more} revisions, according to reports and snapshots" if more > 0 else ""
 

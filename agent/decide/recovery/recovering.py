@@ -220,7 +220,7 @@ def _was_unauthenticated(work: TaskState) -> bool:
     """Return whether etcd refused the snapshot, as it cannot check a password without a leader. A copy needs none."""
     if not isinstance(work, TaskEnded) or not isinstance(work.task, TakeSnapshot) or work.trouble is None:
         return False
-    return work.trouble.why is UnknownReason.STRANGER
+    return work.trouble.why is UnknownReason.UNAUTHENTICATED
 
 
 def _snapshot_of_log(s: Situation, rescued: Rescued) -> Manifest | None:

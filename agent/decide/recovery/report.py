@@ -83,7 +83,7 @@ class Liveness(StrEnum):
 
     NONE = "none"  # there is no generation, and no instance has data
     SERVES = "serves"  # a quorum answered, or a member sees a leader
-    UNTOLD = "untold"  # it may be serving where it cannot be observed from here
+    UNKNOWN = "untold"  # it may be serving where it cannot be observed from here
     LEADERLESS = "leaderless"  # every instance that is up has answered, and none sees a leader
     LOST = "lost"  # proven: it can never have a leader again
 
@@ -99,15 +99,15 @@ def liveness_of(facts: RecoveryReport) -> tuple[Liveness, str]:
     if facts.head is None:
         return _state_without_record(facts)
     if facts.o.is_foreign:
-        return Liveness.UNTOLD, f"it belongs to {facts.o.location}, and may serve there"
+        return Liveness.UNKNOWN, f"it belongs to {facts.o.location}, and may serve there"
     if isinstance(facts.verdict, Lost):
         return Liveness.LOST, "it is proven that it can never have a leader again"
-    if "location" in facts.o.ignorance():
-        return Liveness.UNTOLD, f"its account and region are {facts.o.location}: it may be serving in a different one"
+    if "location" in facts.o.failed_reads():
+        return Liveness.UNKNOWN, f"its account and region are {facts.o.location}: it may be serving in a different one"
     missing = silent(facts) - facts.excluded_ids
     if missing:
         names = ", ".join(sorted(missing))
-        return Liveness.UNTOLD, f"silent, and possibly running: {names}; they may be serving but unreachable from here"
+        return Liveness.UNKNOWN, f"silent, and possibly running: {names}; they may be serving but unreachable from here"
     return Liveness.LEADERLESS, "every instance that is up has answered, and none sees a leader"
 
 
@@ -116,13 +116,13 @@ def _state_without_record(facts: RecoveryReport) -> tuple[Liveness, str]:
     if with_data:
         names = ", ".join(with_data)
         return (
-            Liveness.UNTOLD,
+            Liveness.UNKNOWN,
             f"there is no record of any generation, and there is data: a cluster may serve ({names})",
         )
     running = ", ".join(sorted(facts.listening | set(facts.answers)))
     if running:
         return (
-            Liveness.UNTOLD,
+            Liveness.UNKNOWN,
             f"there is no record of any generation, and an etcd runs: a cluster may serve ({running})",
         )
     return Liveness.NONE, "there is no generation, and no instance is known to hold data"

@@ -96,7 +96,7 @@ def _report_without_generation(s: Situation) -> Report:
     """
     data = ReportedData.INTACT if s.holds_data else ReportedData.NONE
     generation = None if s.identity is None else s.identity.generation
-    return replace(_base_report(s, data), generation=generation, sight=LeaderView.UNTOLD)
+    return replace(_base_report(s, data), generation=generation, sight=LeaderView.UNKNOWN)
 
 
 def _base_report(s: Situation, data: ReportedData) -> Report:
@@ -183,7 +183,7 @@ def _initial_slot(s: Situation, record: GenerationRecord) -> InitialSlot:
 def _leader_view(s: Situation) -> LeaderView:
     """Return whether a leader is seen. Unknown while etcd runs without data: it is still starting."""
     if isinstance(s.o.leader_seen, Unknown) or (s.running and not s.holds_data):
-        return LeaderView.UNTOLD
+        return LeaderView.UNKNOWN
     if s.o.leader_seen:
         return LeaderView.LEADER
     since = s.memory.recovery.leaderless_since

@@ -71,7 +71,7 @@ def _restart_problems(s: Situation) -> Iterator[Problem]:
     if line < cluster and _data_version(s.o) is not None:
         yield _too_old(version, cluster, "; this data stays as it is")
     yield from _too_new(version, line, cluster)
-    unreadable = "v2_requests" in s.o.ignorance()
+    unreadable = "v2_requests" in s.o.failed_reads()
     if isinstance(s.o.v2_requests, int) or (unreadable and isinstance(s.o.membership, Membership)):
         yield from checks.v2_requests_in_the_log(version, s.o.v2_requests)
     restored = s.identity is not None and s.identity.stage is Stage.STARTING

@@ -82,7 +82,7 @@ def snapshot_turn(membership: Membership | Unknown, local: MemberStatus | Unknow
 
 def newest_snapshot(record: GenerationRecord, listed: tuple[ListedSnapshot, ...]) -> ListedSnapshot | None:
     """Return this generation's newest sound snapshot. Snapshots of other generations do not protect its writes."""
-    return max(_usable(record, listed), key=history_order, default=None)
+    return max(_sound_snapshots(record, listed), key=history_order, default=None)
 
 
 def last_snapshot_age(record: GenerationRecord, listed: tuple[ListedSnapshot, ...]) -> timedelta | None:
@@ -91,10 +91,10 @@ def last_snapshot_age(record: GenerationRecord, listed: tuple[ListedSnapshot, ..
     The last one stored need not be the newest, because a lagging voter may have taken it. If the age of the newest
     counted, another snapshot would be due right away.
     """
-    return min((timedelta(seconds=each.age_seconds) for each in _usable(record, listed)), default=None)
+    return min((timedelta(seconds=each.age_seconds) for each in _sound_snapshots(record, listed)), default=None)
 
 
-def _usable(record: GenerationRecord, listed: tuple[ListedSnapshot, ...]) -> list[ListedSnapshot]:
+def _sound_snapshots(record: GenerationRecord, listed: tuple[ListedSnapshot, ...]) -> list[ListedSnapshot]:
     return [each for each in not_undone(listed) if each.name.generation == record.generation]
 
 

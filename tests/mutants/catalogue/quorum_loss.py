@@ -160,7 +160,7 @@ MUTANTS = (
         "The local etcd cannot be read because a certificate expired, which is reported as a lost leader.",
         "tests/decide/test_reporting.py",
         never("reporting._leader_view", "holds_data", "running"),
-        replaces("reporting._leader_view", "LeaderView.UNTOLD", "LeaderView.LONG_LEADERLESS"),
+        replaces("reporting._leader_view", "LeaderView.UNKNOWN", "LeaderView.LONG_LEADERLESS"),
     ),
     Mutant(
         "the-grace-is-over-at-once",

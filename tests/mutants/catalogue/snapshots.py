@@ -25,7 +25,7 @@ MUTANTS = (
         "uploads-that-broke-off-count",
         "Data without a manifest counts as the newest snapshot, which delays the next one.",
         "tests/decide/test_snapshots.py",
-        replaces("_usable", "not_undone(...)", "..."),
+        replaces("_sound_snapshots", "not_undone(...)", "..."),
     ),
     Mutant(
         "a-failed-snapshot-is-tried-again-at-once",
@@ -43,7 +43,7 @@ MUTANTS = (
         "the-heads-seed-expires",
         "The source snapshot expires, and a late initial member has nothing to restore.",
         "test_retention_lets_go_only_behind_newer_ones",
-        replaces("_always_kept", "values()", "sorted(usable)[-1:]"),
+        replaces("_always_kept", "values()", "sorted(sound)[-1:]"),
         never("_always_kept", "source is not None"),
         sets("_check_expire_snapshots", "the_current_source_snapshot_remains", "True"),
     ),
@@ -60,7 +60,7 @@ MUTANTS = (
         replaces(
             "best_snapshot",
             "(each for each in not_undone(listed) if ...)",
-            "(each for each in listed if each.usable and not each.archived and ...)",
+            "(each for each in listed if each.sound and not each.archived and ...)",
         ),
     ),
     Mutant(

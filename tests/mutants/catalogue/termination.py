@@ -115,7 +115,7 @@ MUTANTS = (
         "two-count-on-each-other",
         "Two of three voters leave at once, because each expects the other to stay.",
         "tests/decide/test_terminating.py",
-        replaces("_next_leave_step", "... - _count_going_first(...)", "..."),
+        replaces("_next_leave_step", "... - _count_voters_ahead(...)", "..."),
     ),
     Mutant(
         "a-refused-promotion-has-time",

@@ -60,12 +60,12 @@ def test_refreshing_a_report_is_logged_once_and_ends_no_alert(
     alert = Decision(AlertOperator("look", Reason.DISK_FULL), "the disk is full", "found")
     with caplog.at_level(logging.INFO):
         for decision in (file_it, wait, file_it, wait, file_it):
-            reporter.tell(replace(round_of(HEALTHY), decision=decision))
+            reporter.report_round(replace(round_of(HEALTHY), decision=decision))
     assert caplog.messages == ["acted", "waiting"]
     assert value(metrics, "blocked", reason="assembly") == 1
     assert value(metrics, "decisions_total", rule="file-report") == 3
     for decision, needs_human in ((alert, 1), (file_it, 1), (wait, 0), (file_it, 0)):
-        reporter.tell(replace(round_of(HEALTHY), decision=decision))
+        reporter.report_round(replace(round_of(HEALTHY), decision=decision))
         assert value(metrics, "needs_human") == needs_human
 
 
@@ -75,7 +75,7 @@ def test_an_alert_with_another_reason_is_logged_although_the_rule_is_the_same(
     calls = [AlertOperator("look", reason) for reason in (Reason.DISK_FULL, Reason.DISK_FULL, Reason.PORT_TAKEN)]
     with caplog.at_level(logging.INFO):
         for call in calls:
-            reporter.tell(replace(round_of(HEALTHY), decision=Decision(call, "it is so", "name-obstacle")))
+            reporter.report_round(replace(round_of(HEALTHY), decision=Decision(call, "it is so", "name-obstacle")))
     found = [record.__dict__["facts"] for record in caplog.records if record.message == "a human is needed"]
     assert [each["reason"] for each in found] == ["disk-full", "port-taken"]
     assert found[0]["runbook"] == "docs/operate.md#disk-full"
@@ -94,12 +94,12 @@ def test_an_outage_is_logged_when_it_begins_changes_kind_and_ends(
 ) -> None:
     with caplog.at_level(logging.INFO):
         for head in heads:
-            reporter.tell(round_of(replace(HEALTHY, head=head)))
+            reporter.report_round(round_of(replace(HEALTHY, head=head)))
     assert [each for each in caplog.messages if "tell" in each] == lines
 
 
 def test_a_failed_read_is_counted_by_its_service(reporter: Reporter, metrics: Metrics) -> None:
-    reporter.tell(round_of(replace(HEALTHY, head=THROTTLED, hold=THROTTLED, fleet=THROTTLED, spot=THROTTLED)))
+    reporter.report_round(round_of(replace(HEALTHY, head=THROTTLED, hold=THROTTLED, fleet=THROTTLED, spot=THROTTLED)))
     counts = [value(metrics, "unknown_reads_total", door=each, ignorance="throttled") for each in ("s3", "ec2", "imds")]
     assert counts == [2, 1, 1]
 
@@ -114,11 +114,11 @@ def test_a_task_is_shown_while_it_runs_and_logged_once_when_it_ends(
     failed = TaskEnded(task, NOW, late, Unknown(UnknownReason.THROTTLED, "slow down"))
     done = replace(failed, at=late + timedelta(seconds=5), trouble=None, manifest=examples.manifest())
     with caplog.at_level(logging.INFO):
-        reporter.tell(round_of(replace(HEALTHY, work=TaskRunning(task, NOW, 7))))
+        reporter.report_round(round_of(replace(HEALTHY, work=TaskRunning(task, NOW, 7))))
         assert value(metrics, "task", task="TakeSnapshot") == 1
         assert value(metrics, "task_done_bytes") == 7
         for work in (failed, failed, done, done):
-            reporter.tell(round_of(replace(HEALTHY, work=work)))
+            reporter.report_round(round_of(replace(HEALTHY, work=work)))
     assert value(metrics, "task", task="TakeSnapshot") == 0
     assert [value(metrics, "tasks_total", task="TakeSnapshot", outcome=each) for each in ("failed", "done")] == [1, 1]
     ends = [each for each in caplog.records if each.message == "task ended"]
@@ -136,17 +136,17 @@ def lost(*reports: Report) -> Round:
 def test_recovery_is_logged_when_its_blockers_grow_and_when_the_loss_is_proven(
     reporter: Reporter, metrics: Metrics, caplog: pytest.LogCaptureFixture
 ) -> None:
-    d, e = examples.nothing(examples.D), examples.nothing(examples.E)
-    a = examples.holding(examples.A, examples.B, examples.C)
+    d, e = examples.empty_report(examples.D), examples.empty_report(examples.E)
+    a = examples.data_report(examples.A, examples.B, examples.C)
     quorum = examples.a_healthy_three()
     with caplog.at_level(logging.INFO):
         for played in (lost(a, d), lost(a), lost(a), lost(a, d), lost(a, d, e), lost(a, d, e)):
-            reporter.tell(played)
+            reporter.report_round(played)
         assert value(metrics, "recovery_proven_lost") == 1
         assert (value(metrics, "recovery_blockers"), value(metrics, "reports_fresh")) == (0, 3)
-        reporter.tell(replace(round_of(quorum.o), memory=quorum.memory))
+        reporter.report_round(replace(round_of(quorum.o), memory=quorum.memory))
         assert value(metrics, "recovery_proven_lost") == 0
-        reporter.tell(lost(a, d, e))
+        reporter.report_round(lost(a, d, e))
     said = [each.message for each in caplog.records if "recovery" in each.message or "lost" in each.message]
     proven = "the generation is proven lost"
     assert said == ["recovery waits", "recovery waits", proven, proven]
@@ -155,26 +155,26 @@ def test_recovery_is_logged_when_its_blockers_grow_and_when_the_loss_is_proven(
 def test_recovery_waits_is_logged_after_the_grace_and_once_for_each_instance_and_outage(
     reporter: Reporter, caplog: pytest.LogCaptureFixture
 ) -> None:
-    d, e = examples.nothing(examples.D), examples.nothing(examples.E)
-    a = examples.holding(examples.A, examples.B, examples.C)
+    d, e = examples.empty_report(examples.D), examples.empty_report(examples.E)
+    a = examples.data_report(examples.A, examples.B, examples.C)
     early = replace(lost(a), memory=memory_with(lost(a).memory, no_quorum_since=lost(a).observation.now))
     another = replace(early, memory=memory_with(early.memory, no_quorum_since=examples.LONG_AGO))
     lines = []
     for played in (early, lost(a, d), lost(a, e), lost(a), another):
-        reporter.tell(played)
+        reporter.report_round(played)
         lines.append(sum(each.message == "recovery waits" for each in caplog.records))
     assert lines == [0, 1, 2, 2, 3]
 
 
 def test_the_status_names_what_recovery_waits_for(reporter: Reporter) -> None:
-    a = examples.holding(examples.A, examples.B, examples.C)
-    reporter.tell(lost(a))
+    a = examples.data_report(examples.A, examples.B, examples.C)
+    reporter.report_round(lost(a))
     recovery = reporter.status()["recovery"]
     assert recovery["proven_lost"] is False
     assert [each["who"] for each in recovery["blockers"]] == [examples.D, examples.E]
     assert recovery["since"] is not None
-    other = memory_with(lost().memory, head=examples.the_next())
-    reporter.tell(
+    other = memory_with(lost().memory, head=examples.next_record())
+    reporter.report_round(
         replace(round_of(replace(HEALTHY, work=TaskRunning(TakeSnapshot(FIRST_GENERATION), NOW, 7))), memory=other)
     )
     assert "recovery" not in reporter.status(), "the proof was about the previous generation"
@@ -183,10 +183,10 @@ def test_the_status_names_what_recovery_waits_for(reporter: Reporter) -> None:
 
 
 def test_the_last_proof_stands_through_rounds_without_a_fleet_read(reporter: Reporter, metrics: Metrics) -> None:
-    a = examples.holding(examples.A, examples.B, examples.C)
-    reporter.tell(lost(a))
+    a = examples.data_report(examples.A, examples.B, examples.C)
+    reporter.report_round(lost(a))
     halfway = lost(a)
-    reporter.tell(replace(halfway, observation=replace(halfway.observation, fleet=NOT_ASKED)))
+    reporter.report_round(replace(halfway, observation=replace(halfway.observation, fleet=NOT_ASKED)))
     assert value(metrics, "recovery_blockers") == 2
     assert len(reporter.status()["recovery"]["blockers"]) == 2
 
@@ -195,7 +195,7 @@ def test_a_hold_is_logged_when_it_begins_and_ends(reporter: Reporter, caplog: py
     held = Hold("anna", "we move the volumes", NOW)
     with caplog.at_level(logging.INFO):
         for hold in (NOT_ASKED, held, held, None):
-            reporter.tell(round_of(replace(HEALTHY, hold=hold)))
+            reporter.report_round(round_of(replace(HEALTHY, hold=hold)))
             assert "hold" in reporter.status()
     assert caplog.messages == ["all is well", "held", "the hold is off"]
 
@@ -204,7 +204,7 @@ def test_a_hold_is_logged_when_it_begins_and_ends(reporter: Reporter, caplog: py
 
 
 def ready(reporter: Reporter, example: examples.Example) -> bool:
-    reporter.tell(replace(round_of(example.o), memory=example.memory))
+    reporter.report_round(replace(round_of(example.o), memory=example.memory))
     return reporter.ready()[0]
 
 
@@ -231,7 +231,7 @@ def test_a_terminating_instance_is_not_ready_from_the_first_round(reporter: Repo
 
 def test_advice_is_logged_once_for_each_version(reporter: Reporter, caplog: pytest.LogCaptureFixture) -> None:
     for version in ("3.5.16", THROTTLED, "3.5.16", "3.4.23", "3.5.37"):
-        reporter.tell(round_of(replace(HEALTHY, etcd_version=version)))
+        reporter.report_round(round_of(replace(HEALTHY, etcd_version=version)))
     assert [each.levelname for each in caplog.records if each.message == "another etcd should run"] == ["WARNING"] * 2
 
 
@@ -239,5 +239,5 @@ def test_before_the_first_round_the_status_says_what_it_waits_for(reporter: Repo
     assert reporter.status()["waiting"] == "for the first round to end"
     reporter.waits("for a private address: this instance has none")
     assert reporter.status()["waiting"] == "for a private address: this instance has none"
-    reporter.tell(round_of(HEALTHY))
+    reporter.report_round(round_of(HEALTHY))
     assert "waiting" not in reporter.status()
