@@ -390,7 +390,7 @@ def test_a_volume_that_another_run_has_locked(volume: Volume) -> None:
     with volume.device.open("rb") as held:
         fcntl.flock(held, fcntl.LOCK_EX)
         done = prepare(volume.folder, volume.device)
-    assert (done.returncode, "worked on" in done.stderr) == (1, True), done.stderr
+    assert (done.returncode, "by another process" in done.stderr) == (1, True), done.stderr
     assert volume.digest() == before
 
 

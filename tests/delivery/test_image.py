@@ -188,7 +188,7 @@ def test_without_a_device_setting_nothing_is_touched(root: Path, disk: str) -> N
     """A blank volume is there; then user data names it, as the Terraform module's does."""
     with booted(root, "etcd-image-untold", f"--bind={disk}:{NAME}") as machine:
         assert not ran(machine)
-        assert "DEVICE=/dev/xvdb, or DEVICE=none" in said(machine)
+        assert "DEVICE=/dev/xvdb or DEVICE=none" in said(machine)
         assert out("blkid", "--probe", disk) == ""
         assert machine.run("systemctl", "start", ETCD, check=False).returncode != 0, "nor does etcd start"
         machine.run("sh", "-c", USER_DATA.read_text().replace("${config_toml}", "").replace("${data_volume}", NAME))

@@ -190,7 +190,7 @@ def test_a_missing_volume_is_an_error() -> None:
 
 
 def test_without_a_name_nothing_is_done(tmp_path: Path) -> None:
-    with pytest.raises(GivenUp, match="DEVICE=/dev/xvdb, or DEVICE=none"):
+    with pytest.raises(GivenUp, match="DEVICE=/dev/xvdb or DEVICE=none"):
         data_volume.prepare(tmp_path / "absent", tmp_path, wait_seconds=0, dry_run=False)
     assert list(tmp_path.iterdir()) == []
 
