@@ -8,10 +8,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Protocol
+from typing import Protocol, Self
 
 from agent.model.actions import Launch
 from agent.model.certificates import Authorities, IssuedCertificates
@@ -24,7 +24,8 @@ from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.known import Unknown
 from agent.model.location import Location
-from agent.model.members import Damaged, DataInspection, MemberEntry
+from agent.model.log_archive import Assignment, Chunk, ChunkHeader, CommittedEntries, ListedChunk, NotInLog, Shipping
+from agent.model.members import Damaged, DataInspection, LogEnd, MemberEntry
 from agent.model.observation import BucketVerdict, Me
 from agent.model.shared_settings import ServingMember
 from agent.model.snapshot import ListedSnapshot, Manifest, RestoreTestRecord, SnapshotName
@@ -292,6 +293,95 @@ class Host(Protocol):
         ...
 
 
+class ChunkStore(Protocol):
+    """The chunks of the log archive in S3."""
+
+    def generations(self) -> Sequence[GenerationNumber]:
+        """Return the generations that have chunks."""
+        ...
+
+    def listed(
+        self, generation: GenerationNumber, up_to: int | None = None, page_size: int = 1000
+    ) -> Iterator[ListedChunk]:
+        """Yield the chunks, newest first, from this number down. Each page is a request, made when it is needed."""
+        ...
+
+    def header(self, generation: GenerationNumber, number: int) -> ChunkHeader | Damaged | None:
+        """Return the verified header, or None if there is no such chunk."""
+        ...
+
+    def chunks(self, generation: GenerationNumber, numbers: range) -> Generator[Chunk | Damaged, None, None]:
+        """Yield these chunks in order, verified. A missing one is Damaged."""
+        ...
+
+    def put(self, chunk: Chunk) -> bool:
+        """Write the chunk once. Return False if its number exists, possibly from this very call."""
+        ...
+
+    def delete(self, generation: GenerationNumber, numbers: Sequence[int]) -> None: ...
+
+
+class RaftLog(Protocol):
+    """The raft log of the local member, read from its files while etcd runs."""
+
+    def cluster_version(self) -> str | None:
+        """Return the version of the cluster's oldest member, as the local database has it."""
+        ...
+
+    def ends_with(self, index: int, last_digest: int) -> bool:
+        """Return whether this is the log's last entry."""
+        ...
+
+    def read(self, first: int, applied: LogEnd, most_bytes: int) -> CommittedEntries | NotInLog | None:
+        """Return the entry `first`, and the entries after it up to `applied` or until they reach `most_bytes`.
+
+        `applied` is from etcd's status before this call. Return None if the log does not show those entries yet.
+        """
+        ...
+
+
+class Database(Protocol):
+    """A private copy of etcd's database, for a replay."""
+
+    @property
+    def index(self) -> int:
+        """The last raft entry that it has applied. Meaningful only before the first `with_entries`."""
+        ...
+
+    @property
+    def revision(self) -> int: ...
+
+    def ends_with(self, entry: bytes) -> bool:
+        """Return whether this archived entry, which is at `index`, has the term that the database remembers."""
+        ...
+
+    def stage_bytes(self) -> int:
+        """Return how much `with_entries` may take at once. Raise Refused if the disk has no room."""
+        ...
+
+    def with_entries(self, entries: Iterable[bytes]) -> Self:
+        """Return a new copy to which etcd has applied all these entries, and no others."""
+        ...
+
+    def discard(self) -> None: ...
+
+
+class LogShipper(Protocol):
+    """Ships the raft log to the bucket in the background (`agent.archive.shipper`)."""
+
+    assignment: Assignment | None
+
+    def state(self) -> Shipping: ...
+
+
+@dataclass(frozen=True, slots=True)
+class LogArchive:
+    """The clients of the log archive."""
+
+    chunks: ChunkStore
+    shipper: LogShipper
+
+
 class Dns(Protocol):
     """Route 53: one hosted zone."""
 
@@ -380,3 +470,4 @@ class Clients:
     certificates: Certificates | None = None  # None: `tls.mode` is not "ca"
     targets: TargetGroups | None = None  # None: no target groups are configured
     agents: OtherAgents | None = None  # None: other agents are not contacted
+    archive: LogArchive | None = None  # None: the log archive is off

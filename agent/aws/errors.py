@@ -112,6 +112,10 @@ class OutOfRange(Refused):
     """The S3 object ends before the requested range."""
 
 
+class InArchive(Refused):
+    """S3 has moved the object to an archive storage class."""
+
+
 class NotSupported(Refused):
     """The service does not implement this feature (501)."""
 
@@ -205,7 +209,7 @@ def _by_code(error: aws.ClientError, request: ApiCall) -> CallError:
         return Refused(f"{request} was denied: {_remedy(error, request)} ({_code_and_message(error)})")
     if code == "InvalidObjectState":
         hint = "S3 has archived it; `aws s3api restore-object` makes it readable again"
-        return Refused(f"{message}: {hint}", UnknownReason.OURS)
+        return InArchive(f"{message}: {hint}", UnknownReason.OURS)
     if code.startswith("KMS."):
         return Refused(
             f"{message}: S3 cannot use this key; enable it in KMS, or cancel its deletion", UnknownReason.OURS

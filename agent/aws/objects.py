@@ -8,7 +8,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
 from typing import Any, TypeVar
@@ -18,7 +18,7 @@ from agent.aws.permissions import object_arn, permission_for
 from agent.aws.session import Aws
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
-from agent.model.limits import DOCUMENT
+from agent.model.limits import DOCUMENT, Limit
 
 T = TypeVar("T")
 
@@ -64,13 +64,16 @@ class Objects:
 
     def put(self, key: str, text: str, once: bool) -> None:
         self._refuse_unreadable(key, text, lambda text: DOCUMENT.check(len(text.encode())))
+        self.put_bytes(key, text.encode(), "application/json", once)
+
+    def put_bytes(self, key: str, body: bytes, content_type: str, once: bool) -> None:
         only_new = {"IfNoneMatch": "*"} if once else {}
         answer = self.aws.call(
             self.request("PutObject", key),
             Bucket=self.bucket,
             Key=self.root + key,
-            Body=text.encode(),
-            ContentType="application/json",
+            Body=body,
+            ContentType=content_type,
             **only_new,
             **self.encryption,
         )
@@ -83,12 +86,27 @@ class Objects:
         answer = self.get(key)
         return None if answer is None else self.parsed(key, answer["Body"], parse)
 
-    def get(self, key: str) -> Mapping[str, Any] | None:
+    def get(self, key: str, limit: Limit = DOCUMENT, first_bytes: int | None = None) -> Mapping[str, Any] | None:
         """Return the whole response with its body read, or None if the object does not exist."""
+        part = {} if first_bytes is None else {"Range": f"bytes=0-{first_bytes - 1}"}
         try:
-            return self.aws.call(self.request("GetObject", key), Bucket=self.bucket, Key=self.root + key)
+            return self.aws.call(self.request("GetObject", key), limit, Bucket=self.bucket, Key=self.root + key, **part)
         except NotFound:
             return None
+
+    def get_from_s3(
+        self, key: str, limit: Limit = DOCUMENT, first_bytes: int | None = None
+    ) -> Mapping[str, Any] | None:
+        """Like `get`, for an object that may be judged as damaged: a proxy's error page has no request ID of S3."""
+        try:
+            answer = self.get(key, limit, first_bytes)
+        except Unavailable as error:
+            if error.unknown.why is not UnknownReason.MALFORMED:
+                raise
+            raise Unavailable(UnknownReason.FAILED, str(error)) from error
+        if answer is not None and not answer["ResponseMetadata"].get("RequestId"):
+            raise Unavailable(UnknownReason.FAILED, f"{self.root}{key} came without a request ID: is this S3?")
+        return answer
 
     def parsed(self, key: str, body: bytes, parse: Callable[[str], T]) -> T:
         try:
@@ -108,20 +126,34 @@ class Objects:
         """Delete the object, if it exists. A versioned bucket keeps the last version behind a delete marker."""
         self.aws.call(self.request("DeleteObject", key), Bucket=self.bucket, Key=self.root + key)
 
+    def delete_all(self, keys: Sequence[str]) -> None:
+        """Delete the objects in this order, 1,000 in each request."""
+        for start in range(0, len(keys), 1000):
+            batch = [{"Key": self.root + key} for key in keys[start : start + 1000]]
+            request = self.request("DeleteObjects", keys[start])
+            answer = self.aws.call(request, Bucket=self.bucket, Delete={"Objects": batch, "Quiet": True})
+            for error in answer.get("Errors", ()):
+                raise Unavailable(UnknownReason.FAILED, f"deleting {error.get('Key')}: {error.get('Code')}")
+
+    def folders(self, under: str) -> Iterator[str]:
+        """Yield the prefixes directly below this one."""
+        for answer in self._pages(under, Delimiter="/"):
+            yield from (each["Prefix"].removeprefix(self.root) for each in answer.get("CommonPrefixes", ()))
+
     def keys(self, under: str) -> Iterator[str]:
         """Yield the keys directly below the prefix, without those in subfolders."""
         for answer in self._pages(under, Delimiter="/"):
             yield from (each["Key"].removeprefix(self.root) for each in answer.get("Contents", ()))
 
-    def listed(self, under: str) -> Iterator[StoredObject]:
-        """Yield every object below the prefix."""
-        for answer in self._pages(under):
+    def listed(self, under: str, after: str = "", page_size: int = 1000) -> Iterator[StoredObject]:
+        """Yield every object below the prefix, or those whose keys sort after `after`."""
+        for answer in self._pages(under, MaxKeys=page_size, **({"StartAfter": self.root + after} if after else {})):
             for each in answer.get("Contents", ()):
                 key = each["Key"].removeprefix(self.root)
                 age_seconds = self.age_seconds(key, answer, each.get("LastModified"))
                 yield StoredObject(key, each.get("Size", 0), age_seconds, each.get("StorageClass", "STANDARD"))
 
-    def _pages(self, under: str, **more: str) -> Iterator[Mapping[str, Any]]:
+    def _pages(self, under: str, **more: str | int) -> Iterator[Mapping[str, Any]]:
         assert under.endswith("/")
         params = {"Bucket": self.bucket, "Prefix": self.root + under, "MaxKeys": 1000, **more}
         while True:

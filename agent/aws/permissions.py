@@ -25,6 +25,7 @@ from typing import Any
 ACTIONS = {
     "s3:ListObjectsV2": "s3:ListBucket",
     "s3:ListMultipartUploads": "s3:ListBucketMultipartUploads",
+    "s3:DeleteObjects": "s3:DeleteObject",
     "s3:HeadObject": "s3:GetObject",
     "s3:CreateMultipartUpload": "s3:PutObject",
     "s3:UploadPart": "s3:PutObject",
@@ -63,6 +64,7 @@ class Feature(StrEnum):
 
     BUCKET_KMS_KEY = "with storage.kms_key_id"
     RESTORE_TESTS = "with snapshots.drill_interval"
+    LOG_ARCHIVE = "with snapshots.archive_interval"
     SCALE_IN_PROTECTION = "with autoscaling.protect_voters"
     REPLACE_UNHEALTHY = "with autoscaling.replace_unhealthy"
     DNS_RECORDS = "with dns.zone_id"
@@ -180,6 +182,23 @@ PERMISSIONS = (
         ("drills/",),
         only=Feature.RESTORE_TESTS,
     ),
+    Permission(
+        "WriteLogArchive",
+        "write the chunks of the log archive",
+        Resource.OBJECTS,
+        ("s3:PutObject",),
+        ("log/",),
+        once=True,
+        only=Feature.LOG_ARCHIVE,
+    ),
+    Permission(
+        "ExpireLogArchive",
+        "delete expired chunks of the log archive",
+        Resource.OBJECTS,
+        ("s3:DeleteObjects",),
+        ("log/",),
+        only=Feature.LOG_ARCHIVE,
+    ),
     Permission("WriteHold", "run `hold` on an instance", Resource.OBJECTS, ("s3:PutObject",), ("hold.json",)),
     Permission("DeleteSnapshots", "delete expired snapshots", Resource.OBJECTS, ("s3:DeleteObject",), ("snapshots/",)),
     Permission("FindUploads", "list uploads that a killed agent left", Resource.BUCKET, ("s3:ListMultipartUploads",)),
@@ -286,6 +305,7 @@ class Scope:
     """The groups' names. Empty means any group that has `tags`."""
     kms_key_id: str = ""
     drills: bool = True
+    archives: bool = True
     protects: bool = False
     replaces: bool = False
     zone_id: str = ""
@@ -301,6 +321,8 @@ class Scope:
                 return bool(self.kms_key_id)
             case Feature.RESTORE_TESTS:
                 return self.drills
+            case Feature.LOG_ARCHIVE:
+                return self.archives
             case Feature.SCALE_IN_PROTECTION:
                 return self.protects
             case Feature.REPLACE_UNHEALTHY:

@@ -39,7 +39,7 @@ from urllib3.exceptions import HTTPError
 from agent.aws.errors import AlreadyExists, ApiCall, NotFound, translate_error
 from agent.aws.retries import Retries, is_transient
 from agent.model.faults import CallError
-from agent.model.limits import DOCUMENT
+from agent.model.limits import DOCUMENT, Limit
 from agent.system import bounded
 
 OnCall = Callable[[str, str, str, float], None]
@@ -55,6 +55,7 @@ METHODS = {
     "ChangeResourceRecordSets": "change_resource_record_sets",
     "CompleteLifecycleAction": "complete_lifecycle_action",
     "DeleteObject": "delete_object",
+    "DeleteObjects": "delete_objects",
     "DeregisterTargets": "deregister_targets",
     "DescribeAccountSettings": "describe_account_settings",
     "DescribeApplicationStatus": "describe_application_status",
@@ -157,16 +158,16 @@ class Aws:
         self._clients: dict[str, Any] = {}
         self._clients_lock = Lock()
 
-    def call(self, request: ApiCall, **parameters: Any) -> Mapping[str, Any]:
+    def call(self, request: ApiCall, limit: Limit = DOCUMENT, /, **parameters: Any) -> Mapping[str, Any]:
         """Return the response, with its `Body`, if any, already read. Raise `CallError`, never botocore's errors."""
         if request.service == "s3" and self._s3_retries is not None:
-            return self._s3_retries.call(partial(self._attempt, request, parameters))
-        return self._attempt(request, parameters)
+            return self._s3_retries.call(partial(self._attempt, request, parameters, limit))
+        return self._attempt(request, parameters, limit)
 
-    def _attempt(self, request: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
+    def _attempt(self, request: ApiCall, parameters: Mapping[str, Any], limit: Limit) -> Mapping[str, Any]:
         started, result = perf_counter(), "ok"
         try:
-            return self._send(request, parameters)
+            return self._send(request, parameters, limit)
         except (BotoCoreError, ClientError, HTTPError, ResponseParserError, ValueError, KeyError) as error:
             found = translate_error(error, request)
             result = _result(found)
@@ -174,10 +175,11 @@ class Aws:
         finally:
             self._on_call(request.service, request.operation, result, perf_counter() - started)
 
-    def with_on_call(self, on_call: OnCall) -> Aws:
-        """Return a copy that shares the clients but reports its calls to `on_call`."""
+    def with_on_call(self, on_call: OnCall, s3_retries: Retries | None = None) -> Aws:
+        """Return a copy that shares the clients, but reports its calls to `on_call` and may have its own retries."""
         other = copy(self)
         other._on_call = on_call  # noqa: SLF001 - same class
+        other._s3_retries = s3_retries or self._s3_retries  # noqa: SLF001
         return other
 
     def bulk_s3(self, threads: int, idle_timeout: timedelta) -> Any:
@@ -216,11 +218,11 @@ class Aws:
         result = "ok" if error is None else _result(translate_error(error, ApiCall("s3", operation)))
         self._on_call("s3", operation, result, perf_counter() - context.get(STARTED_AT, perf_counter()))
 
-    def _send(self, request: ApiCall, parameters: Mapping[str, Any]) -> Mapping[str, Any]:
+    def _send(self, request: ApiCall, parameters: Mapping[str, Any], limit: Limit) -> Mapping[str, Any]:
         method = getattr(self._client(request.service), (METHODS | DIAGNOSTICS)[request.operation])
         if request.operation.startswith(WRITES):
-            return _with_body(method(**parameters))
-        return RETRY_CLOSED_CONNECTION.copy()(lambda: _with_body(method(**parameters)))
+            return _with_body(method(**parameters), limit)
+        return RETRY_CLOSED_CONNECTION.copy()(lambda: _with_body(method(**parameters), limit))
 
     def _client(self, service: str) -> Any:
         with self._clients_lock:  # creating clients is not thread-safe; using them is
@@ -256,10 +258,10 @@ def _record_start(request: Any, **_: object) -> None:
     request.context[STARTED_AT] = perf_counter()
 
 
-def _with_body(answer: dict[str, Any]) -> dict[str, Any]:
+def _with_body(answer: dict[str, Any], limit: Limit) -> dict[str, Any]:
     """Read the body up to one byte over the limit, so that the size check of the reader rejects an oversized one."""
     body = answer.get("Body")
-    return answer if body is None else {**answer, "Body": bounded.read_up_to(body, DOCUMENT)}
+    return answer if body is None else {**answer, "Body": bounded.read_up_to(body, limit)}
 
 
 def _result(found: CallError) -> str:

@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any
 
 from agent.aws.errors import AlreadyExists
 from agent.aws.objects import Objects, StoredObject
@@ -76,25 +75,12 @@ def manifest(objects: Objects, name: SnapshotName) -> Manifest | None:
 
     MALFORMED gets the snapshot marked as bad, so a response that may not come from S3 raises FAILED instead.
     """
-    answer = _get_from_s3(objects, name.manifest_key)
+    answer = objects.get_from_s3(name.manifest_key)
     found = None if answer is None else objects.parsed(name.manifest_key, answer["Body"], Manifest.from_json)
     if found is not None and (found.name, found.cluster) != (name, objects.cluster):
         message = f"{objects.root}{name.manifest_key} says it is {found.name} of cluster {found.cluster!r}"
         raise Unavailable(UnknownReason.MALFORMED, message)
     return found
-
-
-def _get_from_s3(objects: Objects, key: str) -> Mapping[str, Any] | None:
-    """Get the object, and check that the response has S3's request ID. A proxy's error page has none."""
-    try:
-        answer = objects.get(key)
-    except Unavailable as error:
-        if error.unknown.why is not UnknownReason.MALFORMED:
-            raise
-        raise Unavailable(UnknownReason.FAILED, str(error)) from error
-    if answer is not None and not answer["ResponseMetadata"].get("RequestId"):
-        raise Unavailable(UnknownReason.FAILED, f"{objects.root}{key} came without a request ID: is this S3?")
-    return answer
 
 
 def mark_bad(objects: Objects, name: SnapshotName, why: str) -> None:

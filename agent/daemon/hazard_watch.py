@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from agent.aws.hazards import look
-from agent.aws.session import Aws, OnCall
-from agent.daemon.wiring import CallCounter
+from agent.aws.session import Aws
+from agent.daemon.wiring import CallCounter, count_refusals_separately
 from agent.interfaces import Clock
 from agent.model.faults import Refused, Unavailable
 from agent.model.fleet import Group
@@ -69,15 +69,3 @@ def hazard_check(settings: Settings, aws: Aws, counter: CallCounter) -> Callable
     """Return a function that checks for hazards with the agent's AWS session."""
     session = aws.with_on_call(count_refusals_separately(counter.aws_call))
     return lambda groups: look(session, groups, settings.http.listen.port, agent_tls=settings.http.tls)
-
-
-def count_refusals_separately(on_call: OnCall) -> OnCall:
-    """Wrap `on_call` so that it counts refused calls under a separate result.
-
-    A role without SeeHazards, or a region without the feature, must not trigger the alert on denied calls.
-    """
-
-    def count(service: str, operation: str, result: str, seconds: float) -> None:
-        on_call(service, operation, "could-not-look" if result in ("denied", "ours") else result, seconds)
-
-    return count

@@ -21,6 +21,7 @@ from agent.aws.imds import NoAddress
 from agent.aws.retries import RETRY_WITHIN
 from agent.daemon import disk_watch
 from agent.daemon.hazard_watch import HazardWatch, hazard_check
+from agent.daemon.shipping import shipping
 from agent.daemon.summariser import Summariser
 from agent.daemon.summary_watch import SummaryWatch
 from agent.daemon.wiring import Wired, server_tls_files, wire, witnesses
@@ -66,7 +67,7 @@ SLOWEST_ROUND_SECONDS = 120.0
 After it, `/readyz` fails too. The agent keeps running, because systemd's watchdog has a longer timeout.
 """
 
-MAX_AWS_CALLS = 20
+MAX_AWS_CALLS = 22
 """The most AWS calls in one round, not counting pagination. The worst case is a lost quorum with nothing cached."""
 
 
@@ -187,7 +188,7 @@ def _run_loop(startup: _Startup, reporter: Reporter, watch: SummaryWatch) -> int
         reporter.groups, hazard_check(startup.settings, wired.aws, startup.metrics), reporter.looked, startup.clock
     )
     threading.Thread(target=hazards.run, args=(startup.stop.is_set,), name="lookout", daemon=True).start()
-    with watch.running(witnesses(startup.settings, wired, log_exception)):
+    with watch.running(witnesses(startup.settings, wired, log_exception)), shipping(wired.shipper, log_exception):
         loop(
             wired.clients,
             wired.policy,

@@ -6,18 +6,22 @@ import os
 import threading
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
 from botocore.exceptions import BotoCoreError
 
 from agent import __version__
+from agent.archive.shipper import Shipper
 from agent.aws.ec2 import Ec2Cloud
 from agent.aws.elbv2 import Elbv2
 from agent.aws.imds import Imds, endpoint_from
+from agent.aws.objects import Objects
 from agent.aws.proxies import imds_without_proxy
 from agent.aws.retries import Retries
 from agent.aws.route53 import Route53
-from agent.aws.session import Aws
+from agent.aws.session import Aws, OnCall
+from agent.bucket.chunk_store import S3ChunkStore
 from agent.bucket.client import S3Bucket
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.daemon.status_client import ask_for_view
@@ -25,15 +29,17 @@ from agent.daemon.summariser import Witnesses
 from agent.etcd.auth import Login
 from agent.etcd.channels import TlsFiles
 from agent.etcd.client import Deadlines, EtcdClient
+from agent.etcd.files.tail import LogTail
 from agent.host import etcd_log
 from agent.host.client import InstanceHost
 from agent.host.disk import DataRoot
 from agent.host.etcd_launch import EtcdSettings, ServerTls
 from agent.host.etcd_restore import can_bump_revisions, restore_tool
+from agent.host.scratch_database import ReplayEtcd
 from agent.host.supervisor import Supervisor
 from agent.host.supervisor_process import ProcessSupervisor
 from agent.host.supervisor_systemd import SystemdSupervisor
-from agent.interfaces import Clients
+from agent.interfaces import Clients, LogArchive
 from agent.model.addresses import Family, family_of, url_of, wanted
 from agent.model.containment import OnException, reraise
 from agent.model.disk import Data, EtcdRunning
@@ -53,6 +59,7 @@ from agent.system.root_volume import is_on_root_volume
 from agent.system.routes import bind_address, botocore_environment, routes
 from agent.tasks.context import TaskContext
 from agent.tasks.dispatch import Tasks
+from agent.tasks.replay import ArchiveTasks
 from agent.tasks.runner import ThreadTaskRunner
 
 if TYPE_CHECKING:
@@ -78,6 +85,18 @@ class NullCounter:
         pass
 
 
+def count_refusals_separately(on_call: OnCall) -> OnCall:
+    """Wrap `on_call` so that it counts refused calls under a separate result.
+
+    A role that lacks the statements of a later release, such as SeeHazards, must not trigger the alert on denied calls.
+    """
+
+    def count(service: str, operation: str, result: str, seconds: float) -> None:
+        on_call(service, operation, "could-not-look" if result in ("denied", "ours") else result, seconds)
+
+    return count
+
+
 @dataclass(frozen=True, slots=True)
 class Wired:
     """Everything that an agent needs to run rounds."""
@@ -89,6 +108,7 @@ class Wired:
     tasks: Tasks
     store: SnapshotStore
     other_addresses: Callable[[], Mapping[str, str]]  # see `AddressedCloud.others`
+    shipper: Shipper | None  # None: the log archive is off
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,7 +186,11 @@ def wire(settings: Settings, counter: CallCounter | None = None, stop: threading
     context = TaskContext(
         settings.cluster.name, me.instance, __version__, agent_policy.client_url(me.private_ip), settings.etcd.binary
     )
-    tasks = Tasks(context, steady_clock, bucket, store, etcd, disk)
+    interval = agent_policy.archive_interval
+    chunks = chunk_store(settings, aws.with_on_call(count_refusals_separately(counter.aws_call), _retries()))
+    replays = archive_tasks(settings, me.instance, bucket, store, chunks, disk.scratch) if interval else None
+    shipper = Shipper(me.instance, interval, chunks, etcd, LogTail(disk.data), steady_clock) if interval else None
+    tasks = Tasks(context, steady_clock, bucket, store, etcd, disk, replays)
     cloud = cloud_client(settings, aws, me)
     etcd.others = lambda: cloud.others
     clients = Clients(
@@ -181,8 +205,30 @@ def wire(settings: Settings, counter: CallCounter | None = None, stop: threading
         certificates=_certificates(settings, aws, me, agent_policy.certificate_names),
         targets=Elbv2(aws, me.instance, target_groups) if target_groups else None,
         agents=HttpAgents(settings.http.listen.port, steady_clock, agent_policy.patient_trouble_interval),
+        archive=None if shipper is None else LogArchive(chunk_store(settings, aws), shipper),
     )
-    return Wired(aws, clients, agent_policy, me, tasks, store, etcd.others)
+    return Wired(aws, clients, agent_policy, me, tasks, store, etcd.others, shipper)
+
+
+def chunk_store(settings: Settings, aws: Aws) -> S3ChunkStore:
+    storage = settings.storage
+    return S3ChunkStore(Objects(aws, storage.bucket, storage.prefix, settings.cluster.name, storage.kms_key_id))
+
+
+def archive_tasks(
+    settings: Settings, me: InstanceId, bucket: S3Bucket, store: SnapshotStore, chunks: S3ChunkStore, scratch: Path
+) -> ArchiveTasks:
+    """Return the work on the log archive, with its working folders below `scratch`."""
+    etcd = settings.etcd
+    flags = (("heartbeat-interval", str(etcd.heartbeat_ms)), ("election-timeout", str(etcd.election_ms)))
+    replays = ReplayEtcd(etcd.binary, flags)
+    return ArchiveTasks(policy(settings), me, SystemClock(), store, chunks, bucket.manifest, replays, scratch)
+
+
+def _retries() -> Retries:
+    """Return a new budget of retries. The log archive has its own, so that it cannot use up the loop's."""
+    clock = SystemClock()
+    return Retries(clock.sleep, clock.elapsed, clock.jitter)
 
 
 def witnesses(settings: Settings, wired: Wired, on_exception: OnException = reraise) -> Witnesses:
@@ -249,7 +295,7 @@ def aws_session(settings: Settings, region: str, counter: CallCounter, family: F
     `family` is the family of this instance's address. With the default, only the routes decide how AWS is reached.
     """
     timing = settings.timing
-    clock, encryption = SystemClock(), settings.storage.encryption
+    encryption = settings.storage.encryption
     os.environ.update(botocore_environment(os.environ, routes(), family) | imds_without_proxy(os.environ))
     try:
         return Aws(
@@ -257,7 +303,7 @@ def aws_session(settings: Settings, region: str, counter: CallCounter, family: F
             timing.aws_connect_timeout,
             timing.aws_read_timeout,
             counter.aws_call,
-            s3_retries=Retries(clock.sleep, clock.elapsed, clock.jitter),
+            s3_retries=_retries(),
             s3_encryption="" if encryption == "auto" else encryption,
         )
     except BotoCoreError as error:

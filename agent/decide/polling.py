@@ -23,6 +23,7 @@ from agent.decide.standing_in import has_unresponsive_member
 from agent.decide.upgrade.rules import changes_version
 from agent.decide.upkeep.snapshots import (
     RESTORE_TEST_RETRY,
+    archive_needs_snapshot,
     is_too_new,
     is_turn,
     is_up_to_date,
@@ -184,6 +185,8 @@ def _snapshots_every(o: Observation, memory: Memory, policy: Policy) -> timedelt
         return policy.patient_interval  # compaction may go up to the newest snapshot
     if isinstance(o.work, TaskEnded) and memory.snapshots.read_at < o.work.at <= o.now:
         return timedelta(0)  # to see the task's snapshot, and the older ones that can now expire
+    if archive_needs_snapshot(o, memory.snapshots.manifest):
+        return policy.trouble_interval
     if looks_rolled_back(o, memory, memory.snapshots.manifest, head, listed):
         return policy.patient_interval
     if is_too_new(memory.snapshots.manifest, [o.local]):

@@ -151,6 +151,11 @@ class Situation:
         doublings = max(0, min(self.memory.tasks.failures - 1, 10))
         return self.o.now - work.at >= min(RETRY * 2.0**doublings, RETRY_AT_MOST)
 
+    @property
+    def task_problem(self) -> str:
+        """Why no task is due."""
+        return str(self.o.work.trouble) if isinstance(self.o.work, TaskEnded) else "another task is under way"
+
     def refused(self, task: Task) -> str | None:
         """Return the reason if this task was the last to run and failed permanently, else None."""
         work = self.o.work

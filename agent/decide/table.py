@@ -13,7 +13,7 @@ from agent.decide.holding import first_allowed, reason_to_pause
 from agent.decide.lifecycle import draining, root_replacement, scale_in_protection, terminating
 from agent.decide.lifecycle.state import only_reboots
 from agent.decide.membership import fencing, healing, joining, promoting, removing, restarting, settling
-from agent.decide.recovery import recovering, reporting
+from agent.decide.recovery import recovering, replaying, reporting
 from agent.decide.situation import Situation, wait
 from agent.decide.upgrade import rules as upgrade
 from agent.decide.upkeep import certificates, maintenance, snapshots
@@ -58,6 +58,7 @@ RULES: tuple[Rule, ...] = (
     Rule(AWAIT_COPY_RULE, recovering.await_log_rescue),
     Rule("leave-removed", terminating.fence_after_removal),
     Rule(RECOVER_RULE, recovering.recover),
+    Rule("replay-early", replaying.replay_early),
     Rule("stay-down", recovering.stay_down),
     Rule("check-copied-disk", copied_disk.check_copied_disk),
     Rule("save-last-log", terminating.save_last_voter_log),

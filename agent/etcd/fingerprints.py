@@ -67,6 +67,23 @@ def describe_match(manifest: Manifest, seen: Fingerprint | Unknown) -> str:
     return f"the revision is as the manifest says ({why})"
 
 
+def compare_replay(replayed: Fingerprint | Unknown, living: Fingerprint | Unknown) -> tuple[bool, str]:
+    """Return whether a replay may equal the living cluster at one revision, and what was compared."""
+    if _is_unauthenticated(replayed):
+        return True, "etcd's authentication hides the keys"
+    if isinstance(living, Unknown):
+        return True, f"the cluster's keys are {living}"
+    if isinstance(replayed, Unknown):
+        return False, f"its keys cannot be read: {replayed}"
+    if replayed.key_count != living.key_count:
+        return False, f"it has {replayed.key_count} keys, and the cluster {living.key_count}"
+    if replayed.compact_revision != living.compact_revision:
+        return True, "it has the cluster's key count (a compaction since then changes HashKV)"
+    if replayed.hash_kv != living.hash_kv:
+        return False, f"its HashKV is {replayed.hash_kv}, and the cluster's {living.hash_kv}"
+    return True, "it has the cluster's key count and HashKV"
+
+
 def _is_unauthenticated(seen: Fingerprint | Unknown) -> bool:
     """Return whether etcd's authentication rejected the read. The loopback client is never etcd's root user."""
     return isinstance(seen, Unknown) and seen.why is UnknownReason.OURS

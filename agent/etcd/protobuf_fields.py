@@ -61,6 +61,11 @@ def encode_ints(*values: int) -> bytes:
     return b"".join(bytes([field << 3]) + encode_varint(value) for field, value in enumerate(values, start=1))
 
 
+def encode_bytes(field: int, value: bytes) -> bytes:
+    """Encode a field of bytes, or an embedded message."""
+    return encode_varint(field << 3 | BYTES) + encode_varint(len(value)) + value
+
+
 def encode_varint(number: int) -> bytes:
     parts = bytearray()
     while number >= 0x80:

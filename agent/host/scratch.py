@@ -15,7 +15,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from agent.model.faults import Refused
+from agent.etcd.files.damage import Damage
+from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.system import durable
 
@@ -36,6 +37,17 @@ def working_folder(scratch: Path, task: str) -> Iterator[Path]:
     finally:
         shutil.rmtree(folder, ignore_errors=True)
         os.close(lock)
+
+
+@contextmanager
+def translate_copy_errors(what: str) -> Iterator[None]:
+    """Translate errors from a working copy: damage is permanent (Refused), an OS error may pass (Unavailable)."""
+    try:
+        yield
+    except Damage as damage:
+        raise Refused(f"{what} cannot be used: {damage}", UnknownReason.MALFORMED) from damage
+    except OSError as error:
+        raise Unavailable(UnknownReason.OURS, f"working on a copy of {what}: {durable.explained(error)}") from error
 
 
 def remove_unless_in_use(path: Path) -> None:

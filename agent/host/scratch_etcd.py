@@ -1,4 +1,4 @@
-"""Runs a temporary single-member etcd on loopback, for rescues and restore tests.
+"""Runs a temporary etcd on loopback, for rescues, replays and restore tests.
 
 - It runs only on a copied or restored directory, never on a member's data.
 - It uses free ports that no client or peer knows, and inherits neither AWS credentials nor `ETCD_…` variables.
@@ -12,8 +12,8 @@ import shutil
 import signal
 import socket
 import subprocess
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
 from datetime import timedelta
 from pathlib import Path
 from time import perf_counter
@@ -67,13 +67,36 @@ def scratch_etcd(
     Raise Refused if etcd exits because of the data. Raise Unavailable if it does not serve within the deadline (by
     default `timeout_for`), or if it exits for another reason before the block ends: its files may be incomplete then.
     """
-    found = find_on_path(binary)
     deadline = deadline or timeout_for(data_dir)
-    ports = _free_ports(3)
-    log = data_dir.with_name(f"{data_dir.name}.log")
+    with _started(binary, data_dir, name, force_new_cluster, extra) as (process, endpoint):
+        with closing(EtcdClient(deadlines=PROBE_DEADLINES)) as client:
+            _wait_until(lambda: _serves(client, endpoint), "serve", process, data_dir, deadline)
+        yield endpoint
+        if not _stop_cleanly(process):
+            last = last_log_message(_log_of(data_dir))
+            raise Unavailable(
+                UnknownReason.OURS, f"etcd ended ({process.returncode}) without closing its files: {last}"
+            )
+
+
+def run_etcd_until(
+    binary: str | Path, data_dir: Path, name: str, is_done: Callable[[], bool], extra: tuple[tuple[str, str], ...]
+) -> None:
+    """Run an etcd that never serves until `is_done`, then kill it. It raises as `scratch_etcd` does."""
+    deadline = 10 * timeout_for(data_dir)  # applying many small entries takes longer than loading their bytes
+    with _started(binary, data_dir, name, False, extra) as (process, _):
+        _wait_until(is_done, "apply its log", process, data_dir, deadline)
+        process.kill()
+
+
+@contextmanager
+def _started(
+    binary: str | Path, data_dir: Path, name: str, force_new_cluster: bool, extra: tuple[tuple[str, str], ...]
+) -> Iterator[tuple[subprocess.Popen[bytes], ClientUrl]]:
+    found, ports = find_on_path(binary), _free_ports(3)
     extra_variables = {variable(flag): value for flag, value in extra}
     environment = _environment(data_dir, name, ports, force_new_cluster) | extra_variables
-    with durable.refusing(f"starting {found} on {data_dir}"), log.open("wb") as output:
+    with durable.refusing(f"starting {found} on {data_dir}"), _log_of(data_dir).open("wb") as output:
         process = subprocess.Popen(
             attached([found]),
             env=inherited_environment() | environment,
@@ -83,15 +106,14 @@ def scratch_etcd(
             stderr=output,
             start_new_session=True,
         )
-    endpoint = ClientUrl(url_of("http", LOOPBACK, ports[0]))
     try:
-        _wait_until_it_serves(process, endpoint, log, deadline)
-        yield endpoint
-        if not _stop_cleanly(process):
-            detail = f"etcd ended ({process.returncode}) without closing its files: {last_log_message(log)}"
-            raise Unavailable(UnknownReason.OURS, detail)
+        yield process, ClientUrl(url_of("http", LOOPBACK, ports[0]))
     finally:
         _stop(process)
+
+
+def _log_of(data_dir: Path) -> Path:
+    return data_dir.with_name(f"{data_dir.name}.log")
 
 
 def find_on_path(binary: str | Path) -> str:
@@ -142,22 +164,17 @@ def _environment(data_dir: Path, name: str, ports: list[int], force: bool) -> di
     }
 
 
-def _wait_until_it_serves(
-    process: subprocess.Popen[bytes], endpoint: ClientUrl, log: Path, deadline: timedelta
+def _wait_until(
+    is_done: Callable[[], bool], goal: str, process: subprocess.Popen[bytes], data_dir: Path, deadline: timedelta
 ) -> None:
-    end = perf_counter() + deadline.total_seconds()
-    client = EtcdClient(deadlines=PROBE_DEADLINES)
-    try:
-        while not _serves(client, endpoint):
-            if _wait_for_exit(process, POLL_SECONDS):
-                raise exit_error("etcd ended", process.returncode, last_log_message(log))
-            if perf_counter() > end:
-                detail = (
-                    f"etcd on {log.stem} did not serve within {deadline.total_seconds():.0f} s: {last_log_message(log)}"
-                )
-                raise Unavailable(UnknownReason.TIMEOUT, detail)
-    finally:
-        client.close()
+    seconds, log = deadline.total_seconds(), _log_of(data_dir)
+    end = perf_counter() + seconds
+    while not is_done():
+        if _wait_for_exit(process, POLL_SECONDS):
+            raise exit_error("etcd ended", process.returncode, last_log_message(log))
+        if perf_counter() > end:
+            detail = f"etcd on {data_dir.name} did not {goal} within {seconds:.0f} s: {last_log_message(log)}"
+            raise Unavailable(UnknownReason.TIMEOUT, detail)
 
 
 def exit_error(what: str, exit_code: int, last_line: str) -> Unavailable | Refused:

@@ -19,6 +19,9 @@ def for_reading(clients: Clients, on_exception: OnException) -> Clients:
         return clients
     readers = {each.name: getattr(clients, each.name) for each in fields(clients) if each.name not in NEVER_UNKNOWN}
     wrapped: dict[str, Any] = {name: _Client(each, on_exception) for name, each in readers.items() if each is not None}
+    if clients.archive is not None:
+        chunks: Any = _Client(clients.archive.chunks, on_exception)
+        wrapped["archive"] = replace(clients.archive, chunks=chunks)
     return replace(clients, **wrapped)
 
 

@@ -12,6 +12,7 @@ from functools import partial
 from typing import TypeVar
 from urllib.parse import urlsplit
 
+from agent.archive.search import archive_end
 from agent.decide import Reads, facts_to_read
 from agent.decide.large_fleet import REPORTS_SKIPPED, is_far_back_in_queue
 from agent.decide.polling import keeps_failing, may_be_last_voter
@@ -29,6 +30,7 @@ from agent.model.founders import instance_of
 from agent.model.generation import FIRST_GENERATION, FOREIGN, FiledReport, Formed, GenerationRecord
 from agent.model.ids import ClientUrl, ClusterId, GenerationNumber, MemberId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.model.log_archive import Shipping
 from agent.model.memory import Memory, groups_are_due
 from agent.model.observation import BucketVerdict, Me, Observation
 from agent.model.policy import Policy
@@ -115,6 +117,7 @@ def _local_facts(clients: Clients, me: Me, policy: Policy) -> Observation:
         etcd_version=etcd_version,
         process=process,
         work=work,
+        shipping=Shipping() if clients.archive is None else clients.archive.shipper.state(),
         issued=NOT_ASKED if clients.certificates is None else try_read(clients.certificates.issued),
         local=local,
         leader_seen=leader_seen,
@@ -340,7 +343,16 @@ def _with_reports(
         reports=_reports(clients, record.generation, o, memory),
         exclusions=try_read(lambda: clients.bucket.exclusions(record.generation)),
     )
-    return _with_local_data(clients, o, policy)
+    return _with_local_data(clients, _with_log_archive(clients, o, record.generation), policy)
+
+
+def _with_log_archive(clients: Clients, o: Observation, generation: GenerationNumber) -> Observation:
+    """Add the end of the log archive. Without the reports no recovery can use it."""
+    if clients.archive is None:
+        return replace(o, log_archive=None)
+    if isinstance(o.reports, Unknown):
+        return o
+    return replace(o, log_archive=try_read(partial(archive_end, clients.archive.chunks, generation)))
 
 
 def _reports(

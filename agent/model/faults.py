@@ -15,6 +15,9 @@ from agent.model.known import Unknown, UnknownReason
 ROLE_CANNOT_HELP = "no Allow in the instance role helps"
 """Part of the message for a call that an explicit Deny, or a policy other than the role's, has denied."""
 
+TRANSIENT_REASONS = frozenset({UnknownReason.OURS, UnknownReason.DENIED})
+"""Reasons for a refusal that concern this instance or its permissions, not a task's snapshot or data."""
+
 
 class CallError(Exception):
     """The base class of all client errors. `str()` of it is one line for the operator."""

@@ -49,6 +49,7 @@ IMDS_ANSWER = Limit("an answer of IMDS", 64 * KIB)
 ETCD_METRICS = Limit("etcd's metrics", 8 * MIB)
 AGENT_STATUS = Limit("an agent's /status", 16 * MIB)
 RAFT_FILE = Limit("a file or a record of the raft log", GIB)
+CHUNK = Limit("a chunk of the log archive", 256 * MIB)
 ETCD_LOG = Limit("etcd.log", 16 * MIB)
 
 HTTP_CONNECTIONS = Limit("clients of the agent's port", 256, "connections")

@@ -26,6 +26,7 @@ from agent.model.ids import InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.lifecycle import IN_WARM_POOL, phase_of
 from agent.model.location import Location
+from agent.model.log_archive import ArchiveEnd, Shipping
 from agent.model.members import Damaged, DataInspection, MemberEntry
 from agent.model.shared_settings import ServingMember
 from agent.model.snapshot import ListedSnapshot, Manifest, RestoreTestRecord
@@ -102,6 +103,7 @@ class Observation:
     exclusions: tuple[Exclusion, ...] | Unknown = _from("s3")  # in the newest generation
     snapshots: tuple[ListedSnapshot, ...] | Unknown = _from("s3")  # oldest first
     manifest: Manifest | Unknown | None = _from("s3")  # of the newest snapshot that `head` could be restored from
+    log_archive: ArchiveEnd | Unknown | None = _from("s3")  # of the newest generation; None: there is none, or off
     survey: DataInspection | Damaged | Unknown = _from("host")  # the inspection of the local data directory
     obstacle: StartFailure | Unknown | None = _from("host")  # what prevents etcd from starting here; None: nothing
     serving: tuple[ServingMember, ...] | Unknown = _from("s3")  # according to other agents, while no quorum answers
@@ -113,6 +115,7 @@ class Observation:
     targets: tuple[TargetGroup, ...] | Unknown = _from("elbv2", keeps_schedule=True)  # all configured target groups
     last_drill: RestoreTestRecord | Unknown | None = _from("s3")  # the newest restore test; None: there was none
     work: TaskState = field(default_factory=NoTask)  # the state of the task runner
+    shipping: Shipping = field(default_factory=Shipping)  # the state of the log archive's shipper
     lifecycle_target: str | Unknown | None = _from("imds")  # IMDS target-lifecycle-state
     spot: SpotNotice | Unknown | None = _from("imds")  # None: AWS is not reclaiming this instance
     rebalance: datetime | Unknown | None = _from("imds")  # since when EC2 recommends replacing this spot instance

@@ -33,7 +33,8 @@ class Policy:
     join_timeout: timedelta = timedelta(minutes=2)  # a learner without progress is removed after this
     address_grace: timedelta = timedelta(seconds=10)  # the wait for a quorum to accept a new address before a restart
     restart_backoff_max: timedelta = timedelta(seconds=30)  # between starts of an etcd that keeps exiting
-    snapshot_interval: timedelta = timedelta(minutes=5)  # also the most that is lost if every disk is lost
+    snapshot_interval: timedelta = timedelta(minutes=5)
+    archive_interval: timedelta = timedelta(seconds=1)  # between chunks of the log archive; 0: no archive
     keep_newest: int = 24  # how many of the newest snapshots are kept
     keep_hourly: int = 24  # for how many hours the last snapshot of the hour is kept
     keep_daily: int = 7  # for how many days the last snapshot of the day is kept

@@ -6,6 +6,7 @@ So nothing expires while no new snapshot arrives, whether uploads fail or the cl
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from datetime import timedelta
 
 from agent.model.generation import GenerationRecord
@@ -54,6 +55,13 @@ def kept_for(listed: Iterable[ListedSnapshot], head: GenerationRecord, policy: P
         elif not each.sound and each.age_seconds - youngest <= KEEP_UNUSABLE_FOR.total_seconds():
             reasons.setdefault(each.name, "not sound, and kept for a day for inspection")
     return reasons
+
+
+def starts_of_replays(listed: Iterable[ListedSnapshot], policy: Policy) -> list[SnapshotName]:
+    """Return the snapshots from which points in time stay reachable, oldest first: the newest and the hourly ones."""
+    sound = sorted(each.name for each in listed if each.sound)
+    recent = {name for name, _ in _by_policy(sound, replace(policy, keep_daily=0))}
+    return sorted({*recent, *sound[-1:]})
 
 
 def _always_kept(sound: Sequence[SnapshotName], head: GenerationRecord) -> Iterator[tuple[SnapshotName, str]]:

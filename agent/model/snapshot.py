@@ -80,7 +80,7 @@ class Origin(StrEnum):
 
     SCHEDULE = "schedule"  # the interval has passed, or the generation has just formed
     DEMAND = "demand"  # an operator's `snapshot take`
-    RESCUE = "rescue"  # to save a member's raft log when there is no quorum
+    RESCUE = "rescue"  # to save a member's raft log, or the log archive, when there is no quorum
     IMPORT = "import"  # taken elsewhere by plain etcd, and imported
 
 
@@ -111,6 +111,24 @@ class Rescued:
 
 
 @dataclass(frozen=True, slots=True)
+class Replayed:
+    """How a snapshot was made out of the log archive."""
+
+    base: SnapshotName  # the snapshot that the entries were applied to
+    chunk: int  # the last chunk that the replay was allowed to read
+    at: datetime  # the time of the last chunk that it used
+    stopped: str = ""  # why it ended before its goal
+
+    def to_document(self) -> dict[str, object]:
+        at, stopped = self.at.isoformat(), self.stopped
+        return {"snapshot": str(self.base), "chunk": self.chunk, "at": at, "stopped": stopped}
+
+    @classmethod
+    def from_document(cls, doc: Document) -> Replayed:
+        return cls(_name(doc), doc.integer("chunk"), doc.time("at"), doc.text("stopped"))
+
+
+@dataclass(frozen=True, slots=True)
 class Manifest:
     """The commit point of a snapshot: written once, after its data was uploaded and verified."""
 
@@ -130,6 +148,12 @@ class Manifest:
     members: tuple[MemberEntry, ...] = ()  # the member list at that time
     fingerprint: Fingerprint | None = None  # None: not available (a member without a leader, an imported snapshot)
     rescued: Rescued | None = None  # None: it is not a rescue
+    replayed: Replayed | None = None  # None: it is not a replay
+
+    @property
+    def is_of_a_running_member(self) -> bool:
+        """Whether the indexes in its database are those of the cluster's raft log, and not of a scratch etcd."""
+        return self.rescued is None and self.replayed is None
 
     @property
     def end(self) -> LogEnd:
@@ -162,6 +186,7 @@ class Manifest:
             members=[each.to_document() for each in self.members],
             fingerprint=self.fingerprint and self.fingerprint.to_document(),
             rescued=rescued,
+            **({} if self.replayed is None else {"replayed": self.replayed.to_document()}),
         )
 
     @classmethod
@@ -187,6 +212,7 @@ class Manifest:
             members=tuple(map(MemberEntry.from_document, doc.sequence("members", Document.within))),
             fingerprint=None if fingerprint is None else Fingerprint.from_document(fingerprint),
             rescued=None if rescued is None else _rescued(rescued),
+            replayed=None if doc.lacks("replayed") else Replayed.from_document(doc.within("replayed")),
         )
 
 

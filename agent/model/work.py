@@ -15,6 +15,7 @@ from datetime import datetime
 from agent.model.generation import SourceSnapshot
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.known import Unknown
+from agent.model.log_archive import ChunkHeader
 from agent.model.snapshot import Manifest, Origin, Rescued, SnapshotName
 
 
@@ -33,6 +34,13 @@ class RescueLog:
 
     generation: GenerationNumber
     rescued: Rescued
+
+
+@dataclass(frozen=True, slots=True)
+class ReplayArchive:
+    """Apply the log archive up to this chunk to the newest snapshot that it continues, and store the result as one."""
+
+    end: ChunkHeader
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +77,7 @@ class Defragment:
     endpoint: ClientUrl
 
 
-Task = TakeSnapshot | RescueLog | FetchSource | RestoreSource | RestoreTest | Defragment
+Task = TakeSnapshot | RescueLog | ReplayArchive | FetchSource | RestoreSource | RestoreTest | Defragment
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +103,7 @@ class TaskEnded:
     at: datetime  # when it ended
     trouble: Unknown | None = None  # why it failed; None: it succeeded
     final: bool = False  # a retry would fail, too: a snapshot does not match its manifest, or the data is damaged
-    manifest: Manifest | None = None  # of the snapshot that was taken, rescued or tested
+    manifest: Manifest | None = None  # of the snapshot that was taken, rescued, replayed or tested
 
 
 TaskState = NoTask | TaskRunning | TaskEnded

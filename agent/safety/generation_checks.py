@@ -27,7 +27,7 @@ from agent.model.observation import BucketSound, Observation
 from agent.model.snapshot import Manifest
 from agent.model.unlisted import Unlisted
 from agent.model.versions import number_of
-from agent.model.work import TaskEnded
+from agent.model.work import ReplayArchive, TaskEnded
 
 RECENT_SECONDS = 60.0
 
@@ -96,10 +96,28 @@ def _check_successor(record: GenerationRecord, o: Observation, memory: Memory) -
     return _check_loss(o, memory) + failing(
         the_record_is_for_the_next_generation=record.generation == o.head.generation + 1,
         no_surviving_member_has_more_than_the_source=source in sources or enough,
+        the_log_archive_has_no_more_than_the_source=_archive_is_used(record, sound, o, memory),
         no_data_is_replaced_by_an_empty_cluster=record.seed is not None
         or (o.formed is None and o.head.seed is None and not _reports_with_data(o)),
         initial_members_can_read_the_source=all(_can_read(o.manifest, each, record) for each in _current_reports(o)),
         the_source_snapshot_was_verified=record.seed is None or record.seed.sha256 in _verified_digests(o),
+    )
+
+
+def _archive_is_used(record: GenerationRecord, survivors: list[Report], o: Observation, memory: Memory) -> bool:
+    """Return whether the archive was read, and is behind the source, was replayed, or cannot be replayed."""
+    archive, manifest, tried = o.log_archive, o.manifest, memory.recovery.replay
+    if isinstance(archive, Unknown) or isinstance(o.snapshots, Unknown):
+        return False
+    if archive is None or archive.header is None or not isinstance(manifest, Manifest) or record.seed is None:
+        return True
+    last = archive.header
+    chosen = [each.position for each in survivors if record.seed.source == f"survivor {each.instance}"]
+    return (
+        not archive.extends(manifest, o.snapshots)
+        or any(each is not None and each.end >= last.end for each in chosen)
+        or (manifest.replayed is not None and manifest.replayed.chunk >= last.number)
+        or (tried is not None and tried.task == ReplayArchive(last))
     )
 
 

@@ -200,7 +200,12 @@ class Snapshots:
     interval: timedelta = setting(
         _duration("10s", "7d"),
         timedelta(minutes=5),
-        "the time between snapshots, and so the most that is lost if all disks fail at once",
+        "the time between snapshots; without the log archive, the most that is lost if all disks fail at once",
+    )
+    archive_interval: timedelta = setting(
+        _duration("0s", "5m"),
+        timedelta(seconds=1),
+        'the time between uploads of the raft log while clients write; "1s" costs up to $13 a month; "0s": no archive',
     )
     keep_newest: int = setting(
         Integer(1, 10_000, "snapshots"), 24, "keep this many of the newest snapshots, whatever their age"

@@ -22,8 +22,18 @@ from agent.interfaces import Clock
 from agent.model.faults import CallError
 from agent.model.ids import GenerationNumber
 from agent.model.snapshot import Manifest, Origin, Rescued, SnapshotName
-from agent.model.work import Defragment, FetchSource, RescueLog, RestoreSource, RestoreTest, TakeSnapshot, Task
+from agent.model.work import (
+    Defragment,
+    FetchSource,
+    ReplayArchive,
+    RescueLog,
+    RestoreSource,
+    RestoreTest,
+    TakeSnapshot,
+    Task,
+)
 from agent.tasks.context import TaskContext
+from agent.tasks.replay import ArchiveTasks
 from agent.tasks.restore_test import RestoreTests
 from agent.tasks.runner import OnBytes
 from agent.tasks.snapshot import SnapshotTasks
@@ -45,24 +55,29 @@ class Tasks:
         store: SnapshotStore,
         etcd: EtcdClient,
         root: DataRoot,
+        archive: ArchiveTasks | None = None,  # None: the log archive is off
     ) -> None:
+        self._archive = archive
         self._context = context
         self._store = store
         self._etcd = etcd
         self._root = root
         self._snapshots = SnapshotTasks(context, clock, store, etcd, root)
-        self._restore_tests = RestoreTests(context, bucket, store, etcd, root)
+        self._restore_tests = RestoreTests(context, bucket, store, etcd, root, archive)
 
     def run(self, task: Task, on_bytes: OnBytes) -> Manifest | None:
         match task:
             case TakeSnapshot(generation=generation, origin=origin, rescued=rescued):
                 taken = self.take(generation, origin, rescued, on_bytes)
                 if rescued is None:
-                    self._clean_up()
+                    self._clean_up(generation)
                 return taken
             case RescueLog(generation=generation, rescued=rescued):
                 self._root.clear_scratch()  # make room for the copy of the data
                 return self._snapshots.rescue(generation, rescued, on_bytes)
+            case ReplayArchive(end=end):
+                assert self._archive is not None, "without an archive, no round observes one"
+                return self._archive.replay_to_end(end, on_bytes)
             case FetchSource(manifest=manifest):
                 self.fetch(manifest, on_bytes)
                 return manifest
@@ -75,13 +90,18 @@ class Tasks:
                 self._etcd.defragment(endpoint)
                 return None
 
-    def _clean_up(self) -> None:
-        """Delete what interrupted tasks and uploads left behind. A failure is logged: the next snapshot retries."""
+    def _clean_up(self, generation: GenerationNumber) -> None:
+        """Delete what interrupted tasks and uploads left behind, and expired chunks. The next snapshot retries."""
         try:
             self._root.clear_scratch()
             self._store.abort_stale_uploads(STALE_UPLOAD_AGE)
         except CallError as trouble:
             log.warning("cannot clean up after interrupted tasks: %s", trouble)
+        try:
+            if self._archive is not None:
+                self._archive.expire(generation)
+        except CallError as trouble:
+            log.warning("cannot delete expired chunks of the log archive: %s", trouble)
 
     def take(
         self, generation: GenerationNumber, origin: Origin, rescued: Rescued | None, on_bytes: OnBytes

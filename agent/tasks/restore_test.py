@@ -1,6 +1,8 @@
 """Restore tests: restore a snapshot, start etcd on it on loopback, and compare it with its manifest.
 
-The result is stored in the bucket for all agents. A test fails only if the snapshot is at fault. A local problem
+If the log archive continues the snapshot, it is replayed too, and compared with the local member at the same revision.
+
+The result is stored in the bucket for all agents. A test fails only if the backup is at fault. A local problem
 (permissions, disk, tools) is raised to the caller, and the test is tried again later.
 """
 
@@ -10,21 +12,24 @@ import shutil
 from pathlib import Path
 from time import perf_counter
 
+from agent.archive.search import archive_end
 from agent.bucket.client import S3Bucket
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt
-from agent.etcd.fingerprints import describe_match, differences, fingerprint_at
+from agent.etcd.fingerprints import compare_replay, describe_match, differences, fingerprint_at
 from agent.host.disk import DataRoot
 from agent.host.etcd_restore import restore, restore_tool
-from agent.host.scratch import working_folder
+from agent.host.scratch import translate_copy_errors, working_folder
 from agent.host.scratch_etcd import scratch_etcd
-from agent.model.faults import Refused, Unavailable
+from agent.model.faults import TRANSIENT_REASONS, Refused, Unavailable
 from agent.model.ids import PeerUrl
 from agent.model.known import Unknown, UnknownReason
-from agent.model.snapshot import Manifest, RestoreTestRecord, RestoreTestResult, SnapshotName
-from agent.tasks.context import TaskContext, translate_copy_errors
-from agent.tasks.runner import TRANSIENT_REASONS, OnBytes
+from agent.model.log_archive import ChunkHeader
+from agent.model.snapshot import Fingerprint, Manifest, RestoreTestRecord, RestoreTestResult, SnapshotName
+from agent.tasks.context import TaskContext
+from agent.tasks.replay import ArchiveTasks
+from agent.tasks.runner import OnBytes
 
 TEST_SPACE = 3
 """The snapshot sizes that a test uses: the snapshot, the restored database and its log. As much must stay free."""
@@ -37,8 +42,15 @@ class RestoreTests:
     """The restore test task."""
 
     def __init__(
-        self, context: TaskContext, bucket: S3Bucket, store: SnapshotStore, etcd: EtcdClient, root: DataRoot
+        self,
+        context: TaskContext,
+        bucket: S3Bucket,
+        store: SnapshotStore,
+        etcd: EtcdClient,
+        root: DataRoot,
+        archive: ArchiveTasks | None,
     ) -> None:
+        self._archive = archive
         self._context = context
         self._bucket = bucket
         self._store = store
@@ -52,6 +64,9 @@ class RestoreTests:
             raise Unavailable(UnknownReason.FAILED, f"{name} has no manifest any more")
         began = perf_counter()
         result, detail = self._test(manifest, on_bytes)
+        if result is RestoreTestResult.PASSED and self._archive is not None:
+            result, replayed = self._test_archive(self._archive, manifest, on_bytes)
+            detail = "; ".join(filter(None, (detail, replayed)))
         took = perf_counter() - began
         self._bucket.record_restore_test(RestoreTestRecord(name, self._context.instance, result, detail, took))
         return manifest
@@ -72,27 +87,66 @@ class RestoreTests:
     def _restore_and_compare(
         self, manifest: Manifest, folder: Path, on_bytes: OnBytes
     ) -> tuple[RestoreTestResult, str]:
-        snapshot, data = folder / "snapshot.db", folder / "data"
-        tool = restore_tool(self._context.binary)  # fail before the download if there is no tool
-        self._store.fetch(manifest, snapshot, on_bytes)
-        url = PeerUrl("http://127.0.0.1:2380")  # unused: a single member never dials itself
-        restore(
-            tool,
-            snapshot,
-            data,
-            name="drill",
-            peer_url=url,
-            token=f"drill-{manifest.sha256[:8]}",
-            initial_cluster=(("drill", url),),
-            bump_revision=0,
-        )
-        with scratch_etcd(self._context.binary, data, "drill", force_new_cluster=False) as endpoint:
-            fingerprint = fingerprint_at(self._etcd, endpoint, manifest.name.revision)
-        if isinstance(fingerprint, Unknown) and fingerprint.why not in CONCLUSIVE_REASONS:
-            raise Unavailable(fingerprint.why, f"reading the restored snapshot: {fingerprint.detail}")
-        with translate_copy_errors("the restored snapshot"):
-            revision = bolt.read(data / "member" / "snap" / "db").revision
+        restore_tool(self._context.binary)  # fail before the download if there is no tool
+        self._store.fetch(manifest, folder / "snapshot.db", on_bytes)
+        revision, fingerprint = self._restored_fingerprint(folder / "snapshot.db", manifest.name.revision)
         found = differences(manifest, revision, fingerprint)
         if found:
             return RestoreTestResult.FAILED, "; ".join(found)
         return RestoreTestResult.PASSED, describe_match(manifest, fingerprint)
+
+    def _test_archive(
+        self, archive: ArchiveTasks, manifest: Manifest, on_bytes: OnBytes
+    ) -> tuple[RestoreTestResult, str]:
+        """Replay the log archive as a recovery would, and compare the result with the local member."""
+        end = archive_end(archive.chunks, manifest.name.generation)
+        last = None if end is None else end.header
+        if last is None or not last.series.continues(manifest):
+            return RestoreTestResult.PASSED, ""
+        living = self._living_fingerprint(last)  # now, because the revision may be compacted soon
+        try:
+            with archive.replayer(on_bytes) as replayer:
+                replay = replayer.to_end(last)
+                if replay is None:
+                    return RestoreTestResult.PASSED, ""
+                if replay.stopped:
+                    return RestoreTestResult.FAILED, f"the replay of the log archive ends early: {replay.stopped}"
+                _, replayed = self._restored_fingerprint(replay.database.path, last.revision)
+        except Refused as refused:
+            if refused.unknown.why in TRANSIENT_REASONS:
+                return RestoreTestResult.SKIPPED, f"the log archive was not replayed: {refused}"
+            return RestoreTestResult.FAILED, f"the log archive cannot be replayed: {refused}"
+        agrees, compared = compare_replay(replayed, living)
+        detail = f"the log archive replays to entry {replay.index}, and at revision {last.revision} {compared}"
+        return RestoreTestResult.PASSED if agrees else RestoreTestResult.FAILED, detail
+
+    def _living_fingerprint(self, last: ChunkHeader) -> Fingerprint | Unknown:
+        endpoint = self._context.endpoint
+        try:
+            cluster_id = self._etcd.membership(endpoint).cluster_id  # linearizable: the member catches up here
+        except (Unavailable, Refused) as trouble:
+            return trouble.unknown
+        if cluster_id != last.series.cluster_id:
+            return Unknown(UnknownReason.FAILED, "the local etcd is of another generation")
+        return fingerprint_at(self._etcd, endpoint, last.revision)
+
+    def _restored_fingerprint(self, snapshot: Path, at: int) -> tuple[int, Fingerprint | Unknown]:
+        """Restore the snapshot beside itself, and return its revision and its fingerprint at the given one."""
+        data = snapshot.with_name("data")
+        url = PeerUrl("http://127.0.0.1:2380")  # unused: a single member never dials itself
+        restore(
+            restore_tool(self._context.binary),
+            snapshot,
+            data,
+            name="drill",
+            peer_url=url,
+            token=snapshot.parent.name,
+            initial_cluster=(("drill", url),),
+            bump_revision=0,
+        )
+        with scratch_etcd(self._context.binary, data, "drill", force_new_cluster=False) as endpoint:
+            fingerprint = fingerprint_at(self._etcd, endpoint, at)
+        if isinstance(fingerprint, Unknown) and fingerprint.why not in CONCLUSIVE_REASONS:
+            raise Unavailable(fingerprint.why, f"reading the restored snapshot: {fingerprint.detail}")
+        with translate_copy_errors("the restored snapshot"):
+            return bolt.read(data / "member" / "snap" / "db").revision, fingerprint

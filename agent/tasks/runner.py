@@ -17,7 +17,7 @@ from datetime import datetime
 from functools import partial
 
 from agent.interfaces import Clock
-from agent.model.faults import Refused, Unavailable
+from agent.model.faults import TRANSIENT_REASONS, Refused, Unavailable
 from agent.model.known import Unknown, UnknownReason
 from agent.model.names import external_name
 from agent.model.snapshot import Manifest
@@ -31,9 +31,6 @@ TaskFunction = Callable[[Task, OnBytes], Manifest | None]
 
 BACKGROUND_NICE = 19
 """The nice value of a background task."""
-
-TRANSIENT_REASONS = frozenset({UnknownReason.OURS, UnknownReason.DENIED})
-"""Reasons for a refusal that concern this instance or its permissions, not the task's snapshot or data."""
 
 
 class ThreadTaskRunner:

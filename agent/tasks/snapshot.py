@@ -20,7 +20,7 @@ from agent.etcd.fingerprints import current_fingerprint, fingerprint_at
 from agent.host.client import EtcdBinary
 from agent.host.disk import DataRoot
 from agent.host.etcd_restore import copy_data_dir
-from agent.host.scratch import working_folder
+from agent.host.scratch import translate_copy_errors, working_folder
 from agent.host.scratch_etcd import scratch_etcd
 from agent.interfaces import Clock
 from agent.model import rollback
@@ -29,7 +29,7 @@ from agent.model.ids import ClientUrl, GenerationNumber
 from agent.model.known import UnknownReason
 from agent.model.members import Damaged
 from agent.model.snapshot import Fingerprint, Manifest, Origin, Rescued, SnapshotName
-from agent.tasks.context import TaskContext, translate_copy_errors
+from agent.tasks.context import TaskContext
 from agent.tasks.runner import OnBytes
 
 log = logging.getLogger("agent.world.taking")

@@ -18,17 +18,22 @@ from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 
+from agent.aws.objects import Objects
 from agent.aws.session import Aws
+from agent.bucket.chunk_store import S3ChunkStore
 from agent.bucket.client import S3Bucket
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.client import EtcdClient
 from agent.host.disk import DataRoot
+from agent.host.scratch_database import ReplayEtcd
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
+from agent.model.policy import Policy
 from agent.model.snapshot import Manifest, Origin
 from agent.model.work import Task
 from agent.system.clock import SystemClock
 from agent.tasks.context import TaskContext
 from agent.tasks.dispatch import Tasks
+from agent.tasks.replay import ArchiveTasks
 from tests.contracts.aws_stand_in import REAL, REGION
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -60,7 +65,18 @@ class TaskRig:
         self.bucket = S3Bucket(aws, REAL, "etcd", where.cluster, "")
         self.store = SnapshotStore(aws, REAL, "etcd", where.cluster, "")
         place = TaskContext(where.cluster, where.instance, "0", where.endpoint, str(where.binary))
-        self.tasks = Tasks(place, SystemClock(), self.bucket, self.store, self.etcd, self.root)
+        self.chunks = S3ChunkStore(Objects(aws, REAL, "etcd", where.cluster))
+        self.archive = ArchiveTasks(
+            Policy(where.cluster),
+            where.instance,
+            SystemClock(),
+            self.store,
+            self.chunks,
+            self.bucket.manifest,
+            ReplayEtcd(str(where.binary)),
+            self.root.scratch,
+        )
+        self.tasks = Tasks(place, SystemClock(), self.bucket, self.store, self.etcd, self.root, self.archive)
 
     def take(self, on_bytes: Callable[[int], None] = lambda _: None) -> Manifest:
         """Take a snapshot on demand."""

@@ -15,6 +15,7 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.fleet import Group
 from agent.model.hazards import AwsSettings, GroupSettings, Hazard, HealthyRange, Refresh, StatusCheck, found, unread
 from agent.model.known import Unknown, UnknownReason
+from agent.model.limits import DOCUMENT, Limit
 
 Answers = Mapping[str, Mapping[str, Any] | Exception | Callable[[Mapping[str, Any]], Mapping[str, Any]]]
 
@@ -44,7 +45,7 @@ class CannedAws(Aws):
         self.answers = answers
         self.heard: list[str] = []
 
-    def call(self, request: ApiCall, **parameters: Any) -> Mapping[str, Any]:
+    def call(self, request: ApiCall, limit: Limit = DOCUMENT, /, **parameters: Any) -> Mapping[str, Any]:
         self.heard.append(request.operation)
         answer = self.answers[request.operation]
         if isinstance(answer, Exception):

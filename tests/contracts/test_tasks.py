@@ -26,14 +26,13 @@ from agent.etcd.library import etcdrpc, grpc
 from agent.host.scratch import working_folder
 from agent.model.actions import Launch
 from agent.model.disk import Identity, Stage
-from agent.model.faults import Refused, Unavailable
+from agent.model.faults import TRANSIENT_REASONS, Refused, Unavailable
 from agent.model.generation import SourceSnapshot
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, Nonce, PeerUrl
 from agent.model.known import UnknownReason
 from agent.model.members import Damaged, DataInspection
 from agent.model.snapshot import BackupInspection, Fingerprint, Manifest, Rescued, RestoreTestResult, SnapshotName
 from agent.model.work import FetchSource, RescueLog, RestoreSource, RestoreTest, TakeSnapshot
-from agent.tasks.runner import TRANSIENT_REASONS
 from tests import etcd_versions
 from tests.contracts.aws_stand_in import HANG, REAL, Gateway, client, s3_error
 from tests.contracts.etcd_calls import PASSWORD, by_leadership, confirmed, enable_auth, etcdctl, hash_by_etcdctl

@@ -25,6 +25,7 @@ from agent.model.fleet import Fleet, Group, Instance, InstanceState
 from agent.model.hazards import AwsSettings, GroupSettings, HealthyRange
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.known import Unknown, UnknownReason
+from agent.model.limits import DOCUMENT, Limit
 from agent.model.observation import Me
 from agent.model.unlisted import Unlisted
 from tests.doctor.levels import not_ok
@@ -250,7 +251,7 @@ class FakeAws(Aws):
         self.answer = answer
         self.calls: list[tuple[str, Mapping[str, Any]]] = []
 
-    def call(self, request: ApiCall, **parameters: Any) -> Mapping[str, Any]:
+    def call(self, request: ApiCall, limit: Limit = DOCUMENT, /, **parameters: Any) -> Mapping[str, Any]:
         self.calls.append((request.operation, parameters))
         return self.answer(request, parameters)
 

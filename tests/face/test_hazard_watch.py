@@ -10,7 +10,8 @@ from datetime import timedelta
 import pytest
 
 from agent.cli.status import status_lines
-from agent.daemon.hazard_watch import FIRST_DELAY, INTERVAL, HazardWatch, count_refusals_separately
+from agent.daemon.hazard_watch import FIRST_DELAY, INTERVAL, HazardWatch
+from agent.daemon.wiring import count_refusals_separately
 from agent.model.faults import Refused
 from agent.model.fleet import Fleet, Group
 from agent.model.hazards import AwsSettings, GroupSettings, Hazard, HealthyRange

@@ -701,6 +701,7 @@ class History:
             reports=self.filed(),
             location=None,
             snapshots=(),
+            log_archive=None,
             exclusions=tuple(Exclusion(each, "", "", now, FOR_GOOD) for each in self.exclusions),
         )
         memory = memory_with(named_since=named_since, ended_since=ended_since)

@@ -56,6 +56,7 @@ from agent.model.generation import (
 )
 from agent.model.ids import InstanceId, MemberId
 from agent.model.known import Unknown, UnknownReason
+from agent.model.log_archive import ArchiveEnd
 from agent.model.members import Damaged, DataInspection
 from agent.model.memory import Memory
 from agent.model.observation import BucketSound, Observation
@@ -66,6 +67,7 @@ from agent.model.unlisted import Unlisted
 from agent.model.work import (
     Defragment,
     FetchSource,
+    ReplayArchive,
     RescueLog,
     RestoreSource,
     RestoreTest,
@@ -686,6 +688,10 @@ def task_is_sound(action: BeginTask, example: Example) -> None:
             assert task.seed == o.head.seed
             assert dict(task.initial_cluster) == dict(o.head.founders)
             assert task.token == o.head.token
+        case ReplayArchive(end=end):
+            assert isinstance(o.log_archive, ArchiveEnd)
+            assert end == o.log_archive.header
+            assert isinstance(o.membership, Unknown), "only without a quorum"
         case FetchSource():
             assert task.manifest == o.manifest
         case Defragment(member=member, endpoint=endpoint):

@@ -3,6 +3,7 @@
 Without a proof of loss the agents wait and name the blockers. With one, the best source decides:
 
     best source                           agent        action
+    the log archive                       by turns     replay it, which gives the newest snapshot (see `replaying`)
     a member that has applied its log     its own      stream a snapshot from the running etcd
     a member with more in its log         its own      stop etcd, run a copy of the data alone, snapshot the copy
     the newest sound snapshot             every        fetch and verify it; the first to finish writes the record
@@ -32,8 +33,9 @@ from agent.decide.large_fleet import min_fleet_interval
 from agent.decide.lifecycle.terminating import hook_is_due, pending_hook
 from agent.decide.recovery import archiving
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss
+from agent.decide.recovery.replaying import archive_evidence, replay_first
 from agent.decide.recovery.source import best_snapshot, best_survivor, bumps_between, holds_all_of
-from agent.decide.recovery.stuck_tasks import alert_if_stuck
+from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import (
     AlertOperator,
@@ -56,7 +58,6 @@ from agent.model.ids import GenerationNumber
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.members import LogPosition
 from agent.model.memory import Memory
-from agent.model.names import external_name
 from agent.model.observation import BucketSound, Observation
 from agent.model.policy import Policy
 from agent.model.reasons import Blocker, Reason
@@ -73,7 +74,7 @@ def await_log_rescue(s: Situation) -> Decision | None:
     """Keep etcd stopped while its raft log is saved as a snapshot, for a recovery or for the last voter."""
     if not isinstance(s.o.work, TaskRunning) or not isinstance(s.o.work.task, RescueLog):
         return None
-    return wait(Blocker.RESCUE, f"the local etcd stays stopped while its data is copied: {_progress(s.o.work)}")
+    return wait(Blocker.RESCUE, f"the local etcd stays stopped while its data is copied: {describe_progress(s.o.work)}")
 
 
 def recover(s: Situation) -> Decision | None:
@@ -90,6 +91,9 @@ def recover(s: Situation) -> Decision | None:
     if isinstance(newest, Decision):
         return newest
     survivor = best_survivor(verdict.holders)
+    replaying = replay_first(s, newest, survivor)
+    if replaying is not None:
+        return replaying
     if survivor is not None and not _snapshot_supersedes(newest, survivor):
         return _rescue(s, record, verdict, survivor)
     if newest is not None:
@@ -135,10 +139,6 @@ def stay_down(s: Situation) -> Decision | None:
 def _has_other_generation(s: Situation, record: GenerationRecord) -> bool:
     """Return whether the disk has data of another generation. It must be fenced before this agent takes part."""
     return s.identity is not None and s.identity.generation != record.generation and s.holds_data
-
-
-def _progress(work: TaskRunning) -> str:
-    return f"{external_name(work.task)}, {work.bytes_done / 1e6:.0f} MB so far"
 
 
 def _newest_snapshot(s: Situation, record: GenerationRecord) -> Manifest | Decision | None:
@@ -198,10 +198,10 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
         return _create(s, record, lost, source, f"the local {log} is rescued", manifest.etcd_version)
     working = blocking_task(s.o.work)
     if working is not None:
-        return wait(Blocker.RESCUE, f"the local {log} is the most complete; {_progress(working)}")
+        return wait(Blocker.RESCUE, f"the local {log} is the most complete; {describe_progress(working)}")
     if not s.task_is_due:
         return alert_if_stuck(s.o.work) or wait(
-            Blocker.RESCUE, f"the local {log} is the most complete, and could not be rescued yet: {_task_problem(s)}"
+            Blocker.RESCUE, f"the local {log} is the most complete, and could not be rescued yet: {s.task_problem}"
         )
     if s.running and _has_applied_all(s.o.local, position) and not _was_unauthenticated(s.o.work):
         task = TakeSnapshot(record.generation, Origin.RESCUE, rescued)
@@ -258,7 +258,7 @@ def _fetch(s: Situation, manifest: Manifest) -> Decision:
     """Fetch and verify the snapshot, or mark it as bad if it does not match its manifest."""
     working, task = blocking_task(s.o.work), FetchSource(manifest)
     if working is not None:
-        return wait(Blocker.RESTORE, f"fetching {manifest.name}: {_progress(working)}")
+        return wait(Blocker.RESTORE, f"fetching {manifest.name}: {describe_progress(working)}")
     refused = s.refused(task)
     if refused is not None:
         return do(MarkBad(manifest.name, refused), f"{manifest.name} cannot be used: {refused}")
@@ -267,13 +267,9 @@ def _fetch(s: Situation, manifest: Manifest) -> Decision:
         return archiving.await_s3_restore(archived)
     if not s.task_is_due:
         return alert_if_stuck(s.o.work) or wait(
-            Blocker.RESTORE, f"{manifest.name} could not be fetched yet: {_task_problem(s)}"
+            Blocker.RESTORE, f"{manifest.name} could not be fetched yet: {s.task_problem}"
         )
     return do(BeginTask(task), f"{manifest.name} is the snapshot to restore: fetch and verify it")
-
-
-def _task_problem(s: Situation) -> str:
-    return str(s.o.work.trouble) if isinstance(s.o.work, TaskEnded) else "another task is under way"
 
 
 # ---- the next generation --------------------------------------------------------------------------------------------
@@ -321,7 +317,7 @@ def _create(
     if not isinstance(s.o.bucket, BucketSound):
         return wait(Blocker.UNKNOWN_FACT, f"the bucket has not yet been proven to honour preconditions: {s.o.bucket}")
     number = GenerationNumber(record.generation + 1)
-    cause = Cause("quorum-lost", lost.evidence)
+    cause = Cause("quorum-lost", {**lost.evidence, **archive_evidence(s)})
     because = f"generation {record.generation} is proven lost; {why}"
     return do(CreateGeneration(new_record(s, number, members, cause, source)), because)
 

@@ -1,14 +1,19 @@
-"""The alert for a recovery task that fails for a cause that only an operator can fix."""
+"""Messages about a recovery task: its progress, and the alert for a cause that only an operator can fix."""
 
 from __future__ import annotations
 
 from agent.decide.situation import do
 from agent.model.actions import AlertOperator, Decision
 from agent.model.known import UnknownReason
+from agent.model.names import external_name
 from agent.model.reasons import Reason
-from agent.model.work import RestoreTest, TaskEnded, TaskState
+from agent.model.work import RestoreTest, TaskEnded, TaskRunning, TaskState
 
 HINT = "fix the cause (free space in etcd.data_root, a permission, the KMS key): the agent retries automatically"
+
+
+def describe_progress(work: TaskRunning) -> str:
+    return f"{external_name(work.task)}, {work.bytes_done / 1e6:.0f} MB so far"
 
 
 def alert_if_stuck(work: TaskState) -> Decision | None:

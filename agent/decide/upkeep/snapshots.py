@@ -7,7 +7,8 @@ off, disk full), the next does within an interval, without knowing why.
 No snapshot is taken while raft's applied index has not moved. After such an idle period the same delays count from the
 first new write. Otherwise all voters would stream the same database at once.
 
-A voter that is behind the newest snapshot takes one out of turn: see `agent.model.rollback`.
+A voter that is behind the newest snapshot takes one out of turn: see `agent.model.rollback`. So does the agent
+that ships a new series of the log archive.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from agent.model.cluster import Membership, MemberStatus
 from agent.model.generation import GenerationRecord
 from agent.model.ids import MemberId
 from agent.model.known import Unknown, UnknownReason
+from agent.model.log_archive import ShippingState
 from agent.model.memory import Memory
 from agent.model.observation import Observation, is_settled
 from agent.model.policy import Policy
@@ -57,6 +59,8 @@ def take_snapshot(s: Situation) -> Decision | None:
         if age is None
         else f"the last snapshot is {age.total_seconds():.0f} s old"
     )
+    if archive_needs_snapshot(s.o, s.o.manifest):
+        why = "the log archive has started anew, and continues no snapshot yet"
     if looks_rolled_back(s.o, s.memory, s.o.manifest, record, listed):
         why = "etcd is behind the newest snapshot: the disks may have been rolled back to an older copy"
     return do(BeginTask(TakeSnapshot(record.generation, Origin.SCHEDULE)), why)
@@ -105,7 +109,7 @@ def _is_due(s: Situation, record: GenerationRecord, listed: tuple[ListedSnapshot
         return since is not None and s.o.now - since >= turn_delay(turn, s.policy)
     if is_too_new(s.o.manifest, s.o.answers.of.values()) and s.o.local_is_leader:
         return True  # a downgrade has ended, and no member could restore the newest
-    if looks_rolled_back(s.o, s.memory, s.o.manifest, record, listed):
+    if looks_rolled_back(s.o, s.memory, s.o.manifest, record, listed) or archive_needs_snapshot(s.o, s.o.manifest):
         return True
     return is_turn(s.o, s.memory, s.policy, age, turn) and not is_up_to_date(s.o.local, s.o.manifest, newest, listed)
 
@@ -130,6 +134,17 @@ def looks_rolled_back(
         return manifest.name.generation == record.generation and (lacks_revisions or is_ahead(manifest, o.local))
     served, turn = o.now - (memory.etcd.serving_since or o.now), snapshot_turn(o.membership, o.local)
     return lacks_revisions and turn is not None and served >= STAND_IN_AFTER * (turn + 1)
+
+
+def archive_needs_snapshot(o: Observation, newest: Manifest | Unknown | None) -> bool:
+    """Return whether this agent ships a series that cannot be replayed on the newest snapshot.
+
+    While this instance's clock is behind the time of the last rollback, a snapshot from here would not count.
+    """
+    header = o.shipping.newest
+    if header is None or o.shipping.state is not ShippingState.SHIPPING or not isinstance(newest, Manifest):
+        return False
+    return not header.series.continues(newest) and o.wall >= (header.series.rolled_back_at or o.wall)
 
 
 def is_too_new(manifest: Manifest | Unknown | None, members: Collection[MemberStatus | Unknown]) -> bool:

@@ -16,7 +16,7 @@ import google_crc32c
 
 from agent.etcd.files.bolt import member_from
 from agent.etcd.files.damage import Damage
-from agent.etcd.protobuf_fields import bytes_fields, encode_ints, encode_varint, int_fields, varint
+from agent.etcd.protobuf_fields import bytes_fields, encode_bytes, encode_ints, int_fields, varint
 from agent.model.documents import load
 from agent.model.ids import MemberId
 from agent.model.limits import RAFT_FILE
@@ -129,7 +129,7 @@ class _Builder:
             raise Damage(f"log: {self.name}: a record of the unknown type {kind}")
 
     def _entry(self, data: bytes) -> None:
-        entry_type, term, index, at = _entry_header(data)
+        entry_type, term, index, at = entry_header(data)
         run = self.runs[-1] if self.runs else None
         if run is None or index != run.last + 1 or term != run.term:
             run = Run(index, index, term)
@@ -137,7 +137,7 @@ class _Builder:
         run.last = index
         if entry_type:
             run.changes.append(_change(index, entry_type, bytes_fields(data).get(4, b"")))
-        elif _is_v2_request(data, at):
+        elif is_v2_request(data, at):
             run.v2_requests.append(index)
 
     def build(self, end: int, torn: bool) -> Segment:
@@ -146,7 +146,7 @@ class _Builder:
         return Segment(begins_with, self.crc, end, torn, tuple(self.metadata), self.state, marks, runs)
 
 
-def _entry_header(entry: bytes) -> tuple[int, int, int, int]:
+def entry_header(entry: bytes) -> tuple[int, int, int, int]:
     """Return the type, term and index of a raftpb.Entry, and the offset of its Data field.
 
     etcd writes the fields in this order. 3.7 omits the type of a normal entry. Raft always sets term and index.
@@ -161,7 +161,7 @@ def _entry_header(entry: bytes) -> tuple[int, int, int, int]:
     return entry_type, term, index, at
 
 
-def _is_v2_request(entry: bytes, at: int) -> bool:
+def is_v2_request(entry: bytes, at: int) -> bool:
     """Return whether the Data field at this offset is an etcdserverpb.Request. A v3 request has no field 2."""
     if at == len(entry):
         return False
@@ -196,7 +196,7 @@ def records(data: bytes) -> Iterator[tuple[int, bytes]]:
     at = 0
     while at < len(data) and not data.startswith(UNUSED, at):
         end, padded_end = _frame(data, at)
-        kind, _, payload = _record(data, at + FRAME.size, end)
+        kind, _, payload = parse_record(data, at + FRAME.size, end)
         yield kind, payload
         at = padded_end
 
@@ -211,7 +211,7 @@ def _frame(data: bytes, at: int) -> tuple[int, int]:
 def _add_if_intact(builder: _Builder, data: bytes, begin: int, end: int) -> bool:
     """Add the record to the builder if it is intact, and return whether it was."""
     try:
-        kind, crc, payload = _record(data, begin, end)
+        kind, crc, payload = parse_record(data, begin, end)
     except (IndexError, ValueError):
         return False
     if kind != CRC:
@@ -226,7 +226,7 @@ def _add_if_intact(builder: _Builder, data: bytes, begin: int, end: int) -> bool
     return True
 
 
-def _record(data: bytes, begin: int, end: int) -> tuple[int, int, bytes]:
+def parse_record(data: bytes, begin: int, end: int) -> tuple[int, int, bytes]:
     """Decode a walpb.Record {type, crc, data}. etcd always writes the fields in this order."""
     if data[begin] != 0x08 or data[begin + 2] != 0x10:
         raise ValueError("not a record")
@@ -272,19 +272,19 @@ def _change(index: int, entry_type: int, data: bytes) -> Change:
 def promotion_entry(index: int, term: int, learner: MemberId) -> bytes:
     """Encode an entry that promotes this learner, as etcd's MemberPromote does."""
     context = f'{{"id":{int(learner)},"isPromote":true}}'.encode()
-    change = encode_ints(0, ChangeKind.ADD, learner) + b"\x22" + encode_varint(len(context)) + context
-    return encode_ints(1, term, index) + b"\x22" + encode_varint(len(change)) + change
+    change = encode_ints(0, ChangeKind.ADD, learner) + encode_bytes(4, context)
+    return encode_ints(1, term, index) + encode_bytes(4, change)
 
 
 def without_v2_request(entry: bytes) -> bytes:
     """Return the entry, without its data if that is a v2 request. etcd skips an entry without data."""
-    entry_type, _, _, at = _entry_header(entry)
-    return entry[:at] if not entry_type and _is_v2_request(entry, at) else entry
+    entry_type, _, _, at = entry_header(entry)
+    return entry[:at] if not entry_type and is_v2_request(entry, at) else entry
 
 
 def encode_record(kind: int, data: bytes, crc: int) -> bytes:
     """Encode a record and its frame, continuing from the checksum `crc`."""
-    record = encode_ints(kind, google_crc32c.extend(crc, data)) + b"\x1a" + encode_varint(len(data)) + data
+    record = encode_ints(kind, google_crc32c.extend(crc, data)) + encode_bytes(3, data)
     padding = -len(record) % 8
     frame = len(record) | ((0x80 | padding) << 56 if padding else 0)
     return struct.pack("<Q", frame) + record + b"\0" * padding

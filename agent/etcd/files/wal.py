@@ -144,10 +144,10 @@ def read(data_dir: Path, keep: SegmentLoader = lambda _, make: make(), *, snap_f
     state = next((segment.state for segment in reversed(segments) if segment.state is not None), HardState())
     marks = _committed_snapshots(segments, state)
     start, membership = _newest_with_file(data_dir, marks) if snap_files else (next(iter(marks), Mark()), Membership())
-    if start.index == 0 and _begins_at(paths[0]) > 0:
-        raise Damage(f"log: it begins at entry {_begins_at(paths[0])}, and no snapshot reaches up to there")
-    if _begins_at(paths[0]) > start.index:
-        raise Damage(f"log: the snapshot ends at entry {start.index}, and the log begins at {_begins_at(paths[0])}")
+    if start.index == 0 and begins_at(paths[0]) > 0:
+        raise Damage(f"log: it begins at entry {begins_at(paths[0])}, and no snapshot reaches up to there")
+    if begins_at(paths[0]) > start.index:
+        raise Damage(f"log: the snapshot ends at entry {start.index}, and the log begins at {begins_at(paths[0])}")
     runs = [run for segment in segments for run in segment.runs]
     ends, changes, v2_requests = _replay(start, runs)
     return Log(
@@ -187,10 +187,10 @@ def segment_paths(data_dir: Path) -> list[Path]:
 def segments_before(data_dir: Path, start: Mark) -> list[Path]:
     """Return the segments that etcd does not replay when it starts from this snapshot (wal.selectWALFiles)."""
     pairs = itertools.pairwise(segment_paths(data_dir))
-    return [path for path, following in pairs if _begins_at(following) <= start.index]
+    return [path for path, following in pairs if begins_at(following) <= start.index]
 
 
-def _begins_at(path: Path) -> int:
+def begins_at(path: Path) -> int:
     """Return the first index that the segment may hold, from its name. 0 is the beginning of the log."""
     return int(path.name[17:33], 16)
 

@@ -17,7 +17,7 @@ from agent.model.memory.ec2 import Ec2Memory
 from agent.model.observation import Observation
 from agent.model.snapshot import Manifest, Rescued
 from agent.model.unlisted import described
-from agent.model.work import RescueLog, TakeSnapshot, TaskEnded
+from agent.model.work import ReplayArchive, RescueLog, TakeSnapshot, TaskEnded
 
 RECOVER_RULE = "recover"
 """The name of the rule that applies only when the generation is proven lost."""
@@ -36,6 +36,8 @@ class RecoveryMemory:
     expected: Expected = field(default_factory=dict)  # the instances seen in listings and reports
     proven_lost: GenerationNumber | None = None  # the last generation that was proven lost; such a proof stays valid
     proven_lost_at: datetime | None = None  # the last round that relied on that proof
+    proven_lost_since: datetime | None = None  # the first such round
+    replay: TaskEnded | None = None  # this agent's last replay of the log archive that succeeded or failed for good
     rescue_trouble: str = ""
     """Why this disk's raft log can never be rescued. It is included in reports until the next generation."""
 
@@ -74,13 +76,16 @@ class RecoveryMemory:
         if head is None:
             return self
         lost = rule == RECOVER_RULE or (rule == AWAIT_COPY_RULE and self.proven_lost == head.generation)
-        return replace(self, proven_lost=head.generation, proven_lost_at=now) if lost else self
+        since = now if self.proven_lost != head.generation else self.proven_lost_since
+        return replace(self, proven_lost=head.generation, proven_lost_at=now, proven_lost_since=since) if lost else self
 
     def _after_task(self, ended: TaskEnded | None) -> RecoveryMemory:
-        """Keep a rescue's permanent failure, which must outlast the start of the next task."""
+        """Keep a rescue's permanent failure and a replay's outcome. They must outlast the start of the next task."""
         match ended:
             case TaskEnded(task=RescueLog() | TakeSnapshot(rescued=Rescued()), trouble=Unknown() as why, final=True):
                 return replace(self, rescue_trouble=why.detail)
+            case TaskEnded(task=ReplayArchive(), trouble=None) | TaskEnded(task=ReplayArchive(), final=True):
+                return replace(self, replay=ended)
             case _:
                 return self
 

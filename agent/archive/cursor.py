@@ -1,0 +1,79 @@
+"""Reads the entries of one series in order, and stops at the first one that is missing."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from agent.archive.search import chunk_with
+from agent.interfaces import ChunkStore
+from agent.model.log_archive import Chunk, ChunkHeader
+from agent.model.members import Damaged
+
+ENTRY_OVERHEAD_BYTES = 200
+"""The memory that etcd needs for an entry, apart from its content."""
+
+
+class Cursor:
+    """The entries after `index`, up to the end of the chunk `end`."""
+
+    def __init__(self, store: ChunkStore, end: ChunkHeader, index: int) -> None:
+        self.index = index  # of the last entry that was taken
+        self.least_revision = 0  # after that entry
+        self.stopped = ""  # why it cannot reach `end`
+        self._end = end
+        self._chunks = store.chunks(end.generation, range(chunk_with(store, end, index), end.number + 1))
+        self._chunk: Chunk | None = None
+        self._load(index)
+
+    @property
+    def header(self) -> ChunkHeader | None:
+        """The header of the chunk that has the current entry."""
+        return None if self._chunk is None else self._chunk.header
+
+    @property
+    def entry(self) -> bytes | None:
+        """The current entry, or None if its chunk is lost."""
+        chunk = self._chunk
+        if chunk is None or not chunk.header.first_index <= self.index <= chunk.header.end.index:
+            return None
+        return chunk.entries[self.index - chunk.header.first_index]
+
+    def has_more(self) -> bool:
+        """Return whether there is a next entry. This may download the next chunk."""
+        return self.index < self._end.end.index and self._load(self.index + 1)
+
+    def take(self, count: int, most_bytes: int) -> Iterator[bytes]:
+        """Yield up to `count` entries, ending with the one that reaches `most_bytes`."""
+        last = self.index + count
+        while self.index < last and most_bytes > 0 and self.has_more():
+            assert self._chunk is not None
+            header, entries = self._chunk.header, self._chunk.entries
+            for entry in entries[self.index + 1 - header.first_index : last + 1 - header.first_index]:
+                self.index += 1
+                most_bytes -= len(entry) + ENTRY_OVERHEAD_BYTES
+                yield entry
+                if most_bytes <= 0:
+                    break
+            if self.index == header.end.index:
+                self.least_revision = header.revision
+
+    def close(self) -> None:
+        self._chunks.close()
+
+    def _load(self, index: int) -> bool:
+        """Advance to the first chunk that reaches this entry, and return whether no entry is skipped on the way.
+
+        A damaged chunk alone ends nothing: the shipper that found it may have written its entries again.
+        """
+        damage = ""
+        while not self.stopped and (self._chunk is None or self._chunk.header.end.index < index):
+            found = next(self._chunks, None)
+            if isinstance(found, Damaged):
+                damage = damage or found.why
+            elif found is not None and found.header.series != self._end.series:
+                damage = damage or f"{found.header} belongs to another series"
+            elif found is None or found.header.first_index > self.index + 1:
+                self.stopped = f"entry {self.index + 1} is not in the archive: {damage or 'its chunk is missing'}"
+            else:
+                self._chunk = found
+        return not self.stopped

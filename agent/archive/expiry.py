@@ -1,0 +1,69 @@
+"""Deletes the chunks that no kept point in time needs: those before the oldest snapshot that such a point starts from.
+
+- Chunks of a generation newer than the given one are never touched, and its own newest chunk always stays.
+- If the archive continues none of a generation's kept snapshots, nothing of that generation is deleted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from datetime import timedelta
+
+from agent.archive.search import archive_end, chunk_with, series_ends
+from agent.interfaces import ChunkStore
+from agent.model.ids import GenerationNumber
+from agent.model.policy import Policy
+from agent.model.retention import starts_of_replays
+from agent.model.snapshot import ListedSnapshot, Manifest, SnapshotName
+
+MIN_AGE = timedelta(minutes=1)
+"""Far above `shipper.TRUST_END_FOR`, so that no shipper takes the number of a deleted chunk for free."""
+
+MAX_DELETED = 20_000
+"""Chunks per generation and call. It takes 40 requests, and the rest follow the next snapshot."""
+
+
+@dataclass(frozen=True, slots=True)
+class Expired:
+    """The chunks of one generation that may be deleted, oldest first."""
+
+    generation: GenerationNumber
+    numbers: Sequence[int]
+
+
+def expired_chunks(
+    store: ChunkStore,
+    listed: Sequence[ListedSnapshot],
+    manifest: Callable[[SnapshotName], Manifest | None],
+    generation: GenerationNumber,
+    policy: Policy,
+    min_age: timedelta = MIN_AGE,
+) -> Iterator[Expired]:
+    """Yield what may be deleted once `generation` has a sound snapshot: a recovery needs no older archive then."""
+    starts = starts_of_replays(listed, policy)
+    if not any(each.generation == generation for each in starts):
+        return
+    for older in (each for each in store.generations() if each <= generation):
+        names = [each for each in starts if each.generation == older]
+        up_to = _oldest_needed(store, older, names, manifest) - 1 if names else None
+        found = () if up_to == 0 else store.listed(older, up_to)
+        numbers = sorted(each.number for each in found if each.age_seconds >= min_age.total_seconds())
+        if numbers:
+            yield Expired(older, numbers[:MAX_DELETED])
+
+
+def _oldest_needed(
+    store: ChunkStore,
+    generation: GenerationNumber,
+    names: Sequence[SnapshotName],
+    manifest: Callable[[SnapshotName], Manifest | None],
+) -> int:
+    """Return the number of the first chunk that a replay on the oldest usable one of these snapshots reads."""
+    end = archive_end(store, generation)
+    ends = () if end is None or end.header is None else tuple(series_ends(store, end.header))
+    for base in filter(None, map(manifest, names if ends else ())):
+        wanted = next((each for each in ends if each.series.continues(base)), None)
+        if wanted is not None:
+            return chunk_with(store, wanted, base.raft_index)
+    return 1

@@ -1,0 +1,219 @@
+"""Replays the archive on a snapshot: to the archive's end, or to a point in time.
+
+A replay runs in stages, each of which makes a new copy of the database. That bounds etcd's memory, and leaves the
+previous copy if a stage fails or passes the wanted revision. A replay that cannot go on returns the last good copy,
+and says why it stopped.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import closing
+from dataclasses import dataclass, replace
+from typing import Generic, TypeVar
+
+from agent.archive.cursor import Cursor
+from agent.archive.search import archive_end, end_of_series_after, last_chunk, series_ends
+from agent.interfaces import ChunkStore, Database
+from agent.model.faults import TRANSIENT_REASONS, Refused, Unavailable
+from agent.model.ids import GenerationNumber
+from agent.model.known import UnknownReason
+from agent.model.limits import clipped
+from agent.model.log_archive import CLEARLY_AFTER, AtRevision, AtTime, ChunkHeader, Point
+from agent.model.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, Replayed, SnapshotName
+from agent.model.versions import is_newer_minor
+
+D = TypeVar("D", bound=Database)
+
+
+@dataclass(frozen=True, slots=True)
+class Replay(Generic[D]):
+    """The result of a replay."""
+
+    database: D
+    base: Manifest
+    index: int  # of the last entry that the database has
+    header: ChunkHeader | None  # of the chunk with that entry; None: no entry was applied
+    wanted: ChunkHeader  # the last chunk that it was allowed to read
+    stopped: str = ""  # why it ended before its goal
+
+    @property
+    def facts(self) -> Replayed:
+        """The description of this replay for a manifest."""
+        at = self.base.name.taken_at if self.header is None else self.header.at
+        return Replayed(self.base.name, self.wanted.number, at, clipped(self.stopped))
+
+
+@dataclass(frozen=True, slots=True)
+class Replayer(Generic[D]):
+    """Chooses a snapshot and replays on it. Raises `Unavailable` or `Refused` as tasks do."""
+
+    store: ChunkStore
+    listed: Sequence[ListedSnapshot]
+    manifest: Callable[[SnapshotName], Manifest | None]
+    load: Callable[[Manifest], D]  # downloads and verifies a snapshot
+    etcd_version: str  # the one that replays
+
+    def to_end(self, end: ChunkHeader) -> Replay[D] | None:
+        """Replay as far as the archive reaches without a gap. Return None if it adds nothing to the newest snapshot."""
+        problems: list[str] = []
+        for base in self._manifests(end.generation):
+            wanted = end_of_series_after(self.store, end, base)
+            if wanted is not None and wanted.end.index <= base.raft_index:
+                return None
+            if wanted is not None and (replay := self._from(base, wanted, None, problems)):
+                return replay if replay.header or replay.stopped else None
+        raise _refused(problems, f"the archive of generation {end.generation} continues none of its sound snapshots")
+
+    def to_point(self, point: Point) -> Replay[D]:
+        """Replay to this point, in the newest generation that has it. Raise Refused if it cannot be reached."""
+        generations = {each.name.generation for each in self.listed} - {IMPORTED_GENERATION}
+        ends = (archive_end(self.store, each) for each in sorted(generations, reverse=True))
+        for end in (each.header for each in ends if each is not None and each.header is not None):
+            replay = self._to_time(end, point) if isinstance(point, AtTime) else self._to_revision(end, point)
+            if replay is not None:
+                return replay
+        raise _refused((), "the log archive does not reach back that far: `snapshot list` shows what there is")
+
+    def _to_time(self, end: ChunkHeader, point: AtTime) -> Replay[D] | None:
+        wanted = last_chunk(self.store, end, lambda each: each.at <= point.time)
+        if wanted is None:
+            return None
+        problems: list[str] = []
+        for base in self._manifests(end.generation, lambda name: name.taken_at <= point.time + CLEARLY_AFTER):
+            if wanted.series.continues(base) and base.raft_index <= wanted.end.index:
+                replay = self._from(base, wanted, None, problems)
+                if replay is not None and replay.index <= wanted.end.index:
+                    return replay
+        raise _refused(problems, f"no snapshot from before {wanted.at:%FT%XZ} is continued by the log archive")
+
+    def _to_revision(self, end: ChunkHeader, point: AtRevision) -> Replay[D] | None:
+        problems: list[str] = []
+        ends = tuple(series_ends(self.store, end))
+        for base in self._manifests(end.generation, lambda name: name.revision <= point.revision):
+            wanted = next((each for each in ends if each.series.continues(base)), None)
+            replay = None if wanted is None else self._from(base, wanted, point.revision, problems)
+            if replay is not None and replay.database.revision <= point.revision:
+                return replay
+        if problems:
+            raise _refused(problems, "")
+        return None
+
+    def _manifests(
+        self, generation: GenerationNumber, fits: Callable[[SnapshotName], bool] = lambda _: True
+    ) -> Iterator[Manifest]:
+        """Yield the manifests of the generation's readable sound snapshots, newest first."""
+        names = (each.name for each in self.listed if each.sound and not each.archived)
+        for name in sorted((each for each in names if each.generation == generation and fits(each)), reverse=True):
+            try:
+                found = self.manifest(name)
+            except Unavailable as trouble:
+                if trouble.unknown.why is not UnknownReason.MALFORMED:
+                    raise
+            else:
+                yield from () if found is None else (found,)
+
+    def _from(self, base: Manifest, wanted: ChunkHeader, revision: int | None, problems: list[str]) -> Replay[D] | None:
+        """Replay on this snapshot. If it is unusable, add the reason to `problems` and return None."""
+        for needed in (base.etcd_version, wanted.series.etcd_version):
+            if is_newer_minor(needed, self.etcd_version):
+                raise Refused(
+                    f"the replay needs etcd {needed}, and {self.etcd_version} is installed", UnknownReason.OURS
+                )
+        try:
+            database = self.load(base)
+        except Refused as refused:
+            problems.append(_permanent(refused))
+            return None
+        start = Replay(database, base, max(database.index, base.raft_index), None, wanted)
+        with closing(_Stages(self.store, start)) as stages:
+            if stages.fits_the_snapshot():
+                return stages.run(revision)
+        problems.append(f"{base.name} and the archive have different entries at index {start.index}")
+        database.discard()
+        return None
+
+
+class _Stages(Generic[D]):
+    """The stages of one replay."""
+
+    def __init__(self, store: ChunkStore, start: Replay[D]) -> None:
+        self._store, self._done = store, start
+        self._cursor = Cursor(store, start.wanted, start.index)
+
+    def close(self) -> None:
+        self._cursor.close()
+
+    def fits_the_snapshot(self) -> bool:
+        entry, database = self._cursor.entry, self._done.database
+        return entry is None or database.index != self._done.index or database.ends_with(entry)
+
+    def run(self, revision: int | None) -> Replay[D]:
+        """Apply the entries up to the end, or up to exactly this revision."""
+        search = _RevisionSearch()
+        while (revision is None or self._done.database.revision < revision) and self._cursor.has_more():
+            done = self._done
+            count = done.wanted.end.index - done.index
+            if revision is not None:
+                count = search.next_count(done.index, revision - done.database.revision)
+            try:
+                stage = self._stage(count)
+            except Refused as refused:
+                return replace(done, stopped=f"the entries after {done.index} cannot be applied: {_permanent(refused)}")
+            if revision is not None and stage.database.revision > revision:
+                search.too_far = stage.index
+                self._undo(stage)
+            else:
+                search.note(stage.index - done.index, stage.database.revision - done.database.revision)
+                done.database.discard()
+                self._done = stage
+        if revision is None:
+            return replace(self._done, stopped=self._cursor.stopped)
+        reached = self._done.database.revision
+        stopped = self._cursor.stopped or f"the archive has no entry after revision {reached}"
+        return replace(self._done, stopped=stopped if reached < revision else "")
+
+    def _stage(self, count: int) -> Replay[D]:
+        """Apply the next entries to a copy, and check its revision: an etcd that skipped entries looks healthy."""
+        done, cursor = self._done, self._cursor
+        database = done.database.with_entries(cursor.take(count, done.database.stage_bytes()))
+        most = done.database.revision + cursor.index - done.index
+        if not cursor.least_revision <= database.revision <= most:
+            database.discard()
+            why = f"etcd reached revision {database.revision}, expected {cursor.least_revision} to {most}"
+            raise Refused(why, UnknownReason.FAILED)
+        return replace(done, database=database, index=cursor.index, header=cursor.header)
+
+    def _undo(self, stage: Replay[D]) -> None:
+        stage.database.discard()
+        self._cursor.close()
+        self._cursor = Cursor(self._store, self._done.wanted, self._done.index)
+
+
+@dataclass(slots=True)
+class _RevisionSearch:
+    """Chooses how many entries a stage applies on the way to a revision.
+
+    An entry raises the revision by at most one, so as many entries as revisions are missing never go too far. If most
+    entries raise none, that would take many stages. The count then grows, and is bisected after going too far.
+    """
+
+    too_far: int | None = None  # the lowest index known to be past the revision
+    bold_count: int = 0
+
+    def next_count(self, index: int, missing_revisions: int) -> int:
+        return max(missing_revisions, self.bold_count if self.too_far is None else (self.too_far - index) // 2)
+
+    def note(self, entries: int, revisions: int) -> None:
+        self.bold_count = 4 * entries if 2 * revisions < entries else 0
+
+
+def _permanent(refused: Refused) -> str:
+    """Return the reason of a refusal that concerns the data. Raise one that concerns this instance."""
+    if refused.unknown.why in TRANSIENT_REASONS:
+        raise refused
+    return str(refused)
+
+
+def _refused(problems: Iterable[str], otherwise: str) -> Refused:
+    return Refused(next(iter(problems), otherwise), UnknownReason.FAILED)

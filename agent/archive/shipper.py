@@ -1,0 +1,324 @@
+"""Ships the local member's committed raft entries to the bucket, or stands by while another agent does.
+
+No lock or election chooses the shipper. Every agent begins as one. Each chunk number is written once, so all but one
+agent lose a write, and stand by. A standby takes over when entries that it has applied stay out of the archive.
+
+Every chunk is read together with the entry before it, which must be the archive's last:
+
+    the local member                  means                    next chunk
+    has that entry                    all is well              the entries after it
+    has another entry there           a rollback               a new series
+    has not applied that far          it lags, or a rollback   none; a new series if it is up to date
+    will never have that entry        a gap                    none; a new series if no other agent continues
+    runs another minor version        an upgrade or downgrade  a new series
+
+The rule `take-snapshot` gives a new series its snapshot.
+"""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+
+from agent.archive.search import archive_end
+from agent.interfaces import ChunkStore, Clock, Etcd, RaftLog
+from agent.model.cluster import MemberStatus
+from agent.model.faults import Refused, Unavailable
+from agent.model.ids import InstanceId
+from agent.model.known import Unknown, UnknownReason
+from agent.model.log_archive import (
+    Assignment,
+    Chunk,
+    ChunkHeader,
+    CommittedEntries,
+    NotInLog,
+    Series,
+    Shipping,
+    ShippingState,
+    can_be_archived,
+)
+from agent.model.members import LogEnd
+from agent.model.versions import minor_of
+
+log = logging.getLogger("agent.archive")
+
+CHUNK_BYTES = 4 << 20
+"""A chunk ends with the entry that reaches this size, uncompressed."""
+
+TAKEOVER_AFTER = timedelta(seconds=1.5)
+TAKEOVER_STAGGER = timedelta(seconds=0.5)
+"""A standby waits the interval, `TAKEOVER_AFTER`, and this for each voter before it in the snapshot order."""
+
+GAP_AFTER = timedelta(seconds=8)
+"""How long other agents get to ship entries that the local raft log lacks."""
+
+TRUST_END_FOR = timedelta(seconds=10)
+"""After this, the archive's end is listed again: the next chunk may have been written and have expired meanwhile."""
+
+FIRST_RETRY = timedelta(seconds=0.5)
+LONGEST_RETRY = timedelta(seconds=5)
+LONGEST_RETRY_IF_DENIED = timedelta(minutes=5)
+
+
+@dataclass(slots=True)
+class _Progress:
+    """What the shipper knows about one generation's archive. It is lost with the process, and read again."""
+
+    ships: bool = True  # False: it stands by
+    number: int = 0  # of the newest chunk
+    header: ChunkHeader | None = None  # of the newest chunk that is not damaged
+    confirmed_at: datetime | None = None  # when that chunk was last known to be the newest
+    saved_at: datetime | None = None  # the archive has every write from before this time
+    is_behind: bool = False  # later writes may be missing from it
+    awaited_index: int | None = None  # a standby expects this entry in the archive at its next step
+    awaited_since: datetime | None = None  # when it had applied that entry
+    why_new: str = ""  # the reason for the series that is about to begin
+    lacking_since: datetime | None = None  # since when the local raft log has lacked the archive's last entry
+
+
+class Shipper:
+    """`agent.interfaces.LogShipper`. One thread calls `step`. The loop's thread uses `assignment` and `state`."""
+
+    def __init__(
+        self, me: InstanceId, interval: timedelta, store: ChunkStore, etcd: Etcd, raft_log: RaftLog, clock: Clock
+    ) -> None:
+        self._me, self._interval = me, interval
+        self._store, self._etcd, self._log, self._clock = store, etcd, raft_log, clock
+        self.assignment: Assignment | None = None
+        self._generation = 0
+        self._progress = _Progress()
+        self._state = Shipping(ShippingState.WAITING)
+        self._retry = FIRST_RETRY
+        self._supported_since = clock.wall()  # earlier entries may come from etcd 3.4
+
+    def state(self) -> Shipping:
+        return self._state
+
+    def step(self) -> timedelta:
+        """Write at most one chunk, and return the pause before the next step."""
+        job, began = self.assignment, self._clock.now()
+        if job is None:
+            self._generation, self._state = 0, Shipping(ShippingState.WAITING)
+            return FIRST_RETRY
+        if job.generation != self._generation:
+            self._generation, self._progress = job.generation, _Progress(saved_at=began)
+        try:
+            if not self._is_supported(job):
+                self._supported_since, self._state = self._clock.wall(), Shipping(ShippingState.UNSUPPORTED)
+                return LONGEST_RETRY
+            pause = self._ship(job, began) if self._progress.ships else self._stand_by(job, began)
+        except (Unavailable, Refused) as trouble:
+            return self._after_failure(trouble.unknown)
+        self._retry = FIRST_RETRY
+        role = ShippingState.SHIPPING if self._progress.ships else ShippingState.STANDBY
+        self._publish(role if self._progress.header else ShippingState.WAITING)
+        return max(timedelta(0), pause - (self._clock.now() - began))
+
+    def _is_supported(self, job: Assignment) -> bool:
+        """Return whether no member runs etcd 3.4. A cluster with an archive has none, and cannot return to it."""
+        if not can_be_archived(job.etcd_version):
+            return False
+        return self._progress.header is not None or can_be_archived(self._log.cluster_version() or "")
+
+    def _after_failure(self, trouble: Unknown) -> timedelta:
+        denied = trouble.why is UnknownReason.DENIED
+        self._progress.confirmed_at = None  # a write may have taken effect
+        self._publish(ShippingState.DENIED if denied else ShippingState.FAILING, trouble)
+        pause = min(self._retry, LONGEST_RETRY_IF_DENIED if denied else LONGEST_RETRY)
+        self._retry = 2 * pause
+        return pause
+
+    def _publish(self, state: ShippingState, trouble: Unknown | None = None) -> None:
+        progress = self._progress
+        self._state = Shipping(state, progress.header, progress.saved_at if progress.is_behind else None, trouble)
+
+    def _status(self, job: Assignment) -> MemberStatus:
+        """Return the local etcd's status. If etcd refuses it, that must not pass for a denial by the bucket."""
+        try:
+            status = self._etcd.status(job.endpoint)
+        except Refused as refused:
+            raise Unavailable(UnknownReason.OURS, str(refused)) from refused
+        if status.cluster_id != job.cluster_id or not can_be_archived(status.version):
+            raise Unavailable(UnknownReason.FAILED, "another etcd answers than in the last round")
+        return status
+
+    # ---- standing by -------------------------------------------------------------------------------------------------
+
+    def _stand_by(self, job: Assignment, now: datetime) -> timedelta:
+        """Take over unless the archive has what was applied at the last step. An idle cluster costs no request."""
+        progress, pause = self._progress, self._patience(job)
+        assert progress.header is not None, "an agent stands by for the writer of a chunk"
+        if progress.awaited_index is None and job.applied_index == progress.header.end.index:
+            progress.saved_at = now
+            return pause
+        applied = self._status(job).applied_index
+        if progress.awaited_index is not None:
+            progress.is_behind = True
+            header = self._follow(progress.header, progress.awaited_index)
+            if header.end.index < progress.awaited_index or applied < progress.header.end.index:
+                progress.ships, progress.confirmed_at, progress.awaited_index = True, None, None
+                return timedelta(0)
+            self._note(header.number, header)
+            progress.saved_at, progress.is_behind = progress.awaited_since, False
+        progress.awaited_index = None if applied == progress.header.end.index else applied
+        progress.awaited_since = now
+        return pause
+
+    def _patience(self, job: Assignment) -> timedelta:
+        return self._interval + TAKEOVER_AFTER + job.turn * TAKEOVER_STAGGER
+
+    def _follow(self, header: ChunkHeader, index: int) -> ChunkHeader:
+        """Return a chunk that reaches this entry, or else the newest. It skips chunks, as each is a request."""
+        stride = 4
+        while stride and header.end.index < index:
+            found = self._store.header(header.generation, header.number + stride)
+            header, stride = (found, stride + 1) if isinstance(found, ChunkHeader) else (header, stride // 2)
+        return header
+
+    def _note(self, number: int, header: ChunkHeader | None) -> None:
+        progress = self._progress
+        if number != progress.number:
+            progress.lacking_since = None
+        progress.number, progress.header = number, header
+
+    # ---- shipping ----------------------------------------------------------------------------------------------------
+
+    def _ship(self, job: Assignment, now: datetime) -> timedelta:
+        progress = self._progress
+        if self._has_nothing_to_ship(job):
+            progress.saved_at, progress.is_behind = now, False
+            return self._interval
+        progress.is_behind = True
+        if progress.confirmed_at is None or now - progress.confirmed_at > TRUST_END_FOR:
+            end = archive_end(self._store, job.generation)
+            self._note(*((0, None) if end is None else (end.newest.number, end.header)))
+            progress.confirmed_at = now
+        status = self._status(job)
+        chunk = self._next_chunk(job, status, now)
+        if chunk is not None:
+            self._put(chunk, now)
+        header = progress.header
+        if not progress.ships or (chunk is None and header is not None and header.instance != self._me):
+            progress.ships, progress.is_behind = False, False
+            progress.awaited_index, progress.awaited_since = status.applied_index, now
+            return self._patience(job)
+        if header is not None and header.end.index >= status.applied_index:
+            progress.saved_at, progress.is_behind = now, chunk is not None
+            return self._interval
+        return min(self._interval, FIRST_RETRY) if chunk is None else timedelta(0)
+
+    def _has_nothing_to_ship(self, job: Assignment) -> bool:
+        """Return whether the raft log ends where the archive does. It costs one small read of a file."""
+        header = self._progress.header
+        if header is None:
+            return False
+        unchanged = job.applied_index <= header.end.index and _same_minor(job.etcd_version, header)
+        return unchanged and self._log.ends_with(header.end.index, header.digest)
+
+    def _put(self, chunk: Chunk, now: datetime) -> None:
+        """Write the chunk. If another agent's has its number, stand by for that agent."""
+        header = chunk.header
+        stored = header if self._store.put(chunk) else self._store.header(header.generation, header.number)
+        if not isinstance(stored, ChunkHeader):
+            raise Unavailable(UnknownReason.FAILED, f"{header} exists, and cannot be read")
+        if stored == header and header.number == header.series.first_chunk > 1:
+            why = self._progress.why_new
+            log.warning("the log archive starts anew at entry %d, and needs a snapshot: %s", header.end.index, why)
+        self._note(stored.number, stored)
+        self._progress.confirmed_at, self._progress.ships = now, stored.instance == self._me
+
+    def _next_chunk(self, job: Assignment, status: MemberStatus, now: datetime) -> Chunk | None:
+        """Return the chunk to write now, by the table above."""
+        last, at = self._progress.header, self._clock.wall()
+        if last is None:
+            return self._first_chunk(job, status, at)
+        if status.applied_index < last.end.index:
+            status = self._up_to_date(job)
+            rolled_back = status.applied_index < last.end.index
+            return self._new_series(job, "the disks were rolled back", rolled_back=True) if rolled_back else None
+        found = self._log.read(last.end.index, _applied(status), CHUNK_BYTES)
+        if isinstance(found, NotInLog):
+            return self._after_gap(job, last, status, now)
+        if found is not None and found.first_digest != last.digest:
+            return self._new_series(job, "the disks were rolled back", rolled_back=True)
+        if found is not None and not _same_minor(status.version, last):
+            return self._new_series(job, f"etcd {status.version} follows {last.series.etcd_version}")
+        if found is None or len(found.entries) == 1:
+            return None
+        revision = _revision(status) if found.end.index == status.applied_index else last.revision
+        return self._chunk(job, last.series, replace(found, entries=found.entries[1:]), revision, at)
+
+    def _first_chunk(self, job: Assignment, status: MemberStatus, at: datetime) -> Chunk | None:
+        """Begin the archive at a recent snapshot if possible, so that it needs no snapshot of its own."""
+        if self._progress.number:
+            return self._new_series(job, "its newest chunks are damaged", rolled_back=True)  # they may hide one
+        snapshot = job.snapshot
+        if snapshot is None:
+            return None
+        is_recent = snapshot.name.taken_at >= self._supported_since.replace(microsecond=0)
+        fits = (
+            is_recent
+            and snapshot.is_of_a_running_member
+            and minor_of(snapshot.etcd_version) == minor_of(status.version)
+        )
+        found = self._log.read(snapshot.raft_index, _applied(status), 0) if fits else NotInLog()
+        if isinstance(found, NotInLog):
+            return self._new_series(job, "it is the generation's first")
+        if found is None:
+            return None
+        return self._chunk(job, Series(1, found.end.index, job.cluster_id, status.version), found, 0, at)
+
+    def _after_gap(self, job: Assignment, last: ChunkHeader, status: MemberStatus, now: datetime) -> Chunk | None:
+        progress = self._progress
+        if status.applied_index == last.end.index:
+            progress.ships = False
+            return None
+        if progress.lacking_since is None:
+            progress.lacking_since = now
+        if job.voters > 1 and now - progress.lacking_since < GAP_AFTER:
+            progress.ships = False
+            return None
+        return self._new_series(job, f"no raft log has entry {last.end.index} any more")
+
+    def _up_to_date(self, job: Assignment) -> MemberStatus:
+        """Return the status after a linearizable read: the member has applied all that was committed before it."""
+        try:
+            self._etcd.membership(job.endpoint)
+        except (Unavailable, Refused) as trouble:
+            raise Unavailable(UnknownReason.FAILED, f"the local member is not up to date: {trouble}") from trouble
+        return self._status(job)
+
+    def _new_series(self, job: Assignment, why: str, *, rolled_back: bool = False) -> Chunk | None:
+        """Return a chunk with the last applied entry. Only a member that reaches the quorum may begin a series."""
+        status, last, at = self._up_to_date(job), self._progress.header, self._clock.wall()
+        found = self._log.read(status.applied_index, _applied(status), 0)
+        if not isinstance(found, CommittedEntries):
+            return None  # the next write brings one
+        earlier = None if last is None else last.series.rolled_back_at
+        rolled_back_at = at.replace(microsecond=0) if rolled_back else earlier
+        series = Series(self._progress.number + 1, found.end.index, job.cluster_id, status.version, rolled_back_at)
+        self._progress.why_new = why
+        return self._chunk(job, series, found, _revision(status), at)
+
+    def _chunk(self, job: Assignment, series: Series, found: CommittedEntries, revision: int, at: datetime) -> Chunk:
+        number, first_index = self._progress.number + 1, found.end.index - len(found.entries) + 1
+        return Chunk(
+            ChunkHeader(
+                job.generation, number, series, first_index, found.end, found.last_digest, revision, at, self._me
+            ),
+            found.entries,
+        )
+
+
+def _same_minor(version: str, header: ChunkHeader) -> bool:
+    return minor_of(version) == minor_of(header.series.etcd_version)
+
+
+def _applied(status: MemberStatus) -> LogEnd:
+    return LogEnd(status.raft_term, status.applied_index)
+
+
+def _revision(status: MemberStatus) -> int:
+    """Return a revision that the applied entries have reached. Status may count one entry that is being applied."""
+    return status.revision - (status.committed_index > status.applied_index)

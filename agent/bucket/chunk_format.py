@@ -1,0 +1,73 @@
+"""Encodes and verifies the chunks of the log archive. Makes no network calls.
+
+    a skippable zstd frame   magic, length; then CRC-32C of the header, CRC-32C of the rest, the header as JSON
+    a zstd frame             each raft entry after its length; all numbers are 32-bit little-endian
+
+So the header can be read and verified alone, and `zstd -d` unpacks the entries.
+"""
+
+from __future__ import annotations
+
+import struct
+
+import google_crc32c
+import zstandard
+
+from agent.model.limits import CHUNK
+from agent.model.log_archive import Chunk, ChunkHeader
+
+MAGIC = 0x184D2A5E
+PREFIX = struct.Struct("<IIII")  # magic, the length of what follows in this frame, and the two checksums
+CHECKSUM_BYTES = 8
+LENGTH = struct.Struct("<I")
+HEADER_BYTES = 4096
+"""Enough to hold any header."""
+
+
+def encode(chunk: Chunk) -> bytes:
+    """Return the chunk as it is stored. Raise ValueError if it is too large to be read again."""
+    pack, parts = LENGTH.pack, list[bytes]()
+    for entry in chunk.entries:
+        parts += (pack(len(entry)), entry)
+    plain, header = b"".join(parts), chunk.header.to_json().encode()
+    packed = zstandard.ZstdCompressor(level=1).compress(plain)
+    CHUNK.check(max(len(plain), HEADER_BYTES + len(packed)))
+    checksums = google_crc32c.value(header), google_crc32c.value(packed)
+    return PREFIX.pack(MAGIC, CHECKSUM_BYTES + len(header), *checksums) + header + packed
+
+
+def decode_header(stored: bytes) -> ChunkHeader:
+    """Return the header from the first `HEADER_BYTES` of a chunk. Raise ValueError if it is damaged."""
+    return _split(stored)[0]
+
+
+def decode(stored: bytes) -> Chunk:
+    """Return the chunk. Raise ValueError if it is damaged."""
+    CHUNK.check(len(stored))
+    header, checksum, packed = _split(stored)
+    if google_crc32c.value(packed) != checksum:
+        raise ValueError("its entries do not match their checksum")
+    try:
+        CHUNK.check(zstandard.frame_content_size(packed))
+        plain = zstandard.ZstdDecompressor().decompress(packed, max_output_size=CHUNK.most)
+        entries, at = [], 0
+        while at < len(plain):
+            begin = at + LENGTH.size
+            at = begin + LENGTH.unpack_from(plain, at)[0]
+            entries.append(plain[begin:at])
+    except (zstandard.ZstdError, struct.error) as error:
+        raise ValueError(f"it cannot be unpacked ({error})") from error
+    if at != len(plain) or len(entries) != header.end.index - header.first_index + 1:
+        raise ValueError("it does not have the entries that its header names")
+    return Chunk(header, entries)
+
+
+def _split(stored: bytes) -> tuple[ChunkHeader, int, bytes]:
+    magic, length, header_checksum, checksum = PREFIX.unpack(stored[: PREFIX.size].ljust(PREFIX.size, b"\0"))
+    if magic != MAGIC:
+        raise ValueError("it is not a chunk of the log archive")
+    end = PREFIX.size - CHECKSUM_BYTES + length
+    header = stored[PREFIX.size : min(end, HEADER_BYTES)]
+    if google_crc32c.value(header) != header_checksum:
+        raise ValueError("its header does not match its checksum")
+    return ChunkHeader.from_json(header.decode()), checksum, stored[end:]

@@ -1,0 +1,51 @@
+"""Decides whether this agent may ship its member's raft log."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from agent.decide.upkeep.snapshots import snapshot_turn
+from agent.model.cluster import Membership, MemberStatus
+from agent.model.disk import Disk, EtcdStopped, Stage
+from agent.model.known import Unknown
+from agent.model.log_archive import Assignment
+from agent.model.memory import Memory
+from agent.model.observation import Observation, is_settled
+from agent.model.policy import Policy
+
+
+def assignment(o: Observation, memory: Memory, policy: Policy, before: Assignment | None) -> Assignment | None:
+    """Return the member whose log may be shipped: a voter of the newest generation that has been seen working.
+
+    The assignment outlasts a loss of the quorum, because what the member has applied is still committed.
+    """
+    head, formed = memory.bucket.head, memory.bucket.formed
+    if isinstance(o.disk, Unknown):
+        return before
+    identity = _member_identity(o.disk)
+    if head is None or formed is None or identity != (head.generation, formed.cluster_id) or o.is_foreign:
+        return None
+    if isinstance(o.process, EtcdStopped):
+        return None
+    local = o.local
+    if not isinstance(local, MemberStatus) or local.cluster_id != formed.cluster_id:
+        return before
+    turn = snapshot_turn(o.membership, local)
+    if turn is None or not isinstance(o.membership, Membership) or not is_settled(o):
+        return before and replace(before, applied_index=local.applied_index)
+    newest = memory.snapshots.manifest
+    return Assignment(
+        generation=head.generation,
+        cluster_id=formed.cluster_id,
+        endpoint=policy.client_url(o.me.private_ip),
+        etcd_version=local.version,
+        applied_index=local.applied_index,
+        turn=turn,
+        voters=len(o.membership.voters),
+        snapshot=newest if newest is not None and newest.name.generation == head.generation else None,
+    )
+
+
+def _member_identity(disk: Disk) -> tuple[int, int | None] | None:
+    identity = disk.identity
+    return (identity.generation, identity.cluster_id) if identity and identity.stage is Stage.MEMBER else None

@@ -1,0 +1,100 @@
+"""Makes snapshots out of the log archive: for a recovery, or of a point in time. Also expires the archive."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from agent.archive.expiry import expired_chunks
+from agent.archive.replay import Replay, Replayer
+from agent.bucket.snapshot_store import SnapshotStore
+from agent.etcd.files import bolt
+from agent.host.client import EtcdBinary
+from agent.host.scratch import translate_copy_errors, working_folder
+from agent.host.scratch_database import ReplayEtcd, ScratchDatabase
+from agent.interfaces import ChunkStore, Clock
+from agent.model.faults import Refused, Unavailable
+from agent.model.ids import GenerationNumber, InstanceId
+from agent.model.known import UnknownReason
+from agent.model.log_archive import ChunkHeader
+from agent.model.policy import Policy
+from agent.model.snapshot import Manifest, Origin, SnapshotName
+from agent.tasks.runner import OnBytes
+
+log = logging.getLogger("agent.archive")
+
+
+@dataclass(frozen=True, slots=True)
+class ArchiveTasks:
+    """The work on the log archive. It needs the bucket, an etcd binary and a folder, but no running member."""
+
+    policy: Policy
+    instance: InstanceId
+    clock: Clock
+    store: SnapshotStore
+    chunks: ChunkStore
+    manifest: Callable[[SnapshotName], Manifest | None]
+    etcd: ReplayEtcd
+    scratch: Path
+
+    @contextmanager
+    def replayer(self, on_bytes: OnBytes) -> Iterator[Replayer[ScratchDatabase]]:
+        """Provide a replayer. Its databases are deleted at the end of the block."""
+        version, listed = EtcdBinary(self.etcd.binary).version(), self.store.listed()
+        with working_folder(self.scratch, "replay") as folder:
+
+            def load(base: Manifest) -> ScratchDatabase:
+                self.store.fetch(base, folder / "snapshot.db", on_bytes)
+                return ScratchDatabase.open(self.etcd, folder / "snapshot.db")
+
+            yield Replayer(self.chunks, listed, self.manifest, load, version)
+
+    def replay_to_end(self, end: ChunkHeader, on_bytes: OnBytes) -> Manifest | None:
+        """Store the newest state that the archive reaches as a snapshot. Return None if a snapshot has it already."""
+        with self.replayer(on_bytes) as replayer:
+            replay = replayer.to_end(end)
+            if replay is None:
+                return None
+            if replay.header is None:
+                raise Refused(f"nothing can be replayed on {replay.base.name}: {replay.stopped}", UnknownReason.FAILED)
+            if replay.stopped:
+                log.warning("the replay ends early, at revision %d: %s", replay.database.revision, replay.stopped)
+            return self.store_snapshot(replay, end.generation, Origin.RESCUE, on_bytes)
+
+    def store_snapshot(
+        self, replay: Replay[ScratchDatabase], generation: GenerationNumber, origin: Origin, on_bytes: OnBytes
+    ) -> Manifest:
+        """Upload the replayed database, and then its manifest. The members are those of the snapshot below it."""
+        base = replay.base
+        name = SnapshotName(generation, replay.database.revision, self.clock.wall().replace(microsecond=0))
+        try:
+            with translate_copy_errors("the replayed database"):
+                uploaded = self.store.upload(name, bolt.as_snapshot(replay.database.path), on_bytes)
+            manifest = Manifest(
+                name=name,
+                cluster=self.policy.cluster,
+                origin=origin,
+                instance=self.instance,
+                agent=self.policy.agent_version,
+                etcd_version=EtcdBinary(self.etcd.binary).version(),
+                size_bytes=uploaded.size_bytes,
+                sha256=uploaded.sha256,
+                stored_bytes=uploaded.stored_bytes,
+                cluster_id=base.cluster_id,
+                raft_term=base.raft_term if replay.header is None else replay.header.end.term,
+                raft_index=replay.index,
+                members=base.members,
+                replayed=replay.facts,
+            )
+            self.store.commit(manifest)
+        except Refused as refused:  # such as another agent's replay under the same name: no fault of the archive
+            raise Unavailable(refused.unknown.why, str(refused)) from refused
+        return manifest
+
+    def expire(self, generation: GenerationNumber) -> None:
+        """Delete the chunks that no kept point in time needs, after a snapshot of this generation."""
+        for each in expired_chunks(self.chunks, self.store.listed(), self.manifest, generation, self.policy):
+            self.chunks.delete(each.generation, each.numbers)
