@@ -20,6 +20,7 @@ from agent.model.work import (
     Defragment,
     FetchSource,
     NoTask,
+    ReplayArchive,
     RescueLog,
     RestoreSource,
     RestoreTest,
@@ -246,6 +247,8 @@ class SimTaskRunner(Fake):
                 return self._take(task)
             case RescueLog():
                 return self._rescue(task)
+            case ReplayArchive():
+                raise Broken(f"{self.agent.name} replays a log archive that it has turned off")
             case FetchSource(manifest=manifest):
                 return self._fetch(manifest)
             case RestoreSource():
