@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.etcd.files.records import ENTRY, records
 from agent.lab.client import Instance, Lab
 from agent.lab.ledger import Ledger
 from tests.lab.conftest import MakeLab
@@ -32,8 +33,10 @@ def spoil(path: Path, at: int) -> None:
 
 
 def spoil_log(instance: Instance) -> None:
+    """Damage the content of an entry. At a damaged length, etcd would cut the log off and run on the rest."""
     (first, *_) = sorted((instance.disk / "data" / "member" / "wal").glob("*.wal"))
-    spoil(first, 1024)
+    content = first.read_bytes()
+    spoil(first, content.index(next(data for kind, data in records(content) if kind == ENTRY and len(data) >= 64)))
 
 
 def spoil_database(instance: Instance) -> None:

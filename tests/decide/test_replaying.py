@@ -1,0 +1,207 @@
+"""The log archive in a recovery: when it is replayed, by which agent, and what the next record is built on."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from agent.decide.recovery.replaying import TURN
+from agent.model.actions import AlertOperator, BeginTask, CreateGeneration, Wait
+from agent.model.generation import LeaderView
+from agent.model.ids import InstanceId
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.model.log_archive import ArchiveEnd, ChunkHeader, ListedChunk
+from agent.model.reasons import Blocker, Reason
+from agent.model.snapshot import Manifest
+from agent.model.work import FetchSource, ReplayArchive, TakeSnapshot, TaskEnded, TaskRunning
+from tests.decide.archive_examples import SERIES, ending_with, header, replay_of
+from tests.decide.examples import (
+    NOW,
+    THROTTLED,
+    A,
+    B,
+    C,
+    D,
+    E,
+    Example,
+    a_lost_three,
+    a_snapshot,
+    all_terminated,
+    data_report,
+    empty_report,
+    fleet,
+    for_each,
+    fresh,
+    instance,
+    manifest,
+    rescue_of,
+    seed,
+    snapshot_name,
+    task_ended,
+)
+from tests.decide.test_recovering import STREAM, assert_waits, fetched, next_of, task_of
+
+LAST = header()
+REPLAY = ReplayArchive(LAST)
+DAMAGED = Unknown(UnknownReason.FAILED, "entry 851 is not in the archive")
+UNUSED_ARCHIVE = "cannot confirm that the log archive has no more than the source"
+
+
+def lost(seen_by: InstanceId = D, last: ChunkHeader = LAST) -> Example:
+    """Every disk is lost. The snapshot ends at index 850, and the archive goes on."""
+    return all_terminated(seen_by).seeing(log_archive=ending_with(last))
+
+
+def with_newest(example: Example, newest: Manifest) -> Example:
+    return example.seeing(snapshots=(a_snapshot(), a_snapshot(newest.name)), manifest=newest)
+
+
+def after(ended: TaskEnded, example: Example) -> Example:
+    """This agent's replay has ended, and another task may have run since."""
+    return replace(example, memory=example.seeing(work=ended).after_round().memory)
+
+
+def test_the_archive_is_replayed_before_a_snapshot_is_fetched() -> None:
+    assert task_of(lost()) == REPLAY
+    assert_waits(lost().seeing(work=TaskRunning(REPLAY, NOW)), Blocker.RESCUE, "index 1200", "ReplayArchive")
+
+
+def test_the_replayed_snapshot_becomes_the_source() -> None:
+    made = replay_of(LAST)
+    example = with_newest(lost(E), made)
+    assert task_of(example) == FetchSource(made)
+    created = next_of(example.seeing(disk=fetched(made)))
+    assert created.seed == seed(made)
+    assert created.cause.evidence["log_archive"] == {
+        "chunk": 40,
+        "term": 7,
+        "index": 1200,
+        "at": LAST.at.isoformat(),
+        "stopped": "",
+    }
+
+
+@for_each(
+    behind_the_snapshot=lost(last=header(850)),
+    longer_in_an_older_term=lost(last=header(term=6)),
+    of_another_cluster=lost(last=header(series=replace(SERIES, cluster_id=0xBAD))),  # type: ignore[arg-type]
+    stopped_before_a_marked_rollback=lost().seeing(
+        snapshots=(a_snapshot(), a_snapshot(snapshot_name(990), bad=True, undone=True, age_seconds=60))
+    ),
+    stopped_long_before_the_snapshot=lost(last=header(at=NOW - timedelta(minutes=5))),
+)
+def test_an_archive_that_adds_nothing_is_not_replayed(example: Example) -> None:
+    assert task_of(example) == FetchSource(manifest())
+    assert next_of(example.seeing(disk=fetched(manifest()))).cause.evidence["log_archive"]["stopped"] == ""
+
+
+def test_one_clock_alone_does_not_make_the_archive_look_undone() -> None:
+    slow_clock = header(at=NOW - timedelta(minutes=10))
+    assert task_of(lost().seeing(log_archive=ArchiveEnd(ListedChunk(40, 120), slow_clock))) == ReplayArchive(slow_clock)
+    assert task_of(lost().seeing(snapshots=(a_snapshot(age_seconds=1),))) == REPLAY, "a slow upload"
+
+
+@pytest.mark.parametrize("unread", [THROTTLED, NOT_ASKED])
+def test_an_unread_archive_is_not_taken_for_none(unread: Unknown) -> None:
+    ready = all_terminated().seeing(disk=fetched(manifest()))
+    assert_waits(ready.seeing(log_archive=unread), Blocker.UNKNOWN_FACT, "log archive")
+    assert UNUSED_ARCHIVE in ready.seeing(log_archive=unread).checks_against(ready.action)
+
+
+def test_no_record_passes_over_the_archive() -> None:
+    from_snapshot = all_terminated().seeing(disk=fetched(manifest()))
+    from_survivor = a_lost_three(A).seeing(work=task_ended(STREAM, manifest=rescue_of(data_report(A, B, C))))
+    for ready in (from_snapshot, from_survivor):
+        action = ready.action_as(CreateGeneration)
+        assert ready.seeing(log_archive=ending_with(LAST)).checks_against(action) == (UNUSED_ARCHIVE,)
+    assert from_survivor.seeing(log_archive=ending_with(header(1000))).checks_against(from_survivor.action) == ()
+
+
+class TestWithASurvivor:
+    """Its log ends at term 7, index 1000."""
+
+    @pytest.mark.parametrize("last", [header(1001), header(900, term=8)], ids=["longer", "later term"])
+    def test_the_archive_wins_by_rafts_rule(self, last: ChunkHeader) -> None:
+        example = a_lost_three(A).seeing(log_archive=ending_with(last))
+        assert task_of(example) == ReplayArchive(last)
+        assert task_of(with_newest(example, replay_of(last))) == FetchSource(replay_of(last))
+
+    def test_the_survivor_wins_a_tie(self) -> None:
+        assert task_of(a_lost_three(A).seeing(log_archive=ending_with(header(1000)))) == STREAM
+
+    def test_a_replay_that_ended_early_loses(self) -> None:
+        example = a_lost_three(A).seeing(log_archive=ending_with(LAST))
+        assert isinstance(task_of(with_newest(example, replay_of(LAST, 950, "damaged"))), TakeSnapshot)
+
+
+class TestTurns:
+    def test_the_next_agent_begins_if_no_snapshot_appears(self) -> None:
+        assert_waits(lost(E), Blocker.RESCUE, f"the turn of {D}")
+        assert_waits(lost(E).remembering(proven_lost_since=NOW - TURN / 2), Blocker.RESCUE)
+        assert task_of(lost(E).remembering(proven_lost_since=NOW - TURN)) == REPLAY
+
+    def test_an_older_etcd_has_no_turn(self) -> None:
+        newer = header(series=replace(SERIES, etcd_version="3.6.1"))
+        reports = fresh(empty_report(D), empty_report(E, etcd_version="3.6.1"))
+        assert_waits(lost(D, newer).seeing(reports=reports), Blocker.RESCUE, f"the turn of {E}")
+        assert task_of(lost(E, newer).seeing(reports=reports, etcd_version="3.6.1")) == ReplayArchive(newer)
+        assert lost(D, newer).action_as(AlertOperator).reason is Reason.NEWER_SNAPSHOT
+
+
+class TestFailures:
+    def test_a_passing_failure_is_retried_and_never_skipped(self) -> None:
+        failed = task_ended(REPLAY, THROTTLED, seconds_ago=0)
+        assert_waits(lost().seeing(work=failed).after_round(), Blocker.RESCUE, "slow down")
+        assert task_of(lost().seeing(work=task_ended(REPLAY, THROTTLED)).after_round()) == REPLAY
+        full = replace(failed, trouble=Unknown(UnknownReason.OURS, "no space"))
+        assert lost().seeing(work=full).after_round().action_as(AlertOperator).reason is Reason.RECOVERY_STUCK
+
+    def test_a_permanent_failure_leaves_the_snapshot_and_is_recorded(self) -> None:
+        example = after(task_ended(REPLAY, DAMAGED, final=True), lost())
+        assert task_of(example) == FetchSource(manifest())
+        created = next_of(example.seeing(disk=fetched(manifest())))
+        assert created.cause.evidence["log_archive"]["stopped"] == DAMAGED.detail
+
+    def test_a_replay_that_ended_early_is_used_and_recorded(self) -> None:
+        made = replay_of(LAST, 950, "chunk 30 is damaged")
+        created = next_of(with_newest(lost(E), made).seeing(disk=fetched(made)))
+        assert created.cause.evidence["log_archive"]["stopped"] == "chunk 30 is damaged"
+
+    @pytest.mark.parametrize(("last", "said"), [(None, "its newest chunks"), (header(850), "the chunks after 40")])
+    def test_damage_at_the_end_is_recorded(self, last: ChunkHeader | None, said: str) -> None:
+        example = lost().seeing(log_archive=ArchiveEnd(ListedChunk(42, 120), last), disk=fetched(manifest()))
+        assert next_of(example).cause.evidence["log_archive"]["stopped"] == f"{said} are damaged"
+
+    def test_a_replay_is_repeated_for_a_late_chunk_or_if_its_snapshot_is_bad(self) -> None:
+        made, late = replay_of(LAST), header(1210, number=41)
+        done = task_ended(REPLAY, manifest=made)
+        assert task_of(after(done, with_newest(lost(last=late), made))) == ReplayArchive(late)
+        assert task_of(after(done, lost().seeing(snapshots=(a_snapshot(), a_snapshot(made.name, bad=True))))) == REPLAY
+        assert task_of(after(task_ended(REPLAY), lost())) == FetchSource(manifest()), "the snapshot had all entries"
+
+
+def within_the_grace(seen_by: InstanceId = D, sight: LeaderView = LeaderView.LEADERLESS) -> Example:
+    since = NOW - timedelta(seconds=10)
+    own, other = (empty_report(each, sight=LeaderView.LEADERLESS, leaderless_since=since) for each in (D, E))
+    example = lost(seen_by).seeing(reports=fresh(own, replace(other, sight=sight)), fleet=NOT_ASKED)
+    return example.remembering(leaderless_since=since)
+
+
+def test_the_replay_begins_during_the_grace_period() -> None:
+    decision = within_the_grace().checked
+    assert (decision.rule, decision.action) == ("replay-early", BeginTask(REPLAY))
+
+
+@for_each(
+    not_its_turn=within_the_grace(E),
+    a_leader_is_seen=within_the_grace(sight=LeaderView.LEADER),
+    a_member_may_be_alive=within_the_grace().remembering(fleet=fleet(*map(instance, (A, D, E)))),
+    it_is_under_way=within_the_grace().seeing(work=TaskRunning(REPLAY, NOW)),
+    the_manifest_is_of_another_snapshot=within_the_grace().seeing(manifest=manifest(snapshot_name(700))),
+    nothing_to_replay=within_the_grace().seeing(log_archive=None),
+)
+def test_no_early_replay(example: Example) -> None:
+    assert isinstance(example.action, Wait)
+    assert example.rule not in ("replay-early", "recover")

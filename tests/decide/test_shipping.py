@@ -1,0 +1,102 @@
+"""Which member's raft log an agent may ship, and the snapshot that a new series of the log archive needs."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+
+from agent.decide import Reads, facts_to_read
+from agent.decide.upkeep.shipping import assignment
+from agent.model.actions import NoAction
+from agent.model.disk import Data, Disk, Stage
+from agent.model.known import NOT_ASKED
+from agent.model.location import Location
+from agent.model.log_archive import Assignment, Series, Shipping, ShippingState
+from tests.decide.archive_examples import SERIES, header, replay_of
+from tests.decide.examples import (
+    CLUSTER,
+    NOW,
+    OTHER_CLUSTER,
+    SILENT,
+    TIMEOUT,
+    A,
+    B,
+    C,
+    Example,
+    a_fenced_member,
+    a_healthy_three,
+    a_learner,
+    a_stopped_member,
+    client,
+    for_each,
+    identity,
+    manifest,
+    me,
+    record,
+    snapshot_name,
+    status,
+)
+from tests.decide.test_snapshots import TAKE, newest
+
+HEALTHY = a_healthy_three(C)
+OF_C = Assignment(record(A).generation, CLUSTER, client(C), "3.5.30", 1000, turn=1, voters=3, snapshot=manifest())
+
+
+def test_a_working_voter_is_assigned() -> None:
+    assert assignment(*HEALTHY.values, None) == OF_C
+    older = HEALTHY.remembering(manifest=manifest(snapshot_name(generation=0)))
+    assert assignment(*older.values, None) == replace(OF_C, snapshot=None)
+
+
+def test_a_voter_goes_on_without_a_quorum_and_does_not_begin_without_one() -> None:
+    alone = HEALTHY.seeing(local=replace(status(C, leader=None), applied_index=1005), membership=SILENT)
+    assert assignment(*alone.values, OF_C) == replace(OF_C, applied_index=1005)
+    assert assignment(*alone.values, None) is None
+    assert assignment(*a_learner().values, None) is None
+
+
+@for_each(disk=HEALTHY.seeing(disk=TIMEOUT), etcd=HEALTHY.seeing(local=TIMEOUT))
+def test_a_failed_read_changes_nothing(example: Example) -> None:
+    assert [assignment(*example.values, before) for before in (OF_C, None)] == [OF_C, None]
+
+
+@for_each(
+    fenced=a_fenced_member(C, running=True),
+    about_to_be_fenced=HEALTHY.remembering(head=record(A, B, generation=2)),
+    stopped=a_stopped_member(C),
+    restored_by_hand=HEALTHY.seeing(disk=Disk(replace(identity(C), cluster_id=OTHER_CLUSTER), Data.PRESENT)),
+    joining=HEALTHY.seeing(disk=Disk(identity(C, Stage.JOINING), Data.PRESENT)),
+    in_another_region=HEALTHY.seeing(
+        me=replace(me(C), location=Location("1", "eu-west-1")), location=Location("1", "us-east-1")
+    ),
+)
+def test_no_other_data_is_shipped(example: Example) -> None:
+    assert assignment(*example.values, OF_C) is None
+
+
+def shipping(series: Series, state: ShippingState = ShippingState.SHIPPING) -> Example:
+    """A's turn for a snapshot is minutes away. The newest is one minute old, and ends at index 850."""
+    example = newest(1, seen_by=A).seeing(shipping=Shipping(state, header(series=series)))
+    return example.remembering(manifest=example.o.manifest)
+
+
+AFTER_A_GAP = replace(SERIES, first_chunk=40, first_index=851)
+
+
+@for_each(
+    a_gap=shipping(AFTER_A_GAP),
+    a_rollback=shipping(replace(SERIES, rolled_back_at=NOW)),
+    only_a_replay=shipping(SERIES).seeing(manifest=replay_of(header(900))).remembering(manifest=replay_of(header(900))),
+)
+def test_a_new_series_gets_a_snapshot_at_once(example: Example) -> None:
+    assert (example.action, "log archive" in example.checked.because) == (TAKE, True)
+    assert Reads.SNAPSHOTS in facts_to_read(replace(example.o, snapshots=NOT_ASKED), example.memory, example.policy)
+
+
+@for_each(
+    continued=shipping(replace(AFTER_A_GAP, first_index=850)),
+    a_standby=shipping(AFTER_A_GAP, ShippingState.STANDBY),
+    its_clock_is_before_the_rollback=shipping(replace(SERIES, rolled_back_at=NOW + timedelta(minutes=1))),
+)
+def test_no_snapshot_out_of_turn(example: Example) -> None:
+    assert example.action == NoAction()

@@ -1,0 +1,44 @@
+"""The documents of the log archive, and the snapshots that points in time start from."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from agent.model.log_archive import ChunkHeader, can_be_archived
+from agent.model.policy import Policy
+from agent.model.retention import starts_of_replays
+from agent.model.snapshot import Manifest
+from tests.decide.archive_examples import SERIES, header, replay_of
+from tests.decide.examples import NOW, a_snapshot, manifest, snapshot_name
+
+
+@pytest.mark.parametrize("written", [header(), header(series=replace(SERIES, rolled_back_at=NOW))])
+def test_a_header_is_read_back(written: ChunkHeader) -> None:
+    assert ChunkHeader.from_json(written.to_json()) == written
+    assert str(written) == "chunk 40 of generation 1"
+
+
+@pytest.mark.parametrize("change", [{"last_index": 1190}, {"first_index": 9}, {"number": 0}])
+def test_a_header_that_contradicts_itself_is_invalid(change: dict[str, int]) -> None:
+    with pytest.raises(ValueError, match=next(iter(change))):
+        ChunkHeader.from_json(json.dumps(json.loads(header().to_json()) | change))
+
+
+def test_a_replay_adds_one_field_to_a_manifest() -> None:
+    made = replay_of(header(), stopped="a chunk is missing")
+    assert Manifest.from_json(made.to_json()) == made
+    assert set(json.loads(made.to_json())) - set(json.loads(manifest().to_json())) == {"replayed"}
+
+
+def test_only_the_log_of_3_4_is_not_archived() -> None:
+    assert [can_be_archived(each) for each in ("3.4.23", "3.4.0", "3.5.0", "3.7.5")] == [False, False, True, True]
+
+
+def test_points_in_time_start_from_the_newest_and_the_hourly_snapshots() -> None:
+    names = [snapshot_name(900 - number, minutes_ago=ago) for number, ago in enumerate((1, 2, 3, 61, 62, 121, 3000))]
+    listed = [*map(a_snapshot, names), a_snapshot(snapshot_name(950), bad=True)]
+    policy = Policy("prod", keep_newest=2, keep_hourly=2, keep_daily=7)
+    assert starts_of_replays(listed, policy) == [names[3], names[1], names[0]]
