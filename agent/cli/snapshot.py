@@ -1,7 +1,8 @@
 """`etcd-asg-agent snapshot take | list | verify | prune | drill`: manages the snapshots in the bucket.
 
 - `list`, `verify` and `prune` use only the bucket, so they work on any machine with AWS credentials.
-- `take` and `drill` need this instance's etcd and disk. They refuse to run while the local agent runs a task.
+- `take --at` also needs etcd's programs, but no running member.
+- Plain `take` and `drill` need this instance's etcd and disk. They refuse to run while the agent runs a task.
 - Each verb is a function that takes its clients as arguments and returns the exit code.
 """
 
@@ -16,8 +17,10 @@ from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Protocol
 
 from agent.cli.config import add_settings_arguments, load_settings
+from agent.cli.parse_point import FORMS, METAVAR, point_argument
 from agent.cli.progress import OnBytes, progress
 from agent.decide.recovery import archiving
+from agent.decide.recovery.points import in_utc
 from agent.decide.recovery.source import best_snapshot, source_snapshot_of
 from agent.model.cluster import MemberStatus
 from agent.model.disk import Disk
@@ -43,6 +46,7 @@ from agent.system.layout import table
 from agent.system.terminal import one_line
 
 if TYPE_CHECKING:
+    from agent.cli.replay_point import ReplayedPoint
     from agent.daemon.wiring import Wired
 
 
@@ -91,7 +95,9 @@ NAME is a name from `snapshot list`, such as snapshots/000001/000000000000000008
 the snapshot that a recovery would use now."""
 
 _TAKE = """Streams a snapshot of the local etcd into the bucket, verifies it, and prints its name, revision and size. It
-needs a working cluster. After a quorum loss, the agents save the data of the surviving members (see `recover`)."""
+needs a working cluster. After a quorum loss, the agents save the data of the surviving members (see `recover`).
+With --at, it replays the log archive to that point instead, and stores the result below snapshots/000000/, which no
+agent restores on its own. That needs etcd and etcdutl on this machine, and does not touch the cluster."""
 _LIST = """Lists snapshots, newest first, with age, stored size and state, and marks the one a recovery would use."""
 _VERIFY = """Downloads snapshots and checks their sizes and digests against the manifest and etcd's trailing digest. It
 writes nothing to the local disk. With --mark, a bad snapshot is marked in the bucket, and no agent uses it again.
@@ -109,7 +115,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     verbs = parser.add_subparsers(metavar="VERB", required=True)
     for name, command, text, description in (
-        ("take", _take, "take a snapshot of this instance's etcd now", _TAKE),
+        ("take", _take, "take a snapshot of this instance's etcd now, or of a point in time", _TAKE),
         ("list", _list, "list the snapshots in the bucket", _LIST),
         ("verify", _verify, "download snapshots and check their digests", _VERIFY),
         ("prune", _prune, "delete what the retention settings do not keep", _PRUNE),
@@ -123,7 +129,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _add_options(verb: str, parser: argparse.ArgumentParser) -> None:
-    if verb == "verify":
+    if verb == "take":
+        text = f"a point in the past: {FORMS}; a time without a zone is in this machine's"
+        parser.add_argument("--at", type=point_argument, metavar=METAVAR, help=text)
+    elif verb == "verify":
         which = parser.add_mutually_exclusive_group(required=True)
         which.add_argument("name", nargs="?", metavar="NAME", help="a snapshot name, or `latest`")
         which.add_argument("--all", action="store_true", help="verify every snapshot that has a manifest")
@@ -161,10 +170,14 @@ def _prune(args: argparse.Namespace) -> int:
 
 
 def _take(args: argparse.Namespace) -> int:
+    from agent.cli.replay_point import replay_with
     from agent.daemon.status_client import refuse_if_agent_is_busy
     from agent.daemon.wiring import wire
 
     settings = load_settings(args)
+    if args.at is not None:
+        with replay_with(settings, args.at) as replayed:
+            return take_at(replayed, as_json=args.json)
     wired = wire(settings)
     generation, status = _local_voter(wired)
     refuse_if_agent_is_busy(settings)
@@ -392,15 +405,31 @@ def take(tasks: SnapshotTasks, generation: GenerationNumber, expected_bytes: int
     if as_json:
         print(manifest.to_json(), end="")
         return 0
-    print(manifest.name)
-    print(
-        f"  revision  {manifest.name.revision} of generation {manifest.name.generation}, etcd {manifest.etcd_version}"
-    )
-    print(f"      size  {manifest.size_bytes / 1e6:.1f} MB, {manifest.stored_bytes / 1e6:.1f} MB in the bucket")
-    print(f"    sha256  {manifest.sha256}")
+    _print_manifest(manifest, manifest.name.generation)
     if generation == IMPORTED_GENERATION:
         print(f"This data has another cluster ID. To adopt it: etcd-asg-agent recover --from {manifest.name}")
     return 0
+
+
+def take_at(replayed: ReplayedPoint, *, as_json: bool) -> int:
+    """Store a point in time as a snapshot and print its manifest."""
+    reached, manifest = replayed.reached, replayed.store()
+    for warning in reached.warnings:
+        print(one_line(f"warning: {warning}"), file=sys.stderr)
+    if as_json:
+        print(manifest.to_json(), end="")
+        return 0
+    _print_manifest(manifest, reached.generation)
+    print(f"     as of  {in_utc(reached.at)}, the time of its last chunk in the log archive")
+    print(f"The cluster is unchanged. To return it to this state: etcd-asg-agent recover --from {manifest.name}")
+    return 0
+
+
+def _print_manifest(manifest: Manifest, generation: GenerationNumber) -> None:
+    print(manifest.name)
+    print(f"  revision  {manifest.name.revision} of generation {generation}, etcd {manifest.etcd_version}")
+    print(f"      size  {manifest.size_bytes / 1e6:.1f} MB, {manifest.stored_bytes / 1e6:.1f} MB in the bucket")
+    print(f"    sha256  {manifest.sha256}")
 
 
 # ---- drill ----------------------------------------------------------------------------------------------------------

@@ -118,6 +118,7 @@ class BucketClients:
     bucket: S3Bucket
     store: SnapshotStore
     policy: Policy
+    chunks: S3ChunkStore
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,6 +127,7 @@ class OperatorClients:
 
     bucket: S3Bucket
     store: SnapshotStore
+    chunks: S3ChunkStore
     policy: Policy
     clock: SystemClock
     me: Me  # `OPERATOR` if IMDS does not answer
@@ -225,6 +227,13 @@ def archive_tasks(
     return ArchiveTasks(policy(settings), me, SystemClock(), store, chunks, bucket.manifest, replays, scratch)
 
 
+def operators_archive_tasks(settings: Settings, scratch: Path) -> ArchiveTasks:
+    """Return the work on the log archive for a command, on an instance or elsewhere, even if the archive is off now."""
+    clients = bucket_only(settings)
+    me = _me_or_operator(settings).instance
+    return archive_tasks(settings, me, clients.bucket, clients.store, clients.chunks, scratch)
+
+
 def _retries() -> Retries:
     """Return a new budget of retries. The log archive has its own, so that it cannot use up the loop's."""
     clock = SystemClock()
@@ -246,8 +255,8 @@ def witnesses(settings: Settings, wired: Wired, on_exception: OnException = rera
 
 def bucket_only(settings: Settings) -> BucketClients:
     """Build the clients for the bucket. IMDS is not used if the environment names the region."""
-    bucket, store = _bucket(settings, aws_session(settings, _region(settings), NullCounter()))
-    return BucketClients(bucket, store, policy(settings))
+    aws = aws_session(settings, _region(settings), NullCounter())
+    return BucketClients(*_bucket(settings, aws), policy(settings), chunk_store(settings, aws))
 
 
 def operator_clients(settings: Settings) -> OperatorClients:
@@ -264,6 +273,7 @@ def operator_clients(settings: Settings) -> OperatorClients:
     return OperatorClients(
         bucket=bucket,
         store=store,
+        chunks=chunk_store(settings, aws),
         policy=agent_policy,
         clock=SystemClock(),
         me=me,

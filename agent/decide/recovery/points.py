@@ -1,0 +1,60 @@
+"""Describes a point in time that a replay of the log archive has reached, and how exact it is. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+from agent.model.ids import GenerationNumber
+from agent.model.log_archive import CLEARLY_AFTER, AtTime, ChunkHeader
+from agent.model.snapshot import ListedSnapshot, SnapshotName
+
+
+@dataclass(frozen=True, slots=True)
+class Reached:
+    """The state that `--at` stands for."""
+
+    asked: str  # the operator's point, in words
+    base: SnapshotName  # the snapshot that the entries were applied to
+    revision: int
+    at: datetime  # of the chunk that was used: the cluster had reached `revision` by then
+    etcd_version: str  # of the etcd that replayed
+    warnings: tuple[str, ...] = ()
+
+    @property
+    def generation(self) -> GenerationNumber:
+        return self.base.generation
+
+    def __str__(self) -> str:
+        return f"revision {self.revision} of generation {self.generation}, as of {in_utc(self.at)}"
+
+
+def in_utc(time: datetime) -> str:
+    return f"{time.astimezone(UTC):%F %X} UTC"
+
+
+def gap_warnings(
+    point: AtTime,
+    used: ChunkHeader,
+    revision: int,
+    following: ChunkHeader | None,
+    listed: Iterable[ListedSnapshot],
+    *,
+    damaged: bool = False,
+) -> tuple[str, ...]:
+    """Return why writes from before the point may be missing at the end of the chunk `used`, which has `revision`.
+
+    A pause between two chunks proves nothing, because an idle cluster ships none.
+    """
+    missing = f"writes between {in_utc(used.at)} and that time"
+    warnings = []
+    if damaged:
+        warnings.append(f"the next chunk of the log archive is damaged: {missing} may be missing")
+    if following is not None and following.series != used.series:
+        warnings.append(f"the log archive has a gap until {in_utc(following.at)}: {missing} may be missing")
+    earlier = (each.name for each in listed if each.sound and each.name.taken_at <= point.time)
+    ahead = [each for each in earlier if (each.generation, each.revision) > (used.generation, revision)]
+    if ahead and (following is None or warnings or following.at - point.time > CLEARLY_AFTER):
+        warnings.append(f"{missing} are missing: `recover --from {max(ahead)}` is nearer to it")
+    return tuple(warnings)
