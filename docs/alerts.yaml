@@ -166,6 +166,21 @@ groups:
           runbook: "docs/operate.md#etcdsnapshotold"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdsnapshotold'
 
+      # Each snapshot resets the loss, so this counts minutes instead of using `for`. Keep 60 above snapshots.archive_interval.
+      # An archive that is off, denied or unsupported raises no alert, and a generation without a snapshot raises EtcdNoSnapshot.
+      - alert: EtcdLogArchiveBehind
+        expr: >-
+          count_over_time((
+            min by (job) (etcd_asg_agent_unsaved_seconds) > 60
+            and on (job) etcd_asg_agent_log_archive_state{state=~"shipping|waiting|failing"} == 1
+            unless on (job) max by (job) (etcd_asg_agent_snapshot_newest_timestamp_seconds) == 0
+          )[10m:1m]) >= 5
+        labels: {severity: warning}
+        annotations:
+          summary: "The log archive of {{ $labels.job }} does not keep up: over a minute of writes would be lost with all disks."
+          runbook: "docs/operate.md#etcdlogarchivebehind"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdlogarchivebehind'
+
       - alert: EtcdDrillFailed
         expr: max by (job) (etcd_asg_agent_drill_last_result{result="failed"}) == 1
         labels: {severity: critical}

@@ -9,7 +9,7 @@ output "endpoint" {
 }
 
 output "bucket" {
-  description = "The bucket with the generation records and snapshots."
+  description = "The bucket with the generation records, the snapshots and the log archive."
   value       = module.etcd.bucket
 }
 

@@ -102,7 +102,7 @@ class Shipper:
             self._generation, self._state = 0, Shipping(ShippingState.WAITING)
             return FIRST_RETRY
         if job.generation != self._generation:
-            self._generation, self._progress = job.generation, _Progress(saved_at=began)
+            self._generation, self._progress = job.generation, _Progress()
         try:
             if not self._is_supported(job):
                 self._supported_since, self._state = self._clock.wall(), Shipping(ShippingState.UNSUPPORTED)
@@ -131,7 +131,10 @@ class Shipper:
 
     def _publish(self, state: ShippingState, trouble: Unknown | None = None) -> None:
         progress = self._progress
-        self._state = Shipping(state, progress.header, progress.saved_at if progress.is_behind else None, trouble)
+        saved_at = progress.saved_at
+        if saved_at is None and progress.header is not None:  # it has not caught up since the agent's start
+            saved_at = self._clock.now() - (self._clock.wall() - progress.header.at)
+        self._state = Shipping(state, progress.header, saved_at if progress.is_behind else None, trouble)
 
     def _status(self, job: Assignment) -> MemberStatus:
         """Return the local etcd's status. If etcd refuses it, that must not pass for a denial by the bucket."""

@@ -1,4 +1,4 @@
-"""Finds the bucket lifecycle rules that could make a generation record or the newest snapshot unreadable. Pure.
+"""Finds the bucket lifecycle rules that could make a generation record or a backup unreadable. Pure.
 
 If a record expires, the cluster appears never to have existed. The check for records is therefore conservative:
 - A rule that could match counts as matching. Tag and size filters are ignored, because both can change.
@@ -6,7 +6,8 @@ If a record expires, the cluster appears never to have existed. The check for re
 - Archiving counts: a starting agent could not read the newest generation, so it could neither join nor recover.
 
 Operators may archive or expire snapshots, so such a rule only causes a warning. Agents keep the newest snapshot at any
-age, but S3 does not. If the cluster receives no writes or the group is at zero, it is the only copy.
+age, but S3 does not. If the cluster receives no writes or the group is at zero, it is the only copy. The same holds
+for the chunks of the log archive.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from agent.model.archived import ARCHIVE_CLASSES
 
 
 class RuleEffect(StrEnum):
-    """The effect of a rule on current snapshots, as a verb for messages."""
+    """The effect of a rule on current objects, as a verb for messages."""
 
     ARCHIVES = "archives"
     DELETES = "deletes"
@@ -33,7 +34,7 @@ def expiring_rule(rules: Iterable[Mapping[str, Any]], prefix: str) -> str | None
     return None
 
 
-def rule_for_snapshots(rules: Iterable[Mapping[str, Any]], prefix: str) -> tuple[str, RuleEffect] | None:
+def rule_for_backups(rules: Iterable[Mapping[str, Any]], prefix: str) -> tuple[str, RuleEffect] | None:
     """Return the first rule that deletes current objects below `prefix`, or else the first that archives them."""
     matching = [rule for rule in rules if rule.get("Status") == "Enabled" and _overlaps(_prefix_of(rule), prefix)]
     harmful = [(rule, RuleEffect.DELETES) for rule in matching if _expires(rule)]

@@ -12,10 +12,11 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from concurrent.futures import CancelledError
 from contextlib import contextmanager
 from dataclasses import dataclass
+from typing import Any
 
 from boto3.exceptions import Boto3Error
 from botocore import exceptions as aws
@@ -168,6 +169,12 @@ def translate_error(error: Exception, request: ApiCall) -> CallError:
         return _by_code(error, request)
     why = next((why for kind, why in _REASONS_BY_TYPE if isinstance(error, kind)), UnknownReason.FAILED)
     return Unavailable(why, f"{request}: {_one_line(error)}")
+
+
+def translate_key_error(error: Mapping[str, str], request: ApiCall) -> CallError:
+    """Return the agent's error for one key of DeleteObjects. S3 reports it within a successful response."""
+    found: Any = {"Error": error}
+    return _by_code(aws.ClientError(found, request.operation), request)
 
 
 _REASONS_BY_TYPE: tuple[tuple[type[Exception], UnknownReason], ...] = (

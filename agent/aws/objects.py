@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
 from typing import Any, TypeVar
 
-from agent.aws.errors import AlreadyExists, ApiCall, NotFound
+from agent.aws.errors import AlreadyExists, ApiCall, NotFound, translate_key_error
 from agent.aws.permissions import object_arn, permission_for
 from agent.aws.session import Aws
 from agent.model.faults import Refused, Unavailable
@@ -133,7 +133,7 @@ class Objects:
             request = self.request("DeleteObjects", keys[start])
             answer = self.aws.call(request, Bucket=self.bucket, Delete={"Objects": batch, "Quiet": True})
             for error in answer.get("Errors", ()):
-                raise Unavailable(UnknownReason.FAILED, f"deleting {error.get('Key')}: {error.get('Code')}")
+                raise translate_key_error(error, request)
 
     def folders(self, under: str) -> Iterator[str]:
         """Yield the prefixes directly below this one."""

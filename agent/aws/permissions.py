@@ -17,6 +17,7 @@ These choices are deliberate:
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
@@ -345,6 +346,12 @@ def policy(scope: Scope) -> dict[str, Any]:
         "Version": "2012-10-17",
         "Statement": [statement(each, scope) for each in PERMISSIONS if scope.has(each.only)],
     }
+
+
+def statements_for(feature: Feature, scope: Scope) -> tuple[str, ...]:
+    """Return the statements that only this feature needs, each as one line of JSON."""
+    needed = (statement(each, scope) for each in PERMISSIONS if each.only is feature)
+    return tuple(json.dumps(each, separators=(",", ":")) for each in needed)
 
 
 def statement(need: Permission, scope: Scope) -> dict[str, Any]:

@@ -15,11 +15,12 @@ from datetime import datetime
 from functools import partial
 from typing import Any, TypeVar
 
-from agent.aws.bucket_lifecycle import expiring_rule, rule_for_snapshots
+from agent.aws.bucket_lifecycle import expiring_rule, rule_for_backups
 from agent.aws.errors import AlreadyExists, NotFound, NotSupported
 from agent.aws.objects import Objects
 from agent.aws.session import Aws
 from agent.bucket import snapshot_listing
+from agent.bucket.chunk_store import LOG
 from agent.bucket.snapshot_listing import RESTORE_TESTS_PREFIX, SNAPSHOTS
 from agent.model.faults import Unavailable
 from agent.model.generation import FIRST_GENERATION, Claim, Exclusion, FiledReport, Formed, GenerationRecord, Report
@@ -73,9 +74,12 @@ class S3Bucket:
     def _lifecycle_fault(self) -> BucketUnsound | None:
         """Check that no lifecycle rule can expire a record, which would let agents form a second cluster."""
         rules, bucket = self._lifecycle_rules(), self._objects.bucket
-        found = rule_for_snapshots(rules, self._root + SNAPSHOTS)
+        found = rule_for_backups(rules, self._root + SNAPSHOTS)
         if found is not None:
             log.warning("lifecycle rule %r of bucket %s %s snapshots, the newest included", found[0], bucket, found[1])
+        found = rule_for_backups(rules, self._root + LOG)
+        if found is not None:
+            log.warning("lifecycle rule %r of bucket %s %s chunks of the log archive", found[0], bucket, found[1])
         rule = expiring_rule(rules, self._root + "generations/")
         if rule is None:
             return None

@@ -20,7 +20,7 @@ from agent.daemon.wiring import bucket_only
 from agent.host import history_file
 from agent.host.disk import DataRoot
 from agent.loop.observe import try_read
-from agent.model.change import GENERATION, Change
+from agent.model.change import GENERATION, REPLAY, Change
 from agent.model.documents import YEARS
 from agent.model.known import Unknown, UnknownReason
 from agent.settings.kinds import Duration, InvalidValue
@@ -38,7 +38,7 @@ EXIT_FAILED = 1
 DESCRIPTION = f"""\
 Shows what changed, oldest first, with times in UTC.
 
-From the bucket: generations, the snapshots that are still kept, and the newest {RESTORE_TESTS} restore tests.
+From the bucket: generations and their replays, the kept snapshots, and the newest {RESTORE_TESTS} restore tests.
 From {history_file.NAME} in etcd.data_root: the newest {history_file.KEPT} changes that this instance's agent saw,
 such as those of members, the leader and the hold. A machine outside the cluster has only the bucket's part.
 
@@ -151,7 +151,8 @@ def _read(bucket: S3Bucket | Unknown, local: tuple[Change, ...] | Unknown) -> Hi
     if isinstance(local, Unknown):
         history.add(what, [local])
     else:
-        history.add(what, [timeline.of_change(c) for c in local if not (has_generations and c.subject == GENERATION)])
+        in_records = (GENERATION, REPLAY) if has_generations else ()
+        history.add(what, [timeline.of_change(each) for each in local if each.subject not in in_records])
     return history
 
 
@@ -161,7 +162,10 @@ def _or_unknown(read: Callable[[S3Bucket], Read], bucket: S3Bucket) -> Read:
 
 
 def _generations(bucket: S3Bucket) -> Read:
-    return [each if isinstance(each, Unknown) else timeline.of_generation(each) for each in bucket.generations()]
+    found: list[Entry | Unknown] = []
+    for each in bucket.generations():
+        found += [each] if isinstance(each, Unknown) else [timeline.of_generation(each), *timeline.of_replay(each)]
+    return found
 
 
 def _snapshots(bucket: S3Bucket) -> Read:

@@ -10,6 +10,7 @@ import json
 import sys
 from collections.abc import Iterator, Mapping
 from datetime import timedelta
+from itertools import groupby
 from typing import Any
 
 from agent.cli.config import add_settings_arguments, load_settings
@@ -116,8 +117,9 @@ def _cluster(s: Summary) -> Iterator[Text]:
             yield Text(line, max((cell.tone for cell in row), key=list(Tone).index))
         yield from map(Text, filter(None, [wording.table_note(s)]))
         yield Text("")
-    for label, text in wording.facts(s):
-        yield from (Text(line, text.tone) for line in labelled(label, [text.text]))
+    for label, facts in groupby(wording.facts(s), key=lambda each: each[0]):
+        texts = [text for _, text in facts]
+        yield from map(Text, labelled(label, (each.text for each in texts)), (each.tone for each in texts))
 
 
 def status_lines(status: Mapping[str, Any]) -> Iterator[str]:

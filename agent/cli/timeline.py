@@ -8,9 +8,10 @@ from datetime import datetime, timedelta
 from itertools import groupby
 from typing import Literal
 
-from agent.model.change import CAUSES, GENERATION, Change
+from agent.model.change import CAUSES, GENERATION, REPLAY, Change
 from agent.model.generation import GenerationRecord
 from agent.model.snapshot import IMPORTED_GENERATION, MANIFEST, ListedSnapshot, RestoreTestRecord, RestoreTestResult
+from agent.summary.replays import replay_in
 
 SNAPSHOT, RESTORE_TEST = "snapshot", "restore test"
 
@@ -44,6 +45,11 @@ def of_generation(record: GenerationRecord) -> Entry:
     members = ", ".join(sorted(record.founders))
     text = f"generation {record.generation} was created {cause}, {data}; initial members {members}"
     return Entry(record.created_at, GENERATION, text)
+
+
+def of_replay(record: GenerationRecord) -> Iterator[Entry]:
+    if (replay := replay_in(record)) is not None:
+        yield Entry(record.created_at, REPLAY, replay.text)
 
 
 def of_snapshots(listed: Iterable[ListedSnapshot]) -> Iterator[Entry]:

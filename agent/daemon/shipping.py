@@ -2,22 +2,19 @@
 
 from __future__ import annotations
 
-import logging
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import timedelta
+from functools import partial
 
 from agent.archive.shipper import Shipper
 from agent.model.containment import OnException, Where, attempt
-from agent.model.log_archive import Shipping, ShippingState
-from agent.telemetry.log import facts
-
-log = logging.getLogger("agent.archive")
+from agent.system.clock import SystemClock
+from agent.telemetry.shipping import ShippingLog
 
 AFTER_EXCEPTION = timedelta(seconds=5)
 STOP_WITHIN_SECONDS = 3.0
-TROUBLES = (ShippingState.DENIED, ShippingState.FAILING)
 
 
 @contextmanager
@@ -34,17 +31,8 @@ def shipping(shipper: Shipper | None, on_exception: OnException) -> Iterator[Non
 
 
 def _run(shipper: Shipper | None, stop: threading.Event, on_exception: OnException) -> None:
-    logged = ShippingState.WAITING
+    log, clock = ShippingLog(), SystemClock()
     while shipper is not None and not stop.is_set():
         pause = attempt(Where.OTHER, shipper.step, on_exception)
-        now = shipper.state()
-        if now.state is not logged and now.state is not ShippingState.WAITING:
-            logged = now.state
-            _log_change(now)
+        attempt(Where.TELEMETRY, partial(log.note, shipper.state(), clock.now()), on_exception)
         stop.wait((AFTER_EXCEPTION if isinstance(pause, Exception) else pause).total_seconds())
-
-
-def _log_change(now: Shipping) -> None:
-    because = {} if now.trouble is None else {"because": now.trouble.detail}
-    level = logging.WARNING if now.state in TROUBLES else logging.INFO
-    log.log(level, "log archive: %s", now.state, extra=facts(**because))

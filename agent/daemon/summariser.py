@@ -56,6 +56,7 @@ class Witnesses:
     wall: Callable[[], datetime]
     on_exception: OnException = reraise
     patience_seconds: float = 2.5  # for AWS and the agents; a later answer of AWS counts in the next refresh
+    archive_statements: tuple[str, ...] = ()  # to show if the role may not write the log archive
 
 
 class Summariser:
@@ -142,7 +143,8 @@ class Summariser:
         )
         state = self._local_state()
         agents[me] = AgentAnswer(state, self.view() if state in (AgentState.RUNNING, AgentState.STUCK) else None)
-        summary = summarise(Evidence(now, self._policy, me, roster, self._facts, statuses, agents), self.summary)
+        evidence = Evidence(now, self._policy, me, roster, self._facts, statuses, agents, ask.archive_statements)
+        summary = summarise(evidence, self.summary)
         self._record(summary, [each for view in views for each in view.changes if each.at <= now + CLOCK_SKEW])
         self.summary = replace(summary, changes=self.history[-changes.SHOWN :])
         return self.summary

@@ -17,6 +17,7 @@ from agent.aws.ec2 import Ec2Cloud
 from agent.aws.elbv2 import Elbv2
 from agent.aws.imds import Imds, endpoint_from
 from agent.aws.objects import Objects
+from agent.aws.permissions import Feature, statements_for
 from agent.aws.proxies import imds_without_proxy
 from agent.aws.retries import Retries
 from agent.aws.route53 import Route53
@@ -24,6 +25,7 @@ from agent.aws.session import Aws, OnCall
 from agent.bucket.chunk_store import S3ChunkStore
 from agent.bucket.client import S3Bucket
 from agent.bucket.snapshot_store import SnapshotStore
+from agent.daemon.iam_scope import iam_scope
 from agent.daemon.status_client import ask_for_view
 from agent.daemon.summariser import Witnesses
 from agent.etcd.auth import Login
@@ -250,7 +252,8 @@ def witnesses(settings: Settings, wired: Wired, on_exception: OnException = rera
         return AgentAnswer(AgentState.UNKNOWN) if listens_at is None else ask_for_view(settings, listens_at)
 
     etcd, cloud = _etcd(settings, NullCounter()), cloud_client(settings, wired.aws, wired.me)
-    return Witnesses(etcd, wired.clients.bucket, cloud, ask_agent, wired.clients.clock.wall, on_exception)
+    wall, statements = wired.clients.clock.wall, statements_for(Feature.LOG_ARCHIVE, iam_scope(settings))
+    return Witnesses(etcd, wired.clients.bucket, cloud, ask_agent, wall, on_exception, archive_statements=statements)
 
 
 def bucket_only(settings: Settings) -> BucketClients:

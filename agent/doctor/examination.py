@@ -59,6 +59,7 @@ def examine_instance(settings: Settings, settings_file: Path) -> Iterator[Findin
     yield from _ports(settings, etcd, me)
     yield from _tls(settings, account, me, clock)
     yield from _clock_and_aws(settings, imds, me, clock)
+    yield from _log_archive(settings)
 
 
 def _versions(settings: Settings, facts: installation.Installation) -> Iterator[Finding]:
@@ -173,6 +174,19 @@ def _tls_files(settings: Settings) -> Mapping[str, tuple[Path | None, Path | Non
         str(issued.cert): (issued.cert, issued.key, issued.ca),
         str(issued.peer_cert): (issued.peer_cert, issued.peer_key, issued.peer_ca),
     }
+
+
+def _log_archive(settings: Settings) -> Iterator[Finding]:
+    from agent.daemon.status_client import read_agent_status
+    from agent.doctor.judging import log_archive
+    from agent.host.client import EtcdBinary
+    from agent.summary.document import summary_in
+
+    status = known(lambda: read_agent_status(settings, fresh=True))
+    summary = None if isinstance(status, Unknown) else summary_in(status)
+    version = known(EtcdBinary(settings.etcd.binary).version)
+    archive = None if summary is None else summary.backups.log_archive
+    yield from log_archive.judge(settings.snapshots.archive_interval, version, archive)
 
 
 # ---- AWS ------------------------------------------------------------------------------------------------------------

@@ -19,6 +19,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from agent.lab.answers import aged, emptied, error_body, upload_id_of, with_upload_times, without
+from agent.lab.bulk_deletes import NOTHING_DELETED, take_out_denied, with_errors
 from agent.lab.calls import Call, CallLog, form_parameters, read_call
 from agent.lab.faults import HANG_LIMIT_S, Fault, FaultInjector, FaultMatch
 from agent.lab.refusals.ec2 import Reply
@@ -117,6 +118,8 @@ class Gateway:
         return xml(status, error_body(call.service, status, matched.fault.code))
 
     def _execute(self, environ: Environ, call: Call) -> Answer:
+        if call.operation == "DeleteObjects":
+            return self._delete_objects(environ, call)
         denied = self._denial(environ, call)  # first, because `_lock_for` may strip the preconditions
         if denied is not None:
             return _refusal(environ, call, denied)
@@ -126,6 +129,12 @@ class Gateway:
             if call.service in SERIALISED:
                 self._try_settle()
             return answer
+
+    def _delete_objects(self, environ: Environ, call: Call) -> Answer:
+        denied, any_left = take_out_denied(environ, call, self._denial)
+        with self._lock_for(environ, call):
+            answer = self._call_moto(environ, call) if any_left else xml(200, NOTHING_DELETED)
+        return answer.with_body(with_errors(answer.body, denied)) if denied and answer.status == 200 else answer
 
     def _try_settle(self) -> None:
         """Settle the cloud and only log a failure. As an error response, it would make the client retry for hours."""

@@ -7,6 +7,8 @@ from datetime import datetime
 
 GENERATION = "generation"
 """The subject of a new generation."""
+REPLAY = "log archive"
+"""The subject of the replay in the recovery that created a generation."""
 CAUSES = {"first": "as the first cluster", "quorum-lost": "after the quorum was lost", "operator": "by `recover`"}
 
 

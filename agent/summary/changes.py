@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from datetime import timedelta
 
 from agent.model.actions import AskToBeReplaced, Compact, Outcome, Quarantine, StartEtcd, StopEtcd
-from agent.model.change import CAUSES, GENERATION, Change
+from agent.model.change import CAUSES, GENERATION, REPLAY, Change
 from agent.model.round import Round
 from agent.summary.values import AgentState, EtcdState, Health, Role, Row, Summary
 from agent.summary.views import Generation
@@ -50,6 +50,8 @@ def of_generation(head: Generation | None) -> Iterator[Change]:
     if head is not None and head.created_at is not None:
         text = f"generation {head.number} was created {CAUSES.get(head.cause, '')}"
         yield Change(head.created_at, GENERATION, text.rstrip())
+        if head.replay is not None:
+            yield Change(head.created_at, REPLAY, head.replay.text)
 
 
 def between(before: Summary, after: Summary) -> Iterator[Change]:

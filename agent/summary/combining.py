@@ -10,6 +10,7 @@ from datetime import datetime, timedelta
 from agent.model.cluster import MemberStatus, quorum_of
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.summary.evidence import Evidence, Target, targets
+from agent.summary.loss import loss
 from agent.summary.problems import with_verdict
 from agent.summary.rounds import KnownMember
 from agent.summary.values import ActiveHold, AgentState, Backups, EtcdState, Health, Role, Row, Summary, Voters
@@ -42,7 +43,7 @@ def summarise(e: Evidence, before: Summary | None) -> Summary:
         ec2_read_at=e.facts.machines.read_at if e.facts.machines else None,
         voters=_voters(voters, e.facts) if voters else None,
         no_quorum_since=doubted_since,
-        backups=_backups(e.facts, statuses),
+        backups=_backups(e, voters, statuses, before, serves=leader is not None),
         holds=_holds(e.facts),
         hold_read_at=e.facts.hold.read_at if e.facts.hold else None,
     )
@@ -145,15 +146,19 @@ def _voters(voters: Sequence[Row], facts: Facts) -> Voters:
     )
 
 
-def _backups(facts: Facts, statuses: Sequence[MemberStatus]) -> Backups:
+def _backups(
+    e: Evidence, voters: Sequence[Row], statuses: Sequence[MemberStatus], before: Summary | None, *, serves: bool
+) -> Backups:
     """A listing counts only if it is known to be about the newest generation."""
-    snapshots = facts.snapshots
+    facts, snapshots = e.facts, e.facts.snapshots
     if snapshots is not None and (facts.generation is None or snapshots.generation != facts.generation.number):
         snapshots = None
     newest = snapshots.newest if snapshots else None
     revision = max((each.revision for each in statuses), default=None)
     unsaved = None if newest is None or revision is None else max(0, revision - newest.revision)
-    return Backups(snapshots, unsaved, facts.restore_test)
+    earlier = None if before is None else before.backups.log_archive
+    lost = loss(e, {each.instance for each in voters}, statuses if serves else (), snapshots, earlier)
+    return Backups(snapshots, unsaved, facts.restore_test, lost.seconds, lost.archive)
 
 
 def _holds(facts: Facts) -> tuple[ActiveHold, ...] | None:

@@ -36,6 +36,7 @@ class Evidence:
     facts: Facts
     statuses: Mapping[ClientUrl, MemberStatus | Unknown]
     agents: Mapping[str, AgentAnswer]  # by instance, including this one
+    archive_statements: tuple[str, ...] = ()  # the IAM statements that the log archive needs
 
     @property
     def views(self) -> list[AgentView]:

@@ -10,6 +10,7 @@ from agent.model.fleet import SHUTTING_DOWN_OR_TERMINATED, InstanceState
 from agent.model.hold import HOLD_TAG
 from agent.model.snapshot import RestoreTestResult
 from agent.summary.evidence import Evidence
+from agent.summary.loss import overdue_after
 from agent.summary.values import AgentState, EtcdState, Health, Problem, Role, Row, Summary
 from agent.summary.wording import LABELS, counted, since
 
@@ -30,7 +31,10 @@ def with_verdict(s: Summary, e: Evidence) -> Summary:
     """Return the summary with its problems and its verdict. Its health is, so far, only that of the quorum."""
     found = (*_alerts(s), *_quorum(s, e), *_members(s), *_size(s), *_databases(s), *_agents(s), *_backups(s, e))
     problems = tuple(
-        sorted((*found, *_aws(s, e), *_holds(s), *_new_generation(s, e)), key=lambda each: not each.degrades)
+        sorted(
+            (*found, *_log_archive(s, e), *_aws(s, e), *_holds(s), *_new_generation(s, e)),
+            key=lambda each: not each.degrades,
+        )
     )
     degraded = s.health is Health.HEALTHY and any(each.degrades for each in problems)
     health = Health.DEGRADED if degraded else s.health
@@ -207,6 +211,13 @@ def _backups(s: Summary, e: Evidence) -> Iterator[Problem]:
         yield Problem("no snapshot has saved the writes", take, "EtcdSnapshotOld", snapshots.newest.stored_at)
 
 
+def _log_archive(s: Summary, e: Evidence) -> Iterator[Problem]:
+    archive = s.backups.log_archive
+    if archive is not None and archive.behind_since and s.at - archive.behind_since > overdue_after(e.policy):
+        todo = "Fix the cause that the line `log archive` gives. Until then, only snapshots save the writes."
+        yield Problem("the log archive has not kept up", todo, "EtcdLogArchiveBehind", archive.behind_since)
+
+
 def _aws(s: Summary, e: Evidence) -> Iterator[Problem]:
     """Some agent reads each service at least once in the longest of these intervals."""
     limit = 3 * max(e.policy.fleet_interval, e.policy.groups_interval, e.policy.head_interval)
@@ -230,4 +241,6 @@ def _new_generation(s: Summary, e: Evidence) -> Iterator[Problem]:
     head = e.facts.generation
     if head is not None and head.number > 1 and head.formed and head.created_at and s.at - head.created_at < NEW_FOR:
         what, todo = f"running on restored data (generation {head.number})", "Check whether the last writes were lost."
+        if head.replay is not None and head.replay.ended_early:
+            todo = "Check which writes were lost: the log archive was not replayed to its end, and `history` says why."
         yield Problem(what, todo, "EtcdNewGeneration", head.created_at, degrades=False)

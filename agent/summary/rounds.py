@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
 from agent.decide.last_known_members import last_known_members
@@ -27,8 +27,20 @@ from agent.model.policy import Policy
 from agent.model.round import Round
 from agent.model.snapshot import ListedSnapshot, RestoreTestRecord
 from agent.model.unlisted import described
+from agent.summary.replays import replay_in
 from agent.summary.values import ActiveHold, Activity, LastRestoreTest, Snapshot, Snapshots
-from agent.summary.views import AgentView, BucketHold, Facts, Generation, Groups, Machine, Machines, Recovery
+from agent.summary.views import (
+    AgentView,
+    BucketHold,
+    Facts,
+    Generation,
+    Groups,
+    KnownManifest,
+    Machine,
+    Machines,
+    Recovery,
+    Shipper,
+)
 
 MAX_INSTANCES = 24
 """The most instances that a view lists, members first. A fleet may have hundreds."""
@@ -84,6 +96,7 @@ def _known(member: Member | MemberEntry, memory: Memory, policy: Policy) -> Know
 def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> AgentView:
     """Return the view of a round, without facts and changes."""
     o, memory = round_.observation, round_.memory
+    manifest = memory.snapshots.manifest
     return AgentView(
         cluster=policy.cluster,
         instance=o.me.instance,
@@ -96,6 +109,25 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> Ag
         unsaved_since=o.dated(memory.snapshots.behind_since),
         recovery=None if proof is None else _recovery(proof),
         silent_since=tuple((str(each), at + o.clock_step) for each, at in memory.cluster.silent_since.items()),
+        shipper=_shipper(o, memory),
+        snapshot=None if manifest is None else KnownManifest(str(manifest.name), manifest.raft_index),
+    )
+
+
+def _shipper(o: Observation, memory: Memory) -> Shipper:
+    shipping, header, manifest = o.shipping, o.shipping.newest, memory.snapshots.manifest
+    trouble = "" if shipping.trouble is None else shipping.trouble.detail or shipping.trouble.why.value
+    found = Shipper(shipping.state.value, trouble, o.dated(shipping.unsaved_since))
+    if header is None:
+        return found
+    sound = {each.name for each in memory.snapshots.listed or () if each.sound}
+    return replace(
+        found,
+        generation=header.generation,
+        chunk=header.number,
+        series=header.series.first_chunk,
+        last_index=header.end.index,
+        continues_snapshot=manifest is not None and manifest.name in sound and header.series.continues(manifest),
     )
 
 
@@ -157,14 +189,14 @@ def _generation_fact(o: Observation, memory: Memory) -> Generation | None:
         return Generation(o.wall, 0)
     if isinstance(head, Unknown) or (isinstance(o.formed, Unknown) and not formed):
         return None
-    return Generation(o.wall, head.generation, head.created_at, head.cause.kind, formed)
+    return Generation(o.wall, head.generation, head.created_at, head.cause.kind, formed, replay_in(head))
 
 
 def snapshots_fact(listed: tuple[ListedSnapshot, ...], head: GenerationRecord | None, now: datetime) -> Snapshots:
     found, newest = None if head is None else newest_snapshot(head, listed), None
     if found is not None:
         stored_at = now - timedelta(seconds=found.age_seconds)
-        newest = Snapshot(str(found.name), stored_at, found.stored_bytes or 0, found.name.revision)
+        newest = Snapshot(str(found.name), stored_at, found.stored_bytes or 0, found.name.revision, found.name.taken_at)
     return Snapshots(now, 0 if head is None else head.generation, sum(each.sound for each in listed), newest)
 
 

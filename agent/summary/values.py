@@ -13,6 +13,7 @@ from typing import Annotated
 from msgspec import Meta
 
 from agent.model.change import Change
+from agent.model.log_archive import ShippingState
 
 Time = Annotated[datetime, Meta(tz=True)]
 Count = Annotated[int, Meta(ge=0, le=2**63 - 1)]
@@ -104,6 +105,7 @@ class Snapshot:
     stored_at: Time
     stored_bytes: Count
     revision: Count
+    taken_at: Time | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,10 +126,25 @@ class LastRestoreTest:
 
 
 @dataclass(frozen=True, slots=True)
+class LogArchive:
+    """The cluster's log archive."""
+
+    state: ShippingState  # never `standby`
+    instance: str | None = None  # whose agent ships, or fails to; None: no particular one
+    why: str = ""  # it is denied, failing or waiting
+    missing_statements: tuple[str, ...] = ()  # of the instance role, each as JSON
+    chunk: Count = 0  # the highest number that an agent knows; 0: none
+    unsaved_since: Time | None = None  # later writes may be in no chunk; None: it has all, or does not count
+    behind_since: Time | None = None  # since when it has not kept up although it should; None: it does
+
+
+@dataclass(frozen=True, slots=True)
 class Backups:
     snapshots: Snapshots | None
-    unsaved_revisions: Count | None  # what would be lost with all disks: the revisions after the newest snapshot
+    unsaved_revisions: Count | None  # the revisions after the newest snapshot; the log archive may have them
     restore_test: LastRestoreTest | None
+    unsaved_seconds: Count | None = None  # of writes that would be lost with all disks; 0 only if none would
+    log_archive: LogArchive | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,7 @@ from datetime import datetime, timedelta
 
 from agent.model.change import Change
 from agent.model.documents import YEARS
+from agent.summary.replays import Replay
 from agent.summary.values import ActiveHold, Activity, AgentState, Count, LastRestoreTest, Snapshots, Time
 
 CLOCK_SKEW = timedelta(seconds=5)
@@ -56,6 +57,7 @@ class Generation:
     created_at: Time | None = None
     cause: str = ""
     formed: bool = False
+    replay: Replay | None = None  # None: its recovery did not need the log archive
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +93,28 @@ class Recovery:
 
 
 @dataclass(frozen=True, slots=True)
+class Shipper:
+    """An agent's shipper of the log archive, and the newest chunk that it knows. All numbers are 0 without one."""
+
+    state: str  # a `ShippingState`, or one of a later version
+    trouble: str = ""
+    unsaved_since: Time | None = None  # later writes may be in no chunk; None: none is known to be missing
+    generation: Count = 0
+    chunk: Count = 0
+    series: Count = 0  # the number of its first chunk
+    last_index: Count = 0
+    continues_snapshot: bool = False  # the series can be replayed on a sound snapshot
+
+
+@dataclass(frozen=True, slots=True)
+class KnownManifest:
+    """The last manifest that an agent read."""
+
+    name: str
+    raft_index: Count
+
+
+@dataclass(frozen=True, slots=True)
 class AgentView:
     """One agent's last round, and what it knows of the cluster."""
 
@@ -108,6 +132,8 @@ class AgentView:
     silent_since: tuple[tuple[str, Time], ...] = ()  # by member ID
     facts: Facts = Facts()
     changes: tuple[Change, ...] = ()
+    shipper: Shipper | None = None  # None: its version has no log archive
+    snapshot: KnownManifest | None = None
 
 
 def has_valid_times(value: object) -> bool:

@@ -8,7 +8,8 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from agent.model.cluster import quorum_of
-from agent.summary.values import AgentState, EtcdState, Health, Problem, Role, Row, Summary, Voters
+from agent.model.log_archive import ShippingState
+from agent.summary.values import AgentState, EtcdState, Health, LogArchive, Problem, Role, Row, Summary, Voters
 
 LABELS = {
     Health.HEALTHY: "Healthy",
@@ -177,7 +178,7 @@ def _zones(v: Voters) -> Text:
 
 
 def _backups(s: Summary) -> Iterator[tuple[str, Text]]:
-    snapshots, unsaved, test = s.backups.snapshots, s.backups.unsaved_revisions, s.backups.restore_test
+    snapshots, test = s.backups.snapshots, s.backups.restore_test
     if snapshots is None:
         yield "snapshots", Text("unknown")
     elif snapshots.newest is None:
@@ -186,13 +187,39 @@ def _backups(s: Summary) -> Iterator[tuple[str, Text]]:
     else:
         newest = f"newest {duration(s.at - snapshots.newest.stored_at)} ago, {size(snapshots.newest.stored_bytes)}"
         yield "snapshots", Text(f"{newest}; {snapshots.kept} kept{_age(snapshots.read_at, s.at)}")
-        lost = "unknown" if unsaved is None else counted(unsaved, "revision") if unsaved else "no revision"
-        yield "at risk", Text(lost if unsaved is None else f"{lost} would be lost if all disks were lost now")
+    yield from (("log archive", line) for line in _log_archive(s.backups.log_archive))
+    yield "at risk", _at_risk(s.backups.unsaved_seconds)
     if test is None or test.at is None:
         yield "restore test", Text("unknown" if test is None else f"none yet{_age(test.read_at, s.at)}")
     else:
         tone = {"passed": Tone.PLAIN, "failed": Tone.BAD}.get(test.result or "", Tone.WARNING)
         yield "restore test", Text(f"{test.result} {duration(s.at - test.at)} ago", tone)
+
+
+def _log_archive(archive: LogArchive | None) -> Iterator[Text]:
+    if archive is None:
+        yield Text("unknown")
+    elif archive.missing_statements:
+        yield Text("off: the instance role may not write it. It starts once the role has these statements:")
+        yield from map(Text, archive.missing_statements)
+    else:
+        by = f" on {archive.instance}" if archive.instance else ""
+        text = {
+            ShippingState.OFF: "off: snapshots.archive_interval is 0",
+            ShippingState.UNSUPPORTED: "off while a member runs etcd 3.4, whose raft log has passwords in plain text",
+            ShippingState.DENIED: f"off: {archive.why}",
+            ShippingState.WAITING: f"waiting: {archive.why or 'no agent has begun to ship it'}",
+            ShippingState.FAILING: f"failing{by}: {archive.why}",
+        }.get(archive.state, f"on, shipped by {archive.instance}" if by else "on")
+        troubled = archive.behind_since is not None or archive.state is ShippingState.FAILING
+        yield Text(text, Tone.WARNING if troubled else Tone.PLAIN)
+
+
+def _at_risk(seconds: int | None) -> Text:
+    if seconds is None:
+        return Text("unknown")
+    lost = f"the writes of the last {duration(timedelta(seconds=seconds))}" if seconds else "nothing"
+    return Text(f"{lost} would be lost if all disks were lost now")
 
 
 def _age(read_at: datetime | None, now: datetime) -> str:

@@ -18,6 +18,7 @@ from agent.decide.upkeep.snapshots import newest_snapshot
 from agent.model.certificates import IssuedCertificates
 from agent.model.cluster import Answers, Member, quorum_of
 from agent.model.known import Unknown
+from agent.model.log_archive import ShippingState
 from agent.model.memory import Memory
 from agent.model.names import external_name
 from agent.model.observation import Observation, is_settled
@@ -239,6 +240,12 @@ ROUND_GAUGES = (
         _behind_since,
     ),
     RoundGauge(
+        "shipper_state",
+        "1 for what this agent does for the log archive, 0 for the others.",
+        lambda o, _: {o.shipping.state.value: 1},
+        labels={"state": tuple(ShippingState)},
+    ),
+    RoundGauge(
         "snapshots",
         "Snapshots in the bucket at the last listing, by state.",
         _snapshots,
@@ -296,5 +303,16 @@ SUMMARY_GAUGES = (
         "agents_down",
         "Members whose etcd answers, but whose agent's port is closed.",
         _agents_down,
+    ),
+    SummaryGauge(
+        "unsaved_seconds",
+        "Seconds of writes that would be lost with all disks: no snapshot and no usable chunk has them; 0 for none.",
+        lambda s: s.backups.unsaved_seconds,
+    ),
+    SummaryGauge(
+        "log_archive_state",
+        "1 for the state of the cluster's log archive, 0 for the others.",
+        lambda s: None if s.backups.log_archive is None else {s.backups.log_archive.state.value: 1},
+        labels={"state": tuple(each for each in ShippingState if each is not ShippingState.STANDBY)},
     ),
 )

@@ -20,6 +20,7 @@ from agent.model.faults import Refused
 from agent.model.log_archive import AtRevision, AtTime, Chunk, Point, ShippingState
 from agent.model.snapshot import Origin, RestoreTestResult
 from agent.model.work import ReplayArchive, RestoreTest
+from agent.system.clock import SystemClock
 from tests.contracts.archive_rig import ArchiveRig, data_in
 from tests.contracts.aws_stand_in import REAL, Gateway, client, s3_error
 from tests.contracts.etcd_calls import PASSWORD, add_when_settled, by_leadership, enable_auth, etcdctl
@@ -186,6 +187,25 @@ def test_an_idle_shipper_makes_no_request(one: ArchiveRig, gateway: Gateway) -> 
     one.shipper.step()
     assert (gateway.requests(""), one.called) == ([], [])
     assert (one.shipper.state().state, one.shipper.state().unsaved_since) == (ShippingState.SHIPPING, None)
+
+
+def test_a_restarted_shipper_does_not_take_its_start_for_the_last_upload(one: ArchiveRig, gateway: Gateway) -> None:
+    one.begin()
+    write(one, "unsaved", 1)
+    restarted, started = ArchiveRig(one.server, one.where.root, one.where.cluster), SystemClock().now()
+    restarted.assign()
+    gateway.spoil("PUT .*/log/", 403, s3_error("AccessDenied"))
+    restarted.shipper.step()
+    since = restarted.shipper.state().unsaved_since
+    assert since is not None
+    assert since < started
+
+
+def test_a_chunk_that_may_not_be_deleted_names_the_statement(one: ArchiveRig, gateway: Gateway) -> None:
+    denied = b"<DeleteResult><Error><Key>key</Key><Code>AccessDenied</Code></Error></DeleteResult>"
+    gateway.spoil("POST .*delete", 200, denied)
+    with pytest.raises(Refused, match="ExpireLogArchive"):
+        one.chunks.delete(GENERATION, [1])
 
 
 def test_a_role_without_the_statement_is_told_which(one: ArchiveRig, gateway: Gateway) -> None:

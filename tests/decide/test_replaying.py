@@ -79,6 +79,7 @@ def test_the_replayed_snapshot_becomes_the_source() -> None:
         "term": 7,
         "index": 1200,
         "at": LAST.at.isoformat(),
+        "replayed_until": LAST.at.isoformat(),
         "stopped": "",
     }
 

@@ -148,6 +148,7 @@ def to(storage_class: str) -> list[dict[str, object]]:
 
 
 SNAPSHOTS_ENDANGERED = {"bucket-lifecycle-snapshots": Level.WARNING}
+LOG_ENDANGERED, OF_THE_LOG = {"bucket-lifecycle-log": Level.WARNING}, {"Prefix": "etcd/prod/log/"}
 NO_BUCKET = Unknown(UnknownReason.OURS, "there is no such bucket")
 
 
@@ -159,7 +160,18 @@ NO_BUCKET = Unknown(UnknownReason.OURS, "there is no such bucket")
         (replace(BUCKET, precondition=Precondition.UNTRIED), {"bucket-preconditions": Level.UNKNOWN}),
         (replace(BUCKET, precondition=DENIED), {"bucket-preconditions": Level.UNKNOWN}),
         (replace(BUCKET, precondition=NO_BUCKET), {"bucket": Level.FAILURE}),
-        (replace(BUCKET, lifecycle=[EXPIRING]), {"bucket-lifecycle": Level.FAILURE, **SNAPSHOTS_ENDANGERED}),
+        (
+            replace(BUCKET, lifecycle=[EXPIRING]),
+            {"bucket-lifecycle": Level.FAILURE, **SNAPSHOTS_ENDANGERED, **LOG_ENDANGERED},
+        ),
+        (replace(BUCKET, lifecycle=[of_snapshots(Filter=OF_THE_LOG, Expiration={"Days": 14})]), LOG_ENDANGERED),
+        (replace(BUCKET, lifecycle=[of_snapshots(Filter=OF_THE_LOG, Transitions=to("GLACIER"))]), LOG_ENDANGERED),
+        (
+            replace(
+                BUCKET, lifecycle=[of_snapshots(Filter=OF_THE_LOG, Expiration={"ExpiredObjectDeleteMarker": True})]
+            ),
+            {},
+        ),
         (replace(BUCKET, lifecycle=[of_snapshots(Expiration={"Days": 14})]), SNAPSHOTS_ENDANGERED),
         (replace(BUCKET, lifecycle=[of_snapshots(Transitions=to("GLACIER"))]), SNAPSHOTS_ENDANGERED),
         (replace(BUCKET, lifecycle=[of_snapshots(Transitions=to("GLACIER_IR"))]), {}),

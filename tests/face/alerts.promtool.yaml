@@ -348,3 +348,48 @@ tests:
       - expr: count by (instance) (ALERTS{alertstate="firing",alertname="EtcdAgentDown"})
         eval_time: 20m
         exp_samples: [{labels: '{instance="a"}', value: 1}, {labels: '{instance="b"}', value: 1}]
+
+  # One job per case. A snapshot every five minutes resets the loss.
+  - name: the log archive is behind only where it should work
+    interval: 1m
+    input_series:
+      - {series: 'etcd_asg_agent_unsaved_seconds{job="failing",instance="a"}', values: '10+60x4 10+60x4 10+60x4 10+60x4 10+60x4 10+60x4 1x20'}
+      - {series: 'etcd_asg_agent_log_archive_state{job="failing",instance="a",state="failing"}', values: '1x29 0x20'}
+      - {series: 'etcd_asg_agent_log_archive_state{job="failing",instance="a",state="shipping"}', values: '0x29 1x20'}
+      - {series: 'etcd_asg_agent_unsaved_seconds{job="failing",instance="cut-off"}', values: 'NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN'}
+      - {series: 'etcd_asg_agent_unsaved_seconds{job="slow",instance="a"}', values: '0+30x50'}
+      - {series: 'etcd_asg_agent_log_archive_state{job="slow",instance="a",state="shipping"}', values: '1x50'}
+      - {series: 'etcd_asg_agent_unsaved_seconds{job="working",instance="a"}', values: '1x50'}
+      - {series: 'etcd_asg_agent_log_archive_state{job="working",instance="a",state="shipping"}', values: '1x50'}
+      - {series: 'etcd_asg_agent_unsaved_seconds{job="idle",instance="a"}', values: '0x50'}
+      - {series: 'etcd_asg_agent_log_archive_state{job="idle",instance="a",state="failing"}', values: '1x50'}
+      - {series: 'etcd_asg_agent_unsaved_seconds{job="granted-later",instance="a"}', values: '10+60x4 10+60x4 10+60x4 10+60x4 10+60x4 10+60x4 1x20'}
+      - {series: 'etcd_asg_agent_log_archive_state{job="granted-later",instance="a",state="denied"}', values: '1x29 0x20'}
+      - {series: 'etcd_asg_agent_log_archive_state{job="granted-later",instance="a",state="shipping"}', values: '0x29 1x20'}
+      - {series: 'etcd_asg_agent_unsaved_seconds{job="off",instance="a"}', values: '0+60x50'}
+      - {series: 'etcd_asg_agent_log_archive_state{job="off",instance="a",state="off"}', values: '1x50'}
+      - {series: 'etcd_asg_agent_unsaved_seconds{job="old-etcd",instance="a"}', values: '0+60x50'}
+      - {series: 'etcd_asg_agent_log_archive_state{job="old-etcd",instance="a",state="unsupported"}', values: '1x50'}
+      - {series: 'etcd_asg_agent_unsaved_seconds{job="short-outage",instance="a"}', values: '1x5 61 121 181 1x40'}
+      - {series: 'etcd_asg_agent_log_archive_state{job="short-outage",instance="a",state="shipping"}', values: '1x50'}
+      - {series: 'etcd_asg_agent_unsaved_seconds{job="no-snapshot",instance="a"}', values: '0+60x50'}
+      - {series: 'etcd_asg_agent_log_archive_state{job="no-snapshot",instance="a",state="waiting"}', values: '1x50'}
+      - {series: 'etcd_asg_agent_snapshot_newest_timestamp_seconds{job="no-snapshot",instance="a"}', values: '0x50'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: EtcdLogArchiveBehind, exp_alerts: []}
+      - eval_time: 45m
+        alertname: EtcdLogArchiveBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, job: slow}
+            exp_annotations:
+              summary: "The log archive of slow does not keep up: over a minute of writes would be lost with all disks."
+              runbook: "docs/operate.md#etcdlogarchivebehind"
+              runbook_url: "docs/operate.md#etcdlogarchivebehind"
+    promql_expr_test:
+      # The minutes in which it fired: without a break, in spite of the snapshots.
+      - expr: count by (job) (count_over_time(ALERTS{alertname="EtcdLogArchiveBehind"}[20m30s]) == 21)
+        eval_time: 30m
+        exp_samples: [{labels: '{job="failing"}', value: 1}, {labels: '{job="slow"}', value: 1}]
+      - expr: count by (job) (count_over_time(ALERTS{alertname="EtcdLogArchiveBehind"}[50m]))
+        eval_time: 50m
+        exp_samples: [{labels: '{job="failing"}', value: 1}, {labels: '{job="slow"}', value: 1}]

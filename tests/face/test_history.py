@@ -42,6 +42,25 @@ def test_a_generation_shows_its_cause_and_source() -> None:
     assert "with cause new-kind" in timeline.of_generation(replace(record(A), cause=Cause("new-kind", {}))).text
 
 
+@pytest.mark.parametrize(
+    ("evidence", "text"),
+    [
+        ({"replayed_until": "2026-01-01T13:00:00+01:00"}, "replayed the log archive up to 2026-01-01 12:00:00 UTC"),
+        (
+            {"replayed_until": 5, "stopped": "damage"},
+            "replayed the log archive up to 5, and ENDED EARLY, so later writes are lost: damage",
+        ),
+        ({"stopped": "damage"}, "COULD NOT REPLAY the log archive: damage"),
+        ({"chunk": 40, "stopped": ""}, None),
+        ("another format", None),
+    ],
+)
+def test_a_replay_has_a_line_of_its_own(evidence: object, text: str | None) -> None:
+    recovered = replace(next_record(manifest()), cause=Cause("quorum-lost", {"log_archive": evidence}))
+    expected = [] if text is None else [f"the recovery into generation 2 {text}"]
+    assert [each.text for each in timeline.of_replay(recovered)] == expected
+
+
 def test_only_a_sound_snapshot_and_a_passed_test_are_routine() -> None:
     odd: list[dict[str, Any]] = [
         {"bad": True},

@@ -126,6 +126,7 @@ def test_a_whole_life_with_exactly_the_printed_policy(make_lab: MakeLab) -> None
         "s3:CreateMultipartUpload",  # large snapshots
         "s3:UploadPart",
         "s3:CompleteMultipartUpload",
+        "s3:DeleteObjects",  # chunks that are over a minute old
         "autoscaling:DescribeWarmPool",  # groups that have one
         "autoscaling:DescribeScalingActivities",  # members whose instances EC2 has forgotten
         "autoscaling:RecordLifecycleActionHeartbeat",  # leaving that takes longer than 20 s
@@ -161,6 +162,12 @@ def keep_writing(lab: Lab) -> None:
     wait_whole(lab, 1)
     with Writer(lab):
         wait_until(lambda: len(keys(lab, "snapshots/")) > 2, 60, "two snapshots")
+
+
+def write_until_chunks_expire(lab: Lab) -> None:
+    wait_whole(lab, 1)
+    with Writer(lab):
+        wait_until(lambda: calls(lab, "DeleteObjects"), 180, "chunks that are a minute old", 1)
 
 
 def lose_one(lab: Lab) -> None:
@@ -215,6 +222,8 @@ TRIALS = {
     "WriteReports": Trial(),
     "WriteSnapshots": Trial(),
     "FileDrills": Trial(),
+    "WriteLogArchive": Trial(),
+    "ExpireLogArchive": Trial(happens=write_until_chunks_expire),
     "WriteHold": Trial(happens=form, typed=("hold", "on", "--why", "a trial")),
     "DeleteSnapshots": Trial(happens=keep_writing),
     "FindUploads": Trial(),

@@ -11,6 +11,7 @@ from typing import Any, TypeVar, cast
 
 import msgspec
 
+from agent.aws.permissions import Feature, Scope, statements_for
 from agent.daemon.summariser import Summariser, Witnesses
 from agent.model.actions import Decision, NoAction, Outcome, Result
 from agent.model.cluster import Answers, Membership, MemberStatus
@@ -31,6 +32,7 @@ from tests.decide.examples import NOW, A, B, C, Example
 
 T = TypeVar("T")
 NO_ANSWER = Unavailable(UnknownReason.TIMEOUT, "no answer")
+STATEMENTS = statements_for(Feature.LOG_ARCHIVE, Scope("acme", "etcd/prod/"))
 IDLE = Decision(NoAction(), "all is well", "rest")
 
 
@@ -91,7 +93,9 @@ class Scene:
     @property
     def witnesses(self) -> Witnesses:
         fake = cast("Any", self)
-        return Witnesses(fake, fake, fake, self._agent, lambda: self.now, lambda _, e: self.exceptions.append(e), 60)
+        return Witnesses(
+            fake, fake, fake, self._agent, lambda: self.now, lambda _, e: self.exceptions.append(e), 60, STATEMENTS
+        )
 
     def _agent(self, address: str) -> AgentAnswer:
         name = next(each for each, ip in ex.IPS.items() if ip == address)

@@ -58,7 +58,8 @@ Last known members, confirmed 4 min ago. EC2 was read 4 min ago.
             voters  3 wanted, 3 present, 2 answering, 2 needed (generation 1)
              zones  no zone with a working voter may fail
          snapshots  newest 8 min ago, 9 KiB; 1 kept (read 4 min ago)
-           at risk  100 revisions would be lost if all disks were lost now
+       log archive  off: snapshots.archive_interval is 0
+           at risk  the writes of the last 9 min would be lost if all disks were lost now
       restore test  none yet (read 4 min ago)
               hold  none (read 4 min ago)
           instance  i-b
@@ -216,9 +217,9 @@ def test_gauges_are_unknown_where_the_summary_is(scene: Scene) -> None:
         return [row.value(summary) for row in SUMMARY_GAUGES]
 
     scene.states[C] = AgentState.DOWN
-    assert gauges() == [{"degraded": 1}, 3, 3, 3, True, 1]
+    assert gauges() == [{"degraded": 1}, 3, 3, 3, True, 1, 300, {"off": 1}]
     scene.states[C], scene.answers[C] = AgentState.UNKNOWN, Unknown(UnknownReason.OURS)
-    assert gauges() == [{"degraded": 1}, 3, 3, None, False, None]
+    assert gauges() == [{"degraded": 1}, 3, 3, None, False, None, 300, {"off": 1}]
 
 
 def listening_at(address: str, port: int) -> Settings:

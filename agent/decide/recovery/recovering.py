@@ -317,7 +317,7 @@ def _create(
     if not isinstance(s.o.bucket, BucketSound):
         return wait(Blocker.UNKNOWN_FACT, f"the bucket has not yet been proven to honour preconditions: {s.o.bucket}")
     number = GenerationNumber(record.generation + 1)
-    cause = Cause("quorum-lost", {**lost.evidence, **archive_evidence(s)})
+    cause = Cause("quorum-lost", {**lost.evidence, **archive_evidence(s, source)})
     because = f"generation {record.generation} is proven lost; {why}"
     return do(CreateGeneration(new_record(s, number, members, cause, source)), because)
 

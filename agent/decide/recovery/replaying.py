@@ -20,7 +20,7 @@ from agent.decide.recovery.source import best_snapshot, best_survivor
 from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import AlertOperator, BeginTask, Decision
-from agent.model.generation import GenerationRecord, LeaderView, Report, fresh_reports
+from agent.model.generation import GenerationRecord, LeaderView, Report, SourceSnapshot, fresh_reports
 from agent.model.known import Unknown
 from agent.model.log_archive import ArchiveEnd, ChunkHeader
 from agent.model.reasons import Blocker, Reason
@@ -117,7 +117,7 @@ def _able_to_replay(s: Situation, end: ChunkHeader) -> list[str]:
     return sorted(each.instance for each in reports if not is_newer_minor(end.series.etcd_version, each.etcd_version))
 
 
-def archive_evidence(s: Situation) -> dict[str, Any]:
+def archive_evidence(s: Situation, source: SourceSnapshot | None) -> dict[str, Any]:
     """Return how far the archive reached and why a replay ended early, for the next generation's record."""
     archive, newest = s.o.log_archive, s.o.manifest
     if not isinstance(archive, ArchiveEnd):
@@ -126,9 +126,11 @@ def archive_evidence(s: Situation) -> dict[str, Any]:
     if end is None:
         return {"log_archive": {"chunk": archive.newest.number, "stopped": "its newest chunks are damaged"}}
     stopped = "" if end.number == archive.newest.number else f"the chunks after {end.number} are damaged"
+    reached = {"term": end.end.term, "index": end.end.index, "at": end.at.isoformat()}
     if isinstance(newest, Manifest) and newest.replayed is not None:
         stopped = newest.replayed.stopped or stopped
+        if source is not None and source.manifest == newest.name.manifest_key:
+            reached["replayed_until"] = newest.replayed.at.isoformat()
     elif own is not None and own.trouble is not None:
         stopped = own.trouble.detail
-    reached = {"term": end.end.term, "index": end.end.index, "at": end.at.isoformat()}
     return {"log_archive": {"chunk": end.number, **reached, "stopped": stopped}}

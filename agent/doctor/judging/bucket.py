@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
 
-from agent.aws.bucket_lifecycle import RuleEffect, expiring_rule, rule_for_snapshots
+from agent.aws.bucket_lifecycle import RuleEffect, expiring_rule, rule_for_backups
 from agent.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.model.known import Unknown, UnknownReason
 
@@ -80,7 +80,7 @@ def _lifecycle(facts: BucketFacts) -> Iterator[Finding]:
     else:
         yield ok(check, f"{len(facts.lifecycle)} rules, none of which matches {generations}")
     snapshots = f"{facts.root}snapshots/"
-    harm = rule_for_snapshots(facts.lifecycle, snapshots)
+    harm = rule_for_backups(facts.lifecycle, snapshots)
     if harm is not None:
         found = f"lifecycle rule {harm[0]!r} of {facts.bucket} {harm[1]} {snapshots}, the newest included"
         if_archived = "a recovery from an archived snapshot waits until an operator restores it: minutes to hours"
@@ -89,6 +89,13 @@ def _lifecycle(facts: BucketFacts) -> Iterator[Finding]:
         yield warning(
             "bucket-lifecycle-snapshots", found, if_archived if harm[1] is RuleEffect.ARCHIVES else if_deleted, fix
         )
+    chunks = f"{facts.root}log/"
+    harm = rule_for_backups(facts.lifecycle, chunks)
+    if harm is not None:
+        found = f"lifecycle rule {harm[0]!r} of {facts.bucket} {harm[1]} {chunks}, the log archive"
+        impact = "a replay ends at the first chunk that it cannot read, and the writes after it are lost"
+        fix = "remove that action: the agents delete the chunks that are not needed; noncurrent versions may expire"
+        yield warning("bucket-lifecycle-log", found, impact, fix)
 
 
 def _versioning(facts: BucketFacts) -> Iterator[Finding]:

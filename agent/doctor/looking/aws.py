@@ -274,7 +274,7 @@ ATTEMPTS: Mapping[str, Callable[[TrialContext], Outcome | Unknown]] = {
 }
 """The trial of each statement. The others have no harmless call: `hold.json` would put the cluster on hold, a deletion
 leaves a marker in a versioned bucket, changes to instance health and DNS records persist, a certificate authority is
-written only once, and the KMS keys can be used only through S3 and SSM.
+written only once, as is a chunk of the log archive, and the KMS keys can be used only through S3 and SSM.
 """
 
 

@@ -91,7 +91,7 @@ resource "aws_s3_bucket_ownership_controls" "this" {
 }
 
 # Every rule has a prefix, because the agent refuses a bucket with a rule that could expire generations/.
-# The agent expires snapshots itself, because it knows which are still needed. These rules only remove the leftovers.
+# The agent expires snapshots and chunks itself, because it knows which are still needed. These rules only remove the leftovers.
 resource "aws_s3_bucket_lifecycle_configuration" "this" {
   bucket     = aws_s3_bucket.this.id
   depends_on = [aws_s3_bucket_versioning.this]
@@ -114,6 +114,25 @@ resource "aws_s3_bucket_lifecycle_configuration" "this" {
 
     abort_incomplete_multipart_upload {
       days_after_initiation = 2
+    }
+  }
+
+  # A busy cluster deletes 86,400 chunks a day, and each stays as a version that is billed. Three days leave a weekend to
+  # undo a deletion. Current chunks must not expire: an idle cluster's last ones may be needed at any age.
+  rule {
+    id     = "log archive: deleted chunks"
+    status = "Enabled"
+
+    filter {
+      prefix = "${local.root}log/"
+    }
+
+    expiration {
+      expired_object_delete_marker = true
+    }
+
+    noncurrent_version_expiration {
+      noncurrent_days = 3
     }
   }
 
@@ -176,6 +195,24 @@ data "aws_iam_policy_document" "bucket" {
     effect    = "Deny"
     actions   = ["s3:PutObject"]
     resources = ["${aws_s3_bucket.this.arn}/${local.root}generations/*"]
+
+    principals {
+      type        = "*"
+      identifiers = ["*"]
+    }
+
+    condition {
+      test     = "Null"
+      variable = "s3:if-none-match"
+      values   = ["true"]
+    }
+  }
+
+  statement {
+    sid       = "ChunksAreWrittenOnce"
+    effect    = "Deny"
+    actions   = ["s3:PutObject"]
+    resources = ["${aws_s3_bucket.this.arn}/${local.root}log/*"]
 
     principals {
       type        = "*"

@@ -1,0 +1,129 @@
+"""Works out how many seconds of writes would be lost with all disks, and the state of the cluster's log archive.
+
+No single agent knows it. A standby knows only what it found missing, and an agent whose member is cut off may still
+call itself the shipper. So only the voters that reach the quorum count, and of them those that know the highest chunk.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+from math import ceil
+
+from agent.model.cluster import MemberStatus
+from agent.model.faults import ROLE_CANNOT_HELP
+from agent.model.log_archive import ShippingState as State
+from agent.model.policy import Policy
+from agent.summary.evidence import Evidence
+from agent.summary.values import LogArchive, Snapshots
+from agent.summary.views import AgentView, Shipper
+
+PRECEDENCE = (State.SHIPPING, State.DENIED, State.UNSUPPORTED, State.FAILING, State.STANDBY, State.WAITING, State.OFF)
+"""The cluster has the first of these states that an agent has."""
+
+UNUSED = (State.OFF, State.UNSUPPORTED, State.DENIED)
+"""The states in which the archive is not expected to work. They are no problem."""
+
+
+@dataclass(frozen=True, slots=True)
+class Loss:
+    seconds: int | None  # None: unknown
+    archive: LogArchive | None  # None: no voter's agent reports on it
+
+
+def overdue_after(policy: Policy) -> timedelta:
+    """Return the loss that a working archive does not reach. As in the alert EtcdLogArchiveBehind."""
+    return max(timedelta(minutes=1), 3 * policy.archive_interval)
+
+
+def loss(
+    e: Evidence,
+    voters: Collection[str],
+    statuses: Sequence[MemberStatus],
+    snapshots: Snapshots | None,
+    before: LogArchive | None,
+) -> Loss:
+    """Return what would be lost now. `statuses` is empty without a quorum: a silent member may have more."""
+    views = [each for each in e.views if each.instance in voters and each.quorum]
+    known = _best_informed(views, e)
+    archive = _archive(known, e)
+    if not statuses or snapshots is None:
+        return Loss(None, archive)
+    since_snapshot = _since_snapshot(e, statuses, snapshots)
+    if archive is None or archive.state in UNUSED or snapshots.newest is None:
+        return Loss(_seconds(since_snapshot), archive)
+    assert since_snapshot is not None, "there is a snapshot"
+    lost, applied = since_snapshot, max(each.applied_index for each in statuses)
+    series = known[0][1].series
+    if any(each.shipper and each.shipper.continues_snapshot and each.shipper.series == series for each in views):
+        if known[0][1].last_index >= applied:
+            return Loss(0, archive)
+        archive = replace(archive, unsaved_since=_unsaved_since(known, e.now, before))
+        lost = min(lost, _since_chunk(known, archive, e))
+    elif archive.state is State.SHIPPING:
+        archive = replace(archive, state=State.WAITING, why="it continues no snapshot yet")
+    if lost > (overdue_after(e.policy) if archive.state is State.SHIPPING else timedelta(0)):
+        archive = replace(archive, behind_since=(before and before.behind_since) or e.now)
+    return Loss(_seconds(lost), archive)
+
+
+def _best_informed(views: Sequence[AgentView], e: Evidence) -> list[tuple[AgentView, Shipper]]:
+    """Return the agents that know the highest chunk of the newest generation."""
+    generation = e.facts.generation.number if e.facts.generation else 0
+    found = [(each, each.shipper) for each in views if each.shipper and each.shipper.generation in (0, generation)]
+    highest = max((shipper.chunk for _, shipper in found), default=0)
+    return [(view, shipper) for view, shipper in found if shipper.chunk == highest]
+
+
+def _archive(known: Sequence[tuple[AgentView, Shipper]], e: Evidence) -> LogArchive | None:
+    """If all agents stand by, the cluster is idle, and one of them ships the next write."""
+    ranked = ((state, view, shipper) for state in PRECEDENCE for view, shipper in known if shipper.state == state)
+    for state, view, shipper in ranked:
+        lacks_statements = "WriteLogArchive" in shipper.trouble and ROLE_CANNOT_HELP not in shipper.trouble
+        return LogArchive(
+            state=State.SHIPPING if state is State.STANDBY else state,
+            instance=view.instance if state in (State.SHIPPING, State.FAILING) else None,
+            why=shipper.trouble,
+            missing_statements=e.archive_statements if state is State.DENIED and lacks_statements else (),
+            chunk=shipper.chunk,
+        )
+    return None
+
+
+def _since_snapshot(e: Evidence, statuses: Sequence[MemberStatus], snapshots: Snapshots) -> timedelta | None:
+    """Return the age of the newest snapshot, or 0 if it has everything. Without one, the age of the generation.
+
+    Changes to leases and users raise no revision. They show in the raft index, once an agent has read the manifest.
+    """
+    newest = snapshots.newest
+    if newest is None:
+        created_at = e.facts.generation.created_at if e.facts.generation else None
+        return None if created_at is None else _at_least_a_second(e.now - created_at)
+    indexes = [each.snapshot.raft_index for each in e.views if each.snapshot and each.snapshot.name == newest.name]
+    written = any(s.revision > newest.revision or any(s.applied_index > at for at in indexes) for s in statuses)
+    taken_at = min(newest.stored_at, newest.taken_at or newest.stored_at)
+    return _at_least_a_second(e.now - taken_at) if written else timedelta(0)
+
+
+def _unsaved_since(known: Sequence[tuple[AgentView, Shipper]], now: datetime, before: LogArchive | None) -> datetime:
+    """Return the earliest time that an agent names. The previous summary counts too: a shipper may hang."""
+    times = [shipper.unsaved_since for _, shipper in known]
+    if before is not None and before.chunk == known[0][1].chunk:
+        times.append(before.unsaved_since)
+    return min([*filter(None, times), now])
+
+
+def _since_chunk(known: Sequence[tuple[AgentView, Shipper]], archive: LogArchive, e: Evidence) -> timedelta:
+    """Return the loss at the time of the views. Chunks have followed since, unless the views are outdated."""
+    at = max(*(view.at for view, _ in known), e.now - 2 * e.policy.loop_interval)
+    return _at_least_a_second(at - (archive.unsaved_since or at))
+
+
+def _at_least_a_second(length: timedelta) -> timedelta:
+    """0 means that nothing would be lost, so clock skew must not lead to it."""
+    return max(length, timedelta(seconds=1))
+
+
+def _seconds(length: timedelta | None) -> int | None:
+    return None if length is None else ceil(length.total_seconds())

@@ -1,0 +1,35 @@
+"""Puts into words what a generation's record says about the replay of the log archive."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+from agent.model.generation import GenerationRecord
+from agent.model.limits import clipped
+
+LONGEST_REASON = 500
+
+
+@dataclass(frozen=True, slots=True)
+class Replay:
+    """The use of the log archive in the recovery that created a generation."""
+
+    text: str
+    ended_early: bool = False
+
+
+def replay_in(record: GenerationRecord) -> Replay | None:
+    """Return None if the recovery did not need the archive. The evidence has no fixed format, so nothing is assumed."""
+    evidence = record.cause.evidence.get("log_archive")
+    if not isinstance(evidence, dict):
+        return None
+    subject = f"the recovery into generation {record.generation}"
+    until, stopped = evidence.get("replayed_until"), clipped(str(evidence.get("stopped") or ""), LONGEST_REASON)
+    if until is None:
+        return Replay(f"{subject} COULD NOT REPLAY the log archive: {stopped}", ended_early=True) if stopped else None
+    with suppress(ValueError, OverflowError):
+        until = f"{datetime.fromisoformat(str(until)).astimezone(UTC):%F %X} UTC"
+    text = f"{subject} replayed the log archive up to {until}"
+    return Replay(f"{text}, and ENDED EARLY, so later writes are lost: {stopped}", True) if stopped else Replay(text)

@@ -1,0 +1,52 @@
+"""Logs what the shipper of the log archive does: a line for each new state, and two for a whole outage."""
+
+from __future__ import annotations
+
+import logging
+from datetime import datetime, timedelta
+
+from agent.model.log_archive import Shipping, ShippingState
+from agent.telemetry.log import facts
+from agent.telemetry.repeats import Repeats
+
+log = logging.getLogger("agent.archive")
+
+FAILS_FOR = timedelta(seconds=30)
+"""Shorter failures are normal: an election, or a restart of etcd."""
+STEADY_AFTER = timedelta(minutes=1)
+"""An outage ends after this long without a failure."""
+AGAIN_AFTER = timedelta(minutes=15)
+"""A state is logged again after this long without it. Longer than the pause of a shipper that is denied."""
+
+NEWS = {
+    ShippingState.SHIPPING: "this agent ships the log archive",
+    ShippingState.STANDBY: "another agent ships the log archive",
+    ShippingState.UNSUPPORTED: "the log archive is off while a member runs etcd 3.4",
+}
+
+
+class ShippingLog:
+    """What was logged about the shipper."""
+
+    def __init__(self) -> None:
+        self._repeats = Repeats()
+        self._failed_at: datetime | None = None  # the last failure of a logged outage
+
+    def note(self, shipping: Shipping, now: datetime) -> None:
+        """Take in the state after a step."""
+        state, trouble = shipping.state, shipping.trouble
+        fields = facts() if trouble is None else facts(why=trouble.why, detail=trouble.detail)
+        if state is ShippingState.FAILING:
+            if self._repeats.lasted(state, now, STEADY_AFTER) >= FAILS_FOR or self._failed_at is not None:
+                if self._failed_at is None:
+                    log.warning("cannot ship the log archive", extra=fields)
+                self._failed_at = now
+        elif state is ShippingState.DENIED:
+            if self._repeats.is_first(state, now, AGAIN_AFTER):
+                log.warning("the log archive is off: the role may not write it", extra=fields)
+        elif state in NEWS:
+            if self._repeats.is_first(state, now, AGAIN_AFTER):
+                log.info(NEWS[state])
+            if self._failed_at is not None and now - self._failed_at >= STEADY_AFTER:
+                self._failed_at = None
+                log.info("can ship the log archive again")

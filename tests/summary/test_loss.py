@@ -1,0 +1,212 @@
+"""How many seconds of writes would be lost, and what the summary says of the log archive."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+from typing import Any
+
+import msgspec
+import pytest
+
+from agent.cli.status import screen
+from agent.model.generation import Cause
+from agent.model.ids import GenerationNumber, InstanceId
+from agent.model.known import Unknown, UnknownReason
+from agent.model.log_archive import ChunkHeader, Shipping
+from agent.model.log_archive import ShippingState as State
+from agent.summary import wording
+from agent.summary.values import AgentState, Health
+from agent.summary.views import AgentView
+from agent.telemetry.gauges import SUMMARY_GAUGES
+from agent.telemetry.plain import plain
+from tests.decide import examples as ex
+from tests.decide.archive_examples import SERIES, header
+from tests.decide.examples import A, B, C
+from tests.summary.scene import STATEMENTS, Scene
+
+SNAPSHOT_AGE = 300
+BEHIND, COMPLETE = header(990), header(1000)
+OLDER = replace(header(980), number=BEHIND.number - 1)
+NO_STATEMENT = Unknown(UnknownReason.DENIED, 'was denied: add {"Sid":"WriteLogArchive"} to the instance role')
+SLOW_DOWN = Unknown(UnknownReason.THROTTLED, "slow down")
+
+
+def reports(
+    scene: Scene,
+    name: InstanceId,
+    state: State,
+    newest: ChunkHeader | None = None,
+    unsaved_for: float | None = None,
+    **seen: Any,
+) -> None:
+    """Play a round in which the agent has read the newest snapshot's manifest, and its shipper has this state."""
+    since = None if unsaved_for is None else scene.now - timedelta(seconds=unsaved_for)
+    trouble = seen.pop("trouble", {State.DENIED: NO_STATEMENT, State.FAILING: SLOW_DOWN}.get(state))
+    read = {"manifest": ex.manifest(), **seen}
+    scene.quiet_round(name, shipping=Shipping(state, newest, since, trouble), **read)
+
+
+def all_report(scene: Scene, *what: Any, **more: Any) -> None:
+    for each in (A, B, C):
+        reports(scene, each, *what, **more)
+
+
+def found(scene: Scene) -> tuple[int | None, State | None]:
+    backups = scene.summary().backups
+    return backups.unsaved_seconds, backups.log_archive.state if backups.log_archive else None
+
+
+def line(scene: Scene, label: str) -> str:
+    return " ".join(text.text for each, text in wording.facts(scene.summary()) if each == label)
+
+
+def test_every_agent_shows_the_shippers_figure(scene: Scene) -> None:
+    all_report(scene, State.STANDBY, OLDER, 9)
+    reports(scene, C, State.SHIPPING, BEHIND, 1.5)
+    scene.passes(2.5)
+    assert [scene.summary(each).backups.unsaved_seconds for each in (A, B, C)] == [2, 2, 2]
+    assert line(scene, "log archive") == "on, shipped by i-c"
+    assert line(scene, "at risk") == "the writes of the last 2 s would be lost if all disks were lost now"
+
+
+def test_the_figure_of_an_outdated_view_grows(scene: Scene) -> None:
+    all_report(scene, State.SHIPPING, BEHIND, 1)
+    scene.passes(50)
+    assert found(scene) == (45, State.SHIPPING)
+
+
+@pytest.mark.parametrize(
+    ("state", "shown"), [(State.STANDBY, State.SHIPPING), (State.SHIPPING,) * 2, (State.FAILING,) * 2]
+)
+def test_an_idle_cluster_with_an_archive_loses_nothing(scene: Scene, state: State, shown: State) -> None:
+    all_report(scene, state, COMPLETE, 100)
+    assert found(scene) == (0, shown)
+    assert line(scene, "at risk").startswith("nothing would be lost")
+
+
+@pytest.mark.parametrize("state", [State.OFF, State.DENIED, State.UNSUPPORTED])
+def test_without_the_archive_the_snapshot_counts_and_nothing_is_wrong(scene: Scene, state: State) -> None:
+    for later in (0, 100):
+        scene.passes(later)
+        all_report(scene, state, BEHIND, 1)
+        assert found(scene) == (SNAPSHOT_AGE + later, state)
+    assert scene.summary().verdict == "Healthy: 3 of 3 voters answer."
+    assert line(scene, "log archive").startswith("off")
+
+
+@pytest.mark.parametrize(("index", "lost"), [(850, 0), (851, SNAPSHOT_AGE)], ids=["idle", "a lease"])
+def test_a_snapshot_has_everything_only_if_no_entry_follows(scene: Scene, index: int, lost: int) -> None:
+    all_report(scene, State.OFF)
+    for each in (A, B, C):
+        scene.reports(each, revision=800, applied_index=index)
+    assert found(scene) == (lost, State.OFF)
+
+
+def test_a_later_snapshot_limits_the_loss(scene: Scene) -> None:
+    all_report(scene, State.FAILING, BEHIND, 3000)
+    assert found(scene) == (SNAPSHOT_AGE, State.FAILING)
+
+
+def test_a_series_that_continues_no_sound_snapshot_saves_nothing(scene: Scene) -> None:
+    all_report(scene, State.SHIPPING, replace(COMPLETE, series=replace(SERIES, first_index=900)))
+    assert found(scene) == (SNAPSHOT_AGE, State.WAITING)
+    assert line(scene, "log archive") == "waiting: it continues no snapshot yet"
+    scene.listed = (ex.a_snapshot(bad=True), ex.a_snapshot(ex.snapshot_name(700)))
+    all_report(scene, State.SHIPPING, COMPLETE, snapshots=scene.listed)
+    assert found(scene)[1] is State.WAITING
+
+
+def test_an_earlier_series_that_continued_a_snapshot_does_not_count(scene: Scene) -> None:
+    all_report(scene, State.STANDBY, OLDER)
+    reports(scene, A, State.SHIPPING, replace(COMPLETE, series=replace(SERIES, first_chunk=40, first_index=1000)))
+    assert found(scene) == (SNAPSHOT_AGE, State.WAITING)
+
+
+@pytest.mark.parametrize(
+    ("newest", "seen"),
+    [
+        (OLDER, {}),
+        (BEHIND, {"membership": ex.TIMEOUT}),
+        (replace(COMPLETE, generation=GenerationNumber(2), number=99), {}),
+    ],
+    ids=["an older chunk", "no quorum", "another generation"],
+)
+def test_an_agent_that_wrongly_calls_itself_the_shipper_hides_no_failure(
+    scene: Scene, newest: ChunkHeader, seen: dict[str, Any]
+) -> None:
+    all_report(scene, State.FAILING, BEHIND, 40)
+    reports(scene, C, State.SHIPPING, newest, **seen)
+    assert found(scene) == (40, State.FAILING)
+
+
+def test_a_shipper_that_hangs_is_noticed(scene: Scene) -> None:
+    figures = []
+    for _ in range(3):
+        all_report(scene, State.SHIPPING, BEHIND)
+        figures.append(found(scene)[0])
+        scene.passes(30)
+    assert figures == [1, 30, 60]
+
+
+def test_the_loss_is_unknown_without_a_quorum_or_a_listing(scene: Scene) -> None:
+    all_report(scene, State.SHIPPING, COMPLETE)
+    scene.loses(A)
+    scene.loses(C)
+    (gauge,) = (each for each in SUMMARY_GAUGES if each.name == "unsaved_seconds")
+    assert (gauge.value(scene.summary()), line(scene, "at risk")) == (None, "unknown")
+    unlisted = Scene(first_rounds=False)
+    unlisted.plays(ex.a_healthy_three(B))
+    assert unlisted.summary(watched=False).backups.unsaved_seconds is None
+
+
+def test_without_a_snapshot_the_whole_generation_is_at_risk(scene: Scene) -> None:
+    scene.listed = ()
+    all_report(scene, State.WAITING, snapshots=())
+    assert found(scene) == (3 * 3600 + 60, State.WAITING)
+
+
+def test_a_failing_archive_degrades_the_cluster_after_a_minute(scene: Scene) -> None:
+    healths = []
+    for seconds in (0, 60, 1):
+        scene.passes(seconds)
+        all_report(scene, State.FAILING, BEHIND, 5)
+        healths.append(scene.summary().health)
+    assert healths == [Health.HEALTHY, Health.HEALTHY, Health.DEGRADED]
+    assert scene.summary().verdict == "Degraded: the log archive has not kept up since 12:01:00 UTC (61 s)."
+    assert line(scene, "log archive") == "failing on i-a: slow down"
+    reports(scene, A, State.SHIPPING, replace(BEHIND, number=41), 1)
+    assert scene.summary().health is Health.HEALTHY
+
+
+def test_a_denied_role_is_shown_both_statements(scene: Scene) -> None:
+    all_report(scene, State.DENIED)
+    reports(scene, A, State.FAILING)
+    lines = [each.text for each in screen({"summary": plain(scene.summary())})]
+    first = next(number for number, each in enumerate(lines) if each.startswith("       log archive  off"))
+    assert [each.strip() for each in lines[first + 1 : first + 3]] == list(STATEMENTS)
+    all_report(scene, State.DENIED, trouble=Unknown(UnknownReason.DENIED, 'add {"Sid":"UseKey"}'))
+    assert line(scene, "log archive") == 'off: add {"Sid":"UseKey"}'
+
+
+def test_the_view_of_an_older_agent_is_read(scene: Scene) -> None:
+    view = plain(scene.agents[A].view())
+    assert isinstance(view, dict)
+    del view["shipper"], view["snapshot"], view["facts"]["generation"]["replay"]
+    del view["facts"]["snapshots"]["newest"]["taken_at"]
+    assert msgspec.convert(view, AgentView).shipper is None
+
+
+def test_among_older_voters_the_snapshot_counts(scene: Scene) -> None:
+    all_report(scene, State.WAITING)
+    scene.states = {A: AgentState.OLDER, C: AgentState.OLDER}
+    scene.quiet_round(B, membership=ex.membership(ex.voter(A), ex.learner(B), ex.voter(C)))
+    assert found(scene) == (SNAPSHOT_AGE, None)
+
+
+def test_the_changes_and_the_verdict_say_that_a_replay_ended_early(scene: Scene) -> None:
+    evidence = {"log_archive": {"replayed_until": ex.NOW.isoformat(), "stopped": "chunk 30 is damaged"}}
+    head = replace(ex.next_record(ex.manifest()), cause=Cause("quorum-lost", evidence), created_at=scene.now)
+    scene.quiet_round(A, head=head, formed=ex.formed(A, B, C))
+    assert scene.history()[-1].endswith("12:00:00 UTC, and ENDED EARLY, so later writes are lost: chunk 30 is damaged")
+    assert "was not replayed to its end" in scene.summary().todo
