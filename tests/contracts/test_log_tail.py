@@ -7,7 +7,7 @@ from pathlib import Path
 import google_crc32c
 import pytest
 
-from agent.etcd.files.records import CRC, ENTRY, SNAPSHOT, encode_record
+from agent.etcd.files.records import CRC, ENTRY, SNAPSHOT, UNUSED, encode_record
 from agent.etcd.files.tail import LogTail, digest
 from agent.etcd.protobuf_fields import encode_bytes, encode_ints
 from agent.model.faults import Unavailable
@@ -115,6 +115,46 @@ def test_files_that_were_replaced_are_read_anew(log: Log) -> None:
     log.record(ENTRY, entry(3, 4, b"else"))
     assert not log.tail.ends_with(4, digest(undone))
     assert log.read(4, 3, 4) == [entry(3, 4, b"else")]
+
+
+@pytest.mark.parametrize("change", ["an entry", "a segment", "another entry"])
+def test_an_idle_log_is_not_scanned_until_it_changes(log: Log, change: str) -> None:
+    log.append(2, 1, 2)
+    before, crc = log.path.read_bytes(), log.crc
+    (last,) = log.append(2, 3, 3)
+    written = log.path.read_bytes()
+    log.path.write_bytes(written + UNUSED)
+    assert log.tail.ends_with(3, digest(last))
+    stray = log.folder / f"{7:016x}-{7:016x}.wal"
+    stray.touch()  # a scan would fail on it
+    assert log.tail.ends_with(3, digest(last))
+    stray.unlink()
+    log.path.write_bytes(before if change == "another entry" else written)
+    if change == "another entry":
+        log.crc = crc
+        log.record(ENTRY, entry(2, 3, b"else"))
+    else:
+        if change == "a segment":
+            log.cut(4)
+        log.append(2, 4, 4)
+    log.path.write_bytes(log.path.read_bytes() + UNUSED)
+    assert not log.tail.ends_with(3, digest(last))
+
+
+def test_entries_of_one_read_replace_each_other(log: Log) -> None:
+    entries = log.append(2, 1, 9)[:4] + log.append(3, 5, 7)[:1] + log.append(4, 6, 12)
+    assert log.read(2, 4, 12) == entries[1:]
+    assert [log.tail.read(each, LogEnd(4, 12), 0) for each in (4, 5, 6)] == [
+        CommittedEntries([each], LogEnd(term, term + 2), digest(each), digest(each))
+        for term, each in zip((2, 3, 4), entries[3:6], strict=True)
+    ]
+
+
+@pytest.mark.parametrize("index", [2, 11, 20])
+def test_the_log_is_read_up_to_a_flipped_bit(log: Log, index: int) -> None:
+    entries = log.append(2, 1, 20)
+    log.path.write_bytes(log.path.read_bytes().replace(entry(2, index), entry(2, index, b"dada")))
+    assert (log.read(1, 2, index - 1), log.read(1, 2, index)) == (entries[: index - 1], None)
 
 
 def test_a_digest_ignores_the_encoding_and_not_the_term() -> None:

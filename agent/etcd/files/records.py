@@ -16,7 +16,7 @@ import google_crc32c
 
 from agent.etcd.files.bolt import member_from
 from agent.etcd.files.damage import Damage
-from agent.etcd.protobuf_fields import bytes_fields, encode_bytes, encode_ints, int_fields, varint
+from agent.etcd.protobuf_fields import bytes_fields, encode_bytes, encode_ints, encode_varint, int_fields, varint
 from agent.model.documents import load
 from agent.model.ids import MemberId
 from agent.model.limits import RAFT_FILE
@@ -284,7 +284,8 @@ def without_v2_request(entry: bytes) -> bytes:
 
 def encode_record(kind: int, data: bytes, crc: int) -> bytes:
     """Encode a record and its frame, continuing from the checksum `crc`."""
-    record = encode_ints(kind, google_crc32c.extend(crc, data)) + encode_bytes(3, data)
+    stated = encode_varint(google_crc32c.extend(crc, data))
+    record = b"\x08%c\x10%b\x1a%b%b" % (kind, stated, encode_varint(len(data)), data)
     padding = -len(record) % 8
     frame = len(record) | ((0x80 | padding) << 56 if padding else 0)
     return struct.pack("<Q", frame) + record + b"\0" * padding

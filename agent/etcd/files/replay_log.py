@@ -16,7 +16,7 @@ import google_crc32c
 from agent.etcd.files import wal
 from agent.etcd.files.damage import Damage
 from agent.etcd.files.records import ENTRY, STATE, encode_record, entry_header, is_v2_request
-from agent.etcd.protobuf_fields import bytes_fields, encode_bytes, encode_ints, varint
+from agent.etcd.protobuf_fields import bytes_fields, encode_bytes, encode_ints, encode_varint, varint
 
 DATA = 4  # the field of raftpb.Entry
 KEY_REQUESTS = frozenset(b"\x22\x2a\x32")  # the tags of put, delete and transaction in InternalRaftRequest
@@ -33,11 +33,12 @@ def append_committed(restored: Path, entries: Iterable[bytes]) -> int:
     index, crc, term = log.last_index, log.end.crc, log.last_term
     renaming = encode_bytes(SET_MEMBER, encode_ints(log.member_id) + encode_bytes(2, encode_bytes(1, b"replayed")))
     marker = encode_bytes(DATA, encode_bytes(HEADER, encode_ints(1)) + renaming)
+    before_index = encode_ints(0, term, 0)[:-1]
     with log.end.path.open("r+b", buffering=1 << 20) as file:
         file.seek(log.end.offset)
         for data in _data_fields(entries, marker):
             index += 1
-            entry = encode_ints(0, term, index) + data
+            entry = before_index + encode_varint(index) + data
             file.write(encode_record(ENTRY, entry, crc))
             crc = google_crc32c.extend(crc, entry)
         file.write(encode_record(STATE, encode_ints(term, 0, index), crc))

@@ -10,6 +10,8 @@ Only the positions of entries are kept in memory, so a backlog costs little.
 from __future__ import annotations
 
 import os
+import re
+import struct
 from array import array
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -20,9 +22,9 @@ import google_crc32c
 
 from agent.etcd.files import bolt
 from agent.etcd.files.damage import Damage
-from agent.etcd.files.records import CRC, ENTRY, FRAME, LENGTH_MASK, SNAPSHOT, entry_header, parse_record
+from agent.etcd.files.records import CRC, ENTRY, FRAME, LENGTH_MASK, SNAPSHOT, UNUSED, entry_header
 from agent.etcd.files.wal import begins_at, segment_paths
-from agent.etcd.protobuf_fields import bytes_fields, int_fields
+from agent.etcd.protobuf_fields import bytes_fields, int_fields, varint
 from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
 from agent.model.limits import RAFT_FILE
@@ -33,6 +35,13 @@ from agent.system import durable
 READ_BYTES = 256 << 10
 MARK_BYTES = 24
 """The start of a record: its length, type and checksum."""
+
+HEAD = struct.Struct("<I5xB")
+"""The length in a frame, and the type in its record."""
+VARINT = rb"[\x80-\xff]*[\x00-\x7f]"
+RECORD = re.compile(rb"\x08(?P<kind>.)\x10(?P<crc>%b)(?:\x1a%b|\Z)(?P<data>.*)" % (VARINT, VARINT), re.DOTALL)
+"""A walpb.Record. Decoding the numbers of every record would be most of the log archive's CPU time."""
+Record = re.Match[bytes]
 
 
 def digest(entry: bytes) -> int:
@@ -46,6 +55,7 @@ class LogTail:
     def __init__(self, data_dir: Path) -> None:
         self._data_dir = data_dir
         self._scan: _Scan | None = None
+        self._end: tuple[int, int] | None = None  # the index and digest of the scan's last entry, if known
 
     def cluster_version(self) -> str | None:
         with self._reading():
@@ -53,8 +63,11 @@ class LogTail:
 
     def ends_with(self, index: int, last_digest: int) -> bool:
         with self._reading():
-            scan = self._scanned_from(index)
-            return scan is not None and scan.last == index and digest(scan.entries(1)[0]) == last_digest
+            if self._end != (index, last_digest) or self._scan is None or not self._scan.is_current():
+                scan = self._scanned_from(index)
+                if scan is not None and scan.last == index:
+                    self._end = (index, digest(scan.entries(1)[0]))
+            return self._end == (index, last_digest)
 
     def read(self, first: int, applied: LogEnd, most_bytes: int) -> CommittedEntries | NotInLog | None:
         with self._reading():
@@ -63,9 +76,9 @@ class LogTail:
                 return NotInLog()
             if applied.index < first or applied.term not in scan.terms[applied.index - first :]:
                 return None
-            count, size = 1, 0
-            while first + count <= applied.index and size < most_bytes:
-                size += scan.lengths[count]
+            count, size, most = 1, 0, applied.index - first
+            while count <= most and size < most_bytes:
+                size += scan.ends[count] - scan.begins[count]
                 count += 1
             entries = scan.entries(count)
             end = LogEnd(scan.terms[count - 1], first + count - 1)
@@ -83,6 +96,7 @@ class LogTail:
 
     def _scanned_from(self, first: int) -> _Scan | None:
         """Return the positions of all entries from `first` on, or None if the log will never have that entry."""
+        self._end = None
         paths, scan = segment_paths(self._data_dir), self._scan
         if scan is None or not scan.can_continue(first, paths):
             start = max((each for each in paths if begins_at(each) <= first), default=None)
@@ -100,7 +114,7 @@ class _Scan:
     def __init__(self, path: Path, first: int) -> None:
         self.first = first
         self.has_gap = False  # the log skips an entry from `first` on, and none of them is listed
-        self.terms, self.offsets, self.lengths = array("Q"), array("Q"), array("Q")
+        self.terms, self.begins, self.ends = array("Q"), array("Q"), array("Q")
         self._paths: list[Path] = []  # the segment of each entry
         self._path, self._at, self._crc = path, 0, 0
         self._mark = (0, b"")  # the offset and the start of the last record
@@ -118,24 +132,37 @@ class _Scan:
         with self._path.open("rb", buffering=0) as file:
             return os.pread(file.fileno(), len(mark), offset) == mark
 
+    def is_current(self) -> bool:
+        """Return whether unused space still follows the last record. etcd cuts it off before it begins a segment."""
+        offset, mark = self._mark
+        try:
+            file = os.open(self._path, os.O_RDONLY)
+        except FileNotFoundError:
+            return False
+        try:
+            return os.pread(file, len(mark), offset) == mark and os.pread(file, FRAME.size, self._at) == UNUSED
+        finally:
+            os.close(file)
+
     def forget_before(self, first: int) -> None:
         self._drop(slice(first - self.first))
         self.first = first
 
     def _drop(self, part: slice) -> None:
-        del self.terms[part], self.offsets[part], self.lengths[part], self._paths[part]
+        del self.terms[part], self.begins[part], self.ends[part], self._paths[part]
 
     def entries(self, count: int) -> list[bytes]:
         """Return the first entries, with one read for each segment."""
         found: list[bytes] = []
         for path, same in groupby(self._paths[:count]):
             part = slice(len(found), len(found) + len(list(same)))
-            offsets, lengths = self.offsets[part], self.lengths[part]
-            begin = offsets[0]
+            begins, ends = self.begins[part], self.ends[part]
+            base = begins[0]
             with path.open("rb", buffering=0) as file:
-                data = os.pread(file.fileno(), offsets[-1] + lengths[-1] - begin, begin)
-            found += [data[at - begin : at - begin + size] for at, size in zip(offsets, lengths, strict=True)]
-        if entry_header(found[-1])[2] != self.first + count - 1 or len(found[-1]) != self.lengths[count - 1]:
+                data = os.pread(file.fileno(), ends[-1] - base, base)
+            found += [data[begin - base : end - base] for begin, end in zip(begins, ends, strict=True)]
+        size = self.ends[count - 1] - self.begins[count - 1]
+        if entry_header(found[-1])[2] != self.first + count - 1 or len(found[-1]) != size:
             raise Damage("it changed while it was read")
         return found
 
@@ -162,36 +189,60 @@ class _Scan:
                 return False
 
     def _read_records(self, data: bytes) -> None:
-        """Take in the whole, intact records at the start of `data`. This loop is most of the archive's CPU time."""
-        at, last, base, crc = 0, -1, self._at, self._crc
-        unpack, extend, limit = FRAME.unpack_from, google_crc32c.extend, len(data) - FRAME.size
-        while at <= limit and (frame := unpack(data, at)[0]):
-            end = at + 8 + (frame & LENGTH_MASK)
-            padded_end = end + (-end & 7)
-            if padded_end > len(data):
-                break
-            try:
-                kind, stated, payload = parse_record(data, at + 8, end)
-            except (IndexError, ValueError):
-                break
-            if kind != CRC and extend(crc, payload) != stated:
-                break
-            if kind == ENTRY:
-                self._add(payload, base + end - len(payload))
-            elif kind == SNAPSHOT and int_fields(payload).get(1, 0) > max(self.last, self.first - 1):
-                self.has_gap = True  # the member received raft's snapshot instead of the entries
-            crc, last, at = stated, at, padded_end
-        if last >= 0:
-            self._at, self._crc, self._mark = base + at, crc, (base + last, data[last : min(at, last + MARK_BYTES)])
+        """Take in whole, intact records from the start of `data`: at least one, if there is any."""
+        found = _whole_records(data)
+        while found and not self._are_intact(found):
+            del found[len(found) // 2 :]
+        if not found:
+            return
+        self._add([each for each in found if each["kind"][0] == ENTRY])
+        last = found[-1]
+        if last["kind"][0] == SNAPSHOT and int_fields(last["data"]).get(1, 0) > max(self.last, self.first - 1):
+            self.has_gap = True  # the member received raft's snapshot instead of the entries
+        begin, end = last.start() - FRAME.size, last.end()
+        self._mark = (self._at + begin, data[begin : min(end, begin + MARK_BYTES)])
+        self._at, self._crc = self._at + end + (-end & 7), _stated_crc(last)
 
-    def _add(self, entry: bytes, offset: int) -> None:
-        _, term, index, _ = entry_header(entry)
+    def _are_intact(self, found: list[Record]) -> bool:
+        """Verify the last checksum, which covers all records before it."""
+        crc = _stated_crc(found[0]) if found[0]["kind"][0] == CRC else self._crc
+        return bool(google_crc32c.extend(crc, b"".join([each["data"] for each in found])) == _stated_crc(found[-1]))
+
+    def _add(self, entries: list[Record]) -> None:
+        """Note the positions. Only a snapshot lets the index jump ahead, so a run is known by its two ends."""
+        if not entries:
+            return
+        _, term, index, _ = entry_header(entries[0]["data"])
+        if entry_header(entries[-1]["data"])[1:3] != (term, index + len(entries) - 1):
+            self._add(entries[: len(entries) // 2])
+            self._add(entries[len(entries) // 2 :])
+            return
         place = index - self.first
-        if place != len(self.terms):
-            self.has_gap |= place > len(self.terms)
-            self._drop(slice(max(place, 0), None))  # an entry replaces all entries from its index on
-        if place >= 0 and not self.has_gap:
-            self.terms.append(term)
-            self.offsets.append(offset)
-            self.lengths.append(len(entry))
-            self._paths.append(self._path)
+        self.has_gap |= place > len(self.terms)
+        self._drop(slice(max(place, 0), None))  # an entry replaces all entries from its index on
+        if not self.has_gap:
+            wanted, base = entries[max(-place, 0) :], self._at
+            self.terms.extend([term] * len(wanted))
+            self.begins.extend([base + each.start("data") for each in wanted])
+            self.ends.extend([base + each.end() for each in wanted])
+            self._paths += [self._path] * len(wanted)
+
+
+def _whole_records(data: bytes) -> list[Record]:
+    """Return the records at the start of `data`, up to the first snapshot. This loop runs twice for each write."""
+    found, at, size = [], 0, len(data)
+    unpack, match, head_bytes = HEAD.unpack_from, RECORD.fullmatch, HEAD.size
+    while at + head_bytes <= size:
+        length, kind = unpack(data, at)
+        begin = at + 8
+        at = (begin + length + 7) & -8  # after the padding
+        if at > size or not (record := match(data, begin, begin + length)):
+            break
+        found.append(record)
+        if kind == SNAPSHOT:
+            break
+    return found
+
+
+def _stated_crc(record: Record) -> int:
+    return varint(record["crc"], 0)[0]
