@@ -206,7 +206,7 @@ awscli: setup ## fetch the AWS CLI that snapshots are measured beside, into .cac
 		$(AWSCLI)/bin/python -m pip install --quiet --disable-pip-version-check awscli==1.46.3; }
 
 .PHONY: bench
-bench: setup ## how fast it forms, replaces and promotes, beside bare etcd (ETCD_LINE=3.7)
+bench: setup ## how fast it forms, replaces and recovers, and what the log archive costs (ETCD_LINE=3.7)
 	@$(GET_ETCD) $(ETCD_LINE)
 	@$(MAKE) awscli
 	@$(BIN)/python -m tests.bench

@@ -1,9 +1,11 @@
 """`make bench`: how fast the agent forms and replaces beside a bare etcd, and what an idle cluster costs.
 
-    python -m tests.bench [forming] [replacing] [snapshotting] [recovering] [idle]        nothing named: all of them
+    python -m tests.bench [forming] [replacing] [snapshotting] [recovering] [archive] [idle]      nothing named: all
     BENCH_ROUNDS=10 BENCH_IDLE_S=660 BENCH_SIZES_MB=0,107     how long (`forming`: 4 x the rounds), with how much data
     BENCH_SNAPSHOT_MB=1000                                    the database of `snapshotting`
     BENCH_RECOVERY_MB=1000,100                                the databases of `recovering`: all lost, and two of three
+    BENCH_SHIPPING_S=30                                       `archive`: how long each load lasts
+    BENCH_LOG_CHUNKS=300 BENCH_LOG_MB=100 BENCH_LOG_ROUNDS=1  `archive`: the log, the database below it, and rounds
     BENCH_PEER=PATH                                           a peer to form beside us: see `tests.bench.forming`
 
 Machines are noisy: compare the ratios of one run, in which the two sides take turns; the first round is dropped by
@@ -15,11 +17,12 @@ from __future__ import annotations
 import os
 import platform
 import sys
+from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 
 from tests import etcd_versions
-from tests.bench import forming, idle, recovering, replacing, snapshotting
+from tests.bench import forming, idle, recovering, replacing, replaying, shipping, snapshotting
 from tests.bench.report import Table, write_section
 
 DOCUMENT = Path(__file__).resolve().parents[2] / "docs" / "benchmarks.md"
@@ -33,11 +36,18 @@ def main() -> int:
     sizes_mb = [int(size) for size in os.environ.get("BENCH_SIZES_MB", "0,107").split(",")]
     recovering_mb = [int(size) for size in os.environ.get("BENCH_RECOVERY_MB", "1000,100").split(",")]
     peer = os.environ.get("BENCH_PEER")
-    benches = {
+    shipping_s = float(os.environ.get("BENCH_SHIPPING_S", "30"))
+    log_rounds = int(os.environ.get("BENCH_LOG_ROUNDS", "1"))
+    log_chunks, log_mb = int(os.environ.get("BENCH_LOG_CHUNKS", "300")), int(os.environ.get("BENCH_LOG_MB", "100"))
+    benches: dict[str, Callable[[], Table | tuple[Table, ...]]] = {
         "forming": lambda: forming.measure(etcd, 4 * rounds, Path(peer) if peer else None),
         "replacing": lambda: replacing.measure(etcd, rounds, sizes_mb),
         "snapshotting": lambda: snapshotting.measure(etcd, rounds, int(os.environ.get("BENCH_SNAPSHOT_MB", "1000"))),
         "recovering": lambda: recovering.measure(etcd, rounds, *recovering_mb),
+        "archive": lambda: (
+            shipping.measure(etcd, shipping_s),
+            replaying.measure(etcd, log_rounds, log_chunks, log_mb),
+        ),
         "idle": lambda: idle.measure(etcd, idle_s),
     }
     named = sys.argv[1:] or list(benches)
@@ -47,9 +57,10 @@ def main() -> int:
         return 2
     where = f"etcd {etcd}, Python {platform.python_version()}, {os.cpu_count()} cores, {datetime.now(UTC):%Y-%m-%d}"
     for name in named:
-        table: Table = benches[name]()
-        print(f"\n{table.text()}\n({where})", flush=True)
-        write_section(DOCUMENT, name, table, where)
+        found = benches[name]()
+        tables = (found,) if isinstance(found, Table) else found
+        print(*(f"\n{each.text()}" for each in tables), f"({where})", sep="\n", flush=True)
+        write_section(DOCUMENT, name, tables, where)
     return 0
 
 

@@ -21,6 +21,7 @@ from pathlib import Path
 from agent.lab import members
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec, Pace
+from agent.model.snapshot import MANIFEST, SnapshotName
 from tests.bench import bare, processes, sink
 from tests.bench.report import Table, spread
 from tests.bench.snapshotting import Bench, _aws, _environment, restore_by_hand, save_by_hand
@@ -30,6 +31,7 @@ from tests.etcd_versions import EtcdVersion
 GRACE = timedelta(seconds=10)
 INTERVAL = timedelta(seconds=10)
 PATIENCE_S = 300.0
+ROOT = "etcd/lab/"
 
 
 @dataclass(frozen=True)
@@ -168,30 +170,27 @@ def _recovered(lab: Lab) -> float:
     raise AssertionError("no write was acknowledged")
 
 
-def _write(lab: Lab) -> None:
-    assert members.put(_leader(lab).address, "bench", f"{time.monotonic()}") is not None
-
-
 def _await_snapshot(lab: Lab, bench: Bench) -> None:
-    """One that was begun after now, so that all of the database is in it; only what is written to is saved again."""
-    seen = set(_manifests(bench))
+    """One that has the last write. Otherwise the agents would replay the log archive, which `archive` measures."""
+    revision = members.put(_leader(lab).address, "bench", f"{time.monotonic()}")
+    assert revision is not None
 
-    def taken(lab: Lab) -> bool:
-        _write(lab)
-        return bool(set(_manifests(bench)) - seen)
+    def taken(_: Lab) -> bool:
+        names = (SnapshotName.parse(each.removeprefix(ROOT).removesuffix(MANIFEST)) for each in _manifests(bench))
+        return any(each is not None and each.revision >= revision for each in names)
 
     lab.wait_for("a snapshot of everything", taken, PATIENCE_S)
 
 
 def _manifests(bench: Bench) -> list[str]:
     listed = subprocess.run(
-        [str(bench.aws), "s3", "ls", "--recursive", "s3://etcd-lab/etcd/lab/snapshots/"],
+        [str(bench.aws), "s3", "ls", "--recursive", f"s3://etcd-lab/{ROOT}snapshots/"],
         env=bench.environment,
         capture_output=True,
         text=True,
         check=False,
     )
-    return [line.split()[-1] for line in listed.stdout.splitlines() if line.endswith(".json")]
+    return [line.split()[-1] for line in listed.stdout.splitlines() if line.endswith(MANIFEST)]
 
 
 def _voters(lab: Lab) -> set[str]:

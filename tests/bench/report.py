@@ -38,10 +38,10 @@ def spread(values: Sequence[float], unit: str = "s", digits: int = 2) -> str:
     return f"{median:.{digits}f} [{least:.{digits}f}-{most:.{digits}f}] {unit}"
 
 
-def write_section(document: Path, name: str, table: Table, where: str) -> None:
+def write_section(document: Path, name: str, tables: Sequence[Table], where: str) -> None:
     """Replace this benchmark's section between its marks, or add it at the end."""
     begin, end = f"<!-- {name}: made by make bench -->", f"<!-- {name}: end -->"
-    section = f"{begin}\n{table.markdown(where)}{end}"
+    section = f"{begin}\n" + "\n".join(each.markdown(where) for each in tables) + end
     text = document.read_text() if document.exists() else "# Benchmarks\n"
     found = re.compile(re.escape(begin) + ".*?" + re.escape(end), re.DOTALL)
     text = found.sub(lambda _: section, text) if found.search(text) else f"{text.rstrip()}\n\n{section}\n"

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
 import subprocess
 import sys
 import time
@@ -34,6 +35,7 @@ from agent.model.work import FetchSource, RestoreSource
 from agent.system.clock import SystemClock
 from agent.tasks.context import TaskContext
 from agent.tasks.dispatch import Tasks
+from tests.bench.processes import peak_mb
 
 ROOT = Path(__file__).resolve().parents[2]
 BUCKET, CLUSTER, ME = "bench", "c1", InstanceId("i-0a")
@@ -119,25 +121,18 @@ class Worker:
         disk.put_in_place(nonce)
 
 
-def peak_mb() -> float:
-    """The most this process held since the last call, in 10^6 bytes (proc(5): VmHWM, and `5` into clear_refs)."""
-    status = Path("/proc/self/status").read_text()
-    Path("/proc/self/clear_refs").write_text("5")
-    return int(status.partition("VmHWM:")[2].split()[0]) * 1024 / 1e6
-
-
 def main() -> None:
     worker = Worker(*sys.argv[1:])
     for each in worker.stores.values():
         _ = each._client  # the agent has one by its second snapshot
     for line in sys.stdin:
         order, number, *more = line.split()
-        peak_mb()
+        peak_mb(os.getpid())
         began, cpu = time.monotonic(), time.process_time()
         worker.do(order, int(number), *more)
         seconds, cpu = time.monotonic() - began, time.process_time() - cpu
-        stored = worker.taken[int(number)][1].stored_bytes
-        print(json.dumps({"s": seconds, "cpu_s": cpu, "peak_mb": peak_mb(), "stored_bytes": stored}), flush=True)
+        used, made = {"s": seconds, "cpu_s": cpu, "peak_mb": peak_mb(os.getpid())}, worker.taken[int(number)][1]
+        print(json.dumps(used | {"stored_bytes": made.stored_bytes, "manifest": made.to_json()}), flush=True)
 
 
 if __name__ == "__main__":

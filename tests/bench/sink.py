@@ -4,7 +4,7 @@
 
 Threads and the standard library alone; everything is in memory, and with --discard only sizes and checksums are.
 It is truthful about checksums (CRC32 of every part as it came, and S3's composite of them), about `If-None-Match: *`
-and `If-Match`; it knows no authentication, no errors of S3's but the few below, and no more than one page of a listing.
+and `If-Match`; it knows no authentication, and no errors of S3's but the few below.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import base64
 import contextlib
 import hashlib
 import itertools
+import re
 import subprocess
 import sys
 import threading
@@ -24,7 +25,7 @@ from email.utils import formatdate
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from urllib.parse import parse_qs, unquote, urlsplit
-from xml.sax.saxutils import escape
+from xml.sax.saxutils import escape, unescape
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -143,6 +144,8 @@ class Handler(BaseHTTPRequestHandler):
         return self._keep(self.key, Stored([piece], multipart=False))
 
     def do_POST(self) -> None:
+        if "delete" in self.query:
+            return self._delete_objects()
         self._piece()
         if "uploads" in self.query:
             upload_id = f"u{next(self.store.numbers)}"
@@ -167,6 +170,11 @@ class Handler(BaseHTTPRequestHandler):
         if "uploadId" not in self.query:
             self.store.objects.pop(self.key, None)
         self._answer(204)
+
+    def _delete_objects(self) -> None:
+        for key in re.findall("<Key>(.*?)</Key>", self.rfile.read(int(self.headers["Content-Length"])).decode()):
+            self.store.objects.pop(f"{self.key.rstrip('/')}/{unescape(key)}", None)
+        self._xml("<DeleteResult></DeleteResult>")
 
     def _piece(self) -> Piece:
         left = int(self.headers.get("Content-Length") or 0)
@@ -225,16 +233,28 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
 
     def _list(self) -> None:
-        prefix, bucket = self.query.get("prefix", ""), self.key.rstrip("/")
-        found = {key.partition("/")[2]: stored for key, stored in sorted(self.store.objects.items())
-                 if key.startswith(f"{bucket}/{prefix}")}  # fmt: skip
-        contents = "".join(
-            f"<Contents><Key>{escape(key)}</Key><Size>{stored.size}</Size><ETag>{escape(stored.etag)}</ETag>"
-            f"<LastModified>{stored.listed}</LastModified></Contents>"
-            for key, stored in found.items()
-        )
-        said = f"<Prefix>{escape(prefix)}</Prefix><IsTruncated>false</IsTruncated><KeyCount>{len(found)}</KeyCount>"
-        self._xml(f"<ListBucketResult>{said}{contents}</ListBucketResult>")
+        prefix, bucket = self.query.get("prefix", ""), f"{self.key.rstrip('/')}/"
+        after = self.query.get("continuation-token") or self.query.get("start-after", "")
+        found: dict[str, str] = {}  # the XML of each key or folder
+        for path, stored in sorted(self.store.objects.copy().items()):
+            key = path.removeprefix(bucket)
+            if not path.startswith(bucket + prefix):
+                continue
+            if "delimiter" in self.query and "/" in key.removeprefix(prefix):
+                folder = key[: key.index("/", len(prefix)) + 1]
+                found[folder] = f"<CommonPrefixes><Prefix>{escape(folder)}</Prefix></CommonPrefixes>"
+            else:
+                found[key] = (
+                    f"<Contents><Key>{escape(key)}</Key><Size>{stored.size}</Size><ETag>{escape(stored.etag)}</ETag>"
+                    f"<LastModified>{stored.listed}</LastModified></Contents>"
+                )
+        left = [name for name in found if name > after]
+        page = left[: int(self.query.get("max-keys", 1000))]
+        said = f"<Prefix>{escape(prefix)}</Prefix><KeyCount>{len(page)}</KeyCount>"
+        said += f"<IsTruncated>{str(page != left).lower()}</IsTruncated>"
+        if page != left:
+            said += f"<NextContinuationToken>{escape(page[-1])}</NextContinuationToken>"
+        self._xml(f"<ListBucketResult>{said}{''.join(found[name] for name in page)}</ListBucketResult>")
 
     def _list_uploads(self) -> None:
         prefix, bucket = self.query.get("prefix", ""), self.key.rstrip("/")

@@ -25,6 +25,9 @@ SMALL_BENCHMARKS = {
     "BENCH_SIZES_MB": "0",
     "BENCH_SNAPSHOT_MB": "10",
     "BENCH_RECOVERY_MB": "10,5",
+    "BENCH_SHIPPING_S": "3",
+    "BENCH_LOG_CHUNKS": "3",
+    "BENCH_LOG_MB": "1",
 }
 
 
