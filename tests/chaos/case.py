@@ -59,5 +59,5 @@ def with_one_disk(name: str, what: str, do: Callable[[Scene], None], **more: Any
 
 
 def without_disks(name: str, what: str, do: Callable[[Scene], None], **more: Any) -> Case:
-    """Every disk is lost: the next generation is made of the newest snapshot."""
+    """Every disk is lost: the next generation is made of the newest snapshot and the log archive."""
     return Case(name, what, do, Loss.SNAPSHOT, Next.MUST, **more)

@@ -35,7 +35,7 @@ class Loss(Enum):
     BEST_DISK = "not on the best surviving disk"
     """A quorum's disks are gone: what no surviving disk holds. The runner compares with the disk itself."""
     SNAPSHOT = "since the last snapshot"
-    """Every disk is gone."""
+    """Every disk is gone. The runner also requires every write that is in the log archive."""
 
 
 @dataclass(frozen=True)

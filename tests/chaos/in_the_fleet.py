@@ -77,6 +77,7 @@ CASES = (
         "leader and follower are terminated; the third agent is killed at each step of its rescue",
         rescuer_dies_at_every_step,
         within_s=90,
+        settings={"snapshots": {"archive_interval": "0s"}},  # an archive that is ahead would make the rescue needless
     ),
     Case(
         "scale-3-5-3-0-3",

@@ -69,8 +69,8 @@ def wipe_all_after_snapshot(scene: Scene) -> None:
 
 def wipe_all_twice(scene: Scene) -> None:
     """Generations 2 and 3 are restored from the same snapshot. Watchers must get a compaction error both times."""
-    no_uploads = {"service": "s3", "operation": "Put*", "match": "snapshots/", "status": 503, "code": "SlowDown"}
-    with scene.aws_faults(no_uploads):
+    no_uploads = {"service": "s3", "operation": "Put*", "match": "snapshots/000002", "status": 503}
+    with scene.aws_faults(no_uploads | {"code": "SlowDown"}):
         wipe_all(scene)
         scene.whole(120)
         scene.crowd.grows(200)

@@ -143,6 +143,7 @@ The table has the last three runs of each case on each minor version, the newest
 
 - **loss allowed**: a larger loss fails the run. *Not on the best surviving disk* is checked against that disk's files.
   *The last snapshot* is the newest one before the fault; one is also taken right after a generation forms.
+  A lost write that is in the log archive fails the run too.
 - **recovery**: whether the case must create a new generation.
 - **RPO**: the acknowledged writes that were lost, and the seconds that they span.
 - **of**: all acknowledged writes of the run.

@@ -29,6 +29,7 @@ from tests.chaos.clients import Crowd, holding
 from tests.chaos.history import Compacted, Event, History, Watched, Write, keep
 from tests.chaos.scene import Scene
 from tests.chaos.watchers import Watchers
+from tests.lab.evidence import quarantined
 from tests.lab.harness import statuses, wait_until, wait_whole
 from tests.lab.losing import (
     QUICK,
@@ -40,6 +41,7 @@ from tests.lab.losing import (
     set_aside,
     wait_snapshot,
 )
+from tests.lab.stored_chunks import read_chunks, written_in
 from tests.lab.watching import assert_no_traceback
 
 PACE = Pace(pending_s=0.2, boot_s=0.5, replacement_s=0.5, agent_restart_s=0.5)
@@ -198,7 +200,7 @@ def _host(endpoint: str) -> str:
 
 
 def _lineage_trouble(case: Case, lab: Lab, history: History, lost: tuple[Write, ...]) -> Iterator[str]:
-    """Check that only formed generations answered, that their number is allowed, and that no disk held a lost write."""
+    """Check that only formed generations answered, their number is allowed, and no source had a lost write."""
     born = generations(lab)
     if born != list(range(1, len(born) + 1)):
         yield f"the generations are {born}"
@@ -215,13 +217,19 @@ def _lineage_trouble(case: Case, lab: Lab, history: History, lost: tuple[Write, 
         yield f"answered without a formed.json: {unformed}"
     for number in born[1:]:
         yield from _held_by_the_survivor(case, lab, number, lost)
+        archived = written_in(read_chunks(lab, number - 1)) if lost else set()
+        if held := [each for each in lost if each.key in archived]:
+            yield f"lost although the log archive held them ({len(held)}): {held[:3]}"
 
 
 def _held_by_the_survivor(case: Case, lab: Lab, generation: int, lost: tuple[Write, ...]) -> Iterator[str]:
-    """What the survivor's own disk held, from which a generation was made, must not be among the lost."""
-    source = (document(lab, record_key(generation))["seed"] or {}).get("source", "")
+    """What the survivor's own disk held must not be among the lost."""
+    seed = document(lab, record_key(generation))["seed"] or {}
+    source = seed.get("source", "")
     kind, _, instance = source.partition(" ")
-    if kind != "survivor":
+    if kind != "survivor" and case.loss is Loss.BEST_DISK and document(lab, seed["manifest"]).get("replayed"):
+        instance = next(each.id for each in lab.instances() if quarantined(each))  # the archive was ahead of it
+    elif kind != "survivor":
         if case.loss is Loss.BEST_DISK:
             yield f"generation {generation} was made of: {source}, although a disk was left"
         return

@@ -47,7 +47,8 @@ def test_watchers_get_a_compaction_error_after_a_restore(tmp_path: Path) -> None
 @pytest.mark.long
 def test_a_restore_without_a_revision_bump_misleads_every_watcher(tmp_path: Path) -> None:
     """Which of the two violations occurs depends on whether the new cluster reaches the watcher's revision."""
-    result = run(replace(NAMED["wipe-all"], settings={"snapshots": {"bump_revision": 0, "interval": "1h"}}), tmp_path)
+    snapshots = {"bump_revision": 0, "interval": "1h", "archive_interval": "0s"}
+    result = run(replace(NAMED["wipe-all"], settings={"snapshots": snapshots}), tmp_path)
     misled = ("outside judge: silent watcher", "outside judge: unannounced recovery")
     assert sum(each.startswith(misled) for each in result.violations) == 3
 

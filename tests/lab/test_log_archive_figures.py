@@ -219,7 +219,7 @@ def test_every_point_in_time_has_the_hash_of_the_living_cluster(make_lab: MakeLa
     chunks, snapshots = read_chunks(lab, 1), manifests(lab, 1)
     first, last = writes.answers[0][0] + timedelta(seconds=2), writes.answers[-1][0]
     bases, compactions, behind_s = set(), set(), []
-    for number in reversed(range(count)):  # so that no point is replayed on the snapshot of another
+    for number in range(count):
         share = (number + random.random()) / count
         if number % 2:
             at = (first + share * (last - first)).replace(microsecond=0)
