@@ -126,18 +126,18 @@ KILLS: dict[str, tuple[Callable[[Lab], Instance], Callable[[Lab, Instance], obje
 def test_killing_the_shipper_or_the_leader_leaves_no_open_gap(make_lab: MakeLab) -> None:
     """Afterwards all disks are lost, and the archive must bring back every write."""
     lab = archiving_lab(make_lab, settings=with_snapshots(interval="5m"))
-    kills: list[tuple[str, datetime]] = []
+    kills: list[tuple[str, datetime, datetime]] = []  # what, when, and when chunks came again
     with SteadyLoad(lab) as load:
         began = time.monotonic()
         while time.monotonic() < began + 60 * size_of_run("ARCHIVE_MINUTES", 15):
             for what in random.sample(sorted(KILLS), len(KILLS)):
                 choose, kill = KILLS[what]
                 time.sleep(random.uniform(1, 12))
-                victim = choose(lab)
-                kills.append((what, datetime.now(UTC)))
+                victim, since = choose(lab), datetime.now(UTC)
                 kill(lab, victim)
                 load.grows()
                 wait_in_archive(lab, 1, load.revision)
+                kills.append((what, since, datetime.now(UTC)))
                 wait_until(lambda: is_whole(lab, 3), 120, "three healthy voters", 1)
         ended = time.monotonic()
     wait_in_archive(lab, 1, load.revision)
@@ -148,8 +148,9 @@ def test_killing_the_shipper_or_the_leader_leaves_no_open_gap(make_lab: MakeLab)
         f" {load.rate(began, ended):.0f} writes a second with the outages, {len(chunks)} chunks;"
         f" {len(delays_s)} gaps, with a snapshot after {delays_s} s"
     )
+    times = [stored[each.key] for each in chunks]
     for what in KILLS:
-        pauses = [longest_pause_s([stored[each.key] for each in chunks], at) for kind, at in kills if kind == what]
+        pauses = [longest_pause_s(times, since, until) for kind, since, until in kills if kind == what]
         report(f"{what} killed {len(pauses)} times: seconds without a chunk {spread(pauses)}")
     assert max(delays_s, default=0) <= SNAPSHOT_WITHIN_S
     kill_at_once(lab, *lab.instances())
@@ -157,11 +158,11 @@ def test_killing_the_shipper_or_the_leader_leaves_no_open_gap(make_lab: MakeLab)
     assert load.missing() == []
 
 
-def longest_pause_s(stored: Sequence[datetime], killed_at: datetime) -> float:
-    """Return the longest time between chunks around a kill. One more chunk may still come from the victim."""
-    after = next(number for number, at in enumerate(stored) if at > killed_at)
-    around = stored[after - 1 : after + 2]
-    return max((later - earlier).total_seconds() for earlier, later in pairwise(around))
+def longest_pause_s(stored: Sequence[datetime], since: datetime, until: datetime) -> float:
+    """Return the longest time between two chunks that overlaps this period."""
+    return max(
+        (later - earlier).total_seconds() for earlier, later in pairwise(stored) if later > since and earlier < until
+    )
 
 
 def make_etcd_purge(lab: Lab) -> None:
