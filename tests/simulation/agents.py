@@ -5,16 +5,18 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
-from agent.interfaces import Clients
+from agent.archive.shipper import Shipper
+from agent.interfaces import Clients, LogArchive
 from agent.loop.rounds import run_round
 from agent.model.ids import InstanceId
 from agent.model.memory import Memory
 from agent.model.names import external_name
 from agent.model.policy import Policy
 from agent.model.round import Round
+from tests.simulation.fake_archive import SimChunks, SimRaftLog
 from tests.simulation.fake_bucket import SimBucket
 from tests.simulation.fake_certificates import SimCertificates
 from tests.simulation.fake_etcd import SimEtcd
@@ -50,6 +52,7 @@ class Agent:
         self.memory, self.wakes_at = Memory(), sim.now + timedelta(seconds=after)
         self.last: Round | None = None
         self.faults = sim.weather()
+        self.round_began = sim.now
         self.effects = 0  # in this round
         self.calls: Counter[str] = Counter()  # requests by service
         self.objects = sim.objects  # the objects below its configured prefix
@@ -62,7 +65,9 @@ class Agent:
             dns=sim.names,
             issues_certificates=sim.certified,
             target_groups=tuple(sim.targets),
+            archive_interval=timedelta(seconds=0 if name in sim.without_archive else sim.archive_interval),
         )
+        self.policy = sim.tune(self.policy)
         self.cloud = SimCloud(self)
         self._create_clients()
 
@@ -74,6 +79,16 @@ class Agent:
         self.clients = Clients(
             SimClock(self), *here, dns=SimDns(self), targets=SimTargets(self), certificates=certificates
         )
+        self.shipper: Shipper | None = None
+        self.ships_at: datetime | None = None  # the time of the shipper's next step; None: it has no assignment
+        if self.policy.archive_interval:
+            self.shipper = self._new_shipper()
+            self.clients = replace(self.clients, archive=LogArchive(SimChunks(self.sim, SimBucket(self)), self.shipper))
+
+    def _new_shipper(self) -> Shipper:
+        store = SimChunks(self.sim, SimBucket(self, for_archive=True), "shipper")
+        etcd, raft_log = SimEtcd(self, for_archive=True), SimRaftLog(SimHost(self, for_archive=True))
+        return Shipper(self.name, self.policy.archive_interval, store, etcd, raft_log, self.clients.clock)
 
     def keep(self, newest: int, hourly: int, daily: int) -> None:
         """Set the retention of snapshots."""
@@ -100,7 +115,16 @@ class Agent:
         self._unless_it_dies(self.task_runner.step)
         self.task_runner.due += self.s3.take_pauses()
 
-    def _unless_it_dies(self, live: Callable[[], None]) -> None:
+    def ship(self) -> None:
+        """Run one step of the shipper. It changes no member, so raft need not run after it."""
+        self._unless_it_dies(self._ship, check=False)
+
+    def _ship(self) -> None:
+        assert self.shipper is not None
+        pause = self.shipper.step() + self.s3.take_pauses()
+        self.ships_at = None if self.shipper.assignment is None else self.sim.now + pause
+
+    def _unless_it_dies(self, live: Callable[[], None], *, check: bool = True) -> None:
         self.sim.in_turn.append(self)
         try:
             live()
@@ -109,7 +133,8 @@ class Agent:
                 self._begin_anew()
         finally:
             self.sim.in_turn.remove(self)
-        self.sim.check()
+        if check:
+            self.sim.check()
 
     def _begin_anew(self) -> None:
         self.sim.tell(f"the agent of {self.name} dies")
@@ -118,14 +143,16 @@ class Agent:
         self.at_crash()
 
     def _round(self) -> None:
-        self.effects, began = 0, self.sim.now
+        self.effects, self.round_began = 0, self.sim.now
         self.last = run_round(self.clients, self.clients.metadata.me(), self.memory, self.policy)
         self.memory = self.last.memory
+        if self.ships_at is None and self.shipper is not None and self.shipper.assignment is not None:
+            self.ships_at = self.sim.now
         self.wakes_at = self.sim.now + self.last.pause * (1 + self.sim.random.random() / 4) + self.s3.take_pauses()
         decision, result = self.last.decision, self.last.result
         self.sim.tell(
             f"{self.name} {decision.rule}: {external_name(decision.action)}"
             f" ({decision.because}) -> {result.outcome} {result.detail}"
         )
-        self.sim.promises.at_hold(self, self.last, began)
+        self.sim.promises.at_hold(self, self.last, self.round_began)
         self.sim.after_round(decision.rule)

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
 from functools import lru_cache
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from agent.model.faults import Refused, Unavailable
 from agent.model.generation import Claim, Exclusion, FiledReport, Formed, GenerationRecord, Report
@@ -19,7 +19,11 @@ from agent.model.observation import BucketSound, BucketUnsound, BucketVerdict
 from agent.model.snapshot import BAD, DATA, MANIFEST, ListedSnapshot, Manifest, RestoreTestRecord, SnapshotName
 from tests.simulation.fake_services import Fake
 
+if TYPE_CHECKING:
+    from tests.simulation.sim import Sim
+
 T = TypeVar("T")
+Objects = Mapping[str, tuple[str, datetime]]
 
 CLUSTER = "prod"
 RECORD = re.compile(r"generations/(?!000000)\d{6}\.json")
@@ -127,6 +131,9 @@ class SimBucket(Fake):
         return record
 
     def create_generation(self, record: GenerationRecord) -> bool:
+        self.sim.archive_promises.decided_at[record.nonce] = self.agent.round_began
+        if self.agent.shipper is None:
+            self.sim.archive_promises.decided_blindly.add(record.nonce)
         return self._once(
             f"generations/{record.generation:06d}.json",
             record.to_json(),
@@ -185,16 +192,7 @@ class SimBucket(Fake):
         return self.listing()
 
     def listing(self) -> tuple[ListedSnapshot, ...]:
-        return tuple(self._listed(name) for name in self.sim.snapshot_names(self.agent.objects))
-
-    def _listed(self, name: SnapshotName) -> ListedSnapshot:
-        parts = {end: self.agent.objects.get(f"{name}{end}") for end in (DATA, MANIFEST, BAD)}
-        data, age = parts[DATA], min(self._age(part[1]) for part in parts.values() if part is not None)
-        moved = (self.sim.archived.get(key) for key in (name.data_key, name.manifest_key)) if self.sim.archived else ()
-        archived = tuple(each for each in moved if each is not None)
-        size = None if data is None else 1
-        undone = parts[BAD] is not None and name.undone_key in self.agent.objects
-        return ListedSnapshot(name, age, size, parts[MANIFEST] is not None, parts[BAD] is not None, archived, undone)
+        return listing(self.sim, self.agent.objects)
 
     def manifest(self, name: SnapshotName) -> Manifest | None:
         found = self._read(name.manifest_key, manifest_of)
@@ -231,6 +229,20 @@ class SimBucket(Fake):
         at, newest = max((self.agent.objects[key][1], key) for key in keys)
         record = self._read(newest, RestoreTestRecord.from_json)
         return None if record is None else replace(record, age_seconds=self._age(at))
+
+
+def listing(sim: Sim, objects: Objects) -> tuple[ListedSnapshot, ...]:
+    return tuple(_listed(sim, objects, name) for name in sim.snapshot_names(objects))
+
+
+def _listed(sim: Sim, objects: Objects, name: SnapshotName) -> ListedSnapshot:
+    parts = {end: objects.get(f"{name}{end}") for end in (DATA, MANIFEST, BAD)}
+    age = (sim.now - max(part[1] for part in parts.values() if part is not None)).total_seconds()
+    moved = (sim.archived.get(key) for key in (name.data_key, name.manifest_key)) if sim.archived else ()
+    archived = tuple(each for each in moved if each is not None)
+    size = None if parts[DATA] is None else 1
+    undone = parts[BAD] is not None and name.undone_key in objects
+    return ListedSnapshot(name, age, size, parts[MANIFEST] is not None, parts[BAD] is not None, archived, undone)
 
 
 def _parsed(key: str, text: str, parse: Callable[[str], T]) -> T:

@@ -113,6 +113,8 @@ class SimEtcd(Fake):
     def membership(self, endpoint: ClientUrl) -> Membership:
         self.read()
         _, data = self._leader(endpoint)
+        if self.for_archive:  # only the shipper relies on it
+            self.sim.raft.catch_up(self._target(endpoint)[0])
         members = tuple(each for _, each in sorted(data.members.items()))
         return Membership(data.lineage.cluster_id, members, endpoint)
 

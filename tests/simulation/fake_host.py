@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import signal
 from collections.abc import Generator
+from contextlib import suppress
+from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
+from agent.archive.expiry import expired_chunks
 from agent.model import rollback, versions
 from agent.model.actions import Launch
 from agent.model.disk import BROKEN_SUFFIX, Disk, EtcdProcess, EtcdRunning, EtcdStopped, Identity, StartFailure
-from agent.model.faults import Refused, Unavailable
-from agent.model.ids import ClientUrl, MemberId, Nonce
+from agent.model.faults import TRANSIENT_REASONS, CallError, Refused, Unavailable
+from agent.model.ids import ClientUrl, GenerationNumber, MemberId, Nonce
 from agent.model.known import UnknownReason
+from agent.model.log_archive import ChunkHeader
 from agent.model.members import Damaged, DataInspection, LogPosition, MemberEntry
 from agent.model.names import external_name
 from agent.model.snapshot import Manifest, Origin, Rescued, RestoreTestRecord, RestoreTestResult, SnapshotName
@@ -32,11 +36,12 @@ from agent.model.work import (
     blocking_task,
 )
 from tests.simulation import rollbacks
+from tests.simulation.fake_archive import SimChunks, replayer
 from tests.simulation.fake_bucket import SimBucket
 from tests.simulation.fake_etcd import entry_of
 from tests.simulation.fake_services import Fake
 from tests.simulation.logs import DataDir, Entry, voters_in
-from tests.simulation.machines import Broken, Crash, number
+from tests.simulation.machines import Broken, number
 from tests.simulation.promises import holding
 
 if TYPE_CHECKING:
@@ -188,6 +193,9 @@ class SimTaskRunner(Fake):
             self._end(TaskEnded(task, since, self._now(), manifest=done.value))
         except Unavailable as trouble:
             self._end(TaskEnded(task, since, self._now(), trouble.unknown))
+        except Refused as refused:
+            final = refused.unknown.why not in TRANSIENT_REASONS
+            self._end(TaskEnded(task, since, self._now(), refused.unknown, final))
         except Final as trouble:
             unknown = Refused(str(trouble)).unknown
             self._end(TaskEnded(task, since, self._now(), unknown, final=True))
@@ -199,11 +207,7 @@ class SimTaskRunner(Fake):
 
     def _inject_fault(self) -> None:
         faults = self.agent.faults
-        if faults.die_at_step is not None:
-            faults.die_at_step -= 1
-            if faults.die_at_step < 0:
-                faults.die_at_step = None
-                raise Crash
+        faults.count_down("die_at_step")
         if faults.tasks_fail and self.sim.random.random() < faults.tasks_fail:
             raise Unavailable(UnknownReason.TIMEOUT, "the task was interrupted")
 
@@ -247,8 +251,8 @@ class SimTaskRunner(Fake):
                 return self._take(task)
             case RescueLog():
                 return self._rescue(task)
-            case ReplayArchive():
-                raise Broken(f"{self.agent.name} replays a log archive that it has turned off")
+            case ReplayArchive(end=end):
+                return self._replay(end)
             case FetchSource(manifest=manifest):
                 return self._fetch(manifest)
             case RestoreSource():
@@ -280,7 +284,50 @@ class SimTaskRunner(Fake):
                     self._put(key, "undone")
         if task.rescued is None:
             data.lineage.saved.add(content)
+        if task.rescued is None and self.agent.shipper is not None:
+            yield self._pause()
+            with suppress(CallError):  # the next snapshot retries
+                self.expire_chunks(task.generation)
         return manifest
+
+    def expire_chunks(self, generation: GenerationNumber) -> None:
+        """Do what `ArchiveTasks.expire` does."""
+        bucket, policy, promises = SimBucket(self.agent, for_archive=True), self.agent.policy, self.sim.archive_promises
+        store, listed = SimChunks(self.sim, bucket), bucket.snapshots()
+        before = promises.needs(policy, generation)
+        for each in expired_chunks(store, listed, bucket.manifest, generation, policy):
+            gone = {(int(each.generation), number) for number in each.numbers}
+            promises.at_expiry(gone, before, promises.needs(policy, generation))
+            store.delete(each.generation, each.numbers)
+        promises.after_expiry(before, promises.needs(policy, generation))
+
+    def _replay(self, end: ChunkHeader) -> Steps:
+        """Do what `ArchiveTasks.replay_to_end` does."""
+        bucket = SimBucket(self.agent, for_archive=True)
+        store, version = SimChunks(self.sim, bucket), self.machine.etcd
+        replay = replayer(self.sim, store, bucket.snapshots(), bucket.manifest, version, bucket.read).to_end(end)
+        if replay is None:
+            return None
+        if replay.header is None:
+            raise Final(f"nothing can be replayed on {replay.base.name}: {replay.stopped}")
+        self.sim.archive_promises.at_replay(replay)
+        yield self._pause()
+        base, content = replay.base, replay.database.content
+        name = SnapshotName(end.generation, content.revision, self.agent.clients.clock.wall().replace(microsecond=0))
+        manifest = replace(
+            base,
+            name=name,
+            origin=Origin.RESCUE,
+            instance=self.agent.name,
+            etcd_version=version,
+            sha256=f"{number(name, self.agent.name, base.sha256, content.position):064x}",
+            member_id=None,
+            raft_term=replay.header.end.term,
+            raft_index=replay.index,
+            replayed=replay.facts,
+        )
+        self.sim.contents[manifest.sha256], self.sim.alarmed[manifest.sha256] = content, self.sim.alarmed[base.sha256]
+        return (yield from self._store(manifest))
 
     def _rescue(self, task: RescueLog) -> Steps:
         """Snapshot a copy of the whole log, including entries that are not known to be committed."""
@@ -322,6 +369,10 @@ class SimTaskRunner(Fake):
             members=tuple(entry_of(each) for _, each in sorted(content.members.items())),
             rescued=rescued,
         )
+        return (yield from self._store(manifest))
+
+    def _store(self, manifest: Manifest) -> Steps:
+        name, sha256 = manifest.name, manifest.sha256
         yield self._pause()
         self._put(name.data_key, sha256)
         yield self._pause()

@@ -44,11 +44,20 @@ class Faults:
     crash_after: int | None = None  # effects until the process dies
     crash_before: int | None = None
     die_at_step: int | None = None  # steps of a task until the process dies
+    die_in_archive: int | None = None  # moments of the log archive's work: before each call, and after each write
     tasks_fail: float = 0.0  # task steps that fail temporarily
     slow: float = 0.0  # seconds, at most, that a request to AWS takes
     pause_after: int | None = None  # requests, at least, until the process is suspended for `pause`
     pause: float = 0.0  # seconds
     impaired: set[str] = field(default_factory=set)  # zones that EC2 cannot describe; every listing fails then
+
+    def count_down(self, moments: str) -> None:
+        """Raise Crash if this field of moments until the process dies has run out."""
+        left = getattr(self, moments)
+        if left is not None:
+            setattr(self, moments, left - 1 if left else None)
+            if not left:
+                raise Crash
 
     @property
     def blind(self) -> bool:
@@ -76,8 +85,9 @@ class Fake:
 
     name = ""
 
-    def __init__(self, agent: Agent) -> None:
+    def __init__(self, agent: Agent, *, for_archive: bool = False) -> None:
         self.agent = agent
+        self.for_archive = for_archive  # it serves the shipper, a replay or an expiry, and not a round
         self.lands_late = False  # the current effect arrives after its timeout
 
     @property
@@ -96,6 +106,8 @@ class Fake:
         self.agent.calls[self.name] += 1
         if not self.agent.alive:
             raise Crash
+        if self.for_archive:
+            self.agent.faults.count_down("die_in_archive")
         return (self.sim.now - began).total_seconds()
 
     def _delay(self) -> None:
@@ -134,24 +146,17 @@ class Fake:
         self.weather()
         if self.name == "etcd" and waited > DEADLINE:
             raise Unavailable(UnknownReason.TIMEOUT, "etcd: deadline exceeded")
-        self.sim.promises.at_effect(self.agent)
         faults = self.agent.faults
-        if faults.crash_before is not None:
-            faults.crash_before -= 1
-            if faults.crash_before < 0:
-                faults.crash_before = None
-                raise Crash
+        if not self.for_archive:
+            self.sim.promises.at_effect(self.agent)
+            faults.count_down("crash_before")
         if self.name not in ("host", "tasks") and faults.storms and self.sim.random.random() < faults.storms:
             raise Unavailable(UnknownReason.THROTTLED, f"{self.name}: slow down")
         if self.name in ("s3", "etcd") and faults.late and self.sim.random.random() < faults.late:
             self.sim.after(self.sim.random.uniform(0.1, LATEST), lambda: self._land(effect))
             raise Unavailable(UnknownReason.TIMEOUT, f"{self.name}: no answer")
         effect()
-        if faults.crash_after is not None:
-            faults.crash_after -= 1
-            if faults.crash_after < 0:
-                faults.crash_after = None
-                raise Crash
+        faults.count_down("die_in_archive" if self.for_archive else "crash_after")
         if self.name != "tasks" and faults.lost_replies and self.sim.random.random() < faults.lost_replies:
             raise Unavailable(UnknownReason.TIMEOUT, f"{self.name}: no answer")
 

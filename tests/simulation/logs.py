@@ -31,6 +31,7 @@ class Entry:
     before: Entry | None  # for a lineage's first entry: its source snapshot, or None
     write: bool = False  # a client's write
     acknowledged: bool = False  # the client got a reply
+    was_committed: bool = False  # even if it is undone
     undone: bool = False  # all disks were rolled back to a state before it
 
     @property
@@ -76,6 +77,7 @@ class Lineage:
     version: tuple[int, int] = (0, 0)  # the cluster version
     downgrade_to: tuple[int, int] | None = None  # while etcd's downgrade is enabled
     saved: set[Entry] = field(default_factory=set)  # by snapshot tasks that finished since the last rollback
+    rolled_back_at: datetime | None = None
 
     def __post_init__(self) -> None:
         self.committed = self.first  # the last entry that any leader has committed
@@ -107,6 +109,19 @@ class DataDir:
     damaged: str = ""  # what an inspection finds wrong
     unfit: bool = False  # etcd cannot run on it, whatever an inspection finds
     version: tuple[int, int] = (0, 0)  # the cluster version that it knows; (0, 0): none yet
+    purged_before: int = 0  # its files lack the entries before this index
+
+    @property
+    def oldest(self) -> int:
+        """The first index that its log files may have."""
+        return max(self.purged_before, self.lineage.first.index)
+
+    def own_entries(self) -> Iterator[Entry]:
+        """Yield the entries of its log, newest first, without those of the source snapshot."""
+        for each in history(self.appended):
+            yield each
+            if each is self.lineage.first:
+                return
 
     @property
     def members(self) -> Members:
@@ -120,10 +135,8 @@ class DataDir:
     def ends(self) -> tuple[LogEnd, ...]:
         """Return the last entry of each term of its lineage."""
         last_of: dict[int, LogEnd] = {}
-        for each in history(self.appended):
+        for each in self.own_entries():
             last_of.setdefault(each.term, LogEnd(each.term, each.index))
-            if each is self.lineage.first:
-                break
         return tuple(reversed(last_of.values()))
 
     @property

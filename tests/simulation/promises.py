@@ -118,6 +118,7 @@ class Promises:
         if seed.undone and lineage is not None:
             rollbacks.at_restoring(self.sim, lineage, seed)
         self._is_enough(record, before, acknowledged(seed))
+        self.sim.archive_promises.at_creation(record, before, acknowledged(seed))
 
     def _is_enough(self, record: GenerationRecord, before: GenerationRecord, seed: set[Entry]) -> None:
         for machine in self.disks(before):
@@ -129,7 +130,11 @@ class Promises:
                 raise Broken(f"{len(lost)} writes that {machine.id} still holds are not in {record.generation}")
         for name, content in self.sim.sound_snapshots():
             lost = acknowledged(content) - seed
-            if name.generation == before.generation and lost:
+            if (
+                name.generation == before.generation
+                and lost
+                and not self.sim.archive_promises.is_too_late(name, record)
+            ):
                 raise Broken(f"{len(lost)} writes that {name} holds are not in {record.generation}")
 
     def is_lost(self, record: GenerationRecord, doing: str) -> None:

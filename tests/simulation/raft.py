@@ -6,6 +6,7 @@
 - Followers learn of a commit one message later, and some are slow. So a surviving member may have entries that it does
   not know to be committed, and its member list may lag.
 - A leader that loses its quorum may keep entries that no other member has.
+- A follower that needs entries which the leader has purged receives a snapshot, and its log lacks them.
 - Elections and replication take no time.
 - There is one learner at a time. Adding it needs voters that have been connected for five seconds.
 - Two members are connected if either knows the other's address. A removed member exits once it reaches another.
@@ -173,6 +174,8 @@ class Raft:
             if each not in late:
                 assert each.data is not None
                 each.followed = data.member
+                if data.committed is not None and each.data.position[1] + 1 < data.purged_before:
+                    each.data.purged_before = data.committed.index + 1  # it receives raft's snapshot instead
                 each.data.appended, each.data.committed = data.appended, data.committed
                 if self.sim.random.random() >= SLOW:
                     each.data.applied = data.committed
@@ -195,6 +198,7 @@ class Raft:
             return
         entry = data.appended
         while entry is not None and entry is not data.committed:
+            entry.was_committed = True
             if entry.write:
                 entry.acknowledged = True
                 self.sim.promises.at_write(data.lineage)
@@ -211,6 +215,16 @@ class Raft:
         if leader is None or leader.data is None or leader.data.committed is None or not machine.speaks:
             raise Unavailable(UnknownReason.TIMEOUT, "etcdserver: request timed out")
         return leader.data.committed
+
+    def catch_up(self, machine: Machine) -> None:
+        """Let this member apply all that its leader has committed, as it does before it answers a linearizable read."""
+        leader, data, wanted = self.leader_of(machine), machine.data, self.read_linearizably(machine)
+        assert leader is not None
+        assert data is not None
+        self._replicate(leader, self.group_of(leader))
+        if not holds(data.committed, wanted):
+            raise Unavailable(UnknownReason.TIMEOUT, "etcdserver: request timed out")
+        data.applied = data.committed
 
     def propose(self, leader: Machine, members: Members) -> None:
         """Append, replicate and commit a membership change.

@@ -40,6 +40,7 @@ def together(sim: Sim, chance: Random, to: Entry | None = None) -> bool:
         for entry in takewhile(lambda each: each is not to, history(log)):
             entry.acknowledged, entry.undone = False, True
     lineage.committed, lineage.term, lineage.saved = to, to.term, set()
+    lineage.rolled_back_at = sim.now
     own = takewhile(lambda each: each is not lineage.first, history(to))
     lineage.last_acknowledged = next((each for each in own if each.acknowledged), None)
     sim.tell(f"all disks are put back to revision {to.revision}")
@@ -97,7 +98,7 @@ def _put_back(sim: Sim, machine: Machine, to: Entry, chance: Random) -> None:
     data = machine.data
     assert data is not None
     data.appended = data.committed = data.applied = data.noted = to
-    data.stored, data.leads = None, False
+    data.stored, data.leads, data.purged_before = None, False, min(data.purged_before, to.index)
 
 
 # ---- promises

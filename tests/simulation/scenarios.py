@@ -7,16 +7,21 @@ import re
 from collections.abc import Callable
 from copy import deepcopy
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 
+from agent.archive.replay import Replayer
 from agent.model.actions import AlertOperator, Decision
 from agent.model.archived import Archived
 from agent.model.fleet import InstanceState
 from agent.model.ids import InstanceId, MemberId
+from agent.model.policy import Policy
 from agent.model.reasons import Reason
-from agent.model.snapshot import SnapshotName
+from agent.model.snapshot import Manifest, SnapshotName
 from tests.simulation.agents import Agent
+from tests.simulation.fake_archive import SimChunks, SimDatabase, replayer
+from tests.simulation.fake_bucket import listing, manifest_of
 from tests.simulation.fake_services import Faults
 from tests.simulation.logs import Entry, acknowledged
 from tests.simulation.machines import Broken
@@ -72,6 +77,20 @@ def snapshots(sim: Sim, generation: int = 1) -> list[SnapshotName]:
 def archive(sim: Sim, *keys: str, restoring: bool = False) -> None:
     """Move these objects to an archive. With `restoring`, S3 is already restoring them."""
     sim.archived.update({key: Archived("acme", f"etcd/prod/{key}", "GLACIER", restoring) for key in keys})
+
+
+def keep_little(policy: Policy) -> Policy:
+    """Take a snapshot each minute and keep two, so that chunks expire soon."""
+    return replace(policy, snapshot_interval=timedelta(minutes=1), keep_newest=2, keep_hourly=0, keep_daily=0)
+
+
+def a_replayer(sim: Sim) -> Replayer[SimDatabase]:
+    """Return the real replayer on the bucket as it is now, without faults."""
+
+    def manifest(name: SnapshotName) -> Manifest:
+        return manifest_of(sim.objects[name.manifest_key][0])
+
+    return replayer(sim, SimChunks(sim), listing(sim, sim.objects), manifest, sim.image)
 
 
 def lose(sim: Sim, *names: InstanceId) -> None:
@@ -198,8 +217,9 @@ DEATHS = (the_agent_alone, the_instance, the_instance_at_a_new_address, the_inst
 
 
 def will_die(agent: Agent, moment: str, effect: int, death: Death) -> None:
-    """Crash the agent `before` or `after` its nth effect, or at the nth step of a `task`."""
-    setattr(agent.faults, "die_at_step" if moment == "task" else f"crash_{moment}", effect)
+    """Crash the agent `before` or `after` its nth effect, at the nth step of a `task`, or in its `archive` work."""
+    field = {"task": "die_at_step", "archive": "die_in_archive"}.get(moment, f"crash_{moment}")
+    setattr(agent.faults, field, effect)
     agent.at_crash = lambda: death(agent.sim, agent.name)
 
 

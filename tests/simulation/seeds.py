@@ -15,9 +15,9 @@ from dataclasses import dataclass, replace
 
 from agent.model.cluster import voter_target
 from tests.simulation.machines import Broken
-from tests.simulation.scenarios import becomes_whole
+from tests.simulation.scenarios import becomes_whole, keep_little
 from tests.simulation.sim import Sim
-from tests.simulation.walk import Step, Walk, draw
+from tests.simulation.walk import ARCHIVE_FAULTS, FAULTS, Step, Walk, draw
 
 WITHIN = 900
 """Seconds to become whole after a walk: two join timeouts, etcd's back-off, a recovery and the agents' waits."""
@@ -25,8 +25,19 @@ WITHIN = 900
 STEPS = 20
 """The length of a walk. Shorter walks meet each fault in a healthier cluster, and cost less."""
 
+ARCHIVE_INTERVALS = (0, 1, 3, 10, 10)
+"""Seconds. Longer intervals than the default cost less time, and leave more entries unshipped."""
+
+CATCHES_UP_WITHIN = 420
+"""Seconds for the log archive after a walk: the longest pause after a denial, a takeover and a snapshot."""
+
+NEAR_THE_ARCHIVE = ("bad_weather", "isolate", "kill_agent", "lose", "pause_agent", "reboot", "rot", "set_clock")
+
 SETTINGS = ("replace_unhealthy", "protect_voters", "target_groups")
 """Agent settings that are off by default."""
+
+SEEN = {"a replay in a recovery": "ReplayArchive is done", "chunks expire": "expired chunks"}
+"""Rare events, and the words by which the timeline shows them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,13 +51,45 @@ class Trial:
     fatal: float
     settles: bool  # the cluster is whole before the walk begins
     steps: tuple[Step, ...]
+    archive_interval: float = 0.0  # seconds; 0: no log archive
+    without_archive: frozenset[str] = frozenset()  # instances with an older agent
+    keeps_little: bool = False  # snapshots are frequent, and few are kept
+    is_busy: bool = False  # see `Sim.keep_busy`
 
 
 def trial_of(seed: int, steps: int = STEPS) -> Trial:
     chance = random.Random(f"trial {seed}")
     instances, settles = chance.choice((1, 2, 3, 3, 3, 4, 5, 6, 7)), chance.random() < 0.75
     groups, settings = chance.choice((1, 1, 3)), frozenset(each for each in SETTINGS if chance.random() < 0.2)
-    return Trial(seed, instances, groups, settings, 0.5 if seed % 2 else 0.0, settles, draw(chance, steps))
+    trial = Trial(seed, instances, groups, settings, 0.5 if seed % 2 else 0.0, settles, draw(chance, steps))
+    return _with_archive(trial, random.Random(f"archive {seed}"))
+
+
+def _with_archive(trial: Trial, chance: random.Random) -> Trial:
+    """Turn the log archive on in most trials, and add its faults to the walk."""
+    interval, steps = chance.choice(ARCHIVE_INTERVALS), list(trial.steps)
+    if not interval:
+        return trial
+    for step in draw(chance, len(steps) // 4, ARCHIVE_FAULTS):
+        steps.insert(chance.randint(0, len(steps)), replace(step, pause=step.pause % 40))
+    older = frozenset(f"i-{serial:04d}" for serial in range(1, 50) if chance.random() < 0.4)
+    return replace(
+        trial,
+        steps=tuple(steps),
+        archive_interval=interval,
+        without_archive=older if chance.random() < 0.25 else frozenset(),
+        keeps_little=chance.random() < 0.5,
+    )
+
+
+def archive_trial_of(seed: int) -> Trial:
+    """Return a short, fatal walk through only the faults that concern the log archive. It ends with a total loss."""
+    chance = random.Random(f"archive trial {seed}")
+    faults = ARCHIVE_FAULTS | {name: FAULTS[name] for name in NEAR_THE_ARCHIVE} | {"lose_all": 1, "put_back_together": 4}
+    steps = (Step("forget", 0, 15), *draw(chance, 8, faults), *draw(chance, 1, {"lose_all": 1}))
+    short = tuple(replace(step, pause=step.pause % 40, moment="") for step in steps)
+    older = frozenset({f"i-{chance.randint(1, 12):04d}"})
+    return Trial(seed, chance.choice((1, 3, 3)), 1, frozenset(), 1.0, True, short, chance.choice((1, 3)), older, True, True)
 
 
 @dataclass(slots=True)
@@ -84,8 +127,14 @@ def play(trial: Trial) -> Ended:
         replace_unhealthy="replace_unhealthy" in trial.settings,
         protect_voters="protect_voters" in trial.settings,
         target_groups=("tg",) if "target_groups" in trial.settings else (),
+        image="3.5.37" if any(each.fault == "upgrade" for each in trial.steps) else "3.5.30",  # a patch that allows it
         on_root=random.Random(f"root volume {trial.seed}").random() < 0.3,
+        archive_interval=trial.archive_interval,
+        without_archive=trial.without_archive,
+        tune=keep_little if trial.keeps_little else lambda policy: policy,
     )
+    if trial.is_busy:
+        sim.keep_busy()
     walk = Walk(sim, trial.steps, trial.fatal)
     broke: str | None = None
     by_an_operator = False
@@ -95,13 +144,14 @@ def play(trial: Trial) -> Ended:
         walk.play()
         by_an_operator = becomes_whole(sim, WITHIN * (1 + 2 * sim.on_root))  # one member after the other joins anew
         _check_final_state(sim, walk)
+        _check_archive(sim)
     except Broken as broken:
         broke = str(broken)
         sim.tell(f"BROKEN: {broke}")
     except Exception as error:  # noqa: BLE001 - any exception of the agent is a bug, and needs its timeline
         broke = f"{type(error).__name__}: {error}"
         sim.tell(f"CRASHED: {broke}")
-    met = frozenset(walk.met)
+    met = frozenset(walk.met | {kind for kind, words in SEEN.items() if any(words in line for line in sim.story)})
     return Ended(trial, sim.story, sim.elapsed / 60, broke, walk.taken, len(sim.records), by_an_operator, met)
 
 
@@ -115,6 +165,18 @@ def _check_final_state(sim: Sim, walk: Walk) -> None:
     lost = set() if lost_for_good else sim.acknowledged() - sim.kept()
     if lost:
         raise Broken(f"a majority of the disks survived, and {len(lost)} acknowledged writes did not")
+
+
+def _check_archive(sim: Sim) -> None:
+    """Check that the log archive works again. A snapshot does not count while a clock is behind the last rollback."""
+    if not any(each.shipper and each.name in sim.voters() and not each.machine.leaving for each in sim.agents.values()):
+        return
+    rollbacks = [series.rolled_back_at for _, series in sim.archive_promises.series if series.rolled_back_at]
+    if any(sim.now + each.machine.skew < at for each in sim.agents.values() for at in rollbacks):
+        return
+    if max(sim.records) not in sim.archive.harmed:
+        sim.archive_promises.catches_up(CATCHES_UP_WITHIN)
+        sim.archive_promises.comes_to_rest(3 * sim.archive_interval + 20)
 
 
 def shrink(failed: Ended, play: Callable[[Trial], Ended] = play, tries: int = 60) -> Ended:

@@ -4,7 +4,7 @@
 - Time is virtual, all randomness comes from one seed, and iteration is sorted. A seed always gives the same run.
 - Other agents may run whole rounds between two requests of an agent (`interleave`), and anything may happen between two
   steps of a task. So an agent may act on old facts.
-- `promises` checks the guarantees after every event, and raises `Broken`.
+- `promises` checks the guarantees after every event, and raises `Broken`. So does `archive_promises`.
 
 Terms: a `Machine` is an instance with its disk and its etcd. A `Lineage` is one history of a cluster. The `story` is
 the timeline of a run. The `weather` gives each new agent its faults. A cluster is `whole` when it is healthy and has
@@ -31,11 +31,14 @@ from agent.model.hold import Hold, released
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.location import Location
 from agent.model.members import LogEnd
+from agent.model.policy import Policy
 from agent.model.snapshot import BAD, DATA, MANIFEST, Manifest, SnapshotName
 from agent.model.spot import SpotAction, SpotNotice
 from agent.model.versions import minor_of
 from agent.model.work import RestoreSource, TaskRunning
 from tests.simulation.agents import Agent
+from tests.simulation.archive_promises import ArchivePromises
+from tests.simulation.fake_archive import StoredArchive
 from tests.simulation.fake_services import Faults
 from tests.simulation.logs import DataDir, Entry, Lineage, acknowledged
 from tests.simulation.machines import START, Broken, Machine, number
@@ -78,6 +81,9 @@ class Sim:
         good_clocks: bool = True,
         target_groups: tuple[str, ...] = (),
         on_root: bool = False,
+        archive_interval: float = 0.0,
+        without_archive: Collection[str] = (),
+        tune: Callable[[Policy], Policy] = lambda policy: policy,
     ) -> None:
         self.random = random.Random(seed)
         self.interleave = interleave
@@ -85,6 +91,9 @@ class Sim:
         self.replace_unhealthy = replace_unhealthy
         self.protect_voters = protect_voters
         self.on_root = on_root  # etcd's data is on the root volume
+        self.archive_interval = archive_interval  # seconds; 0: the log archive is off
+        self.without_archive = set(without_archive)  # instances whose agent is older than the log archive
+        self.tune = tune  # changes the policy of each new agent
         self.image = image  # the etcd version of new instances
         self.names, self.zone = names, dict[tuple[str, RecordType], RecordSet]()
         self.certified = certified
@@ -97,6 +106,7 @@ class Sim:
         self.alarmed: dict[str, frozenset[Alarm]] = {}
         self.records: dict[GenerationNumber, GenerationRecord] = {}  # as written, even if deleted from the bucket
         self.raft, self.promises = Raft(self), Promises(self)
+        self.archive, self.archive_promises = StoredArchive(self), ArchivePromises(self)
         self.lineages: dict[str, Lineage] = {}
         self.born: set[MemberId] = set()
         self.machines: dict[InstanceId, Machine] = {}
@@ -317,6 +327,13 @@ class Sim:
         machine.end_etcd(2)
         machine.data.damaged, machine.data.unfit = "a checksum differs" if visibly else "", True
         self.tell(f"the data of {name} is damaged{'' if visibly else ', invisibly'}")
+
+    def purge_log(self, name: InstanceId, keep: int = 0) -> None:
+        """Purge the member's raft log, except its last applied entry and `keep` entries before it."""
+        data = self.machines[name].data
+        if data is not None and data.earlier is not None:
+            data.purged_before = max(data.purged_before, data.earlier.index - keep)
+            self.tell(f"the log of {name} is purged before entry {data.purged_before}")
 
     def freeze_etcd(self, name: InstanceId) -> None:
         """Suspend etcd like SIGSTOP."""
@@ -708,6 +725,8 @@ class Sim:
             yield agent.wakes_at, agent.turn
             if isinstance(agent.task_runner.work, TaskRunning):
                 yield agent.task_runner.due, agent.step
+            if agent.ships_at is not None:
+                yield agent.ships_at, agent.ship
         if self.agenda:
             yield self.agenda[0][0], self._next_of_the_agenda
 
@@ -720,6 +739,10 @@ class Sim:
         """Schedule an event. It may happen in the middle of a round."""
         self.planned += 1
         heappush(self.agenda, (self.now + timedelta(seconds=seconds), self.planned, happen))
+
+    def keep_busy(self) -> None:
+        """Let raft run three times a second, and not only after rounds. Clients then write in most seconds."""
+        self.after(0.3, self.keep_busy)
 
     @property
     def can_go_on(self) -> bool:
@@ -740,9 +763,11 @@ class Sim:
         return (self.now - began).total_seconds()
 
     def meanwhile(self) -> None:
-        """Sometimes run another agent's whole round between two requests of the current one."""
+        """Sometimes run another agent's whole round, or its shipper's step, between two requests of the current one."""
         if not self.in_turn or not self.can_go_on or self.random.random() >= self.interleave:
             return
-        due = [each for each in self.agents.values() if each not in self.in_turn and each.wakes_at <= self.now]
+        others = [each for each in self.agents.values() if each not in self.in_turn]
+        due = [each.turn for each in others if each.wakes_at <= self.now]
+        due += [each.ship for each in others if each.ships_at is not None and each.ships_at <= self.now]
         if due:
-            self.random.choice(due).turn()
+            self.random.choice(due)()

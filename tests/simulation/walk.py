@@ -11,21 +11,26 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from datetime import timedelta
 from functools import partial
 
 from agent.model.cluster import Alarm, AlarmKind
 from agent.model.disk import StartFailure, StartFailureKind
+from agent.model.faults import Refused
 from agent.model.fleet import InstanceState
 from agent.model.ids import InstanceId
 from agent.model.lifecycle import LifecyclePhase, phase_of
+from agent.model.log_archive import AtRevision, AtTime, Point
 from tests.memories import memory_with
 from tests.simulation import rollbacks
 from tests.simulation.agents import Agent
+from tests.simulation.fake_archive import HARMS
 from tests.simulation.fake_services import SETTLED, Faults
 from tests.simulation.logs import Lineage, keeps_a_quorum
-from tests.simulation.machines import Machine
+from tests.simulation.machines import Broken, Machine
+from tests.simulation.scenarios import a_replayer
 from tests.simulation.second_fleet import SecondFleet
 from tests.simulation.sim import Sim
 
@@ -79,6 +84,20 @@ FAULTS = {
 }
 """Every fault is a method of `Walk`; the number is its weight."""
 
+ARCHIVE_FAULTS = {
+    "crash_in_archive": 4,
+    "purge_logs": 3,
+    "harm_chunks": 3,
+    "deny_shipping": 1,
+    "upgrade": 1,
+    "lose_all": 3,
+    "put_back_together": 1,
+    "replay_to_a_point": 2,
+}
+"""The further faults of a walk with the log archive."""
+
+UPGRADED = "3.6.18"
+
 MOMENTS = (
     "start-as-founder",
     "join",
@@ -114,8 +133,8 @@ class Step:
         return f"after {self.pause:.1f} s{sooner}: {self.fault} ({self.chance})"
 
 
-def draw(chance: random.Random, length: int) -> tuple[Step, ...]:
-    faults = chance.choices(list(FAULTS), weights=list(FAULTS.values()), k=length)
+def draw(chance: random.Random, length: int, weights: Mapping[str, int] = FAULTS) -> tuple[Step, ...]:
+    faults = chance.choices(list(weights), weights=list(weights.values()), k=length)
     return tuple(
         Step(
             fault,
@@ -181,7 +200,7 @@ class Walk:
     def end(self) -> None:
         """End all faults, start every stopped instance, and fill the group."""
         self.sim.weather, self.sim.agenda = Faults, []
-        self.loses_a_founder_of = 0
+        self.loses_a_founder_of, self.sim.archive.is_read_only = 0, False
         self.sim.release()
         for name in sorted(self.sim.machines):
             self._come_back(self.sim.machines[name])
@@ -336,12 +355,14 @@ class Walk:
 
     def crash(self) -> None:
         """Crash an agent at one of its next effects, perhaps with a reboot or the loss of its disk."""
-        machine = self.any_machine()
-        agent = self.sim.agents.get(machine.id)
-        if agent is None:
-            return
-        moment = self.random.choice(("crash_before", "crash_after", "die_at_step"))
-        setattr(agent.faults, moment, self.random.randrange(4))
+        agent = self.some_agent()
+        if agent is not None:
+            moment = self.random.choice(("crash_before", "crash_after", "die_at_step"))
+            self._crash(agent, moment, self.random.randrange(4))
+
+    def _crash(self, agent: Agent, moment: str, count: int) -> None:
+        machine = agent.machine
+        setattr(agent.faults, moment, count)
         then = self.random.choice(("agent", "instance", "disk"))
 
         def at_crash() -> None:
@@ -599,6 +620,64 @@ class Walk:
     def hold(self) -> None:
         self.sim.hold()
         self.for_a_while(self.sim.release)
+
+    # ---- the log archive
+
+    def crash_in_archive(self) -> None:
+        """Crash one agent or all, at one of the next calls of a shipper, a replay or an expiry."""
+        for agent in self._one_or_all():
+            self._crash(agent, "die_in_archive", self.random.randrange(20))
+
+    def purge_logs(self) -> None:
+        """Purge one raft log or all. An entry that no agent has shipped yet may be lost to the archive."""
+        for agent in self._one_or_all():
+            self.sim.purge_log(agent.name, self.random.choice((0, 0, 5, 50)))
+
+    def harm_chunks(self) -> None:
+        """Damage or delete up to ten chunks in a row: the newest ones, or any."""
+        generation, harm = max(self.sim.records, default=0), self.random.choice(HARMS)
+        numbers = sorted(self.sim.archive.of(generation), reverse=True)
+        first = self.random.choice((0, self.random.randint(0, len(numbers))))
+        for number in numbers[first : first + self.random.choice((1, 1, 3, 10))]:
+            self.met.add("a chunk is harmed")
+            self.sim.archive.harm(generation, number, harm)
+
+    def deny_shipping(self) -> None:
+        self.sim.archive.is_read_only = True
+        self.sim.tell("writes to the log archive are denied")
+        self.for_a_while(lambda: setattr(self.sim.archive, "is_read_only", False))
+
+    def upgrade(self) -> None:
+        """Install the next minor version of etcd everywhere. Each member runs it from its next start on."""
+        self.sim.image = UPGRADED
+        for machine in self.sim.machines.values():
+            machine.etcd = UPGRADED
+        for machine in self.machines():
+            self.for_a_while(partial(self.sim.kill_etcd, machine.id))
+
+    def lose_all(self) -> None:
+        """Terminate all instances at once, if the walk is fatal and the generation has a snapshot."""
+        generation = max(self.sim.records, default=0)
+        if self.fatal and any(name.generation == generation for name, _ in self.sim.sound_snapshots()):
+            for machine in self.machines():
+                self.sim.terminate(machine.id)
+            self.took_a_quorum = True
+            self.fill()
+
+    def replay_to_a_point(self) -> None:
+        """Replay to a recent time or revision, as an operator's command does. It changes nothing."""
+        revision = max((each.committed.revision for each in self.sim.lineages.values()), default=0)
+        time = self.sim.now - timedelta(seconds=self.random.uniform(0, 200))
+        points: list[Point] = [AtTime(time), AtRevision(revision - self.random.randrange(100))]
+        point = self.random.choice(points)
+        try:
+            replay = a_replayer(self.sim).to_point(point)
+        except Refused:
+            return
+        self.met.add("a replay to a point in time")
+        self.sim.archive_promises.at_replay(replay)
+        if isinstance(point, AtRevision) and not replay.stopped and replay.database.revision != point.revision:
+            raise Broken(f"a replay to revision {point.revision} reaches {replay.database.revision}")
 
     # ---- the group
 

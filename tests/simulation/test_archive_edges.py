@@ -1,0 +1,292 @@
+"""The edge cases of `agent.archive`, on archives that a test builds. No agent runs a round."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+from datetime import timedelta
+from functools import partial
+from itertools import combinations
+
+import pytest
+
+from agent.archive.expiry import expired_chunks
+from agent.archive.replay import Replay
+from agent.archive.search import MAX_SKIPPED, archive_end, chunk_with, last_chunk
+from agent.model.faults import Refused
+from agent.model.generation import FIRST_GENERATION as ONE
+from agent.model.ids import GenerationNumber, InstanceId
+from agent.model.log_archive import AtRevision, AtTime, Chunk, ChunkHeader, Series
+from agent.model.members import LogEnd
+from agent.model.policy import Policy
+from agent.model.snapshot import Manifest, SnapshotName
+from tests.decide.examples import CLUSTER, manifest
+from tests.simulation.archive_scenarios import archived, series_of, the_shipper
+from tests.simulation.fake_archive import HARMS, Harm, SimChunks, SimDatabase, StoredChunk
+from tests.simulation.fake_bucket import listing
+from tests.simulation.logs import Entry
+from tests.simulation.scenarios import Begin, a_replayer
+from tests.simulation.sim import Sim
+
+
+class Built:
+    """A raft log, and the snapshots and chunks that a test makes of it. Each of them takes a second."""
+
+    def __init__(self, writes: Iterable[bool] = (True,) * 200) -> None:
+        self.sim = Sim(0, 0)
+        self.log = [Entry(1, 0, {}, 1, None)]
+        self.append(writes)
+        self.store = SimChunks(self.sim)
+        self.headers: list[ChunkHeader] = []
+
+    def append(self, writes: Iterable[bool], term: int = 1) -> None:
+        for write in writes:
+            last = self.log[-1]
+            self.log.append(Entry(term, last.index + 1, {}, last.revision + write, last, write))
+
+    def roll_back(self, to: int) -> None:
+        del self.log[to + 1 :]
+        self.append((True,) * 100, term=2)
+
+    def snapshot(self, index: int, *, has: int | None = None, skew: float = 0, is_corrupt: bool = False) -> Manifest:
+        """Store a snapshot that began at `index`. By the time it was read, its database may have had more."""
+        self.sim.skip(1)
+        name = SnapshotName(ONE, self.log[index].revision, self.sim.now + timedelta(seconds=skew))
+        made = manifest(name, sha256=f"{len(self.sim.contents):064x}", raft_term=self.log[index].term, raft_index=index)
+        self.sim.contents[made.sha256] = self.log[has or index]
+        self.sim.objects[name.data_key] = ("corrupt" if is_corrupt else made.sha256, self.sim.now)
+        self.sim.objects[name.manifest_key] = (made.to_json(), self.sim.now)
+        return made
+
+    def ship(self, first: int, last: int, size: int = 10) -> None:
+        """Store a series: a chunk with the entry `first`, then chunks of `size` entries."""
+        series = Series(len(self.headers) + 1, first, CLUSTER, "3.5.30")
+        ends = [*range(first, last, size), last]
+        for after, end in zip([first - 1, *ends], ends, strict=False):
+            self.sim.skip(1)
+            entry, archive, number = self.log[end], self.sim.archive, len(self.headers) + 1
+            facts = LogEnd(*entry.position), archive.digest(entry), entry.revision, self.sim.now, InstanceId("i-a")
+            self.headers.append(ChunkHeader(ONE, number, series, after + 1, *facts))
+            chunk = Chunk(self.headers[-1], [archive.encode(each) for each in self.log[after + 1 : end + 1]])
+            archive.of(ONE)[number] = StoredChunk(chunk, self.sim.now)
+
+    def harm(self, harm: Harm, *numbers: int) -> None:
+        for number in numbers:
+            self.sim.archive.harm(ONE, number, harm)
+
+    def to_end(self) -> Replay[SimDatabase] | None:
+        replay = a_replayer(self.sim).to_end(self.headers[-1])
+        return None if replay is None else self._checked(replay)
+
+    def reached(self) -> int | None:
+        replay = self.to_end()
+        return None if replay is None else replay.index
+
+    def to(self, point: AtTime | AtRevision) -> Replay[SimDatabase]:
+        return self._checked(a_replayer(self.sim).to_point(point))
+
+    def _checked(self, replay: Replay[SimDatabase]) -> Replay[SimDatabase]:
+        self.sim.archive_promises.at_replay(replay)
+        return replay
+
+    def expired(self, keep: int, generation: GenerationNumber = ONE) -> list[int]:
+        policy, replayer = Policy("prod", keep_newest=keep, keep_hourly=0), a_replayer(self.sim)
+        found = expired_chunks(self.store, listing(self.sim, self.sim.objects), replayer.manifest, generation, policy)
+        return [number for each in found for number in each.numbers]
+
+
+def one_series() -> Built:
+    """Return a snapshot at entry 10, and chunks 1 to 11 with the entries up to 110."""
+    built = Built()
+    built.snapshot(10)
+    built.ship(10, 110)
+    return built
+
+
+# ---- searching
+
+
+def is_up_to(number: int, header: ChunkHeader) -> bool:
+    return header.number <= number
+
+
+@pytest.mark.parametrize("harm", ["header", "missing"])
+def test_bisection_finds_the_last_readable_chunk_with_any_three_lost(harm: Harm) -> None:
+    for lost in combinations(range(1, 8), 3):
+        built = Built((True,) * 8)
+        built.ship(1, 8, size=1)
+        built.harm(harm, *lost)
+        for limit in range(9):
+            found = last_chunk(built.store, built.headers[-1], partial(is_up_to, limit))
+            assert (found and found.number) == max(set(range(1, limit + 1)) - set(lost), default=None)
+
+
+def test_bisection_passes_expired_chunks_and_a_long_run_of_damaged_ones() -> None:
+    built = Built()
+    built.ship(1, 200, size=1)
+    built.harm("missing", *range(1, 90))
+    built.harm("header", *range(100, 130))
+    assert [chunk_with(built.store, built.headers[-1], each) for each in (5, 95, 125, 140)] == [90, 95, 99, 140]
+    assert built.sim.archive.requests["other"] < 400
+
+
+def test_the_end_is_the_newest_readable_chunk_among_the_last_few() -> None:
+    built = one_series()
+    for damaged in range(MAX_SKIPPED + 1):
+        end = archive_end(built.store, ONE)
+        assert end is not None
+        assert end.newest.number == 11
+        assert (end.header and end.header.number) == (11 - damaged if damaged < MAX_SKIPPED else None)
+        built.harm("header", 11 - damaged)
+
+
+# ---- replaying
+
+
+@pytest.mark.parametrize("index", [10, 11, 19, 20, 21, 109])
+def test_a_replay_begins_at_any_place_in_a_chunk(index: int) -> None:
+    built = one_series()
+    base = built.snapshot(index)
+    replay = built.to_end()
+    assert replay is not None
+    assert (replay.base, replay.index, replay.stopped) == (base, 110, "")
+
+
+@pytest.mark.parametrize(("has", "reached"), [(57, 110), (110, None)])
+def test_a_snapshot_may_have_more_than_its_manifest_says(has: int, reached: int | None) -> None:
+    built = one_series()
+    built.snapshot(50, has=has)
+    assert built.reached() == reached
+
+
+@pytest.mark.parametrize("harm", HARMS)
+def test_a_lost_chunk_before_the_snapshots_end_costs_nothing(harm: Harm) -> None:
+    built = one_series()
+    built.snapshot(50)
+    built.harm(harm, 3, 5)
+    assert built.reached() == 110
+
+
+def test_a_snapshot_is_not_continued_across_a_gap() -> None:
+    built = one_series()
+    built.ship(150, 200)
+    assert built.reached() == 110
+
+
+def test_a_sound_snapshot_in_a_gap_needs_no_replay() -> None:
+    built = one_series()
+    built.snapshot(130)
+    built.ship(150, 200)
+    assert built.reached() is None
+
+
+def test_a_snapshot_that_a_rollback_undid_gives_way_to_an_older_one() -> None:
+    built = Built()
+    built.snapshot(10)
+    built.snapshot(50)
+    built.roll_back(30)
+    built.ship(10, 110)
+    assert built.reached() == 110
+
+
+def test_an_etcd_that_skips_entries_is_noticed() -> None:
+    built = one_series()
+    stored = built.sim.archive.of(ONE)[8]
+    stored.chunk = replace(stored.chunk, header=replace(stored.chunk.header, revision=1000))
+    built.sim.archive.stage_bytes = 2000
+    replay = built.to_end()
+    assert replay is not None
+    assert replay.index == 70
+    assert "etcd reached revision 81" in replay.stopped
+
+
+@pytest.mark.parametrize("every", [1, 2, 7, 400])
+def test_each_revision_is_reached_exactly_and_in_few_stages(every: int) -> None:
+    """Only every nth entry is a write. The others may be leases, or transactions that change nothing."""
+    built = Built([index % every == 0 for index in range(1, 8 * every + 1)] + [True] * 8 + [False] * 50)
+    built.sim.archive.stage_bytes = 10**9
+    built.snapshot(1)
+    built.ship(1, built.log[-1].index, size=50)
+    for revision in range(built.log[1].revision, built.log[-1].revision + 1):
+        built.sim.archive.requests.clear()
+        replay = built.to(AtRevision(revision))
+        assert (replay.database.revision, replay.stopped) == (revision, "")
+        assert built.sim.archive.requests["stage"] <= 25
+
+
+def test_a_revision_beyond_the_archive_is_not_passed_off_as_reached() -> None:
+    assert one_series().to(AtRevision(112)).stopped == "the archive has no entry after revision 111"
+
+
+def test_a_time_gives_the_last_chunk_that_was_complete_by_then() -> None:
+    built = one_series()
+    built.snapshot(55)
+    for header in built.headers:
+        assert built.to(AtTime(header.at + timedelta(seconds=0.9))).index == header.end.index
+    with pytest.raises(Refused, match="does not reach back"):
+        built.to(AtTime(built.headers[0].at - timedelta(seconds=1)))
+
+
+# ---- expiring
+
+
+def test_chunks_expire_up_to_the_oldest_kept_snapshot_once_they_are_a_minute_old() -> None:
+    built = one_series()
+    built.snapshot(45)
+    built.snapshot(200)
+    assert built.expired(keep=2) == []
+    built.sim.skip(60)
+    assert [built.expired(keep) for keep in (3, 2, 1)] == [[], [1, 2, 3, 4], list(range(1, 11))]
+
+
+def test_nothing_expires_for_a_generation_without_a_snapshot() -> None:
+    built = one_series()
+    built.snapshot(45)
+    built.sim.skip(60)
+    assert built.expired(1, GenerationNumber(2)) == []
+
+
+# ---- shipping
+
+
+@pytest.mark.parametrize(("damaged", "series"), [(3, 1), (MAX_SKIPPED + 2, 2)])
+def test_a_shipper_repeats_a_few_damaged_chunks_and_starts_anew_after_many(
+    begin: Begin, damaged: int, series: int
+) -> None:
+    sim = archived(begin, 0, 1)
+    sim.run(20)
+    for number in sorted(sim.archive.of(1))[-damaged:]:
+        sim.archive.harm(1, number, "header")
+    written = sim.current().committed
+    sim.kill_agent(the_shipper(sim))
+    sim.run(30)
+    end = archive_end(SimChunks(sim), ONE)
+    assert end is not None
+    assert end.header is not None
+    replay = a_replayer(sim).to_end(end.header)
+    assert replay is not None
+    sim.archive_promises.at_replay(replay)
+    assert (replay.index > written.index, replay.stopped, len(series_of(sim))) == (True, "", series)
+
+
+def test_shippers_that_all_begin_at_once_make_one_chain(begin: Begin) -> None:
+    sim = archived(begin, 0, 5, interleave=0.9)
+    for _ in range(5):
+        for name in sim.live():
+            sim.kill_agent(name, after=0)
+        sim.run(3)
+    sim.run(8)
+    assert sim.archive.requests["write"] > len(sim.archive.of(1)), "no agent has lost a race"
+    assert len(sim.archive_promises.shippers()) == len(series_of(sim)) == 1
+
+
+def test_a_shipper_that_was_suspended_does_not_write_where_chunks_have_expired(begin: Begin) -> None:
+    sim = archived(begin, 0)
+    suspended = sim.agents[the_shipper(sim)]
+    suspended.ships_at = sim.now + timedelta(seconds=30)
+    sim.run(29)
+    stored = sim.archive.of(1)
+    newest = max(stored)
+    SimChunks(sim).delete(ONE, range(1, newest))
+    sim.run(5)
+    assert min(stored) == newest
