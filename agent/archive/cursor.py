@@ -23,7 +23,8 @@ class Cursor:
         self._end = end
         self._chunks = store.chunks(end.generation, range(chunk_with(store, end, index), end.number + 1))
         self._chunk: Chunk | None = None
-        self._load(index)
+        if index <= end.end.index:  # a snapshot's database may be ahead of its manifest, and so of the archive
+            self._load(index)
 
     @property
     def header(self) -> ChunkHeader | None:

@@ -152,7 +152,7 @@ def test_a_replay_begins_at_any_place_in_a_chunk(index: int) -> None:
     assert (replay.base, replay.index, replay.stopped) == (base, 110, "")
 
 
-@pytest.mark.parametrize(("has", "reached"), [(57, 110), (110, None)])
+@pytest.mark.parametrize(("has", "reached"), [(57, 110), (110, None), (115, None)])
 def test_a_snapshot_may_have_more_than_its_manifest_says(has: int, reached: int | None) -> None:
     built = one_series()
     built.snapshot(50, has=has)
