@@ -59,8 +59,8 @@ class Replayer(Generic[D]):
         problems: list[str] = []
         for base in self._manifests(end.generation):
             wanted = end_of_series_after(self.store, end, base)
-            if wanted is not None and wanted.end.index <= base.raft_index:
-                return None
+            if wanted == end and end.end.index <= base.raft_index:
+                return None  # a snapshot in a gap is loaded first: if it is corrupt, the entries before the gap count
             if wanted is not None and (replay := self._from(base, wanted, None, problems)):
                 return replay if replay.header or replay.stopped else None
         raise _refused(problems, f"the archive of generation {end.generation} continues none of its sound snapshots")

@@ -173,6 +173,13 @@ def test_a_snapshot_is_not_continued_across_a_gap() -> None:
     assert built.reached() == 110
 
 
+def test_a_corrupt_snapshot_in_a_gap_does_not_hide_the_entries_before_the_gap() -> None:
+    built = one_series()
+    built.snapshot(130, is_corrupt=True)
+    built.ship(150, 200)
+    assert built.reached() == 110
+
+
 def test_a_sound_snapshot_in_a_gap_needs_no_replay() -> None:
     built = one_series()
     built.snapshot(130)
