@@ -131,6 +131,8 @@ class Replayer(Generic[D]):
                 return stages.run(revision)
         problems.append(f"{base.name} and the archive have different entries at index {start.index}")
         database.discard()
+        if wanted.at < base.name.taken_at:  # a rollback undid the archive, so an older snapshot must not revive it
+            raise Refused(problems[-1], UnknownReason.FAILED)
         return None
 
 

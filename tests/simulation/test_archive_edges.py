@@ -196,6 +196,14 @@ def test_a_snapshot_that_a_rollback_undid_gives_way_to_an_older_one() -> None:
     assert built.reached() == 110
 
 
+def test_an_archive_that_a_rollback_undid_is_not_replayed_on_an_older_snapshot() -> None:
+    built = one_series()
+    built.roll_back(30)
+    built.snapshot(50)
+    with pytest.raises(Refused, match="different entries at index 50"):
+        built.to_end()
+
+
 def test_an_etcd_that_skips_entries_is_noticed() -> None:
     built = one_series()
     stored = built.sim.archive.of(ONE)[8]
