@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
+from itertools import groupby
 
 from agent.archive.search import archive_end, chunk_with, series_ends
 from agent.interfaces import ChunkStore
@@ -62,8 +63,9 @@ def _oldest_needed(
     """Return the number of the first chunk that a replay on the oldest usable one of these snapshots reads."""
     end = archive_end(store, generation)
     ends = () if end is None or end.header is None else tuple(series_ends(store, end.header))
-    for base in filter(None, map(manifest, names if ends else ())):
-        wanted = next((each for each in ends if each.series.continues(base)), None)
-        if wanted is not None:
-            return chunk_with(store, wanted, base.raft_index)
+    for _, same in groupby(names if ends else (), key=lambda name: name.revision):  # only clocks order these
+        for base in sorted(filter(None, map(manifest, same)), key=lambda each: each.raft_index):
+            wanted = next((each for each in ends if each.series.continues(base)), None)
+            if wanted is not None:
+                return chunk_with(store, wanted, base.raft_index)
     return 1

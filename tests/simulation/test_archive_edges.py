@@ -261,6 +261,15 @@ def test_nothing_expires_for_a_generation_without_a_snapshot() -> None:
     assert built.expired(1, GenerationNumber(2)) == []
 
 
+def test_snapshots_of_one_revision_keep_their_chunks_whatever_the_clocks_say() -> None:
+    built = Built((False,) * 200)
+    built.ship(10, 110)
+    built.snapshot(25, skew=20)
+    built.snapshot(75)
+    built.sim.skip(60)
+    assert built.expired(keep=2) == [1, 2]
+
+
 # ---- shipping
 
 
