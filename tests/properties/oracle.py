@@ -583,6 +583,7 @@ def next_is_sound(record: GenerationRecord, example: Example) -> None:
         assert not held
         assert not mine
         return
+    _archive_is_not_passed_over(sound, example)
     by_log = record.seed.source.startswith("survivor ")
     if by_log:
         _rescue_is_sound(record.seed, sound, o)
@@ -598,6 +599,22 @@ def next_is_sound(record: GenerationRecord, example: Example) -> None:
         rescued = o.manifest.rescued and (o.manifest.rescued.position.last_term, o.manifest.rescued.position.last_index)
         ours = survivor.position.last_term, survivor.position.last_index
         assert (rescued or reached) >= ours, "a survivor's log has more"
+
+
+def _archive_is_not_passed_over(sound: Sequence[Report], example: Example) -> None:
+    """The log archive was read. If it is ahead of all else, and no rollback may have undone it, it was replayed."""
+    o, tried = example.o, example.memory.recovery.replay
+    archive, newest = o.log_archive, o.manifest
+    assert not isinstance(archive, Unknown)
+    assert not isinstance(o.snapshots, Unknown)
+    if archive is None or archive.header is None or not isinstance(newest, Manifest):
+        return
+    last = archive.header
+    is_ours = (newest.name.generation, newest.cluster_id) == (last.generation, last.series.cluster_id)
+    is_ahead = all(last.end > end for end in (newest.end, *(each.position.end for each in sound if each.position)))
+    if is_ours and is_ahead and last.at >= newest.name.taken_at and not any(each.undone for each in o.snapshots):
+        is_replayed = newest.replayed is not None and newest.replayed.chunk >= last.number
+        assert is_replayed or (tried is not None and tried.task == ReplayArchive(last))
 
 
 def _rescue_is_sound(seed: SourceSnapshot, sound: Sequence[Report], o: Observation) -> None:
@@ -692,6 +709,8 @@ def task_is_sound(action: BeginTask, example: Example) -> None:
             assert isinstance(o.log_archive, ArchiveEnd)
             assert end == o.log_archive.header
             assert isinstance(o.membership, Unknown), "only without a quorum"
+            assert isinstance(o.manifest, Manifest)
+            assert end.end > o.manifest.end, "only if the archive has more than the newest snapshot"
         case FetchSource():
             assert task.manifest == o.manifest
         case Defragment(member=member, endpoint=endpoint):

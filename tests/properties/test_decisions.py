@@ -68,7 +68,7 @@ def test_the_same_values_give_the_same_decision(example: Example) -> None:
 @SOME
 @given(situations())
 def test_an_agent_without_facts_waits(example: Example) -> None:
-    blank = {name: NOT_ASKED for name in FIELDS if name not in ("me", "answers", "work")}
+    blank = {name: NOT_ASKED for name in FIELDS if name not in ("me", "answers", "work", "shipping")}
     assert isinstance(example.seeing(**blank).action, Wait)
 
 

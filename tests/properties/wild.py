@@ -34,18 +34,20 @@ from agent.model.generation import (
 from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber, InstanceId, MemberId, Nonce
 from agent.model.known import Unknown, UnknownReason
+from agent.model.log_archive import ArchiveEnd, ListedChunk, Series, Shipping, ShippingState
 from agent.model.members import Damaged, DataInspection, LogEnd, LogPosition, MemberEntry
 from agent.model.memory import remember
 from agent.model.memory.cluster import Progress
 from agent.model.observation import BucketSound, BucketUnsound, Me, Observation
 from agent.model.policy import Policy
-from agent.model.snapshot import Origin, Rescued, RestoreTestRecord, RestoreTestResult
+from agent.model.snapshot import Origin, Replayed, Rescued, RestoreTestRecord, RestoreTestResult
 from agent.model.spot import SpotAction, SpotNotice
 from agent.model.targets import TargetGroup
 from agent.model.work import (
     Defragment,
     FetchSource,
     NoTask,
+    ReplayArchive,
     RescueLog,
     RestoreSource,
     RestoreTest,
@@ -54,6 +56,7 @@ from agent.model.work import (
     TaskRunning,
 )
 from tests.decide import examples as told
+from tests.decide.archive_examples import header
 from tests.decide.examples import IPS, LONG_AGO, MEMBERS, NONCE, NOW, OLD_NONCE, Example
 from tests.memories import memory_with
 
@@ -259,7 +262,30 @@ manifests = st.builds(
     etcd_version=st.sampled_from(["3.5.30", "3.5.30", "3.6.1"]),
     members=lists,
     rescued=st.one_of(st.none(), st.none(), rescues),
+    replayed=st.sampled_from([None] * 4 + [Replayed(told.snapshot_name(700), chunk, LONG_AGO) for chunk in (39, 40)]),
 )
+series = st.builds(
+    Series,
+    st.sampled_from([1, 30]),
+    st.sampled_from([10, 10, 860]),
+    clusters,
+    st.sampled_from(["3.5.30", "3.5.30", "3.6.1"]),
+    st.one_of(st.none(), st.none(), times),
+)
+headers = st.builds(header, st.sampled_from([850, 900, 1200]), st.sampled_from([6, 7, 7, 8]), series=series, at=times)
+archive_ends = st.builds(
+    ArchiveEnd,
+    st.builds(ListedChunk, st.sampled_from([40, 42]), st.sampled_from([1.0, 120.0, 9000.0])),
+    st.one_of(st.just(header()), headers, st.none()),
+)
+shippings = st.builds(
+    Shipping,
+    st.sampled_from([ShippingState.SHIPPING] * 3 + [*ShippingState]),
+    st.one_of(st.none(), headers, headers),
+    st.one_of(st.none(), times),
+    st.one_of(st.none(), unknowns),
+)
+replays = st.builds(ReplayArchive, st.one_of(st.just(header()), headers))
 surveys = st.one_of(
     st.builds(DataInspection, clusters, member_ids, lists, positions, st.integers(0, 999), lists),
     st.just(Damaged("a checksum")),
@@ -279,6 +305,7 @@ seeds = st.builds(told.seed, manifests, st.sampled_from(["snapshot", "survivor i
 tasks = st.one_of(
     st.builds(TakeSnapshot, generations, st.sampled_from(Origin), st.one_of(st.none(), rescues)),
     st.builds(RescueLog, generations, rescues),
+    replays,
     st.builds(FetchSource, manifests),
     st.builds(RestoreSource, seeds, nonces, instances, peers, st.just("token-1"), st.just(())),
     st.builds(RestoreTest, snapshot_names),
@@ -345,6 +372,7 @@ FIELDS: dict[str, st.SearchStrategy[Any]] = {
     "exclusions": perhaps(exclusions),
     "snapshots": perhaps(listings),
     "manifest": perhaps(st.one_of(st.none(), manifests, manifests)),
+    "log_archive": perhaps(st.one_of(st.none(), archive_ends, archive_ends)),
     "survey": perhaps(surveys),
     "obstacle": perhaps(st.one_of(st.none(), st.none(), obstacles)),
     "own_list": perhaps(lists),
@@ -355,6 +383,7 @@ FIELDS: dict[str, st.SearchStrategy[Any]] = {
     "targets": perhaps(st.lists(target_groups, max_size=2).map(tuple)),
     "last_drill": perhaps(st.one_of(st.none(), drills)),
     "work": works,
+    "shipping": shippings,
     "lifecycle_target": perhaps(lifecycle_targets),
     "spot": perhaps(st.one_of(st.none(), notices)),
     "rebalance": perhaps(st.one_of(st.none(), times)),
@@ -381,6 +410,12 @@ MEMORY_FIELDS: dict[str, st.SearchStrategy[Any]] = {
     "leaderless_since": st.one_of(st.none(), times),
     "proven_lost": st.one_of(st.none(), generations),
     "proven_lost_at": st.one_of(st.none(), times),
+    "proven_lost_since": st.one_of(st.none(), times),
+    "replay": st.one_of(
+        st.none(),
+        st.builds(TaskEnded, replays, times, times, unknowns, st.just(True)),
+        st.builds(TaskEnded, replays, times, times, manifest=st.one_of(st.none(), manifests)),
+    ),
     "rescue_trouble": st.sampled_from(["", "", "etcd panics"]),
     "reported_at": st.one_of(st.none(), times),
     "serving_since": st.one_of(st.none(), times),
@@ -449,6 +484,11 @@ TOLD = st.one_of(
     st.builds(told.a_lost_three, SURVIVORS),
     st.builds(told.a_lost_three, SURVIVORS),
     st.builds(told.all_terminated, st.sampled_from([told.D, told.E])),
+    st.builds(
+        lambda example, end: example.seeing(log_archive=end),
+        st.sampled_from([told.a_lost_three(), told.all_terminated()]),
+        archive_ends,
+    ),
     st.builds(told.never_formed),
     st.builds(told.ready_to_restore, SURVIVORS),
     st.builds(told.with_restored_data, SURVIVORS),

@@ -60,7 +60,7 @@ class ArchivePromises:
     def _entries(self, chunk: Chunk) -> list[Entry]:
         return [self.sim.archive.decode(each) for each in chunk.entries]
 
-    # ---- (1) and (2)
+    # ---- (1) and (2): chunks and replays
 
     def at_put(self, chunk: Chunk) -> None:
         header, entries = chunk.header, self._entries(chunk)
@@ -90,7 +90,7 @@ class ArchivePromises:
         if replay.index != database.content.index:
             raise Broken(f"a replay claims entry {replay.index}, and has {database.content.index}")
 
-    # ---- (3)
+    # ---- (3): a recovery
 
     def is_too_late(self, name: SnapshotName, record: GenerationRecord) -> bool:
         """Return whether this is a replay that ended while the record was being written."""
@@ -145,7 +145,7 @@ class ArchivePromises:
                 content = self.sim.archive.decode(each.chunk.entries[-1])
         return content
 
-    # ---- (4)
+    # ---- (4): the expiry of chunks
 
     def needs(self, policy: Policy, generation: int) -> Needs:
         """Return what an expiry after a snapshot of this generation must keep, and what it must delete."""
@@ -197,7 +197,7 @@ class ArchivePromises:
         if left:
             raise Broken(f"chunk {min(left)} has not expired, and no kept snapshot needs it")
 
-    # ---- (5)
+    # ---- (5): without any faults
 
     def shippers(self) -> list[str]:
         """Return the agents that believe that they ship."""

@@ -85,11 +85,15 @@ def _with_archive(trial: Trial, chance: random.Random) -> Trial:
 def archive_trial_of(seed: int) -> Trial:
     """Return a short, fatal walk through only the faults that concern the log archive. It ends with a total loss."""
     chance = random.Random(f"archive trial {seed}")
-    faults = ARCHIVE_FAULTS | {name: FAULTS[name] for name in NEAR_THE_ARCHIVE} | {"lose_all": 1, "put_back_together": 4}
+    faults = (
+        ARCHIVE_FAULTS | {name: FAULTS[name] for name in NEAR_THE_ARCHIVE} | {"lose_all": 1, "put_back_together": 4}
+    )
     steps = (Step("forget", 0, 15), *draw(chance, 8, faults), *draw(chance, 1, {"lose_all": 1}))
     short = tuple(replace(step, pause=step.pause % 40, moment="") for step in steps)
     older = frozenset({f"i-{chance.randint(1, 12):04d}"})
-    return Trial(seed, chance.choice((1, 3, 3)), 1, frozenset(), 1.0, True, short, chance.choice((1, 3)), older, True, True)
+    return Trial(
+        seed, chance.choice((1, 3, 3)), 1, frozenset(), 1.0, True, short, chance.choice((1, 3)), older, True, True
+    )
 
 
 @dataclass(slots=True)

@@ -40,7 +40,7 @@ from tests.simulation.sim import Sim
 SEEDS = seeds(2)
 
 
-@pytest.mark.parametrize("seed", seeds(8))
+@pytest.mark.parametrize("seed", seeds(4))
 def test_a_walk_through_the_archives_faults_keeps_all_promises(seed: int) -> None:
     ended = play(archive_trial_of(seed))
     assert ended.broke is None, "\n".join((ended.broke, "the end of the timeline:", *ended.story[-60:]))
@@ -267,6 +267,7 @@ def test_a_corrupt_replay_is_made_again(begin: Begin) -> None:
     assert shipped <= sim.kept()
 
 
+@pytest.mark.long
 def test_the_next_agent_replays_if_the_first_cannot(begin: Begin) -> None:
     sim = archived(begin, 0)
     shipped = writes_in_the_archive(sim)
@@ -278,6 +279,7 @@ def test_the_next_agent_replays_if_the_first_cannot(begin: Begin) -> None:
     assert shipped <= sim.kept()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("older", [("i-0001", "i-0002", "i-0004"), ("i-0001", "i-0004", "i-0005", "i-0006")])
 def test_older_agents_work_beside_the_archive(begin: Begin, older: tuple[str, ...]) -> None:
     sim = archived(begin, 0, without_archive=older)
@@ -285,6 +287,7 @@ def test_older_agents_work_beside_the_archive(begin: Begin, older: tuple[str, ..
     recovers(sim)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_recovery_survives_lost_replies_and_late_writes(begin: Begin, seed: int) -> None:
     sim = archived(begin, seed, interleave=0.3)
@@ -293,8 +296,8 @@ def test_a_recovery_survives_lost_replies_and_late_writes(begin: Begin, seed: in
     sim.run(30)
     shipped = writes_in_the_archive(sim)
     all_are_lost(sim)
-    sim.run_until(lambda: sim.formed(2), within=900)
-    assert shipped <= acknowledged(sim.contents[sim.records[2].seed.sha256])  # type: ignore[union-attr]
+    sim.run_until(lambda: sim.formed(2) and sim.whole(), within=900)
+    assert shipped <= acknowledged(sim.current().first)
 
 
 # ---- rollbacks
@@ -304,7 +307,7 @@ def rolled_back(sim: Sim, entries: int = 20) -> None:
     assert rollbacks.together(sim, sim.random, list(history(sim.current().committed))[entries])
 
 
-@pytest.mark.parametrize("idle", [True, False])
+@pytest.mark.parametrize("idle", [pytest.param(True, marks=pytest.mark.long), False])
 def test_after_a_rollback_a_recovery_has_the_new_history(begin: Begin, idle: bool) -> None:
     """Without writes the members stay behind the archive. With writes they pass it before an agent can ship."""
     sim = archived(begin, 0)

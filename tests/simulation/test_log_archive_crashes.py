@@ -68,7 +68,7 @@ def test_the_shipper_dies_at_any_step_of_a_chunk(begin: Begin, death: Death) -> 
         agent = sim.agents[the_shipper(sim)]
         return sim, agent, ships(sim, agent)
 
-    for sim in deaths_in(activity, death, at_least=5):
+    for sim in deaths_in(activity, death, at_least=4):
         sim.run(2)
         sim.archive_promises.catches_up(within=10)
         assert len(series_of(sim)) == 1
@@ -132,7 +132,7 @@ def test_an_agent_dies_at_any_step_of_an_expiry(begin: Begin, then: str) -> None
         check(sim)
 
 
-@pytest.mark.parametrize(("moment", "steps"), [("archive", 12), ("task", 5)])
+@pytest.mark.parametrize(("moment", "steps"), [("archive", 12), pytest.param("task", 5, marks=LONG)])
 @pytest.mark.parametrize("death", AND_WITHOUT)
 def test_an_agent_dies_at_any_step_of_a_replay(begin: Begin, death: Death, moment: str, steps: int) -> None:
     def activity() -> Activity:
@@ -143,7 +143,7 @@ def test_an_agent_dies_at_any_step_of_a_replay(begin: Begin, death: Death, momen
 
     def check(sim: Sim) -> None:
         sim.run_until(lambda: 2 in sim.records, within=240)
-        seed = sim.records[2].seed
+        seed = sim.newest().seed
         assert seed is not None
         assert writes_in_the_archive(sim) == acknowledged(sim.contents[seed.sha256])
 

@@ -1,0 +1,167 @@
+"""The log archive: shipping, replaying, its part in a recovery, and expiry."""
+
+from tests.mutants.mutant import Mutant, always, never, replaces, returns, sets
+
+EDGES = "tests/simulation/test_archive_edges.py"
+REPLAYING, SHIPPING = "tests/decide/test_replaying.py", "tests/decide/test_shipping.py"
+UNCHECKED = sets("_check_successor", "the_log_archive_has_no_more_than_the_source", "True")
+
+MUTANTS = (
+    # ---- decisions
+    Mutant(
+        "no-early-replay",
+        "The replay begins only after the grace period, and the cluster is down for longer.",
+        "test_the_replay_begins_before_the_loss_is_proven",
+        returns("replay_early", "None"),
+    ),
+    Mutant(
+        "a-recovery-ignores-the-archive",
+        "Minutes of writes are lost that the log archive has.",
+        "test_the_archive_beats_a_survivor_that_was_away",
+        returns("replay_first", "None"),
+        UNCHECKED,
+    ),
+    Mutant(
+        "an-unread-archive-is-none",
+        "A recovery goes on without the log archive because one request failed.",
+        "test_an_archive_that_cannot_be_read_is_not_taken_for_none",
+        never("replay_first", "log_archive", "Unknown"),
+        UNCHECKED,
+    ),
+    Mutant(
+        "the-archive-is-not-checked",
+        "No safety check rejects a record that passes over the log archive.",
+        REPLAYING,
+        returns("_archive_is_used", "True"),
+    ),
+    Mutant(
+        "a-failed-replay-is-repeated",
+        "A damaged archive blocks the recovery for good.",
+        "test_an_archive_that_is_all_damaged_does_not_block_the_recovery",
+        returns("_own_replay", "None"),
+    ),
+    Mutant(
+        "a-corrupt-replay-counts",
+        "The replayed snapshot is corrupt, and the recovery falls back to the one before the archive.",
+        "test_a_corrupt_replay_is_made_again",
+        never("_to_replay", "went_bad"),
+    ),
+    Mutant(
+        "any-data-is-shipped",
+        "A member of another generation or cluster ships its log.",
+        SHIPPING,
+        never("assignment", "identity", "cluster_id"),
+    ),
+    Mutant(
+        "a-new-series-gets-no-snapshot",
+        "After a gap, the archive is useless until the next scheduled snapshot.",
+        "test_a_gap_begins_a_new_series_with_a_snapshot",
+        returns("archive_needs_snapshot", "False"),
+    ),
+    # ---- shipping
+    Mutant(
+        "uncommitted-entries-are-shipped",
+        "A replay has a write that the cluster never had.",
+        "test_a_shipper_that_is_cut_off_ships_no_uncommitted_entry",
+        replaces("shipper._applied", "applied_index", "status.applied_index + 1"),
+    ),
+    Mutant(
+        "a-rollback-continues-the-series",
+        "One series has two histories.",
+        "test_after_a_rollback_a_recovery_has_the_new_history",
+        never("Shipper._next_chunk", "first_digest"),
+    ),
+    Mutant(
+        "a-standby-never-takes-over",
+        "The archive ends with the agent that ships it.",
+        "test_another_agent_takes_over_within_seconds",
+        returns("Shipper._stand_by", "self._patience(job)"),
+    ),
+    Mutant(
+        "the-loser-of-a-race-ships-on",
+        "All agents ship, and the archive costs a multiple.",
+        "test_shippers_that_all_begin_at_once_make_one_chain",
+        replaces("Shipper._put", "stored.instance == self._me", "True"),
+        replaces("Shipper._ship", "header.instance != self._me", "False"),
+    ),
+    Mutant(
+        "one-purged-log-is-a-gap",
+        "Points in time are lost whose entries another member still has.",
+        "test_entries_that_one_member_lacks_come_from_another",
+        never("Shipper._after_gap", "GAP_AFTER"),
+    ),
+    Mutant(
+        "a-series-spans-minor-versions",
+        "An etcd replays entries of a version that it cannot read.",
+        "test_a_new_minor_version_begins_a_new_series_with_a_snapshot",
+        returns("shipper._same_minor", "True"),
+    ),
+    Mutant(
+        "the-log-of-3-4-is-shipped",
+        "The bucket has passwords in plain text.",
+        "test_nothing_is_shipped_while_a_member_runs_etcd_3_4",
+        returns("Shipper._is_supported", "can_be_archived(job.etcd_version)"),
+    ),
+    Mutant(
+        "the-end-is-trusted-for-ever",
+        "A shipper that was suspended writes chunks again that have expired.",
+        "test_a_shipper_that_was_suspended_does_not_write_where_chunks_have_expired",
+        never("Shipper._ship", "TRUST_END_FOR"),
+    ),
+    # ---- replaying
+    Mutant(
+        "a-replay-skips-a-lost-chunk",
+        "Writes are missing from the middle of the restored history.",
+        "test_a_harmed_chunk_ends_the_replay_at_the_best_state_before_it",
+        never("Cursor._load", "first_index"),
+    ),
+    Mutant(
+        "any-series-continues-a-snapshot",
+        "The entries before a gap are lost, because the replay looks only at the series after it.",
+        EDGES,
+        returns("Series.continues", "manifest.is_of_a_running_member"),
+    ),
+    Mutant(
+        "any-snapshot-fits",
+        "A replay mixes the histories from before and after a rollback.",
+        EDGES,
+        returns("_Stages.fits_the_snapshot", "True"),
+    ),
+    Mutant(
+        "a-stage-is-not-checked",
+        "An etcd that skipped entries looks healthy.",
+        EDGES,
+        never("_Stages._stage", "least_revision"),
+    ),
+    Mutant(
+        "a-replay-passes-its-revision",
+        "A point in time has writes from after it.",
+        EDGES,
+        never("_Stages.run", "stage.database.revision > revision"),
+    ),
+    Mutant(
+        "a-lost-chunk-ends-a-search",
+        "One lost chunk hides the points in time before it.",
+        EDGES,
+        replaces("_at_or_before", "archive_end(...)", "None"),
+    ),
+    # ---- expiring
+    Mutant(
+        "only-the-newest-snapshot-keeps-chunks",
+        "Points in time are lost whose snapshots are kept.",
+        "test_hourly_snapshots_keep_their_chunks",
+        replaces("expired_chunks", "starts_of_replays(...)", "starts_of_replays(...)[-1:]"),
+    ),
+    Mutant(
+        "young-chunks-expire",
+        "A shipper takes the number of an expired chunk for free.",
+        EDGES,
+        always("expired_chunks", "age_seconds"),
+    ),
+    Mutant(
+        "no-chunk-expires",
+        "The archive grows for ever.",
+        "test_chunks_expire_with_the_snapshots_that_need_them",
+        returns("_oldest_needed", "1"),
+    ),
+)
