@@ -12,6 +12,7 @@ from agent.model.log_archive import AtRevision, AtTime, Point
 
 METAVAR = "TIME|REVISION"
 FORMS = '"2026-12-18 14:03", "2026-12-18 14:03:30 Europe/Berlin", 2026-12-18T13:03:30Z, or a revision such as 812'
+HELP = f"a point in the past: {FORMS}; a time without a zone is local time"
 
 REVISION = re.compile(r"[0-9]{1,19}")
 TIME = re.compile(
@@ -25,7 +26,7 @@ def point_argument(text: str) -> Point:
     """`parse_point` for argparse."""
     try:
         return parse_point(text)
-    except (ValueError, OverflowError) as error:
+    except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from error
 
 
@@ -43,6 +44,8 @@ def parse_point(text: str, local: tzinfo | None = None) -> Point:
         time = datetime.fromisoformat(match["time"] + (match["offset"] or ""))
     except ValueError as error:
         raise ValueError(f"{text!r} is not a valid time: {error}") from error
+    if not 2000 <= time.year < 9999:  # zones cannot be applied near the limits of `datetime`
+        raise ValueError(f"{text!r} cannot be in a log archive: check the year")
     if time.tzinfo is not None:
         return AtTime(time)
     return AtTime(_in_zone(time, _zone(match["zone"]) if match["zone"] else local))

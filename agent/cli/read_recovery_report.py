@@ -1,7 +1,7 @@
 """Reads the recovery report, the facts that an operator needs to replace a cluster, from the bucket, EC2 and etcd.
 
 It only reads. If the bucket or EC2 fails, the read fails: a cluster must not be replaced on a guess. An etcd that does
-not answer is left out, and `agent.decide.recovery.report` decides what that means.
+not answer is left out, and `agent.decide.recovery.report` decides what that means. The log archive may be unknown.
 """
 
 from __future__ import annotations
@@ -10,10 +10,11 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Protocol
 
+from agent.archive.search import archive_end
 from agent.decide.recovery.loss import member_lists_of
 from agent.decide.recovery.report import RecoveryReport
 from agent.decide.recovery.source import best_snapshot
-from agent.interfaces import Clock, Cloud
+from agent.interfaces import ChunkStore, Clock, Cloud
 from agent.loop.observe import try_read
 from agent.model.cluster import Membership, MemberStatus
 from agent.model.expected import awaited_in
@@ -69,6 +70,9 @@ class RecoveryClients(Protocol):
     def bucket(self) -> RecoveryBucket: ...
 
     @property
+    def chunks(self) -> ChunkStore: ...
+
+    @property
     def cloud(self) -> Cloud: ...
 
     @property
@@ -110,6 +114,7 @@ def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
         exclusions=exclusions,
         snapshots=listed,
         manifest=manifest,
+        log_archive=None if head is None else try_read(lambda: archive_end(clients.chunks, generation)),
         membership=_membership(clients, answers),
     )
     return RecoveryReport(

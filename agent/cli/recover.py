@@ -3,6 +3,7 @@
 - `agent.decide.recovery.manual` makes the plan. The operator sees it before being asked to confirm.
 - The plan is made again from a fresh report right before it is carried out, and refused if it has become riskier.
 - Replacing a cluster that may be alive requires typing its name, or `--replace-living-cluster`.
+- With `--at`, a living cluster is stopped first (see `stop_writes`).
 - Nothing is deleted.
 """
 
@@ -12,19 +13,23 @@ import argparse
 import json
 import sys
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, TextIO
 
 from agent.cli.config import add_settings_arguments, load_settings
+from agent.cli.parse_point import HELP, METAVAR, point_argument
 from agent.cli.progress import OnBytes, progress
 from agent.cli.snapshot import age, latest, resolve_name
+from agent.cli.stop_writes import WriteStopper
 from agent.cli.whoami import whoami
 from agent.decide.forming.first_generation import record_of
 from agent.decide.recovery import archiving
 from agent.decide.recovery.loss import Lost, known_log_end
 from agent.decide.recovery.manual import (
     FromNothing,
+    FromPoint,
     FromSnapshot,
     FromSurvivor,
     FromUrl,
@@ -34,12 +39,15 @@ from agent.decide.recovery.manual import (
     describe_outlook,
     plan_recovery,
 )
+from agent.decide.recovery.point_plans import DELETES_GO_ON, revisions_after
+from agent.decide.recovery.points import Reached, at_option, in_utc
 from agent.decide.recovery.report import Liveness, RecoveryReport, liveness_of, without_fresh_report
 from agent.decide.recovery.source_checks import Access, check_backup
-from agent.model.faults import Refused, Unavailable
+from agent.model.cluster import Membership
+from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.generation import Cause, Exclusion, FiledReport, GenerationRecord, SourceSnapshot
-from agent.model.ids import InstanceId
-from agent.model.known import UnknownReason
+from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.observation import Me
 from agent.model.snapshot import IMPORTED_GENERATION, BackupInspection, Manifest, Origin, SnapshotName
 from agent.system.terminal import one_line
@@ -48,6 +56,7 @@ from agent.telemetry.recovery import report_line, verdict
 if TYPE_CHECKING:
     from agent.bucket.snapshot_stream import Uploaded
     from agent.cli.read_recovery_report import RecoveryBucket
+    from agent.cli.replay_point import ReplayedPoint
 
 
 EXIT_FAILED = 1
@@ -67,7 +76,10 @@ The other sources start the next generation. If the old one still runs, it stops
   latest           the newest snapshot
   MANIFEST         the snapshot with this name or key (see `snapshot list`)
   s3://BUCKET/KEY  a file from `etcdctl snapshot save`
-  empty            no data"""
+  empty            no data
+
+--at starts the next generation at a point in the past, which it replays from the log archive with this machine's etcd.
+A living cluster first stops taking writes, and its last entry is archived, so another --at can reach what is undone."""
 
 EPILOG = """\
 examples:
@@ -75,6 +87,7 @@ examples:
   etcd-asg-agent recover --exclude i-0abc123 --why "its volume is gone, ticket 4711"
   etcd-asg-agent recover --from latest --exclude i-0abc123
   etcd-asg-agent recover --from s3://backups/prod/2026-11-22.db
+  etcd-asg-agent recover --at "2026-12-18 14:03 Europe/Berlin" --dry-run
 
 See docs/recovery.md for what each source can lose."""
 
@@ -121,6 +134,16 @@ class Request:
     dry_run: bool = False
     as_json: bool = False
     access: Access = field(default_factory=Access)  # from the settings
+    at: Rewind | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Rewind:
+    """What `--at` needs beyond the other sources."""
+
+    replay: Callable[[], ReplayedPoint]
+    stopper: WriteStopper
+    count_keys: Callable[[ClientUrl, int], int]
 
 
 # ---- the command line -----------------------------------------------------------------------------------------------
@@ -131,9 +154,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.epilog = EPILOG
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     add_settings_arguments(parser)
-    parser.add_argument(
+    source = parser.add_mutually_exclusive_group()
+    source.add_argument(
         "--from", dest="source", metavar="SOURCE", help="survivor, latest, MANIFEST, s3://BUCKET/KEY, empty"
     )
+    source.add_argument("--at", type=point_argument, metavar=METAVAR, help=HELP)
     parser.add_argument(
         "--exclude",
         action="append",
@@ -153,6 +178,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _recover(args: argparse.Namespace) -> int:
     from agent.cli.read_recovery_report import read_recovery_report
+    from agent.cli.replay_point import replay_with
     from agent.daemon.wiring import operator_clients
 
     settings = load_settings(args)
@@ -164,7 +190,18 @@ def _recover(args: argparse.Namespace) -> int:
     prompt = _prompt if sys.stdin.isatty() else None
     operator = Operator(whoami(), prompt, yes=args.yes, replace_living=args.replace_living_cluster)
     read_report = partial(read_recovery_report, clients)
-    return recover(clients, clients.store, read_report, clients.can_bump_revisions, request, operator)
+    with ExitStack() as scratch:
+        if args.at is not None:
+            parts = (clients.bucket, clients.chunks, clients.etcd, clients.clock, clients.policy)
+            replay = partial(scratch.enter_context, replay_with(settings, args.at))
+            stopper = WriteStopper(*parts, operator.name, _say)
+            request = replace(request, at=Rewind(replay, stopper, clients.etcd.count_keys))
+        return recover(clients, clients.store, read_report, clients.can_bump_revisions, request, operator)
+
+
+def _say(line: str) -> None:
+    with suppress(OSError):  # a closed terminal must not leave the cluster stopped
+        print(one_line(line), file=sys.stderr, flush=True)
 
 
 def _prompt(question: str) -> str:
@@ -192,22 +229,30 @@ def recover(
     )
     bumps = can_bump_revisions() if report.fleet.find(clients.me.instance) is not None else None
     try:
-        source = _source(clients, report, request)
+        if request.at is None:
+            source, hold, replayed = _source(clients, report, request), None, None
+        else:
+            hold, replayed = request.at.stopper.operators_hold(), request.at.replay()
+            source = FromPoint(_counted(replayed.reached, report, request.at))
         plan = _plan_or_raise(plan_recovery(report, source, exclude, bumps))
-        found = _inspect(store, source)
+        found = _inspect(store, source) if replayed is None else replayed.contents
         plan = _plan_or_raise(check_backup(plan, found, report.policy.quota_bytes, request.access))
     except Refused as refused:
-        if request.source is None and liveness_of(report)[0] is Liveness.LOST:
+        if request.source is None and request.at is None and liveness_of(report)[0] is Liveness.LOST:
             output.write(("", "without this command:", *(f"  - {line}" for line in describe_outlook(report))))
         if request.as_json:
             _print_json(report, None, (), str(refused))
         raise
+    held = () if hold is None else (f"the next generation starts only after `hold off`: the cluster is {hold}",)
+    plan = replace(plan, warnings=(*plan.warnings, *held))
     output.write(_plan_lines(plan))
     if request.dry_run or plan.idle:
         return _print_result(report, plan, request, (), "nothing was done" if request.dry_run else "nothing to do")
     if not _confirmed(plan, operator, report.policy.cluster):
         _print_result(report, plan, request, wrote=(), message="nothing was done: it was not confirmed")
         return EXIT_FAILED
+    if replayed is not None and isinstance(source, FromPoint):
+        source = replace(source, manifest=replayed.store())
     source = _verified_source(clients, store, report, source, 0 if found is None else found.revision)
     if found is not None and found.size_bytes is None and isinstance(source, FromSnapshot):
         found = replace(found, size_bytes=source.manifest.size_bytes)
@@ -219,10 +264,9 @@ def recover(
     if plan.idle or plan.exclusions:
         return _print_result(report, plan, request, _write_exclusions(clients, plan), "the agents take it from here")
     record = _record(report, plan, source, request, operator)
-    if not clients.bucket.create_generation(record):
-        first = f"another record of generation {record.generation} was written first: run this command again"
-        raise Unavailable(UnknownReason.FAILED, first)
-    message = f"generation {record.generation} is written; watch it form with `members` and `status`"
+    notes = _write_record(clients, record, plan, request.at)
+    message = "; ".join((f"generation {record.generation} is written", *notes, *held))
+    message += "" if held else "; watch it form with `members` and `status`"
     return _print_result(report, plan, request, (f"generations/{record.generation:06d}.json",), message=message)
 
 
@@ -230,6 +274,15 @@ def _plan_or_raise(plan: RecoveryPlan | Refusal) -> RecoveryPlan:
     if isinstance(plan, Refusal):
         raise Refused(plan.why)
     return plan
+
+
+def _counted(reached: Reached, report: RecoveryReport, at: Rewind) -> Reached:
+    """Add the numbers of keys, if the point's generation serves and has not compacted that revision."""
+    members = report.o.membership
+    if isinstance(members, Membership) and report.head is not None and report.head.generation == reached.generation:
+        with suppress(CallError):
+            return replace(reached, keys=(at.count_keys(members.via, reached.revision), at.count_keys(members.via, 0)))
+    return reached
 
 
 def _source(clients: RecoveryTarget, report: RecoveryReport, request: Request) -> Source:
@@ -296,6 +349,25 @@ def _confirmed_by_name(plan: RecoveryPlan, operator: Operator, cluster: str) -> 
 # ---- writing --------------------------------------------------------------------------------------------------------
 
 
+def _write_record(
+    clients: RecoveryTarget, record: GenerationRecord, plan: RecoveryPlan, at: Rewind | None
+) -> tuple[str, ...]:
+    """Write the record, after stopping the cluster if the plan says so. Return what the operator should know of it."""
+    notes: tuple[str, ...] = ()
+    if at is None or plan.stops is None:
+        created = clients.bucket.create_generation(record)
+    else:
+        old = GenerationNumber(record.generation - 1)
+        with at.stopper.stopped(old, plan.stops) as stopped:
+            created = clients.bucket.create_generation(record)
+        notes = (f"`recover {at_option(stopped.last)}` returns to the end of generation {old}",)
+        notes += (f"it kept its quorum, and such a cluster {DELETES_GO_ON}",) if stopped.has_quorum else ()
+    if not created:
+        first = f"another record of generation {record.generation} was written first: run this command again"
+        raise Unavailable(UnknownReason.FAILED, first)
+    return notes
+
+
 def _write_exclusions(clients: RecoveryTarget, plan: RecoveryPlan) -> tuple[str, ...]:
     for each in plan.exclusions:
         clients.bucket.exclude(plan.generation, each)  # False means that the exclusion already exists
@@ -309,7 +381,7 @@ def _verified_source(
     if isinstance(source, FromUrl):
         manifest = import_snapshot(clients, store, report, source.url, revision)
         return FromSnapshot(manifest)
-    if isinstance(source, FromSnapshot):
+    if isinstance(source, FromSnapshot | FromPoint) and source.manifest is not None:
         with progress("verifying the snapshot", source.manifest.size_bytes, sys.stderr) as on_bytes:
             store.verify(source.manifest, on_bytes)
     return source
@@ -341,6 +413,10 @@ def _unchanged(plan: RecoveryPlan, fresh: RecoveryPlan | Refusal) -> RecoveryPla
     """Return the fresh plan. Raise Refused if it is for another generation or riskier than the confirmed one."""
     if isinstance(fresh, Refusal):
         raise Refused(f"things changed meanwhile: {fresh.why}")
+    if plan.stops is not None and fresh.stops is None:
+        raise Refused(
+            "things changed meanwhile (no quorum answers, so writes cannot be stopped): run this command again"
+        )
     riskier = (fresh.risk and not plan.risk) or (fresh.serves and not plan.serves)
     if fresh.generation != plan.generation or riskier:
         why = fresh.risk or f"generation {fresh.generation - 1} was written"
@@ -352,10 +428,11 @@ def _record(
     report: RecoveryReport, plan: RecoveryPlan, source: Source, request: Request, operator: Operator
 ) -> GenerationRecord:
     seed = None
-    if isinstance(source, FromSnapshot):
+    if isinstance(source, FromSnapshot | FromPoint) and source.manifest is not None:
         name, digest = source.manifest.name, source.manifest.sha256
         seed = SourceSnapshot(name.manifest_key, name.revision, digest, "operator", plan.bump_revision)
-    cause = Cause("operator", _evidence(report, request, operator))
+    point = {} if plan.point is None else {"from": "log archive", "point": _point_as_json(report, plan.point)}
+    cause = Cause("operator", _evidence(report, request, operator) | point)
     return record_of(report.o, report.policy, plan.generation, plan.founders, cause, seed)
 
 
@@ -419,6 +496,7 @@ def evidence_lines(report: RecoveryReport) -> list[str]:
         lines += ["", "not proven lost, because of:", *(f"  {each['who']}: {each['why']}" for each in blockers)]
         if report.fleet.find(report.o.me.instance) is None:
             lines.append("  (this machine is not in the cluster, so an instance unknown to EC2 may still exist)")
+    lines += _archive_lines(report)
     sound = [each for each in sorted(report.listed, key=lambda each: each.name, reverse=True) if each.sound]
     lines += ["", "sound snapshots:" if sound else "sound snapshots: none"]
     best = latest(head, report.listed)
@@ -428,6 +506,16 @@ def evidence_lines(report: RecoveryReport) -> list[str]:
         for each in sound[:MAX_LISTED]
     ]
     return lines if len(sound) <= MAX_LISTED else [*lines, f"  and {len(sound) - MAX_LISTED} more (`snapshot list`)"]
+
+
+def _archive_lines(report: RecoveryReport) -> tuple[str, ...]:
+    archive, last = report.o.log_archive, report.last_chunk
+    if last is not None:
+        reach = f"term {last.end.term}, index {last.end.index}, revision {last.revision} or later"
+        return "", f"log archive: to {reach}, at {in_utc(last.at)}"
+    if isinstance(archive, Unknown):
+        return () if archive == NOT_ASKED else ("", f"log archive: {archive}")
+    return "", f"log archive: {'none' if archive is None else 'its newest chunks are damaged'}"
 
 
 def _report_with_age(report: RecoveryReport, filed: FiledReport) -> str:
@@ -460,6 +548,8 @@ def _print_json(report: RecoveryReport, plan: RecoveryPlan | None, wrote: tuple[
         "unheard": list(without_fresh_report(report)),
         "excluded": sorted(report.excluded_ids),
         "snapshots": [str(each.name) for each in report.listed if each.sound],
+        "log_archive": None if report.last_chunk is None else json.loads(report.last_chunk.to_json()),
+        "point": None if plan is None or plan.point is None else _point_as_json(report, plan.point),
         "plan": None if plan is None else _plan_as_json(plan),
         "wrote": list(wrote),
         "said": message,
@@ -476,4 +566,16 @@ def _plan_as_json(plan: RecoveryPlan) -> dict[str, Any]:
         "consequences": list(plan.consequences),
         "warnings": list(plan.warnings),
         "grave": plan.risk,
+        "stops_writes": plan.stops is not None,
+    }
+
+
+def _point_as_json(report: RecoveryReport, point: Reached) -> dict[str, Any]:
+    return {
+        "asked": point.asked,
+        "generation": point.generation,
+        "revision": point.revision,
+        "at": point.at.isoformat(),
+        "undone_revisions": revisions_after(report, point),
+        "keys": None if point.keys is None else {"then": point.keys[0], "now": point.keys[1]},
     }

@@ -11,23 +11,28 @@ from __future__ import annotations
 import argparse
 import json
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import asdict
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Protocol
 
+from agent.archive.expiry import MAX_DELETED, expired_chunks
+from agent.archive.reach import Period, periods
 from agent.cli.config import add_settings_arguments, load_settings
-from agent.cli.parse_point import FORMS, METAVAR, point_argument
+from agent.cli.parse_point import HELP, METAVAR, point_argument
 from agent.cli.progress import OnBytes, progress
 from agent.decide.recovery import archiving
 from agent.decide.recovery.points import in_utc
 from agent.decide.recovery.source import best_snapshot, source_snapshot_of
+from agent.interfaces import ChunkStore
 from agent.model.cluster import MemberStatus
 from agent.model.disk import Disk
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.generation import GenerationRecord
 from agent.model.ids import GenerationNumber, InstanceId
-from agent.model.known import UnknownReason
+from agent.model.known import Unknown, UnknownReason
 from agent.model.policy import Policy
 from agent.model.retention import expired, kept_for
 from agent.model.rollback import not_undone
@@ -51,6 +56,7 @@ if TYPE_CHECKING:
 
 
 EXIT_FAILED = 1
+PARALLEL_READS = 8
 
 
 class SnapshotBucket(Protocol):
@@ -98,13 +104,14 @@ _TAKE = """Streams a snapshot of the local etcd into the bucket, verifies it, an
 needs a working cluster. After a quorum loss, the agents save the data of the surviving members (see `recover`).
 With --at, it replays the log archive to that point instead, and stores the result below snapshots/000000/, which no
 agent restores on its own. That needs etcd and etcdutl on this machine, and does not touch the cluster."""
-_LIST = """Lists snapshots, newest first, with age, stored size and state, and marks the one a recovery would use."""
+_LIST = """Lists snapshots, newest first, with age, stored size and state, and marks the one a recovery would use.
+Then lists the periods in which --at can reach any point in time."""
 _VERIFY = """Downloads snapshots and checks their sizes and digests against the manifest and etcd's trailing digest. It
 writes nothing to the local disk. With --mark, a bad snapshot is marked in the bucket, and no agent uses it again.
 Exit code 1 if any snapshot is bad or cannot be read."""
 _PRUNE = """Deletes the snapshots that snapshots.keep_newest, keep_hourly and keep_daily do not keep, as the agents do.
 It always keeps the newest sound snapshot of each generation, the source snapshot of the newest generation, and any
-snapshot that has no newer sound one."""
+snapshot that has no newer sound one. It also deletes the chunks of the log archive that no kept point in time needs."""
 _DRILL = """Runs a restore test: restores a snapshot into a scratch etcd on loopback, and compares the revision, key
 count and hash with the manifest. It needs free space below etcd.data_root. The result is recorded in the bucket, like
 the agents' own restore tests. Exit code 1 unless the test passes."""
@@ -130,8 +137,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _add_options(verb: str, parser: argparse.ArgumentParser) -> None:
     if verb == "take":
-        text = f"a point in the past: {FORMS}; a time without a zone is in this machine's"
-        parser.add_argument("--at", type=point_argument, metavar=METAVAR, help=text)
+        parser.add_argument("--at", type=point_argument, metavar=METAVAR, help=HELP)
     elif verb == "verify":
         which = parser.add_mutually_exclusive_group(required=True)
         which.add_argument("name", nargs="?", metavar="NAME", help="a snapshot name, or `latest`")
@@ -151,7 +157,8 @@ def _list(args: argparse.Namespace) -> int:
     installed = ""
     with suppress(CallError):  # an operator's machine may have no etcd
         installed = EtcdBinary(settings.etcd.binary).version()
-    return show_list(bucket_only(settings).bucket, installed, as_json=args.json)
+    clients = bucket_only(settings)
+    return show_list(clients.bucket, installed, chunks=clients.chunks, as_json=args.json)
 
 
 def _verify(args: argparse.Namespace) -> int:
@@ -166,7 +173,7 @@ def _prune(args: argparse.Namespace) -> int:
     from agent.daemon.wiring import bucket_only
 
     clients = bucket_only(load_settings(args))
-    return prune(clients.bucket, clients.policy, dry_run=args.dry_run, as_json=args.json)
+    return prune(clients.bucket, clients.policy, chunks=clients.chunks, dry_run=args.dry_run, as_json=args.json)
 
 
 def _take(args: argparse.Namespace) -> int:
@@ -197,17 +204,21 @@ def _drill(args: argparse.Namespace) -> int:
 # ---- list -----------------------------------------------------------------------------------------------------------
 
 
-def show_list(bucket: SnapshotBucket, installed: str = "", *, as_json: bool) -> int:
+def show_list(bucket: SnapshotBucket, installed: str = "", *, chunks: ChunkStore | None = None, as_json: bool) -> int:
     """Print all snapshots, newest first. `installed` is the local etcd version, or "" if unknown."""
     head, listed = bucket.head(None), bucket.snapshots()
     best = latest(head, listed)
     too_new = "" if best is None else _too_new(bucket, best, installed)
+    manifests = _readable_manifests(bucket, listed)
     rows = [
-        _row(bucket, head, each, each.name == best, too_new)
+        _row(bucket, head, each, each.name == best, too_new) | {"replayed": _replayed(manifests.get(each.name))}
         for each in sorted(listed, key=lambda each: each.name, reverse=True)
     ]
+    usable = [manifests[each.name] for each in listed if each.sound and not each.archived and each.name in manifests]
+    reach = None if chunks is None else _periods(chunks, usable)
     if as_json:
-        _print_json(head=None if head is None else head.generation, snapshots=rows)
+        points = [_period_as_json(each) for each in reach] if isinstance(reach, list) else None
+        _print_json(head=None if head is None else head.generation, snapshots=rows, points_in_time=points)
         return 0
     if not rows:
         print("There are no snapshots in the bucket.")
@@ -217,7 +228,48 @@ def show_list(bucket: SnapshotBucket, installed: str = "", *, as_json: bool) -> 
         print(line)
     if (awaited := archiving.find(best, listed)) is not None:
         print(f"\nA recovery would wait for the newest: {archiving.what_to_do(awaited)}")
+    if reach is not None:
+        print("", *_period_lines(reach), sep="\n")
     return 0
+
+
+def _readable_manifests(bucket: SnapshotBucket, listed: Iterable[ListedSnapshot]) -> dict[SnapshotName, Manifest]:
+    def read(name: SnapshotName) -> Manifest | None:
+        with suppress(CallError):  # `verify` tells of that
+            return bucket.manifest(name)
+        return None
+
+    names = [each.name for each in listed if each.committed and not each.manifest_archived]
+    with ThreadPoolExecutor(PARALLEL_READS) as pool:
+        return {each.name: each for each in pool.map(read, names) if each is not None}
+
+
+def _replayed(manifest: Manifest | None) -> dict[str, object] | None:
+    if manifest is None or manifest.replayed is None:
+        return None
+    return manifest.replayed.to_document() | {"generation": manifest.replayed.base.generation}
+
+
+def _periods(chunks: ChunkStore, usable: Sequence[Manifest]) -> list[Period] | Unknown:
+    try:
+        return list(periods(chunks, usable))
+    except (Refused, Unavailable) as trouble:
+        return trouble.unknown
+
+
+def _period_as_json(period: Period) -> dict[str, Any]:
+    return asdict(period) | {"since": period.since.isoformat(), "until": period.until.isoformat()}
+
+
+def _period_lines(reach: list[Period] | Unknown) -> Iterator[str]:
+    if isinstance(reach, Unknown):
+        yield one_line(f"points in time for --at: {reach}")
+        return
+    yield f"points in time for --at:{'' if reach else ' none, because the log archive continues no snapshot'}"
+    for each in reach:
+        since, until = (in_utc(time + timedelta(microseconds=999_999)) for time in (each.since, each.until))
+        revisions = f"revisions {each.first_revision} to {each.last_revision}"
+        yield f"  generation {each.generation}: from {since} to {until}, {revisions}"
 
 
 def _too_new(bucket: SnapshotBucket, name: SnapshotName, installed: str) -> str:
@@ -264,13 +316,14 @@ def _state(bucket: SnapshotBucket, each: ListedSnapshot) -> tuple[str, str]:
 
 def _cells(row: dict[str, Any]) -> Iterable[str]:
     notes = {"recovery_would_use": "recovery would use this", "seed_of_head": "source of the newest generation"}
-    stored = row["stored_bytes"]
+    stored, replayed = row["stored_bytes"], row["replayed"]
+    made = [f"replay of generation {replayed['generation']} as of {replayed['at'][:19]}Z"] if replayed else []
     return (
         row["name"],
         age(row["age_seconds"]),
         "-" if stored is None else f"{stored / 1e6:.1f} MB",
         f"{row['state']}: {row['why']}" if row["why"] else row["state"],
-        ", ".join(text for key, text in notes.items() if row[key]),
+        ", ".join([*(text for key, text in notes.items() if row[key]), *made]),
     )
 
 
@@ -346,7 +399,9 @@ def _result_line(result: dict[str, Any]) -> str:
 # ---- prune ----------------------------------------------------------------------------------------------------------
 
 
-def prune(bucket: SnapshotBucket, policy: Policy, *, dry_run: bool, as_json: bool) -> int:
+def prune(
+    bucket: SnapshotBucket, policy: Policy, *, chunks: ChunkStore | None = None, dry_run: bool, as_json: bool
+) -> int:
     """Delete the snapshots that the retention settings do not keep, and print why the others are kept."""
     head, listed = bucket.head(None), bucket.snapshots()
     if head is None:
@@ -354,15 +409,42 @@ def prune(bucket: SnapshotBucket, policy: Policy, *, dry_run: bool, as_json: boo
     to_delete, to_keep = expired(listed, head, policy), kept_for(listed, head, policy)
     if not dry_run and to_delete:
         bucket.expire(to_delete)
+    left = [each for each in listed if each.name not in to_delete]
+    count = None if chunks is None else _prune_chunks(bucket, chunks, left, head, policy, dry_run=dry_run)
     if as_json:
         kept = {str(name): why for name, why in sorted(to_keep.items(), reverse=True)}
-        _print_json(dry_run=dry_run, expired=[str(name) for name in to_delete], kept=kept)
+        _print_json(dry_run=dry_run, expired=[str(name) for name in to_delete], kept=kept, expired_chunks=count)
         return 0
     names = {each.name for each in listed}
     for name in sorted(names, reverse=True):
         print(f"{'delete' if name in to_delete else 'keep':<6}  {name}  {to_keep.get(name, 'expired')}")
     print(f"{len(to_delete)} {'would be deleted' if dry_run else 'deleted'}, {len(names) - len(to_delete)} kept.")
+    if count is not None:
+        more = " There may be more: run this again." if count >= MAX_DELETED else ""
+        print(f"{count} chunks of the log archive {'would be deleted' if dry_run else 'deleted'}.{more}")
     return 0
+
+
+def _prune_chunks(
+    bucket: SnapshotBucket,
+    chunks: ChunkStore,
+    left: Sequence[ListedSnapshot],
+    head: GenerationRecord,
+    policy: Policy,
+    *,
+    dry_run: bool,
+) -> int | None:
+    """Return how many chunks have expired, or None if they are denied: credentials may cover only the snapshots."""
+    try:
+        found = list(expired_chunks(chunks, left, bucket.manifest, head.generation, policy))
+        for each in () if dry_run else found:
+            chunks.delete(each.generation, each.numbers)
+    except (Refused, Unavailable) as trouble:
+        if trouble.unknown.why is not UnknownReason.DENIED:
+            raise
+        print(one_line(f"warning: the log archive was not pruned: {trouble}"), file=sys.stderr)
+        return None
+    return sum(len(each.numbers) for each in found)
 
 
 # ---- take -----------------------------------------------------------------------------------------------------------

@@ -9,6 +9,8 @@ Not suspended:
 - Snapshots, restore tests, reports and heartbeats.
 - Fencing. A member that a newer generation has replaced must never serve.
 
+The hold of `recover --at` also stops etcd, and keeps it stopped (see `recovery.stopping`).
+
 An agent that cannot reach the bucket acts on its last answer, "held" or "not held". An agent that never had an answer
 (it has just started, and S3 or EC2 is down) waits as if held; etcd keeps running meanwhile. `agent.loop.rounds` reads
 `hold.json` again right before each action that a hold suspends. So once `hold on` has returned, no agent that reaches

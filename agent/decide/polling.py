@@ -104,7 +104,7 @@ def facts_to_read(o: Observation, memory: Memory, policy: Policy) -> frozenset[R
         Reads.TARGETS: _targets_every(o, memory, policy),
         Reads.ALARMS: policy.patient_interval if _reports_nospace(o) else None,
         Reads.FOREIGN: _foreign_every(memory, policy) if o.local_is_leader else None,
-        Reads.HOLD: _hold_every(memory, policy),
+        Reads.HOLD: timedelta(0) if _is_being_stopped(o, memory) else _hold_every(memory, policy),
         Reads.AUTHORITIES: _authorities_every(o, memory, policy),
         Reads.TRUSTING: _trusting_every(o, memory, policy),
     }
@@ -134,7 +134,7 @@ def _due(read: Reads, every: timedelta, o: Observation, memory: Memory) -> bool:
 
 
 def _head_every(o: Observation, memory: Memory, policy: Policy) -> timedelta:
-    if _long_without_a_leader(o, memory, policy):
+    if _long_without_a_leader(o, memory, policy) or _is_being_stopped(o, memory):
         return timedelta(0)  # the generation may be proven lost in any round, or be replaced already
     formed = memory.bucket.head is not None and memory.bucket.formed is not None
     if formed and (is_settled(o) or is_standby(o, memory)):  # until then, joining instances wait for formed.json
@@ -143,6 +143,12 @@ def _head_every(o: Observation, memory: Memory, policy: Policy) -> timedelta:
     if isinstance(o.process, EtcdRunning) and not _is_not_yet_a_member(o):
         return policy.patient_interval  # serving or trying to: a newer generation would fence this member
     return timedelta(0)  # in every round: the rounds themselves slow down
+
+
+def _is_being_stopped(o: Observation, memory: Memory) -> bool:
+    """Return whether `recover --at` is at work. Its alarm reaches every member at once, and costs no request."""
+    alarmed = isinstance(o.local, MemberStatus) and o.local.refuses_puts_for_recovery
+    return alarmed or memory.bucket.stopped is not None
 
 
 def without_a_cluster(o: Observation, memory: Memory, policy: Policy) -> bool:

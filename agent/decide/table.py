@@ -13,7 +13,7 @@ from agent.decide.holding import first_allowed, reason_to_pause
 from agent.decide.lifecycle import draining, root_replacement, scale_in_protection, terminating
 from agent.decide.lifecycle.state import only_reboots
 from agent.decide.membership import fencing, healing, joining, promoting, removing, restarting, settling
-from agent.decide.recovery import recovering, replaying, reporting
+from agent.decide.recovery import recovering, replaying, reporting, stopping
 from agent.decide.situation import Situation, wait
 from agent.decide.upgrade import rules as upgrade
 from agent.decide.upkeep import certificates, maintenance, snapshots
@@ -54,6 +54,8 @@ RULES: tuple[Rule, ...] = (
     Rule("stop-fenced", fencing.stop_fenced_etcd),
     Rule("quarantine-fenced", fencing.quarantine_fenced_data),
     Rule("foreign-bucket", location.alert_on_foreign_bucket),
+    Rule("stop-follower", stopping.stop_follower),
+    Rule("stay-stopped", stopping.stay_stopped),
     Rule("leave-saved", terminating.fence_saved_disk),
     Rule(AWAIT_COPY_RULE, recovering.await_log_rescue),
     Rule("leave-removed", terminating.fence_after_removal),

@@ -182,9 +182,16 @@ class EtcdClient:
 
     def disarm(self, endpoint: ClientUrl, alarm: Alarm) -> None:
         """Clear an alarm of any member. Idempotent."""
+        self._set_alarm(endpoint, alarm, active=False)
+
+    def raise_alarm(self, endpoint: ClientUrl, alarm: Alarm) -> None:
+        """Raise an alarm. etcd does not check that its member exists. Idempotent."""
+        self._set_alarm(endpoint, alarm, active=True)
+
+    def _set_alarm(self, endpoint: ClientUrl, alarm: Alarm, *, active: bool) -> None:
         link = self._links.to(endpoint)
         request = lib.etcdrpc.AlarmRequest(
-            action=lib.etcdrpc.AlarmRequest.DEACTIVATE,
+            action=lib.etcdrpc.AlarmRequest.ACTIVATE if active else lib.etcdrpc.AlarmRequest.DEACTIVATE,
             memberID=alarm.member,
             alarm=lib.etcdrpc.AlarmType.Value(alarm.kind),
         )

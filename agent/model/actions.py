@@ -175,6 +175,7 @@ class StopReason(StrEnum):
     FENCED = "fenced"  # this disk's member must not serve any more
     RESCUE = "rescue"  # the quorum is lost, and this member's raft log becomes the source snapshot
     LEAVE = "leave"  # the last voter is terminating, and its raft log is saved
+    HOLD = "hold"  # `recover --at` ends the quorum before it replaces the generation
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,7 +185,7 @@ class StopEtcd(ActionTraits):
     why: StopReason
 
     def is_held_back(self, _disk: Disk, /) -> bool:
-        return self.why is not StopReason.FENCED
+        return self.why not in (StopReason.FENCED, StopReason.HOLD)
 
 
 @dataclass(frozen=True, slots=True)

@@ -59,6 +59,10 @@ class Alarm:
     kind: AlarmKind
 
 
+STOP_ALARM = Alarm(MemberId(int.from_bytes(b"recover")), AlarmKind.NOSPACE)
+"""The alarm with which `recover --at` stops puts. No member has this ID, so agents disarm it unless they are held."""
+
+
 @dataclass(frozen=True, slots=True)
 class MemberStatus:
     """One member's answer to Status. This is its local view, which may lag behind the other members."""
@@ -81,6 +85,11 @@ class MemberStatus:
     @property
     def leads(self) -> bool:
         return self.leader == self.member_id
+
+    @property
+    def refuses_puts_for_recovery(self) -> bool:
+        """Whether it has `STOP_ALARM`. etcd writes the member ID in decimal here."""
+        return any(str(int(STOP_ALARM.member)) in each for each in self.errors)
 
     @property
     def sees_a_leader(self) -> bool:

@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from agent.model.documents import Document, dump
+from agent.model.ids import GenerationNumber
+from agent.model.known import Unknown
 from agent.model.limits import clipped
 
 HOLD_TAG = "etcd-asg-agent:hold"
@@ -13,6 +15,8 @@ HOLD_TAG = "etcd-asg-agent:hold"
 
 OFF_VALUES = frozenset({"off", "false", "no"})
 """Tag values that set no hold."""
+
+STOPS = "stops_generation"
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,6 +26,7 @@ class Hold:
     who: str  # the operator, or the tag that sets it
     why: str
     since: datetime | None = None  # None: set by a tag, which has no time
+    stops_generation: GenerationNumber | None = None  # its followers stop etcd; older agents ignore this
 
     def to_json(self) -> str:
         return _document(True, self)
@@ -31,7 +36,8 @@ class Hold:
         """Return the hold, or None if it was released. An invalid document counts as a hold until it is fixed."""
         try:
             document = Document(text)
-            found = Hold(clipped(document.text("who")), clipped(document.text("why")), document.time("when"))
+            stops = None if document.lacks(STOPS) else GenerationNumber(document.integer(STOPS, least=1))
+            found = Hold(clipped(document.text("who")), clipped(document.text("why")), document.time("when"), stops)
             return found if document.flag("held") else None
         except ValueError as error:
             return Hold("an unknown operator", f"hold.json is malformed ({error})")
@@ -39,6 +45,11 @@ class Hold:
     def __str__(self) -> str:
         since = "" if self.since is None else f" since {self.since:%FT%XZ}"
         return f"held by {self.who}{since}: {self.why or 'no reason given'}"
+
+
+def stopped_by(hold: Hold | Unknown | None) -> GenerationNumber | None:
+    """Return the generation that this hold stops, if it is known to stop one."""
+    return hold.stops_generation if isinstance(hold, Hold) else None
 
 
 def released(who: str, why: str, when: datetime) -> str:
@@ -55,4 +66,5 @@ def from_tag(value: str | None, of: str) -> Hold | None:
 
 def _document(held: bool, hold: Hold) -> str:
     assert hold.since is not None, "only a hold from a tag has no time"
-    return dump(held=held, who=clipped(hold.who), when=hold.since.isoformat(), why=clipped(hold.why))
+    stops = {} if hold.stops_generation is None else {STOPS: hold.stops_generation}
+    return dump(held=held, who=clipped(hold.who), when=hold.since.isoformat(), why=clipped(hold.why), **stops)

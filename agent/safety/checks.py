@@ -67,6 +67,7 @@ from agent.model.disk import (
 from agent.model.dns import RecordSet, RecordType
 from agent.model.fleet import Fleet, InstanceState, Transition
 from agent.model.generation import Claim, GenerationRecord, ReportedData
+from agent.model.hold import Hold
 from agent.model.ids import InstanceId, MemberId, Nonce
 from agent.model.known import Unknown
 from agent.model.members import Damaged, DataInspection
@@ -132,6 +133,8 @@ def _check_action(action: Action, o: Observation, memory: Memory) -> tuple[str, 
             return check_stop_for_rescue(o, memory)
         case StopEtcd(why=StopReason.LEAVE):
             return _check_stop_last_voter(o, memory)
+        case StopEtcd(why=StopReason.HOLD):
+            return _check_stop_follower(o, memory)
         case StopEtcd() | Quarantine():
             return _check_stop_or_quarantine(action, o)
         case ReloadEtcd():
@@ -202,7 +205,7 @@ def _preserves_state(action: Action, o: Observation) -> bool:
         case StampIdentity(identity=identity, ends=ends):
             return not ends and identity.stage in (Stage.MEMBER, Stage.FENCED)
         case StopEtcd(why=why):
-            return why is StopReason.FENCED
+            return why in (StopReason.FENCED, StopReason.HOLD)
         case BeginTask(task=task):
             return isinstance(task, RestoreTest) or (isinstance(task, TakeSnapshot) and task.rescued is None)
         case _:
@@ -400,6 +403,7 @@ def _check_update_peer_url(action: UpdatePeerUrl, o: Observation, memory: Memory
     return failing(
         a_quorum_lists_the_member_as_a_voter=entry is not None and not entry.is_learner,
         the_local_etcd_does_not_listen_elsewhere=not elsewhere,
+        no_hold_stops_this_generation=not _is_stopped_by_a_hold(o, memory),
         this_disk_is_not_a_copy=not _may_be_a_copy(o, memory),
     )
 
@@ -523,6 +527,21 @@ def _check_stop_last_voter(o: Observation, memory: Memory) -> tuple[str, ...]:
         or (isinstance(o.fleet, Fleet) and {each.desired_capacity for each in o.fleet.agent_groups} == {0}),
         no_other_member_exists=[each.name for each in members] == [o.me.instance],
     )
+
+
+def _check_stop_follower(o: Observation, memory: Memory) -> tuple[str, ...]:
+    """Never stop the leader: it would hand over its leadership, and no member would be left to ship the last entry."""
+    return failing(
+        a_hold_stops_this_generation=_is_stopped_by_a_hold(o, memory),
+        the_member_follows_another_leader=isinstance(o.local, MemberStatus)
+        and o.local.leader not in (None, o.local.member_id),
+    )
+
+
+def _is_stopped_by_a_hold(o: Observation, memory: Memory) -> bool:
+    hold = memory.bucket.hold if isinstance(o.hold, Unknown) else o.hold
+    identity = o.disk.identity if isinstance(o.disk, Disk) else None
+    return isinstance(hold, Hold) and identity is not None and hold.stops_generation == identity.generation
 
 
 def _is_terminating(o: Observation) -> bool:
@@ -690,6 +709,7 @@ def _check_start_existing(o: Observation, memory: Memory) -> tuple[str, ...]:
     return failing(
         etcd_has_stopped=isinstance(o.process, EtcdStopped),
         the_data_is_not_from_a_newer_etcd=not _is_etcd_too_old(o),
+        no_hold_stops_this_generation=not _is_stopped_by_a_hold(o, memory),
         this_disk_is_not_a_copy=not _may_be_a_copy(o, memory),
         the_identity_file_is_not_fenced=identity.stage is not Stage.FENCED,
         no_newer_generation_is_known=head is not None

@@ -1,7 +1,8 @@
-"""`snapshot take --at` from the command line, against real etcd and moto's S3, on a machine that runs no member."""
+"""`snapshot take --at` and `snapshot list` against real etcd and moto's S3, on a machine that runs no member."""
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 from collections.abc import Iterator
@@ -12,11 +13,14 @@ import pytest
 
 from agent.cli import main as cli
 from agent.cli.replay_point import scratch_below
+from agent.lab import members
+from agent.model.cluster import STOP_ALARM
 from agent.model.snapshot import IMPORTED_GENERATION, Manifest
 from tests.contracts.archive_rig import ArchiveRig
 from tests.contracts.aws_stand_in import REAL, REGION, Gateway
 from tests.contracts.etcd_cluster import running
 from tests.contracts.etcd_files import put
+from tests.contracts.task_rig import GENERATION
 from tests.etcd_versions import EtcdVersion
 
 pytestmark = pytest.mark.etcd
@@ -69,6 +73,42 @@ def test_a_time_and_a_revision_become_imported_snapshots(rig: ArchiveRig, capsys
         assert snapshot(rig, "take", "--at", point) == 1
         assert said in capsys.readouterr().err
     assert len(rig.store.listed()) == 3
+
+    assert snapshot(rig, "list") == 0
+    out = capsys.readouterr().out
+    assert out.count("replay of generation 1 as of") == 2
+    assert out.endswith(f"revisions {base.name.revision} to {last}\n")
+
+
+@pytest.mark.long
+def test_a_listed_period_begins_where_the_chunks_have_not_expired(
+    rig: ArchiveRig, capsys: pytest.CaptureFixture[str]
+) -> None:
+    rig.begin()
+    first = write(rig, "a")
+    number = rig.end.number
+    write(rig, "b")
+    second, last = rig.take(), write(rig, "c")
+    rig.chunks.delete(GENERATION, range(1, number + 1))
+
+    assert snapshot(rig, "list", "--json") == 0
+    (period,) = json.loads(capsys.readouterr().out)["points_in_time"]
+    assert (period["first_revision"], period["last_revision"]) == (second.name.revision, last)
+    assert snapshot(rig, "take", "--at", period["since"], "--json") == 0
+    assert Manifest.from_json(capsys.readouterr().out).name.revision >= second.name.revision
+    assert snapshot(rig, "take", "--at", str(first)) == 1
+    assert "is not in the archive" in capsys.readouterr().err
+
+
+@pytest.mark.every_line
+def test_the_stop_alarm_refuses_puts_and_shows_in_the_status(rig: ArchiveRig) -> None:
+    url = rig.server.client_url
+    rig.etcd.raise_alarm(url, STOP_ALARM)
+    assert rig.etcd.status(url).refuses_puts_for_recovery
+    assert members.put(rig.server.address, "k", "v") is None
+    rig.etcd.disarm(url, STOP_ALARM)
+    assert not rig.etcd.status(url).refuses_puts_for_recovery
+    assert members.put(rig.server.address, "k", "v", timeout_s=30) is not None
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")

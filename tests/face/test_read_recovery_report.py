@@ -20,6 +20,7 @@ def read(head: GenerationRecord | None, listing: Fleet) -> RecoveryReport:
     """Return the recovery report where no etcd answers, but B's client port is open."""
     clients: Any = SimpleNamespace(
         bucket=FakeBucket(head),
+        chunks=SimpleNamespace(listed=lambda *_, **__: iter(())),
         cloud=SimpleNamespace(fleet=lambda also, desired_capacity_too: listing),
         etcd=SimpleNamespace(statuses=lambda urls: {}, listening=lambda urls: {client(B)}),
         clock=SimpleNamespace(now=lambda: NOW, nonce=lambda: "cafe"),

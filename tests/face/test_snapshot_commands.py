@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -14,6 +15,7 @@ from agent.model.archived import Archived
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
+from agent.model.log_archive import ListedChunk
 from agent.model.policy import Policy
 from agent.model.snapshot import ListedSnapshot, Manifest, Origin, RestoreTestRecord, RestoreTestResult, SnapshotName
 from tests.decide.examples import A, B, a_snapshot, manifest, next_record, record, snapshot_name
@@ -105,7 +107,7 @@ def test_an_empty_list(capsys: pytest.CaptureFixture[str]) -> None:
     assert show_list(FakeBucket(), as_json=False) == 0
     assert capsys.readouterr().out == "There are no snapshots in the bucket.\n"
     assert show_list(FakeBucket(), as_json=True) == 0
-    assert printed(capsys) == {"head": None, "snapshots": []}
+    assert printed(capsys) == {"head": None, "snapshots": [], "points_in_time": None}
 
 
 def test_a_bad_mark_without_a_reason(capsys: pytest.CaptureFixture[str]) -> None:
@@ -232,6 +234,31 @@ def test_prune_writes_nothing_if_none_has_expired(capsys: pytest.CaptureFixture[
 def test_prune_refuses_without_a_generation() -> None:
     with pytest.raises(Refused, match="no generation"):
         prune(a_bucket(record=None), POLICY, dry_run=False, as_json=False)
+
+
+def test_prune_also_deletes_the_chunks_that_no_kept_snapshot_needs(capsys: pytest.CaptureFixture[str]) -> None:
+    """Generation 1 has no snapshot left, and generation 2 no chunk."""
+    bucket, deleted = FakeBucket(next_record(manifest(OLD)), (a_snapshot(OTHER),)), list[object]()
+    chunks: Any = SimpleNamespace(
+        generations=lambda: [1],
+        listed=lambda *_: [ListedChunk(2, 3600), ListedChunk(1, 3600)],
+        delete=lambda *what: deleted.append(what),
+    )
+    assert prune(bucket, POLICY, chunks=chunks, dry_run=True, as_json=False) == 0
+    assert (capsys.readouterr().out.splitlines()[-1], deleted) == ("2 chunks of the log archive would be deleted.", [])
+    assert prune(bucket, POLICY, chunks=chunks, dry_run=False, as_json=True) == 0
+    assert (printed(capsys)["expired_chunks"], deleted) == (2, [(1, [1, 2])])
+
+
+def test_credentials_that_cover_only_snapshots_still_list_and_prune(capsys: pytest.CaptureFixture[str]) -> None:
+    def denied() -> None:
+        raise Refused("AccessDenied")
+
+    chunks: Any = SimpleNamespace(generations=denied)
+    assert show_list(a_bucket(), chunks=chunks, as_json=False) == 0
+    assert "points in time for --at: unknown" in capsys.readouterr().out
+    assert prune(a_bucket(), POLICY, chunks=chunks, dry_run=False, as_json=False) == 0
+    assert "the log archive was not pruned: AccessDenied" in capsys.readouterr().err
 
 
 # ---- take and drill -------------------------------------------------------------------------------------------------

@@ -8,22 +8,32 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
-from datetime import timedelta
+from dataclasses import dataclass, field, replace
 from typing import assert_never
 
 from agent.decide.forming.first_generation import choose_by_peer_url
 from agent.decide.forming.initial_members import left_out
 from agent.decide.recovery import archiving
 from agent.decide.recovery.loss import NotProven, member_lists_of
+from agent.decide.recovery.point_plans import (
+    describe_undone,
+    last_saved_revision,
+    living_cluster,
+    point_warnings,
+    whole_seconds,
+    why_refused,
+)
+from agent.decide.recovery.points import Reached, at_option, in_utc
 from agent.decide.recovery.report import Liveness, RecoveryReport, liveness_of, silent
 from agent.decide.recovery.source import best_snapshot, best_survivor, bumps_between, holds_all_of, is_in_history
-from agent.model.cluster import quorum_of
+from agent.model.cluster import Membership, quorum_of
 from agent.model.generation import Exclusion
 from agent.model.ids import GenerationNumber, InstanceId, PeerUrl
+from agent.model.known import NOT_ASKED, Unknown
+from agent.model.log_archive import ArchiveEnd, ChunkHeader
 from agent.model.policy import Policy
 from agent.model.rollback import revisions_undone
-from agent.model.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest
+from agent.model.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, SnapshotName
 from agent.model.versions import can_bump_revisions
 
 # ---- requests and plans ----------------------------------------------------------------------------------------------
@@ -43,6 +53,14 @@ class FromSnapshot:
 
 
 @dataclass(frozen=True, slots=True)
+class FromPoint:
+    """A request to restore the next generation from a point in time of the log archive."""
+
+    reached: Reached
+    manifest: Manifest | None = None  # of its snapshot; None: not stored yet
+
+
+@dataclass(frozen=True, slots=True)
 class FromUrl:
     """A request to import a snapshot file that etcd saved elsewhere, and restore the next generation from it."""
 
@@ -54,7 +72,8 @@ class FromNothing:
     """A request to start the next generation empty."""
 
 
-Source = FromSurvivor | FromSnapshot | FromUrl | FromNothing
+Replacement = FromSnapshot | FromPoint | FromUrl | FromNothing
+Source = FromSurvivor | Replacement
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +95,8 @@ class RecoveryPlan:
     warnings: tuple[str, ...] = ()
     risk: str = ""  # why the plan may replace a living cluster; "" if it cannot
     serves: bool = False  # the cluster is known to be alive: a quorum answers, or a member sees a leader
+    point: Reached | None = None  # the point in time at which the generation begins
+    stops: Membership | None = None  # the cluster whose writes are stopped and archived before the record is written
 
     @property
     def idle(self) -> bool:
@@ -143,7 +164,7 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
 
 def describe_outlook(facts: RecoveryReport) -> tuple[str, ...]:
     """Describe what the agents do next, and the operator's alternative if they wait for an archived snapshot."""
-    return describe_automatic_recovery(facts), *_alternative_to_waiting(facts)
+    return describe_automatic_recovery(facts), *_alternative_to_waiting(facts), *_unread_log_archive(facts)
 
 
 def describe_automatic_recovery(facts: RecoveryReport) -> str:
@@ -153,6 +174,10 @@ def describe_automatic_recovery(facts: RecoveryReport) -> str:
         return f"the agents still wait for {verdict}"
     survivor = best_survivor(verdict.holders)
     newest = facts.o.manifest
+    end = _to_be_replayed(facts)
+    if end is not None:
+        reach = f"to revision {end.revision} or later: what was written after {in_utc(end.at)} is lost"
+        return f"the agents replay the log archive, and begin the next generation from it, {reach}"
     archived = _awaited_archive(facts)
     if archived is not None:
         return f"the agents wait: {archiving.because(archived)}; {archiving.what_to_do(archived)}"
@@ -169,6 +194,28 @@ def describe_automatic_recovery(facts: RecoveryReport) -> str:
     return f"the agents begin the next generation from {name}, {age:.0f} s old: what was written since is lost"
 
 
+def _beyond(facts: RecoveryReport, manifest: Manifest) -> ChunkHeader | None:
+    """Return the log archive's last chunk if it has entries that the snapshot lacks, unless its own replay stopped."""
+    archive = facts.o.log_archive
+    if not isinstance(archive, ArchiveEnd) or not archive.extends(manifest, facts.listed):
+        return None
+    assert archive.header is not None
+    return archive.header if manifest.replayed is None or manifest.replayed.chunk < archive.header.number else None
+
+
+def _to_be_replayed(facts: RecoveryReport) -> ChunkHeader | None:
+    """Return the log archive's last chunk if the agents replay it: it is ahead of every snapshot and survivor."""
+    newest, survivor = facts.o.manifest, best_survivor(facts.holders)
+    end = _beyond(facts, newest) if facts.policy.archive_interval and isinstance(newest, Manifest) else None
+    position = None if survivor is None else survivor.position
+    return None if end is None or (position is not None and position.end >= end.end) else end
+
+
+def _unread_log_archive(facts: RecoveryReport) -> Iterator[str]:
+    if isinstance(facts.o.log_archive, Unknown) and facts.o.log_archive != NOT_ASKED:
+        yield f"the log archive may have later writes: its end is {facts.o.log_archive}"
+
+
 def _awaited_archive(facts: RecoveryReport) -> ListedSnapshot | None:
     """Return the archived snapshot that the agents need, to restore it or to compare it with a surviving log."""
     if facts.head is None or isinstance(facts.verdict, NotProven):
@@ -182,7 +229,7 @@ def _awaited_archive(facts: RecoveryReport) -> ListedSnapshot | None:
 
 def _alternative_to_waiting(facts: RecoveryReport) -> Iterator[str]:
     """Yield the command that restores the newest readable snapshot, and what that loses."""
-    archived = _awaited_archive(facts)
+    archived = None if _to_be_replayed(facts) else _awaited_archive(facts)
     older = None if archived is None or facts.head is None else archiving.newest_readable(facts.head, facts.listed)
     if archived is not None and older is not None:
         yield f"`recover --from {older.name}` does not wait: {archiving.lost_by(older.name, archived.name)}"
@@ -218,32 +265,52 @@ def next_generation_number(facts: RecoveryReport) -> GenerationNumber:
 
 def _plan_replacement(
     facts: RecoveryReport,
-    source: FromSnapshot | FromUrl | FromNothing,
+    source: Replacement,
     exclude: frozenset[InstanceId],
     tool_bumps: bool | None,
 ) -> RecoveryPlan | Refusal:
-    if isinstance(source, FromSnapshot) and source.manifest.name not in {each.name for each in facts.listed}:
-        return Refusal(f"{source.manifest.name} is not in the bucket any more: see `etcd-asg-agent snapshot list`")
+    stored = source.manifest if isinstance(source, FromSnapshot | FromPoint) else None
+    if stored is not None and stored.name not in {each.name for each in facts.listed}:
+        return Refusal(f"{stored.name} is not in the bucket any more: see `etcd-asg-agent snapshot list`")
+    stops = living_cluster(facts) if isinstance(source, FromPoint) else None
+    if isinstance(source, FromPoint) and (refusal := why_refused(facts, source.reached, stops)) is not None:
+        return Refusal(refusal)
     members = _initial_members(facts, exclude | facts.excluded_ids)
     if isinstance(members, Refusal):
         return members
     state, why = liveness_of(facts)
     number = next_generation_number(facts)
     bump = 0 if isinstance(source, FromNothing) else revision_bump_for(facts.policy, source, tool_bumps)
-    bump *= bumps_between(
-        source.manifest.name.generation if isinstance(source, FromSnapshot) else IMPORTED_GENERATION, number
-    )
-    if bump and isinstance(source, FromSnapshot):
-        bump += revisions_undone(facts.listed, source.manifest.name)
+    origin = _place_in_history(source) if isinstance(source, FromSnapshot | FromPoint) else None
+    bump *= bumps_between(IMPORTED_GENERATION if origin is None else origin.generation, number)
+    if bump and origin is not None:
+        bump += revisions_undone(facts.listed, origin)
     return RecoveryPlan(
         number,
         founders=members,
         bump_revision=bump,
-        consequences=(*_losses(facts, source, number), *_next_steps(facts, number, members, bump, source)),
-        warnings=tuple(_replacement_warnings(facts, source, members)),
+        consequences=(
+            *_losses(facts, source, number),
+            *_next_steps(members, bump, source),
+            *_end_of_old_members(facts, number, stops),
+        ),
+        warnings=(
+            *_replacement_warnings(facts, source, members),
+            *(point_warnings(source.reached, state, stops) if isinstance(source, FromPoint) else ()),
+        ),
         risk=why if state in (Liveness.SERVES, Liveness.UNKNOWN) else "",
         serves=state is Liveness.SERVES,
+        point=source.reached if isinstance(source, FromPoint) else None,
+        stops=stops,
     )
+
+
+def _place_in_history(source: FromSnapshot | FromPoint) -> SnapshotName:
+    """Return a name with the source's own generation and revision. A point in time is stored as an import."""
+    if isinstance(source, FromPoint):
+        return replace(source.reached.base, revision=source.reached.revision)
+    name, replayed = source.manifest.name, source.manifest.replayed
+    return name if replayed is None else replace(name, generation=replayed.base.generation)
 
 
 def _initial_members(facts: RecoveryReport, without: frozenset[InstanceId]) -> dict[InstanceId, PeerUrl] | Refusal:
@@ -268,7 +335,7 @@ def _initial_members(facts: RecoveryReport, without: frozenset[InstanceId]) -> d
     return members or Refusal("two instances have the same peer URL: --exclude one of them")
 
 
-def revision_bump_for(policy: Policy, source: FromSnapshot | FromUrl, tool_bumps: bool | None) -> int:
+def revision_bump_for(policy: Policy, source: FromSnapshot | FromPoint | FromUrl, tool_bumps: bool | None) -> int:
     """Return the configured revision bump, or 0 if the restore tool cannot bump revisions.
 
     If the tool cannot be checked, the manifest's etcd version decides. An imported file counts as a current version.
@@ -276,22 +343,26 @@ def revision_bump_for(policy: Policy, source: FromSnapshot | FromUrl, tool_bumps
     if tool_bumps is not None:
         return policy.bump_revision if tool_bumps else 0
     version = source.manifest.etcd_version if isinstance(source, FromSnapshot) else ""
+    version = source.reached.etcd_version if isinstance(source, FromPoint) else version
     return policy.bump_revision if can_bump_revisions(version) else 0
 
 
-def _losses(
-    facts: RecoveryReport, source: FromSnapshot | FromUrl | FromNothing, number: GenerationNumber
-) -> Iterator[str]:
+def _losses(facts: RecoveryReport, source: Replacement, number: GenerationNumber) -> Iterator[str]:
     match source:
         case FromNothing():
             yield f"generation {number} begins EMPTY: every key is lost"
         case FromUrl(url=url):
             yield f"generation {number} begins with what is in {url}: every later write is lost"
+        case FromPoint(reached=reached):
+            yield f"generation {number} begins at {reached.asked}: that is {reached}"
+            yield from describe_undone(facts, reached)
         case FromSnapshot(manifest=manifest):
             name = manifest.name
-            age = timedelta(seconds=round(max(0.0, (facts.o.now - name.taken_at).total_seconds())))
+            age = whole_seconds(facts.o.now - name.taken_at)
             yield f"generation {number} begins with {name}, taken {age} ago by {manifest.instance}"
-            more = _describe_lost_revisions(facts, name.revision, name.generation)
+            if manifest.replayed is not None:
+                yield f"it is a replay of the log archive, as of {in_utc(manifest.replayed.at)}"
+            more = _describe_lost_revisions(facts, name.revision, _place_in_history(source).generation)
             yield f"what was written after revision {name.revision} is lost{more}"
             newest = (
                 None if facts.head is None else archiving.find(best_snapshot(facts.head, facts.listed), facts.listed)
@@ -304,33 +375,32 @@ def _losses(
 
 def _describe_lost_revisions(facts: RecoveryReport, revision: int, generation: GenerationNumber) -> str:
     """Return a message suffix with the number of revisions known to be lost, or ""."""
-    known = [each.report.revision or 0 for each in facts.filed if each.report.generation == generation]
-    known += [each.name.revision for each in facts.listed if each.sound and each.name.generation == generation]
-    more = max(known, default=0) - revision
+    more = last_saved_revision(facts, generation) - revision
     return f": at least {more} revisions, according to reports and snapshots" if more > 0 else ""
 
 
-def _next_steps(
-    facts: RecoveryReport,
-    number: GenerationNumber,
-    members: Mapping[InstanceId, PeerUrl],
-    bump: int,
-    source: FromSnapshot | FromUrl | FromNothing,
-) -> Iterator[str]:
+def _next_steps(members: Mapping[InstanceId, PeerUrl], bump: int, source: Replacement) -> Iterator[str]:
     needed = quorum_of(len(members))
     yield f"its initial members are {', '.join(sorted(members))}; it serves once {needed} of them have started"
     if bump:
         yield f"revisions go up by {bump}, so that watching clients are told to resync"
     elif not isinstance(source, FromNothing):
         yield "revisions are not raised: restart watching clients, or they may silently miss writes"
-    if number > 1:
-        serving = timedelta(seconds=round(facts.policy.head_interval.total_seconds()))
+
+
+def _end_of_old_members(facts: RecoveryReport, number: GenerationNumber, stops: Membership | None) -> Iterator[str]:
+    if stops is not None:
+        yield f"first, generation {number - 1} is put on hold and stops taking writes, and its last entry is archived"
+        yield "if this command is killed meanwhile, `hold off` brings the cluster back"
+    elif number > 1:
+        serving = whole_seconds(facts.policy.head_interval)
         yield f"members of older generations stop when their agents read the record: within {serving} if serving"
+    if number > 1:
         yield "their data goes to quarantine/ below etcd.data_root on each instance; nothing is deleted"
 
 
 def _replacement_warnings(
-    facts: RecoveryReport, source: FromSnapshot | FromUrl | FromNothing, members: Mapping[InstanceId, PeerUrl]
+    facts: RecoveryReport, source: Replacement, members: Mapping[InstanceId, PeerUrl]
 ) -> Iterator[str]:
     survivor = best_survivor(facts.holders)
     if survivor is not None and survivor.position is not None:
@@ -347,5 +417,9 @@ def _replacement_warnings(
             yield "this snapshot was undone when the disks were rolled back: everything written since then is lost"
         elif source.marked_bad:
             yield "this snapshot is marked as bad; it is verified again before anything is written"
-        if facts.head is not None and not is_in_history(source.manifest.name, facts.head):
+        if facts.head is not None and not is_in_history(_place_in_history(source), facts.head):
             yield f"this snapshot is not in the history of generation {facts.head.generation}: check its contents"
+        if (end := _beyond(facts, source.manifest)) is not None:
+            reach = f"to revision {end.revision} or later, at {in_utc(end.at)}"
+            yield f"the log archive has more than this snapshot, {reach}: `recover {at_option(end)}` would keep it"
+        yield from _unread_log_archive(facts)

@@ -21,6 +21,7 @@ class Reached:
     at: datetime  # of the chunk that was used: the cluster had reached `revision` by then
     etcd_version: str  # of the etcd that replayed
     warnings: tuple[str, ...] = ()
+    keys: tuple[int, int] | None = None  # how many there were then, and are now; None: unknown
 
     @property
     def generation(self) -> GenerationNumber:
@@ -32,6 +33,11 @@ class Reached:
 
 def in_utc(time: datetime) -> str:
     return f"{time.astimezone(UTC):%F %X} UTC"
+
+
+def at_option(chunk: ChunkHeader) -> str:
+    """Return the option that reaches exactly the end of this chunk. Its revision is only a lower bound."""
+    return f"--at {chunk.at.astimezone(UTC):%FT%X.%fZ}"
 
 
 def gap_warnings(

@@ -20,6 +20,7 @@ from agent.model.generation import (
     fresh_reports,
 )
 from agent.model.ids import InstanceId, PeerUrl
+from agent.model.log_archive import ArchiveEnd, ChunkHeader
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.model.policy import Policy
@@ -49,6 +50,11 @@ class RecoveryReport:
     @property
     def holders(self) -> tuple[Report, ...]:
         return tuple(each for each in self.fresh if each.data is not ReportedData.NONE)
+
+    @property
+    def last_chunk(self) -> ChunkHeader | None:
+        """The newest readable chunk of the newest generation's log archive, if one is known."""
+        return self.o.log_archive.header if isinstance(self.o.log_archive, ArchiveEnd) else None
 
     @property
     def excluded_ids(self) -> frozenset[InstanceId]:

@@ -6,7 +6,8 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from agent.model.generation import FiledReport, Formed, GenerationRecord
-from agent.model.hold import Hold
+from agent.model.hold import Hold, stopped_by
+from agent.model.ids import GenerationNumber
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.location import Location
 from agent.model.observation import BucketVerdict, Observation
@@ -24,6 +25,9 @@ class BucketMemory:
     no_generation_since: datetime | None = None  # a failed read does not restart this time
     foreign_reports: tuple[FiledReport, ...] = ()  # kept only by the leader's agent
     hold: Hold | Unknown | None = NOT_ASKED  # the last answer, however old; Unknown: none yet
+    stopped: GenerationNumber | None = None
+    """The generation that a hold stops. It outlasts that hold until a later round has read the newest generation:
+    a round reads the hold last, so it can see the release and miss the record that was written just before."""
 
     def after(self, o: Observation) -> BucketMemory:
         failures = (each for each in (o.head, o.location) if isinstance(each, Unknown))
@@ -40,6 +44,9 @@ class BucketMemory:
             no_generation_since=since,
             foreign_reports=known_or(o.foreign_reports, self.foreign_reports) if o.local_is_leader else (),
             hold=self.hold_after(o),
+            stopped=stopped_by(o.hold)
+            or stopped_by(self.hold)
+            or (self.stopped if isinstance(o.head, Unknown) else None),
         )
 
     def hold_after(self, o: Observation) -> Hold | Unknown | None:

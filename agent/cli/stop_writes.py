@@ -1,0 +1,241 @@
+"""Stops a living cluster from taking writes, and archives its last entry, before `recover --at` replaces it.
+
+    step                                   effect
+    1. wait for the log archive            a cluster whose archive does not work is not disturbed
+    2. put the cluster on hold             no agent disarms the alarm of step 3
+    3. raise a NOSPACE alarm               every member refuses puts at once; agents read the hold in every round
+    4. name the generation in the hold     followers stop (`decide.recovery.stopping`), which also ends deletes
+    5. wait for the log archive            it has the last entry that the leader committed
+    6. write the record                    the agents fence the old members
+    7. release the hold                    only without a quorum: the old leader's agent would disarm the alarm
+
+The alarm is not CORRUPT, which would refuse deletes too, because agents fence no member that has it. A single voter
+has no follower, and older agents ignore step 4. Such a cluster takes deletes until it is fenced.
+
+A failure or Ctrl-C before step 6 is undone here. If the command is killed, `hold off` does the same: the agents
+restart etcd and disarm the alarm, or fence their members if the record exists.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from typing import Protocol
+
+from agent.archive.search import archive_end
+from agent.cli.hold import HoldStore
+from agent.interfaces import ChunkStore, Clock
+from agent.model.cluster import STOP_ALARM, Alarm, Membership, MemberStatus, quorum_of
+from agent.model.faults import CallError, Refused, Unavailable
+from agent.model.hold import Hold
+from agent.model.ids import ClientUrl, GenerationNumber, MemberId
+from agent.model.known import Unknown, UnknownReason
+from agent.model.log_archive import ChunkHeader
+from agent.model.policy import Policy
+
+REASON = "`recover --at` stops the cluster. If that command no longer runs, `hold off` brings the cluster back"
+POLL = timedelta(milliseconds=250)
+PATIENCE = timedelta(seconds=30)
+"""For each wait, beyond the agents' intervals. etcd takes seconds to stop, and a standby shipper to take over."""
+
+
+class StoppableEtcd(Protocol):
+    """The etcd operations that stop writes. Implemented by `EtcdClient`."""
+
+    def statuses(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, MemberStatus | Unknown]: ...
+
+    def raise_alarm(self, endpoint: ClientUrl, alarm: Alarm) -> None: ...
+
+    def disarm(self, endpoint: ClientUrl, alarm: Alarm) -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Stopped:
+    """A cluster that takes no more puts."""
+
+    last: ChunkHeader  # has every write that was acknowledged so far
+    has_quorum: bool  # it still takes deletes
+
+
+@dataclass(frozen=True, slots=True)
+class WriteStopper:
+    """The clients for the procedure above. `say` tells the operator of its progress, and must not raise."""
+
+    holds: HoldStore
+    chunks: ChunkStore
+    etcd: StoppableEtcd
+    clock: Clock
+    policy: Policy
+    who: str
+    say: Callable[[str], None]
+
+    def operators_hold(self) -> Hold | None:
+        """Return the current hold. Raise Refused if it belongs to another run of this command."""
+        found = self.holds.hold()
+        if found is not None and found.why.startswith(REASON):
+            raise Refused(f"another `recover --at` runs, or was killed. The cluster is {found}")
+        return found
+
+    @contextmanager
+    def stopped(self, generation: GenerationNumber, members: Membership) -> Iterator[Stopped]:
+        """Keep the cluster stopped during the block, which writes the record and nothing else."""
+        cluster = _Cluster(self, generation, members)
+        cluster.await_archive()
+        before = self.operators_hold()
+        why = REASON if before is None else f"{REASON}, and also ends this: {before}"
+        hold = Hold(self.who, why, self.clock.wall().replace(microsecond=0))
+        try:
+            stopped = cluster.stop(hold)
+        except BaseException:
+            self._undo(cluster, hold, before)
+            raise
+        try:
+            yield stopped
+            if stopped.has_quorum:
+                cluster.await_fencing()
+            self._release(hold, before)
+        except BaseException:
+            self.say(
+                f"THE CLUSTER IS STILL ON HOLD, AND REFUSES WRITES. `hold off` starts generation {generation + 1} if "
+                f"its record was written (see `history`), and else brings generation {generation} back"
+            )
+            raise
+
+    def _undo(self, cluster: _Cluster, hold: Hold, before: Hold | None) -> None:
+        self.say(f"no record was written: bringing generation {cluster.generation} back")
+        try:
+            self._release(hold, before)
+            cluster.disarm()
+        except (CallError, KeyboardInterrupt) as trouble:
+            self.say(f"THE CLUSTER MAY STILL REFUSE WRITES ({str(trouble) or 'interrupted'}): run `hold off`")
+        else:
+            self.say(f"generation {cluster.generation} takes writes again")
+
+    def _release(self, hold: Hold, before: Hold | None) -> None:
+        """Put the earlier state back, unless an operator has changed the hold meanwhile."""
+        found = self.holds.hold()
+        if found is None or (found.since, found.why.startswith(REASON)) != (hold.since, True):
+            return
+        if before is None:
+            self.holds.release(self.who, "`recover --at` has ended", self.clock.wall().replace(microsecond=0))
+        else:
+            self.holds.put_on_hold(replace(before, since=before.since or hold.since))
+
+
+@dataclass(frozen=True, slots=True)
+class _Cluster:
+    """The steps on one living generation."""
+
+    on: WriteStopper
+    generation: GenerationNumber
+    members: Membership
+
+    def stop(self, hold: Hold) -> Stopped:
+        """Carry out steps 2 to 5."""
+        on = self.on
+        on.holds.put_on_hold(hold)
+        on.etcd.raise_alarm(self.members.via, STOP_ALARM)
+        on.say(f"generation {self.generation} is on hold and refuses puts; waiting for its last entry to be archived")
+        self.await_archive()
+        self._require(hold)
+        stopping = replace(hold, stops_generation=self.generation)
+        leader = _leader_of(self._voters())
+        on.holds.put_on_hold(stopping)
+        last = self._await_end_of_quorum(leader) if len(self.members.voters) > 1 else None
+        stopped = Stopped(last or self.await_archive(), has_quorum=last is None)
+        if stopped.has_quorum and not any(each.refuses_puts_for_recovery for each in self._voters()):
+            raise Unavailable(UnknownReason.FAILED, "the alarm that stops writes is gone: run this command again")
+        self._require(stopping)
+        return stopped
+
+    def _require(self, hold: Hold) -> None:
+        found = self.on.holds.hold()
+        if found is None or found.to_json() != hold.to_json():
+            raise Refused("the hold was released or replaced while this command stopped the cluster")
+
+    def await_archive(self) -> ChunkHeader:
+        """Return a chunk that has every entry committed so far."""
+        voters = self._voters()
+        if not any(each.leads for each in voters):
+            raise Unavailable(UnknownReason.FAILED, "the leader does not answer any more: run this command again")
+        committed = max(each.committed_index for each in voters)
+        for _ in self._polls():
+            last = self._last_chunk()
+            if last is not None and last.end.index >= committed:
+                return last
+        raise self._not_archived(committed)
+
+    def _await_end_of_quorum(self, leader: MemberId | None) -> ChunkHeader | None:
+        """Return the chunk with the last entry that will ever be committed, or None if the quorum lasts.
+
+        Silent followers prove nothing: etcd closes its client port first, and takes part in raft for some more seconds.
+        """
+        voters = list[MemberStatus]()
+        for _ in self._polls():
+            last, voters = self._last_chunk(), self._voters()
+            leader = _leader_of(voters) or leader
+            if _leader_of(voters) is not None or len(voters) >= quorum_of(len(self.members.voters)):
+                continue
+            knows_the_end = leader in {each.member_id for each in voters}
+            if knows_the_end and last is not None and all(last.end.index >= each.committed_index for each in voters):
+                return last
+        if _leader_of(voters) is not None:
+            return None
+        if leader not in {each.member_id for each in voters}:
+            why = "the leader has stopped too, so its last entry is unknown: run this command again"
+            raise Unavailable(UnknownReason.FAILED, why)
+        raise self._not_archived(max(each.committed_index for each in voters))
+
+    def await_fencing(self) -> None:
+        """Wait until no old member has a leader. An older agent reads the record only once in `head_interval`."""
+        self.on.say(f"the record is written; waiting for the agents to stop generation {self.generation}")
+        for _ in self._polls(self.on.policy.head_interval):
+            if _leader_of(self._voters()) is None:
+                return
+        why = f"the record is written, but generation {self.generation} still has a leader"
+        raise Unavailable(UnknownReason.TIMEOUT, f"{why}: start its agents, or stop its etcd, before `hold off`")
+
+    def disarm(self) -> None:
+        """Disarm the alarm as soon as the restarted followers make a quorum. Under an operator's hold no agent does."""
+        for _ in self._polls():
+            for url, status in self._answers().items():
+                if status.leader is not None:
+                    with suppress(CallError):
+                        self.on.etcd.disarm(url, STOP_ALARM)
+                        return
+        raise Unavailable(UnknownReason.TIMEOUT, "no quorum answers yet to disarm the alarm")
+
+    def _not_archived(self, index: int) -> Unavailable:
+        return Unavailable(
+            UnknownReason.TIMEOUT,
+            f"the log archive does not reach the cluster's last entry ({index}), so the writes to undo would be lost "
+            "for good. `status` shows why; the leader needs an agent that ships (see `switchover`). To go on anyway: "
+            "`snapshot take`, then `recover --from` with the snapshot of the point",
+        )
+
+    def _polls(self, longer: timedelta = timedelta(0)) -> Iterator[None]:
+        clock, policy = self.on.clock, self.on.policy
+        deadline = clock.now() + PATIENCE + 3 * (policy.loop_interval + policy.archive_interval) + longer
+        while clock.now() < deadline:
+            yield
+            clock.sleep(POLL)
+
+    def _last_chunk(self) -> ChunkHeader | None:
+        end = archive_end(self.on.chunks, self.generation)
+        return None if end is None else end.header
+
+    def _voters(self) -> list[MemberStatus]:
+        return list(self._answers().values())
+
+    def _answers(self) -> dict[ClientUrl, MemberStatus]:
+        """Return the status of each voter that answers. A member of the next generation may have the same address."""
+        found = self.on.etcd.statuses([url for each in self.members.voters for url in each.client_urls[:1]])
+        answered = {url: each for url, each in found.items() if isinstance(each, MemberStatus)}
+        return {url: each for url, each in answered.items() if each.cluster_id == self.members.cluster_id}
+
+
+def _leader_of(voters: Sequence[MemberStatus]) -> MemberId | None:
+    """Return the leader of the highest term in which a voter sees one."""
+    return max(((each.raft_term, each.leader) for each in voters if each.leader is not None), default=(0, None))[1]

@@ -1,0 +1,89 @@
+"""The parts of a manual recovery's plan that concern a point in time: what it undoes, and how writes stop. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import timedelta
+
+from agent.decide.recovery.points import Reached, in_utc
+from agent.decide.recovery.report import Liveness, RecoveryReport
+from agent.model.cluster import Membership
+from agent.model.generation import Formed
+from agent.model.ids import GenerationNumber
+from agent.model.snapshot import Manifest
+from agent.model.versions import is_newer_minor
+
+DELETES_GO_ON = "refuses puts, but takes deletes and lease revocations until it is fenced; the last may not be archived"
+
+
+def living_cluster(facts: RecoveryReport) -> Membership | None:
+    """Return the newest generation's members if a quorum of them answers here."""
+    members, formed = facts.o.membership, facts.o.formed
+    if not isinstance(members, Membership) or not isinstance(formed, Formed):
+        return None
+    return members if members.cluster_id == formed.cluster_id else None
+
+
+def why_refused(facts: RecoveryReport, reached: Reached, stops: Membership | None) -> str | None:
+    """Return why the next generation must not begin at this point, or None."""
+    versions = [*(each.version for each in facts.answers.values()), *(each.etcd_version for each in facts.fresh)]
+    if not versions and isinstance(facts.o.manifest, Manifest):
+        versions = [facts.o.manifest.etcd_version]
+    older = next((each for each in versions if is_newer_minor(reached.etcd_version, each)), None)
+    if older is not None:
+        return (
+            f"etcd {reached.etcd_version} has replayed the log archive here, and the cluster's {older} cannot read the "
+            f"result: run this where etcd {older} is installed, or set etcd.binary"
+        )
+    if stops is not None and (facts.last_chunk is None or not facts.policy.archive_interval):
+        return (
+            "the log archive is off or unreadable now, so the writes to undo would be lost for good. To go on anyway: "
+            f"`snapshot take`, `snapshot take --at {reached.revision}`, then `recover --from` with the latter"
+        )
+    return None
+
+
+def last_saved_revision(facts: RecoveryReport, generation: GenerationNumber) -> int:
+    known = [each.report.revision or 0 for each in facts.filed if each.report.generation == generation]
+    known += [each.name.revision for each in facts.listed if each.sound and each.name.generation == generation]
+    return max(known, default=0)
+
+
+def revisions_after(facts: RecoveryReport, reached: Reached) -> int:
+    """Return how many later revisions the point's generation is known to have."""
+    known = [reached.revision, last_saved_revision(facts, reached.generation)]
+    if facts.head is not None and facts.head.generation == reached.generation:
+        known += [] if facts.last_chunk is None else [facts.last_chunk.revision]
+        known += [each.revision for each in facts.answers.values()] if living_cluster(facts) else []
+    return max(known) - reached.revision
+
+
+def describe_undone(facts: RecoveryReport, reached: Reached) -> Iterator[str]:
+    count, last = revisions_after(facts, reached), facts.last_chunk
+    until = ""
+    if living_cluster(facts) is not None:
+        until = f", written in the {whole_seconds(facts.o.wall - reached.at)} until now"
+    elif last is not None:
+        until = (
+            f", written in the {whole_seconds(last.at - reached.at)} until the log archive ends at {in_utc(last.at)}"
+        )
+    newest = reached.generation if facts.head is None else facts.head.generation
+    later = f" and every later generation up to {newest}" if newest > reached.generation else ""
+    revisions = f"at least {count} revisions (up to {reached.revision + count})" if count else "no known revision"
+    yield f"UNDONE: {revisions} of generation {reached.generation}{later}{until}"
+    if reached.keys is not None:
+        yield f"there were {reached.keys[0]} keys then, and there are {reached.keys[1]} now"
+    yield "leases, users and roles also return to that point; another `--at` can reach what the log archive has"
+
+
+def whole_seconds(exact: timedelta) -> timedelta:
+    return timedelta(seconds=round(max(0.0, exact.total_seconds())))
+
+
+def point_warnings(reached: Reached, state: Liveness, stops: Membership | None) -> Iterator[str]:
+    yield from reached.warnings
+    if stops is not None:
+        which = "a single voter" if len(stops.voters) == 1 else "if its agents are too old or down, the cluster"
+        yield f"{which} {DELETES_GO_ON}"
+    elif state in (Liveness.SERVES, Liveness.UNKNOWN):
+        yield "writes cannot be stopped from here: a cluster that serves goes on until its agents read the record"

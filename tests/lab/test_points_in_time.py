@@ -1,0 +1,227 @@
+"""`recover --at` with real agents: on a living cluster, on a lost one, and when the command does not finish."""
+
+from __future__ import annotations
+
+import base64
+import itertools
+import json
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import UTC, datetime
+from typing import Any
+from zoneinfo import ZoneInfo
+
+import pytest
+
+from agent.lab import members
+from agent.lab.client import Instance, Lab
+from tests.lab.conftest import MakeLab
+from tests.lab.evidence import etcd_pids
+from tests.lab.harness import in_background, leader, statuses, stays, stop_agent, the_leader, wait_until, wait_whole
+from tests.lab.losing import (
+    PACE,
+    QUICK,
+    TIMING_UNDER_LOAD,
+    acted,
+    document,
+    environment_of,
+    generations,
+    on_machine,
+    roles,
+    terminate_together,
+    under_load,
+    wait_formed,
+    wait_recovered,
+    wait_snapshot,
+)
+from tests.lab.shell import type_on
+from tests.pages import Blocks, runs
+
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
+
+SETTINGS = {
+    "timing": {**TIMING_UNDER_LOAD, "head_interval": "5m"},
+    "snapshots": {**QUICK["snapshots"], "interval": "5m"},
+}
+"""With these intervals, only the alarm can make an agent read the hold or the record, and only the archive has data."""
+SURE = ("--yes", "--replace-living-cluster")
+
+
+def started(make_lab: MakeLab, size: int = 3) -> Lab:
+    lab = make_lab(instances=size, settings=SETTINGS, pace=PACE)
+    wait_whole(lab, size)
+    wait_snapshot(lab, 1)
+    return lab
+
+
+def write(lab: Lab, key: str, value: str) -> int:
+    return wait_until(lambda: members.put(lab.addresses()[0], key, value), 60, f"a write of {key}")
+
+
+def read(lab: Lab, prefix: str) -> dict[str, str]:
+    return wait_until(lambda: members.get_prefix(lab.addresses()[0], prefix), 60, f"the keys below {prefix}")
+
+
+def archived(lab: Lab, key: str, value: str) -> int:
+    """Write a key, and return its revision once the log archive has it."""
+    revision = write(lab, key, value)
+
+    def has_it() -> bool:
+        listed = json.loads(on_machine(lab, lab.instances()[0], "snapshot", "list", "--json").stdout)
+        return any(each["last_revision"] >= revision for each in listed["points_in_time"])
+
+    wait_until(has_it, 60, "the log archive to have the write")
+    return revision
+
+
+@contextmanager
+def recovering(lab: Lab, instance: Instance, *words: str) -> Iterator[subprocess.Popen[str]]:
+    command = [sys.executable, "-m", "agent.cli", "recover", *words, "--config", str(instance.folder / "config.toml")]
+    environment = environment_of(lab.instance(instance.id))
+    with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as run:
+        try:
+            yield run
+        finally:
+            run.kill()
+
+
+def recover(lab: Lab, *words: str) -> Any:
+    with recovering(lab, lab.instances()[0], *words, *SURE, "--json") as run:
+        out, err = run.communicate(timeout=240)
+    assert run.returncode == 0, err
+    return json.loads(out)
+
+
+def end_of_the_undone(result: Any) -> str:
+    return str(result["said"].partition("`recover --at ")[2].partition("`")[0])
+
+
+def test_every_write_that_the_old_members_acknowledged_is_in_their_archive(make_lab: MakeLab) -> None:
+    """Going back to the end of the old generation shows that. The old members therefore acknowledged none later."""
+    lab = started(make_lab)
+    old, addresses = next(iter(statuses(lab).values())).cluster_id, itertools.cycle(lab.addresses())
+    doomed = [f"doomed/{number:04d}" for number in range(200)]
+    for key in doomed:
+        write(lab, key, "v")
+    point, deleted, left = archived(lab, "state/", "wanted"), list[str](), iter(doomed)
+    write(lab, "state/", "a mistake")
+
+    def delete() -> None:
+        key = next(left, "none")
+        reply = members.ask(next(addresses), "/v3/kv/deleterange", {"key": base64.b64encode(key.encode()).decode()})
+        if reply and reply.get("deleted") and int(reply["header"]["cluster_id"]) == old:
+            deleted.append(key)
+
+    cast = roles(lab)
+    with under_load(lab, lab.addresses(), pause_s=0.05) as load, in_background(delete, 0.3):
+        load.grows()
+        result = recover(lab, "--at", str(point))
+    assert (result["point"]["revision"], result["plan"]["stops_writes"]) == (point, True)
+    assert "kept its quorum" not in result["said"]
+    assert result["point"]["undone_revisions"] > 30
+    bump = wait_recovered(lab, 2)["seed"]["bump_revision"]
+    assert bump == 10**9
+    assert read(lab, "state/") == {"state/": "wanted"}
+    assert set(deleted) <= set(read(lab, "doomed/"))
+    assert not document(lab, "hold.json")["held"]
+    stops = [[each["why"] for each in acted(one, "StopEtcd")] for one in (cast.leader, cast.one, cast.other)]
+    assert sorted(stops) == [["fenced"], ["hold"], ["hold"]]
+
+    archived(lab, "state/", "in generation 2")
+    recover(lab, "--at", end_of_the_undone(result))
+    assert wait_recovered(lab, 3)["seed"]["bump_revision"] == 2 * 10**9
+    ledger = read(lab, "ledger/")
+    by_the_old = [each for each in load.acknowledged if (each.revision or 0) < bump]
+    assert [each for each in by_the_old if ledger.get(each.key) != each.value] == []
+    assert deleted
+    assert not set(deleted) & set(read(lab, "doomed/"))
+    assert read(lab, "state/") == {"state/": "a mistake"}
+    write(lab, "state/", "the inherited alarm is disarmed")
+
+
+@runs("recovery.md#to-a-point-in-time")
+def test_a_single_voter_goes_back_as_the_page_says(make_lab: MakeLab, blocks: Blocks) -> None:
+    lab, (block,) = started(make_lab, 1), blocks
+    point = archived(lab, "state/", "wanted")
+    time.sleep(1)  # the page's time has whole seconds
+    then = datetime.now(ZoneInfo("Asia/Kolkata"))
+    write(lab, "state/", "a mistake")
+    block = block.filled({"2026-12-18 14:03 Europe/Berlin": f"{then:%F %X} Asia/Kolkata"})
+    said = type_on(lab, lab.instances()[0].id, block, answers=["lab"])
+    assert f"Asia/Kolkata ({then.astimezone(UTC):%F %X} UTC): that is revision {point} of generation 1" in said
+    assert "a single voter refuses puts, but takes deletes" in said
+    wait_recovered(lab, 2, size=1)
+    assert read(lab, "state/") == {"state/": "wanted"}
+    write(lab, "state/", "served")
+
+
+def test_a_lost_cluster_on_hold_goes_back_once_it_is_released(make_lab: MakeLab) -> None:
+    lab = started(make_lab)
+    point = write(lab, "state/", "wanted")
+    archived(lab, "state/", "a mistake")
+    first = lab.instances()
+    assert on_machine(lab, first[0], "hold", "on", "--why", "we choose the point").returncode == 0
+    terminate_together(lab, *first)
+
+    def is_lost() -> bool:
+        new = [each for each in lab.instances() if each.agent_pid and each.id not in {old.id for old in first}]
+        said = on_machine(lab, new[0], "recover", "--dry-run", "--json").stdout if len(new) == 3 else ""
+        return bool(json.loads(said or "{}").get("life") == "lost")
+
+    wait_until(is_lost, 120, "the proof of the loss", every_s=1)
+    assert "the agents replay the log archive" in on_machine(lab, lab.instances()[0], "recover").stdout
+    result = recover(lab, "--at", str(point))
+    assert (result["plan"]["stops_writes"], result["point"]["undone_revisions"]) == (False, 1)
+    assert document(lab, "hold.json")["why"] == "we choose the point"
+    assert on_machine(lab, lab.instances()[0], "hold", "off").returncode == 0
+    wait_formed(lab, 2, 120)
+    assert read(lab, "state/") == {"state/": "wanted"}
+
+
+def running_etcds(lab: Lab) -> int:
+    return sum(bool(etcd_pids(each.id)) for each in lab.instances())
+
+
+def assert_serves_as_before(lab: Lab) -> None:
+    write(lab, "other", "served")
+    wait_whole(lab, 3)
+    assert read(lab, "state/") == {"state/": "kept"}
+    assert generations(lab) == [1]
+
+
+def test_after_a_killed_command_hold_off_brings_the_cluster_back(make_lab: MakeLab) -> None:
+    """S3 does not take the record, so the command cannot finish before it is killed."""
+    lab = started(make_lab)
+    point, leading = archived(lab, "state/", "wanted"), the_leader(lab)
+    write(lab, "state/", "kept")
+    lab.fault(service="s3", operation="PutObject", match="/generations/000002", hang=True, status=503)
+    with recovering(lab, leading, "--at", str(point), *SURE):
+        wait_until(lambda: len(statuses(lab)) == 1 and not leader(lab), 120, "the end of the quorum")
+    assert "`hold off` brings the cluster back" in on_machine(lab, leading, "hold").stdout
+    assert "another `recover --at` runs, or was killed" in on_machine(lab, leading, "recover", "--at", "1").stderr
+    follower = next(each for each in lab.instances() if each.id not in statuses(lab))
+    lab.kill_agent(follower.id)
+    stays(lambda: running_etcds(lab) == 1, 8, "the followers are stopped, also after a restart of their agent")
+    assert on_machine(lab, leading, "hold", "off").returncode == 0
+    assert_serves_as_before(lab)
+
+
+def test_ctrl_c_brings_the_cluster_back_under_the_operators_own_hold(make_lab: MakeLab) -> None:
+    """One follower has no agent, so the command waits for the end of the quorum."""
+    lab = started(make_lab)
+    point, cast = archived(lab, "state/", "wanted"), roles(lab)
+    write(lab, "state/", "kept")
+    assert on_machine(lab, cast.leader, "hold", "on", "--why", "my own").returncode == 0
+    stop_agent(lab, cast.other)
+    with recovering(lab, cast.leader, "--at", str(point), *SURE) as run:
+        wait_until(lambda: not etcd_pids(cast.one.id), 120, "a follower to stop")
+        assert members.put(cast.leader.address, "refused", "v") is None
+        run.send_signal(signal.SIGINT)
+        _, err = run.communicate(timeout=120)
+    assert (run.returncode, err.splitlines()[-1]) == (130, "generation 1 takes writes again")
+    assert document(lab, "hold.json")["why"] == "my own"
+    assert_serves_as_before(lab)

@@ -1,0 +1,59 @@
+"""`recover --at`: the stop of a living cluster, and the plan for a point in time."""
+
+from tests.mutants.mutant import Mutant, never, replaces, returns, sets, skips
+
+AGENTS, COMMAND, PLAN = "tests/decide/test_stopping.py", "tests/face/test_recover_at.py", "tests/decide/test_points.py"
+
+MUTANTS = (
+    Mutant(
+        "the-leader-stops-too",
+        "No member is left that knows the last committed entry, so it is never archived.",
+        AGENTS,
+        never("stop_follower", "leads"),
+        sets("_check_stop_follower", "the_member_follows_another_leader", "True"),
+    ),
+    Mutant(
+        "any-hold-stops-etcd",
+        "An operator's ordinary hold ends the quorum.",
+        AGENTS,
+        replaces("stop_follower", "stopped_by(hold) != s.identity.generation", "hold is None"),
+        sets("_check_stop_follower", "a_hold_stops_this_generation", "True"),
+    ),
+    Mutant(
+        "a-stopped-follower-restarts",
+        "The quorum returns, and acknowledges deletes that the log archive never gets.",
+        AGENTS,
+        returns("stay_stopped", "None"),
+        sets("_check_start_existing", "no_hold_stops_this_generation", "True"),
+    ),
+    Mutant(
+        "the-release-is-trusted-at-once",
+        "A round sees the release but not the record before it, and restarts a replaced member.",
+        AGENTS,
+        sets("BucketMemory.after", "stopped", "stopped_by(o.hold)"),
+    ),
+    Mutant(
+        "the-alarm-is-no-cue",
+        "Agents read the hold only after minutes, and the old cluster takes deletes until then.",
+        AGENTS,
+        returns("_is_being_stopped", "False"),
+    ),
+    Mutant(
+        "the-last-entry-is-not-awaited",
+        "The record is written while acknowledged deletes are not archived yet.",
+        COMMAND,
+        replaces("_Cluster._await_end_of_quorum", "last.end.index >= each.committed_index", "True"),
+    ),
+    Mutant(
+        "released-with-a-quorum",
+        "An older leader's agent disarms the alarm, and the replaced cluster takes puts again.",
+        COMMAND,
+        skips("WriteStopper.stopped", "await_fencing"),
+    ),
+    Mutant(
+        "a-point-counts-as-an-import",
+        "The revision bump does not follow the generation that the point belongs to.",
+        PLAN,
+        replaces("_place_in_history", "replayed.base.generation", "name.generation"),
+    ),
+)
