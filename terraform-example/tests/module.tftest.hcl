@@ -248,7 +248,7 @@ run "bucket" {
   }
 
   assert {
-    condition     = toset([for each in data.aws_iam_policy_document.bucket.statement : each.sid]) == toset(["EncryptedConnectionsOnly", "WhatDecidesIsWrittenOnce", "WhatDecidesStays"])
+    condition     = toset([for each in data.aws_iam_policy_document.bucket.statement : each.sid]) == toset(["EncryptedConnectionsOnly", "WhatDecidesIsWrittenOnce", "ChunksAreWrittenOnce", "WhatDecidesStays"])
     error_message = "TLS only, written once, undeletable"
   }
 

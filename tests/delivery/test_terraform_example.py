@@ -129,7 +129,7 @@ def test_the_bucket_policy_protects_records(applied: Terraform, lab: Lab) -> Non
     s3, bucket = lab.aws("s3"), applied.outputs()["bucket"]
     record = f"etcd/{NAME}/generations/000001.json"
     denied = "explicit deny in a resource-based policy"
-    for key in (record, f"etcd/{NAME}/generations/000009.json"):
+    for key in (record, f"etcd/{NAME}/generations/000009.json", f"etcd/{NAME}/log/000001/999999999998.zst"):
         with pytest.raises(ClientError, match=denied):
             s3.put_object(Bucket=bucket, Key=key, Body=b"{}")
     with pytest.raises(ClientError, match=denied):

@@ -57,6 +57,16 @@ def test_with_an_authority_both_policies_equal_iam_policy(tmp_path: Path) -> Non
     assert [*both[0], *both[1]] == policy(iam_scope(settings))["Statement"]
 
 
+def test_only_deleted_snapshots_and_chunks_expire() -> None:
+    rules = re.findall(r"^  rule \{\n    id .*?^  \}", (MODULE / "bucket.tf").read_text(), re.MULTILINE | re.DOTALL)
+    for prefix in ("snapshots/", "log/"):
+        (rule,) = (each for each in rules if f'"${{local.root}}{prefix}"' in each)
+        assert set(re.findall(r"(\w*days|date|expired_object_delete_marker) +=", rule)) == {
+            "noncurrent_days",
+            "expired_object_delete_marker",
+        }
+
+
 def test_no_lifecycle_rule_expires_records() -> None:
     text = (MODULE / "bucket.tf").read_text()
     prefixes = re.findall(r'prefix = "\$\{local\.root\}([^"]*)"', text)
