@@ -427,12 +427,14 @@ def _unchanged(plan: RecoveryPlan, fresh: RecoveryPlan | Refusal) -> RecoveryPla
 def _record(
     report: RecoveryReport, plan: RecoveryPlan, source: Source, request: Request, operator: Operator
 ) -> GenerationRecord:
-    seed = None
+    seed, replay = None, {}
     if isinstance(source, FromSnapshot | FromPoint) and source.manifest is not None:
         name, digest = source.manifest.name, source.manifest.sha256
         seed = SourceSnapshot(name.manifest_key, name.revision, digest, "operator", plan.bump_revision)
+        if (made := source.manifest.replayed) is not None:
+            replay = {"log_archive": {"replayed_until": made.at.isoformat(), "stopped": made.stopped}}
     point = {} if plan.point is None else {"from": "log archive", "point": _point_as_json(report, plan.point)}
-    cause = Cause("operator", _evidence(report, request, operator) | point)
+    cause = Cause("operator", _evidence(report, request, operator) | point | replay)
     return record_of(report.o, report.policy, plan.generation, plan.founders, cause, seed)
 
 

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from agent.cli import timeline
 from agent.cli.recover import Operator, Rewind
 from agent.cli.replay_point import ReplayedPoint
 from agent.cli.stop_writes import REASON, WriteStopper
@@ -157,6 +158,7 @@ def test_the_record_follows_the_snapshot_the_stop_and_the_last_entry(capsys: pyt
     assert record.seed is not None
     assert (record.seed.manifest, record.seed.revision) == (OF_THE_POINT.name.manifest_key, 820)
     assert (record.cause.evidence["from"], record.cause.evidence["point"]["revision"]) == ("log archive", 820)
+    assert ["replayed the log archive up to" in each.text for each in timeline.of_replay(record)] == [True]
     out = capsys.readouterr().out
     assert "log archive: to term 7, index 1000, revision 890 or later, at 2026-01-01 11:59:40 UTC" in out
     assert "`recover --at 2026-01-01T11:59:40.000000Z` returns to the end of generation 1" in out
