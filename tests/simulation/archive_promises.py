@@ -153,7 +153,7 @@ class ArchivePromises:
         for older, stored in self.sim.archive.chunks.items():
             own = [each for each in kept if each.name.generation == older]
             starts = [(series, each.raft_index) for each in own for series in self._continuing(each)]
-            headers = [each.chunk.header for each in stored.values()]
+            headers = [each.chunk.header for each in stored.values() if each.harm is None]
             useful = [
                 each.number
                 for each in headers

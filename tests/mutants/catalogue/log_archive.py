@@ -63,7 +63,12 @@ MUTANTS = (
         "uncommitted-entries-are-shipped",
         "A replay has a write that the cluster never had.",
         "test_a_shipper_that_is_cut_off_ships_no_uncommitted_entry",
-        replaces("shipper._applied", "applied_index", "status.applied_index + 1"),
+        replaces(
+            "Shipper._next_chunk",
+            "self._log.read(...)",
+            "self._log.read(last.end.index, LogEnd(status.raft_term, status.applied_index + 1), CHUNK_BYTES)"
+            " or self._log.read(...)",
+        ),
     ),
     Mutant(
         "a-rollback-continues-the-series",
