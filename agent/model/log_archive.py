@@ -137,8 +137,9 @@ class ArchiveEnd:
     def extends(self, manifest: Manifest, listed: Iterable[ListedSnapshot]) -> bool:
         """Return whether the archive has entries that the snapshot lacks, and that no rollback has undone.
 
-        An archive is undone if it stopped before a rollback was marked. It is also undone if it stopped clearly before
-        a snapshot that is behind it, by both S3's clock and the instances' clocks (see `rollback.not_undone`).
+        An archive is undone if it stopped before a rollback was marked, unless its series began with that rollback. It
+        is also undone if it stopped clearly before a snapshot that is behind it, by both S3's clock and the instances'
+        clocks (see `rollback.not_undone`).
         """
         header, listed = self.header, tuple(listed)
         if header is None or manifest.name.generation != header.generation or header.end <= manifest.end:
@@ -146,7 +147,9 @@ class ArchiveEnd:
         age = min((each.age_seconds for each in listed if each.name == manifest.name), default=0.0)
         later = min(timedelta(seconds=self.newest.age_seconds - age), manifest.name.taken_at - header.at)
         undone = manifest.is_of_a_running_member and later >= CLEARLY_AFTER
-        undone |= seconds_since_rollback(listed, header.generation) < self.newest.age_seconds
+        noticed_at = header.series.rolled_back_at
+        unnoticed = (each for each in listed if noticed_at is None or each.name.taken_at >= noticed_at)
+        undone |= seconds_since_rollback(unnoticed, header.generation) < self.newest.age_seconds
         return manifest.cluster_id == header.series.cluster_id and not undone
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 
@@ -11,7 +12,7 @@ from agent.model.log_archive import ChunkHeader, can_be_archived
 from agent.model.policy import Policy
 from agent.model.retention import starts_of_replays
 from agent.model.snapshot import Manifest
-from tests.decide.archive_examples import SERIES, header, replay_of
+from tests.decide.archive_examples import SERIES, ending_with, header, replay_of
 from tests.decide.examples import NOW, a_snapshot, manifest, snapshot_name
 
 
@@ -42,3 +43,14 @@ def test_points_in_time_start_from_the_newest_and_the_hourly_snapshots() -> None
     listed = [*map(a_snapshot, names), a_snapshot(snapshot_name(950), bad=True)]
     policy = Policy("prod", keep_newest=2, keep_hourly=2, keep_daily=7)
     assert starts_of_replays(listed, policy) == [names[3], names[1], names[0]]
+
+
+@pytest.mark.parametrize(("noticed_minutes_ago", "extends"), [(3, True), (20, False)])
+def test_a_series_that_began_after_the_undone_snapshots_outlasts_their_marks(
+    noticed_minutes_ago: int, extends: bool
+) -> None:
+    """The marks follow the upload of the next snapshot. The last writes may have been shipped meanwhile."""
+    series = replace(SERIES, rolled_back_at=NOW - timedelta(minutes=noticed_minutes_ago))
+    newest = manifest(snapshot_name(minutes_ago=2.5))
+    undone = a_snapshot(snapshot_name(2000, minutes_ago=10), bad=True, undone=True, age_seconds=60.0)
+    assert ending_with(header(series=series)).extends(newest, (a_snapshot(newest.name), undone)) is extends
