@@ -4,7 +4,7 @@
     BENCH_ROUNDS=10 BENCH_IDLE_S=660 BENCH_SIZES_MB=0,107     how long (`forming`: 4 x the rounds), with how much data
     BENCH_SNAPSHOT_MB=1000                                    the database of `snapshotting`
     BENCH_RECOVERY_MB=1000,100                                the databases of `recovering`: all lost, and two of three
-    BENCH_SHIPPING_S=30                                       `archive`: how long each load lasts
+    BENCH_SHIPPING_S=20                                       `archive`: how long each load lasts
     BENCH_LOG_CHUNKS=300 BENCH_LOG_MB=100 BENCH_LOG_ROUNDS=1  `archive`: the log, the database below it, and rounds
     BENCH_PEER=PATH                                           a peer to form beside us: see `tests.bench.forming`
 
@@ -36,7 +36,7 @@ def main() -> int:
     sizes_mb = [int(size) for size in os.environ.get("BENCH_SIZES_MB", "0,107").split(",")]
     recovering_mb = [int(size) for size in os.environ.get("BENCH_RECOVERY_MB", "1000,100").split(",")]
     peer = os.environ.get("BENCH_PEER")
-    shipping_s = float(os.environ.get("BENCH_SHIPPING_S", "30"))
+    shipping_s = float(os.environ.get("BENCH_SHIPPING_S", "20"))
     log_rounds = int(os.environ.get("BENCH_LOG_ROUNDS", "1"))
     log_chunks, log_mb = int(os.environ.get("BENCH_LOG_CHUNKS", "300")), int(os.environ.get("BENCH_LOG_MB", "100"))
     benches: dict[str, Callable[[], Table | tuple[Table, ...]]] = {

@@ -16,7 +16,7 @@ from agent.etcd.library import grpc
 from agent.etcd.protobuf_fields import encode_bytes
 
 KEYS = 10_000
-IN_FLIGHT = 200
+IN_FLIGHT, IN_FLIGHT_BYTES = 200, 4_000_000
 PATIENCE_S = 60.0
 LARGE_BYTES = 500_000
 
@@ -45,7 +45,7 @@ class Writer:
 
     def write(self, count: int, value: Callable[[], bytes], per_second: float = math.inf) -> None:
         """Make this many writes, and return when all are acknowledged. A failed write ends the benchmark."""
-        free, began = threading.Semaphore(IN_FLIGHT), time.monotonic()
+        free, began = threading.Semaphore(min(IN_FLIGHT, IN_FLIGHT_BYTES // len(value()))), time.monotonic()
         calls = []
         for number in range(count):
             if (early := began + number / per_second - time.monotonic()) > 0:

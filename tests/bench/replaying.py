@@ -151,6 +151,7 @@ def _snapshot_and_log(lab: Lab, bucket: S3Bucket, store: S3ChunkStore, chunks: i
         raft_log, endpoint = LogTail(leader.disk / "data"), ClientUrl(f"http://{leader.address}:2379")
         shipper = Shipper(InstanceId(leader.id), POLICY.archive_interval, store, etcd, raft_log, SystemClock())
         snapshot = _take_snapshot(lab, bucket)
+        lab.kill_etcd("follower")  # the other two write the log sooner
 
         def has_all() -> bool:
             etcd.membership(endpoint)  # a linearizable read: the status after it counts every write
@@ -168,7 +169,7 @@ def _snapshot_and_log(lab: Lab, bucket: S3Bucket, store: S3ChunkStore, chunks: i
 
 def _lose_all(lab: Lab, snapshot: Manifest) -> Recovery:
     """Terminate all instances, and check that the next generation has the last value of every key of the log."""
-    lost, written = lab.instances(), members.get_prefix(lab.addresses()[0], "load/", PATIENCE_S)
+    lost, written = lab.instances(), members.get_prefix(lab.instance("leader").address, "load/", PATIENCE_S)
     assert written is not None
     os.sync()  # the recovery does not wait for what was written before it
     lab.aws("ec2").terminate_instances(InstanceIds=[each.id for each in lost])
