@@ -12,6 +12,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Any
 from zoneinfo import ZoneInfo
 
@@ -19,6 +20,7 @@ import pytest
 
 from agent.lab import members
 from agent.lab.client import Instance, Lab
+from tests import etcd_versions
 from tests.lab.conftest import MakeLab
 from tests.lab.evidence import etcd_pids
 from tests.lab.harness import in_background, leader, statuses, stays, stop_agent, the_leader, wait_until, wait_whole
@@ -39,6 +41,8 @@ from tests.lab.losing import (
     wait_snapshot,
 )
 from tests.lab.shell import type_on
+from tests.lab.test_agent_upgrade import CHECKOUT, ETCD_LINE, Versions
+from tests.lab.test_auth import PASSWORD, guarded
 from tests.pages import Blocks, runs
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
@@ -66,12 +70,12 @@ def read(lab: Lab, prefix: str) -> dict[str, str]:
     return wait_until(lambda: members.get_prefix(lab.addresses()[0], prefix), 60, f"the keys below {prefix}")
 
 
-def archived(lab: Lab, key: str, value: str) -> int:
+def archived(lab: Lab, key: str, value: str, on: Instance | None = None) -> int:
     """Write a key, and return its revision once the log archive has it."""
     revision = write(lab, key, value)
 
     def has_it() -> bool:
-        listed = json.loads(on_machine(lab, lab.instances()[0], "snapshot", "list", "--json").stdout)
+        listed = json.loads(on_machine(lab, on or lab.instances()[0], "snapshot", "list", "--json").stdout)
         return any(each["last_revision"] >= revision for each in listed["points_in_time"])
 
     wait_until(has_it, 60, "the log archive to have the write")
@@ -89,8 +93,8 @@ def recovering(lab: Lab, instance: Instance, *words: str) -> Iterator[subprocess
             run.kill()
 
 
-def recover(lab: Lab, *words: str) -> Any:
-    with recovering(lab, lab.instances()[0], *words, *SURE, "--json") as run:
+def recover(lab: Lab, *words: str, on: Instance | None = None) -> Any:
+    with recovering(lab, on or lab.instances()[0], *words, *SURE, "--json") as run:
         out, err = run.communicate(timeout=240)
     assert run.returncode == 0, err
     return json.loads(out)
@@ -180,6 +184,42 @@ def test_a_lost_cluster_on_hold_goes_back_once_it_is_released(make_lab: MakeLab)
     assert on_machine(lab, lab.instances()[0], "hold", "off").returncode == 0
     wait_formed(lab, 2, 120)
     assert read(lab, "state/") == {"state/": "wanted"}
+
+
+def test_a_cluster_with_passwords_is_stopped(make_lab: MakeLab, tmp_path: Path) -> None:
+    """Without a quorum, etcd issues no token: the command and the shipper must get along with the ones they have."""
+    password_file = tmp_path / "password"
+    password_file.write_text(PASSWORD)
+    password_file.chmod(0o600)
+    with guarded(make_lab, etcd_versions.default(), password_file, **SETTINGS) as lab:
+        point = archived(lab, "state/", "wanted")
+        write(lab, "state/", "a mistake")
+        assert "kept its quorum" not in recover(lab, "--at", str(point))["said"]
+        wait_recovered(lab, 2)
+        assert read(lab, "state/") == {"state/": "wanted"}
+
+
+def test_a_quorum_with_released_agents_takes_no_put_until_it_is_fenced(make_lab: MakeLab, tmp_path: Path) -> None:
+    """Only one agent is new. It ships only while its etcd runs, so its member must lead."""
+    versions, etcd = Versions(tmp_path / "versions"), etcd_versions.of_line(ETCD_LINE).etcd
+    settings = {**SETTINGS, "timing": TIMING_UNDER_LOAD}
+    lab = make_lab(etcd=str(etcd), agent_command=versions.command, settings=settings, pace=PACE)
+    new = roles(lab).leader
+    versions.switch(lab, new, CHECKOUT)
+    archived(lab, "state/", "wanted", on=new)
+    point = write(lab, "state/", "wanted")
+    assert on_machine(lab, new, "switchover", "--to", new.id).returncode == 0 or the_leader(lab).id == new.id
+    with under_load(lab, lab.addresses(), pause_s=0.05) as load:
+        load.grows()
+        result = recover(lab, "--at", str(point), on=new)
+        record = wait_recovered(lab, 2)
+    assert "kept its quorum" in result["said"]
+    assert read(lab, "state/") == {"state/": "wanted"}
+    end = on_machine(lab, new, "snapshot", "take", "--at", end_of_the_undone(result), "--json")
+    by_the_old = [
+        each.revision for each in load.acknowledged if each.revision and each.revision < record["seed"]["bump_revision"]
+    ]
+    assert max(by_the_old) <= json.loads(end.stdout)["revision"]
 
 
 def running_etcds(lab: Lab) -> int:
