@@ -28,6 +28,7 @@ from tests.lab.evidence import Document, events
 from tests.lab.harness import metrics, statuses, tracebacks, wait_until, wait_whole
 from tests.lab.losing import (
     PACE,
+    QUICK,
     keys,
     manifests,
     record_key,
@@ -62,7 +63,7 @@ def wait_replayed(lab: Lab) -> Document:
 
 
 def test_the_writes_after_the_last_snapshot_outlive_all_disks(make_lab: MakeLab) -> None:
-    lab = archiving_lab(make_lab)
+    lab = archiving_lab(make_lab, settings={**QUICK, "snapshots": SETTINGS["snapshots"]})
     load = write_and_archive(lab)
     assert manifests(lab, 1)[-1]["revision"] < min(load.acknowledged).revision
     lose_all(lab)

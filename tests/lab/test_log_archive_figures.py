@@ -180,7 +180,10 @@ def make_etcd_purge(lab: Lab) -> None:
 
 @pytest.mark.parametrize("operation", ["PutObject", "*"], ids=["uploads refused", "all refused"])
 def test_a_snapshot_closes_a_gap_within_ten_seconds(make_lab: MakeLab, operation: str) -> None:
-    """S3 refuses requests for chunks until etcd has purged the entries that the archive lacks."""
+    """S3 refuses requests for chunks until etcd has purged the entries that the archive lacks.
+
+    The bound counts from the first chunk after the gap. Before that, agents wait for a member with a longer raft log.
+    """
     lab = archiving_lab(make_lab, settings={**SETTINGS, "etcd": {"extra": {"max-wals": "1", "snapshot-count": "500"}}})
     with SteadyLoad(lab) as load:
         began = time.monotonic()
