@@ -135,14 +135,15 @@ MUTANTS = (
     Mutant(
         "a-stage-is-not-checked",
         "An etcd that skipped entries looks healthy.",
-        EDGES,
-        never("_Stages._stage", "least_revision"),
+        "test_an_etcd_that_skips_entries_is_noticed",
+        always("_Stages._stage", "least_revision"),
     ),
     Mutant(
         "a-replay-passes-its-revision",
         "A point in time has writes from after it.",
-        EDGES,
+        "test_each_revision_is_reached_exactly_and_in_few_stages",
         never("_Stages.run", "stage.database.revision > revision"),
+        always("Replayer._to_revision", "database"),
     ),
     Mutant(
         "a-lost-chunk-ends-a-search",
