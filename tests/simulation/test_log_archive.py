@@ -80,6 +80,7 @@ def test_a_shipper_that_is_cut_off_ships_no_uncommitted_entry(begin: Begin, seed
         sim.stop_agent(name)
     sim.run(10)
     sim.raft.append_alone(leader, 5)
+    sim.agents[leader.id].ship()
     sim.isolate(leader.id)
     sim.run(15)
     assert last_shipped(sim).was_committed
