@@ -191,6 +191,7 @@ class Shipper:
         progress = self._progress
         if self._has_nothing_to_ship(job):
             progress.saved_at, progress.is_behind = now, False
+            progress.ships = progress.header is not None and progress.header.instance == self._me
             return self._interval
         progress.is_behind = True
         if progress.confirmed_at is None or now - progress.confirmed_at > TRUST_END_FOR:
