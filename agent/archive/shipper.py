@@ -50,14 +50,14 @@ TAKEOVER_AFTER = timedelta(seconds=1.5)
 TAKEOVER_STAGGER = timedelta(seconds=0.5)
 """A standby waits the interval, `TAKEOVER_AFTER`, and this for each voter before it in the snapshot order."""
 
-GAP_AFTER = timedelta(seconds=8)
-"""How long other agents get to ship entries that the local raft log lacks."""
+GAP_AFTER = TAKEOVER_AFTER
+"""Other agents get one wait of a standby to ship entries that the local raft log lacks. Meanwhile nothing is saved."""
 
 TRUST_END_FOR = timedelta(seconds=10)
 """After this, the archive's end is listed again: the next chunk may have been written and have expired meanwhile."""
 
 FIRST_RETRY = timedelta(seconds=0.5)
-LONGEST_RETRY = timedelta(seconds=5)
+LONGEST_RETRY = timedelta(seconds=2)
 LONGEST_RETRY_IF_DENIED = timedelta(minutes=5)
 
 

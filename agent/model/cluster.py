@@ -88,8 +88,13 @@ class MemberStatus:
 
     @property
     def refuses_puts_for_recovery(self) -> bool:
-        """Whether it has `STOP_ALARM`. etcd writes the member ID in decimal here."""
-        return any(str(int(STOP_ALARM.member)) in each for each in self.errors)
+        """Whether it has `STOP_ALARM`."""
+        return self.faults != self.errors
+
+    @property
+    def faults(self) -> tuple[str, ...]:
+        """Its errors without `STOP_ALARM`. etcd writes the member ID in decimal here."""
+        return tuple(each for each in self.errors if str(int(STOP_ALARM.member)) not in each)
 
     @property
     def sees_a_leader(self) -> bool:

@@ -117,7 +117,7 @@ def _with_status(row: Row, status: MemberStatus, leader: MemberStatus | Unknown)
         etcd=EtcdState.LEADERLESS if status.leader is None else EtcdState.ANSWERS,
         behind=None if isinstance(leader, Unknown) else max(0, leader.applied_index - status.applied_index),
         db_bytes=status.db_size_bytes,
-        alarms=tuple(kind for kind in ("NOSPACE", "CORRUPT") if any(kind in each for each in status.errors)),
+        alarms=tuple(kind for kind in ("NOSPACE", "CORRUPT") if any(kind in each for each in status.faults)),
         etcd_version=status.version,
     )
 

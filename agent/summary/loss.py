@@ -77,15 +77,21 @@ def _best_informed(views: Sequence[AgentView], e: Evidence) -> list[tuple[AgentV
 
 
 def _archive(known: Sequence[tuple[AgentView, Shipper]], e: Evidence) -> LogArchive | None:
-    """If all agents stand by, the cluster is idle, and one of them ships the next write."""
+    """If all agents stand by, the cluster is idle, and one of them ships the next write.
+
+    A denial turns the archive off only if it has no chunk. Otherwise the role has lost a statement, which is a failure.
+    """
     ranked = ((state, view, shipper) for state in PRECEDENCE for view, shipper in known if shipper.state == state)
     for state, view, shipper in ranked:
         lacks_statements = "WriteLogArchive" in shipper.trouble and ROLE_CANNOT_HELP not in shipper.trouble
+        has_worked = state is State.DENIED and shipper.chunk > 0
         return LogArchive(
-            state=State.SHIPPING if state is State.STANDBY else state,
+            state=State.SHIPPING if state is State.STANDBY else State.FAILING if has_worked else state,
             instance=view.instance if state in (State.SHIPPING, State.FAILING) else None,
             why=shipper.trouble,
-            missing_statements=e.archive_statements if state is State.DENIED and lacks_statements else (),
+            missing_statements=e.archive_statements
+            if state is State.DENIED and lacks_statements and not has_worked
+            else (),
             chunk=shipper.chunk,
         )
     return None

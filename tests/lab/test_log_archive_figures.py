@@ -180,10 +180,7 @@ def make_etcd_purge(lab: Lab) -> None:
 
 @pytest.mark.parametrize("operation", ["PutObject", "*"], ids=["uploads refused", "all refused"])
 def test_a_snapshot_closes_a_gap_within_ten_seconds(make_lab: MakeLab, operation: str) -> None:
-    """S3 refuses requests for chunks until etcd has purged the entries that the archive lacks.
-
-    The bound counts from the first chunk after the gap. Before that, agents wait for a member with a longer raft log.
-    """
+    """S3 refuses requests for chunks until etcd has purged the entries that the archive lacks."""
     lab = archiving_lab(make_lab, settings={**SETTINGS, "etcd": {"extra": {"max-wals": "1", "snapshot-count": "500"}}})
     with SteadyLoad(lab) as load:
         began = time.monotonic()
@@ -206,7 +203,7 @@ def test_a_snapshot_closes_a_gap_within_ten_seconds(make_lab: MakeLab, operation
     kill_at_once(lab, *lab.instances())
     wait_recovered(lab, 2)
     assert load.missing() == after.missing() == []
-    assert (snapshot_at - chunk_at).total_seconds() <= SNAPSHOT_WITHIN_S
+    assert (snapshot_at - accepted_at).total_seconds() <= SNAPSHOT_WITHIN_S
 
 
 # ---- points in time --------------------------------------------------------------------------------------------------

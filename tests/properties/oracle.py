@@ -294,6 +294,11 @@ def stop_is_sound(action: StopEtcd | Quarantine, example: Example) -> None:
         return
     identity = identity_of(example.o)
     assert identity is not None
+    if isinstance(action, StopEtcd) and action.why == "hold":
+        hold = example.memory.bucket.hold if isinstance(example.o.hold, Unknown) else example.o.hold
+        assert getattr(hold, "stops_generation", None) == identity.generation
+        assert not example.o.local_is_leader
+        return
     assert identity.stage is Stage.FENCED, "only fenced data is stopped or quarantined"
     if isinstance(action, Quarantine):
         assert isinstance(example.o.process, EtcdStopped)

@@ -11,6 +11,7 @@ import pytest
 
 from agent.cli.status import screen
 from agent.model.generation import Cause
+from agent.model.cluster import STOP_ALARM
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.log_archive import ChunkHeader, Shipping
@@ -89,7 +90,7 @@ def test_an_idle_cluster_with_an_archive_loses_nothing(scene: Scene, state: Stat
 def test_without_the_archive_the_snapshot_counts_and_nothing_is_wrong(scene: Scene, state: State) -> None:
     for later in (0, 100):
         scene.passes(later)
-        all_report(scene, state, BEHIND, 1)
+        all_report(scene, state, None if state is State.DENIED else BEHIND, 1)
         assert found(scene) == (SNAPSHOT_AGE + later, state)
     assert scene.summary().verdict == "Healthy: 3 of 3 voters answer."
     assert line(scene, "log archive").startswith("off")
@@ -187,6 +188,18 @@ def test_a_denied_role_is_shown_both_statements(scene: Scene) -> None:
     assert [each.strip() for each in lines[first + 1 : first + 3]] == list(STATEMENTS)
     all_report(scene, State.DENIED, trouble=Unknown(UnknownReason.DENIED, 'add {"Sid":"UseKey"}'))
     assert line(scene, "log archive") == 'off: add {"Sid":"UseKey"}'
+
+
+def test_a_denial_after_the_first_chunk_is_a_failure(scene: Scene) -> None:
+    all_report(scene, State.DENIED, BEHIND, 70)
+    assert found(scene) == (70, State.FAILING)
+    assert "WriteLogArchive" in line(scene, "log archive")
+
+
+def test_the_alarm_of_a_recovery_is_no_full_database(scene: Scene) -> None:
+    alarm = f"memberID:{int(STOP_ALARM.member)} alarm:NOSPACE"
+    scene.answers[A] = replace(ex.status(A), errors=(alarm,))
+    assert scene.summary().verdict.startswith("Healthy")
 
 
 def test_the_view_of_an_older_agent_is_read(scene: Scene) -> None:
