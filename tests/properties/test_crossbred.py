@@ -33,12 +33,14 @@ from agent.model.fleet import InstanceState
 from agent.model.generation import FIRST_GENERATION, Exclusion, InitialSlot, LeaderView, ReportedData
 from agent.model.ids import MemberId, Nonce
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.model.log_archive import Shipping, ShippingState
 from agent.model.members import Damaged, LogEnd
 from agent.model.memory import remember
 from agent.model.observation import BucketUnsound, Observation
 from agent.model.snapshot import Rescued
 from agent.model.work import FetchSource, NoTask, RescueLog, TakeSnapshot, TaskEnded, TaskRunning
 from tests.decide import examples as told
+from tests.decide.archive_examples import SERIES, ending_with, header
 from tests.decide.examples import LONG_AGO, NONCE, NOW, SILENT, A, B, C, D, E, Example
 from tests.memories import FIELDS
 from tests.properties.oracle import is_sound
@@ -153,6 +155,8 @@ MORE: dict[str, tuple[Any, ...]] = {
         TaskEnded(FetchSource(told.manifest()), LONG_AGO, LONG_AGO, BROKEN, final=True),
         TaskEnded(FetchSource(told.manifest()), LONG_AGO, NOW, SILENT),
     ),
+    "log_archive": (ending_with(header()), ending_with(header(900)), replace(ending_with(header()), header=None)),
+    "shipping": (Shipping(ShippingState.SHIPPING, header(series=replace(SERIES, first_index=900))),),
     "survey": (Damaged("a checksum differs"),),
     "alarms": (
         (Alarm(MemberId(0xDEAD), AlarmKind.NOSPACE),),
@@ -182,7 +186,7 @@ RECALLED: dict[str, tuple[Any, ...]] = {
 
 def pool(name: str) -> list[Any]:
     """Return the distinct values of this fact: those of the examples, unknowns, and those in `MORE`."""
-    found: list[Any] = [SILENT, NOT_ASKED] if name not in ("me", "answers", "work") else []
+    found: list[Any] = [SILENT, NOT_ASKED] if name not in ("me", "answers", "work", "shipping") else []
     for value in (*(getattr(parent.o, name) for parent in PARENTS), *MORE.get(name, ())):
         if value not in found:
             found.append(value)
