@@ -17,6 +17,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import groupby
 from pathlib import Path
+from typing import NamedTuple
 
 import google_crc32c
 
@@ -38,10 +39,9 @@ MARK_BYTES = 24
 
 HEAD = struct.Struct("<I5xB")
 """The length in a frame, and the type in its record."""
-VARINT = rb"[\x80-\xff]*[\x00-\x7f]"
-RECORD = re.compile(rb"\x08(?P<kind>.)\x10(?P<crc>%b)(?:\x1a%b|\Z)(?P<data>.*)" % (VARINT, VARINT), re.DOTALL)
-"""A walpb.Record. Decoding the numbers of every record would be most of the log archive's CPU time."""
-Record = re.Match[bytes]
+VARINT = rb"[\x80-\xff]{0,9}+[\x00-\x7f]"
+RECORD = re.compile(rb"\x08.\x10(?P<crc>%b)(?:\x1a%b|\Z)" % (VARINT, VARINT), re.DOTALL)
+"""A walpb.Record up to its data. Decoding the numbers of every record would be most of the log archive's CPU time."""
 
 
 def digest(entry: bytes) -> int:
@@ -190,59 +190,71 @@ class _Scan:
 
     def _read_records(self, data: bytes) -> None:
         """Take in whole, intact records from the start of `data`: at least one, if there is any."""
-        found = _whole_records(data)
-        while found and not self._are_intact(found):
-            del found[len(found) // 2 :]
-        if not found:
+        found = _whole_records(data, self._crc, len(data))
+        while found is not None and not found.are_intact:
+            found = _whole_records(data, self._crc, max(found.last_at // 2, 1) if found.last_at else 0)
+        if found is None:
             return
-        self._add([each for each in found if each["kind"][0] == ENTRY])
-        last = found[-1]
-        if last["kind"][0] == SNAPSHOT and int_fields(last["data"]).get(1, 0) > max(self.last, self.first - 1):
+        self._add(data, found.begins, found.ends)
+        if found.snapshot_index > max(self.last, self.first - 1):
             self.has_gap = True  # the member received raft's snapshot instead of the entries
-        begin, end = last.start() - FRAME.size, last.end()
-        self._mark = (self._at + begin, data[begin : min(end, begin + MARK_BYTES)])
-        self._at, self._crc = self._at + end + (-end & 7), _stated_crc(last)
+        self._mark = (self._at + found.last_at, data[found.last_at : min(found.end, found.last_at + MARK_BYTES)])
+        self._at, self._crc = self._at + found.end, found.crc
 
-    def _are_intact(self, found: list[Record]) -> bool:
-        """Verify the last checksum, which covers all records before it."""
-        crc = _stated_crc(found[0]) if found[0]["kind"][0] == CRC else self._crc
-        return bool(google_crc32c.extend(crc, b"".join([each["data"] for each in found])) == _stated_crc(found[-1]))
-
-    def _add(self, entries: list[Record]) -> None:
+    def _add(self, data: bytes, begins: list[int], ends: list[int]) -> None:
         """Note the positions. Only a snapshot lets the index jump ahead, so a run is known by its two ends."""
-        if not entries:
+        if not begins:
             return
-        _, term, index, _ = entry_header(entries[0]["data"])
-        if entry_header(entries[-1]["data"])[1:3] != (term, index + len(entries) - 1):
-            self._add(entries[: len(entries) // 2])
-            self._add(entries[len(entries) // 2 :])
+        _, term, index, _ = entry_header(data[begins[0] : ends[0]])
+        if entry_header(data[begins[-1] : ends[-1]])[1:3] != (term, index + len(begins) - 1):
+            half = len(begins) // 2
+            self._add(data, begins[:half], ends[:half])
+            self._add(data, begins[half:], ends[half:])
             return
         place = index - self.first
         self.has_gap |= place > len(self.terms)
         self._drop(slice(max(place, 0), None))  # an entry replaces all entries from its index on
         if not self.has_gap:
-            wanted, base = entries[max(-place, 0) :], self._at
-            self.terms.extend([term] * len(wanted))
-            self.begins.extend([base + each.start("data") for each in wanted])
-            self.ends.extend([base + each.end() for each in wanted])
-            self._paths += [self._path] * len(wanted)
+            wanted, base = slice(max(-place, 0), None), self._at
+            self.begins.extend([base + each for each in begins[wanted]])
+            self.ends.extend([base + each for each in ends[wanted]])
+            count = len(self.begins) - len(self.terms)
+            self.terms += array("Q", (term,)) * count
+            self._paths += [self._path] * count
 
 
-def _whole_records(data: bytes) -> list[Record]:
-    """Return the records at the start of `data`, up to the first snapshot. This loop runs twice for each write."""
-    found, at, size = [], 0, len(data)
-    unpack, match, head_bytes = HEAD.unpack_from, RECORD.fullmatch, HEAD.size
-    while at + head_bytes <= size:
+class _Records(NamedTuple):
+    """Consecutive records. Offsets are relative to the first."""
+
+    begins: list[int]  # of each entry
+    ends: list[int]
+    last_at: int  # the offset of the last record
+    end: int  # the offset after it
+    crc: int
+    are_intact: bool  # the last record's checksum, which covers all before it, is right
+    snapshot_index: int  # of the last record if it is a snapshot, else 0
+
+
+def _whole_records(data: bytes, crc: int, before: int) -> _Records | None:
+    """Return the records that begin before this offset, up to the first snapshot. It runs twice for each write."""
+    begins, ends, last = list[int](), list[int](), None
+    unpack, match, extend = HEAD.unpack_from, RECORD.match, google_crc32c.extend
+    at, size, before = 0, len(data), min(before, len(data) - HEAD.size + 1)
+    while at < before:
         length, kind = unpack(data, at)
-        begin = at + 8
-        at = (begin + length + 7) & -8  # after the padding
-        if at > size or not (record := match(data, begin, begin + length)):
+        end = at + 8 + length
+        padded_end = (end + 7) & -8
+        if padded_end > size or not (record := match(data, at + 8, end)):
             break
-        found.append(record)
-        if kind == SNAPSHOT:
+        last, at, begin = record, padded_end, record.end()
+        crc = varint(record["crc"], 0)[0] if kind == CRC else extend(crc, data[begin:end])
+        if kind == ENTRY:
+            begins.append(begin)
+            ends.append(end)
+        elif kind == SNAPSHOT:
             break
-    return found
-
-
-def _stated_crc(record: Record) -> int:
-    return varint(record["crc"], 0)[0]
+    if last is None:
+        return None
+    are_intact = crc == varint(last["crc"], 0)[0]
+    snapshot = data[last.end() : last.endpos] if are_intact and data[last.start() + 1] == SNAPSHOT else b""
+    return _Records(begins, ends, last.start() - FRAME.size, at, crc, are_intact, int_fields(snapshot).get(1, 0))
