@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from itertools import groupby
 
-from agent.archive.search import archive_end, chunk_with, series_ends
+from agent.archive.search import archive_end, chunk_with, series_ends, valid_manifests
 from agent.interfaces import ChunkStore
 from agent.model.ids import GenerationNumber
 from agent.model.policy import Policy
@@ -64,7 +64,7 @@ def _oldest_needed(
     end = archive_end(store, generation)
     ends = () if end is None or end.header is None else tuple(series_ends(store, end.header))
     for _, same in groupby(names if ends else (), key=lambda name: name.revision):  # only clocks order these
-        for base in sorted(filter(None, map(manifest, same)), key=lambda each: each.raft_index):
+        for base in sorted(valid_manifests(manifest, same), key=lambda each: each.raft_index):
             wanted = next((each for each in ends if each.series.continues(base)), None)
             if wanted is not None:
                 return chunk_with(store, wanted, base.raft_index)

@@ -13,9 +13,9 @@ from dataclasses import dataclass, replace
 from typing import Generic, TypeVar
 
 from agent.archive.cursor import Cursor
-from agent.archive.search import archive_end, end_of_series_after, last_chunk, series_ends
+from agent.archive.search import archive_end, end_of_series_after, last_chunk, series_ends, valid_manifests
 from agent.interfaces import ChunkStore, Database
-from agent.model.faults import TRANSIENT_REASONS, Refused, Unavailable
+from agent.model.faults import TRANSIENT_REASONS, Refused
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
 from agent.model.limits import clipped
@@ -62,12 +62,16 @@ class Replayer(Generic[D]):
             if wanted == end and end.end.index <= base.raft_index:
                 return None  # a snapshot in a gap is loaded first: if it is corrupt, the entries before the gap count
             if wanted is not None and (replay := self._from(base, wanted, None, problems)):
+                gap = (
+                    "" if wanted == end else f"no sound snapshot follows the gap before entry {end.series.first_index}"
+                )
+                replay = replace(replay, wanted=end, stopped=replay.stopped or gap)
                 return replay if replay.header or replay.stopped else None
         raise _refused(problems, f"the archive of generation {end.generation} continues none of its sound snapshots")
 
-    def to_point(self, point: Point) -> Replay[D]:
-        """Replay to this point, in the newest generation that has it. Raise Refused if it cannot be reached."""
-        generations = {each.name.generation for each in self.listed} - {IMPORTED_GENERATION}
+    def to_point(self, point: Point, only: GenerationNumber | None = None) -> Replay[D]:
+        """Replay to this point in this generation, or else the newest that has it. Raise Refused if there is none."""
+        generations = {only} if only else {each.name.generation for each in self.listed} - {IMPORTED_GENERATION}
         ends = (archive_end(self.store, each) for each in sorted(generations, reverse=True))
         for end in (each.header for each in ends if each is not None and each.header is not None):
             replay = self._to_time(end, point) if isinstance(point, AtTime) else self._to_revision(end, point)
@@ -102,16 +106,10 @@ class Replayer(Generic[D]):
     def _manifests(
         self, generation: GenerationNumber, fits: Callable[[SnapshotName], bool] = lambda _: True
     ) -> Iterator[Manifest]:
-        """Yield the manifests of the generation's readable sound snapshots, newest first."""
+        """Return the manifests of the generation's readable sound snapshots, newest first."""
         names = (each.name for each in self.listed if each.sound and not each.archived)
-        for name in sorted((each for each in names if each.generation == generation and fits(each)), reverse=True):
-            try:
-                found = self.manifest(name)
-            except Unavailable as trouble:
-                if trouble.unknown.why is not UnknownReason.MALFORMED:
-                    raise
-            else:
-                yield from () if found is None else (found,)
+        wanted = sorted((each for each in names if each.generation == generation and fits(each)), reverse=True)
+        return valid_manifests(self.manifest, wanted)
 
     def _from(self, base: Manifest, wanted: ChunkHeader, revision: int | None, problems: list[str]) -> Replay[D] | None:
         """Replay on this snapshot. If it is unusable, add the reason to `problems` and return None."""

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, islice
 
 from agent.interfaces import ChunkStore
+from agent.model.faults import Unavailable
 from agent.model.ids import GenerationNumber
+from agent.model.known import UnknownReason
 from agent.model.log_archive import ArchiveEnd, ChunkHeader
-from agent.model.snapshot import Manifest
+from agent.model.snapshot import Manifest, SnapshotName
 
 MAX_SKIPPED = 8
 """The most damaged chunks in a row that a search reads. It bounds a round if the whole archive is unreadable."""
@@ -76,3 +78,17 @@ def end_of_series_after(store: ChunkStore, end: ChunkHeader, manifest: Manifest)
         if each.series.continues(manifest):
             return each
     return None
+
+
+def valid_manifests(
+    read: Callable[[SnapshotName], Manifest | None], names: Iterable[SnapshotName]
+) -> Iterator[Manifest]:
+    """Yield the manifests of these snapshots, except missing and invalid ones: no replay can start from those."""
+    for name in names:
+        try:
+            found = read(name)
+        except Unavailable as trouble:
+            if trouble.unknown.why is not UnknownReason.MALFORMED:
+                raise
+        else:
+            yield from () if found is None else (found,)

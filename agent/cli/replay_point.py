@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 from agent.cli.parse_point import describe_point, refuse_the_future
 from agent.cli.progress import progress
-from agent.decide.recovery.points import Reached, gap_warnings
+from agent.decide.recovery.points import Reached, gap_warnings, generation_at
 from agent.etcd.files import bolt
 from agent.host.scratch import translate_copy_errors
 from agent.model.faults import Refused
@@ -62,7 +62,9 @@ def replay_to(tasks: ArchiveTasks, point: Point) -> Iterator[ReplayedPoint]:
     refuse_the_future(point, tasks.clock.wall())
     with tasks.replayer(lambda _: None) as replayer:
         print(f"replaying the log archive to {describe_point(point)} ...", file=sys.stderr)
-        replay = replayer.to_point(point)
+        replay = replayer.to_point(
+            point, generation_at(point.time, tasks.records()) if isinstance(point, AtTime) else None
+        )
         database, wanted = replay.database, replay.wanted
         if replay.stopped:
             best = f"the nearest point before it is --at {database.revision}"

@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from datetime import timedelta
-from typing import Protocol
+from typing import Protocol, TypeGuard
 
 from agent.archive.search import archive_end
 from agent.cli.hold import HoldStore
@@ -189,12 +189,18 @@ class _Cluster:
         raise self._not_archived(max(each.committed_index for each in voters))
 
     def await_fencing(self) -> None:
-        """Wait until no old member has a leader. An older agent reads the record only once in `head_interval`."""
+        """Wait until the old members have no quorum. An older agent reads the record only once in `head_interval`.
+
+        A member that does not answer in time may still serve. Only a refused connection shows that it has stopped.
+        """
         self.on.say(f"the record is written; waiting for the agents to stop generation {self.generation}")
         for _ in self._polls(self.on.policy.head_interval):
-            if _leader_of(self._voters()) is None:
+            found = self._statuses().values()
+            voters = [each for each in found if self._is_old_member(each)]
+            silent = [each for each in found if isinstance(each, Unknown) and each.why is not UnknownReason.UNREACHABLE]
+            if _leader_of(voters) is None and len(voters) + len(silent) < quorum_of(len(self.members.voters)):
                 return
-        why = f"the record is written, but generation {self.generation} still has a leader"
+        why = f"the record is written, but generation {self.generation} may still have a leader"
         raise Unavailable(UnknownReason.TIMEOUT, f"{why}: start its agents, or stop its etcd, before `hold off`")
 
     def disarm(self) -> None:
@@ -231,9 +237,13 @@ class _Cluster:
 
     def _answers(self) -> dict[ClientUrl, MemberStatus]:
         """Return the status of each voter that answers. A member of the next generation may have the same address."""
-        found = self.on.etcd.statuses([url for each in self.members.voters for url in each.client_urls[:1]])
-        answered = {url: each for url, each in found.items() if isinstance(each, MemberStatus)}
-        return {url: each for url, each in answered.items() if each.cluster_id == self.members.cluster_id}
+        return {url: each for url, each in self._statuses().items() if self._is_old_member(each)}
+
+    def _statuses(self) -> Mapping[ClientUrl, MemberStatus | Unknown]:
+        return self.on.etcd.statuses([url for each in self.members.voters for url in each.client_urls[:1]])
+
+    def _is_old_member(self, status: MemberStatus | Unknown) -> TypeGuard[MemberStatus]:
+        return isinstance(status, MemberStatus) and status.cluster_id == self.members.cluster_id
 
 
 def _leader_of(voters: Sequence[MemberStatus]) -> MemberId | None:

@@ -226,7 +226,9 @@ def archive_tasks(
     etcd = settings.etcd
     flags = (("heartbeat-interval", str(etcd.heartbeat_ms)), ("election-timeout", str(etcd.election_ms)))
     replays = ReplayEtcd(etcd.binary, flags)
-    return ArchiveTasks(policy(settings), me, SystemClock(), store, chunks, bucket.manifest, replays, scratch)
+    return ArchiveTasks(
+        policy(settings), me, SystemClock(), store, chunks, bucket.manifest, bucket.generations, replays, scratch
+    )
 
 
 def operators_archive_tasks(settings: Settings, scratch: Path) -> ArchiveTasks:

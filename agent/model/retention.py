@@ -11,7 +11,7 @@ from datetime import timedelta
 
 from agent.model.generation import GenerationRecord
 from agent.model.policy import Policy
-from agent.model.snapshot import MANIFEST, ListedSnapshot, SnapshotName
+from agent.model.snapshot import IMPORTED_GENERATION, MANIFEST, ListedSnapshot, SnapshotName
 
 KEEP_UNUSABLE_FOR = timedelta(days=1)
 """How long incomplete and bad snapshots are kept behind a newer sound one, so that the operator can inspect them."""
@@ -58,7 +58,7 @@ def kept_for(listed: Iterable[ListedSnapshot], head: GenerationRecord, policy: P
 
 
 def starts_of_replays(listed: Iterable[ListedSnapshot], policy: Policy) -> list[SnapshotName]:
-    """Return the snapshots from which points in time stay reachable, oldest first: the newest and the hourly ones."""
+    """Return the snapshots from which points in time stay reachable, oldest first: all but the daily ones."""
     sound = sorted(each.name for each in listed if each.sound)
     recent = {name for name, _ in _by_policy(sound, replace(policy, keep_daily=0))}
     return sorted({*recent, *sound[-1:]})
@@ -73,8 +73,15 @@ def _always_kept(sound: Sequence[SnapshotName], head: GenerationRecord) -> Itera
 
 
 def _by_policy(sound: Sequence[SnapshotName], policy: Policy) -> Iterator[tuple[SnapshotName, str]]:
-    """Yield the last snapshot of each of the newest days and hours that have any, then the newest snapshots."""
+    """Yield the last snapshot of each of the newest days and hours that have any, then the newest snapshots.
+
+    A generation that began within those hours also keeps its first, so that its whole log archive can be replayed.
+    """
     by_time = sorted(sound, key=lambda name: (name.taken_at, name))
+    for name in {name.generation: name for name in sorted(sound, reverse=True)}.values():
+        is_recent = by_time[-1].taken_at - name.taken_at < timedelta(hours=policy.keep_hourly)
+        if is_recent and policy.archive_interval and name.generation != IMPORTED_GENERATION:
+            yield name, f"the start of the log archive of generation {name.generation}"
     for unit, count, what in (("%Y%m%d", policy.keep_daily, "day"), ("%Y%m%d%H", policy.keep_hourly, "hour")):
         last_in = {f"{name.taken_at:{unit}}": name for name in by_time}
         for period in sorted(last_in)[-count:] if count else ():

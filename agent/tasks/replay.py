@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,8 +17,9 @@ from agent.host.scratch import translate_copy_errors, working_folder
 from agent.host.scratch_database import ReplayEtcd, ScratchDatabase
 from agent.interfaces import ChunkStore, Clock
 from agent.model.faults import Refused, Unavailable
+from agent.model.generation import GenerationRecord
 from agent.model.ids import GenerationNumber, InstanceId
-from agent.model.known import UnknownReason
+from agent.model.known import Unknown, UnknownReason
 from agent.model.log_archive import ChunkHeader
 from agent.model.policy import Policy
 from agent.model.snapshot import Manifest, Origin, SnapshotName
@@ -37,6 +38,7 @@ class ArchiveTasks:
     store: SnapshotStore
     chunks: ChunkStore
     manifest: Callable[[SnapshotName], Manifest | None]
+    records: Callable[[], Sequence[GenerationRecord | Unknown]]
     etcd: ReplayEtcd
     scratch: Path
 

@@ -73,6 +73,7 @@ class TaskRig:
             self.store,
             self.chunks,
             self.bucket.manifest,
+            self.bucket.generations,
             ReplayEtcd(str(where.binary)),
             self.root.scratch,
         )

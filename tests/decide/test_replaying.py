@@ -140,8 +140,11 @@ class TestWithASurvivor:
 class TestTurns:
     def test_the_next_agent_begins_if_no_snapshot_appears(self) -> None:
         assert_waits(lost(E), Blocker.RESCUE, f"the turn of {D}")
-        assert_waits(lost(E).remembering(proven_lost_since=NOW - TURN / 2), Blocker.RESCUE)
-        assert task_of(lost(E).remembering(proven_lost_since=NOW - TURN)) == REPLAY
+        late = lost(E).remembering(proven_lost=1, proven_lost_since=NOW - 2 * TURN)
+        assert task_of(late) == REPLAY
+        assert_waits(late.remembering(proven_lost_since=NOW - TURN / 2), Blocker.RESCUE)
+        assert_waits(late.remembering(proven_lost=None), Blocker.RESCUE)
+        assert_waits(late.seeing(manifest=manifest(size_bytes=10**9)), Blocker.RESCUE)
 
     def test_an_older_etcd_has_no_turn(self) -> None:
         newer = header(series=replace(SERIES, etcd_version="3.6.1"))
@@ -158,6 +161,13 @@ class TestFailures:
         assert task_of(lost().seeing(work=task_ended(REPLAY, THROTTLED)).after_round()) == REPLAY
         full = replace(failed, trouble=Unknown(UnknownReason.OURS, "no space"))
         assert lost().seeing(work=full).after_round().action_as(AlertOperator).reason is Reason.RECOVERY_STUCK
+
+    @for_each(
+        again_and_again=lost().seeing(work=task_ended(REPLAY, THROTTLED, seconds_ago=0)).remembering(failures=3),
+        denied=lost().seeing(log_archive=Unknown(UnknownReason.DENIED)),
+    )
+    def test_a_lasting_failure_names_the_way_out(self, example: Example) -> None:
+        assert 'archive_interval = "0s"' in example.action_as(AlertOperator).hint
 
     def test_a_permanent_failure_leaves_the_snapshot_and_is_recorded(self) -> None:
         example = after(task_ended(REPLAY, DAMAGED, final=True), lost())

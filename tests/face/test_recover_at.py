@@ -44,6 +44,7 @@ class World(FakeBucket):
     ships: Callable[[World], bool] = lambda _: True
     meanwhile: Callable[[World], object] = lambda _: None
     record_fails: bool = False
+    times_out_after_the_record: bool = False
     held: Hold | None = None
     alarmed: bool = False
     committed: int = 1000
@@ -89,6 +90,8 @@ class World(FakeBucket):
         self.held = None
 
     def statuses(self, endpoints: Sequence[ClientUrl]) -> dict[ClientUrl, MemberStatus | Unknown]:
+        if self.written and self.times_out_after_the_record:
+            return dict.fromkeys(endpoints, Unknown(UnknownReason.TIMEOUT))
         errors = (f"memberID:{int(STOP_ALARM.member)} alarm:NOSPACE",) if self.alarmed else ()
         found = {client(each): status(each, A if self.has_quorum else None) for each in self.running}
         return {
@@ -209,9 +212,10 @@ def test_a_lasting_quorum_is_held_until_it_is_fenced(changes: Any, capsys: pytes
     assert "it kept its quorum" in capsys.readouterr().out
 
 
-def test_a_quorum_that_is_never_fenced_stays_held() -> None:
-    world = World(obeying=(), fences=False)
-    with pytest.raises(Unavailable, match="the record is written, but generation 1 still has a leader"):
+@pytest.mark.parametrize("times_out", [False, True], ids=["it answers", "it is slow"])
+def test_a_quorum_that_is_never_fenced_stays_held(times_out: bool) -> None:
+    world = World(obeying=(), fences=False, times_out_after_the_record=times_out)
+    with pytest.raises(Unavailable, match="the record is written, but generation 1 may still have a leader"):
         recover(world)
     assert (world.stopping, world.alarmed) == (True, True)
 

@@ -8,12 +8,14 @@ from datetime import timedelta
 
 import pytest
 
+from agent.decide.recovery.points import generation_at
+from agent.model.faults import Refused
 from agent.model.log_archive import ChunkHeader, can_be_archived
 from agent.model.policy import Policy
-from agent.model.retention import starts_of_replays
+from agent.model.retention import expired, starts_of_replays
 from agent.model.snapshot import Manifest
 from tests.decide.archive_examples import SERIES, ending_with, header, replay_of
-from tests.decide.examples import NOW, a_snapshot, manifest, snapshot_name
+from tests.decide.examples import NOW, TIMEOUT, A, a_snapshot, manifest, record, snapshot_name
 
 
 @pytest.mark.parametrize("written", [header(), header(series=replace(SERIES, rolled_back_at=NOW))])
@@ -54,3 +56,21 @@ def test_a_series_that_began_after_the_undone_snapshots_outlasts_their_marks(
     newest = manifest(snapshot_name(minutes_ago=2.5))
     undone = a_snapshot(snapshot_name(2000, minutes_ago=10), bad=True, undone=True, age_seconds=60.0)
     assert ending_with(header(series=series)).extends(newest, (a_snapshot(newest.name), undone)) is extends
+
+
+def test_a_short_generation_keeps_its_first_snapshot_for_the_same_hours() -> None:
+    first, last = (snapshot_name(revision, 1, minutes_ago=ago) for revision, ago in ((10, 110), (20, 100)))
+    later = [snapshot_name(100 - ago, 2, minutes_ago=ago) for ago in (90, 80, 70, 1)]
+    listed, policy = [*map(a_snapshot, (first, last, *later))], Policy("prod", keep_newest=1, keep_hourly=2)
+    assert starts_of_replays(listed, policy) == [first, later[0], *later[2:]]
+    assert expired(listed, record(A, generation=2), policy) == (later[1],)
+    assert starts_of_replays(listed, replace(policy, keep_hourly=1)) == later[3:]
+    assert starts_of_replays(listed, replace(policy, archive_interval=timedelta(0))) == later[2:]
+
+
+def test_a_time_belongs_to_the_generation_that_was_the_newest_then() -> None:
+    records = [record(A), replace(record(A, generation=2), created_at=NOW)]
+    times = (NOW - timedelta(days=1), NOW - timedelta(seconds=1), NOW)
+    assert [generation_at(each, records) for each in times] == [None, 1, 2]
+    with pytest.raises(Refused, match="cannot tell which generation"):
+        generation_at(NOW, [*records, TIMEOUT])

@@ -174,7 +174,7 @@ class ArchivePromises:
         return lineage is not None and lineage.rolled_back_at is not None
 
     def _kept(self, policy: Policy) -> list[Manifest]:
-        """Return the newest snapshots and the last of each hour, as far as the bucket's keys show them as sound."""
+        """Return the newest snapshots, the last of each hour and the first of recent generations, if they are sound."""
         objects = self.sim.objects
         names = [
             each
@@ -184,6 +184,10 @@ class ArchivePromises:
         latest_first = sorted(names, key=lambda each: (each.taken_at, each), reverse=True)
         hourly = {each.taken_at.replace(minute=0, second=0): each for each in reversed(latest_first)}
         kept = {*names[-1:], *latest_first[: policy.keep_newest], *list(hourly.values())[::-1][: policy.keep_hourly]}
+        for generation in {each.generation for each in names} - {0}:
+            first = min(each for each in names if each.generation == generation)
+            if first.taken_at + timedelta(hours=policy.keep_hourly) > latest_first[0].taken_at:
+                kept.add(first)
         return [manifest_of(objects[each.manifest_key][0]) for each in sorted(kept)]
 
     def at_expiry(self, gone: set[ChunkId], before: Needs, now: Needs) -> None:

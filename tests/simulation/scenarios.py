@@ -14,8 +14,10 @@ import pytest
 from agent.archive.replay import Replayer
 from agent.model.actions import AlertOperator, Decision
 from agent.model.archived import Archived
+from agent.model.faults import Unavailable
 from agent.model.fleet import InstanceState
 from agent.model.ids import InstanceId, MemberId
+from agent.model.known import UnknownReason
 from agent.model.policy import Policy
 from agent.model.reasons import Reason
 from agent.model.snapshot import Manifest, SnapshotName
@@ -88,7 +90,10 @@ def a_replayer(sim: Sim) -> Replayer[SimDatabase]:
     """Return the real replayer on the bucket as it is now, without faults."""
 
     def manifest(name: SnapshotName) -> Manifest:
-        return manifest_of(sim.objects[name.manifest_key][0])
+        try:
+            return manifest_of(sim.objects[name.manifest_key][0])
+        except ValueError as error:
+            raise Unavailable(UnknownReason.MALFORMED, str(error)) from error
 
     return replayer(sim, SimChunks(sim), listing(sim, sim.objects), manifest, sim.image)
 

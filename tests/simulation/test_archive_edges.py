@@ -170,7 +170,10 @@ def test_a_lost_chunk_before_the_snapshots_end_costs_nothing(harm: Harm) -> None
 def test_a_snapshot_is_not_continued_across_a_gap() -> None:
     built = one_series()
     built.ship(150, 200)
-    assert built.reached() == 110
+    replay = built.to_end()
+    assert replay is not None
+    assert (replay.index, replay.facts.chunk) == (110, built.headers[-1].number)
+    assert replay.stopped == "no sound snapshot follows the gap before entry 150"
 
 
 def test_a_corrupt_snapshot_in_a_gap_does_not_hide_the_entries_before_the_gap() -> None:
@@ -180,11 +183,11 @@ def test_a_corrupt_snapshot_in_a_gap_does_not_hide_the_entries_before_the_gap() 
     assert built.reached() == 110
 
 
-def test_a_sound_snapshot_in_a_gap_needs_no_replay() -> None:
+def test_a_sound_snapshot_in_a_gap_is_as_far_as_a_replay_gets() -> None:
     built = one_series()
     built.snapshot(130)
     built.ship(150, 200)
-    assert built.reached() is None
+    assert built.reached() == 130
 
 
 def test_a_snapshot_that_a_rollback_undid_gives_way_to_an_older_one() -> None:
@@ -242,7 +245,21 @@ def test_a_time_gives_the_last_chunk_that_was_complete_by_then() -> None:
         built.to(AtTime(built.headers[0].at - timedelta(seconds=1)))
 
 
+def test_no_other_generation_stands_in_for_the_one_of_a_time() -> None:
+    built = one_series()
+    with pytest.raises(Refused, match="does not reach back"):
+        a_replayer(built.sim).to_point(AtTime(built.sim.now), GenerationNumber(2))
+
+
 # ---- expiring
+
+
+def test_an_invalid_manifest_does_not_stop_the_expiry() -> None:
+    built = one_series()
+    built.sim.objects[built.snapshot(25).name.manifest_key] = ("{", built.sim.now)
+    built.snapshot(45)
+    built.sim.skip(60)
+    assert built.expired(keep=2) == [1, 2, 3, 4]
 
 
 def test_chunks_expire_up_to_the_oldest_kept_snapshot_once_they_are_a_minute_old() -> None:

@@ -10,8 +10,8 @@ import msgspec
 import pytest
 
 from agent.cli.status import screen
-from agent.model.generation import Cause
 from agent.model.cluster import STOP_ALARM
+from agent.model.generation import Cause
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.log_archive import ChunkHeader, Shipping

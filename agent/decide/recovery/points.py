@@ -6,7 +6,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
+from agent.model.faults import Refused
+from agent.model.generation import GenerationRecord
 from agent.model.ids import GenerationNumber
+from agent.model.known import Unknown
 from agent.model.log_archive import CLEARLY_AFTER, AtTime, ChunkHeader
 from agent.model.snapshot import ListedSnapshot, SnapshotName
 
@@ -29,6 +32,19 @@ class Reached:
 
     def __str__(self) -> str:
         return f"revision {self.revision} of generation {self.generation}, as of {in_utc(self.at)}"
+
+
+def generation_at(time: datetime, records: Iterable[GenerationRecord | Unknown]) -> GenerationNumber | None:
+    """Return the generation that was the newest at this time, or None before the first. `records`: oldest first.
+
+    No older one may stand in for it if its chunks have expired: that has the writes that a recovery undid.
+    """
+    for record in reversed(tuple(records)):
+        if isinstance(record, Unknown):
+            raise Refused(f"cannot tell which generation served at that time: {record.detail}; use --at REVISION")
+        if record.created_at <= time:
+            return record.generation
+    return None
 
 
 def in_utc(time: datetime) -> str:

@@ -20,6 +20,7 @@ from agent.decide.recovery.source import best_snapshot, best_survivor
 from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import AlertOperator, BeginTask, Decision
+from agent.model.faults import TRANSIENT_REASONS
 from agent.model.generation import GenerationRecord, LeaderView, Report, SourceSnapshot, fresh_reports
 from agent.model.known import Unknown
 from agent.model.log_archive import ArchiveEnd, ChunkHeader
@@ -29,7 +30,11 @@ from agent.model.versions import is_newer_minor
 from agent.model.work import ReplayArchive, TaskEnded, blocking_task
 
 TURN = timedelta(seconds=30)
-"""How long each agent has before the next one replays, too."""
+TURN_PER_GB = timedelta(minutes=1)
+"""How long each agent has before the next one replays, too. A large snapshot takes longer."""
+
+FAILURES_BEFORE_ALERT = 3
+WAY_OUT = 'to recover without it and lose the writes that only it has, set snapshots.archive_interval = "0s"'
 
 
 def replay_early(s: Situation) -> Decision | None:
@@ -63,10 +68,12 @@ def _verdict_after_grace(s: Situation, record: GenerationRecord) -> Lost | None:
 
 def replay_first(s: Situation, newest: Manifest | None, survivor: Report | None) -> Decision | None:
     """Return the next step of the replay, or None if the recovery can go on without one."""
-    if isinstance(s.o.log_archive, Unknown):
-        return wait(Blocker.UNKNOWN_FACT, f"generation lost, and the end of its log archive is {s.o.log_archive}")
+    archive = s.o.log_archive
+    if isinstance(archive, Unknown):
+        why = f"generation lost, and the end of its log archive is {archive}"
+        return _stuck(why) if archive.why in TRANSIENT_REASONS else wait(Blocker.UNKNOWN_FACT, why)
     end = None if newest is None else _to_replay(s, newest, survivor)
-    if end is None:
+    if end is None or newest is None:
         return None
     what = f"the log archive reaches term {end.end.term}, index {end.end.index}"
     working = blocking_task(s.o.work)
@@ -74,16 +81,25 @@ def replay_first(s: Situation, newest: Manifest | None, survivor: Report | None)
         return wait(Blocker.RESCUE, f"{what}: {describe_progress(working)}")
     able = _able_to_replay(s, end)
     if not able:
-        hint = f"install etcd {end.series.etcd_version} or later; `recover --from latest` does without the archive"
+        hint = f"install etcd {end.series.etcd_version} or later for the log archive; {WAY_OUT}"
         return do(AlertOperator(hint, Reason.NEWER_SNAPSHOT), f"{what}, and no instance has an etcd that can read it")
-    waited = s.o.now - (s.memory.recovery.proven_lost_since or s.o.now)
-    if s.me.instance not in able or waited < able.index(s.me.instance) * TURN:
+    recovery, turn = s.memory.recovery, TURN + TURN_PER_GB * (newest.size_bytes / 1e9)
+    since = recovery.proven_lost_since if recovery.proven_lost == end.generation else None
+    waited = s.o.now - (since or s.o.now)
+    if s.me.instance not in able or waited < able.index(s.me.instance) * turn:
         return wait(
-            Blocker.RESCUE, f"{what}: it is the turn of {able[min(waited // TURN, len(able) - 1)]} to replay it"
+            Blocker.RESCUE, f"{what}: it is the turn of {able[min(waited // turn, len(able) - 1)]} to replay it"
         )
     if not s.task_is_due:
-        return alert_if_stuck(s.o.work) or wait(Blocker.RESCUE, f"{what}, and was not replayed yet: {s.task_problem}")
+        why = f"{what}, and was not replayed yet: {s.task_problem}"
+        lasts = alert_if_stuck(s.o.work) is not None or s.memory.tasks.failures >= FAILURES_BEFORE_ALERT
+        return _stuck(why) if lasts else wait(Blocker.RESCUE, why)
     return do(BeginTask(ReplayArchive(end)), f"{what}, beyond every snapshot and surviving member: replay it")
+
+
+def _stuck(why: str) -> Decision:
+    hint = f"fix what keeps the log archive from being replayed, and the agents go on; {WAY_OUT}"
+    return do(AlertOperator(hint, Reason.RECOVERY_STUCK), why)
 
 
 def _to_replay(s: Situation, newest: Manifest, survivor: Report | None) -> ChunkHeader | None:
