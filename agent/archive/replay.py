@@ -77,7 +77,8 @@ class Replayer(Generic[D]):
             replay = self._to_time(end, point) if isinstance(point, AtTime) else self._to_revision(end, point)
             if replay is not None:
                 return replay
-        raise _refused((), "the log archive does not reach back that far: `snapshot list` shows what there is")
+        which = f" of generation {only}, which was the newest then," if only else ""
+        raise _refused((), f"the log archive{which} does not reach back that far: `snapshot list` shows what there is")
 
     def _to_time(self, end: ChunkHeader, point: AtTime) -> Replay[D] | None:
         wanted = last_chunk(self.store, end, lambda each: each.at <= point.time)

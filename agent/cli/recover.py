@@ -15,6 +15,7 @@ import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
+from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, TextIO
 
@@ -359,7 +360,9 @@ def _write_record(
     else:
         old = GenerationNumber(record.generation - 1)
         with at.stopper.stopped(old, plan.stops) as stopped:
-            created = clients.bucket.create_generation(record)
+            # `--at` takes a time before `created_at` for one of the old generation, and lists times in whole seconds
+            created_at = max(at.stopper.clock.wall(), stopped.last.at + timedelta(seconds=1))
+            created = clients.bucket.create_generation(replace(record, created_at=created_at))
         notes = (f"`recover {at_option(stopped.last)}` returns to the end of generation {old}",)
         notes += (f"it kept its quorum, and such a cluster {DELETES_GO_ON}",) if stopped.has_quorum else ()
     if not created:

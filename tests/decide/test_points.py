@@ -113,7 +113,7 @@ def test_revisions_are_raised_from_the_points_own_generation() -> None:
     report = replace(living(), head=head, listed=(*living().listed, a_snapshot(OF_THE_POINT.name)))
     for source in (AT, FromPoint(POINT, OF_THE_POINT), FromSnapshot(OF_THE_POINT)):
         assert planned(report, source).bump_revision == 3 * 10**9
-    assert "of generation 1 and every later generation up to 3" in said(report)
+    assert "every later write of generation 1, and all of the generations up to 3" in said(report)
     assert "a replay of the log archive, as of 2026-01-01 11:57:00 UTC" in said(report, FromSnapshot(OF_THE_POINT))
     assert planned(report, FromPoint(replace(POINT, etcd_version="3.5.9"))).bump_revision == 0
     assert "not in the bucket any more" in said(living(), FromPoint(POINT, OF_THE_POINT))

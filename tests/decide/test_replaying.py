@@ -136,6 +136,12 @@ class TestWithASurvivor:
         example = a_lost_three(A).seeing(log_archive=ending_with(LAST))
         assert isinstance(task_of(with_newest(example, replay_of(LAST, 950, "damaged"))), TakeSnapshot)
 
+    def test_the_record_does_not_claim_a_replay_that_lost(self) -> None:
+        rescued = task_ended(STREAM, manifest=rescue_of(data_report(A, B, C)))
+        example = with_newest(a_lost_three(A), replay_of(LAST, 950, "damaged"))
+        evidence = next_of(example.seeing(log_archive=ending_with(LAST), work=rescued)).cause.evidence["log_archive"]
+        assert (evidence["stopped"], "replayed_until" in evidence) == ("damaged", False)
+
 
 class TestTurns:
     def test_the_next_agent_begins_if_no_snapshot_appears(self) -> None:

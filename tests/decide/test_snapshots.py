@@ -18,6 +18,7 @@ from agent.model.snapshot import Origin, RestoreTestRecord, RestoreTestResult
 from agent.model.work import NoTask, RestoreTest, TakeSnapshot, TaskEnded, TaskRunning
 from tests.decide.examples import (
     LONG_AGO,
+    MEMBERS,
     NOW,
     THROTTLED,
     TIMEOUT,
@@ -38,6 +39,7 @@ from tests.decide.examples import (
     seed,
     snapshot_name,
     status,
+    unstarted,
     voter,
 )
 
@@ -55,6 +57,13 @@ def newest(minutes_ago: float, *, seen_by: InstanceId = B, index: int = 850) -> 
     """The newest snapshot is `minutes_ago` old, and has raft index `index`. The cluster is at 1000."""
     name = snapshot_name(minutes_ago=minutes_ago)
     return listing(a_snapshot(name), seen_by=seen_by).seeing(manifest=manifest(name, raft_index=index))
+
+
+@pytest.mark.parametrize(("seconds", "taken"), [(29, False), (30, True)])
+def test_a_snapshot_waits_briefly_for_a_learner_to_get_its_name(seconds: int, taken: bool) -> None:
+    example = newest(6).remembering(seen_since={MEMBERS[D]: NOW - timedelta(seconds=seconds)})
+    joining = example.seeing(membership=membership(voter(A), voter(B), voter(C), unstarted(D)))
+    assert (joining.action == TAKE) is taken
 
 
 class TestTurns:

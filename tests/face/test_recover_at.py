@@ -159,6 +159,7 @@ def test_the_record_follows_the_snapshot_the_stop_and_the_last_entry(capsys: pyt
     (record,) = world.written
     assert isinstance(record, GenerationRecord)
     assert record.seed is not None
+    assert record.created_at == world.time > NOW, "the time of the last chunk must belong to generation 1"
     assert (record.seed.manifest, record.seed.revision) == (OF_THE_POINT.name.manifest_key, 820)
     assert (record.cause.evidence["from"], record.cause.evidence["point"]["revision"]) == ("log archive", 820)
     assert ["replayed the log archive up to" in each.text for each in timeline.of_replay(record)] == [True]

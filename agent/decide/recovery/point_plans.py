@@ -68,9 +68,12 @@ def describe_undone(facts: RecoveryReport, reached: Reached) -> Iterator[str]:
             f", written in the {whole_seconds(last.at - reached.at)} until the log archive ends at {in_utc(last.at)}"
         )
     newest = reached.generation if facts.head is None else facts.head.generation
-    later = f" and every later generation up to {newest}" if newest > reached.generation else ""
     revisions = f"at least {count} revisions (up to {reached.revision + count})" if count else "no known revision"
-    yield f"UNDONE: {revisions} of generation {reached.generation}{later}{until}"
+    if newest > reached.generation:
+        later = f"generation {newest}" if newest == reached.generation + 1 else f"the generations up to {newest}"
+        yield f"UNDONE: every later write of generation {reached.generation}, and all of {later}{until}"
+    else:
+        yield f"UNDONE: {revisions} of generation {reached.generation}{until}"
     if reached.keys is not None:
         yield f"there were {reached.keys[0]} keys then, and there are {reached.keys[1]} now"
     yield "leases, users and roles also return to that point; another `--at` can reach what the log archive has"

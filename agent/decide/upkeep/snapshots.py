@@ -41,6 +41,9 @@ MAX_EXPIRED_PER_ROUND = 5
 TRIES_OUT_OF_TURN = 3
 """Marking undone snapshots uploads the database. After this many failures in a row, a voter waits for its turn."""
 
+AWAIT_LEARNER = timedelta(seconds=30)
+"""How long a snapshot waits for a new learner's first start."""
+
 RESTORE_TEST_RETRY = timedelta(hours=6)
 """The delay after a restore test that could not run. Each attempt downloads the whole database to etcd's disk."""
 
@@ -54,6 +57,8 @@ def take_snapshot(s: Situation) -> Decision | None:
     if turn is None or not _is_due(s, record, listed, turn):
         return None
     age = last_snapshot_age(record, listed)
+    if age is not None and _awaits_a_learner(s) and not archive_needs_snapshot(s.o, s.o.manifest):
+        return None
     why = (
         f"generation {record.generation} has no snapshot yet"
         if age is None
@@ -112,6 +117,16 @@ def _is_due(s: Situation, record: GenerationRecord, listed: tuple[ListedSnapshot
     if looks_rolled_back(s.o, s.memory, s.o.manifest, record, listed) or archive_needs_snapshot(s.o, s.o.manifest):
         return True
     return is_turn(s.o, s.memory, s.policy, age, turn) and not is_up_to_date(s.o.local, s.o.manifest, newest, listed)
+
+
+def _awaits_a_learner(s: Situation) -> bool:
+    """Return whether a learner was just added, and has no name yet.
+
+    A manifest would list it without one. If all disks were then lost, no proof could tell which instance it was.
+    """
+    assert isinstance(s.o.membership, Membership), "only a member with a turn asks"
+    added = (s.memory.cluster.seen_since.get(each.id) for each in s.o.membership.learners if not each.started)
+    return any(since is not None and s.o.now - since < AWAIT_LEARNER for since in added)
 
 
 def looks_rolled_back(
