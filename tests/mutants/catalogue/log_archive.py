@@ -25,7 +25,7 @@ MUTANTS = (
         "an-unread-archive-is-none",
         "A recovery goes on without the log archive because one request failed.",
         "test_an_archive_that_cannot_be_read_is_not_taken_for_none",
-        never("replay_first", "log_archive", "Unknown"),
+        never("replay_first", "isinstance(archive, Unknown)"),
         UNCHECKED,
     ),
     Mutant(

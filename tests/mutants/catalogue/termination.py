@@ -46,7 +46,7 @@ MUTANTS = (
         "a-copy-proves-a-loss",
         "The last voter's save fails once, and its agent waits for a proof of loss until the disk is gone.",
         "test_the_last_save_is_tried_again_while_there_is_time",
-        always("RecoveryMemory.after_rule", "proven_lost"),
+        always("RecoveryMemory.after_rule", "self.proven_lost == head.generation"),
     ),
     Mutant(
         "no-spare-is-waited-for",
