@@ -32,7 +32,7 @@ from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, GenerationNumber, MemberId
 from agent.model.known import Unknown, UnknownReason
-from agent.model.log_archive import ChunkHeader
+from agent.model.log_archive import ChunkHeader, Series
 from agent.model.policy import Policy
 
 REASON = "`recover --at` stops the cluster. If that command no longer runs, `hold off` brings the cluster back"
@@ -82,12 +82,12 @@ class WriteStopper:
     def stopped(self, generation: GenerationNumber, members: Membership) -> Iterator[Stopped]:
         """Keep the cluster stopped during the block, which writes the record and nothing else."""
         cluster = _Cluster(self, generation, members)
-        cluster.await_archive()
+        series = cluster.await_archive().series
         before = self.operators_hold()
         why = REASON if before is None else f"{REASON}, and also ends this: {before}"
         hold = Hold(self.who, why, self.clock.wall().replace(microsecond=0))
         try:
-            stopped = cluster.stop(hold)
+            stopped = cluster.stop(hold, series)
         except BaseException:
             self._undo(cluster, hold, before)
             raise
@@ -132,8 +132,8 @@ class _Cluster:
     generation: GenerationNumber
     members: Membership
 
-    def stop(self, hold: Hold) -> Stopped:
-        """Carry out steps 2 to 5."""
+    def stop(self, hold: Hold, series: Series) -> Stopped:
+        """Carry out steps 2 to 5. The archive must stay in this series: a new one may have no snapshot yet."""
         on = self.on
         on.holds.put_on_hold(hold)
         on.etcd.raise_alarm(self.members.via, STOP_ALARM)
@@ -147,6 +147,8 @@ class _Cluster:
         stopped = Stopped(last or self.await_archive(), has_quorum=last is None)
         if stopped.has_quorum and not any(each.refuses_puts_for_recovery for each in self._voters()):
             raise Unavailable(UnknownReason.FAILED, "the alarm that stops writes is gone: run this command again")
+        if stopped.last.series != series:
+            raise Unavailable(UnknownReason.FAILED, "the log archive has started anew: run this command again")
         self._require(stopping)
         return stopped
 

@@ -311,7 +311,7 @@ def test_the_plan_for_a_url_states_no_age() -> None:
 )
 def test_revisions_are_raised_where_the_tool_can(version: str, tool: bool | None, bump: int) -> None:
     source = FromSnapshot(manifest(etcd_version=version))
-    assert revision_bump_for(Policy(cluster="prod"), source, tool) == bump
+    assert revision_bump_for(Policy(cluster="prod"), source, tool, {}) == bump
     found = planned(recovery_report_of(all_terminated()), source, bumps=tool)
     assert found.bump_revision == bump
     assert ("revisions are not raised" in text_of(found)) == (bump == 0)

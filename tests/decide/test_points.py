@@ -11,6 +11,7 @@ import pytest
 from agent.decide.recovery.manual import (
     FromPoint,
     FromSnapshot,
+    FromUrl,
     RecoveryPlan,
     Refusal,
     Source,
@@ -19,9 +20,10 @@ from agent.decide.recovery.manual import (
 )
 from agent.decide.recovery.points import gap_warnings
 from agent.decide.recovery.report import RecoveryReport
+from agent.model.ids import InstanceId
 from agent.model.log_archive import AtTime, ChunkHeader
 from agent.model.members import LogEnd
-from agent.model.snapshot import Replayed
+from agent.model.snapshot import Manifest, Replayed
 from tests.decide.examples import (
     NOW,
     OTHER_CLUSTER,
@@ -38,6 +40,7 @@ from tests.decide.examples import (
     membership,
     record,
     snapshot_name,
+    status,
     voter,
 )
 from tests.decide.point_examples import LAST, OF_THE_POINT, POINT, SERIES, living, seeing_too, with_archive
@@ -105,6 +108,40 @@ def test_a_replay_by_a_newer_etcd_than_the_clusters_is_refused() -> None:
     newer = FromPoint(replace(POINT, etcd_version="3.6.0"))
     for report in (living(), LOST, replace(LOST, filed=())):
         assert "the cluster's 3.5.30 cannot read the result" in said(report, newer)
+
+
+def running(version: str, *instances: InstanceId) -> RecoveryReport:
+    changed = {each: replace(status(each), version=version) for each in instances}
+    return replace(living(), answers={**living().answers, **changed})
+
+
+@pytest.mark.parametrize("stored", [OF_THE_POINT, manifest()], ids=["a point", "a snapshot from before a downgrade"])
+def test_a_snapshot_that_no_quorum_can_read_replaces_no_living_cluster(stored: Manifest) -> None:
+    def saying(report: RecoveryReport) -> str:
+        listing = replace(report, listed=(*report.listed, a_snapshot(stored.name)))
+        return said(listing, FromSnapshot(replace(stored, etcd_version="3.6.0")))
+
+    warning = f"{C} has etcd 3.5.30, and needs 3.6.0 or later to read this snapshot"
+    for report in (living(), running("3.6.0", A), replace(living(), answers={})):
+        assert saying(report).startswith("refusing to replace the cluster")
+        assert warning in saying(report)
+    assert warning in saying(running("3.6.0", A, B)).splitlines()
+    assert "to read this snapshot" not in saying(running("3.6.0", A, B, C))
+    assert saying(LOST).startswith("generation 2 begins")
+    assert "needs 3.6.0 or later" in saying(LOST)
+
+
+@pytest.mark.parametrize("source", [AT, FromSnapshot(manifest()), FromUrl("s3://b/k")])
+def test_revisions_are_raised_only_if_every_initial_member_can(source: Source) -> None:
+    assert planned(living(), source).bump_revision
+    assert not planned(running("3.5.9", C), source).bump_revision
+
+
+def test_a_living_cluster_whose_archive_continues_no_snapshot_is_refused() -> None:
+    after_a_gap = replace(LAST, series=replace(SERIES, first_index=manifest().raft_index + 1))
+    for report in (with_archive(living(), after_a_gap), seeing_too(living(), manifest=TIMEOUT)):
+        assert "could not be reached again: run `snapshot take`" in said(report)
+    planned(with_archive(LOST, after_a_gap))
 
 
 def test_revisions_are_raised_from_the_points_own_generation() -> None:

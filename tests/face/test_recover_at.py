@@ -21,12 +21,12 @@ from agent.model.generation import GenerationRecord
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
 from agent.model.known import Unknown, UnknownReason
-from agent.model.log_archive import ChunkHeader, ListedChunk
+from agent.model.log_archive import ChunkHeader, ListedChunk, Series
 from agent.model.members import LogEnd
 from agent.model.policy import Policy
 from agent.model.snapshot import BackupInspection, Manifest
 from tests.decide.examples import NOW, SILENT, A, B, C, all_terminated, client, membership, status, voter
-from tests.decide.point_examples import LAST, OF_THE_POINT, POINT, living, seeing_too, with_archive
+from tests.decide.point_examples import LAST, OF_THE_POINT, POINT, SERIES, living, seeing_too, with_archive
 from tests.decide.recovery_examples import recovery_report_of
 from tests.face.fakes import FakeBucket
 from tests.face.test_recover import CERTAIN, SURE, Desk, typing
@@ -49,6 +49,7 @@ class World(FakeBucket):
     alarmed: bool = False
     committed: int = 1000
     archived: int = 995
+    series: Series = SERIES
     time: datetime = NOW
     steps: list[str] = field(default_factory=list)
     said: list[str] = field(default_factory=list)
@@ -124,7 +125,7 @@ class Chunks:
         yield ListedChunk(LAST.number, 0)
 
     def header(self, generation: GenerationNumber, number: int) -> ChunkHeader:
-        return replace(LAST, end=LogEnd(7, self.world.archived))
+        return replace(LAST, series=self.world.series, end=LogEnd(7, self.world.archived))
 
 
 def recover(world: World, *looks: RecoveryReport, operator: Operator = CERTAIN, **request: Any) -> int:
@@ -237,6 +238,11 @@ def disarm_by_hand(world: World) -> None:
     world.alarmed = False
 
 
+def begin_a_series(world: World) -> None:
+    if world.alarmed:
+        world.series = replace(SERIES, first_chunk=LAST.number)
+
+
 def release_by_hand(world: World) -> None:
     world.held = None
 
@@ -249,6 +255,7 @@ def release_by_hand(world: World) -> None:
         ({"voters": (A, B, C), "obeying": (A, B)}, Unavailable, "its last entry is unknown"),
         ({"obeying": (), "meanwhile": disarm_by_hand}, Unavailable, "the alarm that stops writes is gone"),
         ({"meanwhile": release_by_hand}, Refused, "the hold was released"),
+        ({"meanwhile": begin_a_series}, Unavailable, "has started anew"),
         ({"meanwhile": interrupt}, KeyboardInterrupt, None),
     ],
 )

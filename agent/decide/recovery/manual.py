@@ -34,7 +34,7 @@ from agent.model.log_archive import ArchiveEnd, ChunkHeader
 from agent.model.policy import Policy
 from agent.model.rollback import revisions_undone
 from agent.model.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, SnapshotName
-from agent.model.versions import can_bump_revisions
+from agent.model.versions import can_bump_revisions, is_newer_minor
 
 # ---- requests and plans ----------------------------------------------------------------------------------------------
 
@@ -279,8 +279,13 @@ def _plan_replacement(
     if isinstance(members, Refusal):
         return members
     state, why = liveness_of(facts)
+    risk = why if state in (Liveness.SERVES, Liveness.UNKNOWN) else ""
+    versions = {name: version for name, version in facts.etcd_versions.items() if name in members}
+    too_old = _too_old_for(source.manifest, versions) if isinstance(source, FromSnapshot) else {}
+    if risk and len(members) - len(too_old) < quorum_of(len(members)):
+        return Refusal(f"refusing to replace the cluster with one that cannot start: {'; '.join(too_old.values())}")
     number = next_generation_number(facts)
-    bump = 0 if isinstance(source, FromNothing) else revision_bump_for(facts.policy, source, tool_bumps)
+    bump = 0 if isinstance(source, FromNothing) else revision_bump_for(facts.policy, source, tool_bumps, versions)
     origin = _place_in_history(source) if isinstance(source, FromSnapshot | FromPoint) else None
     bump *= bumps_between(IMPORTED_GENERATION if origin is None else origin.generation, number)
     if bump and origin is not None:
@@ -295,14 +300,24 @@ def _plan_replacement(
             *_end_of_old_members(facts, number, stops),
         ),
         warnings=(
+            *too_old.values(),
             *_replacement_warnings(facts, source, members),
             *(point_warnings(source.reached, state, stops) if isinstance(source, FromPoint) else ()),
         ),
-        risk=why if state in (Liveness.SERVES, Liveness.UNKNOWN) else "",
+        risk=risk,
         serves=state is Liveness.SERVES,
         point=source.reached if isinstance(source, FromPoint) else None,
         stops=stops,
     )
+
+
+def _too_old_for(manifest: Manifest, versions: Mapping[InstanceId, str]) -> dict[InstanceId, str]:
+    """Return a warning for each instance whose etcd cannot read this snapshot."""
+    return {
+        name: f"{name} has etcd {version}, and needs {manifest.etcd_version} or later to read this snapshot"
+        for name, version in sorted(versions.items())
+        if is_newer_minor(manifest.etcd_version, version)
+    }
 
 
 def _place_in_history(source: FromSnapshot | FromPoint) -> SnapshotName:
@@ -335,16 +350,22 @@ def _initial_members(facts: RecoveryReport, without: frozenset[InstanceId]) -> d
     return members or Refusal("two instances have the same peer URL: --exclude one of them")
 
 
-def revision_bump_for(policy: Policy, source: FromSnapshot | FromPoint | FromUrl, tool_bumps: bool | None) -> int:
+def revision_bump_for(
+    policy: Policy,
+    source: FromSnapshot | FromPoint | FromUrl,
+    tool_bumps: bool | None,
+    versions: Mapping[InstanceId, str],
+) -> int:
     """Return the configured revision bump, or 0 if the restore tool cannot bump revisions.
 
-    If the tool cannot be checked, the manifest's etcd version decides. An imported file counts as a current version.
+    If the tool cannot be checked, the etcd versions of the source and of the initial members decide. An imported file
+    counts as a current version.
     """
     if tool_bumps is not None:
         return policy.bump_revision if tool_bumps else 0
     version = source.manifest.etcd_version if isinstance(source, FromSnapshot) else ""
     version = source.reached.etcd_version if isinstance(source, FromPoint) else version
-    return policy.bump_revision if can_bump_revisions(version) else 0
+    return policy.bump_revision if all(map(can_bump_revisions, (version, *versions.values()))) else 0
 
 
 def _losses(facts: RecoveryReport, source: Replacement, number: GenerationNumber) -> Iterator[str]:

@@ -26,19 +26,23 @@ def living_cluster(facts: RecoveryReport) -> Membership | None:
 
 def why_refused(facts: RecoveryReport, reached: Reached, stops: Membership | None) -> str | None:
     """Return why the next generation must not begin at this point, or None."""
-    versions = [*(each.version for each in facts.answers.values()), *(each.etcd_version for each in facts.fresh)]
-    if not versions and isinstance(facts.o.manifest, Manifest):
-        versions = [facts.o.manifest.etcd_version]
-    older = next((each for each in versions if is_newer_minor(reached.etcd_version, each)), None)
+    older = next((each for each in facts.etcd_versions.values() if is_newer_minor(reached.etcd_version, each)), None)
     if older is not None:
         return (
             f"etcd {reached.etcd_version} has replayed the log archive here, and the cluster's {older} cannot read the "
             f"result: run this where etcd {older} is installed, or set etcd.binary"
         )
-    if stops is not None and (facts.last_chunk is None or not facts.policy.archive_interval):
+    if stops is None:
+        return None
+    if facts.last_chunk is None or not facts.policy.archive_interval:
         return (
             "the log archive is off or unreadable now, so the writes to undo would be lost for good. To go on anyway: "
             f"`snapshot take`, `snapshot take --at {reached.revision}`, then `recover --from` with the latter"
+        )
+    if not isinstance(facts.o.manifest, Manifest) or not facts.last_chunk.series.continues(facts.o.manifest):
+        return (
+            "the log archive does not continue the newest snapshot, so the writes to undo could not be reached again: "
+            "run `snapshot take`, then this command again"
         )
     return None
 

@@ -24,7 +24,7 @@ from agent.model.log_archive import ArchiveEnd, ChunkHeader
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.model.policy import Policy
-from agent.model.snapshot import ListedSnapshot
+from agent.model.snapshot import ListedSnapshot, Manifest
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +55,15 @@ class RecoveryReport:
     def last_chunk(self) -> ChunkHeader | None:
         """The newest readable chunk of the newest generation's log archive, if one is known."""
         return self.o.log_archive.header if isinstance(self.o.log_archive, ArchiveEnd) else None
+
+    @property
+    def etcd_versions(self) -> Mapping[InstanceId, str]:
+        """Each instance's etcd, by its answer or report. If none gives any, that of the newest snapshot is assumed."""
+        known = {each.instance: each.etcd_version for each in self.fresh}
+        known |= {name: status.version for name, status in self.answers.items()}
+        if known or not isinstance(self.o.manifest, Manifest):
+            return known
+        return dict.fromkeys((each.id for each in self.fleet.up), self.o.manifest.etcd_version)
 
     @property
     def excluded_ids(self) -> frozenset[InstanceId]:
