@@ -68,12 +68,9 @@ class ScratchDatabase:
 
     def stage_bytes(self) -> int:
         with translate_copy_errors("the database to replay on"):
-            free, needed = shutil.disk_usage(self.path).free, self.path.stat().st_size + 2 * HEADROOM_BYTES
-        if free < needed:
-            why = f"{free / 1e6:.0f} MB are free on {self.path.parent}, and a replay takes {needed / 1e6:.0f} MB"
-            raise Refused(why, UnknownReason.OURS)
+            spare = require_room(self.path.parent, self.path.stat().st_size)
         memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-        on_disk = (free - needed + HEADROOM_BYTES) // DISK_SHARE
+        on_disk = (spare + HEADROOM_BYTES) // DISK_SHARE
         return self.etcd.stage_bytes or min(memory // MEMORY_SHARE, on_disk, MAX_STAGE_BYTES)
 
     def with_entries(self, entries: Iterable[bytes]) -> ScratchDatabase:
@@ -90,6 +87,16 @@ class ScratchDatabase:
 
     def discard(self) -> None:
         self.path.unlink(missing_ok=True)
+
+
+def require_room(folder: Path, size_bytes: int) -> int:
+    """Return the bytes to spare after writing this many. Raise Refused if a member on that disk might run out."""
+    with translate_copy_errors("the database to replay on"):
+        free, needed = shutil.disk_usage(folder).free, size_bytes + 2 * HEADROOM_BYTES
+    if free < needed:
+        why = f"{free / 1e6:.0f} MB are free on {folder}, and a replay takes {needed / 1e6:.0f} MB"
+        raise Refused(why, UnknownReason.OURS)
+    return free - needed
 
 
 def _applied(database: Path) -> int:

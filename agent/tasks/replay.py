@@ -14,7 +14,7 @@ from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.files import bolt
 from agent.host.client import EtcdBinary
 from agent.host.scratch import translate_copy_errors, working_folder
-from agent.host.scratch_database import ReplayEtcd, ScratchDatabase
+from agent.host.scratch_database import ReplayEtcd, ScratchDatabase, require_room
 from agent.interfaces import ChunkStore, Clock
 from agent.model.faults import Refused, Unavailable
 from agent.model.generation import GenerationRecord
@@ -49,6 +49,7 @@ class ArchiveTasks:
         with working_folder(self.scratch, "replay") as folder:
 
             def load(base: Manifest) -> ScratchDatabase:
+                require_room(folder, 2 * base.size_bytes)  # the download, and the first stage's copy
                 self.store.fetch(base, folder / "snapshot.db", on_bytes)
                 return ScratchDatabase.open(self.etcd, folder / "snapshot.db")
 

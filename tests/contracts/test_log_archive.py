@@ -8,6 +8,7 @@ import shutil
 import socket
 from collections.abc import Iterator
 from contextlib import closing
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -17,6 +18,7 @@ from agent.bucket.chunk_store import chunk_key
 from agent.etcd.files import wal
 from agent.model.cluster import Alarm, AlarmKind
 from agent.model.faults import Refused
+from agent.model.known import UnknownReason
 from agent.model.log_archive import AtRevision, AtTime, Chunk, Point, ShippingState
 from agent.model.snapshot import Origin, RestoreTestResult
 from agent.model.work import ReplayArchive, RestoreTest
@@ -140,6 +142,13 @@ def test_a_point_is_reached_exactly(one: ArchiveRig, version: EtcdVersion) -> No
     assert revision_at(one, AtRevision(late + 1)) == (late, f"the archive has no entry after revision {late}")
     with pytest.raises(Refused, match="does not reach back"):
         revision_at(one, AtTime(datetime(2020, 1, 1, tzinfo=UTC)))
+
+
+def test_a_snapshot_that_does_not_fit_on_the_disk_is_not_downloaded(one: ArchiveRig) -> None:
+    huge, downloaded = replace(one.begin(), size_bytes=1 << 60), list[int]()
+    with one.archive.replayer(downloaded.append) as replayer, pytest.raises(Refused, match="MB are free") as refused:
+        replayer.load(huge)
+    assert (refused.value.unknown.why, downloaded) == (UnknownReason.OURS, [])
 
 
 @pytest.mark.parametrize("body", [None, b"", "flipped"], ids=["missing", "empty", "flipped"])
