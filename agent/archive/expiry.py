@@ -21,9 +21,6 @@ from agent.model.snapshot import ListedSnapshot, Manifest, SnapshotName
 MIN_AGE = timedelta(minutes=1)
 """Far above `shipper.TRUST_END_FOR`, so that no shipper takes the number of a deleted chunk for free."""
 
-MAX_DELETED = 20_000
-"""Chunks per generation and call. It takes 40 requests, and the rest follow the next snapshot."""
-
 
 @dataclass(frozen=True, slots=True)
 class Expired:
@@ -51,7 +48,7 @@ def expired_chunks(
         found = () if up_to == 0 else store.listed(older, up_to)
         numbers = sorted(each.number for each in found if each.age_seconds >= min_age.total_seconds())
         if numbers:
-            yield Expired(older, numbers[:MAX_DELETED])
+            yield Expired(older, numbers)
 
 
 def _oldest_needed(

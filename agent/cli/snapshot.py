@@ -18,7 +18,7 @@ from dataclasses import asdict
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Protocol
 
-from agent.archive.expiry import MAX_DELETED, expired_chunks
+from agent.archive.expiry import expired_chunks
 from agent.archive.reach import Period, periods
 from agent.cli.config import add_settings_arguments, load_settings
 from agent.cli.parse_point import HELP, METAVAR, point_argument
@@ -420,8 +420,7 @@ def prune(
         print(f"{'delete' if name in to_delete else 'keep':<6}  {name}  {to_keep.get(name, 'expired')}")
     print(f"{len(to_delete)} {'would be deleted' if dry_run else 'deleted'}, {len(names) - len(to_delete)} kept.")
     if count is not None:
-        more = " There may be more: run this again." if count >= MAX_DELETED else ""
-        print(f"{count} chunks of the log archive {'would be deleted' if dry_run else 'deleted'}.{more}")
+        print(f"{count} chunks of the log archive {'would be deleted' if dry_run else 'deleted'}.")
     return 0
 
 

@@ -331,3 +331,12 @@ def test_a_shipper_that_was_suspended_does_not_write_where_chunks_have_expired(b
     SimChunks(sim).delete(ONE, range(1, newest))
     sim.run(5)
     assert min(stored) == newest
+
+
+def test_the_chunks_of_a_long_snapshot_interval_expire_at_once() -> None:
+    """Chunks expire only after a snapshot, so any that were left over would pile up."""
+    count = 7 * 3600
+    built = Built((False,) * count)
+    built.ship(1, count, size=1)
+    built.snapshot(count - 100)
+    assert built.expired(keep=1) == list(range(1, count - 100))
