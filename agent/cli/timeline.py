@@ -58,7 +58,7 @@ def of_snapshots(listed: Iterable[ListedSnapshot]) -> Iterator[Entry]:
         name = each.name
         text = f"snapshot taken at revision {name.revision} of generation {name.generation}"
         if name.generation == IMPORTED_GENERATION:
-            text = f"snapshot imported at revision {name.revision}"
+            text = f"snapshot made from a file or a point in time, at revision {name.revision}"
         if each.sound:
             yield Entry(name.taken_at, SNAPSHOT, text, routine=name.generation != IMPORTED_GENERATION)
         elif each.bad:

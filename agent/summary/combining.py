@@ -112,12 +112,13 @@ def _row(e: Evidence, target: Target, leader: KnownMember | None, before: Summar
 
 
 def _with_status(row: Row, status: MemberStatus, leader: MemberStatus | Unknown) -> Row:
+    alarms = tuple(kind for kind in ("NOSPACE", "CORRUPT") if any(kind in each for each in status.faults))
     return replace(
         row,
         etcd=EtcdState.LEADERLESS if status.leader is None else EtcdState.ANSWERS,
         behind=None if isinstance(leader, Unknown) else max(0, leader.applied_index - status.applied_index),
         db_bytes=status.db_size_bytes,
-        alarms=tuple(kind for kind in ("NOSPACE", "CORRUPT") if any(kind in each for each in status.faults)),
+        alarms=(*alarms, "RECOVER") if status.refuses_puts_for_recovery else alarms,
         etcd_version=status.version,
     )
 

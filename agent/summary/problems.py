@@ -175,6 +175,9 @@ def _databases(s: Summary) -> Iterator[Problem]:
     alarms = {kind for each in s.members for kind in each.alarms}
     if "CORRUPT" in alarms:
         yield Problem("etcd found corrupt data, and refuses requests", "Follow the runbook.", "corruption")
+    if "RECOVER" in alarms:
+        todo = "If that command no longer runs, `etcd-asg-agent hold off` brings the cluster back."
+        yield Problem("`recover --at` has stopped writes", todo, "waiting-hold")
     free = "Delete keys and compact, or raise etcd.quota_backend_bytes."
     full = [r.instance for r in s.members if r.quota_bytes and (r.db_bytes or 0) >= NEARLY_FULL * r.quota_bytes]
     if "NOSPACE" in alarms:

@@ -81,7 +81,7 @@ class Row:
     behind: Count | None = None  # raft entries that the leader has applied and this member has not
     db_bytes: Count | None = None
     quota_bytes: Count | None = None
-    alarms: tuple[str, ...] = ()
+    alarms: tuple[str, ...] = ()  # NOSPACE, CORRUPT, or RECOVER: the one with which `recover --at` stops writes
     etcd_version: str | None = None
     agent: AgentState = AgentState.UNKNOWN
     agent_version: str | None = None

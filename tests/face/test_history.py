@@ -71,7 +71,7 @@ def test_only_a_sound_snapshot_and_a_passed_test_are_routine() -> None:
     listed = [a_snapshot(), a_snapshot(snapshot_name(generation=0)), *(a_snapshot(**each) for each in odd)]
     assert [(each.routine, each.text.partition(": ")[0]) for each in timeline.of_snapshots(listed)] == [
         (True, "snapshot taken at revision 800 of generation 1"),
-        (False, "snapshot imported at revision 800"),
+        (False, "snapshot made from a file or a point in time, at revision 800"),
         (False, "snapshot taken at revision 800 of generation 1, later marked as bad"),
         (False, "snapshot taken at revision 800 of generation 1, later marked as undone"),
         (False, "snapshot taken at revision 800 of generation 1, but its data is missing"),

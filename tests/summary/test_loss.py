@@ -196,10 +196,12 @@ def test_a_denial_after_the_first_chunk_is_a_failure(scene: Scene) -> None:
     assert "WriteLogArchive" in line(scene, "log archive")
 
 
-def test_the_alarm_of_a_recovery_is_no_full_database(scene: Scene) -> None:
+def test_the_alarm_of_a_recovery_degrades_but_is_no_full_database(scene: Scene) -> None:
     alarm = f"memberID:{int(STOP_ALARM.member)} alarm:NOSPACE"
     scene.answers[A] = replace(ex.status(A), errors=(alarm,))
-    assert scene.summary().verdict.startswith("Healthy")
+    summary = scene.summary()
+    assert (summary.verdict, len(summary.problems)) == ("Degraded: `recover --at` has stopped writes.", 1)
+    assert "hold off" in summary.todo
 
 
 def test_the_view_of_an_older_agent_is_read(scene: Scene) -> None:
