@@ -36,10 +36,12 @@ from tests.decide.examples import (
     fresh,
     instance,
     manifest,
+    membership,
     rescue_of,
     seed,
     snapshot_name,
     task_ended,
+    voter,
 )
 from tests.decide.test_recovering import STREAM, assert_waits, fetched, next_of, task_of
 
@@ -222,3 +224,7 @@ def test_the_replay_begins_during_the_grace_period() -> None:
 def test_no_early_replay(example: Example) -> None:
     assert isinstance(example.action, Wait)
     assert example.rule not in ("replay-early", "recover")
+
+
+def test_a_quorum_that_answers_counts_more_than_the_reports() -> None:
+    assert within_the_grace().seeing(membership=membership(voter(A))).rule == "join"

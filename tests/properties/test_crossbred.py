@@ -42,6 +42,7 @@ from agent.model.work import FetchSource, NoTask, RescueLog, TakeSnapshot, TaskE
 from tests.decide import examples as told
 from tests.decide.archive_examples import SERIES, ending_with, header
 from tests.decide.examples import LONG_AGO, NONCE, NOW, SILENT, A, B, C, D, E, Example
+from tests.decide.test_replaying import within_the_grace
 from tests.memories import FIELDS
 from tests.properties.oracle import is_sound
 
@@ -77,6 +78,9 @@ PARENTS: tuple[Example, ...] = (
     *(told.with_a_stalled_learner(minutes) for minutes in (1.9, 2.1)),
     *map(told.a_lost_three, (A, D)),
     *map(told.all_terminated, (D, E)),
+    told.a_lost_three(A).seeing(log_archive=ending_with(header())),
+    told.all_terminated(D).seeing(log_archive=ending_with(header())),
+    within_the_grace(),
     told.never_formed(),
     *map(told.ready_to_restore, (A, D)),
     WITH_A_TAIL,

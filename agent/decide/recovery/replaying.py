@@ -44,7 +44,7 @@ def replay_early(s: Situation) -> Decision | None:
         return None
     if not isinstance(newest, Manifest) or newest.name != best_snapshot(record, s.o.snapshots):
         return None
-    if s.leaving or s.pooled or _to_replay(s, newest, None) is None:
+    if not isinstance(s.o.membership, Unknown) or s.leaving or s.pooled or _to_replay(s, newest, None) is None:
         return None
     verdict = _verdict_after_grace(s, record)
     decision = replay_first(s, newest, best_survivor(verdict.holders)) if verdict is not None else None
