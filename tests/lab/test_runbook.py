@@ -39,7 +39,7 @@ from tests.lab.losing import (
     wait_snapshot,
 )
 from tests.lab.shell import type_on
-from tests.lab.watching import CALM, checked_lab, wait_idle
+from tests.lab.watching import CALM, checked_lab, runs_a_task, wait_idle
 from tests.pages import Blocks, runs
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
@@ -277,6 +277,7 @@ def backed_up(make_lab: MakeLab) -> Lab:
     wait_whole(lab, 3)
     wait_snapshot(lab, 1)
     wait_write(lab, "state", "saved")
+    wait_until(lambda: not runs_a_task(the_leader(lab)), 30, "the first snapshot is done")
     assert on_machine(lab, the_leader(lab), "snapshot", "take").returncode == 0
     return lab
 

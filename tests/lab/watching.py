@@ -95,6 +95,12 @@ def wait_idle(lab: Lab, timeout_s: float = 30.0) -> None:
     wait_until(lambda: all(is_idle(each) for each in lab.instances()), timeout_s, "idle agents")
 
 
+def runs_a_task(instance: Instance) -> bool:
+    """Return whether the agent's status shows a running task, or no round yet."""
+    work = (agent_status(instance) or {}).get("observation", {}).get("work", {})
+    return bool(work.get("state", "working") == "working")
+
+
 def is_idle(instance: Instance) -> bool:
     said = agent_status(instance) or {}
     decision = said.get("decision") or {}
