@@ -155,7 +155,6 @@ class TestAnEtcdInTheFleet:
 
     def test_raises_an_alert(self) -> None:
         example = before_the_first_generation(A).seeing(listening=frozenset({D}))
-        example = example.remembering(listening_at={D: NOW})
         action = example.action_as(AlertOperator)
         assert action.reason is Reason.CLUSTER_ELSEWHERE
         assert D in example.checked.because

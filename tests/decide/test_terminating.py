@@ -751,6 +751,10 @@ class TestStoppedByEc2:
         assert leads.remembering(handed_over_at=NOW - LONGEST_NOTICE + SECOND).action == NoAction()
         assert leads.remembering(handed_over_at=NOW - LONGEST_NOTICE).action == MoveLeader(MEMBERS[B])
 
+    def test_a_leader_without_an_identity_does_not_pick_itself(self) -> None:
+        leads = reclaimed(a_healthy_three(), action=SpotAction.STOP).seeing(answers=answers(A, B, C))
+        assert leads.seeing(disk=Disk(None, Data.ABSENT)).decided.action != MoveLeader(MEMBERS[A])
+
     def test_the_only_voter_keeps_leadership(self) -> None:
         alone = reclaimed(a_healthy_three(), action=SpotAction.STOP)
         assert alone.seeing(membership=membership(voter(A)), answers=answers(A)).action == NoAction()

@@ -124,7 +124,8 @@ def loses_its_disk(o: Observation) -> bool:
 def removal_is_sound(action: RemoveMember, example: Example) -> None:
     o, memory = example.o, example.memory
     members, entry = entry_of(action, o)
-    leaves = is_ours(entry, o) and entry.name == o.me.instance and loses_its_disk(o)
+    is_here = entry.name == o.me.instance or isinstance(o.process, EtcdRunning)  # a moved member is renamed later
+    leaves = is_ours(entry, o) and is_here and loses_its_disk(o)
     still = isinstance(o.process, EtcdStopped) or leaves
     assert entry.name != o.me.instance or still, "an agent that stays never removes its own running member"
     ended = _has_ended(entry, o, memory) or _is_our_lost_life(entry, o, memory) or _does_not_run(entry, o, memory)
@@ -319,7 +320,9 @@ def _is_the_last(o: Observation) -> None:
 
 def handing_over_is_sound(action: MoveLeader, example: Example) -> None:
     o = example.o
-    assert is_told_to_go(o) or isinstance(o.spot, SpotNotice)
+    fleet = example.memory.ec2.fleet if isinstance(o.fleet, Unknown) else o.fleet
+    reboots = fleet is not None and (fleet.lifecycle_of(o.me.instance) or "").startswith("ReplacingRootVolume")
+    assert is_told_to_go(o) or isinstance(o.spot, SpotNotice) or reboots
     assert isinstance(o.local, MemberStatus)
     assert o.local.leader == o.local.member_id, "only the leader can transfer leadership"
     assert isinstance(o.membership, Membership)
@@ -686,7 +689,9 @@ def expiry_is_sound(action: ExpireSnapshots, example: Example) -> None:
 
 def task_is_sound(action: BeginTask, example: Example) -> None:
     o, task = example.o, action.task
-    assert not isinstance(o.work, TaskRunning), "one at a time"
+    if isinstance(o.work, TaskRunning):
+        assert isinstance(o.work.task, RestoreTest), "one at a time: only a restore test gives way"
+        assert not isinstance(task, RestoreTest)
     match task:
         case RescueLog(rescued=rescued) if leaves_alone(example):
             assert isinstance(o.survey, DataInspection)

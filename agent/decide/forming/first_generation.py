@@ -91,7 +91,8 @@ def _wait_for_unknown_facts(s: Situation, fleet: Fleet) -> Decision | None:
 def _recently_listening(s: Situation) -> list[InstanceId]:
     """Return the instances whose client port was open recently. One that just stopped answering may only be slow."""
     last_seen = s.memory.cluster.listening_at.items()
-    return sorted(name for name, at in last_seen if s.o.now - at < s.policy.founding_grace)
+    earlier = {name for name, at in last_seen if s.o.now - at < s.policy.founding_grace}
+    return sorted(earlier if isinstance(s.o.listening, Unknown) else earlier | s.o.listening)
 
 
 def _may_come_back(s: Situation, fleet: Fleet, filed: FiledReport) -> bool:

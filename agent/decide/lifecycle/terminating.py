@@ -266,7 +266,7 @@ def transfer_leadership_before_stop(s: Situation) -> Decision | None:
     notice, transferred_at = s.o.spot, s.memory.attempts.last_at(MoveLeader, Outcome.DONE, Outcome.MAYBE)
     if not isinstance(notice, SpotNotice) or s.leaving:
         return None
-    if not s.o.local_is_leader or isinstance(s.o.membership, Unknown):
+    if not s.o.local_is_leader or s.identity is None or isinstance(s.o.membership, Unknown):
         return None
     if transferred_at is not None and s.o.now - transferred_at < LONGEST_NOTICE:
         return None
