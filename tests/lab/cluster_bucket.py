@@ -209,8 +209,8 @@ def fill(address: str, megabytes: int, prefix: str = "bulk/") -> None:
         assert "header" in said, said
 
 
-NOT_OF_AN_UPLOAD = ("data", "scratch/drill")
-"""Where files of the database's size belong: the member's data and the restore test's copy."""
+NOT_OF_AN_UPLOAD = ("data", "scratch/drill", "scratch/replay")
+"""Where files of the database's size belong: the member's data, and the restore test's copies."""
 
 
 @contextmanager

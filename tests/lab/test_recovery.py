@@ -244,7 +244,8 @@ def test_losing_all_disks_loses_only_writes_after_the_newest_snapshot(fleet: Lab
     assert record["seed"]["manifest"] == f"{newest['snapshot']}.json"
     assert record["seed"]["bump_revision"] == bump
 
-    taken_at = datetime.fromisoformat(newest["taken_at"])
+    streamed = [each for each in manifests(fleet, generation) if not each.get("replayed")]  # a replay is dated later
+    taken_at = datetime.fromisoformat(streamed[-1]["taken_at"])
     old = load.acknowledged_before(began)
     missing = load.missing(fleet.addresses()[0])
     assert all(load.missing(address) == missing for address in fleet.addresses())

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 import pytest
 
 from agent.lab.client import Instance, Lab
-from tests.lab.evidence import log_size
+from tests.lab.evidence import events, log_size
 from tests.lab.harness import member_list, wait_until
 from tests.lab.losing import (
     account,
@@ -210,7 +210,8 @@ def test_a_rescue_is_retried_if_the_copys_etcd_is_killed(fleet: Lab) -> None:
         record = wait_recovered(fleet, lost + 1)
         load.grows()
     assert record["seed"]["source"] == f"survivor {survivor.id}"
-    assert len(rescues(survivor, logged)) == 2
+    ended = [each for each in events(survivor, logged) if each["message"] == "task ended"]
+    assert [each["outcome"] for each in ended if each["task"] == "RescueLog"] == ["failed", "done"]
     assert account(load, fleet, survivor, lost, began).lost == ()
 
 
