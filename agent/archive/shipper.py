@@ -195,11 +195,9 @@ class Shipper:
             return self._interval
         progress.is_behind = True
         if progress.confirmed_at is None or now - progress.confirmed_at > TRUST_END_FOR:
-            end = archive_end(self._store, job.generation)
-            self._note(*((0, None) if end is None else (end.newest.number, end.header)))
-            progress.confirmed_at = now
+            self._read_end(job, now)
         status = self._status(job)
-        chunk = self._next_chunk(job, status, now)
+        chunk = self._next_chunk(job, status, now) if progress.ships else None
         if chunk is not None:
             self._put(chunk, now)
         header = progress.header
@@ -211,6 +209,15 @@ class Shipper:
             progress.saved_at, progress.is_behind = now, chunk is not None
             return self._interval
         return min(self._interval, FIRST_RETRY) if chunk is None else timedelta(0)
+
+    def _read_end(self, job: Assignment, now: datetime) -> None:
+        """Note the archive's end. Stand by if another agent has taken over, as after losing a number to it."""
+        progress, end = self._progress, archive_end(self._store, job.generation)
+        wrote_last = progress.header is not None and progress.header.instance == self._me
+        self._note(*((0, None) if end is None else (end.newest.number, end.header)))
+        progress.confirmed_at = now
+        if wrote_last and progress.header is not None and progress.header.instance != self._me:
+            progress.ships = False
 
     def _has_nothing_to_ship(self, job: Assignment) -> bool:
         """Return whether the raft log ends where the archive does. It costs one small read of a file."""

@@ -221,11 +221,17 @@ class ArchivePromises:
         """End the clients' writes. Check that at most one agent ships after that time, and that shippers then rest."""
         sim = self.sim
         sim.raft.idle = True
-        sim.run(within)
+        sim.run(within / 2)
+        committed = self._committed()
+        sim.run(within / 2)
         before = sim.archive.requests["shipper"]
         sim.run(within)
         sim.raft.idle = False
         if len(self.shippers()) > 1:
             raise Broken(f"{' and '.join(self.shippers())} ship at once")
-        if sim.archive.requests["shipper"] != before:
+        if sim.archive.requests["shipper"] != before and self._committed() == committed:
             raise Broken("an idle cluster makes requests for the log archive")
+
+    def _committed(self) -> list[object]:
+        """Return each disk's last committed entry. A join that keeps failing adds entries without any client."""
+        return [each.data.committed for each in self.sim.machines.values() if each.data is not None]
