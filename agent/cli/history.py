@@ -19,9 +19,9 @@ from agent.cli.timeline import Entry
 from agent.daemon.wiring import bucket_only
 from agent.host import history_file
 from agent.host.disk import DataRoot
-from agent.loop.observe import try_read
 from agent.model.change import GENERATION, REPLAY, Change
 from agent.model.documents import YEARS
+from agent.model.faults import try_read
 from agent.model.known import Unknown, UnknownReason
 from agent.settings.kinds import Duration, InvalidValue
 from agent.system.clock import SystemClock

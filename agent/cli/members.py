@@ -13,10 +13,9 @@ from agent.cli.config import add_settings_arguments, load_settings
 from agent.cli.plan import plan_round
 from agent.daemon.wiring import Wired, wire
 from agent.decide.last_known_members import last_known_members
-from agent.loop.observe import try_read
 from agent.model.cluster import Member, Membership, MemberStatus
 from agent.model.disk import Data, Disk
-from agent.model.faults import Unavailable
+from agent.model.faults import Unavailable, try_read
 from agent.model.ids import ClientUrl, ClusterId, MemberId
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.members import MemberEntry

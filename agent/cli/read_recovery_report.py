@@ -15,10 +15,9 @@ from agent.decide.recovery.loss import member_lists_of
 from agent.decide.recovery.report import RecoveryReport
 from agent.decide.recovery.source import best_snapshot
 from agent.interfaces import ChunkStore, Clock, Cloud
-from agent.loop.observe import try_read
 from agent.model.cluster import Membership, MemberStatus
 from agent.model.expected import awaited_in
-from agent.model.faults import CallError
+from agent.model.faults import CallError, try_read
 from agent.model.fleet import Fleet
 from agent.model.generation import FIRST_GENERATION, Exclusion, FiledReport, Formed, GenerationRecord
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl

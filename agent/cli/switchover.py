@@ -17,9 +17,8 @@ from agent.cli.config import add_settings_arguments, load_settings
 from agent.daemon.status_client import read_agent_status
 from agent.daemon.wiring import operator_clients
 from agent.decide.switchover import Candidates, NoTransfer, Transfer, choose
-from agent.loop.observe import try_read
 from agent.model.cluster import Member, Membership, MemberStatus
-from agent.model.faults import Refused, Unavailable
+from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.fleet import FleetDescription
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, MemberId

@@ -26,9 +26,8 @@ from agent.decide.upgrade.plan import (
     target_problems,
 )
 from agent.decide.upkeep.snapshots import newest_snapshot
-from agent.loop.observe import try_read
 from agent.model.cluster import Membership
-from agent.model.faults import Refused, Unavailable
+from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.snapshot import Manifest

@@ -21,11 +21,12 @@ from agent.decide.recovery.loss import Lost, NotProven
 from agent.decide.situation import knows_kept_volumes
 from agent.host import history_file
 from agent.interfaces import Bucket, Cloud, Etcd
-from agent.loop.observe import Statuses, try_read
+from agent.loop.observe import Statuses
 from agent.model.actions import FileReport
 from agent.model.change import Change
 from agent.model.cluster import MemberStatus
 from agent.model.containment import OnException, Where, attempt, reraise
+from agent.model.faults import try_read
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.model.policy import Policy

@@ -19,7 +19,7 @@ from enum import IntEnum, StrEnum
 from agent.model.ebs import AttachmentState, EbsVolume, Owner, VolumeState
 from agent.model.fleet import SHUTTING_DOWN_OR_TERMINATED, UNKNOWN_FOR, UP, FleetDescription, InstanceState
 from agent.model.ids import GenerationNumber, InstanceId, VolumeId
-from agent.model.kept import Ledger, entry_of
+from agent.model.kept import SMALLEST_TO_MOVE, Ledger, entry_of
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.lifecycle import IN_WARM_POOL, LifecyclePhase, phase_of
 
@@ -28,9 +28,6 @@ DEVICES = tuple(f"/dev/sd{letter}" for letter in "fghijklmnop")
 
 MOST_BROKEN = 3
 """How many volumes in the state `error` one instance may leave behind, however often the command is restarted."""
-
-SMALLEST_TO_MOVE = 3
-"""The least desired capacity at which a terminating instance hands its volume over."""
 
 TERMINATING = (LifecyclePhase.TERMINATING, LifecyclePhase.WARMED_TERMINATING)
 

@@ -6,10 +6,9 @@ determines the remaining reads. Nothing here decides. A failed read becomes an U
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from functools import partial
-from typing import TypeVar
 from urllib.parse import urlsplit
 
 from agent.archive.search import archive_end
@@ -25,7 +24,7 @@ from agent.model.cluster import Answers, Membership, MemberStatus
 from agent.model.copying import replace
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
 from agent.model.expected import ids_to_look_up
-from agent.model.faults import Refused, Unavailable
+from agent.model.faults import try_read
 from agent.model.fleet import Fleet
 from agent.model.founders import instance_of
 from agent.model.generation import FIRST_GENERATION, FOREIGN, FiledReport, Formed, GenerationRecord
@@ -38,16 +37,7 @@ from agent.model.policy import Policy
 from agent.model.unlisted import described
 from agent.model.versions import panics_on_v2_requests
 
-T = TypeVar("T")
 Statuses = Mapping[ClientUrl, MemberStatus | Unknown]
-
-
-def try_read(read: Callable[[], T]) -> T | Unknown:
-    """Return the result of a read, or an Unknown with the reason why it failed."""
-    try:
-        return read()
-    except (Unavailable, Refused) as trouble:
-        return trouble.unknown
 
 
 def observe(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Observation:

@@ -10,7 +10,12 @@ not a client error: the rules detect them and choose `AlertOperator`.
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from typing import TypeVar
+
 from agent.model.known import Unknown, UnknownReason
+
+T = TypeVar("T")
 
 ROLE_CANNOT_HELP = "no Allow in the instance role helps"
 """Part of the message for a call that an explicit Deny, or a policy other than the role's, has denied."""
@@ -37,3 +42,11 @@ class Refused(CallError):
     def __init__(self, detail: str, why: UnknownReason = UnknownReason.DENIED) -> None:
         super().__init__(detail)
         self.unknown = Unknown(why, detail)
+
+
+def try_read(read: Callable[[], T]) -> T | Unknown:
+    """Return the result of a read, or an Unknown with the reason why it failed."""
+    try:
+        return read()
+    except (Unavailable, Refused) as trouble:
+        return trouble.unknown

@@ -18,6 +18,9 @@ from agent.model.founders import instance_of
 from agent.model.generation import FIRST_GENERATION, Formed, GenerationRecord
 from agent.model.ids import GenerationNumber, InstanceId, MemberId, VolumeId
 
+SMALLEST_TO_MOVE = 3
+"""A cluster with fewer voters has no quorum while one of them moves, so it replaces the member instead."""
+
 GUARD = "kept-volumes-need-a-newer-agent.json"
 """A key among a generation's exclusions. Agents that know no kept volumes cannot read it, so they prove no loss."""
 

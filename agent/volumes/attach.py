@@ -26,12 +26,12 @@ from agent.decide.attaching import (
 )
 from agent.decide.lifecycle.terminating import LAUNCH_TIMEOUT
 from agent.model.ebs import DeviceTaken, EbsVolume, OverQuota, TokenSpent, VolumeBusy, VolumeSize
-from agent.model.faults import Refused, Unavailable
+from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.fleet import Transition
 from agent.model.ids import InstanceId, VolumeId
 from agent.model.kept import entry_of
 from agent.model.known import Unknown, UnknownReason, known_or
-from agent.volumes.clients import VolumeClients, or_unknown, read_records
+from agent.volumes.clients import VolumeClients, read_records
 
 SHORTEST_PAUSE, LONGEST_PAUSE = timedelta(seconds=0.25), timedelta(seconds=2)
 """Between reads. The pause is a tenth of the time that the wait has taken so far."""
@@ -84,7 +84,7 @@ class Attaching:
                     return
 
     def _step(self) -> VolumeId | None:
-        facts = Facts(or_unknown(self._volumes), remembered=self._remembered)
+        facts = Facts(try_read(self._volumes), remembered=self._remembered)
         if isinstance(facts.volumes, Unknown) and self._remembered is not None:
             self._say(f"using {self._remembered} again without an answer from EC2: {facts.volumes.detail}")
             return self._remembered
@@ -120,12 +120,12 @@ class Attaching:
         return tuple(found.values())
 
     def _with_the_rest(self, facts: Facts) -> Facts:
-        records = or_unknown(lambda: read_records(self._clients.bucket))
+        records = try_read(lambda: read_records(self._clients.bucket))
         holders = {one.instance for each in known_or(facts.volumes, ()) for one in each.attachments}
         fleet = self._clients.fleet(frozenset[InstanceId](holders))
         if not isinstance(fleet, Unknown) and (own := fleet.find(self._me.instance)) is not None:
             self._launched_at = own.launched_at
-        target = or_unknown(self._clients.metadata.target_lifecycle_state)
+        target = try_read(self._clients.metadata.target_lifecycle_state)
         return replace(facts, records=records, fleet=fleet, target=target)
 
     def _progress_now(self) -> Progress:
@@ -242,7 +242,7 @@ class Attaching:
         heartbeat = heartbeat and self._clock.wall() - self._launched_at < LAUNCH_TIMEOUT + self._me.volume_wait
         if heartbeat and (self._heartbeat_at is None or now - self._heartbeat_at >= HEARTBEAT_INTERVAL):
             self._heartbeat_at = now
-            or_unknown(lambda: self._clients.cloud.heartbeat_hook(Transition.LAUNCHING))
+            try_read(lambda: self._clients.cloud.heartbeat_hook(Transition.LAUNCHING))
         self._clock.sleep(duration * (1 + self._clock.jitter() / 2))
 
     def _say(self, line: str) -> None:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from agent.decide.attaching import Records
 from agent.interfaces import Clock, VolumeTags
 from agent.model.ebs import EbsVolume, VolumeSize
-from agent.model.faults import Refused, Unavailable
+from agent.model.faults import try_read
 from agent.model.fleet import Fleet, FleetDescription, Transition
 from agent.model.generation import GenerationRecord
 from agent.model.ids import InstanceId, VolumeId
@@ -17,8 +17,6 @@ from agent.model.kept import Ledger
 from agent.model.known import Unknown
 from agent.model.spot import SpotNotice
 from agent.model.unlisted import described
-
-T = TypeVar("T")
 
 
 class Volumes(VolumeTags, Protocol):
@@ -74,7 +72,7 @@ class VolumeClients:
 
     def fleet(self, also: frozenset[InstanceId] = frozenset()) -> FleetDescription | Unknown:
         """Return the fleet with current lifecycle states. While another zone is impaired, a part of it is enough."""
-        found = or_unknown(lambda: self.cloud.fleet(also, desired_capacity_too=True))
+        found = try_read(lambda: self.cloud.fleet(also, desired_capacity_too=True))
         return described(found) or found
 
 
@@ -82,11 +80,3 @@ def read_records(bucket: Ledgers) -> Records:
     """Return the ledger and the newest generation. The ledger is read first, so no entry is of a later generation."""
     ledger, newest = bucket.volumes(), bucket.head(None)
     return Records(ledger, None if newest is None else newest.generation)
-
-
-def or_unknown(read: Callable[[], T]) -> T | Unknown:
-    """Return the result of the call, or why there is none."""
-    try:
-        return read()
-    except (Unavailable, Refused) as trouble:
-        return trouble.unknown

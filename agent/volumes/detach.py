@@ -10,12 +10,12 @@ from datetime import timedelta
 
 from agent.decide.attaching import is_terminating
 from agent.model.ebs import VolumeBusy
-from agent.model.faults import Refused, Unavailable
+from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.fleet import Transition
 from agent.model.ids import InstanceId, VolumeId
 from agent.model.known import Unknown, UnknownReason, known_or
 from agent.volumes.attach import HEARTBEAT_INTERVAL
-from agent.volumes.clients import VolumeClients, or_unknown
+from agent.volumes.clients import VolumeClients
 
 PAUSE = timedelta(seconds=0.5)
 
@@ -46,10 +46,10 @@ def hand_over(
 
 
 def _is_terminating(instance: InstanceId, clients: VolumeClients) -> bool:
-    notice = known_or(or_unknown(clients.metadata.spot_notice), None)
+    notice = known_or(try_read(clients.metadata.spot_notice), None)
     if notice is not None and notice.is_termination:
         return True
-    return is_terminating(instance, or_unknown(clients.metadata.target_lifecycle_state), clients.fleet())
+    return is_terminating(instance, try_read(clients.metadata.target_lifecycle_state), clients.fleet())
 
 
 def _detach(instance: InstanceId, volume: VolumeId, clients: VolumeClients, wait: timedelta) -> None:
@@ -68,7 +68,7 @@ def _detach(instance: InstanceId, volume: VolumeId, clients: VolumeClients, wait
             last = f"{volume} is still {attachment.state}"
         if clients.clock.now() - heartbeat_at >= HEARTBEAT_INTERVAL:
             heartbeat_at = clients.clock.now()
-            or_unknown(lambda: clients.cloud.heartbeat_hook(Transition.TERMINATING))
+            try_read(lambda: clients.cloud.heartbeat_hook(Transition.TERMINATING))
     raise Refused(f"after {wait.total_seconds():g} s, {last}", UnknownReason.OURS)
 
 
@@ -84,7 +84,7 @@ def _request(instance: InstanceId, volume: VolumeId, clients: VolumeClients) -> 
 def _complete_hook(clients: VolumeClients, wait: timedelta) -> None:
     detail = ""
     for _ in _attempts(clients, wait):
-        result = or_unknown(lambda: clients.cloud.complete_hook(Transition.TERMINATING))
+        result = try_read(lambda: clients.cloud.complete_hook(Transition.TERMINATING))
         if not isinstance(result, Unknown):
             return
         detail = result.detail

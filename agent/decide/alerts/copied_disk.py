@@ -21,7 +21,7 @@ from agent.decide.alerts.contradictions import alert_if_invalid
 from agent.decide.alerts.location import ec2_knows_a_member
 from agent.decide.recovery.loss import sign_of_life
 from agent.decide.situation import Situation, do, wait
-from agent.decide.volumes.origin import has_moved, is_copy
+from agent.decide.volumes.origin import is_from_elsewhere
 from agent.model.actions import AlertOperator, Decision, StampIdentity
 from agent.model.disk import Stage
 from agent.model.fleet import UNKNOWN_FOR, Fleet, InstanceState
@@ -37,7 +37,7 @@ def check_copied_disk(s: Situation) -> Decision | None:
     identity, membership = s.identity, s.o.membership
     if identity is None or identity.instance == s.me.instance or not s.holds_data or s.running:
         return None
-    if has_moved(s) or is_copy(s):
+    if is_from_elsewhere(s):
         return None  # a kept volume's ID tells the two apart (`agent.decide.volumes.arriving`)
     entry = None if isinstance(membership, Unknown) else s.own_entry(membership)
     if entry is not None and s.o.answers.answered(entry.id):

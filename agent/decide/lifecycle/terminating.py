@@ -122,6 +122,10 @@ CONFIRMATION_TIMEOUT = timedelta(minutes=1)
 """How long to wait for the group to confirm a termination. After that IMDS is trusted: the hook may time out, and a
 voter that is terminated without being removed harms the cluster more than a member that has to rejoin."""
 
+AWAIT_CONFIRMATION = wait(
+    Blocker.UNKNOWN_FACT, "IMDS reports a termination, but the Auto Scaling group has not confirmed it"
+)
+
 ANSWERED = (Outcome.DONE, Outcome.REFUSED)
 """A heartbeat after a refused one would be refused, too, so it waits the full interval."""
 
@@ -406,7 +410,7 @@ def _next_leave_step(s: Situation, entry: Member, membership: Membership) -> Dec
 def _remove(s: Situation, entry: Member, because: str) -> Decision:
     """Remove this member, but not on IMDS alone: the group may still report a mere root volume replacement."""
     if is_unconfirmed(s) and s.time_left is None:
-        return wait(Blocker.UNKNOWN_FACT, "IMDS reports a termination, but the Auto Scaling group has not confirmed it")
+        return AWAIT_CONFIRMATION
     return do(RemoveMember(entry.id), because)
 
 

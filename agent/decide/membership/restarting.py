@@ -10,7 +10,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 from agent.decide.situation import Situation, do, wait
-from agent.decide.volumes.origin import has_moved, is_copy
+from agent.decide.volumes.origin import is_from_elsewhere
 from agent.model.actions import Decision, Launch, StampIdentity, StartEtcd, UpdatePeerUrl
 from agent.model.cluster import Member
 from agent.model.disk import Identity, Stage
@@ -89,7 +89,7 @@ def restart_in_place(s: Situation) -> Decision | None:
     the members of a fleet that reboots with a new port would never find each other.
     """
     identity = s.identity
-    if identity is None or not s.holds_data or s.running or has_moved(s) or is_copy(s):
+    if identity is None or not s.holds_data or s.running or is_from_elsewhere(s):
         return None
     alone = ((s.me.instance, s.me.peer_url),)
     compare = not isinstance(s.o.membership, Unknown) and s.memory.etcd.quick_exits < CRASH_LOOP_EXITS

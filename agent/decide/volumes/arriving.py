@@ -24,7 +24,7 @@ from agent.decide.membership.restarting import announce_move
 from agent.decide.recovery.recovering import describe_outage
 from agent.decide.situation import Situation, do, wait
 from agent.decide.upgrade.rules import check_restart_version
-from agent.decide.volumes.origin import has_moved, is_copy, is_only_voter
+from agent.decide.volumes.origin import has_moved, is_copy, is_from_elsewhere, is_only_voter, own_ledger_entry
 from agent.model.actions import Decision, Outcome, RecordVolume, RemoveMember, StampIdentity, UpdatePeerUrl
 from agent.model.cluster import Membership
 from agent.model.disk import Identity, Stage
@@ -40,7 +40,7 @@ def fence_copied_or_retired(s: Situation) -> Decision | None:
     identity = s.identity
     if identity is None or identity.stage is Stage.FENCED or s.running:
         return None
-    entry = None if isinstance(s.o.volumes, Unknown) else entry_of(s.o.volumes, s.disk.volume)
+    entry = own_ledger_entry(s)
     if has_moved(s) and entry is not None and entry.retired:
         return _fence(identity, f"{entry.volume} is retired: {entry.retired}")
     if is_copy(s) and (not s.holds_data or _own_quorum(s, identity) is not None):
@@ -92,7 +92,7 @@ def give_up_moved_member(s: Situation) -> Decision | None:
 def take_over_member(s: Situation) -> Decision | None:
     """Make a moved member this instance's own once a quorum has its new address. Until then it stays parked."""
     identity = s.identity
-    if identity is None or not s.holds_data or s.running or not (has_moved(s) or is_copy(s)):
+    if identity is None or not s.holds_data or s.running or not is_from_elsewhere(s):
         return None
     moved = f"this member moved here from {identity.instance} with {identity.volume}"
     membership = _own_quorum(s, identity)

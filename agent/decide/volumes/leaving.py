@@ -25,6 +25,7 @@ from datetime import timedelta
 
 from agent.decide.lifecycle.root_replacement import is_back
 from agent.decide.lifecycle.terminating import (
+    AWAIT_CONFIRMATION,
     FLEET_READ_TIME,
     can_promote,
     complete_terminating_hook,
@@ -39,7 +40,7 @@ from agent.decide.lifecycle.terminating import (
 )
 from agent.decide.membership.removing import count_answering
 from agent.decide.situation import Situation, do, wait
-from agent.decide.volumes.origin import has_moved, is_copy
+from agent.decide.volumes.origin import is_from_elsewhere, own_ledger_entry
 from agent.model.actions import (
     Decision,
     HandOverVolume,
@@ -50,14 +51,11 @@ from agent.model.actions import (
     StopReason,
 )
 from agent.model.cluster import Member, Membership, quorum_of
-from agent.model.kept import entry_of
+from agent.model.kept import SMALLEST_TO_MOVE
 from agent.model.known import Unknown
 from agent.model.reasons import Blocker
 
 HANDOVER_TIMEOUT = timedelta(minutes=1)
-
-FEWEST_VOTERS = 3
-"""A smaller cluster has no quorum while a voter moves."""
 
 
 def hand_over_volume(s: Situation) -> Decision | None:
@@ -68,7 +66,7 @@ def hand_over_volume(s: Situation) -> Decision | None:
         return _retire_own_volume(s)
     last = s.memory.attempts.last(StartEtcd | StopEtcd)
     was_stopped = last is not None and last.action == StopEtcd(StopReason.MOVE)
-    if not _keeps_its_data(s) or not (was_stopped or has_moved(s) or is_copy(s) or _why_no_quorum_needs_it(s)):
+    if not _keeps_its_data(s) or not (was_stopped or is_from_elsewhere(s) or _why_no_quorum_needs_it(s)):
         return None  # after a crash etcd restarts and stops in its turn; an only voter saves its log
     if not s.imds_reports_termination or is_unconfirmed(s):
         return wait(Blocker.UNKNOWN_FACT, f"the handover of {s.disk.volume} waits: the termination is not confirmed")
@@ -82,7 +80,7 @@ def hand_over_volume(s: Situation) -> Decision | None:
 
 def _retire_own_volume(s: Situation) -> Decision | None:
     """If the ledger cannot be read now, the leader's agent retires the volume later."""
-    entry = None if isinstance(s.o.volumes, Unknown) else entry_of(s.o.volumes, s.disk.volume)
+    entry = own_ledger_entry(s)
     if entry is None or entry.retired or entry.instance != s.me.instance or not s.imds_reports_termination:
         return None
     if not s.may_try(RetireVolume):
@@ -139,7 +137,7 @@ def _why_no_quorum_needs_it(s: Situation) -> str | None:
 def _is_better_replaced(s: Situation, membership: Membership) -> bool:
     voters, wanted = len(membership.voters), voters_to_keep(s, membership)
     has_successor = standby_in_sync(s, membership) is not None and can_promote(s)
-    return voters < FEWEST_VOTERS or 0 < wanted < voters or has_successor or s.time_left is not None
+    return voters < SMALLEST_TO_MOVE or 0 < wanted < voters or has_successor or s.time_left is not None
 
 
 def _reason_to_wait(s: Situation, entry: Member, others: list[Member]) -> str | None:
@@ -161,5 +159,5 @@ def _reason_to_wait(s: Situation, entry: Member, others: list[Member]) -> str | 
 
 def _stop(s: Situation, because: str) -> Decision:
     if is_unconfirmed(s):
-        return wait(Blocker.UNKNOWN_FACT, "IMDS reports a termination, but the Auto Scaling group has not confirmed it")
+        return AWAIT_CONFIRMATION
     return do(StopEtcd(StopReason.MOVE), f"this instance is terminating: {because}")

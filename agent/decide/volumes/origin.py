@@ -12,7 +12,8 @@ An instance without `volumes.kept` does not know its volume. Data that another i
 from __future__ import annotations
 
 from agent.decide.situation import Situation
-from agent.model.known import Unknown
+from agent.model.kept import VolumeEntry, entry_of
+from agent.model.known import Unknown, known_or
 from agent.model.members import DataInspection
 
 
@@ -28,6 +29,16 @@ def has_moved(s: Situation) -> bool:
     """Return whether this kept volume came from another instance, and this one has not taken it over yet."""
     identity, here = s.identity, s.disk.volume
     return identity is not None and here is not None and identity.volume == here and identity.instance != s.me.instance
+
+
+def is_from_elsewhere(s: Situation) -> bool:
+    """Return whether the data has moved here or is a copy. Neither restarts in place."""
+    return has_moved(s) or is_copy(s)
+
+
+def own_ledger_entry(s: Situation) -> VolumeEntry | None:
+    """Return this volume's last entry. None if it has none, or if this round has not read the ledger."""
+    return entry_of(known_or(s.o.volumes, ()), s.disk.volume)
 
 
 def is_only_voter(inspection: DataInspection) -> bool:

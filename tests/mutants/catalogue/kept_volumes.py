@@ -32,7 +32,9 @@ MUTANTS = (
         "a-hold-starts-a-parked-member",
         "The update of the peer URL is held back, and the next rule starts the member anyway.",
         VALUES,
-        never("restart_in_place", "has_moved"),
+        replaces(
+            "restart_in_place", "is_from_elsewhere(s)", "is_from_elsewhere(s) and identity.volume != s.disk.volume"
+        ),
         sets("check_volume_before_start", "the_data_is_not_parked", "True"),
     ),
     Mutant(

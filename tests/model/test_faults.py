@@ -1,0 +1,19 @@
+"""A client's error as an unknown fact."""
+
+from __future__ import annotations
+
+import pytest
+
+from agent.model.faults import Refused, Unavailable, try_read
+from agent.model.known import Unknown, UnknownReason
+
+
+@pytest.mark.parametrize(
+    ("error", "why"),
+    [(Unavailable(UnknownReason.TIMEOUT, "why"), UnknownReason.TIMEOUT), (Refused("why"), UnknownReason.DENIED)],
+)
+def test_a_failed_read_is_unknown(error: Exception, why: UnknownReason) -> None:
+    def read() -> None:
+        raise error
+
+    assert try_read(read) == Unknown(why, "why")
