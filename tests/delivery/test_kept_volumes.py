@@ -11,7 +11,7 @@ import signal
 import subprocess
 import sys
 import tomllib
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -31,6 +31,7 @@ from tests.delivery.nitro import Disk, disk_in, watched
 from tests.delivery.test_data_volume import ext4
 from tests.delivery.test_image import CACHE, IN_A_CONTAINER, MOUNT, USER_DATA, VOLUME, identity_on
 from tests.delivery.test_systemd import AGENT, ETCD, TO_THE_LAB, serves
+from tests.lab import keeping
 from tests.lab.harness import in_background, running_lab, wait_until
 from tests.lab.losing import PACE, QUICK
 from tests.pages import Blocks, runs
@@ -64,10 +65,8 @@ class Site:
         """Wait for the group's instance."""
         return wait_until(lambda: [each for each in self.lab.instances() if each.agent_starts], 60, "an instance")[0]
 
-    def volumes(self) -> list[dict[str, Any]]:
-        tagged = [{"Name": "tag:etcd-asg-agent:cluster", "Values": [LabSpec.cluster]}]
-        found: list[dict[str, Any]] = self.lab.aws("ec2").describe_volumes(Filters=tagged)["Volumes"]
-        return found
+    def volumes(self) -> list[Mapping[str, Any]]:
+        return list(keeping.volumes(self.lab).values())
 
     def attached_to(self, instance: Instance) -> str:
         """Return the ID of the kept volume that the instance has, or nothing."""

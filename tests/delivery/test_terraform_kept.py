@@ -11,6 +11,7 @@ import pytest
 from agent.lab.client import Lab
 from agent.lab.spec import REGION
 from tests.delivery.account import assert_nothing_left, strict_account
+from tests.lab import keeping
 from tests.lab.harness import running_lab, wait_until, wait_whole
 from tests.lab.test_permissions import denials
 from tests.pages import Blocks, aws_cli, runs
@@ -23,8 +24,7 @@ UNASKED = ("-input=false", "-no-color", "-auto-approve")
 
 def kept_volumes(lab: Lab) -> dict[str, str]:
     """Return the state of each of the cluster's volumes, by ID."""
-    tagged = [{"Name": "tag:etcd-asg-agent:cluster", "Values": ["prod"]}]
-    return {each["VolumeId"]: each["State"] for each in lab.aws("ec2").describe_volumes(Filters=tagged)["Volumes"]}
+    return {name: each["State"] for name, each in keeping.volumes(lab, "prod").items()}
 
 
 @runs("terraform.md#what-destroy-leaves")

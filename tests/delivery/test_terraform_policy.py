@@ -44,6 +44,15 @@ def filled(text: str) -> str:
     return re.sub(r"\$\{(\w+)\}", lambda found: GIVEN[found[1]], text).replace("$${", "${")
 
 
+def settings_with(condition: str, folder: Path) -> Settings:
+    """Return the module's settings, with the optional part that has this condition."""
+    template = (MODULE / "config.toml.tftpl").read_text()
+    optional = re.search(rf"%\{{ if {re.escape(condition)} ~\}}\n(.*?)%\{{ endif ~\}}", template, re.DOTALL)
+    assert optional is not None
+    (folder / "config.toml").write_text(filled(template) + filled(optional[1]))
+    return Settings.load(folder / "config.toml")
+
+
 def test_the_template_matches_the_permission_table() -> None:
     assert TEMPLATE.read_text() == rendered(), "python -m tests.render_policy writes it anew"
 
@@ -58,12 +67,7 @@ def test_the_roles_policy_equals_iam_policy(tmp_path: Path) -> None:
 
 def test_with_an_authority_both_policies_equal_iam_policy(tmp_path: Path) -> None:
     assert AUTHORITY.read_text() == rendered_for_an_authority(), "python -m tests.render_policy writes it anew"
-    config = tmp_path / "config.toml"
-    template = (MODULE / "config.toml.tftpl").read_text()
-    optional = re.search(r'%\{ if tls != "off" ~\}\n(.*?)%\{ endif ~\}', template, re.DOTALL)
-    assert optional is not None
-    config.write_text(filled(template) + filled(optional[1]))
-    settings = Settings.load(config)
+    settings = settings_with('tls != "off"', tmp_path)
     assert settings.tls.mode == "ca"
     both = [json.loads(filled(each.read_text()))["Statement"] for each in (TEMPLATE, AUTHORITY)]
     assert [*both[0], *both[1]] == policy(iam_scope(settings))["Statement"]
@@ -71,12 +75,7 @@ def test_with_an_authority_both_policies_equal_iam_policy(tmp_path: Path) -> Non
 
 def test_with_kept_volumes_both_policies_equal_iam_policy(tmp_path: Path) -> None:
     assert VOLUMES.read_text() == rendered_for_kept_volumes(), "python -m tests.render_policy writes it anew"
-    config = tmp_path / "config.toml"
-    template = (MODULE / "config.toml.tftpl").read_text()
-    optional = re.search(r"%\{ if kept ~\}\n(.*?)%\{ endif ~\}", template, re.DOTALL)
-    assert optional is not None
-    config.write_text(filled(template) + filled(optional[1]))
-    settings = Settings.load(config)
+    settings = settings_with("kept", tmp_path)
     assert settings.volumes.kept
     both = [each for file in (TEMPLATE, VOLUMES) for each in json.loads(filled(file.read_text()))["Statement"]]
     assert sorted(both, key=str) == sorted(policy(iam_scope(settings))["Statement"], key=str)

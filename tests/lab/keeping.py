@@ -11,6 +11,7 @@ from typing import Any
 
 from agent.lab import members
 from agent.lab.client import Instance, Lab
+from agent.lab.spec import LabSpec
 from tests.lab.conftest import MakeLab
 from tests.lab.evidence import Document, identity, member_id, objects
 from tests.lab.harness import is_whole, wait_until
@@ -62,9 +63,9 @@ def wait_retired(lab: Lab, *volumes: str) -> None:
     wait_until(lambda: all(ledger(lab)[each]["retired"] for each in volumes), WITHIN_S, f"{volumes} to be retired", 0.5)
 
 
-def volumes(lab: Lab) -> dict[str, Mapping[str, Any]]:
+def volumes(lab: Lab, cluster: str = LabSpec.cluster) -> dict[str, Mapping[str, Any]]:
     """Return EC2's description of each kept volume."""
-    tagged = [{"Name": "tag:etcd-asg-agent:cluster", "Values": ["lab"]}]
+    tagged = [{"Name": "tag:etcd-asg-agent:cluster", "Values": [cluster]}]
     return {each["VolumeId"]: each for each in lab.aws("ec2").describe_volumes(Filters=tagged)["Volumes"]}
 
 
