@@ -36,11 +36,15 @@ def kept_lab(make_lab: MakeLab, **wanted: Any) -> Lab:
 
 
 def wait_settled(lab: Lab, size: int = 3) -> None:
-    """Wait for `size` voters in service, whose identity files name their volumes."""
+    """Wait for `size` voters in service, whose identity files name their volumes and members.
+
+    A volume whose agent has not recorded the member ID yet is not moved: its member is replaced.
+    """
 
     def is_settled() -> bool:
         found = lab.instances()
-        stamped = all((identity(each) or {}).get("volume", "") == each.volume for each in found)
+        files = [(each.volume, identity(each) or {}) for each in found]
+        stamped = all((file.get("volume", ""), file.get("stage")) == (volume, "member") for volume, file in files)
         return stamped and [each.lifecycle for each in found] == ["InService"] * size and is_whole(lab, size)
 
     wait_until(is_settled, WITHIN_S, f"{size} voters in service", every_s=0.25)
