@@ -228,6 +228,11 @@ class Report:
     def __post_init__(self) -> None:
         object.__setattr__(self, "trouble", clipped(self.trouble))  # so that it equals what is read back
 
+    @property
+    def is_copy(self) -> bool:
+        """Whether its data was written on another volume."""
+        return self.parked and self.moved_from is None
+
     def to_json(self) -> str:
         since = self.leaderless_since
         return dump(

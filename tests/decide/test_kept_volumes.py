@@ -9,6 +9,7 @@ import pytest
 
 from agent.decide.polling import Reads, facts_to_read
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss, missing_volumes
+from agent.decide.volumes.rescuing import alert_on_unrescued_volume
 from agent.model.actions import (
     AlertOperator,
     AskToBeReplaced,
@@ -489,6 +490,12 @@ class TestLostQuorum:
         reports = data_report(A, B, C, volume=VOLUMES[A]), parked_report(B, D), parked_report(C, E, position=longer)
         example = with_two_parked(*(replace(r, trouble="etcd exits") if r.instance in failing else r for r in reports))
         assert isinstance(having_reported(example).action, AlertOperator) is alerts
+
+    def test_a_copy_is_no_part_of_a_quorum_of_usable_logs(self) -> None:
+        own = data_report(A, B, C, volume=VOLUMES[A])
+        failing = parked_report(C, E, position=replace(POSITION, last_index=2000), trouble="etcd exits")
+        assert alert_on_unrescued_volume([own, parked_report(B, D), failing], own, None) is None
+        assert alert_on_unrescued_volume([own, parked_report(B, D, moved_from=None), failing], own, None) is not None
 
     def test_the_volumes_of_running_instances_are_not_alerted(self) -> None:
         listed = fleet(instance(A), instance(C), instance(D), instance(E))

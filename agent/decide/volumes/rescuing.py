@@ -20,9 +20,10 @@ def alert_on_unrescued_volume(
     """Alert instead of using a shorter log, when an intact kept volume cannot be rescued on its present instance.
 
     The cause may be that instance, such as its etcd version. A quorum of usable logs has every acknowledged write.
+    A copy is no such log: it may lack what its member acknowledged later.
     """
     intact = [each for each in holders if each.data is ReportedData.INTACT]
-    usable = {each.member_id for each in intact if not each.trouble}
+    usable = {each.member_id for each in intact if not each.trouble and not each.is_copy}
     for each in intact:
         if each.volume is None or not each.trouble or each.position is None:
             continue
