@@ -20,6 +20,7 @@ from agent.model.disk import Disk, EtcdProcess, Identity, StartFailure
 from agent.model.dns import RecordSet, RecordType
 from agent.model.fleet import Fleet, Instance, Transition
 from agent.model.generation import Claim, Exclusion, FiledReport, Formed, GenerationRecord, Report
+from agent.model.handover import Handover
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl, VolumeId
 from agent.model.kept import Ledger, VolumeEntry
@@ -163,6 +164,14 @@ class Bucket(Protocol):
 
     def hold(self) -> Hold | None:
         """Return the hold in `hold.json`, or None if it is absent or released. An invalid file counts as a hold."""
+        ...
+
+    def handover(self) -> Handover | None:
+        """Return the last entry about a handover, or None if there never was one."""
+        ...
+
+    def write_handover(self, entry: Handover) -> bool:
+        """Write the entry once. Return False if another has its number."""
         ...
 
     def exclusions(self, generation: GenerationNumber) -> tuple[Exclusion, ...]:

@@ -25,6 +25,7 @@ from agent.bucket.snapshot_listing import RESTORE_TESTS_PREFIX, SNAPSHOTS
 from agent.bucket.volume_ledger import VolumeLedger
 from agent.model.faults import Unavailable
 from agent.model.generation import FIRST_GENERATION, Claim, Exclusion, FiledReport, Formed, GenerationRecord, Report
+from agent.model.handover import Handover
 from agent.model.hold import Hold, released
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.kept import GUARD, GUARD_TEXT, Ledger, VolumeEntry
@@ -40,6 +41,7 @@ T = TypeVar("T")
 
 RECORD = re.compile(r"(\d{6,})\.json")
 HOLD = "hold.json"
+HANDOVER = "generations/handover/"
 
 
 def numbered(generation: GenerationNumber) -> str:
@@ -228,6 +230,22 @@ class S3Bucket:
             self._objects.put_once(_excluded(entry.generation) + GUARD, GUARD_TEXT, str)
         return self._ledger.append(entry)
 
+    # ---- handovers ---------------------------------------------------------------------------------------------------
+
+    def handover(self) -> Handover | None:
+        keys = [key for key in self._objects.keys(HANDOVER) if RECORD.fullmatch(key.removeprefix(HANDOVER))]
+        if not keys:
+            return None
+        key = max(keys)
+        entry = self._objects.read(key, Handover.from_json)
+        if entry is None or key != _handover_key(entry):
+            raise Unavailable(UnknownReason.MALFORMED, f"{self._root}{key} is missing, or has another number")
+        return entry
+
+    def write_handover(self, entry: Handover) -> bool:
+        found = self._objects.put_once(_handover_key(entry), entry.to_json(), Handover.from_json)
+        return found is None or found.to_json() == entry.to_json()
+
     # ---- holds and exclusions ----------------------------------------------------------------------------------------
 
     def hold(self) -> Hold | None:
@@ -297,6 +315,10 @@ def _formed_key(generation: GenerationNumber) -> str:
 
 def _location_key(generation: GenerationNumber) -> str:
     return f"generations/{numbered(generation)}/location.json"
+
+
+def _handover_key(entry: Handover) -> str:
+    return f"{HANDOVER}{entry.number:06d}.json"
 
 
 def _excluded(generation: GenerationNumber) -> str:

@@ -71,8 +71,13 @@ def observe(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Observa
 
 
 def with_hold(clients: Clients, o: Observation) -> Observation:
-    """Return the observation with a fresh read of the operator's hold."""
-    return replace(o, hold=try_read(clients.bucket.hold))
+    """Return the observation with a fresh read of the operator's hold and handover.
+
+    Either can forbid an action, so "no hold" is known only if the handover is too.
+    """
+    hold = try_read(clients.bucket.hold)
+    handover = hold if isinstance(hold, Unknown) else try_read(clients.bucket.handover)
+    return replace(o, hold=handover if hold is None and isinstance(handover, Unknown) else hold, handover=handover)
 
 
 def with_groups(clients: Clients, o: Observation, memory: Memory) -> Observation:
@@ -293,9 +298,9 @@ def _answering(o: Observation, policy: Policy) -> dict[MemberId, ClientUrl]:
     assert isinstance(o.membership, Membership)
     own = {o.local.member_id: policy.client_url(o.me.private_ip)} if isinstance(o.local, MemberStatus) else {}
     others = {
-        each.id: each.client_urls[0]
+        each.id: url
         for each in o.membership.members
-        if each.client_urls and o.answers.answered(each.id) and each.id not in own
+        if (url := policy.client_url_of(each)) and o.answers.answered(each.id) and each.id not in own
     }
     return {**own, **others}
 
@@ -411,15 +416,15 @@ def _endpoints(o: Observation, memory: Memory, policy: Policy) -> Sequence[Clien
     record = o.head if isinstance(o.head, GenerationRecord) else memory.bucket.head
     found: set[ClientUrl] = set()
     if membership is not None:
-        found.update(url for each in membership.members for url in each.client_urls[:1])
+        found.update(filter(None, map(policy.client_url_of, membership.members)))
     if membership is None or isinstance(o.membership, Unknown):
         ips = [each.private_ip for each in fleet.up] if fleet is not None else []
         if membership is not None and o.fleet == NOT_ASKED and is_far_back_in_queue(o, memory):
             ips = []  # the known members are enough until the fleet is read again
         founders = record.founders.values() if record is not None else ()
         ips += [urlsplit(url).hostname for url in founders]
-        found.update(policy.client_url(ip) for ip in ips if ip)
-    return sorted(found - {policy.client_url(o.me.private_ip)})
+        found.update(url for ip in ips if ip for url in policy.client_urls(ip))
+    return sorted(found - {*policy.client_urls(o.me.private_ip)})
 
 
 def _membership_through(clients: Clients, o: Observation, memory: Memory, statuses: Statuses) -> Membership | Unknown:

@@ -24,6 +24,9 @@ FIRST_GENERATION = GenerationNumber(1)
 AGENTLESS = "groups_without_agent"
 """The only key of a record's evidence that decisions depend on: see `agent.decide.agentless`."""
 
+ADOPTED = "adopted"
+"""The cause of a generation that was running before its record. The evidence has its `cluster_id`."""
+
 FOREIGN = GenerationNumber(0)
 """Agents of another account or region report under this number, which no proof reads."""
 
@@ -32,7 +35,7 @@ FOREIGN = GenerationNumber(0)
 class Cause:
     """Why a generation was created."""
 
-    kind: str  # `first`, `quorum-lost` or `operator`
+    kind: str  # `first`, `adopted`, `quorum-lost` or `operator`
     evidence: Mapping[str, Any]  # every fact that the proof used
 
 
@@ -58,13 +61,21 @@ class GenerationRecord:
     created_at: datetime
     agent: str  # the version of the agent that wrote it
     nonce: Nonce  # lets the writer recognise its own record after a lost reply
-    founders: Mapping[InstanceId, PeerUrl]  # the initial members
+    founders: Mapping[InstanceId, PeerUrl]  # the initial members; none if the generation is adopted
     cause: Cause
     seed: SourceSnapshot | None = None  # None: the generation starts empty
     location: Location | None = None  # None: written by an older agent, or on an operator's machine
 
+    @property
+    def is_adopted(self) -> bool:
+        return self.cause.kind == ADOPTED
+
     def to_json(self) -> str:
-        """Return the record as JSON, without the evidence if that would make it too large to read."""
+        """Return the record as JSON, without the evidence if that would make it too large to read.
+
+        An adopted generation has no field `founders`. So release 0.1.0, which would take unmanaged members for dead
+        instances, cannot read the record, and only alerts.
+        """
         whole = self._with_evidence(self.cause.evidence)
         if len(whole) <= DOCUMENT.most:
             return whole
@@ -87,7 +98,7 @@ class GenerationRecord:
             created_at=self.created_at.isoformat(),
             agent=self.agent,
             nonce=self.nonce,
-            founders=dict(sorted(self.founders.items())),
+            **({} if self.is_adopted else {"founders": dict(sorted(self.founders.items()))}),
             seed=seed,
             cause={"kind": self.cause.kind, "evidence": dict(evidence)},
             **location_field(self.location),
@@ -105,7 +116,7 @@ class GenerationRecord:
             created_at=doc.time("created_at"),
             agent=doc.text("agent"),
             nonce=Nonce(doc.name("nonce")),
-            founders=_initial_members(doc),
+            founders={} if cause.name("kind") == ADOPTED else _initial_members(doc),
             seed=None if doc.is_null("seed") else _source_snapshot(doc.within("seed")),
             cause=Cause(cause.name("kind"), cause.mapping("evidence") if cause.has("evidence") else {}),
             location=Location.within(doc),

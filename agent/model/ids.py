@@ -9,6 +9,12 @@ from agent.model.addresses import canonical_url
 InstanceId = NewType("InstanceId", str)
 """An EC2 instance ID (`i-0abc…`); also the name of the etcd member that runs there."""
 
+
+def is_instance_id(name: str) -> bool:
+    """Return whether a member's name can be an instance's. EC2 can say nothing about any other name."""
+    return name.startswith("i-")
+
+
 VolumeId = NewType("VolumeId", str)
 """An EBS volume ID (`vol-0abc…`)."""
 

@@ -21,6 +21,7 @@ from agent.model.disk import Data, Disk, EtcdProcess, Stage, StartFailure
 from agent.model.dns import RecordSet
 from agent.model.fleet import Fleet
 from agent.model.generation import Claim, Exclusion, FiledReport, Formed, GenerationRecord
+from agent.model.handover import Handover
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.kept import Ledger
@@ -123,6 +124,7 @@ class Observation:
     spot: SpotNotice | Unknown | None = _from("imds")  # None: AWS is not reclaiming this instance
     rebalance: datetime | Unknown | None = _from("imds")  # since when EC2 recommends replacing this spot instance
     hold: Hold | Unknown | None = _from("s3", keeps_schedule=True)  # from `hold.json`; None: the cluster is not on hold
+    handover: Handover | Unknown | None = _from("s3", keeps_schedule=True)  # its last entry; None: there never was one
     issued: IssuedCertificates | Unknown | None = _from("host")  # this instance's certificates; None: it has none
     authorities: Authorities | Unknown | None = _from("ssm")  # None: there is no certificate authority yet
     trusting: Mapping[MemberId, frozenset[int] | Unknown] | Unknown = _from("etcd")

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from agent.model.addresses import url_of
+from agent.model.cluster import Member
 from agent.model.dns import DnsNames
 from agent.model.ids import ClientUrl
 
@@ -60,6 +61,14 @@ class Policy:
     def client_url(self, private_ip: str) -> ClientUrl:
         """Return the client URL of the etcd at this address."""
         return ClientUrl(url_of(self.client_scheme, private_ip, self.client_port))
+
+    def client_urls(self, private_ip: str) -> tuple[ClientUrl, ...]:
+        """Return every URL at which another member at this address may answer."""
+        return (self.client_url(private_ip),)
+
+    def client_url_of(self, member: Member) -> ClientUrl | None:
+        """Return the advertised URL at which this agent asks a member, or None if it has not started."""
+        return next(iter(member.client_urls), None)
 
     def metrics_url(self, private_ip: str) -> str:
         """Return the metrics URL of the etcd at this address. It is plain HTTP, and answers even without a quorum."""

@@ -9,9 +9,11 @@ from datetime import datetime
 from functools import lru_cache
 from typing import TYPE_CHECKING, TypeVar
 
+from agent.bucket.client import HANDOVER
 from agent.bucket.volume_ledger import VOLUMES
 from agent.model.faults import Refused, Unavailable
 from agent.model.generation import Claim, Exclusion, FiledReport, Formed, GenerationRecord, Report
+from agent.model.handover import Handover
 from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.kept import Ledger, VolumeEntry
@@ -184,6 +186,12 @@ class SimBucket(Fake):
     def hold(self) -> Hold | None:
         text = self._get("hold.json")
         return None if text is None else Hold.from_json(text)
+
+    def handover(self) -> Handover | None:
+        return next((each for _, each, _ in reversed(self._below(HANDOVER, Handover.from_json))), None)
+
+    def write_handover(self, entry: Handover) -> bool:
+        return self._once(f"{HANDOVER}{entry.number:06d}.json", entry.to_json(), Handover.from_json, entry.__eq__)
 
     # ---- reports
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 
 from agent.model.generation import FiledReport, Formed, GenerationRecord
+from agent.model.handover import Handover
 from agent.model.hold import Hold, stopped_by
 from agent.model.ids import GenerationNumber
 from agent.model.kept import Ledger
@@ -26,6 +27,7 @@ class BucketMemory:
     no_generation_since: datetime | None = None  # a failed read does not restart this time
     foreign_reports: tuple[FiledReport, ...] = ()  # kept only by the leader's agent
     hold: Hold | Unknown | None = NOT_ASKED  # the last answer, however old; Unknown: none yet
+    handover: Handover | None = None  # the last answer, however old; it is read with the hold
     volumes: Ledger = ()  # the last answer, however old
     stopped: GenerationNumber | None = None
     """The generation that a hold stops. It outlasts that hold until a later round has read the newest generation:
@@ -46,11 +48,16 @@ class BucketMemory:
             no_generation_since=since,
             foreign_reports=known_or(o.foreign_reports, self.foreign_reports) if o.local_is_leader else (),
             hold=self.hold_after(o),
+            handover=known_or(o.handover, self.handover),
             volumes=known_or(o.volumes, self.volumes),
             stopped=stopped_by(o.hold)
             or stopped_by(self.hold)
             or (self.stopped if isinstance(o.head, Unknown) else None),
         )
+
+    def with_hold_from(self, o: Observation) -> BucketMemory:
+        """Return the memory after a read of only the hold and the handover."""
+        return replace(self, hold=self.hold_after(o), handover=known_or(o.handover, self.handover))
 
     def hold_after(self, o: Observation) -> Hold | Unknown | None:
         """Return the last answer about the hold. A failed read replaces only an earlier failure."""

@@ -79,7 +79,7 @@ def remember_hold(memory: Memory, o: Observation) -> Memory:
     if o.hold == NOT_ASKED:
         return memory
     polling = replace(memory.polling, asked_at={**memory.polling.asked_at, "hold": o.now})
-    return replace(memory, polling=polling, bucket=replace(memory.bucket, hold=memory.bucket.hold_after(o)))
+    return replace(memory, polling=polling, bucket=memory.bucket.with_hold_from(o))
 
 
 def remember_result(memory: Memory, decision: Decision, result: Result, now: datetime) -> Memory:

@@ -1,0 +1,142 @@
+"""A handover: a running cluster moves from members without an agent to the fleet (`adopt`), or back (`release`).
+
+Its state is the last of the numbered entries below `generations/handover/`. Only an operator's command appends one.
+An entry is written once, so of two commands that go in opposite directions one wins.
+
+An *unmanaged* member has no agent. No agent removes it, and nothing that EC2 says about it proves anything.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from enum import StrEnum
+
+from agent.model.cluster import Member
+from agent.model.documents import Document, dump
+from agent.model.generation import FIRST_GENERATION, GenerationRecord
+from agent.model.ids import ClientUrl, GenerationNumber, MemberId, PeerUrl, is_instance_id
+from agent.model.limits import clipped
+from agent.model.members import MemberEntry
+
+
+class Direction(StrEnum):
+    """The command that began a handover."""
+
+    ADOPT = "adopt"
+    RELEASE = "release"
+
+
+class Phase(StrEnum):
+    """How far a handover has come."""
+
+    SHARED = "shared"  # both kinds of member serve, and agents join
+    TAKING_OVER = "taking-over"  # the unmanaged members are being removed: `adopt --finish`, `release --back`
+    TAKEN_OVER = "taken-over"  # every member has an agent, as in any other cluster
+    HANDING_OVER = "handing-over"  # the fleet's members are being removed: `adopt --back`, `release --finish`
+    HANDED_OVER = "handed-over"  # no member has an agent, and no agent joins
+
+
+NEXT_PHASES: Mapping[Phase | None, frozenset[Phase]] = {
+    None: frozenset({Phase.SHARED, Phase.HANDING_OVER}),
+    Phase.SHARED: frozenset({Phase.SHARED, Phase.TAKING_OVER, Phase.HANDING_OVER}),
+    Phase.TAKING_OVER: frozenset({Phase.TAKING_OVER, Phase.TAKEN_OVER}),
+    Phase.TAKEN_OVER: frozenset({Phase.SHARED}),
+    Phase.HANDING_OVER: frozenset({Phase.HANDING_OVER, Phase.HANDED_OVER, Phase.SHARED}),
+    Phase.HANDED_OVER: frozenset({Phase.SHARED}),
+}
+"""The phases that may follow each phase. None: there is no entry. A phase follows itself to name more members.
+
+Agents can join again after a removal, so handing over can be undone. No command can bring an unmanaged member back.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class UnmanagedMember:
+    """A member without an agent."""
+
+    name: str
+    peer_urls: tuple[PeerUrl, ...]
+    id: MemberId | None = None  # None: `release` is about to add it
+    client_url: ClientUrl | None = None  # where it answered; None: it has not answered
+
+    def matches(self, member: Member | MemberEntry) -> bool:
+        return self.id == member.id if self.id is not None else bool({*self.peer_urls} & {*member.peer_urls})
+
+    def __str__(self) -> str:
+        return self.name or ", ".join(self.peer_urls)
+
+    def to_document(self) -> dict[str, object]:
+        member = None if self.id is None else str(self.id)
+        return {"name": self.name, "peer_urls": list(self.peer_urls), "id": member, "client_url": self.client_url}
+
+    @classmethod
+    def from_document(cls, doc: Document) -> UnmanagedMember:
+        return cls(
+            name=doc.text("name"),
+            peer_urls=tuple(map(PeerUrl, doc.sequence("peer_urls", Document.text))),
+            id=None if doc.is_null("id") else MemberId(doc.hexadecimal("id")),
+            client_url=None if doc.is_null("client_url") else ClientUrl(doc.text("client_url")),
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Handover:
+    """`generations/handover/N.json`: one entry."""
+
+    number: int  # counted from 1
+    generation: GenerationNumber  # a later generation has no unmanaged members, so the entry does not apply to it
+    direction: Direction
+    phase: Phase
+    members: tuple[UnmanagedMember, ...]  # all that are or were in the member list during this handover
+    by: str  # the operator
+    at: datetime  # by the writer's clock; only for display
+    removed: tuple[MemberId, ...] = ()  # the unmanaged members of this generation's finished handovers
+
+    @property
+    def is_open(self) -> bool:
+        """Whether unmanaged members may be serving."""
+        return self.phase is not Phase.TAKEN_OVER
+
+    @property
+    def bars_agents(self) -> bool:
+        """Whether no agent may add or promote a member."""
+        return self.phase in (Phase.HANDING_OVER, Phase.HANDED_OVER)
+
+    def to_json(self) -> str:
+        return dump(
+            number=self.number,
+            generation=self.generation,
+            direction=self.direction.value,
+            phase=self.phase.value,
+            members=[each.to_document() for each in self.members],
+            removed=[str(each) for each in self.removed],
+            by=clipped(self.by),
+            at=self.at.isoformat(),
+        )
+
+    @classmethod
+    def from_json(cls, text: str) -> Handover:
+        doc = Document(text)
+        return cls(
+            number=doc.integer("number", 1),
+            generation=GenerationNumber(doc.integer("generation", FIRST_GENERATION)),
+            direction=doc.choice("direction", Direction),
+            phase=doc.choice("phase", Phase),
+            members=tuple(map(UnmanagedMember.from_document, doc.sequence("members", Document.within))),
+            by=doc.text("by"),
+            at=doc.time("at"),
+            removed=tuple(map(MemberId, doc.sequence("removed", Document.hexadecimal))),
+        )
+
+
+def applying_to(record: GenerationRecord | None, last: Handover | None) -> Handover | None:
+    """Return the last entry unless this generation is known to be a later one."""
+    return None if last is None or (record is not None and record.generation > last.generation) else last
+
+
+def is_unmanaged(member: Member | MemberEntry, handover: Handover | None) -> bool:
+    """Return whether the member has no agent: an open handover names it, or its name is no instance ID."""
+    named = handover is not None and handover.is_open and any(each.matches(member) for each in handover.members)
+    return named or (member.name != "" and not is_instance_id(member.name))
