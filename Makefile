@@ -63,6 +63,15 @@ promtool: ## fetch Prometheus and promtool, for the tests of alerts and dashboar
 		then rm -rf $(PROMTOOL)/apt; \
 		else echo "Prometheus cannot be had here (see $(PROMTOOL)/fetch.log); its tests are skipped"; fi; }
 
+DISTRIBUTION_ETCD := .cache/distribution-etcd
+
+.PHONY: distribution-etcd
+distribution-etcd: ## fetch the distribution's etcd, which is too old to be adopted, into .cache/distribution-etcd
+	@[ -x $(DISTRIBUTION_ETCD)/usr/bin/etcd ] || { \
+		rm -rf $(DISTRIBUTION_ETCD) && mkdir -p $(DISTRIBUTION_ETCD)/apt/{lists,cache/archives}/partial && cd $(DISTRIBUTION_ETCD)/apt && \
+		{ apt-get -qq $(OWN_LISTS) update || true; } && apt-get -qq $(OWN_LISTS) download etcd-server && \
+		dpkg-deb --fsys-tarfile etcd-server_*.deb | tar -x ./usr/bin/etcd && mv usr .. && cd .. && rm -rf apt; }
+
 # The order of the tests and the examples that they draw: the same on every machine, so that what passed here passes there.
 # `make test SEED=$RANDOM` draws others, and whatever pytest runs by itself does.
 SEED := 1
@@ -106,7 +115,7 @@ long-contracts: setup etcd ## the long contracts, and the others on the older li
 	@$(LONG) -m "long and etcd and not lab"
 
 .PHONY: long-lab
-long-lab: setup etcd awscli ## the long lab tests; on another line than the image's (ETCD_LINE=3.7), all lab tests
+long-lab: setup etcd distribution-etcd awscli ## the long lab tests; on another line than the image's (ETCD_LINE=3.7), all lab tests
 	@$(LONG) -m "lab$(if $(filter $(PRODUCTION_LINE),$(ETCD_LINE)), and long)"
 
 .PHONY: quick

@@ -23,7 +23,7 @@ from agent.lab.spec import CLOUD_PORT, IMDS_PORT, STATE_DIR_VARIABLE, LabError, 
 from agent.system.layout import table
 
 if TYPE_CHECKING:
-    from agent.lab.client import Instance, Lab
+    from agent.lab.client import Instance, Lab, Server
 
     Verbs = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - what add_subparsers returns
 
@@ -140,6 +140,14 @@ def _add_up(verbs: Verbs) -> None:
     up.add_argument("--launch-hook", type=int, default=0, metavar="S", help="add a launching hook with this timeout")
     up.add_argument("--terminate-hook", type=int, default=0, metavar="S", help="the same for a terminating hook")
     up.add_argument("--kept-volumes", action="store_true", help="keep etcd's data on volumes that outlive instances")
+    up.add_argument(
+        "--old-cluster",
+        type=int,
+        choices=range(8),
+        default=0,
+        metavar="N",
+        help="also start N static members for `adopt`; the group starts on hold",
+    )
     up.add_argument(
         "--pace",
         action="append",
@@ -261,10 +269,13 @@ def _on(args: argparse.Namespace) -> int:
 
 
 def _up(args: argparse.Namespace) -> int:
+    from agent.lab import old_cluster
     from agent.lab.binaries import find_etcd
     from agent.lab.client import Lab
     from agent.lab.welcome import welcome
 
+    if args.old_cluster and args.network != "ipv4":
+        raise LabError("--old-cluster needs --network ipv4")
     spec = LabSpec(
         instances=args.instances,
         asgs=args.asgs,
@@ -277,14 +288,17 @@ def _up(args: argparse.Namespace) -> int:
         page=args.page,
         keeps_versions=True,
         kept_volumes=args.kept_volumes,
+        hold=old_cluster.HOLD if args.old_cluster else "",
         pace=Pace(**{"boot_s": args.boot, **dict(args.pace)}),
     )
     lab = Lab.start(spec, args.state_dir)
     try:
-        print("The emulated AWS is up. Its instances boot, and their agents form a cluster.\n", flush=True)
+        then = "wait on hold" if args.old_cluster else "form a cluster"
+        print(f"The emulated AWS is up. Its instances boot, and their agents {then}.\n", flush=True)
+        old_cluster.start(lab, old_cluster.names(args.old_cluster), spec.etcd)
         if not spec.kept_volumes:  # a refusal can keep the agents from starting, and the table then shows why
             lab.wait_agents(within_s=spec.pace.boot_s + 60)
-        problem = _await_cluster(lab)
+        problem = _await_old_cluster(lab) if args.old_cluster else _await_cluster(lab)
     except KeyboardInterrupt:
         lab.down()
         print("lab: interrupted; the lab is down", file=sys.stderr)
@@ -306,6 +320,16 @@ def _await_cluster(lab: Lab) -> str:
             return f"{bare[0].id} has no volume yet: `lab logs {bare[0].id} --volumes` says why."
         if time.monotonic() > deadline:
             return f"{waiting[0].id} sees no leader yet: `lab on {waiting[0].id} status` says why."
+        time.sleep(0.2)
+    return ""
+
+
+def _await_old_cluster(lab: Lab) -> str:
+    """Wait until every static member sees a leader. If that does not happen, return what to do."""
+    deadline = time.monotonic() + FORMED_WITHIN_S
+    while waiting := [each for each in lab.servers().values() if each.role() in ("", "no leader")]:
+        if time.monotonic() > deadline:
+            return f"{waiting[0].name} sees no leader yet: `lab logs {waiting[0].name}` says why."
         time.sleep(0.2)
     return ""
 
@@ -360,7 +384,14 @@ def _table(lab: Lab) -> str:
     if any(each.volume_step for each in instances):
         volumes = ("VOLUME", *(each.volume or each.volume_step or "-" for each in instances))
         rows = [(*row, volume) for row, volume in zip(rows, volumes, strict=True)]
-    return "\n".join(table(rows))
+    servers = [(each.name, each.address, _server_state(each)) for each in lab.servers().values()]
+    return "\n".join([*table(rows), *(["", *table([("SERVER", "ADDRESS", "ETCD"), *servers])] if servers else [])])
+
+
+def _server_state(server: Server) -> str:
+    if not server.running:
+        return "-" if server.exit_code is None else f"ended (exit {server.exit_code})"
+    return "isolated" if server.isolated else server.role() or "silent"
 
 
 def _row(instance: Instance) -> tuple[str, ...]:
@@ -395,7 +426,9 @@ def _etcd_state(instance: Instance) -> str:
 
 
 def _change(args: argparse.Namespace) -> int:
-    print(f"{PAST_TENSE[args.verb]} {getattr(_attach(args), args.method)(args.id)}")
+    lab = _attach(args)
+    changed = lab.on_server(args.id, args.verb) if args.id in lab.servers() else getattr(lab, args.method)(args.id)
+    print(f"{PAST_TENSE[args.verb]} {changed}")
     return 0
 
 
@@ -435,15 +468,22 @@ def _etcdctl(args: argparse.Namespace) -> int:
     return _attach(args).etcdctl(*words, capture=False, timeout_s=3600).returncode
 
 
-def _logs(args: argparse.Namespace) -> int:
+def _log_of(lab: Lab, args: argparse.Namespace) -> tuple[str, Path]:
+    """Return the full name of the instance or server, and the wanted log."""
     from agent.lab import volume_units
 
-    instance = _attach(args).instance(args.id)
-    path = instance.disk / "etcd.log" if args.etcd else instance.log
+    if server := lab.servers().get(args.id):
+        return server.name, server.log
+    instance = lab.instance(args.id)
     if args.volumes:
-        path = instance.folder / volume_units.LOG
+        return instance.id, instance.folder / volume_units.LOG
+    return instance.id, instance.disk / "etcd.log" if args.etcd else instance.log
+
+
+def _logs(args: argparse.Namespace) -> int:
+    name, path = _log_of(_attach(args), args)
     if not path.exists():
-        raise LabError(f"{instance.id} has written no such log yet ({path})")
+        raise LabError(f"{name} has written no such log yet ({path})")
     with path.open(errors="replace") as log:
         sys.stdout.writelines(deque(log, args.lines))
         while args.follow:

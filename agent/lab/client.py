@@ -17,7 +17,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, fields
 from pathlib import Path
@@ -25,7 +25,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import agent
-from agent.lab import members, processes, refusals, sweep
+from agent.lab import members, processes, refusals, servers, sweep
 from agent.lab.binaries import beside
 from agent.lab.machine import HTTP_PORT
 from agent.lab.members import ClientTls
@@ -100,6 +100,28 @@ class Instance:
             return ""
         member = members.status(self.address, 1.0)
         return member.role if member else members.role_in_metrics(self.address, 1.0) or ""
+
+
+@dataclass(frozen=True)
+class Server:
+    """The state of a machine outside the group, which runs etcd without an agent."""
+
+    name: str
+    address: str
+    folder: Path
+    running: bool
+    exit_code: int | None
+    """Of its etcd, negative for a signal. None: it runs, or was never started."""
+    isolated: bool
+
+    @property
+    def log(self) -> Path:
+        return self.folder / servers.LOG
+
+    def role(self) -> str:
+        """Return its member's role, or nothing if its etcd does not answer in plain text."""
+        member = members.status(self.address, 1.0)
+        return member.role if member else ""
 
 
 ROLES: dict[str, tuple[Callable[[Instance], bool], str]] = {
@@ -319,6 +341,26 @@ class Lab:
         """Undo `freeze`."""
         return self.act(instance_id, "thaw")
 
+    # ---- servers outside the group ----
+
+    def servers(self) -> dict[str, Server]:
+        """Return the servers by name."""
+        return {raw["name"]: Server(**raw | {"folder": Path(raw["folder"])}) for raw in self.status()["servers"]}
+
+    def add_server(self, name: str, zone: str) -> Server:
+        """Add a server in a zone's subnet. It runs nothing yet."""
+        self._call("POST", f"/lab/servers/{name}/add", {"zone": zone})
+        return self.servers()[name]
+
+    def on_server(self, name: str, verb: str, command: Sequence[str] = ()) -> str:
+        """Apply start, kill-etcd, isolate or heal. `start` runs a command in the server's folder, or the last one."""
+        self._call("POST", f"/lab/servers/{name}/{verb}", {"command": command})
+        return name
+
+    def cut_servers(self, *, outbound: bool, inbound: bool) -> None:
+        """Drop the connections that servers open to instances, and those that instances open to servers, or not."""
+        self._call("POST", "/lab/servers", {"outbound": outbound, "inbound": inbound})
+
     # ---- the fleet ----
 
     def scale(self, instances: int) -> None:
@@ -417,10 +459,11 @@ class Lab:
     def etcdctl(
         self, *arguments: str, timeout_s: float = 30.0, capture: bool = True
     ) -> subprocess.CompletedProcess[str]:
-        """Run etcdctl against every machine that is powered on."""
+        """Run etcdctl against every machine that is powered on, and every server whose etcd runs."""
         status = self.status()
         scheme = "http" if self.tls is None else "https"
-        endpoints = ",".join(url_of(scheme, address, 2379) for address in self.addresses())
+        old = [each["address"] for each in status["servers"] if each["running"]]
+        endpoints = ",".join(url_of(scheme, address, 2379) for address in (*old, *self.addresses()))
         if not endpoints:
             raise LabError("no machine is powered on, so etcdctl has no endpoint")
         command = [beside(status["etcd"], "etcdctl"), f"--endpoints={endpoints}", *_flags(self.tls), *arguments]

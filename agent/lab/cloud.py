@@ -264,6 +264,7 @@ class Cloud:
         with self.lock:
             instances = [self._describe(instance, running) for instance in self.ec2.all_instances()]
             desired = {group.name: group.desired_capacity for group in self.groups.groups}
+            servers = self.fleet.servers.describe()
         return {
             "endpoint": self.endpoint,
             "region": REGION,
@@ -276,6 +277,7 @@ class Cloud:
             "cannot_isolate": self.fleet.firewall.missing,
             "mounted_twice": list(self.folders.mounted_twice),
             "instances": instances,
+            "servers": servers,
         }
 
     def _describe(self, instance: Any, running: tuple[processes.Process, ...]) -> dict[str, Any]:
@@ -384,6 +386,19 @@ class Cloud:
                 self.fleet.act(instance_id, "wipe" if data_too else "reboot", time.monotonic())
 
             groups.begin_replacing_root(*found, target, replace_it)
+
+    def on_server(self, name: str, verb: str, wanted: dict[str, Any]) -> None:
+        """Add a server outside the group, or apply a verb to it."""
+        with self.lock:
+            if verb == "add":
+                self.fleet.servers.add(name, self.fleet.address_in(self.block.subnet(wanted["zone"])))
+            else:
+                self.fleet.servers.act(name, verb, wanted.get("command", ()))
+
+    def cut_servers(self, outbound: bool, inbound: bool) -> None:
+        """Cut the servers off from the instances in these directions."""
+        with self.lock:
+            self.fleet.servers.cut(outbound=outbound, inbound=inbound)
 
     def go_down(self) -> None:
         """Ask the daemon to exit."""

@@ -9,6 +9,8 @@
     POST   /lab/instances/ID/interrupt    {"action": A, "seconds": 120}; A: terminate, stop, hibernate, rebalance
     POST   /lab/instances/ID/root-volume  {"target": T, "data_too": false}: replace it; IMDS shows T meanwhile
     POST   /lab/instances/ID/imds         {"path": P, "value": V}, {"path": P, "restore": true} or {"fault": F}
+    POST   /lab/servers                   {"outbound": true, "inbound": false}: cut them off from the instances
+    POST   /lab/servers/NAME/VERB         add {"zone": Z}, start {"command": [...]}, kill-etcd, isolate, heal
     GET    /lab/faults                    the active faults
     POST   /lab/faults                    inject one (the fields of `faults.Fault`); returns {"id": ...}
     DELETE /lab/faults[/ID]               clear one, or all
@@ -53,6 +55,12 @@ class Controlled(Protocol):
 
     def replace_root_volume(self, instance_id: str, target: str, data_too: bool) -> None:
         """Replace the root volume of an instance, as an instance refresh does."""
+
+    def on_server(self, name: str, verb: str, wanted: dict[str, Any]) -> None:
+        """Add a server outside the group, or apply a verb to it."""
+
+    def cut_servers(self, outbound: bool, inbound: bool) -> None:
+        """Cut the servers off from the instances in these directions."""
 
     def go_down(self) -> None:
         """Ask the daemon to exit."""
@@ -100,6 +108,10 @@ class Control:
                 self._cloud.replace_root_volume(instance_id, **request.body)
             case "POST", ("instances", instance_id, verb):
                 return self._cloud.act(instance_id, verb)
+            case "POST", ("servers", name, verb):
+                self._cloud.on_server(name, verb, request.body)
+            case "POST", ("servers",):
+                self._cloud.cut_servers(**request.body)
             case _:
                 return self._answer_about_calls(request)
         return {}

@@ -15,6 +15,7 @@ from agent.lab.addresses import Block, free_address, on_loopback
 from agent.lab.imds import ImdsFault, ImdsListener, Leaves, Metadata
 from agent.lab.machine import Machine
 from agent.lab.network import Firewall
+from agent.lab.servers import Servers
 from agent.lab.spec import LabError, LabSpec
 from agent.lab.user_data import settings_in
 from agent.lab.volume_units import Devices
@@ -30,6 +31,7 @@ class Fleet:
     def __init__(self, block: Block, spec: LabSpec, folder: Path, endpoint: str, devices: Devices) -> None:
         self.machines: dict[str, Machine] = {}
         self.firewall = Firewall(block, spec.network)
+        self.servers = Servers(folder / "machines", self.firewall)
         self.spec = spec
         self._block, self._folder, self._devices = block, folder, devices
         self._families = families.install(spec)
@@ -178,4 +180,5 @@ class Fleet:
             machine.power_off()
             self._imds_listener.close(machine.address)
         self.machines.clear()
+        self.servers.close()
         self.firewall.close()

@@ -20,6 +20,7 @@ from agent.lab.spec import OPERATOR_KEY, REGION, ROLE, ZONES, LabSpec, shares
 from agent.lab.user_data import user_data_with
 from agent.lab.volumes import TWO_VOLUMES
 from agent.model.ebs import Owner
+from agent.model.hold import HOLD_TAG
 
 IMAGE = "ami-0000000000000001a"
 HOOKS = (("launching", "EC2_INSTANCE_LAUNCHING", "ABANDON"), ("terminating", "EC2_INSTANCE_TERMINATING", "CONTINUE"))
@@ -74,7 +75,11 @@ def create_resources(endpoint: str, block: Block, spec: LabSpec) -> None:
             VPCZoneIdentifier=",".join(subnets[zone] for zone in zones),
             LaunchTemplate={"LaunchTemplateId": template, "Version": "$Latest"},
             LifecycleHookSpecificationList=_hooks(spec),
-            Tags=[_tag(name, "etcd-cluster", spec.cluster), _tag(name, "Name", f"{spec.cluster}-etcd")],
+            Tags=[
+                _tag(name, "etcd-cluster", spec.cluster),
+                _tag(name, "Name", f"{spec.cluster}-etcd"),
+                *([_tag(name, HOLD_TAG, spec.hold) | {"PropagateAtLaunch": False}] if spec.hold else []),
+            ],
         )
 
 

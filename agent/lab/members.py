@@ -186,9 +186,11 @@ def put(address: str, key: str, value: str, timeout_s: float = TIMEOUT_S) -> int
     return None if found is None else found[0]
 
 
-def acknowledged(address: str, key: str, value: str, timeout_s: float = TIMEOUT_S) -> tuple[int, int] | None:
+def acknowledged(
+    address: str, key: str, value: str, timeout_s: float = TIMEOUT_S, tls: ClientTls | None = None
+) -> tuple[int, int] | None:
     """Like `put`, but return the revision and the raft term."""
-    reply = ask(address, "/v3/kv/put", {"key": _encoded(key), "value": _encoded(value)}, timeout_s)
+    reply = ask(address, "/v3/kv/put", {"key": _encoded(key), "value": _encoded(value)}, timeout_s, tls)
     if reply is None or "header" not in reply:
         return None
     return int(reply["header"]["revision"]), int(reply["header"]["raft_term"])
@@ -201,10 +203,12 @@ def get(address: str, key: str, timeout_s: float = TIMEOUT_S, *, serializable: b
     return _decoded(found[0].get("value", "")) if found else None
 
 
-def get_prefix(address: str, prefix: str, timeout_s: float = 10.0) -> dict[str, str] | None:
+def get_prefix(
+    address: str, prefix: str, timeout_s: float = 10.0, tls: ClientTls | None = None
+) -> dict[str, str] | None:
     """Return all keys and values below a prefix (linearizable), or None if the member does not answer or refuses."""
     end = prefix[:-1] + chr(ord(prefix[-1]) + 1)
-    reply = ask(address, "/v3/kv/range", {"key": _encoded(prefix), "range_end": _encoded(end)}, timeout_s)
+    reply = ask(address, "/v3/kv/range", {"key": _encoded(prefix), "range_end": _encoded(end)}, timeout_s, tls)
     if reply is None or "header" not in reply:
         return None
     return {_decoded(raw["key"]): _decoded(raw.get("value", "")) for raw in reply.get("kvs", [])}

@@ -11,6 +11,7 @@ import ipaddress
 import os
 import shutil
 import subprocess
+from collections.abc import Sequence
 
 from agent.lab.addresses import Block, group_id_of
 from agent.lab.spec import LabError
@@ -31,6 +32,13 @@ ISOLATION_RULES = """
 add rule ip {table} severed ct mark {mark} ct original ip daddr {cidr} ct original ip daddr != {address} drop
 add rule ip {table} severed ct original ip daddr {address} ct mark != {mark} drop
 """
+OUTBOUND_RULE = """
+add rule ip {table} severed ct mark {{ {marks} }} ct original ip daddr != {{ {addresses} }} drop
+"""
+INBOUND_RULE = """
+add rule ip {table} severed ct original ip daddr {{ {addresses} }} ct mark != {{ 0, {marks} }} drop
+"""
+"""A connection that no machine opened has the mark 0, so clients still reach both sides of a cut."""
 
 
 class Firewall:
@@ -40,6 +48,7 @@ class Firewall:
         self._block = block
         self.table = table_name(block)
         self._isolated: set[str] = set()
+        self._cut = ""
         self.missing = _missing_requirement() or ("" if network == "ipv4" else "the firewall rules support only IPv4")
         """The reason why isolation is unavailable, or empty if it is available."""
         if not self.missing:
@@ -76,6 +85,15 @@ class Firewall:
             self._isolated.discard(address)
             self._write_rules()
 
+    def cut(self, addresses: Sequence[str], *, outbound: bool, inbound: bool) -> None:
+        """Drop connections between these machines and all others, in the given directions. It replaces the last cut."""
+        if self.missing:
+            raise LabError(f"cannot cut the network: {self.missing}")
+        marks = ", ".join(str(_mark(each)) for each in addresses)
+        rules = OUTBOUND_RULE * outbound + INBOUND_RULE * inbound
+        self._cut = rules.format(table=self.table, addresses=", ".join(addresses), marks=marks)
+        self._write_rules()
+
     def is_isolated(self, address: str) -> bool:
         return address in self._isolated
 
@@ -84,7 +102,7 @@ class Firewall:
             ISOLATION_RULES.format(table=self.table, cidr=self._block.cidr, address=address, mark=_mark(address))
             for address in sorted(self._isolated)
         )
-        error = _nft(f"flush chain ip {self.table} severed\n{rules}")
+        error = _nft(f"flush chain ip {self.table} severed\n{rules}{self._cut}")
         if error:
             raise LabError(f"nft refused the isolation rules: {error}")
 

@@ -97,6 +97,8 @@ class LabSpec:
     """True: `sweep` removes the files when the daemon exits for any reason. For labs that never get a `down`."""
     kept_volumes: bool = False
     """True: the launch template has no data volume, and its user data sets `volumes.kept`."""
+    hold: str = ""
+    """The value of the groups' tag `etcd-asg-agent:hold`. Empty: they have no such tag."""
     network: str = "ipv4"
     """The addresses that subnets give to instances: `ipv4`, `dual` (both families) or `ipv6`."""
     refusals: tuple[str, ...] = ()

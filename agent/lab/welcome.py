@@ -12,6 +12,8 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from agent.lab.client import Lab
+from agent.lab.machine import ETCD_PORT
+from agent.model.addresses import url_of
 
 SURVIVES_A_LOSS = 3
 FIRST_STEPS = (
@@ -29,7 +31,10 @@ def welcome(lab: Lab, *, default_folder: Path) -> Iterator[str]:
     flag = "" if lab.folder == default_folder.resolve() else f" --state-dir {shlex.quote(str(lab.folder))}"
     command = f"{program()} lab"
     size = len(lab.instances())
+    steps: tuple[tuple[str, str], ...]
     steps = FIRST_STEPS if size >= SURVIVES_A_LOSS else WITHOUT_FOLLOWER if size else WITHOUT_INSTANCES
+    if old := next(iter(lab.servers().values()), None):
+        steps = _adoption(url_of("http", old.address, ETCD_PORT))
     yield f"AWS is at {lab.endpoint}; the files are in {lab.folder}."
     yield "`lab on any` opens a shell for the runbook, `lab down` removes the lab, and `lab --help` lists the rest."
     yield ""
@@ -40,6 +45,14 @@ def welcome(lab: Lab, *, default_folder: Path) -> Iterator[str]:
     width = max(len(words) for words, _ in steps)
     for words, why in steps:
         yield f"  {command} {words + flag:<{width + len(flag)}}  # {why}"
+
+
+def _adoption(url: str) -> tuple[tuple[str, str], ...]:
+    return (
+        (f"on any adopt {url} --dry-run", "examine the old cluster"),
+        (f"on any adopt {url}", "the agents join it"),
+        ("on any adopt --finish", "the old members leave"),
+    )
 
 
 def program() -> str:

@@ -120,6 +120,13 @@ def print_logs(folder: Path) -> None:
 # ---- the cluster, as etcd reports it --------------------------------------------------------------------------------
 
 
+def endpoints(lab: Lab) -> tuple[str, ...]:
+    """Return the addresses of the machines that have power, and of the servers whose etcd runs."""
+    state = lab.status()
+    running = [each for each in state["instances"] if each["powered"]]
+    return tuple(each["address"] for each in (*running, *(each for each in state["servers"] if each["running"])))
+
+
 def statuses(lab: Lab) -> dict[str, Status]:
     """Return the status of each etcd that answers, by instance ID."""
     powered = [each for each in lab.instances() if each.powered]
@@ -316,7 +323,7 @@ class Writer:
     pause_s: float = 0.02
     timeout_s: float = 2.0
     through: tuple[str, ...] = ()
-    """The addresses to write through; every machine that has power, if none are given."""
+    """The addresses to write through; every machine and server that runs, if none are given."""
     ledger: list[Write] = field(default_factory=list)
     _stop: threading.Event = field(default_factory=threading.Event, repr=False)
     _thread: threading.Thread | None = field(default=None, repr=False)
@@ -340,14 +347,14 @@ class Writer:
             if self._stop.wait(self.pause_s):
                 return
             if not self.through and (number % 10 == 0 or not addresses):
-                addresses = self.lab.addresses()
+                addresses = endpoints(self.lab)
             if addresses:
                 self.ledger.append(self._write(number, random.choice(addresses)))
 
     def _write(self, number: int, address: str) -> Write:
         key, value = f"{self.prefix}{number:08d}", f"{number}-{random.getrandbits(64):x}"
         began = time.monotonic()
-        revision, term = members.acknowledged(address, key, value, self.timeout_s) or (None, 0)
+        revision, term = members.acknowledged(address, key, value, self.timeout_s, self.lab.tls) or (None, 0)
         return Write(key, value, address, began, time.monotonic() - began, revision, term)
 
     @property
@@ -374,7 +381,7 @@ class Writer:
     def missing(self) -> list[Write]:
         """Return the acknowledged writes that the cluster no longer has. Fails if no member answers."""
         for address in self.lab.addresses():
-            held = members.get_prefix(address, self.prefix)
+            held = members.get_prefix(address, self.prefix, tls=self.lab.tls)
             if held is not None:
                 return [write for write in self.acknowledged if held.get(write.key) != write.value]
         raise AssertionError("no member answers: what it holds cannot be known")

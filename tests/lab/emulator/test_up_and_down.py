@@ -265,6 +265,25 @@ def test_bad_arguments_are_refused_in_one_line(folder: Path, arguments: tuple[st
 
 
 @pytest.mark.long
+def test_static_members_are_unknown_to_ec2_and_end_with_the_lab(folder: Path, etcd_binary: str) -> None:
+    said = run("up", "--old-cluster", "3", "--instances", "1", "--etcd", etcd_binary, folder=folder)
+    lab = Lab.attach(folder)
+    assert f"adopt http://{lab.servers()['old-1'].address}:2379 --dry-run" in said.stdout
+    assert {each.address for each in lab.servers().values()}.isdisjoint(each.address for each in lab.instances())
+    assert run("kill-etcd", "old-1", folder=folder).stdout == "killed etcd on old-1\n"
+    assert "ended (exit -9)" in run("status", folder=folder).stdout
+    assert "old-1 is no instance" in run("wipe", "old-1", folder=folder).stderr
+    assert run("start", "old-1", folder=folder).stdout == "started old-1\n"
+    assert "already runs" in run("start", "old-1", folder=folder).stderr
+    wait_until(lab.servers()["old-1"].role, 60, "the restarted member to answer")
+    assert "etcd" in run("logs", "old-1", folder=folder).stdout
+    pids = everything(lab)
+    assert len(pids) >= 4, "three members and an agent"
+    lab.down()
+    assert_nothing_left(lab, pids)
+
+
+@pytest.mark.long
 def test_one_group_a_zone(folder: Path) -> None:
     lab = Lab.start(LabSpec(instances=4, asgs=3, agent_command=STAND_IN, etcd=sys.executable), folder)
     lab.wait_agents()
