@@ -22,6 +22,7 @@ from agent.model.disk import EtcdProcess, EtcdRunning
 from agent.model.faults import Refused
 from agent.model.known import Unknown, UnknownReason, known_or
 from agent.settings.schema import Problem, Settings
+from agent.system.sockets import ANY
 
 if TYPE_CHECKING:
     from agent.aws.imds import Imds
@@ -149,7 +150,7 @@ def _ports(settings: Settings, etcd: EtcdProcess | Unknown, me: Me | Unknown) ->
         "metrics": settings.etcd.metrics_port,
     }
     listen = settings.http.listen
-    host = _address(me) if listen.host in ports.ANY else listen.host
+    host = _address(me) if listen.host in ANY else listen.host
     found = known(lambda: ports.listeners(frozenset({_address(me), host}), frozenset({*by_use.values(), listen.port})))
     yield from judging.judge(
         judging.PortFacts(

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import re
+import ssl
 from datetime import timedelta
 
 import urllib3
 
+from agent.etcd.channels import TlsFiles
 from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
 from agent.model.limits import ETCD_METRICS, OverLimit
@@ -24,7 +26,7 @@ def leader_seen(url: str, deadline: timedelta) -> bool:
 
     A learner does not count: it reports its last leader for as long as it runs.
     """
-    text = _fetch_page(f"{url.rstrip('/')}/metrics", deadline.total_seconds())
+    text = metrics_page(url, deadline)
     match = HAS_LEADER.search(text)
     if match is None or match[1] not in (b"0", b"1"):
         raise Unavailable(UnknownReason.MALFORMED, f"{url} does not report etcd_server_has_leader: is it etcd's?")
@@ -33,16 +35,19 @@ def leader_seen(url: str, deadline: timedelta) -> bool:
 
 def sync_histogram(url: str, deadline: timedelta) -> dict[float, int]:
     """Return the cumulative count of raft log fsyncs since etcd started, by upper bound in seconds (`inf`: all)."""
-    found = FSYNC_BUCKET.findall(_fetch_page(f"{url.rstrip('/')}/metrics", deadline.total_seconds()))
+    found = FSYNC_BUCKET.findall(metrics_page(url, deadline))
     if not found:
         raise Unavailable(UnknownReason.MALFORMED, f"{url} does not report etcd_disk_wal_fsync_duration_seconds")
     return {float(bound): int(count) for bound, count in found}
 
 
-def _fetch_page(url: str, seconds: float) -> bytes:
+def metrics_page(port_url: str, deadline: timedelta, tls: TlsFiles | None = None) -> bytes:
+    """Return `/metrics` of a metrics port or a client port. Raise Unavailable."""
+    url = f"{port_url.rstrip('/')}/metrics"
+    context = _context(tls) if tls is not None and url.startswith("https://") else None
     try:
-        with urllib3.PoolManager(num_pools=1) as pool:
-            status, body = fetch(pool, url, ETCD_METRICS, seconds)
+        with urllib3.PoolManager(num_pools=1, ssl_context=context) as pool:
+            status, body = fetch(pool, url, ETCD_METRICS, deadline.total_seconds())
     except OverLimit as error:
         raise Unavailable(UnknownReason.MALFORMED, f"{url} is {error}: is it etcd's?") from error
     except (urllib3.exceptions.HTTPError, ValueError) as error:
@@ -52,10 +57,24 @@ def _fetch_page(url: str, seconds: float) -> bytes:
     return body
 
 
+def _context(tls: TlsFiles) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    try:
+        tls.stamp()  # checks the kind and size of the files
+        context.load_verify_locations(tls.ca)
+        if tls.cert is not None:
+            context.load_cert_chain(tls.cert, tls.key, password="")  # without a password, OpenSSL would prompt
+    except OSError as error:
+        raise Unavailable(UnknownReason.OURS, f"TLS files: {error}") from error
+    return context
+
+
 def _translate_error(error: Exception, url: str) -> Unavailable:
     refused = isinstance(error, urllib3.exceptions.NewConnectionError)  # urllib3 derives it from TimeoutError
     if isinstance(error, urllib3.exceptions.TimeoutError) and not refused:
         return Unavailable(UnknownReason.TIMEOUT, f"{url}: no answer in time")
+    if isinstance(error, urllib3.exceptions.SSLError):
+        return Unavailable(UnknownReason.OURS, f"{url}: {error}")
     if isinstance(error, ValueError):
         return Unavailable(UnknownReason.MALFORMED, f"{url!r} is not the URL of a metrics port")
     return Unavailable(UnknownReason.UNREACHABLE, f"{url}: {type(error).__name__}")

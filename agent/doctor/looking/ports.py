@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import pwd
 import re
-import socket
-import struct
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
@@ -14,12 +12,9 @@ from pathlib import Path
 from agent.doctor.judging.ports import Listener
 from agent.model.faults import Refused
 from agent.model.known import UnknownReason
-from agent.system import durable
+from agent.system import durable, sockets
 
 PROC = Path("/proc")
-LISTEN = "0A"
-ANY = ("0.0.0.0", "::")  # noqa: S104 - compared with, not bound to
-SOCKET = re.compile(r"socket:\[(\d+)\]")
 FILES = re.compile(r"^Max open files\s+(\d+|unlimited)", re.MULTILINE)
 
 
@@ -35,29 +30,17 @@ class Listening:
 
 def listeners(addresses: frozenset[str], ports: frozenset[int]) -> Mapping[int, tuple[Listener, ...]]:
     """Return the processes that listen on each port, at one of `addresses` or at a wildcard address."""
-    found = list[Listening]()
-    for name in ("tcp", "tcp6"):
-        with suppress(FileNotFoundError):  # a kernel without IPv6
-            found += listening((PROC / "net" / name).read_text())
-    matching = [each for each in found if each.port in ports and each.address in {*addresses, *ANY}]
+    found = listening(sockets.read_tables())
+    matching = [each for each in found if each.port in ports and each.address in {*addresses, *sockets.ANY}]
     owners = _owners(frozenset(each.inode for each in matching))
     return {port: tuple(_listener(each, owners) for each in matching if each.port == port) for port in ports}
 
 
 def listening(text: str) -> Iterator[Listening]:
-    """Parse the kernel's socket table. Its addresses are hexadecimal 32-bit words in native byte order."""
-    for line in text.splitlines()[1:]:
-        fields = line.split()
-        if len(fields) > 9 and fields[3] == LISTEN:
-            address, _, port = fields[1].partition(":")
-            yield Listening(_address(address), int(port, 16), int(fields[7]), fields[9])
-
-
-def _address(text: str) -> str:
-    words = [int(text[at : at + 8], 16) for at in range(0, len(text), 8)]
-    packed = struct.pack(f"={len(words)}I", *words)
-    found = socket.inet_ntop(socket.AF_INET if len(words) == 1 else socket.AF_INET6, packed)
-    return found.removeprefix("::ffff:")
+    """Yield the listening sockets of the kernel's socket table."""
+    for each in sockets.parse(text):
+        if each.state == sockets.LISTEN:
+            yield Listening(*each.local, each.user_id, each.inode)
 
 
 def _owners(inodes: frozenset[str]) -> Mapping[str, int]:
@@ -66,12 +49,8 @@ def _owners(inodes: frozenset[str]) -> Mapping[str, int]:
     for process in PROC.iterdir():
         if not process.name.isdecimal():
             continue
-        with suppress(OSError):  # the process belongs to another user, or has exited
-            for descriptor in (process / "fd").iterdir():
-                with suppress(OSError):
-                    match = SOCKET.fullmatch(str(descriptor.readlink()))
-                    if match is not None and match[1] in inodes:
-                        found.setdefault(match[1], int(process.name))
+        for inode in inodes.intersection(sockets.inodes_of(process)):
+            found.setdefault(inode, int(process.name))
     return found
 
 

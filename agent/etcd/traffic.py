@@ -1,0 +1,106 @@
+"""Works out which clients use a member, from its metrics and from its machine's sockets. Reads nothing itself."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+from ipaddress import ip_address
+
+from prometheus_client.parser import text_string_to_metric_families
+
+from agent.model.faults import Unavailable
+from agent.model.known import UnknownReason
+from agent.system.sockets import ANY, ESTABLISHED, LISTEN, Socket
+
+STARTED, HANDLED = "grpc_server_started_total", "grpc_server_handled_total"
+WRITES = ("Put", "DeleteRange", "Txn")
+
+
+@dataclass(frozen=True, slots=True)
+class Calls:
+    """The gRPC calls that a member has begun and ended since its start, by method."""
+
+    started: Counter[str]
+    handled: Counter[str]
+
+
+@dataclass(frozen=True, slots=True)
+class Traffic:
+    """What clients ask of one member."""
+
+    watch_streams: int
+    keep_alive_streams: int
+    reads_per_second: float
+    writes_per_second: float  # with every transaction, even one that only reads
+
+
+@dataclass(frozen=True, slots=True)
+class Connections:
+    """The open connections to a member's client port."""
+
+    by_address: Mapping[str, int]
+    taken_for_gateway: int  # not in `by_address`
+
+
+def calls_in(page: str) -> Calls:
+    """Parse a metrics page. Raise Unavailable unless it is etcd's."""
+    counts = {STARTED: Counter[str](), HANDLED: Counter[str]()}
+    wanted = "\n".join(line for line in page.splitlines() if line.startswith((f"{STARTED}{{", f"{HANDLED}{{")))
+    try:
+        for family in text_string_to_metric_families(wanted):
+            for sample in family.samples:
+                counts[sample.name][sample.labels["grpc_method"]] += int(sample.value)
+    except (ValueError, LookupError, OverflowError) as error:
+        raise Unavailable(UnknownReason.MALFORMED, f"its metrics cannot be parsed: {error!r}") from error
+    if not counts[STARTED]:
+        raise Unavailable(UnknownReason.MALFORMED, f"its metrics lack {STARTED}: is it etcd?")
+    return Calls(counts[STARTED], counts[HANDLED])
+
+
+def traffic_between(first: Calls, second: Calls, seconds: float) -> Traffic:
+    """Return the traffic between two samples. Raise Unavailable if the member restarted in between.
+
+    An agent makes one read with each request for the member list, so that many reads are not counted.
+    """
+    if first.started - second.started:
+        raise Unavailable(UnknownReason.FAILED, "it restarted between two samples of its metrics")
+    new, running = second.started - first.started, second.started - second.handled
+    reads = max(0, new["Range"] - new["MemberList"]) + new["RangeStream"]
+    writes = sum(new[each] for each in WRITES)
+    return Traffic(running["Watch"], running["LeaseKeepAlive"], reads / seconds, writes / seconds)
+
+
+def connections_to(
+    port: int, addresses: Collection[str], sockets: Sequence[Socket], ignored: Collection[tuple[str, int]] = ()
+) -> Connections:
+    """Return the connections to the member at `addresses`, except from the `ignored` ends.
+
+    etcd's HTTP gateway keeps up to one connection to each address that etcd listens on. The table names no process, so
+    one connection from etcd's own user on the same machine is taken for it. Raise Unavailable if nothing listens.
+    """
+    at_port = [each for each in dict.fromkeys(sockets) if each.local[1] == port]  # a busy table repeats lines
+    listeners = {
+        each.local[0]: each.user_id
+        for each in at_port
+        if each.state == LISTEN and not _is_another_etcd(each.local[0], addresses)
+    }
+    if not listeners:
+        raise Unavailable(UnknownReason.FAILED, f"nothing listens on port {port} there: is etcd in a container?")
+    wildcard = next((each for each in ANY if each in listeners), None)
+    users = {(each.local, each.remote): each.user_id for each in sockets}
+    found, gateways = Counter[str](), set[str]()
+    for each in at_port:
+        listener = each.local[0] if each.local[0] in listeners else wildcard
+        if each.state != ESTABLISHED or listener is None or each.remote in ignored:
+            continue
+        if listener not in gateways and users.get((each.remote, each.local)) == listeners[listener]:
+            gateways.add(listener)
+        else:
+            found[each.remote[0]] += 1
+    return Connections(dict(found.most_common()), len(gateways))
+
+
+def _is_another_etcd(listener: str, addresses: Collection[str]) -> bool:
+    """Return whether the listener belongs to another member on this machine, as in the lab."""
+    return ip_address(listener).is_loopback and listener not in {*addresses, "127.0.0.1", "::1"}
