@@ -17,7 +17,7 @@ from time import perf_counter
 from typing import Any, TypeVar
 
 from agent.etcd import lazily as lib
-from agent.etcd.auth import Login, Tokens
+from agent.etcd.auth import AUTH_DISABLED, Login, Tokens
 from agent.etcd.channels import BATCH_SIZE, Answer, Link, LinkPool, Method, Request, TlsFiles
 from agent.etcd.errors import translate_error
 from agent.etcd.listeners import accepting
@@ -226,6 +226,28 @@ class EtcdClient:
         link = self._links.to(endpoint)
         response = self._call(link, link.hash_kv, lib.etcdrpc.HashKVRequest(revision=revision), self._deadlines.count)
         return HashKv(response.hash, response.compact_revision, revision or response.header.revision)
+
+    def require_root(self, endpoint: ClientUrl) -> None:
+        """Raise Unavailable(OURS) if authentication is on and this client lacks the role root. Nothing is written.
+
+        HashKV needs that role, and rejects a future revision before it reads a key.
+        """
+        try:
+            self.hash_kv(endpoint, 1 << 62)
+        except Refused as refusal:
+            if "future revision" not in str(refusal):
+                raise
+
+    def authenticates(self, endpoint: ClientUrl) -> bool:
+        """Return whether authentication is on, by a login without a name. AuthStatus would write to the raft log."""
+        link, nameless = self._links.to(endpoint), lib.etcdrpc.AuthenticateRequest()
+        try:
+            self._call(link, link.authenticate, nameless, self._deadlines.read)
+        except Unavailable as fault:
+            if not str(fault).endswith(AUTH_DISABLED) and "authentication failed" not in str(fault):
+                raise
+            return not str(fault).endswith(AUTH_DISABLED)
+        return True
 
     def count_keys(self, endpoint: ClientUrl, revision: int) -> int:
         """Return this member's key count at the revision (0: the current one). Raise Refused like `hash_kv`."""

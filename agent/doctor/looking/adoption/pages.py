@@ -1,0 +1,93 @@
+"""Reads the HTTP pages of an old member's client port and peer port. None of them needs a login."""
+
+from __future__ import annotations
+
+import re
+import ssl
+from collections.abc import Callable
+from typing import TypeVar
+
+import msgspec
+import urllib3
+
+from agent.etcd.channels import TlsFiles
+from agent.model.faults import Unavailable
+from agent.model.ids import ClientUrl, MemberId, PeerUrl
+from agent.model.known import UnknownReason
+from agent.model.limits import ETCD_METRICS, PEM_FILE, OverLimit
+from agent.system import bounded
+from agent.system.http_request import fetch
+
+T = TypeVar("T")
+
+TIMEOUT_SECONDS = 5.0
+QUOTA = re.compile(rb"^etcd_server_quota_backend_bytes (\d+(?:\.\d+)?(?:e\+\d\d)?)$", re.MULTILINE)
+
+
+class _Variables(msgspec.Struct):
+    cmdline: list[str]
+
+
+class _Entry(msgspec.Struct):
+    id: int
+
+
+def tls_context(files: TlsFiles, *, server: bool = False) -> ssl.SSLContext:
+    """Return a context that verifies the other side as etcd does. Raise Unavailable if a file is unusable."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if server else ssl.PROTOCOL_TLS_CLIENT)
+    context.verify_mode = ssl.CERT_REQUIRED
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    context.hostname_checks_common_name = False
+    paths = [each for each in (files.ca, files.cert, files.key) if each is not None]
+    try:
+        for each in paths:
+            bounded.checked(each, PEM_FILE)
+        context.load_verify_locations(files.ca)
+        if files.cert is not None:
+            context.load_cert_chain(files.cert, files.key, password="")  # never prompt
+    except OSError as error:
+        raise Unavailable(UnknownReason.OURS, f"TLS files {', '.join(map(str, paths))}: {error}") from error
+    return context
+
+
+def command_line(url: ClientUrl, tls: TlsFiles | None) -> list[str]:
+    return _read(f"{url}/debug/vars", tls, lambda page: msgspec.json.decode(page, type=_Variables).cmdline)
+
+
+def quota_bytes(url: ClientUrl, tls: TlsFiles | None) -> int:
+    found = _read(f"{url}/metrics", tls, QUOTA.search)
+    if found is None:
+        raise Unavailable(UnknownReason.MALFORMED, f"{url} does not report etcd_server_quota_backend_bytes")
+    return int(float(found[1]))
+
+
+def require_answer(url: ClientUrl, tls: TlsFiles | None) -> None:
+    _read(f"{url}/version", tls, bytes)
+
+
+def require_peer(url: PeerUrl, tls: TlsFiles | None, member: MemberId) -> None:
+    """Read the member list from a peer port, as a joining etcd does first. Raise Unavailable if it lacks the member."""
+    entries = _read(f"{url}/members", tls, lambda page: msgspec.json.decode(page, type=list[_Entry]))
+    if member not in (each.id for each in entries):
+        raise Unavailable(UnknownReason.MALFORMED, f"a member of another cluster answers at {url}")
+
+
+def _read(url: str, tls: TlsFiles | None, parse: Callable[[bytes], T]) -> T:
+    secure = url.startswith("https://")
+    if secure and tls is None:
+        raise Unavailable(UnknownReason.OURS, f"{url} uses TLS and no CA file is configured")
+    try:
+        with urllib3.PoolManager(ssl_context=tls_context(tls) if secure and tls else None) as pool:
+            status, body = fetch(pool, url, ETCD_METRICS, TIMEOUT_SECONDS)
+        if status != 200:
+            raise Unavailable(UnknownReason.FAILED, f"{url} answered {status}")
+        return parse(body)
+    except urllib3.exceptions.NewConnectionError as error:
+        raise Unavailable(UnknownReason.UNREACHABLE, f"{url} accepts no connection ({error.__cause__})") from error
+    except urllib3.exceptions.TimeoutError as error:
+        raise Unavailable(UnknownReason.TIMEOUT, f"{url} does not answer in time") from error
+    except (OverLimit, msgspec.DecodeError, urllib3.exceptions.LocationValueError) as error:
+        raise Unavailable(UnknownReason.MALFORMED, f"{url} is not a page of etcd: {error}") from error
+    except urllib3.exceptions.HTTPError as error:  # etcd closes the connection of a certificate that it rejects
+        why = UnknownReason.OURS if secure else UnknownReason.FAILED
+        raise Unavailable(why, f"{url} {'fails at TLS' if secure else 'closes the connection'}: {error}") from error
