@@ -16,7 +16,6 @@ from tenacity import Retrying, retry_if_exception_type, stop_after_delay, wait_f
 from agent import __version__
 from agent.archive.shipper import Shipper
 from agent.aws.ebs import Ebs
-from agent.aws.ec2 import Ec2Cloud
 from agent.aws.ec2_instances import Instances
 from agent.aws.elbv2 import Elbv2
 from agent.aws.imds import Imds, endpoint_from
@@ -144,7 +143,7 @@ class OperatorClients:
     policy: Policy
     clock: SystemClock
     me: Me  # `OPERATOR` if IMDS does not answer
-    cloud: Ec2Cloud
+    cloud: AddressedCloud
     etcd: EtcdClient
     peer_url: Callable[[str], PeerUrl]
     can_bump_revisions: Callable[[], bool]
@@ -421,12 +420,17 @@ def _certificates(settings: Settings, aws: Aws, me: Me, names: tuple[str, ...]) 
 def _etcd(settings: Settings, counter: CallCounter) -> EtcdAtAnyAddress:
     timing = settings.timing
     deadlines = Deadlines(timing.etcd_status_timeout, timing.etcd_read_timeout, timing.etcd_membership_timeout)
+    return EtcdAtAnyAddress(client_tls_files(settings), deadlines, counter.etcd_call, login(settings))
+
+
+def login(settings: Settings) -> Login | None:
+    """Return the agent's login to etcd, or None if it has no password."""
     auth = settings.auth
-    login = Login(auth.user, auth.password_file) if auth.password_file is not None else None
-    return EtcdAtAnyAddress(_client_tls(settings), deadlines, counter.etcd_call, login)
+    return Login(auth.user, auth.password_file) if auth.password_file is not None else None
 
 
-def _client_tls(settings: Settings) -> TlsFiles | None:
+def client_tls_files(settings: Settings) -> TlsFiles | None:
+    """Return the files with which the agent connects to etcd's client port, or None without TLS."""
     tls = settings.tls
     if tls.mode == "ca":
         from agent.tls.certificates import client_tls

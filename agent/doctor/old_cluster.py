@@ -1,4 +1,4 @@
-"""Examines a running cluster, and the group that is to adopt it. Any failure among the findings refuses the adoption."""
+"""Examines a running cluster, and the group that is to adopt it. Any failure refuses the adoption."""
 
 from __future__ import annotations
 
@@ -88,7 +88,9 @@ def _peer_tls(settings: Settings) -> TlsFiles | None:
     return None if files is None else TlsFiles(files.peer_ca, files.peer_cert, files.peer_key)
 
 
-def _fit(settings: Settings, clients: OperatorClients, facts: ClusterFacts, membership: Membership) -> Iterator[Finding]:
+def _fit(
+    settings: Settings, clients: OperatorClients, facts: ClusterFacts, membership: Membership
+) -> Iterator[Finding]:
     """Check that a member on this instance could join."""
     etcd = settings.etcd
     free_bytes = known(lambda: disk.filesystem(etcd.data_root, "").free_bytes)

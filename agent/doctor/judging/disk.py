@@ -137,7 +137,9 @@ def _filesystem(found: Filesystem | Unknown, quota_bytes: int) -> Iterator[Findi
     elif found.kind in REMOTE:
         yield warning(check, summary, "its latency causes elections, and synced writes may be lost", OWN_VOLUME)
     elif free < quota_bytes:
-        impact = f"the database may grow to {size_text(quota_bytes)}, and a defragmentation or restore writes a second copy"
+        impact = (
+            f"the database may grow to {size_text(quota_bytes)}, and a defragmentation or restore writes a second copy"
+        )
         yield warning(check, summary, impact, "make the volume larger, or etcd.quota_backend_bytes smaller")
     else:
         yield ok(check, summary)

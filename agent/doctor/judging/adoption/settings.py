@@ -78,7 +78,9 @@ def _revealed(member: OldMember) -> dict[str, str]:
     flags = {} if isinstance(member.command_line, Unknown) else flags_in(member.command_line)
     if "config-file" in flags:  # etcd then ignores all other flags
         flags = {}
-    return flags if isinstance(member.quota_bytes, Unknown) else flags | {"quota-backend-bytes": str(member.quota_bytes)}
+    return (
+        flags if isinstance(member.quota_bytes, Unknown) else flags | {"quota-backend-bytes": str(member.quota_bytes)}
+    )
 
 
 def flags_in(command_line: Sequence[str]) -> dict[str, str]:

@@ -70,11 +70,8 @@ def _ask(urls: Sequence[ClientUrl], readers: Sequence[Reader]) -> Answers:
 
 
 def _status(readers: Sequence[Reader], url: ClientUrl) -> tuple[Reader, MemberStatus | Unknown]:
-    for reader in readers:
-        status = _twice(partial(reader.etcd.status, url))
-        if isinstance(status, MemberStatus):
-            break
-    return reader, status
+    status = _twice(partial(readers[0].etcd.status, url))
+    return _status(readers[1:], url) if isinstance(status, Unknown) and readers[1:] else (readers[0], status)
 
 
 def _membership(answers: Answers) -> Membership | Unknown:
