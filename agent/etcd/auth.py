@@ -1,7 +1,7 @@
 """Password login to etcd, for clusters with authentication where no certificate identifies the agent.
 
-- A token is requested only after etcd has rejected a call as unauthenticated. No token is used while authentication is
-  off, or if the certificate's common name is a user. etcd checks before it acts, so the call is safe to resend.
+- A token is requested only after etcd has rejected a call. No token is used while authentication is off, or if the
+  certificate's common name is an administrator. etcd checks before it acts, so the call is safe to resend.
 - Raft replicates a token to every member. A member drops it five minutes after its last use there, and on exit.
 - A learner accepts tokens but issues none, so it is sent a token from another member.
 - A token names the raft index at which it was issued, and etcd waits until it has applied that index. A token from an
@@ -40,6 +40,7 @@ RETRY_PAUSE: Final = timedelta(seconds=10)
 
 LOGIN_TIMEOUT: Final = timedelta(seconds=3)
 AUTH_DISABLED: Final = "authentication is not enabled"
+NOT_PERMITTED: Final = ("etcdserver: permission denied", "auth: permission denied", "name not found", "user not found")
 IS_A_LEARNER: Final = "rpc not supported for learner"
 
 GROUP_AND_OTHER_BITS: Final = stat.S_IRWXG | stat.S_IRWXO
@@ -105,7 +106,9 @@ class Tokens:
         Return False if the call failed for another reason or no login is configured. Raise Unavailable(OURS) if the
         password cannot be read or etcd rejects it.
         """
-        if self._login is None or not needs_token(error.details() or ""):
+        details = error.details() or ""
+        by_certificate = link.endpoint not in self._by_endpoint  # without a token, its common name is the user
+        if self._login is None or not (needs_token(details) or (by_certificate and details.endswith(NOT_PERMITTED))):
             return False
         with self._lock:
             refused = self._refused.get(link.endpoint)

@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from agent.etcd.auth import Login
+from agent.etcd.channels import TlsFiles
 from agent.etcd.client import Deadlines, EtcdClient
 from agent.etcd.errors import needs_token
 from agent.model.cluster import Alarm, AlarmKind, MemberStatus
@@ -21,13 +22,15 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, MemberId, PeerUrl
 from agent.model.known import Unknown, UnknownReason
 from tests.contracts.etcd_calls import PASSWORD, add_when_settled, enable_auth, unavailable
-from tests.contracts.etcd_cluster import Cluster, Server, running, wait_until
+from tests.contracts.etcd_cluster import Cluster, Server, ServerTls, running, wait_until
 from tests.contracts.etcd_files import put
+from tests.contracts.tls_material import Authority
 from tests.etcd_versions import EtcdVersion
 
 pytestmark = pytest.mark.etcd
 
 QUICK = Deadlines(status=timedelta(seconds=3), read=timedelta(seconds=6), progress=timedelta(seconds=6))
+PATIENT = Deadlines(status=timedelta(seconds=60), read=timedelta(seconds=60))
 
 
 def login(folder: Path, password: str = PASSWORD, mode: int = 0o600) -> Login:
@@ -245,3 +248,26 @@ def test_without_authentication_the_client_does_not_log_in(version: EtcdVersion,
 )
 def test_only_a_missing_or_stale_token_is_renewed(details: str, wants: bool) -> None:
     assert needs_token(details) is wants
+
+
+@pytest.mark.every_line
+def test_the_password_is_used_if_the_certificate_names_no_administrator(version: EtcdVersion, tmp_path: Path) -> None:
+    """etcd takes the common name for the user until a call has a token."""
+    authority = Authority(tmp_path, "ca")
+    pair = authority.issue("etcd-server")
+    flags = (f"--cacert={authority.cert}", f"--cert={pair.cert}", f"--key={pair.key}")
+    with running(version.etcd, tmp_path, 1, lambda at: ServerTls(authority.issue("etcd", at), authority.cert)) as one:
+        url = one.servers[0].client_url
+        enable_auth(version, url, *flags)
+        calls: tuple[Callable[[EtcdClient], object], ...] = (
+            lambda etcd: etcd.status(url),
+            lambda etcd: etcd.membership(url),
+            lambda etcd: etcd.hash_kv(url, 0),
+            lambda etcd: list(etcd.snapshot(url)),
+            lambda etcd: etcd.users(url),
+        )
+        for first_call in calls:
+            with closing(
+                EtcdClient(TlsFiles(authority.cert, pair.cert, pair.key), PATIENT, login=login(tmp_path))
+            ) as etcd:
+                assert first_call(etcd)
