@@ -6,11 +6,12 @@ not answer is left out, and `agent.decide.recovery.report` decides what that mea
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Protocol
 
 from agent.archive.search import archive_end
+from agent.decide.handover.members import unmanaged_urls
 from agent.decide.recovery.loss import member_lists_of
 from agent.decide.recovery.report import RecoveryReport
 from agent.decide.recovery.source import best_snapshot
@@ -20,6 +21,7 @@ from agent.model.expected import awaited_in
 from agent.model.faults import CallError, try_read
 from agent.model.fleet import Fleet
 from agent.model.generation import FIRST_GENERATION, Exclusion, FiledReport, Formed, GenerationRecord
+from agent.model.handover import Handover, applying_to
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
 from agent.model.kept import Ledger
 from agent.model.known import Unknown, UnknownReason
@@ -47,6 +49,9 @@ class RecoveryBucket(Protocol):
     def exclude(self, generation: GenerationNumber, exclusion: Exclusion) -> bool: ...
 
     def volumes(self) -> Ledger: ...
+
+    def handover(self) -> Handover | None: ...
+
     def snapshots(self) -> tuple[ListedSnapshot, ...]: ...
 
     def manifest(self, name: SnapshotName) -> Manifest | None: ...
@@ -102,7 +107,8 @@ def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
     listed = bucket.snapshots()
     manifest = _newest_manifest(bucket, head, listed)
     fleet = clients.cloud.fleet(_named_instances(head, formed, filed, manifest), desired_capacity_too=True)
-    answers = _statuses(clients, fleet)
+    handover = applying_to(head, bucket.handover()) if head else None
+    answers = _statuses(clients, fleet, unmanaged_urls(head, handover))
     o = Observation(
         now=clients.clock.now(),
         nonce=clients.clock.nonce(),
@@ -114,6 +120,7 @@ def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
         reports=filed,
         exclusions=exclusions,
         volumes=bucket.volumes() if head else (),
+        handover=handover,
         snapshots=listed,
         manifest=manifest,
         log_archive=None if head is None else try_read(lambda: archive_end(clients.chunks, generation)),
@@ -167,8 +174,9 @@ def _named_instances(
 Statuses = Mapping[InstanceId, tuple[ClientUrl, MemberStatus]]
 
 
-def _statuses(clients: RecoveryClients, fleet: Fleet) -> Statuses:
-    urls = _client_urls(clients, fleet)
+def _statuses(clients: RecoveryClients, fleet: Fleet, unmanaged: Iterable[ClientUrl]) -> Statuses:
+    """Return the answers by instance. An unmanaged member is named by its URL."""
+    urls = {**_client_urls(clients, fleet), **{InstanceId(url): url for url in unmanaged}}
     statuses = clients.etcd.statuses(sorted(urls.values()))
     found = {name: (url, statuses.get(url)) for name, url in urls.items()}
     return {name: (url, status) for name, (url, status) in found.items() if isinstance(status, MemberStatus)}

@@ -28,8 +28,9 @@ from agent.model.actions import (
 )
 from agent.model.disk import Disk
 from agent.model.fleet import FleetDescription
+from agent.model.generation import GenerationRecord
 from agent.model.hold import Hold
-from agent.model.known import Unknown, UnknownReason
+from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.memory import Memory
 from agent.model.names import external_name
 from agent.model.observation import Observation
@@ -47,7 +48,7 @@ def current_hold(o: Observation, memory: Memory) -> Hold | Unknown | None:
     if isinstance(in_bucket, Hold):
         return in_bucket
     fleet = memory.ec2.known_fleet if isinstance(o.fleet, Unknown) else o.fleet
-    tagged = None if fleet is None else _hold_from_tags(fleet, o)
+    tagged = None if fleet is None else _hold_from_tags(fleet, o, known_or(o.head, memory.bucket.head))
     return in_bucket if tagged is None else tagged
 
 
@@ -60,11 +61,13 @@ def reason_to_pause(o: Observation, memory: Memory) -> Hold | Unknown | None:
     return TAGS_UNREAD if hold is None and never_read and memory.lifecycle.terminating_since is None else hold
 
 
-def _hold_from_tags(fleet: FleetDescription, o: Observation) -> Hold | Unknown | None:
+def _hold_from_tags(fleet: FleetDescription, o: Observation, record: GenerationRecord | None) -> Hold | Unknown | None:
     here = fleet.find(o.me.instance)
     holds = [each.hold for each in fleet.groups] + ([] if here is None else [here.hold])
     unread = here is None and fleet.mentions(o.me.instance)
-    return next((each for each in holds if each is not None), TAGS_UNREAD if unread else None)
+    return next(
+        (each for each in holds if each is not None and not each.has_lapsed(record)), TAGS_UNREAD if unread else None
+    )
 
 
 def first_allowed(hold: Hold | Unknown, decisions: Iterator[Decision], disk: Disk) -> Decision:

@@ -44,6 +44,8 @@ def _silence(s: Situation, member: Member) -> str:
 
 def _why_it_stays(s: Situation, member: Member) -> str:
     """Return what a removal waits for. A listing from before the silence began does not explain it."""
+    if member.is_unmanaged:
+        return "until an operator removes it: it has no agent"
     if member.is_learner:
         return "until this learner has made no progress for timing.join_timeout, or its instance is terminated"
     volume = s.volume_of(member)

@@ -17,7 +17,7 @@ from agent.decide.clients.dns import unchecked_for
 from agent.decide.large_fleet import is_far_back_in_queue, min_fleet_interval
 from agent.decide.lifecycle.draining import LEAVE_NOW_BELOW
 from agent.decide.lifecycle.scale_in_protection import may_be_protected
-from agent.decide.membership.promoting import voters_wanted
+from agent.decide.membership.promoting import has_no_room, voters_wanted
 from agent.decide.recovery.recovering import STAY_DOWN
 from agent.decide.standing_in import has_unresponsive_member
 from agent.decide.upgrade.rules import changes_version
@@ -36,6 +36,7 @@ from agent.model.actions import Outcome, StartEtcd
 from agent.model.certificates import IssuedCertificates
 from agent.model.cluster import Membership, MemberStatus, quorum_of
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
+from agent.model.handover import applying_to
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
 from agent.model.memory.ec2 import LONGEST_EC2_GAP
@@ -301,7 +302,12 @@ def _volumes_every(o: Observation, policy: Policy) -> timedelta | None:
 def _hold_every(memory: Memory, policy: Policy) -> timedelta:
     if isinstance(memory.bucket.hold, Unknown):
         return policy.patient_interval
-    return HOLD_HEAD_INTERVALS * policy.head_interval if memory.bucket.hold is None else policy.patient_trouble_interval
+    record = memory.bucket.head
+    handover = applying_to(record, memory.bucket.handover)
+    if handover is None and record is not None and record.is_adopted:
+        return policy.trouble_interval  # `adopt` is storing its snapshot
+    is_normal = memory.bucket.hold is None and not (handover and handover.is_open)
+    return HOLD_HEAD_INTERVALS * policy.head_interval if is_normal else policy.patient_trouble_interval
 
 
 def waiting_interval(o: Observation, memory: Memory, policy: Policy) -> timedelta:
@@ -369,7 +375,8 @@ def is_standby(o: Observation, memory: Memory) -> bool:
         return False
     if memory.cluster.membership is None or memory.ec2.fleet is None or memory.cluster.no_quorum_since is not None:
         return False
-    return len(memory.cluster.membership.voters) >= voters_wanted(memory.cluster.membership, memory.ec2.fleet)
+    membership = memory.cluster.membership
+    return has_no_room(membership) or len(membership.managed_voters) >= voters_wanted(membership, memory.ec2.fleet)
 
 
 def _restarts_in_place(o: Observation) -> bool:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import timedelta
 
+from agent.decide.handover.members import current_handover
 from agent.model.actions import Action, Decision, Wait
 from agent.model.cluster import Member, Membership
 from agent.model.disk import Data, Disk, EtcdProcess, EtcdRunning, Identity
@@ -22,6 +23,7 @@ from agent.model.fleet import (
 )
 from agent.model.founders import instance_of
 from agent.model.generation import GenerationRecord
+from agent.model.handover import Handover
 from agent.model.ids import InstanceId
 from agent.model.kept import VolumeEntry
 from agent.model.known import Unknown, known_or
@@ -72,6 +74,11 @@ class Situation:
     def record(self) -> GenerationRecord | None:
         """The newest known generation record, even if it was not read in this round. Records never change."""
         return self.memory.bucket.head if isinstance(self.o.head, Unknown) else self.o.head
+
+    @property
+    def handover(self) -> Handover | None:
+        """The last known entry about this generation's handover. It is read again before each action on members."""
+        return current_handover(self.o, self.memory)
 
     @property
     def recent_fleet(self) -> Fleet | None:
@@ -177,13 +184,15 @@ class Situation:
     def proof_of_termination(self, member: Member) -> str | None:
         """Return the proof that this member can never come back, or None if there is no proof.
 
-        Its instance must have ended, and its data must not be on a kept volume that is still in use.
+        Its instance must have ended, and its data must not be on a kept volume that is still in use. There is no
+        proof for an unmanaged member. While other tools may add members, EC2's not knowing an instance is none either.
         """
         may_be_kept = isinstance(self.o.volumes, Unknown) and knows_kept_volumes(self.o, self.memory)
-        if may_be_kept or self.volume_of(member) is not None:
+        if member.is_unmanaged or may_be_kept or self.volume_of(member) is not None:
             return None
         name = instance_of(member, self.record, self.memory.bucket.formed)
         is_old = self.o.now - self.memory.cluster.seen_since.get(member.id, self.o.now) >= TERMINATED_LISTED_FOR
+        is_old = is_old and not (self.handover and self.handover.is_open)
         return self.proof_that_instance_ended(name, answers=self.o.answers.answered(member.id), is_old=is_old)
 
     def volume_of(self, member: Member) -> VolumeEntry | None:

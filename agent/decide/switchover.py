@@ -51,7 +51,7 @@ def choose(c: Candidates, wanted: str | None) -> Transfer | NoTransfer:
         return NoTransfer("the leader does not answer, or an election is under way: check `members`, and try again")
     if wanted is not None:
         return _to_named(c, leader, wanted)
-    others = {each: _why_unfit(c, leader, each) for each in c.membership.voters if each != leader}
+    others = {each: why_unfit(c, leader, each) for each in c.membership.voters if each != leader}
     fit = [each for each, why in others.items() if why is None]
     if fit:
         return Transfer(leader, max(fit, key=lambda each: (c.statuses[each.id].applied_index, -each.id)))
@@ -67,13 +67,13 @@ def _to_named(c: Candidates, leader: Member, wanted: str) -> Transfer | NoTransf
         return NoTransfer(f"{wanted!r} names no member: give one of {', '.join(map(str, members))}")
     if len(found) > 1:
         return NoTransfer(f"{wanted!r} names several members: give one of {', '.join(map(str, found))}")
-    why = None if found[0] == leader else _why_unfit(c, leader, found[0])
+    why = None if found[0] == leader else why_unfit(c, leader, found[0])
     if why is not None:
         return NoTransfer(f"{found[0]} cannot lead: it {why}. Name another voter, or omit --to")
     return Transfer(leader, found[0])
 
 
-def _why_unfit(c: Candidates, leader: Member, member: Member) -> str | None:
+def why_unfit(c: Candidates, leader: Member, member: Member) -> str | None:
     """Return why the member should not lead, as a phrase that follows its name. None if it may."""
     status = c.statuses.get(member.id)
     if member.is_learner:

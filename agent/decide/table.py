@@ -9,6 +9,7 @@ from agent.decide import no_action
 from agent.decide.alerts import contradictions, copied_disk, location, settings
 from agent.decide.clients import dns, target_groups
 from agent.decide.forming import first_generation, first_start
+from agent.decide.handover.joining import stay_out
 from agent.decide.holding import first_allowed, reason_to_pause
 from agent.decide.lifecycle import draining, root_replacement, scale_in_protection, terminating
 from agent.decide.lifecycle.state import only_reboots
@@ -94,6 +95,7 @@ RULES: tuple[Rule, ...] = (
     Rule("step-aside", terminating.transfer_leadership_before_stop),
     Rule("give-up-seat", recovering.give_up_initial_slot),
     Rule("check-settings", settings.alert_on_wrong_settings),
+    Rule("stay-out", stay_out),
     Rule("arrive", terminating.complete_launch),
     Rule("reload-authorities", certificates.reload_authorities),
     Rule("promote-myself", promoting.promote_local_learner),

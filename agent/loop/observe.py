@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 
 from agent.archive.search import archive_end
 from agent.decide import Reads, facts_to_read
+from agent.decide.handover.members import current_handover, unmanaged_urls
 from agent.decide.large_fleet import REPORTS_SKIPPED, is_far_back_in_queue
 from agent.decide.polling import keeps_failing, may_be_last_voter
 from agent.decide.recovery.source import manifest_wanted
@@ -417,6 +418,7 @@ def _endpoints(o: Observation, memory: Memory, policy: Policy) -> Sequence[Clien
     found: set[ClientUrl] = set()
     if membership is not None:
         found.update(filter(None, map(policy.client_url_of, membership.members)))
+    found.update(unmanaged_urls(record, current_handover(o, memory)))
     if membership is None or isinstance(o.membership, Unknown):
         ips = [each.private_ip for each in fleet.up] if fleet is not None else []
         if membership is not None and o.fleet == NOT_ASKED and is_far_back_in_queue(o, memory):

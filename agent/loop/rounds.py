@@ -13,6 +13,7 @@ from functools import partial
 
 from agent.decide import Reads, decide
 from agent.decide.agentless import with_agentless_groups
+from agent.decide.handover.members import with_unmanaged_members
 from agent.decide.lifecycle.state import end_is_outdated, must_read_own_group, with_lifecycle_from_group
 from agent.decide.polling import growing_interval, waiting_interval
 from agent.decide.recovery.recovering import proof_needs_fresh_listing
@@ -53,7 +54,7 @@ class TooManyFailedRounds(Exception):
 def plan(clients: Clients, me: Me, memory: Memory, policy: Policy, on_exception: OnException = reraise) -> Round:
     """Observe, decide and run the safety checks, without acting."""
     clients = for_reading(clients, on_exception)
-    o = observe(clients, me, memory, policy)
+    o = with_unmanaged_members(observe(clients, me, memory, policy), memory)
     looks_lost = attempt(Where.RULE, partial(proof_needs_fresh_listing, o, memory, policy), on_exception)
     if looks_lost is True or must_read_own_group(o, memory, policy):
         o = with_groups(clients, o, memory)
@@ -61,7 +62,8 @@ def plan(clients: Clients, me: Me, memory: Memory, policy: Policy, on_exception:
     memory = remember(memory, o, policy)
     decided = _decide(o, memory, policy, on_exception)
     if o.hold == NOT_ASKED and isinstance(o.disk, Disk) and decided.action.is_held_back(o.disk):
-        o = with_hold(clients, o)  # a hold would block this action, so an earlier read is not enough
+        # a hold or a handover would block this action, so an earlier read is not enough
+        o = with_unmanaged_members(with_hold(clients, o), memory)
         memory = remember_hold(memory, o)
         decided = _decide(o, memory, policy, on_exception)
     checked = attempt(Where.SAFETY_CHECK, partial(failed_checks, decided, o, memory), on_exception)

@@ -6,8 +6,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from agent.model.ids import ClientUrl, ClusterId, MemberId, PeerUrl
+from agent.model.ids import ClientUrl, ClusterId, MemberId, PeerUrl, is_instance_id
 from agent.model.known import Unknown
+
+MOST_VOTERS = 7
 
 
 def quorum_of(voters: int) -> int:
@@ -23,7 +25,7 @@ def voter_target(desired_capacity: int) -> int:
     """
     if desired_capacity <= 2:
         return max(1, desired_capacity)
-    return min(7, desired_capacity - (1 - desired_capacity % 2))
+    return min(MOST_VOTERS, desired_capacity - (1 - desired_capacity % 2))
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,10 +37,16 @@ class Member:
     peer_urls: tuple[PeerUrl, ...]
     client_urls: tuple[ClientUrl, ...] = ()
     is_learner: bool = False
+    in_handover: bool = field(default=False, compare=False)  # an open handover names it (`agent.model.handover`)
 
     @property
     def started(self) -> bool:
         return self.name != ""
+
+    @property
+    def is_unmanaged(self) -> bool:
+        """Whether it has no agent."""
+        return self.in_handover or (self.started and not is_instance_id(self.name))
 
     def __str__(self) -> str:
         return f"{self.name or 'unstarted'} ({self.id})"
@@ -113,6 +121,10 @@ class Membership:
     @property
     def voters(self) -> tuple[Member, ...]:
         return tuple(member for member in self.members if not member.is_learner)
+
+    @property
+    def managed_voters(self) -> tuple[Member, ...]:
+        return tuple(member for member in self.voters if not member.is_unmanaged)
 
     @property
     def learners(self) -> tuple[Member, ...]:

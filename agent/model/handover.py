@@ -9,16 +9,19 @@ An *unmanaged* member has no agent. No agent removes it, and nothing that EC2 sa
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from enum import StrEnum
 
-from agent.model.cluster import Member
+from agent.model.cluster import Member, Membership
 from agent.model.documents import Document, dump
 from agent.model.generation import FIRST_GENERATION, GenerationRecord
-from agent.model.ids import ClientUrl, GenerationNumber, MemberId, PeerUrl, is_instance_id
+from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, MemberId, PeerUrl, is_instance_id
 from agent.model.limits import clipped
 from agent.model.members import MemberEntry
+
+UNMANAGED = InstanceId("unmanaged")
+"""The name under which an operator excludes all unmanaged members at once."""
 
 
 class Direction(StrEnum):
@@ -89,10 +92,10 @@ class Handover:
     generation: GenerationNumber  # a later generation has no unmanaged members, so the entry does not apply to it
     direction: Direction
     phase: Phase
-    members: tuple[UnmanagedMember, ...]  # all that are or were in the member list during this handover
+    members: tuple[UnmanagedMember, ...]  # as a quorum last listed them, and those that `release` is about to add
     by: str  # the operator
     at: datetime  # by the writer's clock; only for display
-    removed: tuple[MemberId, ...] = ()  # the unmanaged members of this generation's finished handovers
+    removed: tuple[MemberId, ...] = ()  # the unmanaged members that a quorum of this generation has removed
 
     @property
     def is_open(self) -> bool:
@@ -103,6 +106,14 @@ class Handover:
     def bars_agents(self) -> bool:
         """Whether no agent may add or promote a member."""
         return self.phase in (Phase.HANDING_OVER, Phase.HANDED_OVER)
+
+    def names(self, member: Member | MemberEntry) -> bool:
+        return any(each.matches(member) for each in self.members)
+
+    def marking(self, membership: Membership) -> Membership:
+        """Return the member list with this entry's members marked."""
+        members = (replace(each, in_handover=self.names(each)) for each in membership.members)
+        return replace(membership, members=tuple(members))
 
     def to_json(self) -> str:
         return dump(
@@ -136,7 +147,11 @@ def applying_to(record: GenerationRecord | None, last: Handover | None) -> Hando
     return None if last is None or (record is not None and record.generation > last.generation) else last
 
 
+def may_have_unmanaged_members(record: GenerationRecord, handover: Handover | None) -> bool:
+    """Return whether a handover of this generation is open. An adoption is, from its record on."""
+    return record.is_adopted if handover is None else handover.is_open
+
+
 def is_unmanaged(member: Member | MemberEntry, handover: Handover | None) -> bool:
-    """Return whether the member has no agent: an open handover names it, or its name is no instance ID."""
-    named = handover is not None and handover.is_open and any(each.matches(member) for each in handover.members)
-    return named or (member.name != "" and not is_instance_id(member.name))
+    """Return whether the member has no agent: the handover names it, or its name is no instance ID."""
+    return (handover is not None and handover.names(member)) or (member.name != "" and not is_instance_id(member.name))

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from agent.model.documents import Document, dump
+from agent.model.generation import GenerationRecord
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown
 from agent.model.limits import clipped
@@ -15,6 +16,9 @@ HOLD_TAG = "etcd-asg-agent:hold"
 
 OFF_VALUES = frozenset({"off", "false", "no"})
 """Tag values that set no hold."""
+
+UNTIL_ADOPTED = "adopt"
+"""The tag value that holds only while there is no generation, so that the group forms no cluster of its own."""
 
 STOPS = "stops_generation"
 
@@ -27,6 +31,10 @@ class Hold:
     why: str
     since: datetime | None = None  # None: set by a tag, which has no time
     stops_generation: GenerationNumber | None = None  # its followers stop etcd; older agents ignore this
+
+    def has_lapsed(self, record: GenerationRecord | None) -> bool:
+        """Return whether this is the tag that awaits an adoption, and a generation exists."""
+        return record is not None and self.since is None and self.why.strip().lower() == UNTIL_ADOPTED
 
     def to_json(self) -> str:
         return _document(True, self)

@@ -25,6 +25,7 @@ class Blocker(StrEnum):
     UPGRADE = "upgrade"  # every member to be healthy and a fresh snapshot, before a newer etcd starts or joins
     CERTIFICATES = "certificates"  # this instance's certificates: etcd is not started without them
     VOLUME = "volume"  # a kept volume to be attached to another instance
+    HANDOVER = "handover"  # `adopt` or `release` to let this instance join
 
 
 class Reason(StrEnum):

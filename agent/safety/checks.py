@@ -84,7 +84,15 @@ from agent.model.spot import SpotAction, SpotNotice
 from agent.model.unlisted import NOTHING, Unlisted, described
 from agent.model.versions import number_of
 from agent.model.work import Defragment, RescueLog, RestoreTest, TakeSnapshot, TaskEnded
-from agent.safety.generation_checks import check_create_generation, check_stop_for_rescue, failing, long_unknown
+from agent.safety.failing import failing
+from agent.safety.generation_checks import check_create_generation, check_stop_for_rescue, long_unknown
+from agent.safety.handover_checks import (
+    check_agents_may_join,
+    check_promotion_in_handover,
+    has_an_agent,
+    is_being_handed_over,
+    tag_holds,
+)
 from agent.safety.volume_checks import (
     check_record_volume,
     check_volume_before_start,
@@ -126,9 +134,9 @@ def _check_action(action: Action, o: Observation, memory: Memory) -> tuple[str, 
     """Run the action's own checks. The match is exhaustive, so a new action cannot go unchecked by accident."""
     match action:
         case AddLearner():
-            return _check_add_learner(o)
+            return _check_add_learner(o) or check_agents_may_join(o, memory)
         case PromoteMember():
-            return _check_promote(action.member, o)
+            return _check_promote(action.member, o) or check_promotion_in_handover(action.member, o, memory)
         case RemoveMember():
             return _check_remove_member(action.member, o, memory)
         case UpdatePeerUrl():
@@ -209,8 +217,8 @@ def _check_hold(action: Action, o: Observation, memory: Memory) -> tuple[str, ..
     listing = memory.ec2.fleet if isinstance(o.fleet, Unknown) else o.fleet
     by_id = o.fleet.described if isinstance(o.fleet, Unlisted) else memory.ec2.described
     tagged = any(
-        any(each.hold is not None for each in source.groups)
-        or any(each.hold is not None for each in source.instances if each.id == o.me.instance)
+        any(tag_holds(each.hold, o, memory) for each in source.groups)
+        or any(tag_holds(each.hold, o, memory) for each in source.instances if each.id == o.me.instance)
         for source in (listing, by_id)
         if source is not None
     )
@@ -267,7 +275,11 @@ def _check_remove_member(member: MemberId, o: Observation, memory: Memory) -> tu
         or dead
         or (lost_its_data and stopped)
         or terminating,
-        the_member_is_not_the_running_local_etcd=entry.name != o.me.instance or stopped or terminating,
+        the_member_has_an_agent=has_an_agent(entry, o, memory),
+        the_member_is_not_the_running_local_etcd=entry.name != o.me.instance
+        or stopped
+        or terminating
+        or (entry.is_learner and is_being_handed_over(o, memory)),
         a_quorum_of_the_remaining_voters_answers=entry.is_learner or _has_quorum_without(entry, o.membership, o),
     )
 

@@ -28,13 +28,10 @@ from agent.model.snapshot import Manifest
 from agent.model.unlisted import Unlisted
 from agent.model.versions import number_of
 from agent.model.work import ReplayArchive, TaskEnded
+from agent.safety.failing import failing
+from agent.safety.handover_checks import absent_unmanaged_members, no_unmanaged_member_may_serve
 
 RECENT_SECONDS = 60.0
-
-
-def failing(**conditions: bool) -> tuple[str, ...]:
-    """Return a message for each condition that is not met. The keyword's name is the text that the operator reads."""
-    return tuple("cannot confirm that " + name.replace("_", " ") for name, met in conditions.items() if not met)
 
 
 def long_unknown(o: Observation, memory: Memory) -> set[InstanceId]:
@@ -98,7 +95,7 @@ def _check_successor(record: GenerationRecord, o: Observation, memory: Memory) -
         no_surviving_member_has_more_than_the_source=source in sources or enough,
         the_log_archive_has_no_more_than_the_source=_archive_is_used(record, sound, o, memory),
         no_data_is_replaced_by_an_empty_cluster=record.seed is not None
-        or (o.formed is None and o.head.seed is None and not _reports_with_data(o)),
+        or (o.formed is None and o.head.seed is None and bool(o.head.founders) and not _reports_with_data(o)),
         initial_members_can_read_the_source=all(_can_read(o.manifest, each, record) for each in _current_reports(o)),
         the_source_snapshot_was_verified=record.seed is None or record.seed.sha256 in _verified_digests(o),
     )
@@ -204,7 +201,9 @@ def _check_loss(o: Observation, memory: Memory) -> tuple[str, ...]:
     may_vote = {each.member_id for each in _reports_with_data(o) if not each.parked}
     lists = [members for each in _reports_with_data(o) for members in (each.members, each.restart_members)]
     voters = [[each.id for each in members if not each.is_learner] for members in lists if members]
-    named = {each.name for members in lists for each in members if each.id not in with_data and each.name}
+    entries = [each for members in lists for each in members]
+    accounted = with_data | absent_unmanaged_members(entries, excluded, o, memory)
+    named = {each.name for each in entries if each.id not in accounted and each.name}
     may_start = [each.instance for each in reports.values() if each.seat is InitialSlot.OPEN]
     return failing(
         the_cluster_is_in_this_account_and_region=isinstance(o.location, Unknown)
@@ -214,6 +213,7 @@ def _check_loss(o: Observation, memory: Memory) -> tuple[str, ...]:
         every_member_is_accounted_for=all(name in gone or name in reports for name in named),
         the_listing_is_complete=_missing_from_listing(o.fleet, o, memory) <= gone | set(reports),
         every_kept_volume_is_reported=_has_every_volume(o, {*excluded, *(each.volume for each in reports.values())}),
+        no_member_without_an_agent_may_serve=no_unmanaged_member_may_serve(excluded, o, memory),
         no_initial_member_may_still_start=not may_start,
         no_member_list_still_has_a_quorum=all(2 * len(may_vote.intersection(each)) <= len(each) for each in voters),
     )

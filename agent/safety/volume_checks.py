@@ -11,7 +11,7 @@ from agent.model.known import Unknown
 from agent.model.members import DataInspection
 from agent.model.memory import Memory
 from agent.model.observation import Observation
-from agent.safety.generation_checks import failing
+from agent.safety.failing import failing
 
 
 def _last_entries(o: Observation) -> dict[str | None, VolumeEntry]:

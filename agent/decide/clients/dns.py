@@ -94,7 +94,7 @@ def _addresses(published: frozenset[RecordSet], names: DnsNames) -> frozenset[st
 
 def _endpoints(s: Situation, membership: Membership, named: frozenset[str]) -> frozenset[tuple[str, int]]:
     fleet = s.memory.ec2.fleet
-    voters = membership.voters if fleet is None else remaining_voters(membership, fleet)
+    voters = membership.managed_voters if fleet is None else remaining_voters(membership, fleet)
     found = ((each, endpoint_of(url)) for each in voters for url in each.client_urls[:1])
     return frozenset(where for each, where in found if where is not None and _serves(s, each, where[0] in named))
 

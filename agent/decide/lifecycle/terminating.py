@@ -53,9 +53,10 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from agent.decide.alerts.settings import alert_on_wrong_settings
+from agent.decide.handover.joining import why_not_join
 from agent.decide.holding import current_hold
 from agent.decide.lifecycle.draining import LEAVE_NOW_BELOW
-from agent.decide.membership.promoting import has_enough_voters, voters_wanted
+from agent.decide.membership.promoting import has_enough_voters, may_promote, voters_wanted
 from agent.decide.membership.removing import quorum_survives_without
 from agent.decide.recovery.stuck_tasks import alert_if_stuck
 from agent.decide.situation import Situation, do, wait
@@ -171,6 +172,8 @@ def _why_launch_is_delayed(s: Situation) -> str | None:
     hold, since = current_hold(s.o, s.memory), s.memory.etcd.unsettled_since
     if hold is not None:
         return f"{hold}"
+    if (kept_out := why_not_join(s)) is not None:
+        return kept_out
     if alert_on_wrong_settings(s) is not None:
         return "its settings do not fit"  # a hook that times out with CONTINUE would have a member terminated
     if isinstance(s.o.membership, Unknown):
@@ -541,7 +544,8 @@ def is_about_to_reboot(fleet: FleetDescription, member: Member) -> bool:
 
 def standby_in_sync(s: Situation, membership: Membership) -> Member | None:
     fleet = s.recent_listing
-    stay = [each for each in membership.learners if fleet is None or not _leaves(fleet, each)]
+    learners = (each for each in membership.learners if may_promote(s, each, membership))
+    stay = [each for each in learners if fleet is None or not _leaves(fleet, each)]
     statuses = ((each, s.o.answers.of.get(each.id)) for each in stay)
     return next((each for each, said in statuses if isinstance(said, MemberStatus) and is_promotable(s, said)), None)
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from agent.decide.situation import Situation, do, wait
 from agent.decide.standing_in import may_stand_in
 from agent.model.actions import Decision, NoAction, PromoteMember
-from agent.model.cluster import Member, Membership, voter_target
+from agent.model.cluster import MOST_VOTERS, Member, Membership, voter_target
 from agent.model.disk import Stage
 from agent.model.fleet import Fleet, FleetDescription
 from agent.model.known import Unknown
@@ -19,9 +19,11 @@ from agent.model.unlisted import described
 
 
 def remaining_voters(membership: Membership, fleet: FleetDescription) -> list[Member]:
-    """Return the voters that are not terminating or moving to the warm pool. The others are replaced ahead of time."""
+    """Return the fleet's voters that are not terminating or moving to the warm pool. Those are replaced early."""
     return [
-        each for each in membership.voters if phase_of(fleet.lifecycle_of(each.name)) not in TERMINATING_OR_IN_WARM_POOL
+        each
+        for each in membership.managed_voters
+        if phase_of(fleet.lifecycle_of(each.name)) not in TERMINATING_OR_IN_WARM_POOL
     ]
 
 
@@ -35,7 +37,7 @@ def voters_wanted(membership: Membership, fleet: FleetDescription) -> int:
     """
     if fleet.uncounted is None or fleet.desired_capacity == 0:
         return voter_target(fleet.desired_capacity)
-    voters = len(membership.voters)
+    voters = len(membership.managed_voters)
     at_least = 3 if voters == 2 else voters - 1 + voters % 2  # of two, one may be terminating and a third one gone
     impaired = () if isinstance(fleet, Fleet) else dict(fleet.undescribed).values()
     in_service = [*(each.lifecycle for each in fleet.up_with_agent), *impaired].count("InService")
@@ -43,8 +45,18 @@ def voters_wanted(membership: Membership, fleet: FleetDescription) -> int:
 
 
 def has_enough_voters(membership: Membership, fleet: FleetDescription) -> bool:
-    """Return whether enough voters remain. Any learner is then a standby learner."""
-    return len(remaining_voters(membership, fleet)) >= voters_wanted(membership, fleet)
+    """Return whether enough voters remain, or no other fits. Any learner is then a standby learner."""
+    return has_no_room(membership) or len(remaining_voters(membership, fleet)) >= voters_wanted(membership, fleet)
+
+
+def has_no_room(membership: Membership) -> bool:
+    """Return whether an unmanaged voter has to leave before another member may vote."""
+    return len(membership.voters) >= MOST_VOTERS and membership.managed_voters != membership.voters
+
+
+def may_promote(s: Situation, learner: Member, membership: Membership) -> bool:
+    """Return whether a handover leaves this promotion to the agents."""
+    return not (learner.is_unmanaged or has_no_room(membership) or (s.handover and s.handover.bars_agents))
 
 
 def promote_local_learner(s: Situation) -> Decision | None:
@@ -57,6 +69,8 @@ def promote_local_learner(s: Situation) -> Decision | None:
     entry = s.own_entry(membership)
     if entry is None or not entry.is_learner:
         return None
+    if has_no_room(membership):
+        return do(NoAction(), f"standby learner: the cluster has {MOST_VOTERS} voters until an unmanaged one leaves")
     recent = s.recent_listing
     fleet = recent or _cached_listing(s)
     if fleet is not None and has_enough_voters(membership, fleet):
@@ -81,7 +95,7 @@ def promote_waiting_learner(s: Situation) -> Decision | None:
         return None
     eligible = {str(each.id) for each in fleet.up if each.lifecycle == "InService" and each.hold is None}
     for learner in membership.learners:
-        if learner.name in eligible and s.o.answers.answered(learner.id):
+        if learner.name in eligible and s.o.answers.answered(learner.id) and may_promote(s, learner, membership):
             return do(PromoteMember(learner.id), f"a voter is missing, and the agent of {learner} has not promoted it")
     return None
 

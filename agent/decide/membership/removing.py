@@ -40,7 +40,7 @@ def remove_stalled_learner(s: Situation) -> Decision | None:
     membership = s.o.membership
     if isinstance(membership, Unknown):
         return None
-    for learner in membership.learners:
+    for learner in (each for each in membership.learners if not each.is_unmanaged):
         progress = s.memory.cluster.learners.get(learner.id)
         judges = s.o.local_is_leader or (progress is not None and _may_judge(s, learner, membership, progress))
         if judges and progress is not None and s.o.now - progress.since >= learner_timeout(s):

@@ -1,6 +1,6 @@
 """Proof that a generation is lost: no etcd can ever again elect a leader from its remaining data.
 
-Recovery replaces a cluster, so a lack of answers is not enough. Five conditions must hold, on facts read in this round:
+Recovery replaces a cluster, so a lack of answers is not enough. Six conditions must hold, on facts read in this round:
 
 1.  Every reporting agent has seen no leader for all of `leaderless_grace`. A learner's view does not count: it never
     campaigns, and it names its last leader for as long as it runs.
@@ -16,6 +16,8 @@ Recovery replaces a cluster, so a lack of answers is not enough. Five conditions
     Parked data does not count: it starts only after a quorum has answered, so it cannot help to form one.
 5.  Every kept volume that the ledger has in use is named by a fresh report, or an operator has excluded it by its ID.
     The data on it may be the only copy of an acknowledged write.
+6.  No handover is open, or an operator has excluded `unmanaged`. Members without an agent file no reports, and may have
+    a quorum of their own. One that a quorum has removed is accounted for, but still counts as a vote in (4).
 
 Why this is sound. A candidate is elected under the member list that it has applied: in etcd's raft a membership change
 counts once it is applied, and a member does not campaign while a committed change is unapplied. (So a report with
@@ -58,6 +60,7 @@ from functools import cached_property
 from math import inf
 from typing import Any
 
+from agent.decide.handover.members import adopted_members, current_handover
 from agent.model import rollback
 from agent.model.cluster import quorum_of
 from agent.model.expected import missing, unlisted
@@ -74,6 +77,7 @@ from agent.model.generation import (
     ReportedData,
     fresh_reports,
 )
+from agent.model.handover import UNMANAGED, Handover, is_unmanaged, may_have_unmanaged_members
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
 from agent.model.kept import VolumeEntry
 from agent.model.known import Unknown, known_or
@@ -126,7 +130,8 @@ def judge_loss(o: Observation, memory: Memory, policy: Policy) -> Lost | NotProv
     facts = _facts(o, memory, policy)
     if isinstance(facts, NotProven):
         return facts
-    blockers = (*_report_blockers(facts), *_member_blockers(facts), *_quorum_blockers(facts), *_volume_blockers(facts))
+    conditions = (_handover_blockers, _report_blockers, _member_blockers, _quorum_blockers, _volume_blockers)
+    blockers = tuple(each for condition in conditions for each in condition(facts))
     return NotProven(blockers) if blockers else Lost(facts.holders, _evidence(facts))
 
 
@@ -164,6 +169,14 @@ class _Facts:
     def has_member_list(self) -> bool:
         """Whether any surviving data has a member list. If none has, every initial member may still exist."""
         return any(each.members for each in self.holders)
+
+    @cached_property
+    def handover(self) -> Handover | None:
+        return current_handover(self.o, self.memory)
+
+    @property
+    def removed_unmanaged(self) -> tuple[MemberId, ...]:
+        return () if self.handover is None else self.handover.removed
 
     @property
     def manifest(self) -> Manifest | None:
@@ -365,6 +378,8 @@ def _why_unaccounted(facts: _Facts, entry: MemberEntry) -> str | None:
     """Return why this member's data is not accounted for, or None if it is."""
     if any(each.member_id == entry.id for each in facts.holders) or str(entry.id) in facts.excluded_ids:
         return None
+    if entry.id in facts.removed_unmanaged or (UNMANAGED in facts.excluded_ids and _is_unmanaged(facts, entry)):
+        return None
     name = instance_of(entry, facts.record, facts.formed)
     if name:
         return _why_instance_unaccounted(facts, name)
@@ -372,6 +387,10 @@ def _why_unaccounted(facts: _Facts, entry: MemberEntry) -> str | None:
     if any(each.data is ReportedData.NONE or each.member_id != entry.id for each in at_its_url):
         return None
     return f"is not known to have started, and its instance is unknown (`--exclude {entry.id}` excludes it)"
+
+
+def _is_unmanaged(facts: _Facts, entry: MemberEntry) -> bool:
+    return is_unmanaged(entry, facts.handover) or any(each.matches(entry) for each in adopted_members(facts.record))
 
 
 def _why_instance_unaccounted(facts: _Facts, name: InstanceId) -> str | None:
@@ -406,6 +425,7 @@ def _why_still_starting(facts: _Facts, name: InstanceId) -> str | None:
 
 def _quorum_blockers(facts: _Facts) -> Iterator[Blocked]:
     with_data = {each.member_id for each in facts.holders if not each.parked}
+    with_data.update(() if UNMANAGED in facts.excluded_ids else facts.removed_unmanaged)
     for report in facts.holders:
         why = _why_electable(report, with_data)
         if why is not None:
@@ -463,6 +483,17 @@ def _unreported_volumes(
     accounted = {*(each.volume for each in reports), *excluded}
     ledger = known_or(o.volumes, ())
     return tuple(each for each in ledger if each.is_in_use(record.generation) and each.volume not in accounted)
+
+
+# ---- (6): no member without an agent may be serving ------------------------------------------------------------------
+
+
+def _handover_blockers(facts: _Facts) -> Iterator[Blocked]:
+    """The last answer counts unless a read has just failed: it is read again before any step of a recovery."""
+    if "handover" in facts.o.failed_reads():
+        yield Blocked("the state of a handover", str(facts.o.handover))
+    elif may_have_unmanaged_members(facts.record, facts.handover) and UNMANAGED not in facts.excluded_ids:
+        yield Blocked(UNMANAGED, f"members without an agent may still serve (`--exclude {UNMANAGED}` excludes them)")
 
 
 # ---- evidence for the generation record ------------------------------------------------------------------------------

@@ -28,6 +28,7 @@ from agent.decide.recovery.report import Liveness, RecoveryReport, liveness_of, 
 from agent.decide.recovery.source import best_snapshot, best_survivor, bumps_between, holds_all_of, is_in_history
 from agent.model.cluster import Membership, quorum_of
 from agent.model.generation import Exclusion
+from agent.model.handover import UNMANAGED
 from agent.model.ids import GenerationNumber, InstanceId, PeerUrl
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.log_archive import ArchiveEnd, ChunkHeader
@@ -127,6 +128,7 @@ def _is_known(facts: RecoveryReport, name: InstanceId) -> bool:
     listed = {entry.name for entry in entries} | {str(entry.id) for entry in entries}
     reporters = {each.report.instance for each in facts.filed}
     volumes = {each.volume for each in known_or(facts.o.volumes, ())}
+    listed |= {UNMANAGED}
     return name in {*initial, *listed, *reporters, *volumes, *facts.unlisted} or facts.fleet.find(name) is not None
 
 
@@ -244,13 +246,18 @@ def _exclusion_warnings(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -
             yield f"{each.instance} is up and reports {held.data.value} data{to}: it will be left out"
     names: set[str] = {*(each.instance for each in exclude), *facts.excluded_ids}
     for entry in known_or(facts.o.volumes, ()):
-        if entry.instance in names and not entry.retired and entry.volume not in names:
+        if (
+            entry.instance in names
+            and facts.head
+            and entry.is_in_use(facts.head.generation)
+            and entry.volume not in names
+        ):
             yield f"the agents still wait for {entry.volume} of {entry.instance}, unless it is excluded too"
 
 
 def _why_excluded_may_serve(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> str:
     """Warn about instances to exclude that may be up and have not reported: they may still serve clients."""
-    up = sorted(silent(facts) & {each.instance for each in exclude})
+    up = sorted((silent(facts) | {UNMANAGED}) & {each.instance for each in exclude})
     if not up:
         return ""
     return f"silent, and possibly running: {', '.join(up)}; if they are serving, their writes are lost"

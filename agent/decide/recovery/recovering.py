@@ -102,7 +102,7 @@ def recover(s: Situation) -> Decision | None:
         return _rescue(s, record, verdict, survivor)
     if newest is not None:
         return _restore(s, record, verdict, newest)
-    if s.o.formed is None and record.seed is None and not verdict.holders:
+    if s.o.formed is None and record.seed is None and not record.is_adopted and not verdict.holders:
         return _create(s, record, verdict, None, "it never formed, and no instance has data of it")
     hint = "check quarantine/ on every instance, then run `recover --from MANIFEST`, `--from URL` or `--from empty`"
     why = f"generation {record.generation} is lost, and there is nothing to restore it from"

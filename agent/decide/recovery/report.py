@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
+from agent.decide.handover.members import current_handover
 from agent.decide.recovery.loss import Lost, NotProven, excluded_ids, judge_loss
 from agent.model.cluster import Membership, MemberStatus
 from agent.model.expected import Expected, after_a_listing, after_reports, unlisted
@@ -19,6 +20,7 @@ from agent.model.generation import (
     ReportedData,
     fresh_reports,
 )
+from agent.model.handover import UNMANAGED, may_have_unmanaged_members
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.log_archive import ArchiveEnd, ChunkHeader
 from agent.model.memory import Memory
@@ -121,7 +123,8 @@ def liveness_of(facts: RecoveryReport) -> tuple[Liveness, str]:
         return Liveness.LOST, "it is proven that it can never have a leader again"
     if "location" in facts.o.failed_reads():
         return Liveness.UNKNOWN, f"its account and region are {facts.o.location}: it may be serving in a different one"
-    missing = silent(facts) - facts.excluded_ids
+    shared = may_have_unmanaged_members(facts.head, current_handover(facts.o, facts.memory))
+    missing = (silent(facts) | ({UNMANAGED} if shared else set())) - facts.excluded_ids
     if missing:
         names = ", ".join(sorted(missing))
         return Liveness.UNKNOWN, f"silent, and possibly running: {names}; they may be serving but unreachable from here"

@@ -139,6 +139,8 @@ def _leader_last(membership: Membership, statuses: dict[int, MemberStatus]) -> l
 
 def _reason_to_wait(s: Situation, membership: Membership) -> str | None:
     """Return why no member may be blocked now, or None if the cluster has been healthy and stable long enough."""
+    if any(each.is_unmanaged for each in membership.members):
+        return "a member has no agent, and another tool may maintain it"
     statuses = _statuses(s, membership)
     away = [str(each) for each in membership.members if each.id not in statuses or not each.client_urls]
     if away:

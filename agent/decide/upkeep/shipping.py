@@ -41,7 +41,7 @@ def assignment(o: Observation, memory: Memory, policy: Policy, before: Assignmen
         etcd_version=local.version,
         applied_index=local.applied_index,
         turn=turn,
-        voters=len(o.membership.voters),
+        voters=len(o.membership.managed_voters),
         snapshot=newest if newest is not None and newest.name.generation == head.generation else None,
     )
 

@@ -85,7 +85,7 @@ def snapshot_turn(membership: Membership | Unknown, local: MemberStatus | Unknow
     def leads(member: MemberId) -> bool:
         return member == local.leader
 
-    order = sorted((voter.id for voter in membership.voters), key=lambda member: (leads(member), member))
+    order = sorted((voter.id for voter in membership.managed_voters), key=lambda member: (leads(member), member))
     return order.index(local.member_id) if local.member_id in order else None
 
 

@@ -1,0 +1,96 @@
+"""Reads the facts for one step of a handover."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import dataclass
+from functools import partial
+
+from agent.decide.handover.members import adopted_cluster, unmanaged_urls
+from agent.decide.handover.steps import Facts
+from agent.decide.upkeep.snapshots import last_snapshot_age
+from agent.interfaces import Bucket, Clock, Cloud, Etcd
+from agent.model.cluster import Membership, MemberStatus
+from agent.model.faults import Refused, try_read
+from agent.model.fleet import Fleet
+from agent.model.generation import GenerationRecord
+from agent.model.handover import applying_to
+from agent.model.hold import Hold
+from agent.model.ids import ClientUrl, ClusterId, GenerationNumber
+from agent.model.known import Unknown, UnknownReason
+from agent.model.policy import Policy
+
+Statuses = Mapping[ClientUrl, MemberStatus | Unknown]
+
+NO_RECORD = "the bucket has no generation: begin with `adopt URL --dry-run`, or check the settings"
+
+
+@dataclass(frozen=True, slots=True)
+class HandoverClients:
+    """The clients of a handover. They work on any machine that reaches the members' client ports."""
+
+    clock: Clock
+    bucket: Bucket
+    cloud: Cloud
+    etcd: Etcd
+    policy: Policy
+    store_snapshot: Callable[[GenerationNumber, ClientUrl], object]
+
+
+def read_facts(clients: HandoverClients, endpoints: Collection[ClientUrl] = ()) -> Facts:
+    """Return the facts. Errors of the bucket propagate. `endpoints` are asked besides the members that are known.
+
+    The entry is read before the member list. So a member of the entry that the list lacks has been removed.
+    """
+    bucket = clients.bucket
+    record = bucket.head(None)
+    if record is None:
+        raise Refused(NO_RECORD, UnknownReason.OURS)
+    formed, last = bucket.formed(record.generation), bucket.handover()
+    entry, age = applying_to(record, last), last_snapshot_age(record, bucket.snapshots())
+    fleet = try_read(lambda: clients.cloud.fleet(frozenset(), True))
+    hold = _hold(bucket.hold(), fleet, record)
+    addresses = () if isinstance(fleet, Unknown) else (each.private_ip for each in fleet.up if each.private_ip)
+    known = {*endpoints, *unmanaged_urls(record, entry), *map(clients.policy.client_url, addresses)}
+    cluster_id = adopted_cluster(record) if formed is None else formed.cluster_id
+    answers = clients.etcd.statuses(sorted(known))
+    membership = _membership(clients.etcd, _of_cluster(cluster_id, answers), answers)
+    if isinstance(membership, Membership):
+        membership = membership if entry is None else entry.marking(membership)
+        answered = {each.member_id for each in _of_cluster(cluster_id, answers).values()}
+        silent = (each for each in membership.members if each.id not in answered)
+        answers = {**answers, **_statuses(clients.etcd, {url for each in silent for url in each.client_urls} - known)}
+    members = _of_cluster(cluster_id, answers)
+    statuses = {each.member_id: each for each in members.values()}
+    urls = {each.member_id: url for url, each in members.items()}
+    return Facts(clients.clock.wall(), record, formed, last, entry, age, hold, fleet, membership, statuses, urls)
+
+
+def _hold(in_bucket: Hold | None, fleet: Fleet | Unknown, record: GenerationRecord) -> Hold | None:
+    tagged = () if isinstance(fleet, Unknown) else (each.hold for each in fleet.groups)
+    return in_bucket or next((each for each in tagged if each is not None and not each.has_lapsed(record)), None)
+
+
+def _statuses(etcd: Etcd, urls: Iterable[ClientUrl]) -> Statuses:
+    wanted = sorted(urls)
+    return etcd.statuses(wanted) if wanted else {}
+
+
+def _of_cluster(cluster_id: ClusterId | None, answers: Statuses) -> dict[ClientUrl, MemberStatus]:
+    found = ((url, each) for url, each in answers.items() if isinstance(each, MemberStatus))
+    return {url: each for url, each in found if each.cluster_id == cluster_id}
+
+
+def _membership(etcd: Etcd, members: Mapping[ClientUrl, MemberStatus], answers: Statuses) -> Membership | Unknown:
+    """Read the member list through the first voter that reaches a quorum. The leader is tried first."""
+    failure = next((each for each in answers.values() if isinstance(each, Unknown)), None)
+    if members or failure is None:
+        failure = Unknown(UnknownReason.FAILED, "no member of this cluster that answers has a leader")
+    for url in sorted(
+        (url for url, each in members.items() if each.sees_a_leader), key=lambda url: not members[url].leads
+    ):
+        found = try_read(partial(etcd.membership, url))
+        if isinstance(found, Membership):
+            return found
+        failure = found
+    return failure

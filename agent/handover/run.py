@@ -1,0 +1,85 @@
+"""Runs a handover step by step. It keeps no state that matters: each step follows from a fresh read."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from datetime import timedelta
+from typing import assert_never
+
+from agent.decide.forming.first_generation import record_of
+from agent.decide.handover.members import adoption
+from agent.decide.handover.steps import Await, Done, Facts, Next, Refusal, Request, Step, StoreSnapshot, next_step
+from agent.handover.reading import HandoverClients, read_facts
+from agent.model.actions import AddLearner, MoveLeader, PromoteMember, RemoveMember, WriteFormed
+from agent.model.cluster import Membership
+from agent.model.faults import CallError, Refused
+from agent.model.generation import FIRST_GENERATION
+from agent.model.handover import Handover
+from agent.model.ids import ClientUrl, MemberId
+from agent.model.observation import Me, Observation
+
+PAUSE = timedelta(seconds=1)
+
+
+def write_record(clients: HandoverClients, me: Me, membership: Membership, urls: Mapping[MemberId, ClientUrl]) -> None:
+    """Write the record that makes this running cluster generation 1. Raise Refused if there is a record."""
+    o = Observation(now=clients.clock.wall(), nonce=clients.clock.nonce(), me=me)
+    record = record_of(o, clients.policy, FIRST_GENERATION, {}, adoption(membership, urls), None)
+    if not clients.bucket.create_generation(record):
+        raise Refused("nothing was changed: generation 1 has just been written by an agent or another command")
+
+
+def run(
+    clients: HandoverClients, request: Request, facts: Facts, endpoints: Collection[ClientUrl] = ()
+) -> Iterator[tuple[Next, Facts]]:
+    """Yield each step once it is done, each wait, and at last a Done or a Refusal. A failed call is a wait.
+
+    `facts` are those that the operator has agreed to. The command ends if another turns the handover meanwhile.
+    """
+    generation, allowed = facts.record.generation, {facts.phase, *request.goal.value}
+    while True:
+        try:
+            facts = read_facts(clients, endpoints)
+            if facts.phase in request.goal.value:
+                allowed = set(request.goal.value)
+            chosen = _why_overtaken(facts, generation, allowed) or next_step(facts, request)
+            if isinstance(chosen, Step):
+                chosen = _carry_out(clients, chosen, facts)
+        except CallError as trouble:
+            chosen = Await(str(trouble))
+        yield chosen, facts
+        if isinstance(chosen, Done | Refusal):
+            return
+        if isinstance(chosen, Await):
+            clients.clock.sleep(PAUSE)
+
+
+def _why_overtaken(facts: Facts, generation: int, allowed: Collection[object]) -> Refusal | None:
+    if facts.record.generation != generation:
+        return Refusal(f"generation {facts.record.generation} has replaced the cluster meanwhile: see `status`")
+    if facts.entry is not None and facts.phase not in allowed:
+        return Refusal(f"{facts.entry.by} has changed the handover meanwhile: it is {facts.phase} now")
+    return None
+
+
+def _carry_out(clients: HandoverClients, step: Step, facts: Facts) -> Step | Await:
+    change, etcd, via = step.change, clients.etcd, step.via or ClientUrl("")
+    match change:
+        case Handover():
+            if not clients.bucket.write_handover(change):
+                return Await("another command is at work on this handover")
+        case WriteFormed():
+            clients.bucket.write_formed(change.generation, change.formed)
+        case StoreSnapshot():
+            clients.store_snapshot(facts.record.generation, facts.urls[change.member])
+        case AddLearner():
+            etcd.add_learner(via, change.peer_url)
+        case PromoteMember():
+            etcd.promote(via, change.member)
+        case MoveLeader():
+            etcd.move_leader(via, change.to)
+        case RemoveMember():
+            etcd.remove(via, change.member)
+        case _:
+            assert_never(change)
+    return step

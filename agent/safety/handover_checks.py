@@ -1,0 +1,82 @@
+"""Safety checks for a cluster that has members without an agent. They share no code with the rules."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+
+from agent.model.cluster import Member, Membership
+from agent.model.generation import GenerationRecord
+from agent.model.handover import Handover, Phase
+from agent.model.hold import Hold
+from agent.model.ids import MemberId
+from agent.model.known import NOT_ASKED, Unknown
+from agent.model.members import MemberEntry
+from agent.model.memory import Memory
+from agent.model.observation import Observation
+from agent.safety.failing import failing
+
+
+def _record(o: Observation, memory: Memory) -> GenerationRecord | None:
+    return memory.bucket.head if isinstance(o.head, Unknown) else o.head
+
+
+def _entry(o: Observation, memory: Memory) -> Handover | None:
+    last, record = memory.bucket.handover if isinstance(o.handover, Unknown) else o.handover, _record(o, memory)
+    return last if last is not None and (record is None or record.generation <= last.generation) else None
+
+
+def _awaits_first_entry(o: Observation, memory: Memory) -> bool:
+    record = _record(o, memory)
+    return record is not None and not record.founders and _entry(o, memory) is None
+
+
+def tag_holds(hold: Hold | None, o: Observation, memory: Memory) -> bool:
+    """Return whether a tag's hold is in force. The value `adopt` holds only until there is a record."""
+    return hold is not None and (hold.why.strip().lower() != "adopt" or _record(o, memory) is None)
+
+
+def has_an_agent(member: Member | MemberEntry, o: Observation, memory: Memory) -> bool:
+    entry = _entry(o, memory)
+    others = () if entry is None else entry.members
+    awaited = {url for each in others if each.id is None for url in each.peer_urls}
+    is_named = member.id in {each.id for each in others} or not awaited.isdisjoint(member.peer_urls)
+    return not is_named and member.name[:2] in ("", "i-")
+
+
+def is_being_handed_over(o: Observation, memory: Memory) -> bool:
+    entry = _entry(o, memory)
+    return entry is not None and entry.phase in (Phase.HANDING_OVER, Phase.HANDED_OVER)
+
+
+def check_agents_may_join(o: Observation, memory: Memory) -> tuple[str, ...]:
+    return failing(
+        the_adoption_has_stored_its_snapshot=not _awaits_first_entry(o, memory),
+        the_cluster_is_not_being_handed_over=not is_being_handed_over(o, memory),
+    )
+
+
+def check_promotion_in_handover(member: MemberId, o: Observation, memory: Memory) -> tuple[str, ...]:
+    members = o.membership.members if isinstance(o.membership, Membership) else ()
+    unmanaged = {each.id for each in members if not has_an_agent(each, o, memory)}
+    voters = {each.id for each in members if not each.is_learner}
+    return check_agents_may_join(o, memory) + failing(
+        the_learner_has_an_agent=member not in unmanaged,
+        there_is_room_for_a_voter=len(voters) < 7 or voters.isdisjoint(unmanaged),
+    )
+
+
+def no_unmanaged_member_may_serve(excluded: Collection[str], o: Observation, memory: Memory) -> bool:
+    if isinstance(o.handover, Unknown) and o.handover != NOT_ASKED:
+        return False
+    entry = _entry(o, memory)
+    is_open = _awaits_first_entry(o, memory) or (entry is not None and entry.phase is not Phase.TAKEN_OVER)
+    return not is_open or "unmanaged" in excluded
+
+
+def absent_unmanaged_members(
+    members: Iterable[MemberEntry], excluded: Collection[str], o: Observation, memory: Memory
+) -> set[MemberId]:
+    """Return the members without an agent that a quorum has removed, or that an operator has excluded."""
+    entry = _entry(o, memory)
+    removed = set(() if entry is None else entry.removed)
+    return removed | {each.id for each in members if "unmanaged" in excluded and not has_an_agent(each, o, memory)}
