@@ -39,6 +39,8 @@ COMMANDS = (
     ("switchover", "transfer etcd's leadership to another voter", "agent.cli.switchover"),
     ("snapshot", "take, list, verify, prune or test snapshots", "agent.cli.snapshot"),
     ("recover", "recover manually: exclude lost instances, or start the next generation", "agent.cli.recover"),
+    ("adopt", "move a running cluster into this group, without downtime", "agent.cli.adopt"),
+    ("release", "move the cluster to members without an agent, without downtime", "agent.cli.release"),
     ("hold", "pause or resume changes to the cluster; etcd and snapshots continue", "agent.cli.hold"),
     ("quarantine", "list or delete quarantined data directories", "agent.cli.quarantine"),
     ("volumes", "list or delete the data volumes that outlive their instances", "agent.cli.volumes"),

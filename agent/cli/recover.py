@@ -165,7 +165,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="append",
         default=[],
         metavar="INSTANCE",
-        help="an instance or kept volume that will never serve again, or the ID of a member without a name; repeatable",
+        help="an instance or kept volume that will never serve again, the ID of a member without a name, "
+        "or `unmanaged` for all members without an agent; repeatable",
     )
     parser.add_argument("--why", default="", metavar="TEXT", help="the reason, recorded in the bucket")
     parser.add_argument("--dry-run", action="store_true", help="show the report and the plan, and change nothing")

@@ -11,7 +11,7 @@ from agent.decide.handover.members import adoption
 from agent.decide.handover.steps import Await, Done, Facts, Next, Refusal, Request, Step, StoreSnapshot, next_step
 from agent.handover.reading import HandoverClients, read_facts
 from agent.model.actions import AddLearner, MoveLeader, PromoteMember, RemoveMember, WriteFormed
-from agent.model.cluster import Membership
+from agent.model.cluster import Member, Membership
 from agent.model.faults import CallError, Refused
 from agent.model.generation import FIRST_GENERATION
 from agent.model.handover import Handover
@@ -37,14 +37,19 @@ def run(
     `facts` are those that the operator has agreed to. The command ends if another turns the handover meanwhile.
     """
     generation, allowed = facts.record.generation, {facts.phase, *request.goal.value}
+    removed: set[str] = set()
     while True:
         try:
             facts = read_facts(clients, endpoints)
             if facts.phase in request.goal.value:
                 allowed = set(request.goal.value)
-            chosen = _why_overtaken(facts, generation, allowed) or next_step(facts, request)
+            chosen = (
+                _why_overtaken(facts, generation, allowed) or _has_returned(facts, removed) or next_step(facts, request)
+            )
             if isinstance(chosen, Step):
                 chosen = _carry_out(clients, chosen, facts)
+            if isinstance(chosen, Step) and isinstance(chosen.change, RemoveMember):
+                removed |= {each.name for each in _unmanaged(facts) if each.id == chosen.change.member and each.name}
         except CallError as trouble:
             chosen = Await(str(trouble))
         yield chosen, facts
@@ -60,6 +65,17 @@ def _why_overtaken(facts: Facts, generation: int, allowed: Collection[object]) -
     if facts.entry is not None and facts.phase not in allowed:
         return Refusal(f"{facts.entry.by} has changed the handover meanwhile: it is {facts.phase} now")
     return None
+
+
+def _unmanaged(facts: Facts) -> list[Member]:
+    members = facts.membership.members if isinstance(facts.membership, Membership) else ()
+    return [each for each in members if each.is_unmanaged]
+
+
+def _has_returned(facts: Facts, removed: Collection[str]) -> Refusal | None:
+    """End the command if a removed member is back: it would remove that member for ever."""
+    back = ", ".join(each.name for each in _unmanaged(facts) if each.name in removed)
+    return Refusal(f"{back} has joined again: stop the tool that adds it, and run this again") if back else None
 
 
 def _carry_out(clients: HandoverClients, step: Step, facts: Facts) -> Step | Await:

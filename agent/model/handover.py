@@ -65,7 +65,10 @@ class UnmanagedMember:
     client_url: ClientUrl | None = None  # where it answered; None: it has not answered
 
     def matches(self, member: Member | MemberEntry) -> bool:
-        return self.id == member.id if self.id is not None else bool({*self.peer_urls} & {*member.peer_urls})
+        """Return whether this is that member. The name counts too: a tool may add its member again, with a new ID."""
+        if self.id is None:
+            return bool({*self.peer_urls} & {*member.peer_urls})
+        return self.id == member.id or self.name == member.name != ""
 
     def __str__(self) -> str:
         return self.name or ", ".join(self.peer_urls)

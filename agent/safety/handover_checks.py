@@ -40,7 +40,7 @@ def has_an_agent(member: Member | MemberEntry, o: Observation, memory: Memory) -
     others = () if entry is None else entry.members
     awaited = {url for each in others if each.id is None for url in each.peer_urls}
     is_named = member.id in {each.id for each in others} or not awaited.isdisjoint(member.peer_urls)
-    return not is_named and member.name[:2] in ("", "i-")
+    return not is_named and member.name not in {each.name or None for each in others} and member.name[:2] in ("", "i-")
 
 
 def is_being_handed_over(o: Observation, memory: Memory) -> bool:

@@ -11,6 +11,7 @@ from agent.bucket.snapshot_stream import Uploaded
 from agent.cli.progress import OnBytes
 from agent.model.faults import CallError
 from agent.model.generation import Exclusion, FiledReport, Formed, GenerationRecord
+from agent.model.handover import Handover
 from agent.model.ids import GenerationNumber
 from agent.model.kept import Ledger
 from agent.model.snapshot import BackupInspection, ListedSnapshot, Manifest, Origin, RestoreTestRecord, SnapshotName
@@ -29,6 +30,7 @@ class FakeBucket:
     off: tuple[Exclusion, ...] = ()
     ledger: Ledger = ()
     wins: bool = True
+    last_handover: Handover | None = None
     written: list[object] = field(default_factory=list)
 
     def head(self, after: GenerationRecord | None) -> GenerationRecord | None:
@@ -49,6 +51,9 @@ class FakeBucket:
 
     def volumes(self) -> Ledger:
         return self.ledger
+
+    def handover(self) -> Handover | None:
+        return self.last_handover
 
     def exclude(self, generation: GenerationNumber, exclusion: Exclusion) -> bool:
         self.written.append((generation, exclusion))

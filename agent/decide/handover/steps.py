@@ -18,6 +18,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from enum import Enum
+from urllib.parse import urlsplit
 
 from agent.decide.handover.members import adopted_members, refreshed
 from agent.decide.membership.promoting import has_no_room, voters_wanted
@@ -27,6 +28,7 @@ from agent.decide.switchover import Candidates, why_unfit
 from agent.model.actions import AddLearner, MoveLeader, PromoteMember, RemoveMember, WriteFormed
 from agent.model.cluster import MOST_VOTERS, Answers, Member, Membership, MemberStatus, quorum_of
 from agent.model.fleet import Fleet
+from agent.model.founders import instance_of
 from agent.model.generation import Formed, GenerationRecord
 from agent.model.handover import NEXT_PHASES, Direction, Handover, Phase, UnmanagedMember
 from agent.model.hold import Hold
@@ -161,6 +163,9 @@ def next_step(facts: Facts, request: Request) -> Next:
     cluster = _cluster(facts)
     if isinstance(cluster, Await):
         return cluster
+    clash = next(filter(None, (_why_clashing(cluster, each) for each in request.newcomers)), None)
+    if clash is not None:
+        return Refusal(clash)
     if facts.formed is None:
         voters = {each.id: InstanceId("") for each in cluster.membership.voters}
         formed = Formed(cluster.membership.cluster_id, voters)
@@ -182,6 +187,8 @@ def _without_a_step(facts: Facts, request: Request) -> Done | Refusal | None:
     begins_release = (request.direction, request.goal) == (Direction.RELEASE, Goal.SHARE)
     if begins_release and (under_way is None or facts.phase is Phase.TAKEN_OVER):
         return None if facts.formed is not None else Refusal("the cluster has not formed yet: see `status`")
+    if facts.phase is Phase.HANDED_OVER and request.goal is Goal.SHARE:
+        return Done(_OUTCOMES[Phase.HANDED_OVER]) if begins_release else None
     if under_way is None:
         return Refusal(f"generation {facts.record.generation} was formed by agents, and no handover has begun")
     if under_way is not request.direction:
@@ -213,6 +220,19 @@ def _cluster(facts: Facts) -> _Cluster | Await:
     if leader is None:
         return Await("the leader does not answer, or an election is under way")
     return _Cluster(facts, facts.membership, facts.fleet, leader)
+
+
+def _why_clashing(c: _Cluster, newcomer: UnmanagedMember) -> str | None:
+    """Return why this member cannot be added. One that an earlier run has added is no clash."""
+    (url,) = newcomer.peer_urls
+    owner = next((each.id for each in c.fleet.up if urlsplit(url).hostname in (each.private_ip, each.ipv6)), None)
+    if owner is not None or c.fleet.mentions(newcomer.name):
+        return f"{newcomer} has the name or address of an instance of the fleet: give it a machine without an agent"
+    for each in c.membership.members:
+        same_url, same_name = url in each.peer_urls, each.name == newcomer.name
+        if same_url != same_name and (each.started or not each.is_unmanaged):
+            return f"{each} has the {'URL' if same_url else 'name'} of {newcomer} already: choose another"
+    return None
 
 
 def _wanted_entry(c: _Cluster, request: Request) -> Handover:
@@ -305,7 +325,9 @@ def _promote(c: _Cluster, learner: Member) -> Step | Await:
 def _take_over(c: _Cluster, request: Request, entry: Handover) -> Step | Await:
     leaving = [each for each in c.membership.members if each.is_unmanaged]
     if not leaving:
-        return Step(replace(entry, phase=Phase.TAKEN_OVER), "record that every member has an agent")
+        return _await_unlisted(c) or Step(
+            replace(entry, phase=Phase.TAKEN_OVER), "record that every member has an agent"
+        )
     # A silent voter adds nothing to the quorum, and etcd may let no agent join while it is listed.
     useless = [each for each in leaving if each.is_learner or not c.answers(each)]
     why = None if useless else _why_fleet_is_not_ready(c, request.one_zone)
@@ -316,15 +338,26 @@ def _hand_over(c: _Cluster, entry: Handover) -> Step | Await:
     leaving = [each for each in c.membership.members if not each.is_unmanaged]
     if not leaving:
         return Step(replace(entry, phase=Phase.HANDED_OVER), "record that no member has an agent")
-    unlisted = [each for each in leaving if not each.is_learner and not c.fleet.mentions(each.name)]
     why = _why_others_are_not_ready(c)
-    if why is None and len(unlisted) == len(leaving):
-        why = f"{_names(unlisted)} does not answer, and EC2 does not list it in the fleet: start it, or remove it"
-    return _remove_next(c, [each for each in leaving if each not in unlisted]) if why is None else Await(why)
+    return Await(why) if why is not None else _await_unlisted(c) or _remove_next(c, leaving)
+
+
+def _await_unlisted(c: _Cluster) -> Await | None:
+    """Wait for a silent voter that the fleet lacks. It may be another tool's, or that of a terminated instance."""
+    named = ((each, instance_of(each, c.facts.record, c.facts.formed)) for each in c.membership.managed_voters)
+    unlisted = _names(each for each, name in named if not c.fleet.mentions(name))
+    why = f"{unlisted} does not answer, and is not in the fleet: start it, or remove it with `etcdctl member remove`"
+    return Await(why) if unlisted else None
+
+
+def in_order(leaving: Iterable[Member], statuses: Mapping[MemberId, MemberStatus]) -> list[Member]:
+    """Return the members in the order of their removal."""
+    leaders = {member for member, status in statuses.items() if status.leads}
+    return sorted(leaving, key=lambda each: (not each.is_learner, each.id in statuses, each.id in leaders, each.id))
 
 
 def _remove_next(c: _Cluster, leaving: Sequence[Member]) -> Step | Await:
-    member = min(leaving, key=lambda each: (not each.is_learner, c.answers(each), each.id == c.leader.id, each.id))
+    member = in_order(leaving, c.facts.statuses)[0]
     if member.id == c.leader.id:
         staying = c.fit(each for each in c.membership.voters if each.is_unmanaged != member.is_unmanaged)
         if not staying:

@@ -1,0 +1,206 @@
+"""What `adopt` and `release` share: their options, the confirmation, and running the steps."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import sys
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from datetime import timedelta
+
+from agent import __version__
+from agent.cli.config import add_settings_arguments
+from agent.cli.progress import progress
+from agent.cli.whoami import whoami
+from agent.daemon.wiring import OperatorClients
+from agent.decide.handover.steps import Await, Done, Facts, Goal, Next, Refusal, Request, Step, in_order, next_step
+from agent.handover.reading import HandoverClients, read_facts
+from agent.handover.run import run
+from agent.host.disk import DataRoot
+from agent.model.cluster import Member
+from agent.model.faults import Refused, Unavailable
+from agent.model.handover import Direction, UnmanagedMember
+from agent.model.ids import ClientUrl, GenerationNumber
+from agent.model.known import Unknown, UnknownReason
+from agent.model.snapshot import Origin
+from agent.settings.kinds import Duration, InvalidValue, duration_text
+from agent.settings.schema import Settings
+from agent.system.terminal import one_line
+from agent.tasks.context import TaskContext
+from agent.tasks.snapshot import SnapshotTasks
+
+STATUS = "status"
+TIMEOUT = Duration(timedelta(seconds=1), timedelta(days=7))
+
+HowToStart = Callable[[Member, Facts], Iterable[str]]
+"""Returns the lines that tell the operator how to start a learner."""
+
+
+def add_options(parser: argparse.ArgumentParser, *, finish: str, back: str) -> None:
+    """Add the options of both commands, with their own help for `--finish` and `--back`."""
+    parser.formatter_class = argparse.RawDescriptionHelpFormatter
+    end = parser.add_mutually_exclusive_group()
+    end.add_argument("--finish", action="store_true", help=finish)
+    end.add_argument("--back", action="store_true", help=back)
+    parser.add_argument("--dry-run", action="store_true", help="show what would be done, and change nothing")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    parser.add_argument("--one-zone", action="store_true", help="accept that all remaining voters are in one zone")
+    parser.add_argument("--steps", type=_count, metavar="N", help="stop after N steps; run it again to go on")
+    parser.add_argument(
+        "--timeout", type=_duration, default="30m", metavar="TIME", help="stop waiting after this (default: 30m)"
+    )
+    parser.add_argument(
+        "--via", metavar="COMMAND", help="status: runs a program on a member's machine, as 'ssh admin@{host}' does"
+    )
+    add_settings_arguments(parser)
+    parser.add_argument("--json", action="store_true", help="print JSON; with status or --dry-run")
+
+
+def _count(text: str) -> int:
+    if not text.isdecimal() or int(text) < 1:
+        raise argparse.ArgumentTypeError(f"expected a number of at least 1, got {text!r}")
+    return int(text)
+
+
+def _duration(text: str) -> timedelta:
+    try:
+        return TIMEOUT.read_text(text)
+    except InvalidValue:
+        raise argparse.ArgumentTypeError(f"expected {TIMEOUT.expected}, got {text!r}") from None
+
+
+def check_usage(parser: argparse.ArgumentParser, args: argparse.Namespace) -> None:
+    """Exit with a usage error if the options contradict each other."""
+    is_status = STATUS in args.targets
+    if is_status and (len(args.targets) > 1 or args.finish or args.back or args.dry_run or args.steps):
+        parser.error("status takes no other argument, and changes nothing")
+    if args.targets and (args.finish or args.back):
+        parser.error("--finish and --back take no argument: the bucket names the members")
+    if args.json and not (is_status or args.dry_run):
+        parser.error("--json needs status or --dry-run")
+    if args.via and not is_status:
+        parser.error("--via needs status")
+
+
+def request_of(args: argparse.Namespace, direction: Direction, newcomers: Iterable[UnmanagedMember] = ()) -> Request:
+    takes_over = args.finish if direction is Direction.ADOPT else args.back
+    goal = Goal.TAKE_OVER if takes_over else Goal.HAND_OVER if args.finish or args.back else Goal.SHARE
+    return Request(direction, goal, whoami(), tuple(newcomers), args.one_zone)
+
+
+def handover_clients(settings: Settings, clients: OperatorClients) -> HandoverClients:
+    def store_snapshot(generation: GenerationNumber, endpoint: ClientUrl) -> None:
+        etcd, clock = settings.etcd, clients.clock
+        context = TaskContext(settings.cluster.name, clients.me.instance, __version__, endpoint, etcd.binary)
+        tasks = SnapshotTasks(context, clock, clients.store, clients.etcd, DataRoot(etcd.data_root, clock, boot_id=""))
+        with progress("snapshot", clients.etcd.status(endpoint).db_size_bytes, sys.stderr) as on_bytes:
+            tasks.take(generation, Origin.DEMAND, None, on_bytes)
+
+    return HandoverClients(clients.clock, clients.bucket, clients.cloud, clients.etcd, clients.policy, store_snapshot)
+
+
+def go_on(
+    clients: HandoverClients,
+    request: Request,
+    args: argparse.Namespace,
+    endpoints: Collection[ClientUrl] = (),
+    how_to_start: HowToStart = lambda *_: (),
+) -> int:
+    """Show the remaining steps and, unless this is a dry run, ask and carry them out."""
+    facts = read_facts(clients, endpoints)
+    steps = outline(facts, request)
+    if args.json:
+        print(json.dumps({"steps": steps}, indent=2))
+    elif steps:
+        print_outline(steps)
+    elif args.dry_run:
+        print("Nothing is left to do.")
+    if args.dry_run:
+        return 0
+    if steps:
+        confirm(args)
+    return follow(clients, request, facts, args, endpoints, how_to_start=how_to_start)
+
+
+def outline(facts: Facts, request: Request) -> list[str]:
+    """Return what the command will do from here. Raise Refused if it cannot begin."""
+    first = next_step(facts, request)
+    if isinstance(first, Refusal):
+        raise Refused(f"nothing was changed: {first.text}")
+    if isinstance(first, Done):
+        return []
+    if isinstance(first, Await):
+        if facts.phase not in request.goal.value:
+            raise Unavailable(UnknownReason.UNREACHABLE, f"nothing was changed: {first.text}")
+        return [f"go on, once this has changed: {first.text}"]
+    assert not isinstance(facts.membership, Unknown)
+    if request.goal is Goal.SHARE:
+        adds = (f"add {each} as a learner, print its flags, and promote it once it runs" for each in request.newcomers)
+        joins = ["wait until the agents have joined"] if request.direction is Direction.ADOPT else adds
+        return [first.text, *joins]
+    takes_over = request.goal is Goal.TAKE_OVER
+    leaving = [each for each in facts.membership.members if each.is_unmanaged == takes_over]
+    removals = [f"remove {each}" for each in in_order(leaving, facts.statuses)]
+    ending = "a removed member cannot return" if takes_over else "their agents quarantine the data, and join no more"
+    return [*removals, f"record that it is {request.goal.value[1]}; {ending}"]
+
+
+def print_outline(lines: Iterable[str]) -> None:
+    print("The steps:", *(one_line(f"  {number}. {line}") for number, line in enumerate(lines, 1)), sep="\n")
+
+
+def confirm(args: argparse.Namespace) -> None:
+    """Return if the operator agrees. Raise Refused otherwise."""
+    if args.yes:
+        return
+    if not sys.stdin.isatty():
+        raise Refused("cannot ask for confirmation, because standard input is not a terminal: pass --yes")
+    sys.stdout.flush()
+    print("Type yes to go on: ", end="", file=sys.stderr, flush=True)
+    if sys.stdin.readline().strip() != "yes":
+        raise Refused("nothing was changed")
+
+
+def follow(
+    clients: HandoverClients,
+    request: Request,
+    facts: Facts,
+    args: argparse.Namespace,
+    endpoints: Collection[ClientUrl] = (),
+    *,
+    done: Sequence[str] = (),
+    how_to_start: HowToStart = lambda *_: (),
+) -> int:
+    """Run the steps and print each, after those that are `done` already. Raise a CallError if they stop short."""
+    for text in done:
+        print(f"step: {text}", flush=True)
+    steps, results = len(done), _news(clients, run(clients, request, facts, endpoints), args.timeout)
+    while steps != args.steps:
+        chosen, now = next(results)
+        if isinstance(chosen, Refusal):
+            raise Refused(chosen.text)
+        label = "waiting" if isinstance(chosen, Await) else "step" if isinstance(chosen, Step) else "done"
+        print(one_line(f"{label}: {chosen.text}"), flush=True)
+        if isinstance(chosen, Await) and chosen.to_start is not None:
+            print(*map(one_line, how_to_start(chosen.to_start, now)), sep="\n", flush=True)
+        if isinstance(chosen, Done):
+            return 0
+        steps += isinstance(chosen, Step)
+    print("stopped: run the command again to go on")
+    return 0
+
+
+def _news(
+    clients: HandoverClients, results: Iterable[tuple[Next, Facts]], timeout: timedelta
+) -> Iterator[tuple[Next, Facts]]:
+    """Leave out waits that repeat. Raise Unavailable after `timeout` without a step or a new reason to wait."""
+    said: set[str] = set()
+    since = clients.clock.now()
+    for chosen, facts in results:
+        if not isinstance(chosen, Await) or chosen.text not in said:
+            said = {*said, chosen.text} if isinstance(chosen, Await) else set()
+            since = clients.clock.now()
+            yield chosen, facts
+        elif clients.clock.now() - since >= timeout:
+            why = f"no progress for {duration_text(timeout)}: {chosen.text}; run the command again to go on"
+            raise Unavailable(UnknownReason.TIMEOUT, why)

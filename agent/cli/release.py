@@ -1,0 +1,122 @@
+"""`etcd-asg-agent release`: moves the cluster to members without an agent, while its clients are served."""
+
+from __future__ import annotations
+
+import argparse
+import shlex
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from ipaddress import ip_address
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from agent.cli import handover, handover_status
+from agent.cli.config import load_settings
+from agent.daemon.wiring import client_tls_files, etcd_settings, operator_clients
+from agent.decide.handover.steps import Facts, Goal
+from agent.handover.reading import read_facts
+from agent.host.etcd_launch import etcd_environment
+from agent.model.actions import Launch
+from agent.model.addresses import url_host
+from agent.model.cluster import Member, Membership
+from agent.model.documents import Document
+from agent.model.faults import Refused
+from agent.model.handover import Direction, UnmanagedMember
+from agent.model.ids import InstanceId, PeerUrl
+from agent.model.known import Unknown
+from agent.settings.schema import Settings
+
+DESCRIPTION = """\
+Moves the cluster to members without an agent, while its clients are served. See docs/move-in.md.
+
+  release NAME=PEER_URL...   add each member as a learner, print the flags to start it with, and promote it
+  release                    only let another tool add its own members
+  release status             the members, and which clients still use the group's
+  release --finish           remove the group's members, one at a time, the leader last
+  release --back             remove the new members instead; possible until --finish has begun
+
+Every command can be stopped, and run again on any machine that reaches the bucket and the members' client ports."""
+
+ANY_ADDRESS = "0.0.0.0"  # noqa: S104 - for a member that is known only by a host name
+
+OWN_AUTHORITY = (
+    'nothing was changed: with tls.mode = "ca" only agents get and renew members\' certificates; '
+    'first change the cluster to "files" (docs/tls.md)'
+)
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.description = DESCRIPTION
+    parser.add_argument(
+        "targets", nargs="*", type=_target, metavar="NAME=PEER_URL", help="the members to add, or `status`"
+    )
+    handover.add_options(parser, finish="remove the group's members", back="remove the new members")
+    parser.set_defaults(command=partial(_release, parser))
+
+
+def _target(text: str) -> UnmanagedMember | str:
+    if text == handover.STATUS:
+        return text
+    name, _, url = text.partition("=")
+    with suppress(ValueError):
+        given = Document({"name": name, "url": url})
+        return UnmanagedMember(given.name("name"), (given.peer_url("url"),))
+    raise argparse.ArgumentTypeError(
+        f"expected `status`, or a member such as etcd1=https://10.0.1.5:2380, got {text!r}"
+    )
+
+
+def _release(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
+    handover.check_usage(parser, args)
+    newcomers = [each for each in args.targets if isinstance(each, UnmanagedMember)]
+    if any(len({getattr(each, field) for each in newcomers}) < len(newcomers) for field in ("name", "peer_urls")):
+        parser.error("each member needs its own name and its own URL")
+    settings = load_settings(args)
+    operator = operator_clients(settings)
+    clients, request = (
+        handover.handover_clients(settings, operator),
+        handover.request_of(args, Direction.RELEASE, newcomers),
+    )
+    if args.targets == [handover.STATUS]:
+        tls = client_tls_files(settings)
+        return handover_status.show(read_facts(clients), Direction.RELEASE, tls, args.via, as_json=args.json)
+    if request.goal is Goal.SHARE and settings.tls.mode == "ca":
+        raise Refused(OWN_AUTHORITY)
+    _refuse_other_scheme(newcomers, operator.peer_url("example"))
+    return handover.go_on(clients, request, args, how_to_start=partial(_how_to_start, settings))
+
+
+def _refuse_other_scheme(newcomers: Sequence[UnmanagedMember], own: PeerUrl) -> None:
+    scheme = urlsplit(own).scheme
+    for each in newcomers:
+        if urlsplit(each.peer_urls[0]).scheme != scheme:
+            raise Refused(f"nothing was changed: the cluster's peers use {scheme}, and {each.peer_urls[0]} does not")
+
+
+def _how_to_start(settings: Settings, learner: Member, facts: Facts) -> Iterator[str]:
+    assert facts.entry is not None
+    assert not isinstance(facts.membership, Unknown)
+    name = next((each.name for each in facts.entry.members if each.matches(learner)), "") or str(learner.id)
+    newest = max(facts.statuses.values(), key=lambda each: each.leads).version
+    yield f"Start {name} with these flags and an empty --data-dir. The leader runs etcd {newest}."
+    if settings.tls.mode != "off":
+        yield "The certificates must be for its own address, from the cluster's authorities."
+    yield shlex.join(["etcd", *etcd_flags(settings, name, learner, facts.membership)])
+
+
+def etcd_flags(settings: Settings, name: str, learner: Member, membership: Membership) -> list[str]:
+    """Return the flags with which an agent would start this member, apart from its disk and its metrics port."""
+    peer_url, others = learner.peer_urls[0], (each for each in membership.members if each != learner)
+    host = urlsplit(peer_url).hostname or ""
+    cluster = ((name, peer_url), *((each.name or str(each.id), url) for each in others for url in each.peer_urls))
+    etcd = replace(etcd_settings(settings, host, Path()), peer_port=urlsplit(peer_url).port or 0)
+    variables = etcd_environment(Launch(InstanceId(name), peer_url, "existing", "", cluster), etcd, version="")
+    flags = {key.removeprefix("ETCD_").lower().replace("_", "-"): value for key, value in variables.items()}
+    del flags["data-dir"], flags["listen-metrics-urls"]
+    try:
+        ip_address(host)
+    except ValueError:  # etcd listens only on addresses
+        flags |= {key: value.replace(url_host(host), ANY_ADDRESS) for key, value in flags.items() if "listen-" in key}
+    return [f"--{flag}={value}" for flag, value in flags.items()]
