@@ -48,6 +48,10 @@ module "etcd" {
   prefix                    = var.prefix
   kms_key_arn               = var.kms_key_arn
   tls                       = var.tls
+  tls_also                  = var.tls_also
+  boot_script               = var.boot_script
+  adopt                     = var.adopt
+  unmanaged_members         = var.unmanaged_members
   settings                  = var.settings
   client_cidr_blocks        = var.client_cidr_blocks
   metrics_cidr_blocks       = var.metrics_cidr_blocks

@@ -85,9 +85,37 @@ variable "kms_key_arn" {
 }
 
 variable "tls" {
-  description = "off, or ca: the agents issue their own certificates from an authority in Parameter Store."
+  description = "off; ca: the agents issue their own certificates from an authority in Parameter Store; or files: boot_script puts yours on each instance."
   type        = string
   default     = "off"
+}
+
+variable "tls_also" {
+  description = "During a change of tls, the other mode, which the members accept too: off, files or ca (docs/tls.md). Empty: none."
+  type        = string
+  default     = ""
+}
+
+variable "boot_script" {
+  description = "Shell commands that run as root at an instance's first boot, before the agent starts: to fetch certificates or a password, for example. They become part of the user data, so put no secret into them."
+  type        = string
+  default     = ""
+}
+
+variable "adopt" {
+  description = "Form no cluster: the instances wait for `etcd-asg-agent adopt`, and `apply` does not wait for them (docs/move-in.md). Set it before the first apply."
+  type        = bool
+  default     = false
+}
+
+variable "unmanaged_members" {
+  description = "The members outside the group during `adopt` or `release`. They may reach the group's client and peer ports. Each security group, which must exist already, also admits the group on `ports`."
+  type = object({
+    cidr_blocks        = optional(list(string), [])
+    security_group_ids = optional(list(string), [])
+    ports              = optional(list(number), [2379, 2380])
+  })
+  default = {}
 }
 
 variable "settings" {

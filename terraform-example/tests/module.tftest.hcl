@@ -159,6 +159,121 @@ run "tls" {
   }
 }
 
+run "own_certificates" {
+  command = apply
+
+  module {
+    source = "./modules/etcd-cluster"
+  }
+
+  variables {
+    tls         = "files"
+    boot_script = "fetch-certificates"
+  }
+
+  assert {
+    condition     = length(aws_iam_role_policy.authority) == 0 && strcontains(output.config_toml, "peer_key = ") && !strcontains(output.config_toml, "names = ")
+    error_message = "own certificates need their paths, and no authority"
+  }
+
+  assert {
+    condition     = can(regex("(?s)\nfetch-certificates\n.*echo .DEVICE=", base64decode(aws_launch_template.this.user_data)))
+    error_message = "the certificates must be there before the agent can start"
+  }
+}
+
+run "from_own_certificates_to_the_authority" {
+  command = apply
+
+  module {
+    source = "./modules/etcd-cluster"
+  }
+
+  variables {
+    tls      = "files"
+    tls_also = "ca"
+  }
+
+  assert {
+    condition     = length(aws_iam_role_policy.authority) == 1 && strcontains(output.config_toml, "mode = \"files\"\nalso = \"ca\"")
+    error_message = "the agents must be able to read the authority that they trust too"
+  }
+}
+
+run "plain_text_has_no_second_mode" {
+  command = plan
+
+  module {
+    source = "./modules/etcd-cluster"
+  }
+
+  variables {
+    tls_also = "ca"
+  }
+
+  expect_failures = [aws_launch_template.this]
+}
+
+run "adopt" {
+  command = apply
+
+  module {
+    source = "./modules/etcd-cluster"
+  }
+
+  variables {
+    adopt = true
+    unmanaged_members = {
+      cidr_blocks        = ["10.0.0.0/16", "2001:db8::/48"]
+      security_group_ids = ["sg-0old"]
+      ports              = [4001, 2380]
+    }
+  }
+
+  assert {
+    condition     = [for each in aws_autoscaling_group.this["prod"].tag : "${each.value} ${each.propagate_at_launch}" if each.key == "etcd-asg-agent:hold"] == ["adopt false"]
+    error_message = "the group must be on hold, and its instances must not inherit that"
+  }
+
+  assert {
+    condition     = aws_autoscaling_group.this["prod"].wait_for_capacity_timeout == "0"
+    error_message = "apply must not wait for instances that wait for the adoption"
+  }
+
+  assert {
+    condition     = keys(aws_vpc_security_group_ingress_rule.clients) == ["10.0.0.0/16", "2001:db8::/48"] && [for each in aws_vpc_security_group_ingress_rule.unmanaged_peers : each.from_port] == [2380, 2380]
+    error_message = "each block must reach both ports, through one rule for each"
+  }
+
+  assert {
+    condition     = [for each in aws_vpc_security_group_ingress_rule.from_unmanaged : "${each.referenced_security_group_id} ${each.from_port}"] == ["sg-0old 2379", "sg-0old 2380"]
+    error_message = "the old members must reach the group"
+  }
+
+  assert {
+    condition     = [for each in aws_vpc_security_group_ingress_rule.to_unmanaged : "${each.security_group_id} ${each.from_port}"] == ["sg-0old 2380", "sg-0old 4001"]
+    error_message = "the group must reach the old members on their own ports"
+  }
+}
+
+run "no_adoption_unasked" {
+  command = apply
+
+  module {
+    source = "./modules/etcd-cluster"
+  }
+
+  assert {
+    condition     = !contains([for each in aws_autoscaling_group.this["prod"].tag : each.key], "etcd-asg-agent:hold") && aws_autoscaling_group.this["prod"].wait_for_capacity_timeout == "20m"
+    error_message = "the group must form its cluster, and apply must wait for that"
+  }
+
+  assert {
+    condition     = length(aws_vpc_security_group_ingress_rule.unmanaged_peers) + length(aws_vpc_security_group_ingress_rule.from_unmanaged) + length(aws_vpc_security_group_ingress_rule.to_unmanaged) == 0
+    error_message = "only members may reach the peer port"
+  }
+}
+
 run "group" {
   command = apply
 

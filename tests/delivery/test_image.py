@@ -192,7 +192,8 @@ def test_without_a_device_setting_nothing_is_touched(root: Path, disk: str) -> N
         assert "DEVICE=/dev/xvdb or DEVICE=none" in said(machine)
         assert out("blkid", "--probe", disk) == ""
         assert machine.run("systemctl", "start", ETCD, check=False).returncode != 0, "nor does etcd start"
-        machine.run("sh", "-c", USER_DATA.read_text().replace("${config_toml}", "").replace("${data_volume}", NAME))
+        script = USER_DATA.read_text().replace("${config_toml}", "").replace("${boot_script}", "")
+        machine.run("sh", "-c", script.replace("${data_volume}", NAME))
         wait_until(lambda: ran(machine), 30, "the agent to be started")
         assert machine.show(MOUNT, "ActiveState") == "active"
         assert "was blank" in said(machine)

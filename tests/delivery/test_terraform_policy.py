@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from pathlib import Path
+from string import Template
 
 from agent.aws.bucket_lifecycle import expiring_rule
 from agent.aws.permissions import policy
@@ -44,12 +45,11 @@ def filled(text: str) -> str:
     return re.sub(r"\$\{(\w+)\}", lambda found: GIVEN[found[1]], text).replace("$${", "${")
 
 
-def settings_with(condition: str, folder: Path) -> Settings:
-    """Return the module's settings, with the optional part that has this condition."""
-    template = (MODULE / "config.toml.tftpl").read_text()
-    optional = re.search(rf"%\{{ if {re.escape(condition)} ~\}}\n(.*?)%\{{ endif ~\}}", template, re.DOTALL)
-    assert optional is not None
-    (folder / "config.toml").write_text(filled(template) + filled(optional[1]))
+def settings_with(folder: Path, *conditions: str, **given: str) -> Settings:
+    """Return the module's settings, with the optional parts that have these conditions."""
+    template = Template((MODULE / "config.toml.tftpl").read_text()).safe_substitute(given)
+    optional = dict(re.findall(r"%\{ if (.*?) ~\}\n(.*?)%\{ endif ~\}", template, re.DOTALL))
+    (folder / "config.toml").write_text(filled(template + "".join(optional[each] for each in conditions)))
     return Settings.load(folder / "config.toml")
 
 
@@ -67,15 +67,21 @@ def test_the_roles_policy_equals_iam_policy(tmp_path: Path) -> None:
 
 def test_with_an_authority_both_policies_equal_iam_policy(tmp_path: Path) -> None:
     assert AUTHORITY.read_text() == rendered_for_an_authority(), "python -m tests.render_policy writes it anew"
-    settings = settings_with('tls != "off"', tmp_path)
+    settings = settings_with(tmp_path, 'tls != "off"', "authority")
     assert settings.tls.mode == "ca"
     both = [json.loads(filled(each.read_text()))["Statement"] for each in (TEMPLATE, AUTHORITY)]
     assert [*both[0], *both[1]] == policy(iam_scope(settings))["Statement"]
 
 
+def test_own_certificates_need_no_further_policy(tmp_path: Path) -> None:
+    settings = settings_with(tmp_path, 'tls != "off"', "files", tls="files")
+    assert settings.tls.mode == "files"
+    assert json.loads(filled(TEMPLATE.read_text())) == policy(iam_scope(settings))
+
+
 def test_with_kept_volumes_both_policies_equal_iam_policy(tmp_path: Path) -> None:
     assert VOLUMES.read_text() == rendered_for_kept_volumes(), "python -m tests.render_policy writes it anew"
-    settings = settings_with("kept", tmp_path)
+    settings = settings_with(tmp_path, "kept")
     assert settings.volumes.kept
     both = [each for file in (TEMPLATE, VOLUMES) for each in json.loads(filled(file.read_text()))["Statement"]]
     assert sorted(both, key=str) == sorted(policy(iam_scope(settings))["Statement"], key=str)

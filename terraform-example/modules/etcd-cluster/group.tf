@@ -20,6 +20,7 @@ locals {
   max_healthy_percentage = 110
 
   keeps_volumes = var.data_volumes == "kept"
+  has_authority = contains([var.tls, var.tls_also], "ca")
 
   config_toml = templatefile("${path.module}/config.toml.tftpl", {
     name        = var.name
@@ -27,6 +28,9 @@ locals {
     prefix      = var.prefix
     kms_key_arn = local.kms_key_arn
     tls         = var.tls
+    tls_also    = var.tls_also
+    authority   = local.has_authority
+    files       = contains([var.tls, var.tls_also], "files")
     names       = local.host == null ? "" : lower(local.host)
     kept        = local.keeps_volumes
     size_gib    = var.data_volume.size_gib
@@ -37,6 +41,7 @@ locals {
 
   user_data = templatefile("${path.module}/user-data.sh.tftpl", {
     config_toml = local.config_toml
+    boot_script = var.boot_script == "" ? "" : "(\n${var.boot_script}\n)\n"
     data_volume = local.keeps_volumes ? "kept" : var.data_volume.device
   })
 }
@@ -146,6 +151,11 @@ resource "aws_launch_template" "this" {
       error_message = "settings must not have a [volumes] section: set data_volumes = \"kept\" and data_volume instead."
     }
 
+    precondition {
+      condition     = var.tls_also == "" || !contains(["off", var.tls_also], var.tls)
+      error_message = "tls_also needs tls = \"files\" or \"ca\", and must differ from it: docs/tls.md."
+    }
+
     # After the end of all instances, one group may give its uneven shares to other zones, and no volume can follow.
     precondition {
       condition     = !local.keeps_volumes || var.one_group_per_zone || var.size % length(local.zones) == 0
@@ -162,7 +172,7 @@ resource "aws_autoscaling_group" "this" {
   max_size                  = each.value.size + 1
   desired_capacity          = each.value.size
   vpc_zone_identifier       = each.value.subnets
-  wait_for_capacity_timeout = var.wait_for_capacity_timeout
+  wait_for_capacity_timeout = var.adopt ? "0" : var.wait_for_capacity_timeout # the launching hooks wait for the adoption
   target_group_arns         = aws_lb_target_group.this[*].arn
   enabled_metrics           = ["GroupDesiredCapacity", "GroupInServiceInstances", "GroupPendingInstances", "GroupTerminatingInstances"]
 
@@ -218,6 +228,16 @@ resource "aws_autoscaling_group" "this" {
       key                 = tag.key
       value               = tag.value
       propagate_at_launch = true
+    }
+  }
+
+  # This hold lapses once the cluster is adopted. On an instance, the same tag would hold that instance for good.
+  dynamic "tag" {
+    for_each = var.adopt ? ["adopt"] : []
+    content {
+      key                 = "etcd-asg-agent:hold"
+      value               = tag.value
+      propagate_at_launch = false
     }
   }
 

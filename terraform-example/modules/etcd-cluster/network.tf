@@ -30,8 +30,9 @@ resource "aws_vpc_security_group_ingress_rule" "members" {
   to_port                      = each.value
 }
 
+# One set, because AWS rejects a second rule for the same block and port.
 resource "aws_vpc_security_group_ingress_rule" "clients" {
-  for_each = toset(var.client_cidr_blocks)
+  for_each = toset(concat(var.client_cidr_blocks, var.unmanaged_members.cidr_blocks))
 
   security_group_id = aws_security_group.members.id
   cidr_ipv4         = strcontains(each.value, ":") ? null : each.value
@@ -40,6 +41,44 @@ resource "aws_vpc_security_group_ingress_rule" "clients" {
   ip_protocol       = "tcp"
   from_port         = local.client_port
   to_port           = local.client_port
+}
+
+resource "aws_vpc_security_group_ingress_rule" "unmanaged_peers" {
+  for_each = toset(var.unmanaged_members.cidr_blocks)
+
+  security_group_id = aws_security_group.members.id
+  cidr_ipv4         = strcontains(each.value, ":") ? null : each.value
+  cidr_ipv6         = strcontains(each.value, ":") ? each.value : null
+  description       = "unmanaged members"
+  ip_protocol       = "tcp"
+  from_port         = local.peer_port
+  to_port           = local.peer_port
+}
+
+resource "aws_vpc_security_group_ingress_rule" "from_unmanaged" {
+  for_each = {
+    for pair in setproduct(var.unmanaged_members.security_group_ids, [local.client_port, local.peer_port]) : "${pair[0]} ${pair[1]}" => pair
+  }
+
+  security_group_id            = aws_security_group.members.id
+  referenced_security_group_id = each.value[0]
+  description                  = "unmanaged members"
+  ip_protocol                  = "tcp"
+  from_port                    = each.value[1]
+  to_port                      = each.value[1]
+}
+
+resource "aws_vpc_security_group_ingress_rule" "to_unmanaged" {
+  for_each = {
+    for pair in setproduct(var.unmanaged_members.security_group_ids, var.unmanaged_members.ports) : "${pair[0]} ${pair[1]}" => pair
+  }
+
+  security_group_id            = each.value[0]
+  referenced_security_group_id = aws_security_group.members.id
+  description                  = "members of the etcd cluster ${var.name}"
+  ip_protocol                  = "tcp"
+  from_port                    = each.value[1]
+  to_port                      = each.value[1]
 }
 
 resource "aws_vpc_security_group_ingress_rule" "ssh" {

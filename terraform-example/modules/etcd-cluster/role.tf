@@ -33,7 +33,7 @@ resource "aws_iam_role_policy" "agent" {
 }
 
 resource "aws_iam_role_policy" "authority" {
-  count = var.tls == "ca" ? 1 : 0
+  count = local.has_authority ? 1 : 0
 
   name = "certificate-authority"
   role = aws_iam_role.this.name

@@ -108,14 +108,47 @@ variable "kms_key_arn" {
 }
 
 variable "tls" {
-  description = "off; or ca: the agents issue their own certificates from an authority in Parameter Store, and clients need certificates too (docs/tls.md). Choose before the cluster is formed."
+  description = "off; ca: the agents issue their own certificates from an authority in Parameter Store; or files: boot_script puts yours on each instance. With ca and files, clients need certificates too. Change it only through tls_also (docs/tls.md)."
   type        = string
   default     = "off"
 
   validation {
-    condition     = contains(["off", "ca"], var.tls)
-    error_message = "tls must be off or ca; for your own certificate files, use settings."
+    condition     = contains(["off", "files", "ca"], var.tls)
+    error_message = "tls must be off, files or ca."
   }
+}
+
+variable "tls_also" {
+  description = "During a change of tls, the other mode, which the members accept too: off, files or ca (docs/tls.md). Empty: none."
+  type        = string
+  default     = ""
+
+  validation {
+    condition     = contains(["", "off", "files", "ca"], var.tls_also)
+    error_message = "tls_also must be empty, off, files or ca."
+  }
+}
+
+variable "boot_script" {
+  description = "Shell commands that run as root at an instance's first boot, before the agent starts: to fetch certificates or a password, for example. They become part of the user data, so put no secret into them."
+  type        = string
+  default     = ""
+}
+
+variable "adopt" {
+  description = "Form no cluster: the instances wait for `etcd-asg-agent adopt`, and `apply` does not wait for them (docs/move-in.md). Set it before the first apply."
+  type        = bool
+  default     = false
+}
+
+variable "unmanaged_members" {
+  description = "The members outside the group during `adopt` or `release`. They may reach the group's client and peer ports. Each security group, which must exist already, also admits the group on `ports`."
+  type = object({
+    cidr_blocks        = optional(list(string), [])
+    security_group_ids = optional(list(string), [])
+    ports              = optional(list(number), [2379, 2380])
+  })
+  default = {}
 }
 
 variable "settings" {
