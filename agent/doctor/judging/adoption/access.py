@@ -47,7 +47,7 @@ def judge_transport(facts: ClusterFacts, own_peer_url: PeerUrl, *, has_certifica
         fix = "give every client one before `adopt --finish`"
         yield warning(check, f"{found}, and answer clients without a certificate", impact, fix)
     else:
-        yield ok(check, f"{found}, and the group can too")
+        yield ok(check, f"{found}; the group's settings fit")
 
 
 def _kind(tls: set[bool]) -> str:
