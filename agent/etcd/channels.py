@@ -6,6 +6,7 @@ change, because gRPC reads them only once. `Link` lists the available methods an
 
 from __future__ import annotations
 
+import ssl
 import threading
 from collections import OrderedDict
 from dataclasses import dataclass
@@ -70,6 +71,21 @@ class TlsFiles:
         paths = (path for path in (self.ca, self.cert, self.key) if path is not None)
         files = (bounded.checked(path, PEM_FILE) for path in paths)
         return tuple((each.st_mtime_ns, each.st_ino, each.st_size) for each in files)
+
+    def context(self, *, server: bool = False) -> ssl.SSLContext:
+        """Return a context that verifies the other side as etcd does. Raise Unavailable if a file is unusable."""
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if server else ssl.PROTOCOL_TLS_CLIENT)
+        context.verify_mode = ssl.CERT_REQUIRED
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+        context.hostname_checks_common_name = False
+        try:
+            self.stamp()  # checks the kind and size of the files
+            context.load_verify_locations(self.ca)
+            if self.cert is not None:
+                context.load_cert_chain(self.cert, self.key, password="")  # without a password, OpenSSL would prompt
+        except OSError as error:
+            raise Unavailable(UnknownReason.OURS, f"TLS files: {error}") from error
+        return context
 
 
 @dataclass(frozen=True, slots=True)

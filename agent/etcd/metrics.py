@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import ssl
 from datetime import timedelta
 
 import urllib3
@@ -44,7 +43,7 @@ def sync_histogram(url: str, deadline: timedelta) -> dict[float, int]:
 def metrics_page(port_url: str, deadline: timedelta, tls: TlsFiles | None = None) -> bytes:
     """Return `/metrics` of a metrics port or a client port. Raise Unavailable."""
     url = f"{port_url.rstrip('/')}/metrics"
-    context = _context(tls) if tls is not None and url.startswith("https://") else None
+    context = tls.context() if tls is not None and url.startswith("https://") else None
     try:
         with urllib3.PoolManager(num_pools=1, ssl_context=context) as pool:
             status, body = fetch(pool, url, ETCD_METRICS, deadline.total_seconds())
@@ -55,18 +54,6 @@ def metrics_page(port_url: str, deadline: timedelta, tls: TlsFiles | None = None
     if status != 200:
         raise Unavailable(UnknownReason.FAILED, f"{url} answered {status}")
     return body
-
-
-def _context(tls: TlsFiles) -> ssl.SSLContext:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    try:
-        tls.stamp()  # checks the kind and size of the files
-        context.load_verify_locations(tls.ca)
-        if tls.cert is not None:
-            context.load_cert_chain(tls.cert, tls.key, password="")  # without a password, OpenSSL would prompt
-    except OSError as error:
-        raise Unavailable(UnknownReason.OURS, f"TLS files: {error}") from error
-    return context
 
 
 def _translate_error(error: Exception, url: str) -> Unavailable:

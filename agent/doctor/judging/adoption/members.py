@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from agent.doctor.finding import Finding, failure, ok, unknown, warning
+from agent.doctor.judging.adoption.access import ROOT
 from agent.doctor.judging.adoption.facts import ClusterFacts, listed, probe_entry
 from agent.doctor.judging.disk import size_text
 from agent.host.start_failures import MIN_FREE_BYTES
@@ -37,7 +38,7 @@ def judge_endpoints(facts: ClusterFacts) -> Iterator[Finding]:
         fix = "repair the cluster first, or restore its snapshot with `recover --from`"
         if facts.membership.why is UnknownReason.OURS:
             found = f"the member list cannot be read: {facts.membership.detail}"
-            fix = "give the agents the role root: a login in [auth], or the common name of tls.cert (docs/auth.md)"
+            fix = ROOT
         yield failure("endpoints", found, "no member can be added", fix)
     elif clusters and not silent:
         yield ok("endpoints", f"{listed(clusters)}: cluster {next(iter(clusters.values()))}, with a quorum")

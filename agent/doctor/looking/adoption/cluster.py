@@ -114,9 +114,9 @@ def _member(
         read_failure=read_through if isinstance(read_through, Unknown) else None,
         peer_failure=peer_failure,
         addresses=addresses,
-        command_line=known(partial(pages.command_line, url, reader.tls)),
-        quota_bytes=known(partial(pages.quota_bytes, url, reader.tls)),
-        serves_anonymous=known(partial(pages.require_answer, url, without_certificate)) is None,
+        command_line=_twice(partial(pages.command_line, url, reader.tls)),
+        quota_bytes=_twice(partial(pages.quota_bytes, url, reader.tls)),
+        serves_anonymous=_twice(partial(pages.require_answer, url, without_certificate)) is None,
     )
 
 

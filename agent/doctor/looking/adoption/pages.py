@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import ssl
 from collections.abc import Callable
 from typing import TypeVar
 
@@ -14,8 +13,7 @@ from agent.etcd.channels import TlsFiles
 from agent.model.faults import Unavailable
 from agent.model.ids import ClientUrl, MemberId, PeerUrl
 from agent.model.known import UnknownReason
-from agent.model.limits import ETCD_METRICS, PEM_FILE, OverLimit
-from agent.system import bounded
+from agent.model.limits import ETCD_METRICS, OverLimit
 from agent.system.http_request import fetch
 
 T = TypeVar("T")
@@ -30,24 +28,6 @@ class _Variables(msgspec.Struct):
 
 class _Entry(msgspec.Struct):
     id: int
-
-
-def tls_context(files: TlsFiles, *, server: bool = False) -> ssl.SSLContext:
-    """Return a context that verifies the other side as etcd does. Raise Unavailable if a file is unusable."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if server else ssl.PROTOCOL_TLS_CLIENT)
-    context.verify_mode = ssl.CERT_REQUIRED
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    context.hostname_checks_common_name = False
-    paths = [each for each in (files.ca, files.cert, files.key) if each is not None]
-    try:
-        for each in paths:
-            bounded.checked(each, PEM_FILE)
-        context.load_verify_locations(files.ca)
-        if files.cert is not None:
-            context.load_cert_chain(files.cert, files.key, password="")  # never prompt
-    except OSError as error:
-        raise Unavailable(UnknownReason.OURS, f"TLS files {', '.join(map(str, paths))}: {error}") from error
-    return context
 
 
 def command_line(url: ClientUrl, tls: TlsFiles | None) -> list[str]:
@@ -77,7 +57,7 @@ def _read(url: str, tls: TlsFiles | None, parse: Callable[[bytes], T]) -> T:
     if secure and tls is None:
         raise Unavailable(UnknownReason.OURS, f"{url} uses TLS and no CA file is configured")
     try:
-        with urllib3.PoolManager(ssl_context=tls_context(tls) if secure and tls else None) as pool:
+        with urllib3.PoolManager(ssl_context=tls.context() if secure and tls else None) as pool:
             status, body = fetch(pool, url, ETCD_METRICS, TIMEOUT_SECONDS)
         if status != 200:
             raise Unavailable(UnknownReason.FAILED, f"{url} answered {status}")

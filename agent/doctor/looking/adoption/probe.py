@@ -25,7 +25,6 @@ from tenacity import Retrying, retry_if_exception_type, stop_after_delay, wait_f
 from agent.doctor.judging.adoption.access import Probed
 from agent.doctor.judging.adoption.facts import probe_entry
 from agent.doctor.looking.adoption.cluster import resolve
-from agent.doctor.looking.adoption.pages import tls_context
 from agent.doctor.looking.known import known
 from agent.etcd.channels import TlsFiles, host_and_port
 from agent.etcd.client import EtcdClient
@@ -149,7 +148,7 @@ def _names(connection: ssl.SSLSocket, source: str) -> bool:
 
 @contextmanager
 def _listening(peer_url: PeerUrl, tls: TlsFiles | None, checks_addresses: bool) -> Iterator[_PeerPort]:
-    context = tls_context(tls, server=True) if tls is not None and peer_url.startswith("https://") else None
+    context = tls.context(server=True) if tls is not None and peer_url.startswith("https://") else None
     try:
         port = _PeerPort(host_and_port(ClientUrl(peer_url)), context, checks_addresses)
     except OSError as error:
