@@ -58,7 +58,8 @@ def ask(
     return answer
 
 
-UNAUTHENTICATED = ("user name is empty", "invalid auth token")
+UNAUTHENTICATED = ("user name is empty", "invalid auth token", "permission denied")
+"""What etcd answers to a request without a valid token: the last if it checks client certificates."""
 _user: tuple[str, str] | None = None
 _tokens: dict[str, str] = {}
 

@@ -38,8 +38,8 @@ class Authority:
     def issue(self, name: str, addresses: tuple[str, ...] = (), valid: timedelta = timedelta(hours=1)) -> Pair:
         """Issue a certificate for server and client use. A negative `valid` makes an expired one."""
         key = ec.generate_private_key(ec.SECP256R1())
-        subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
-        builder = self._builder(subject, key, valid)
+        named = (NameOID.COMMON_NAME, name) if name else (NameOID.ORGANIZATION_NAME, self._name)
+        builder = self._builder(x509.Name([x509.NameAttribute(*named)]), key, valid)
         if addresses:
             names = [x509.IPAddress(ipaddress.ip_address(each)) for each in addresses]
             builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
