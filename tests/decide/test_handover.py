@@ -1,0 +1,276 @@
+"""What agents do, and leave alone, while the cluster has members without an agent."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from agent.decide.handover.members import with_unmanaged_members
+from agent.decide.polling import Reads, facts_to_read, is_standby
+from agent.decide.recovery.loss import NotProven, judge_loss
+from agent.decide.recovery.manual import FromSurvivor, RecoveryPlan, plan_recovery
+from agent.decide.recovery.report import Liveness, liveness_of
+from agent.decide.upkeep.snapshots import snapshot_turn
+from agent.model.actions import (
+    AddLearner,
+    AlertOperator,
+    CreateGeneration,
+    HeartbeatHook,
+    NoAction,
+    PromoteMember,
+    RemoveMember,
+    StopEtcd,
+    StopReason,
+    Wait,
+)
+from agent.model.cluster import Answers, Member
+from agent.model.fleet import Group, InstanceState, Transition
+from agent.model.generation import Exclusion
+from agent.model.handover import UNMANAGED, Handover, Phase
+from agent.model.hold import Hold, from_tag
+from agent.model.ids import GenerationNumber
+from agent.model.members import MemberEntry
+from agent.model.memory.cluster import Progress
+from agent.model.reasons import Blocker
+from tests.decide.examples import (
+    LONG_AGO,
+    MEMBERS,
+    NOW,
+    POSITION,
+    SILENT,
+    TIMEOUT,
+    A,
+    B,
+    C,
+    D,
+    E,
+    Example,
+    a_healthy_three,
+    a_learner,
+    a_lost_three,
+    about_to_join,
+    an_added_learner,
+    before_the_first_generation,
+    data_report,
+    empty_report,
+    fresh,
+    learner,
+    membership,
+    never_formed,
+    peer,
+    record,
+    status,
+    unstarted,
+    voter,
+    with_a_forgotten_member,
+    with_a_stalled_learner,
+    with_member_down,
+)
+from tests.decide.handover_examples import OLD, OWN, RELEASE, adopted, handover, pending, static
+from tests.decide.recovery_examples import recovery_report_of
+
+STAYS_OUT = Wait(Blocker.HANDOVER)
+BARRING = pytest.mark.parametrize("phase", [Phase.HANDING_OVER, Phase.HANDED_OVER])
+
+
+def during(entry: Handover | None, example: Example, *members: Member) -> Example:
+    """Return the example with this entry and, if they are given, these members, who all answer."""
+    if members:
+        answers = Answers({each.id: replace(status(A), member_id=each.id) for each in members if each.started})
+        example = example.seeing(membership=membership(*members), answers=answers)
+    example = example.seeing(handover=entry).remembering(handover=entry)
+    o = with_unmanaged_members(example.o, example.memory)
+    return replace(example, o=o).remembering(membership=o.membership) if members else replace(example, o=o)
+
+
+def of_adopted(example: Example) -> Example:
+    return example.seeing(head=adopted(*OLD)).remembering(head=adopted(*OLD))
+
+
+def tagged(example: Example, value: str) -> Example:
+    assert example.memory.ec2.fleet is not None
+    listed = replace(example.memory.ec2.fleet, groups=(Group("group", 3, hold=from_tag(value, "group")),))
+    return example.seeing(fleet=listed).remembering(fleet=listed)
+
+
+class TestTheTag:
+    def test_it_keeps_the_group_from_forming_a_cluster(self) -> None:
+        example = before_the_first_generation(A, A, B, C)
+        create = example.action_as(CreateGeneration)
+        assert tagged(example, "adopt").action == Wait(Blocker.HOLD)
+        assert tagged(example, "adopt").checks_against(create)
+
+    def test_it_lapses_with_the_record_and_no_other_hold_does(self) -> None:
+        assert tagged(about_to_join(), " Adopt").action == AddLearner(peer(D))
+        assert tagged(about_to_join(), "adopt later").action == Wait(Blocker.HOLD)
+        assert about_to_join().seeing(hold=Hold("ops", "adopt", NOW)).action == Wait(Blocker.HOLD)
+
+
+class TestJoining:
+    def test_no_agent_joins_before_the_snapshot_is_stored(self) -> None:
+        example = during(None, of_adopted(about_to_join()), *OLD)
+        assert example.action == STAYS_OUT
+        assert example.checks_against(AddLearner(peer(D)))
+        assert during(handover(Phase.SHARED, *OLD), example, *OLD).action == AddLearner(peer(D))
+
+    def test_the_launching_hook_is_kept_alive_meanwhile(self) -> None:
+        example = during(None, of_adopted(about_to_join()), *OLD).remembering(launching_since=LONG_AGO)
+        assert example.action == HeartbeatHook(Transition.LAUNCHING)
+
+    @BARRING
+    def test_no_agent_joins_a_cluster_that_is_handed_over(self, phase: Phase) -> None:
+        example = during(handover(phase, *OLD), about_to_join(), *OLD)
+        assert example.action == example.seeing(membership=SILENT).action == STAYS_OUT
+        assert example.checks_against(AddLearner(peer(D)))
+
+    @BARRING
+    def test_a_learner_that_came_too_late_removes_itself(self, phase: Phase) -> None:
+        for example, entry in ((an_added_learner(), unstarted(D)), (a_learner(), learner(D))):
+            late = during(handover(phase, *OLD), example, *OLD, entry)
+            assert late.action == RemoveMember(MEMBERS[D])
+            assert late.checks_against(PromoteMember(MEMBERS[D]))
+
+    def test_an_entry_of_an_earlier_generation_does_not_apply(self) -> None:
+        second = record(A, B, generation=2)
+        example = about_to_join().seeing(head=second).remembering(head=second)
+        example = during(handover(Phase.HANDED_OVER, *OLD), example)
+        assert example.rule != "stay-out"
+        assert not example.checks_against(AddLearner(peer(D)))
+        assert during(handover(Phase.HANDED_OVER, generation=GenerationNumber(2)), example).checks_against(
+            AddLearner(peer(D))
+        )
+
+    def test_a_release_keeps_out_only_a_standby_learner(self) -> None:
+        entry = handover(Phase.SHARED, direction=RELEASE)
+        assert during(entry, about_to_join()).action == AddLearner(peer(D))
+        assert during(entry, about_to_join(), *OWN).action == STAYS_OUT
+        assert during(entry, about_to_join().seeing(membership=SILENT)).action == Wait(Blocker.QUORUM)
+
+    def test_unmanaged_voters_do_not_count_as_the_fleets(self) -> None:
+        example = during(handover(Phase.SHARED, *OLD), a_learner(), *OLD, voter(A), learner(D))
+        assert example.action == PromoteMember(MEMBERS[D])
+        assert not is_standby(example.o, example.memory)
+
+    def test_there_is_no_eighth_voter(self) -> None:
+        old = tuple(map(static, range(1, 6)))
+        example = during(handover(Phase.SHARED, *old), a_learner(), *old, voter(A), voter(B), learner(D))
+        assert example.action == NoAction()
+        assert is_standby(example.o, example.memory)
+        assert example.checks_against(PromoteMember(MEMBERS[D]))
+
+    def test_a_terminating_voter_promotes_no_unmanaged_learner(self) -> None:
+        new = static(4, is_learner=True)
+        leaving = a_healthy_three(B).seeing(lifecycle_target="Terminated").remembering(terminating_since=NOW)
+        example = during(handover(Phase.SHARED, new, direction=RELEASE), leaving, *OWN, new)
+        assert example.action == RemoveMember(MEMBERS[B])
+        assert example.checks_against(PromoteMember(new.id))
+
+
+class TestRemoving:
+    def test_a_terminated_instance_proves_nothing_about_an_unmanaged_member(self) -> None:
+        dead = with_member_down(a_healthy_three(), C, InstanceState.TERMINATED)
+        assert during(handover(Phase.SHARED), dead).action == RemoveMember(MEMBERS[C])
+        example = during(handover(Phase.SHARED, voter(C)), dead)
+        assert example.action == NoAction()
+        assert "it has no agent" in example.decided.because
+        assert example.checks_against(RemoveMember(MEMBERS[C]))
+
+    def test_an_instance_that_ec2_does_not_know_may_be_another_tools(self) -> None:
+        assert during(handover(Phase.SHARED), with_a_forgotten_member()).action == NoAction()
+        assert during(handover(Phase.TAKEN_OVER), with_a_forgotten_member()).action == RemoveMember(MEMBERS[C])
+
+    def test_a_learner_of_a_release_may_take_its_time(self) -> None:
+        entry = handover(Phase.SHARED, direction=RELEASE, members=(pending(voter(D)),))
+        example = during(entry, with_a_stalled_learner())
+        assert example.action == NoAction()
+        assert example.checks_against(RemoveMember(MEMBERS[D]))
+
+    def test_a_member_that_is_named_like_no_instance_stays_without_any_entry(self) -> None:
+        new = static(4, is_learner=True)
+        example = during(None, a_healthy_three(), *OWN, new).remembering(learners={new.id: Progress(0, LONG_AGO)})
+        assert example.action == NoAction()
+        assert example.checks_against(RemoveMember(new.id))
+
+
+class TestUpkeep:
+    def test_only_the_fleets_voters_take_turns(self) -> None:
+        example = during(handover(Phase.SHARED, *OLD), a_healthy_three(B), *OLD, *OWN)
+        assert snapshot_turn(example.o.membership, example.o.local) == 0
+
+    def test_no_member_is_defragmented(self) -> None:
+        bloated = replace(status(B), db_size_bytes=1 << 30, db_size_in_use_bytes=1)
+        assert a_healthy_three().answering(B, bloated).rule == "defragment"
+        example = during(handover(Phase.SHARED, voter(C)), a_healthy_three().answering(B, bloated))
+        assert example.action == NoAction()
+
+    @pytest.mark.parametrize(
+        ("entry", "seconds"), [(None, 2), (handover(Phase.SHARED), 15), (handover(Phase.TAKEN_OVER), 900)]
+    )
+    def test_an_open_handover_is_read_often(self, entry: Handover | None, seconds: int) -> None:
+        def is_due(after: float) -> bool:
+            example = during(entry, of_adopted(a_healthy_three()))
+            asked = example.remembering(asked_at={"hold": NOW - timedelta(seconds=after)})
+            return Reads.HOLD in facts_to_read(*asked.values)
+
+        assert (is_due(seconds - 1), is_due(seconds)) == (False, True)
+
+
+def blockers(example: Example) -> set[str]:
+    verdict = judge_loss(*example.values)
+    return {each.who for each in verdict.blockers} if isinstance(verdict, NotProven) else set()
+
+
+def is_rejected(example: Example) -> bool:
+    return bool(example.checks_against(StopEtcd(StopReason.RESCUE)))
+
+
+def listing(example: Example, *old: Member) -> Example:
+    """A's data lists these members too."""
+    report = data_report(A, B, C)
+    entries = (*report.members, *(MemberEntry(each.id, each.name, each.peer_urls) for each in old))
+    return example.seeing(reports=fresh(replace(report, members=entries), empty_report(D), empty_report(E)))
+
+
+EXCLUDED = Exclusion(UNMANAGED, "they are gone", "ops", NOW, POSITION.end)
+
+
+class TestRecovering:
+    @pytest.mark.parametrize("phase", [None, *(each for each in Phase if each is not Phase.TAKEN_OVER)])
+    def test_an_open_handover_blocks_the_proof_until_an_operator_excludes_it(self, phase: Phase | None) -> None:
+        example = during(phase and handover(phase), of_adopted(a_lost_three()))
+        assert (blockers(example), is_rejected(example)) == ({UNMANAGED}, True)
+        excluded = listing(example, *OLD).seeing(exclusions=(EXCLUDED,))
+        assert (blockers(excluded), is_rejected(excluded)) == (set(), False)
+
+    def test_a_failed_read_blocks_it(self) -> None:
+        example = a_lost_three().seeing(handover=TIMEOUT)
+        assert (blockers(example), is_rejected(example)) == ({"the state of a handover"}, True)
+
+    def test_members_that_a_quorum_removed_are_not_awaited(self) -> None:
+        example = listing(of_adopted(a_lost_three()), OLD[0])
+        unknown = during(handover(Phase.TAKEN_OVER), example)
+        assert (blockers(unknown), is_rejected(unknown)) == ({"old1 (1)"}, True)
+        removed = during(handover(Phase.TAKEN_OVER, removed=(OLD[0].id,)), example)
+        assert (blockers(removed), is_rejected(removed)) == (set(), False)
+
+    def test_they_may_still_vote_for_a_member_that_lists_them(self) -> None:
+        entry = handover(Phase.TAKEN_OVER, removed=tuple(each.id for each in OLD))
+        example = during(entry, listing(of_adopted(a_lost_three()), *OLD))
+        assert blockers(example) == {A}
+        assert blockers(example.seeing(exclusions=(EXCLUDED,))) == set()
+
+    def test_an_adopted_cluster_is_never_replaced_by_an_empty_one(self) -> None:
+        reported = never_formed().remembering(reported_at=NOW)
+        create = reported.action_as(CreateGeneration)
+        example = of_adopted(reported).seeing(exclusions=(EXCLUDED,), reports=fresh(empty_report(A)))
+        assert isinstance(example.action, AlertOperator)
+        assert example.checks_against(create)
+
+    def test_recover_warns_that_the_unmanaged_members_may_serve(self) -> None:
+        report = recovery_report_of(during(handover(Phase.SHARED, *OLD), a_lost_three()))
+        assert liveness_of(report)[0] is Liveness.UNKNOWN
+        plan = plan_recovery(report, FromSurvivor(), (EXCLUDED,), None)
+        assert isinstance(plan, RecoveryPlan)
+        assert (plan.exclusions, UNMANAGED in plan.risk) == ((EXCLUDED,), True)
