@@ -13,7 +13,6 @@ from urllib.parse import urlsplit
 from agent.cli import handover, handover_status
 from agent.cli.config import load_settings
 from agent.daemon.wiring import OperatorClients, client_tls_files, operator_clients
-from agent.decide.handover.members import adopted_cluster
 from agent.decide.handover.steps import in_order
 from agent.doctor import finding
 from agent.doctor.old_cluster import OldCluster, examine_old_cluster
@@ -93,7 +92,7 @@ def _refuse_another_cluster(clients: HandoverClients, record: GenerationRecord, 
     hint = "nothing was changed; adopt with a new group, with its own cluster.name or storage.prefix"
     if not record.is_adopted and (entry is None or entry.phase is not Phase.HANDED_OVER):
         raise Refused(f"this group has a cluster already (generation {record.generation}): {hint}")
-    own = adopted_cluster(record) if formed is None else formed.cluster_id
+    own = record.adopted_cluster if formed is None else formed.cluster_id
     for url, status in clients.etcd.statuses(urls).items():
         if isinstance(status, MemberStatus) and status.cluster_id != own:
             raise Refused(f"this group's record is for cluster {own}, and {url} is of {status.cluster_id}: {hint}")

@@ -19,9 +19,10 @@ from agent.handover.run import run
 from agent.host.disk import DataRoot
 from agent.model.cluster import Member
 from agent.model.faults import Refused, Unavailable
-from agent.model.handover import Direction, UnmanagedMember
+from agent.model.handover import Direction
 from agent.model.ids import ClientUrl, GenerationNumber
 from agent.model.known import Unknown, UnknownReason
+from agent.model.members import UnmanagedMember
 from agent.model.snapshot import Origin
 from agent.settings.kinds import Duration, InvalidValue, duration_text
 from agent.settings.schema import Settings

@@ -23,9 +23,10 @@ from agent.model.addresses import url_host
 from agent.model.cluster import Member, Membership
 from agent.model.documents import Document
 from agent.model.faults import Refused
-from agent.model.handover import Direction, UnmanagedMember
+from agent.model.handover import Direction
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.known import Unknown
+from agent.model.members import UnmanagedMember
 from agent.settings.schema import Settings
 
 DESCRIPTION = """\

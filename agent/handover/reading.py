@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial
 
-from agent.decide.handover.members import adopted_cluster, unmanaged_urls
+from agent.decide.handover.members import unmanaged_urls
 from agent.decide.handover.steps import Facts
 from agent.decide.upkeep.snapshots import last_snapshot_age
 from agent.interfaces import Bucket, Clock, Cloud, Etcd
@@ -52,7 +52,7 @@ def read_facts(clients: HandoverClients, endpoints: Collection[ClientUrl] = ()) 
     hold = _hold(bucket.hold(), fleet, record)
     addresses = () if isinstance(fleet, Unknown) else (each.private_ip for each in fleet.up if each.private_ip)
     known = {*endpoints, *unmanaged_urls(record, entry), *map(clients.policy.client_url, addresses)}
-    cluster_id = adopted_cluster(record) if formed is None else formed.cluster_id
+    cluster_id = record.adopted_cluster if formed is None else formed.cluster_id
     answers = clients.etcd.statuses(sorted(known))
     membership = _membership(clients.etcd, _of_cluster(cluster_id, answers), answers)
     if isinstance(membership, Membership):

@@ -127,6 +127,10 @@ class Membership:
         return tuple(member for member in self.voters if not member.is_unmanaged)
 
     @property
+    def has_unmanaged(self) -> bool:
+        return any(member.is_unmanaged for member in self.members)
+
+    @property
     def learners(self) -> tuple[Member, ...]:
         return tuple(member for member in self.members if member.is_learner)
 

@@ -16,7 +16,7 @@ from agent.model.documents import Document, dump
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl, VolumeId
 from agent.model.limits import DOCUMENT, clipped
 from agent.model.location import Location, location_field
-from agent.model.members import LogEnd, LogPosition, MemberEntry
+from agent.model.members import LogEnd, LogPosition, MemberEntry, UnmanagedMember
 from agent.model.snapshot import MANIFEST, SnapshotName
 
 FIRST_GENERATION = GenerationNumber(1)
@@ -25,7 +25,7 @@ AGENTLESS = "groups_without_agent"
 """The only key of a record's evidence that decisions depend on: see `agent.decide.agentless`."""
 
 ADOPTED = "adopted"
-"""The cause of a generation that was running before its record. The evidence has its `cluster_id`."""
+"""The cause of a generation that was running before its record. The evidence has its `cluster_id` and `members`."""
 
 FOREIGN = GenerationNumber(0)
 """Agents of another account or region report under this number, which no proof reads."""
@@ -70,6 +70,16 @@ class GenerationRecord:
     def is_adopted(self) -> bool:
         return self.cause.kind == ADOPTED
 
+    @property
+    def adopted_cluster(self) -> ClusterId | None:
+        """The ID of the cluster that this record adopts, or None if agents formed the generation."""
+        return _adoption(self.cause.evidence)[0] if self.is_adopted else None
+
+    @property
+    def adopted_members(self) -> tuple[UnmanagedMember, ...]:
+        """The members that the cluster had when this record adopted it."""
+        return _adoption(self.cause.evidence)[1] if self.is_adopted else ()
+
     def to_json(self) -> str:
         """Return the record as JSON, without the evidence if that would make it too large to read.
 
@@ -108,6 +118,9 @@ class GenerationRecord:
     def from_json(cls, text: str) -> GenerationRecord:
         doc = Document(text)
         cause = doc.within("cause")
+        is_adopted = cause.name("kind") == ADOPTED
+        if is_adopted:
+            _adoption(cause.mapping("evidence"))
         return cls(
             generation=GenerationNumber(doc.integer("generation", FIRST_GENERATION)),
             cluster=doc.name("cluster"),
@@ -116,11 +129,17 @@ class GenerationRecord:
             created_at=doc.time("created_at"),
             agent=doc.text("agent"),
             nonce=Nonce(doc.name("nonce")),
-            founders={} if cause.name("kind") == ADOPTED else _initial_members(doc),
+            founders={} if is_adopted else _initial_members(doc),
             seed=None if doc.is_null("seed") else _source_snapshot(doc.within("seed")),
             cause=Cause(cause.name("kind"), cause.mapping("evidence") if cause.has("evidence") else {}),
             location=Location.within(doc),
         )
+
+
+def _adoption(evidence: Mapping[str, Any]) -> tuple[ClusterId, tuple[UnmanagedMember, ...]]:
+    doc = Document(evidence)
+    members = map(UnmanagedMember.from_document, doc.sequence("members", Document.within))
+    return ClusterId(doc.hexadecimal("cluster_id")), tuple(members)
 
 
 def _initial_members(doc: Document) -> dict[InstanceId, PeerUrl]:

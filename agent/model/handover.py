@@ -16,9 +16,9 @@ from enum import StrEnum
 from agent.model.cluster import Member, Membership
 from agent.model.documents import Document, dump
 from agent.model.generation import FIRST_GENERATION, GenerationRecord
-from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, MemberId, PeerUrl, is_instance_id
+from agent.model.ids import GenerationNumber, InstanceId, MemberId, is_instance_id
 from agent.model.limits import clipped
-from agent.model.members import MemberEntry
+from agent.model.members import MemberEntry, UnmanagedMember
 
 UNMANAGED = InstanceId("unmanaged")
 """The name under which an operator excludes all unmanaged members at once."""
@@ -53,38 +53,6 @@ NEXT_PHASES: Mapping[Phase | None, frozenset[Phase]] = {
 
 Agents can join again after a removal, so handing over can be undone. No command can bring an unmanaged member back.
 """
-
-
-@dataclass(frozen=True, slots=True)
-class UnmanagedMember:
-    """A member without an agent."""
-
-    name: str
-    peer_urls: tuple[PeerUrl, ...]
-    id: MemberId | None = None  # None: `release` is about to add it
-    client_url: ClientUrl | None = None  # where it answered; None: it has not answered
-
-    def matches(self, member: Member | MemberEntry) -> bool:
-        """Return whether this is that member. The name counts too: a tool may add its member again, with a new ID."""
-        if self.id is None:
-            return bool({*self.peer_urls} & {*member.peer_urls})
-        return self.id == member.id or self.name == member.name != ""
-
-    def __str__(self) -> str:
-        return self.name or ", ".join(self.peer_urls)
-
-    def to_document(self) -> dict[str, object]:
-        member = None if self.id is None else str(self.id)
-        return {"name": self.name, "peer_urls": list(self.peer_urls), "id": member, "client_url": self.client_url}
-
-    @classmethod
-    def from_document(cls, doc: Document) -> UnmanagedMember:
-        return cls(
-            name=doc.text("name"),
-            peer_urls=tuple(map(PeerUrl, doc.sequence("peer_urls", Document.text))),
-            id=None if doc.is_null("id") else MemberId(doc.hexadecimal("id")),
-            client_url=None if doc.is_null("client_url") else ClientUrl(doc.text("client_url")),
-        )
 
 
 @dataclass(frozen=True, slots=True)

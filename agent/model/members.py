@@ -1,11 +1,12 @@
-"""What one member's data shows without confirmation by a quorum: its member list and its raft log position."""
+"""Members as files and documents describe them, without confirmation by a quorum: their list and their raft log."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
+from agent.model.cluster import Member
 from agent.model.documents import Document
-from agent.model.ids import ClusterId, MemberId, PeerUrl
+from agent.model.ids import ClientUrl, ClusterId, MemberId, PeerUrl
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +33,38 @@ class MemberEntry:
     def from_document(cls, doc: Document) -> MemberEntry:
         urls = tuple(map(PeerUrl, doc.sequence("peer_urls", Document.text)))
         return cls(MemberId(doc.hexadecimal("id")), doc.text("name"), urls, doc.flag("is_learner"))
+
+
+@dataclass(frozen=True, slots=True)
+class UnmanagedMember:
+    """A member without an agent, as the documents of a handover name it."""
+
+    name: str
+    peer_urls: tuple[PeerUrl, ...]
+    id: MemberId | None = None  # None: `release` is about to add it
+    client_url: ClientUrl | None = None  # where it answered; None: it has not answered
+
+    def matches(self, member: Member | MemberEntry) -> bool:
+        """Return whether this is that member. The name counts too: a tool may add its member again, with a new ID."""
+        if self.id is None:
+            return bool({*self.peer_urls} & {*member.peer_urls})
+        return self.id == member.id or self.name == member.name != ""
+
+    def __str__(self) -> str:
+        return self.name or ", ".join(self.peer_urls)
+
+    def to_document(self) -> dict[str, object]:
+        member = None if self.id is None else str(self.id)
+        return {"name": self.name, "peer_urls": list(self.peer_urls), "id": member, "client_url": self.client_url}
+
+    @classmethod
+    def from_document(cls, doc: Document) -> UnmanagedMember:
+        return cls(
+            name=doc.text("name"),
+            peer_urls=tuple(map(PeerUrl, doc.sequence("peer_urls", Document.text))),
+            id=None if doc.is_null("id") else MemberId(doc.hexadecimal("id")),
+            client_url=None if doc.is_null("client_url") else ClientUrl(doc.text("client_url")),
+        )
 
 
 @dataclass(frozen=True, slots=True, order=True)

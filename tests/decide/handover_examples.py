@@ -10,8 +10,9 @@ from agent.decide.handover.members import adoption
 from agent.decide.handover.steps import Facts, Goal, Next, Request, Step, next_step
 from agent.model.cluster import Member, Membership, MemberStatus
 from agent.model.generation import GenerationRecord
-from agent.model.handover import Direction, Handover, Phase, UnmanagedMember
+from agent.model.handover import Direction, Handover, Phase
 from agent.model.ids import ClientUrl, GenerationNumber, MemberId, PeerUrl
+from agent.model.members import UnmanagedMember
 from tests.decide.examples import NOW, A, B, C, fleet, formed, instance, membership, record, status, voter
 
 ADOPT, RELEASE = Direction.ADOPT, Direction.RELEASE

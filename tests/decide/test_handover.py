@@ -16,6 +16,7 @@ from agent.decide.upkeep.snapshots import snapshot_turn
 from agent.model.actions import (
     AddLearner,
     AlertOperator,
+    Compact,
     CreateGeneration,
     HeartbeatHook,
     NoAction,
@@ -25,7 +26,7 @@ from agent.model.actions import (
     StopReason,
     Wait,
 )
-from agent.model.cluster import Answers, Member
+from agent.model.cluster import Alarm, AlarmKind, Answers, Member
 from agent.model.fleet import Group, InstanceState, Transition
 from agent.model.generation import Exclusion
 from agent.model.handover import UNMANAGED, Handover, Phase
@@ -162,7 +163,9 @@ class TestJoining:
 
     def test_a_terminating_voter_promotes_no_unmanaged_learner(self) -> None:
         new = static(4, is_learner=True)
-        leaving = a_healthy_three(B).seeing(lifecycle_target="Terminated").remembering(terminating_since=NOW)
+        since = NOW - timedelta(seconds=1)
+        leaving = a_healthy_three(B).seeing(lifecycle_target="Terminated")
+        leaving = leaving.remembering(leaving_since=since, heartbeat_at=since)
         example = during(handover(Phase.SHARED, new, direction=RELEASE), leaving, *OWN, new)
         assert example.action == RemoveMember(MEMBERS[B])
         assert example.checks_against(PromoteMember(new.id))
@@ -205,6 +208,11 @@ class TestUpkeep:
         example = during(handover(Phase.SHARED, voter(C)), a_healthy_three().answering(B, bloated))
         assert example.action == NoAction()
 
+    def test_a_full_database_is_left_to_the_operator(self) -> None:
+        full = a_healthy_three().with_policy(nospace=True).seeing(alarms=(Alarm(MEMBERS[B], AlarmKind.NOSPACE),))
+        assert isinstance(full.action, Compact)
+        assert isinstance(during(handover(Phase.SHARED, voter(C)), full).action, AlertOperator)
+
     @pytest.mark.parametrize(
         ("entry", "seconds"), [(None, 2), (handover(Phase.SHARED), 15), (handover(Phase.TAKEN_OVER), 900)]
     )
@@ -239,7 +247,7 @@ EXCLUDED = Exclusion(UNMANAGED, "they are gone", "ops", NOW, POSITION.end)
 class TestRecovering:
     @pytest.mark.parametrize("phase", [None, *(each for each in Phase if each is not Phase.TAKEN_OVER)])
     def test_an_open_handover_blocks_the_proof_until_an_operator_excludes_it(self, phase: Phase | None) -> None:
-        example = during(phase and handover(phase), of_adopted(a_lost_three()))
+        example = during(None if phase is None else handover(phase), of_adopted(a_lost_three()))
         assert (blockers(example), is_rejected(example)) == ({UNMANAGED}, True)
         excluded = listing(example, *OLD).seeing(exclusions=(EXCLUDED,))
         assert (blockers(excluded), is_rejected(excluded)) == (set(), False)

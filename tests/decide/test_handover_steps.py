@@ -8,10 +8,11 @@ from typing import Any
 
 import pytest
 
-from agent.decide.handover.members import adopted_cluster, unmanaged_urls
+from agent.decide.handover.members import unmanaged_urls
 from agent.decide.handover.steps import Await, Done, Goal, Next, Refusal, Step, StoreSnapshot
 from agent.model.actions import AddLearner, MoveLeader, PromoteMember, RemoveMember, WriteFormed
 from agent.model.cluster import Member
+from agent.model.fleet import Fleet
 from agent.model.handover import NEXT_PHASES, Direction, Handover, Phase
 from agent.model.hold import Hold
 from tests.decide.examples import (
@@ -54,7 +55,7 @@ def text_of(kind: type[Await | Done | Refusal], chosen: Next) -> str:
 
 
 def test_the_record_says_which_cluster_it_adopts_and_where_that_answers() -> None:
-    assert (adopted_cluster(adopted(*OLD)), adopted_cluster(record(A))) == (CLUSTER, None)
+    assert (adopted(*OLD).adopted_cluster, record(A).adopted_cluster) == (CLUSTER, None)
     assert unmanaged_urls(adopted(*OLD), None) == {each.client_urls[0] for each in OLD}
     assert unmanaged_urls(adopted(*OLD), handover(Phase.SHARED, OLD[0])) == {OLD[0].client_urls[0]}
 
@@ -172,6 +173,14 @@ class TestTakingOver:
         scene = sharing(Phase.TAKING_OVER).but(members=(*OLD, stranger, *OWN))
         assert scene.change(TAKE_OVER).members == tuple(map(unmanaged, (*OLD, stranger)))
 
+    def test_a_member_of_the_fleet_that_was_taken_for_another_tools_is_dropped(self) -> None:
+        scene = sharing().but(entry=handover(Phase.SHARED, *OLD, OWN[0]))
+        entry = scene.change(SHARE)
+        assert (entry.members, entry.removed) == (tuple(map(unmanaged, OLD)), ())
+
+    def test_a_listing_without_a_group_says_nothing_about_any_member(self) -> None:
+        assert "discovery.tags" in text_of(Refusal, sharing().reading(fleet=Fleet((), ())).next(HAND_OVER))
+
     def test_a_member_that_returns_with_a_new_id_stays_unmanaged_while_it_is_silent(self) -> None:
         before, after = static(2, name="i-0old"), static(9, name="i-0old")
         scene = sharing(Phase.SHARED, OLD[0], before).but(members=(OLD[0], after, *OWN), silent=(after,))
@@ -252,7 +261,8 @@ class TestReleasing:
         assert (entry.direction, entry.phase, entry.removed) == (RELEASE, Phase.SHARED, (OLD[0].id,))
 
     def test_a_standby_learner_makes_way_but_one_that_is_needed_does_not(self) -> None:
-        assert self.scene(learner(D)).change(SHARE) == RemoveMember(learner(D).id)
+        four = fleet(*map(instance, (A, B, C, D)), desired=4)
+        assert self.scene(learner(D)).reading(fleet=four).change(SHARE) == RemoveMember(learner(D).id)
         assert "joins first" in text_of(Await, self.scene(learner(D)).reading(fleet=FIVE).next(SHARE))
 
     def test_a_voter_of_the_fleet_leaves_before_an_eighth_is_promoted(self) -> None:

@@ -6,12 +6,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from agent.model.cluster import Member, Membership
-from agent.model.documents import Document
 from agent.model.fleet import Fleet
 from agent.model.generation import ADOPTED, Cause, GenerationRecord
-from agent.model.handover import Handover, UnmanagedMember, applying_to
-from agent.model.ids import ClientUrl, ClusterId, MemberId
+from agent.model.handover import Handover, applying_to
+from agent.model.ids import ClientUrl, MemberId
 from agent.model.known import Unknown, known_or
+from agent.model.members import UnmanagedMember
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 
@@ -31,7 +31,7 @@ def with_unmanaged_members(o: Observation, memory: Memory) -> Observation:
 
 def unmanaged_urls(record: GenerationRecord | None, handover: Handover | None) -> set[ClientUrl]:
     """Return where the unmanaged members have answered. EC2 lists none of these addresses."""
-    members = handover.members if handover is not None else adopted_members(record)
+    members = handover.members if handover is not None else record.adopted_members if record is not None else ()
     return {each.client_url for each in members if each.client_url}
 
 
@@ -41,20 +41,6 @@ def adoption(membership: Membership, urls: Mapping[MemberId, ClientUrl]) -> Caus
     return Cause(ADOPTED, {"cluster_id": str(membership.cluster_id), "members": members})
 
 
-def adopted_cluster(record: GenerationRecord) -> ClusterId | None:
-    """Return the ID of the cluster that this record adopts, or None if agents formed the generation."""
-    return ClusterId(Document(record.cause.evidence).hexadecimal("cluster_id")) if record.is_adopted else None
-
-
-def adopted_members(record: GenerationRecord | None) -> tuple[UnmanagedMember, ...]:
-    """Return the members that the cluster had when this record adopted it."""
-    if record is None or not record.is_adopted:
-        return ()
-    return tuple(
-        map(UnmanagedMember.from_document, Document(record.cause.evidence).sequence("members", Document.within))
-    )
-
-
 def refreshed(
     known: Sequence[UnmanagedMember],
     newcomers: Sequence[UnmanagedMember],
@@ -62,7 +48,11 @@ def refreshed(
     fleet: Fleet,
     urls: Mapping[MemberId, ClientUrl],
 ) -> tuple[tuple[UnmanagedMember, ...], tuple[MemberId, ...]]:
-    """Return the unmanaged members as a quorum lists them now, and the IDs of those that it no longer lists."""
+    """Return the unmanaged members as a quorum lists them now, and the IDs of those that it no longer lists.
+
+    A member that an incomplete listing of the fleet made look unmanaged is dropped again.
+    """
+    known = [each for each in known if not fleet.mentions(each.name)]
     gone = tuple(each.id for each in known if each.id is not None and membership.find(each.id) is None)
     members = [_updated(each, membership, urls) for each in known if each.id not in gone]
     taken = {url for each in members for url in each.peer_urls}
@@ -74,8 +64,7 @@ def refreshed(
 def _outside(fleet: Fleet, membership: Membership, urls: Mapping[MemberId, ClientUrl]) -> Iterator[Member]:
     """Yield the members that another tool has added. A silent one with an instance's name may be a dead agent's."""
     for each in membership.members:
-        serves_elsewhere = each.started and each.id in urls and not fleet.mentions(each.name)
-        if each.is_unmanaged or serves_elsewhere:
+        if (each.is_unmanaged or (each.started and each.id in urls)) and not fleet.mentions(each.name):
             yield each
 
 

@@ -20,7 +20,7 @@ from datetime import datetime, timedelta
 from enum import Enum
 from urllib.parse import urlsplit
 
-from agent.decide.handover.members import adopted_members, refreshed
+from agent.decide.handover.members import refreshed
 from agent.decide.membership.promoting import has_no_room, voters_wanted
 from agent.decide.membership.removing import quorum_survives_without
 from agent.decide.standing_in import FAR_BEHIND
@@ -30,10 +30,11 @@ from agent.model.cluster import MOST_VOTERS, Answers, Member, Membership, Member
 from agent.model.fleet import Fleet
 from agent.model.founders import instance_of
 from agent.model.generation import Formed, GenerationRecord
-from agent.model.handover import NEXT_PHASES, Direction, Handover, Phase, UnmanagedMember
+from agent.model.handover import NEXT_PHASES, Direction, Handover, Phase
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, InstanceId, MemberId
 from agent.model.known import Unknown
+from agent.model.members import UnmanagedMember
 
 RECENT_SNAPSHOT = timedelta(minutes=10)
 """A handover begins only after a snapshot. One of this age will do, so that a resumed command needs no second."""
@@ -163,6 +164,10 @@ def next_step(facts: Facts, request: Request) -> Next:
     cluster = _cluster(facts)
     if isinstance(cluster, Await):
         return cluster
+    if not cluster.fleet.groups:
+        return Refusal(
+            "EC2 lists no Auto Scaling group of this cluster: check discovery.tags, the region and the account"
+        )
     clash = next(filter(None, (_why_clashing(cluster, each) for each in request.newcomers)), None)
     if clash is not None:
         return Refusal(clash)
@@ -238,7 +243,7 @@ def _why_clashing(c: _Cluster, newcomer: UnmanagedMember) -> str | None:
 def _wanted_entry(c: _Cluster, request: Request) -> Handover:
     """Return the entry that would follow the last one, in the goal's first phase."""
     entry, record = c.facts.entry, c.facts.record
-    known, removed = (entry.members, entry.removed) if entry is not None else (adopted_members(record), ())
+    known, removed = (entry.members, entry.removed) if entry is not None else (record.adopted_members, ())
     members, gone = refreshed(known, request.newcomers, c.membership, c.fleet, c.facts.urls)
     if request.goal is not Goal.SHARE:
         members = tuple(each for each in members if each.id is not None)  # `release` never came to add the others

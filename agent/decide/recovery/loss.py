@@ -60,7 +60,7 @@ from functools import cached_property
 from math import inf
 from typing import Any
 
-from agent.decide.handover.members import adopted_members, current_handover
+from agent.decide.handover.members import current_handover
 from agent.model import rollback
 from agent.model.cluster import quorum_of
 from agent.model.expected import missing, unlisted
@@ -390,7 +390,7 @@ def _why_unaccounted(facts: _Facts, entry: MemberEntry) -> str | None:
 
 
 def _is_unmanaged(facts: _Facts, entry: MemberEntry) -> bool:
-    return is_unmanaged(entry, facts.handover) or any(each.matches(entry) for each in adopted_members(facts.record))
+    return is_unmanaged(entry, facts.handover) or any(each.matches(entry) for each in facts.record.adopted_members)
 
 
 def _why_instance_unaccounted(facts: _Facts, name: InstanceId) -> str | None:

@@ -64,7 +64,7 @@ def handle_full_database(s: Situation) -> Decision | None:
     if not full:
         return None
     why = f"{membership.find(full[0].member)} raised NOSPACE: its database is full, and etcd refuses writes"
-    if not s.policy.nospace:
+    if not s.policy.nospace or membership.has_unmanaged:
         return do(AlertOperator(HINT, Reason.DATABASE_FULL), why)
     reason = _reason_to_wait(s, membership)
     if reason is not None:
@@ -139,7 +139,7 @@ def _leader_last(membership: Membership, statuses: dict[int, MemberStatus]) -> l
 
 def _reason_to_wait(s: Situation, membership: Membership) -> str | None:
     """Return why no member may be blocked now, or None if the cluster has been healthy and stable long enough."""
-    if any(each.is_unmanaged for each in membership.members):
+    if membership.has_unmanaged:
         return "a member has no agent, and another tool may maintain it"
     statuses = _statuses(s, membership)
     away = [str(each) for each in membership.members if each.id not in statuses or not each.client_urls]
