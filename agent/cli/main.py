@@ -49,6 +49,7 @@ COMMANDS = (
     ("iam-policy", "print the IAM policy that the instance role needs", "agent.cli.iam"),
     ("doctor", "check this machine for problems that would affect the agent", "agent.cli.doctor"),
     ("tls", "show or rotate the certificate authority, or issue client certificates", "agent.cli.tls"),
+    ("auth", "show etcd's authentication, or switch it on or off", "agent.cli.auth"),
     ("new-volume", "check whether EC2 created a volume for this launch of the instance", "agent.cli.volume"),
     ("lab", "run a whole cluster on this computer, on an emulated AWS", "agent.lab.cli"),
     ("completion", "print a completion script for bash or zsh", "agent.cli.completion"),

@@ -20,6 +20,7 @@ from agent import __version__
 from agent.aws.imds import NoAddress
 from agent.aws.retries import RETRY_WITHIN
 from agent.daemon import disk_watch
+from agent.daemon.credentials import agent_auth
 from agent.daemon.hazard_watch import HazardWatch, hazard_check
 from agent.daemon.shipping import shipping
 from agent.daemon.summariser import Summariser
@@ -93,7 +94,15 @@ def run(settings: Settings) -> int:
         known_or(history_file.read(root), ()),
     )
     watch = SummaryWatch(summariser, root, reporter.report_summary, log_exception)
-    sources = Sources(metrics.exposition, pulse.alive, reporter.ready, reporter.status, summariser.view, watch.request)
+    sources = Sources(
+        metrics.exposition,
+        pulse.alive,
+        reporter.ready,
+        reporter.status,
+        summariser.view,
+        watch.request,
+        lambda: agent_auth(settings, summariser.view()),
+    )
     try:
         listen = settings.http.listen
         host = bind_address(listen.host, routes())

@@ -13,6 +13,7 @@ import msgspec
 import urllib3
 
 from agent.model.addresses import url_of
+from agent.model.credentials import AgentAuth
 from agent.model.documents import Document, load
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
@@ -60,6 +61,23 @@ def ask_for_view(settings: Settings, address: str, seconds: float = VIEW_TIMEOUT
     if not has_valid_times(view):
         return AgentAnswer(AgentState.UNKNOWN)
     return AgentAnswer(AgentState.STUCK if view.stuck else AgentState.RUNNING, view, f"{url}/")
+
+
+def ask_for_auth(settings: Settings, instance: str, address: str) -> AgentAuth:
+    """Ask the agent of this instance for its credentials. Raise Unavailable, with the fix."""
+    url = f"{_url(settings, address)}/auth"
+    try:
+        code, body = _get(settings, url, DOCUMENT, TIMEOUT_SECONDS)
+        if code in _WITHOUT_VIEW:
+            fix = "is too old: upgrade it" if code == HTTPStatus.NOT_FOUND else "is starting: wait"
+            raise Unavailable(UnknownReason.FAILED, f"it {fix}")
+        said = msgspec.convert(load(body), AgentAuth)
+    except _FAILURES as error:
+        fix = "start the agent, and let the instances reach each other at http.listen"
+        raise Unavailable(UnknownReason.UNREACHABLE, f"no answer at {url} ({type(error).__name__}): {fix}") from error
+    if said.instance != instance or not has_valid_times(said):
+        raise Unavailable(UnknownReason.MALFORMED, f"{url} is not the answer of this agent: see `status`")
+    return said
 
 
 def state_after(error: BaseException) -> AgentState:

@@ -143,6 +143,12 @@ class Link:
             ),
         )
 
+    def auth(self, name: str) -> Method[bytes, Any]:
+        """Return a call that manages users. Its request is already encoded: python-etcd3's lack newer fields."""
+        answer = getattr(lib.etcdrpc, f"Auth{name.removeprefix('Auth')}Response")
+        path = f"/etcdserverpb.Auth/{name}"
+        return Method(name, self._client.channel.unary_unary(path, response_deserializer=answer.FromString))
+
     def _unary(self, path: str, request: type[Request], answer: type[Answer]) -> Method[Request, Answer]:
         call: lib.grpc.UnaryUnaryMultiCallable[Request, Answer] = self._client.channel.unary_unary(
             f"/etcdserverpb.{path}",

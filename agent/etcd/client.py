@@ -22,8 +22,10 @@ from agent.etcd.channels import BATCH_SIZE, Answer, Link, LinkPool, Method, Requ
 from agent.etcd.errors import translate_error
 from agent.etcd.listeners import accepting
 from agent.etcd.metrics import leader_seen
+from agent.etcd.protobuf_fields import encode_bytes, encode_ints
 from agent.etcd.stream import snapshot_chunks
 from agent.model.cluster import Alarm, AlarmKind, Member, Membership, MemberStatus
+from agent.model.credentials import Users
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, ClusterId, MemberId, PeerUrl
 from agent.model.known import Unknown, UnknownReason
@@ -248,6 +250,39 @@ class EtcdClient:
                 raise
             return not str(fault).endswith(AUTH_DISABLED)
         return True
+
+    def set_authentication(self, endpoint: ClientUrl, *, enabled: bool) -> None:
+        """Switch authentication on or off. On needs the user root with the role root. Idempotent."""
+        self._manage_users(endpoint, "AuthEnable" if enabled else "AuthDisable")
+
+    def users(self, endpoint: ClientUrl) -> Users:
+        """Return every user with its roles. Like every call on users, it needs a quorum and adds to the raft log."""
+        names = self._manage_users(endpoint, "UserList").users
+        return {name: tuple(self._manage_users(endpoint, "UserGet", name.encode()).roles) for name in names}
+
+    def roles(self, endpoint: ClientUrl) -> tuple[str, ...]:
+        """Return the roles that were added. The role root exists without that."""
+        return tuple(self._manage_users(endpoint, "RoleList").roles)
+
+    def add_user(self, endpoint: ClientUrl, name: str, password: str | None) -> None:
+        """Add a user. Without a password, only a certificate can name it."""
+        options = encode_ints(int(password is None))  # authpb.UserAddOptions.no_password
+        self._manage_users(endpoint, "UserAdd", name.encode(), (password or "").encode(), options)
+
+    def grant_role(self, endpoint: ClientUrl, user: str, role: str) -> None:
+        """Give a user a role. Idempotent."""
+        self._manage_users(endpoint, "UserGrantRole", user.encode(), role.encode())
+
+    def delete_user(self, endpoint: ClientUrl, name: str) -> None:
+        """Delete a user, if it exists."""
+        if name in self._manage_users(endpoint, "UserList").users:
+            self._manage_users(endpoint, "UserDelete", name.encode())
+
+    def _manage_users(self, endpoint: ClientUrl, method: str, *fields: bytes) -> Any:
+        """Make a call of etcd's Auth service, whose request has these fields from number 1 on."""
+        link = self._links.to(endpoint)
+        request = b"".join(encode_bytes(number, each) for number, each in enumerate(fields, start=1))
+        return self._call(link, link.auth(method), request, self._deadlines.change)
 
     def count_keys(self, endpoint: ClientUrl, revision: int) -> int:
         """Return this member's key count at the revision (0: the current one). Raise Refused like `hash_kv`."""

@@ -64,6 +64,8 @@ class Sources:
     """What this agent shares with the others, or None before its first round has ended."""
     refresh: Callable[[], Future[None] | None] = lambda: None
     """Requests a new summary. Returns a future that is done within seconds, or None if there is nothing to wait for."""
+    auth: Callable[[], object] = lambda: None
+    """The users as which this agent reaches etcd, or None before its first round has ended."""
 
     def ready_now(self) -> Verdict:
         """Return the last round's readiness, or False if the loop is stuck: it would not notice that etcd exited."""
@@ -267,11 +269,10 @@ def _status(sources: Sources) -> _Answer:
     return HTTPStatus.OK, f"{body}\n".encode(), "application/json"
 
 
-def _view(sources: Sources) -> _Answer:
-    view = sources.view()
-    if view is None:
+def _shared(document: object) -> _Answer:
+    if document is None:
         return _verdict((False, "no round has ended yet"))
-    return HTTPStatus.OK, json.dumps(plain(view)).encode(), "application/json"
+    return HTTPStatus.OK, json.dumps(plain(document)).encode(), "application/json"
 
 
 def _html(text: str) -> _Answer:
@@ -283,5 +284,6 @@ _ANSWERS: Mapping[str, Callable[[Sources], _Answer]] = {
     "/livez": lambda sources: _verdict(sources.alive()),
     "/readyz": lambda sources: _verdict(sources.ready_now()),
     "/status": _status,
-    "/view": _view,
+    "/view": lambda sources: _shared(sources.view()),
+    "/auth": lambda sources: _shared(sources.auth()),
 }

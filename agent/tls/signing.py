@@ -111,6 +111,12 @@ def subject_of(certificate: str) -> bytes:
     return x509.load_pem_x509_certificate(certificate.encode()).subject.public_bytes()
 
 
+def common_name_of(certificate: bytes) -> str:
+    """Return the common name of a PEM certificate as etcd reads it: the last one, or "" without one."""
+    names = x509.load_pem_x509_certificate(certificate).subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+    return str(names[-1].value) if names else ""
+
+
 def issuer_of(certificate: bytes) -> tuple[bytes, datetime]:
     """Return the issuer's name in DER and the expiry time of a DER certificate."""
     found = x509.load_der_x509_certificate(certificate)

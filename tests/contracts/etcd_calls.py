@@ -92,7 +92,7 @@ def hash_by_etcdctl(version: EtcdVersion, endpoint: ClientUrl, revision: int) ->
 
 
 def enable_auth(version: EtcdVersion, endpoint: ClientUrl, *flags: str) -> None:
-    """Enable authentication with the one user `root`, as docs/auth.md does."""
+    """Enable authentication with the one user `root`."""
     etcdctl(version, endpoint, *flags, "user", "add", "root", "--interactive=false", stdin=PASSWORD)
     etcdctl(version, endpoint, *flags, "user", "grant-role", "root", "root")
     etcdctl(version, endpoint, *flags, "auth", "enable")

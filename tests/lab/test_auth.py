@@ -67,7 +67,7 @@ def password_file(tmp_path: Path) -> Path:
 
 
 def turn_on(lab: Lab, version: EtcdVersion) -> None:
-    """Turn authentication on as docs/auth.md describes."""
+    """Turn authentication on with etcdctl."""
     command = [str(version.etcdctl), f"--endpoints=http://{lab.addresses()[0]}:2379"]
     for words, said in (
         (["user", "add", "root", "--interactive=false"], PASSWORD),

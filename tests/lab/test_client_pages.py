@@ -1,4 +1,4 @@
-"""The commands of the pages on clients, TLS and authentication, typed in the lab."""
+"""The commands of the pages on clients and TLS, typed in the lab."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ import struct
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -18,33 +17,13 @@ from agent.lab.client import Lab
 from agent.lab.spec import OPERATOR_KEY
 from tests.lab.conftest import MakeLab
 from tests.lab.harness import all_ready, in_background, wait_until, wait_whole
-from tests.lab.losing import PACE, wait_snapshot
+from tests.lab.losing import PACE
 from tests.lab.shell import type_on
 from tests.lab.test_clients import NAME, addresses_in, names_in
-from tests.lab.watching import CALM, runs_a_task
+from tests.lab.watching import CALM
 from tests.pages import Blocks, runs
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
-
-
-@runs("auth.md")
-def test_authentication_is_turned_on(make_lab: MakeLab, blocks: Blocks, tmp_path: Path) -> None:
-    (block,) = blocks
-    password = tmp_path / "password"
-    password.touch(0o600)
-    password.write_text("secret\n")
-    settings = {**CALM, "auth": {"user": "root", "password_file": str(password)}, "snapshots": {"drill_interval": "0s"}}
-    lab = make_lab(instances=1, settings=settings, pace=PACE)
-    wait_whole(lab, 1)
-    (instance,) = lab.instances()
-    wait_snapshot(lab, 1)
-    wait_until(lambda: not runs_a_task(instance), 30, "the first snapshot is done: `snapshot take` refuses before that")
-    (instance.folder / "etcd-password").symlink_to(password)
-    type_on(lab, instance.id, block)
-    assert members.put(instance.address, "key", "without a user") is None
-    with members.as_user("root", "secret"):
-        assert members.put(instance.address, "key", "as root", 20)
-    type_on(lab, instance.id, replace(block, script="etcd-asg-agent snapshot take"))
 
 
 @runs("tls.md")
