@@ -442,7 +442,18 @@ class Certificates(Protocol):
         ...
 
     def trusted_by(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, frozenset[int] | Unknown]:
-        """Return the authorities that each etcd trusts, by its TLS handshake; `UNKNOWN_AUTHORITY` if foreign."""
+        """Return the authorities that each etcd trusts, by its TLS handshake; `UNKNOWN_AUTHORITY` if foreign.
+
+        The operator's authorities that this instance trusts too, during a change of mode, are left out.
+        """
+
+
+class Handshakes(Protocol):
+    """TLS handshakes with members, in which both sides present a certificate."""
+
+    def distrust(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, str]:
+        """Return the endpoints at which one side rejects the other's authority, each with what that member does."""
+        ...
 
 
 class TargetGroups(Protocol):
@@ -495,8 +506,9 @@ class Clients:
     host: Host
     task_runner: TaskRunner
     dns: Dns | None = None  # None: no DNS records are published
-    certificates: Certificates | None = None  # None: `tls.mode` is not "ca"
+    certificates: Certificates | None = None  # None: neither `tls.mode` nor `tls.also` is "ca"
     targets: TargetGroups | None = None  # None: no target groups are configured
     agents: OtherAgents | None = None  # None: other agents are not contacted
     archive: LogArchive | None = None  # None: the log archive is off
     volume_tags: VolumeTags | None = None  # None: volumes are not kept
+    handshakes: Handshakes | None = None  # None: `tls.mode` is "off"

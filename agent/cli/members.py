@@ -39,7 +39,7 @@ def show_members(args: argparse.Namespace) -> int:
     wired = wire(load_settings(args))
     o = plan_round(wired).observation
     if isinstance(found := o.membership, Membership):
-        urls = {each.id: each.client_urls[0] for each in found.members if each.client_urls}
+        urls = {each.id: url for each in found.members if (url := wired.policy.client_url_of(each))}
         _print(found.cluster_id, found.via, _rows(wired, found.members, urls), confirmed=True, as_json=args.json)
         return 0
     last = last_known_members(_with_local_lists(wired, o))

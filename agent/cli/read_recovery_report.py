@@ -176,21 +176,22 @@ Statuses = Mapping[InstanceId, tuple[ClientUrl, MemberStatus]]
 
 def _statuses(clients: RecoveryClients, fleet: Fleet, unmanaged: Iterable[ClientUrl]) -> Statuses:
     """Return the answers by instance. An unmanaged member is named by its URL."""
-    urls = {**_client_urls(clients, fleet), **{InstanceId(url): url for url in unmanaged}}
-    statuses = clients.etcd.statuses(sorted(urls.values()))
-    found = {name: (url, statuses.get(url)) for name, url in urls.items()}
-    return {name: (url, status) for name, (url, status) in found.items() if isinstance(status, MemberStatus)}
+    urls = [*_client_urls(clients, fleet), *((InstanceId(url), url) for url in unmanaged)]
+    statuses = clients.etcd.statuses(sorted(url for _, url in urls))
+    found = ((name, url, statuses.get(url)) for name, url in reversed(urls))  # the preferred URL wins
+    return {name: (url, status) for name, url, status in found if isinstance(status, MemberStatus)}
 
 
 def _listening(clients: RecoveryClients, fleet: Fleet) -> frozenset[InstanceId]:
     """Return the instances whose client port accepts connections, even if etcd then refuses the request."""
     urls = _client_urls(clients, fleet)
-    found = clients.etcd.listening(sorted(urls.values()))
-    return frozenset(name for name, url in urls.items() if url in found)
+    found = clients.etcd.listening(sorted(url for _, url in urls))
+    return frozenset(name for name, url in urls if url in found)
 
 
-def _client_urls(clients: RecoveryClients, fleet: Fleet) -> Mapping[InstanceId, ClientUrl]:
-    return {each.id: clients.policy.client_url(each.private_ip) for each in fleet.up if each.private_ip}
+def _client_urls(clients: RecoveryClients, fleet: Fleet) -> list[tuple[InstanceId, ClientUrl]]:
+    urls_at = clients.policy.client_urls
+    return [(each.id, url) for each in fleet.up if each.private_ip for url in urls_at(each.private_ip)]
 
 
 def _membership(clients: RecoveryClients, answers: Statuses) -> Membership | Unknown:

@@ -242,7 +242,7 @@ class _Cluster:
         return {url: each for url, each in self._statuses().items() if self._is_old_member(each)}
 
     def _statuses(self) -> Mapping[ClientUrl, MemberStatus | Unknown]:
-        return self.on.etcd.statuses([url for each in self.members.voters for url in each.client_urls[:1]])
+        return self.on.etcd.statuses([*filter(None, map(self.on.policy.client_url_of, self.members.voters))])
 
     def _is_old_member(self, status: MemberStatus | Unknown) -> TypeGuard[MemberStatus]:
         return isinstance(status, MemberStatus) and status.cluster_id == self.members.cluster_id

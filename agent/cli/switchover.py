@@ -69,8 +69,9 @@ def _switchover(args: argparse.Namespace) -> int:
     if isinstance(listing, Unknown):
         _warn(f"EC2 did not list the instances, so a terminating one may be chosen: {listing.detail}")
     addresses = [clients.me.private_ip, *(each.private_ip for each in (fleet.up if fleet else ()))]
-    switch = Switchover(clients.etcd, partial(clients.clock.sleep, CHECK_PAUSE))
-    membership = switch.find_members(sorted({clients.policy.client_url(each) for each in addresses if each}))
+    switch = Switchover(clients.etcd, partial(clients.clock.sleep, CHECK_PAUSE), clients.policy.preferred)
+    urls = sorted({url for each in addresses if each for url in clients.policy.client_urls(each)})
+    membership = switch.find_members(sorted(urls, key=clients.policy.is_second_choice))
     reclaimed = _with_spot_notice(settings, clients.me.instance, membership.voters)
     done = switch.run(membership, fleet, reclaimed, args.to)
     if not args.json:
@@ -90,6 +91,7 @@ class Switchover:
 
     etcd: Etcd
     pause: Callable[[], object]
+    preferred: Callable[[Sequence[ClientUrl]], ClientUrl] = min  # of a member's URLs
 
     def find_members(self, endpoints: Sequence[ClientUrl]) -> Membership:
         """Return the member list, read through a quorum by way of any of these endpoints."""
@@ -117,7 +119,7 @@ class Switchover:
         if choice.to == choice.leader:
             return choice
         try:
-            self.etcd.move_leader(choice.leader.client_urls[0], choice.to.id)
+            self.etcd.move_leader(self.preferred(choice.leader.client_urls), choice.to.id)
         except (Refused, Unavailable) as error:
             definite = isinstance(error, Refused) or error.unknown.why is UnknownReason.OURS
             self._confirm(membership, choice.to, str(error), checks=1 if definite else CHECKS)
@@ -138,7 +140,7 @@ class Switchover:
 
     def _statuses(self, membership: Membership) -> dict[MemberId, MemberStatus]:
         """Return the answers by member. An answer from another member at a reused address does not count."""
-        urls = {each.id: each.client_urls[0] for each in membership.members if each.client_urls}
+        urls = {each.id: self.preferred(each.client_urls) for each in membership.members if each.client_urls}
         answers = self.etcd.statuses(sorted(set(urls.values())))
         found = {id_: answers[url] for id_, url in urls.items()}
         return {id_: each for id_, each in found.items() if isinstance(each, MemberStatus) and each.member_id == id_}

@@ -20,10 +20,11 @@ from urllib.parse import urlsplit
 from agent.cli.config import add_settings_arguments, load_settings
 from agent.cli.whoami import whoami
 from agent.model.certificates import Authorities, IssuedCertificates
-from agent.model.cluster import Membership
+from agent.model.cluster import Member, Membership
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory.polling import PollingMemory
+from agent.model.shared_settings import is_tls
 from agent.settings.kinds import Duration, InvalidValue
 
 if TYPE_CHECKING:
@@ -35,10 +36,12 @@ EXIT_USAGE = 2
 LIFETIME = Duration(timedelta(minutes=1), timedelta(days=366))
 CLIENT_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,62}")
 HANDSHAKE_TIMEOUT = timedelta(seconds=3)
+ONLY_PLAIN = "answers only plain text"
 
 DESCRIPTION = """\
 With tls.mode = "ca", each agent issues its instance's certificates from an authority in Parameter Store. These commands
-show the authority, issue client certificates from it, and rotate it. See docs/tls.md."""
+show the authority, issue client certificates from it, and rotate it. During a change of tls.mode, `status` shows how
+far each member is, and the next step. See docs/tls.md."""
 ROTATE = """\
 Takes the next of three steps if the handshakes of all members show that it is safe, or names those that are not ready:
  1. Create the next authority. Both are trusted, and the old one issues. Each etcd restarts once, one at a time.
@@ -95,6 +98,7 @@ class Handshakes:
     trusts: frozenset[int]
     shows: frozenset[int]  # the issuers of its certificates on both ports
     expires_at: datetime
+    answers_plain: bool = False  # beside TLS
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,6 +107,7 @@ class Unchecked:
 
     name: str
     why: str
+    answers_plain: bool = False
 
 
 def next_step(authorities: Authorities, members: Sequence[Handshakes | Unchecked]) -> tuple[int, str, tuple[str, ...]]:
@@ -142,90 +147,144 @@ DONE_BEFORE = "Already done by another operator or agent"
 
 def _check_members(membership: Membership, peer_port: int, keys: Mapping[int, Keys]) -> list[Handshakes | Unchecked]:
     """Check every member with a handshake on its client port and its peer port."""
-    return [_check_member(each.name or str(each), each.client_urls, peer_port, keys) for each in membership.members]
+    return [_check_member(each, peer_port, keys) for each in membership.members]
 
 
-def _check_member(name: str, urls: Sequence[str], peer_port: int, keys: Mapping[int, Keys]) -> Handshakes | Unchecked:
+def _check_member(member: Member, peer_port: int, keys: Mapping[int, Keys]) -> Handshakes | Unchecked:
     from agent.tls.handshake import read_handshake
     from agent.tls.signing import issuer_of, subject_of
 
     peers = {subject_of(each.peers.certificate): number for number, each in keys.items()}
     clients = {subject_of(each.clients.certificate): number for number, each in keys.items()}
-    url = urlsplit(urls[0]) if urls else None
-    if url is None or url.hostname is None or url.port is None:
-        return Unchecked(name, "was never started")
+    name, plain = member.name or str(member), not all(map(is_tls, member.client_urls))
+    url = urlsplit(next(filter(is_tls, member.client_urls), ""))
+    if url.hostname is None or url.port is None:
+        return Unchecked(name, ONLY_PLAIN if plain else "was never started", plain)
     try:
-        client = read_handshake(url.hostname, url.port, HANDSHAKE_TIMEOUT)
-        peer = read_handshake(url.hostname, peer_port, HANDSHAKE_TIMEOUT)
+        client = peer = read_handshake(url.hostname, url.port, HANDSHAKE_TIMEOUT)
+        if any(map(is_tls, member.peer_urls)):
+            peer = read_handshake(url.hostname, peer_port, HANDSHAKE_TIMEOUT)
+        else:
+            peers = clients  # only the client port has a handshake
     except CallError as trouble:
-        return Unchecked(name, str(trouble))
+        return Unchecked(name, str(trouble), plain)
     (client_issuer, client_end), (peer_issuer, peer_end) = issuer_of(client.certificate), issuer_of(peer.certificate)
     at_client = frozenset(clients.get(each, 0) for each in client.authorities)
     at_peer = frozenset(peers.get(each, 0) for each in peer.authorities)
     trusts = (at_client & at_peer) | ((at_client | at_peer) & {0})
     shows = frozenset({clients.get(client_issuer, 0), peers.get(peer_issuer, 0)})
-    return Handshakes(name, trusts, shows, min(client_end, peer_end))
+    return Handshakes(name, trusts, shows, min(client_end, peer_end), plain)
+
+
+# ---- a change of mode --------------------------------------------------------------------------------------------
+
+
+def change_step(mode: str, also: str, members: Sequence[Handshakes | Unchecked]) -> tuple[str, tuple[str, ...]] | None:
+    """Return the step that follows these settings, and what blocks it. None: no change is under way."""
+    if not also:
+        plain = tuple(f"{each.name} still answers plain text" for each in members if each.answers_plain)
+        return ("finish the instance refresh, which closes plain text", plain) if plain else None
+    behind = (each for each in members if isinstance(each, Unchecked) or _settings_shown(each) != (mode, also))
+    waits = (
+        f"{each.name}: {each.why}" if isinstance(each, Unchecked) else f"{each.name} has other TLS settings"
+        for each in behind
+    )
+    return CHANGE_TEXT[also], tuple(waits)
+
+
+def _settings_shown(member: Handshakes) -> tuple[str, str]:
+    """Return the `tls.mode` and `tls.also` that explain a member's handshakes."""
+    mode = "files" if 0 in member.shows else "ca"
+    if member.answers_plain:
+        return mode, "off"
+    trusts_both = 0 in member.trusts and len(member.trusts) > 1
+    return mode, ("ca" if mode == "files" else "files") if trusts_both else ""
+
+
+CHANGE_TEXT = {
+    "off": "once all clients use TLS, remove tls.also and refresh the instances; this last step closes plain text "
+    '(the other way: also set tls.mode = "off")',
+    "ca": 'give clients the bundle (tls bundle), set tls.mode = "ca" and tls.also = "files", and refresh the instances '
+    "(the other way: remove tls.also)",
+    "files": "once all clients have certificates of `tls issue`, remove tls.also and the files' settings, and refresh "
+    'the instances (the other way: tls.mode = "files", tls.also = "ca")',
+}
 
 
 # ---- the verbs ---------------------------------------------------------------------------------------------------
 
 
 def _status(args: argparse.Namespace) -> int:
-    settings = _settings(args)
-    store = _store(settings)
-    authorities, keys = _read(store)
+    settings = _settings(args, needs_authority=False)
+    tls = settings.tls
+    authorities, keys = _read(_store(settings)) if tls.uses("ca") else (None, {})
     members = _check_members(_membership(settings), settings.etcd.peer_port, keys)
-    number, step, waits = next_step(authorities, members)
+    change = change_step(tls.mode, tls.also, members)
     if args.json:
-        print(json.dumps(_as_json(authorities, keys, members, (number, step, waits)), indent=2))
+        found = {
+            **({} if authorities is None else _authorities_as_json(authorities, keys, members)),
+            "members": [*map(_member_as_json, members)],
+            "change": change and {"step": change[0], "waits": list(change[1])},
+        }
+        print(json.dumps(found, indent=2))
         return 0
-    print(f"{authorities}")
-    for each, found in sorted(keys.items()):
-        print(f"authority {each} expires at {_expiry(found):%Y-%m-%dT%H:%M:%SZ}")
+    print(authorities or 'tls.mode is "files": the cluster has no authority of its own')
+    for each, pairs in sorted(keys.items()):
+        print(f"authority {each} expires at {_expiry(pairs):%Y-%m-%dT%H:%M:%SZ}")
     for member in members:
-        print(_line(member))
-    print(
-        f"next step of a rotation: {STEP_TEXT[step].format(number)}" + "".join(f"\n  waits: {each}" for each in waits)
-    )
+        print(_line(member, numbered=authorities is not None))
+    if change is not None:
+        _print_step(f"next step of the change of mode: {change[0]}", change[1])
+    elif authorities is not None:
+        number, step, waits = next_step(authorities, members)
+        _print_step(f"next step of a rotation: {STEP_TEXT[step].format(number)}", waits)
     return 0
 
 
-def _line(member: Handshakes | Unchecked) -> str:
+def _print_step(step: str, waits: Sequence[str]) -> None:
+    print(step + "".join(f"\n  waits: {each}" for each in waits))
+
+
+def _line(member: Handshakes | Unchecked, *, numbered: bool) -> str:
     if isinstance(member, Unchecked):
-        return f"{member.name}  cannot be checked: {member.why}"
-    until = f"{member.expires_at:%Y-%m-%dT%H:%M:%SZ}"
-    return f"{member.name}  trusts {_numbers(member.trusts)}; shows {_numbers(member.shows)}, until {until}"
+        return f"{member.name}  {member.why if member.why == ONLY_PLAIN else f'cannot be checked: {member.why}'}"
+    shown = f"trusts {_numbers(member.trusts)}; shows {_numbers(member.shows)}" if numbered else "has a certificate"
+    plain = "; still answers plain text" if member.answers_plain else ""
+    return f"{member.name}  {shown}, until {member.expires_at:%Y-%m-%dT%H:%M:%SZ}{plain}"
 
 
-def _as_json(
-    authorities: Authorities,
-    keys: Mapping[int, Keys],
-    members: Sequence[Handshakes | Unchecked],
-    upcoming: tuple[int, str, tuple[str, ...]],
+def _authorities_as_json(
+    authorities: Authorities, keys: Mapping[int, Keys], members: Sequence[Handshakes | Unchecked]
 ) -> dict[str, Any]:
+    number, step, waits = next_step(authorities, members)
     return {
         "trusted": list(authorities.trusted),
         "issuer": authorities.issuer,
         "expire_at": {str(number): _expiry(each).isoformat() for number, each in sorted(keys.items())},
-        "members": [
-            {"name": each.name, "unknown": each.why}
-            if isinstance(each, Unchecked)
-            else {
-                "name": each.name,
-                "trusts": sorted(each.trusts),
-                "shows": sorted(each.shows),
-                "expires_at": each.expires_at.isoformat(),
-            }
-            for each in members
-        ],
-        "next": {"authority": upcoming[0], "step": upcoming[1], "waits": list(upcoming[2])},
+        "next": {"authority": number, "step": step, "waits": list(waits)},
     }
 
 
+def _member_as_json(member: Handshakes | Unchecked) -> dict[str, Any]:
+    common = {"name": member.name, "answers_plain": member.answers_plain}
+    if isinstance(member, Unchecked):
+        return {**common, "unknown": member.why}
+    until = member.expires_at.isoformat()
+    return {**common, "trusts": sorted(member.trusts), "shows": sorted(member.shows), "expires_at": until}
+
+
 def _bundle(args: argparse.Namespace) -> int:
-    authorities, keys = _read(_store(_settings(args)))
-    print("".join(keys[each].clients.certificate for each in authorities.trusted), end="")
+    settings = _settings(args)
+    print(_clients_bundle(settings, *_read(_store(settings))), end="")
     return 0
+
+
+def _clients_bundle(settings: Settings, authorities: Authorities, keys: Mapping[int, Keys]) -> str:
+    """Return the authorities that sign the members' certificates. During a change, the operator's are among them."""
+    from agent.tls.certificates import read_pem
+
+    own = "".join(keys[each].clients.certificate for each in authorities.trusted)
+    return own if settings.tls.ca is None else own + read_pem(settings.tls.ca)
 
 
 def _issue(args: argparse.Namespace) -> int:
@@ -237,8 +296,9 @@ def _issue(args: argparse.Namespace) -> int:
         return _usage(f"--life: got {args.life!r}; expected {error}")
     if not CLIENT_NAME.fullmatch(args.client):
         return _usage(f"--client: got {args.client!r}; expected up to 63 letters, digits and ._@-")
-    authorities, keys = _read(_store(_settings(args)))
-    bundle = "".join(keys[each].clients.certificate for each in authorities.trusted)
+    settings = _settings(args)
+    authorities, keys = _read(_store(settings))
+    bundle = _clients_bundle(settings, authorities, keys)
     until = issue_client(keys[authorities.issuer], bundle, args.client, args.out, SystemClock().wall(), life)
     print(f"{args.out}/{args.client}.crt, .key and {args.out}/ca.crt: valid until {until:%Y-%m-%dT%H:%M:%SZ}")
     return 0
@@ -263,6 +323,8 @@ def issue_client(issuer: Keys, bundle: str, name: str, out: Path, now: datetime,
 
 def _rotate(args: argparse.Namespace) -> int:
     settings = _settings(args)
+    if settings.tls.also:
+        raise Refused("nothing was changed: tls.also is set, so finish the change of mode first", UnknownReason.OURS)
     store = _store(settings)
     authorities, keys = _read(store)
     members = _check_members(_membership(settings), settings.etcd.peer_port, keys)
@@ -316,9 +378,9 @@ def first_unused(issued: IssuedCertificates | None, wanted: int | None) -> int:
 # ---- shared by the verbs ------------------------------------------------------------------------------------------
 
 
-def _settings(args: argparse.Namespace) -> Settings:
+def _settings(args: argparse.Namespace, *, needs_authority: bool = True) -> Settings:
     settings = load_settings(args)
-    if settings.tls.mode != "ca":
+    if settings.tls.mode == "off" or (needs_authority and not settings.tls.uses("ca")):
         message = f'tls.mode is "{settings.tls.mode}": the cluster has its own authority only with "ca"'
         raise Refused(message, UnknownReason.OURS)
     return settings

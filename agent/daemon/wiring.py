@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import threading
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
@@ -69,11 +69,12 @@ from agent.tasks.context import TaskContext
 from agent.tasks.dispatch import Tasks
 from agent.tasks.replay import ArchiveTasks
 from agent.tasks.runner import ThreadTaskRunner
+from agent.tls.mutual import MutualHandshakes
 from agent.volumes.clients import VolumeClients
 
 if TYPE_CHECKING:
     from agent.tls.authorities import AuthorityStore
-    from agent.tls.certificates import InstanceCertificates
+    from agent.tls.certificates import InstanceCertificates, OperatorsAuthorities
 
 IMDS_WAIT = timedelta(minutes=1)
 """How long the commands that run early in a boot wait for IMDS."""
@@ -158,7 +159,7 @@ def metadata(settings: Settings, counter: CallCounter) -> Imds:
     """Return the IMDS client, which identifies this instance and its region."""
     return Imds(
         endpoint_from(os.environ),
-        settings.scheme,
+        settings.peer_scheme,
         settings.etcd.peer_port,
         on_call=counter.aws_call,
         wanted=lambda: wanted(
@@ -208,6 +209,7 @@ def wire(settings: Settings, counter: CallCounter | None = None, stop: threading
     tasks = Tasks(context, steady_clock, bucket, store, etcd, disk, replays)
     cloud = cloud_client(settings, aws, me)
     etcd.others = lambda: cloud.others
+    tls = client_tls_files(settings)
     clients = Clients(
         clock=SystemClock(stop),
         metadata=imds,
@@ -222,6 +224,7 @@ def wire(settings: Settings, counter: CallCounter | None = None, stop: threading
         agents=HttpAgents(settings.http.listen.port, steady_clock, agent_policy.patient_trouble_interval),
         archive=None if shipper is None else LogArchive(chunk_store(settings, aws), shipper),
         volume_tags=ebs_client(settings, aws) if settings.volumes.kept else None,
+        handshakes=None if tls is None else MutualHandshakes(tls, settings.timing.etcd_status_timeout),
     )
     return Wired(aws, clients, agent_policy, me, tasks, store, etcd.others, shipper)
 
@@ -318,7 +321,7 @@ def operator_clients(settings: Settings) -> OperatorClients:
         hint = "set discovery.tags, or run this on an instance of the cluster"
         raise Refused(f"cannot tell which instances belong to the cluster: {hint}", UnknownReason.OURS)
     bucket, store = _bucket(settings, aws)
-    agent_policy, scheme = policy(settings), settings.scheme
+    agent_policy, scheme = policy(settings), settings.peer_scheme
     cloud, etcd = cloud_client(settings, aws, OPERATOR if tags else me), _etcd(settings, NullCounter())
     etcd.others = lambda: cloud.others
     return OperatorClients(
@@ -401,7 +404,7 @@ def operators_authority_store(settings: Settings) -> AuthorityStore:
 
 
 def _certificates(settings: Settings, aws: Aws, me: Me, names: tuple[str, ...]) -> InstanceCertificates | None:
-    if settings.tls.mode != "ca":
+    if not settings.tls.uses("ca"):
         return None
     from agent.tls.certificates import CertifiedInstance, InstanceCertificates
 
@@ -414,7 +417,18 @@ def _certificates(settings: Settings, aws: Aws, me: Me, names: tuple[str, ...]) 
         clock.wall,
         clock.nonce,
         settings.timing.etcd_status_timeout,
+        operators_authorities(settings),
     )
+
+
+def operators_authorities(settings: Settings) -> OperatorsAuthorities | None:
+    """Return the authorities of the mode `files`, if they are trusted beside the cluster's own."""
+    tls = settings.tls
+    if not tls.uses("ca") or tls.ca is None or tls.peer_ca is None:
+        return None
+    from agent.tls.certificates import OperatorsAuthorities
+
+    return OperatorsAuthorities(tls.ca, tls.peer_ca)
 
 
 def _etcd(settings: Settings, counter: CallCounter) -> EtcdAtAnyAddress:
@@ -431,18 +445,27 @@ def login(settings: Settings) -> Login | None:
 
 def client_tls_files(settings: Settings) -> TlsFiles | None:
     """Return the files with which the agent connects to etcd's client port, or None without TLS."""
-    tls = settings.tls
-    if tls.mode == "ca":
+    server = server_tls_files(settings)
+    if server is None:
+        return None
+    if settings.tls.mode == "ca":
         from agent.tls.certificates import client_tls
 
-        return client_tls(settings.etcd.data_root)
-    if tls.mode != "files" or tls.ca is None:
-        return None
-    return TlsFiles(tls.ca, tls.cert, tls.key)
+        return replace(client_tls(settings.etcd.data_root), ca=server.ca)
+    return TlsFiles(server.ca, server.cert, server.key, first_ca=settings.tls.ca if settings.tls.also == "ca" else None)
 
 
 def server_tls_files(settings: Settings) -> ServerTls | None:
-    """Return etcd's certificate files, or None if etcd serves plain HTTP."""
+    """Return etcd's certificate files, or None if etcd serves only plain HTTP."""
+    files = _files_of_mode(settings)
+    if files is None or operators_authorities(settings) is None:
+        return files
+    from agent.tls.certificates import trusting_both
+
+    return trusting_both(files, settings.etcd.data_root)
+
+
+def _files_of_mode(settings: Settings) -> ServerTls | None:
     tls = settings.tls
     if tls.mode == "ca":
         from agent.tls.certificates import server_tls
@@ -461,11 +484,12 @@ def supervisor(settings: Settings, clock: SystemClock) -> Supervisor:
     return SystemdSupervisor(etcd.data_root, clock, etcd.binary)
 
 
-def _host(settings: Settings, me: Me, disk: DataRoot, clock: SystemClock) -> InstanceHost:
+def etcd_settings(settings: Settings, private_ip: str, data_dir: Path) -> EtcdSettings:
+    """Return the settings of an etcd at this address."""
     etcd = settings.etcd
-    etcd_settings = EtcdSettings(
-        data_dir=disk.data,
-        private_ip=me.private_ip,
+    return EtcdSettings(
+        data_dir=data_dir,
+        private_ip=private_ip,
         client_port=etcd.client_port,
         metrics_port=etcd.metrics_port,
         peer_port=etcd.peer_port,
@@ -474,8 +498,13 @@ def _host(settings: Settings, me: Me, disk: DataRoot, clock: SystemClock) -> Ins
         heartbeat_ms=etcd.heartbeat_ms,
         election_ms=etcd.election_ms,
         tls=server_tls_files(settings),
+        also_plain=settings.tls.also == "off",
         extra=etcd.extra,
     )
+
+
+def _host(settings: Settings, me: Me, disk: DataRoot, clock: SystemClock) -> InstanceHost:
+    local = etcd_settings(settings, me.private_ip, disk.data)
     return InstanceHost(
-        disk, supervisor(settings, clock), etcd.binary, etcd_settings, settings.timing.etcd_stop_timeout
+        disk, supervisor(settings, clock), settings.etcd.binary, local, settings.timing.etcd_stop_timeout
     )

@@ -257,6 +257,8 @@ def _authorities_every(o: Observation, memory: Memory, policy: Policy) -> timede
 
 def _trusting_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """The handshakes take a few milliseconds. They run in every round while a reload is due, else periodically."""
+    if policy.tls_also and o.issued is None:
+        return timedelta(0)  # they may prove that the cluster has had no authority yet
     if not policy.issues_certificates or not isinstance(o.local, MemberStatus):
         return None
     return timedelta(0) if memory.etcd.must_reload else TRUST_EVERY

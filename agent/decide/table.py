@@ -77,6 +77,7 @@ RULES: tuple[Rule, ...] = (
     Rule("give-up-move", arriving.give_up_moved_member),
     Rule("check-upgrade", upgrade.check_restart_version),
     Rule("await-certificates", certificates.await_certificates),
+    Rule("check-tls-step", settings.alert_on_skipped_tls_step),
     Rule("take-over-volume", arriving.take_over_member),
     Rule("tell-of-move", restarting.update_moved_peer_url),
     Rule("restart-in-place", restarting.restart_in_place),

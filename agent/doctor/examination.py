@@ -188,6 +188,7 @@ def _tls(
 
     pairs = certificates.pairs(_tls_files(settings), _address(me))
     yield from judging.judge(settings.tls.mode, pairs, account, clock.wall())
+    yield from judging.judge_change(settings.tls.also)
     password = settings.auth.password_file
     if password is not None:
         yield from judging.judge_password(known(lambda: looking.entry(password)), password, account)

@@ -6,6 +6,7 @@ change, because gRPC reads them only once. `Link` lists the available methods an
 
 from __future__ import annotations
 
+import os
 import ssl
 import threading
 from collections import OrderedDict
@@ -20,6 +21,7 @@ from agent.model.faults import Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
 from agent.model.limits import PEM_FILE
+from agent.model.shared_settings import is_tls
 from agent.system import bounded
 
 Request = TypeVar("Request")
@@ -62,13 +64,19 @@ class TlsFiles:
     ca: Path
     cert: Path | None = None
     key: Path | None = None
+    first_ca: Path | None = None  # stands in for `ca` until that file is written
 
     def __post_init__(self) -> None:
         assert (self.cert is None) == (self.key is None), "a certificate and its key go together"
 
+    @property
+    def trusted(self) -> Path:
+        """The CA file to use now."""
+        return self.ca if self.first_ca is None or os.access(self.ca, os.F_OK) else self.first_ca
+
     def stamp(self) -> tuple[tuple[int, int, int], ...]:
         """Return a value that changes when any of the files is written or replaced."""
-        paths = (path for path in (self.ca, self.cert, self.key) if path is not None)
+        paths = (path for path in (self.trusted, self.cert, self.key) if path is not None)
         files = (bounded.checked(path, PEM_FILE) for path in paths)
         return tuple((each.st_mtime_ns, each.st_ino, each.st_size) for each in files)
 
@@ -80,7 +88,7 @@ class TlsFiles:
         context.hostname_checks_common_name = False
         try:
             self.stamp()  # checks the kind and size of the files
-            context.load_verify_locations(self.ca)
+            context.load_verify_locations(self.trusted)
             if self.cert is not None:
                 context.load_cert_chain(self.cert, self.key, password="")  # without a password, OpenSSL would prompt
         except OSError as error:
@@ -179,7 +187,7 @@ class LinkPool:
     def to(self, endpoint: ClientUrl) -> Link:
         """Return the shared channel to this endpoint. Raise Unavailable if the URL or the TLS files are unusable."""
         with self._lock:
-            self._close_if_tls_changed()
+            self._close_if_tls_changed(endpoint)
             link = self._open.get(endpoint)
             if link is None:
                 link = self._open[endpoint] = _open_link(endpoint, self._tls)
@@ -195,15 +203,15 @@ class LinkPool:
     def dedicated(self, endpoint: ClientUrl) -> Link:
         """Open an unshared channel for a long call. The caller closes it."""
         with self._lock:
-            self._close_if_tls_changed()
+            self._close_if_tls_changed(endpoint)
         return _open_link(endpoint, self._tls)
 
     def close(self) -> None:
         with self._lock:
             self._close_all()
 
-    def _close_if_tls_changed(self) -> None:
-        if self._tls is None:
+    def _close_if_tls_changed(self, endpoint: ClientUrl) -> None:
+        if self._tls is None or not is_tls(endpoint):  # a plain endpoint is asked before there are certificates
             return
         try:
             stamp = self._tls.stamp()
@@ -244,9 +252,9 @@ def _address_of(endpoint: ClientUrl) -> dict[str, str | int]:
 
 def _tls_arguments(endpoint: ClientUrl, tls: TlsFiles | None) -> dict[str, str]:
     """Return the TLS arguments for python-etcd3, which uses TLS if and only if it gets a CA file."""
-    if not endpoint.startswith("https://"):
+    if not is_tls(endpoint):
         return {}
     if tls is None:
         raise Unavailable(UnknownReason.OURS, f"{endpoint} uses TLS and no CA file is configured")
     client_cert = {"cert_cert": str(tls.cert), "cert_key": str(tls.key)} if tls.cert is not None else {}
-    return {"ca_cert": str(tls.ca), **client_cert}
+    return {"ca_cert": str(tls.trusted), **client_cert}

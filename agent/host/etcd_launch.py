@@ -43,22 +43,23 @@ class EtcdSettings:
     heartbeat_ms: int = 100
     election_ms: int = 1000
     tls: ServerTls | None = None
+    also_plain: bool = False  # with `tls`: the client port answers plain text too
     peer_port: int = 2380  # the port of `Launch.peer_url`
     extra: tuple[tuple[str, str], ...] = ()  # flag names without leading dashes, and their values
 
 
 def etcd_environment(launch: Launch, settings: EtcdSettings, version: str) -> dict[str, str]:
     """Return etcd's complete configuration as environment variables. The operator's extra flags take precedence."""
-    scheme = "http" if settings.tls is None else "https"
-    client_url = url_of(scheme, settings.private_ip, settings.client_port)
+    schemes = ("http",) if settings.tls is None else ("http", "https") if settings.also_plain else ("https",)
+    client_urls = ",".join(url_of(each, settings.private_ip, settings.client_port) for each in schemes)
     return {
         "ETCD_NAME": launch.name,
         "ETCD_DATA_DIR": str(settings.data_dir),
         "ETCD_LISTEN_PEER_URLS": ",".join(url for url in (launch.peer_url, launch.known_at) if url),
-        "ETCD_LISTEN_CLIENT_URLS": client_url,
+        "ETCD_LISTEN_CLIENT_URLS": client_urls,
         # plain HTTP; it answers even when a member without a quorum serves no other port (see docs/design.md)
         "ETCD_LISTEN_METRICS_URLS": url_of("http", settings.private_ip, settings.metrics_port),
-        "ETCD_ADVERTISE_CLIENT_URLS": client_url,
+        "ETCD_ADVERTISE_CLIENT_URLS": client_urls,
         "ETCD_INITIAL_ADVERTISE_PEER_URLS": launch.peer_url,
         "ETCD_INITIAL_CLUSTER": ",".join(f"{name}={url}" for name, url in launch.initial_cluster),
         "ETCD_INITIAL_CLUSTER_STATE": launch.state,

@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 
 from agent.archive.search import archive_end
 from agent.decide import Reads, facts_to_read
+from agent.decide.alerts.settings import is_about_to_join
 from agent.decide.handover.members import current_handover, unmanaged_urls
 from agent.decide.large_fleet import REPORTS_SKIPPED, is_far_back_in_queue
 from agent.decide.polling import keeps_failing, may_be_last_voter
@@ -35,6 +36,7 @@ from agent.model.log_archive import Shipping
 from agent.model.memory import Memory, groups_are_due
 from agent.model.observation import BucketVerdict, Me, Observation
 from agent.model.policy import Policy
+from agent.model.shared_settings import is_tls
 from agent.model.unlisted import described
 from agent.model.versions import panics_on_v2_requests
 
@@ -67,7 +69,7 @@ def observe(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Observa
     o = _with_snapshots(clients, o, reads, memory)
     o = _with_upkeep(clients, o, reads, policy)
     o = with_hold(clients, o) if Reads.HOLD in reads else o
-    o = _with_authorities(clients, o, reads, policy)
+    o = _with_distrust(clients, _with_authorities(clients, o, reads, policy), policy)
     return _with_volumes(clients, _with_reports(clients, o, reads, memory, policy), reads, memory)
 
 
@@ -295,6 +297,20 @@ def _with_authorities(clients: Clients, o: Observation, reads: frozenset[Reads],
     return replace(o, trusting=trusting)
 
 
+def _with_distrust(clients: Clients, o: Observation, policy: Policy) -> Observation:
+    """Before etcd starts, add the members whose certificates do not fit. An answer over TLS shows that they do."""
+    if clients.handshakes is None or not is_about_to_join(o) or not isinstance(o.membership, Membership):
+        return o
+    doubted = (each for each in o.membership.members if policy.tls_also == "off" or not o.answers.answered(each.id))
+    asked = {each.id: url for each in doubted if (url := policy.client_url_of(each)) and is_tls(url)}
+    if not asked or o.issued is None:
+        return o
+    found = try_read(partial(clients.handshakes.distrust, tuple(asked.values())))
+    if isinstance(found, Unknown):
+        return replace(o, distrust=found)
+    return replace(o, distrust={member: found[url] for member, url in asked.items() if url in found})
+
+
 def _answering(o: Observation, policy: Policy) -> dict[MemberId, ClientUrl]:
     assert isinstance(o.membership, Membership)
     own = {o.local.member_id: policy.client_url(o.me.private_ip)} if isinstance(o.local, MemberStatus) else {}
@@ -400,7 +416,7 @@ def _with_others(clients: Clients, o: Observation, memory: Memory, policy: Polic
     seen = _any_voter_sees_a_leader(statuses, _cluster_id(o, memory))
     membership = o.membership
     if isinstance(membership, Unknown):
-        membership = _membership_through(clients, o, memory, statuses)
+        membership = _membership_through(clients, o, memory, statuses, policy)
     answers = _answers(o.local, membership, statuses)
     return replace(o, leader_seen=seen or o.leader_seen, membership=membership, answers=answers)
 
@@ -429,7 +445,9 @@ def _endpoints(o: Observation, memory: Memory, policy: Policy) -> Sequence[Clien
     return sorted(found - {*policy.client_urls(o.me.private_ip)})
 
 
-def _membership_through(clients: Clients, o: Observation, memory: Memory, statuses: Statuses) -> Membership | Unknown:
+def _membership_through(
+    clients: Clients, o: Observation, memory: Memory, statuses: Statuses, policy: Policy
+) -> Membership | Unknown:
     """Read the member list through the first voter of this cluster that reaches a quorum. The leader is tried first."""
     cluster_id = _cluster_id(o, memory)
     answered = {url: each for url, each in statuses.items() if isinstance(each, MemberStatus)}
@@ -442,7 +460,7 @@ def _membership_through(clients: Clients, o: Observation, memory: Memory, status
         return Unknown(UnknownReason.FAILED, f"the members that answer belong to another cluster than {cluster_id}")
     leading = [url for url in related if answered[url].leader is not None]
     last = Unknown(UnknownReason.FAILED, "the members that answer know no leader")
-    for url in sorted(leading, key=lambda each: (not answered[each].leads, each)):
+    for url in sorted(leading, key=lambda each: (policy.is_second_choice(each), not answered[each].leads, each)):
         found = try_read(partial(clients.etcd.membership, url))
         if isinstance(found, Membership):
             return found

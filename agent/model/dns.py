@@ -13,6 +13,9 @@ from agent.model.addresses import Family, family_of
 from agent.model.cluster import Member, Membership
 from agent.model.ids import ClientUrl, MemberId
 
+PLAIN_SERVICE, TLS_SERVICE = "_etcd-client._tcp", "_etcd-client-ssl._tcp"
+"""The SRV records that etcd's --discovery-srv reads."""
+
 
 class RecordType(StrEnum):
     """The record types that the agent maintains."""
@@ -38,13 +41,13 @@ class DnsNames:
 
     name: str  # with a trailing dot
     ttl: timedelta
-    service: str = "_etcd-client._tcp"  # for etcd's --discovery-srv; `_etcd-client-ssl._tcp` with TLS
+    services: tuple[str, ...] = (PLAIN_SERVICE,)  # both while the members answer plain text and TLS
 
     @property
     def watched(self) -> tuple[tuple[str, RecordType], ...]:
         """The names and types of the record sets that are read and compared with the desired ones."""
-        srv = (f"{self.service}.{self.name}", RecordType.SRV)
-        return (self.name, RecordType.A), (self.name, RecordType.AAAA), srv
+        srv = ((f"{each}.{self.name}", RecordType.SRV) for each in self.services)
+        return (self.name, RecordType.A), (self.name, RecordType.AAAA), *srv
 
     def of(self, endpoints: frozenset[tuple[str, int]]) -> frozenset[RecordSet]:
         """Return the record sets for these addresses and ports: the cluster's name, one name per host, and SRV.
@@ -58,7 +61,8 @@ class DnsNames:
         for kind in set(map(_type, hosts)):
             found.add(RecordSet(self.name, kind, seconds, frozenset(each for each in hosts if _type(each) is kind)))
         targets = frozenset(f"0 0 {port} {hosts[address]}" for address, port in endpoints)
-        return frozenset(found | {RecordSet(*self.watched[-1], seconds, targets)})
+        services = {RecordSet(name, kind, seconds, targets) for name, kind in self.watched if kind is RecordType.SRV}
+        return frozenset(found | services)
 
     def correction(
         self, published: frozenset[RecordSet], membership: Membership, own: MemberId

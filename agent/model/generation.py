@@ -248,6 +248,7 @@ class Report:
     etcd_version: str = ""  # installed; "": unknown. An initial member must be able to read the source snapshot
     location: Location | None = None  # only in reports under `FOREIGN`
     tls_mode: str = ""  # released agents report neither this nor the following fields
+    tls_also: str = ""
     client_port: int | None = None
     cannot_start: str = ""  # why etcd cannot start on this instance; "": no cause is known
     awaited: tuple[InstanceId, ...] = ()  # instances that may hold data and have not reported (`agent.model.expected`)
@@ -285,6 +286,7 @@ class Report:
             trouble=self.trouble,
             etcd_version=self.etcd_version,
             tls_mode=self.tls_mode,
+            **({"tls_also": self.tls_also} if self.tls_also else {}),
             client_port=self.client_port,
             cannot_start=self.cannot_start,
             awaited=list(self.awaited),
@@ -318,6 +320,7 @@ class Report:
             trouble=doc.text("trouble"),
             etcd_version=doc.text("etcd_version") if doc.has("etcd_version") else "",
             tls_mode=doc.text("tls_mode") if doc.has("tls_mode") else "",
+            tls_also=doc.text("tls_also") if doc.has("tls_also") else "",
             client_port=None if doc.lacks("client_port") else doc.integer("client_port"),
             cannot_start=doc.text("cannot_start") if doc.has("cannot_start") else "",
             awaited=_instances(doc, "awaited") if doc.has("awaited") else (),

@@ -129,6 +129,8 @@ class Observation:
     authorities: Authorities | Unknown | None = _from("ssm")  # None: there is no certificate authority yet
     trusting: Mapping[MemberId, frozenset[int] | Unknown] | Unknown = _from("etcd")
     """The numbers of the authorities that each member's running etcd trusts."""
+    distrust: Mapping[MemberId, str] | Unknown = _from("etcd")
+    """While etcd is stopped: the members that share no authority with this instance, each with what it does."""
 
     @property
     def wall(self) -> datetime:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 
@@ -54,9 +55,16 @@ class Policy:
     dns: DnsNames | None = None  # None: no DNS records are published
     target_groups: tuple[str, ...] = ()  # ARNs; this instance is registered in them while its member serves
     protect_voters: bool = False  # from scale-in, while one more loss would cost the quorum
-    issues_certificates: bool = False  # tls.mode = "ca": each agent issues its own certificates
+    issues_certificates: bool = False  # tls.mode or tls.also is "ca": each agent issues its own certificates
+    tls_also: str = ""  # during a change of tls.mode, the other mode
     certificate_names: tuple[str, ...] = ()  # the DNS names in those certificates, for clients
     replace_unhealthy: bool = False  # have Auto Scaling replace an instance on which every member fails
+
+    @property
+    def tls_mode(self) -> str:
+        if self.issues_certificates and self.tls_also != "ca":
+            return "ca"
+        return "files" if self.client_scheme == "https" else "off"
 
     def client_url(self, private_ip: str) -> ClientUrl:
         """Return the client URL of the etcd at this address."""
@@ -64,11 +72,19 @@ class Policy:
 
     def client_urls(self, private_ip: str) -> tuple[ClientUrl, ...]:
         """Return every URL at which another member at this address may answer."""
-        return (self.client_url(private_ip),)
+        plain = (ClientUrl(url_of("http", private_ip, self.client_port)),) if self.tls_also == "off" else ()
+        return self.client_url(private_ip), *plain
 
     def client_url_of(self, member: Member) -> ClientUrl | None:
         """Return the advertised URL at which this agent asks a member, or None if it has not started."""
-        return next(iter(member.client_urls), None)
+        return self.preferred(member.client_urls) if member.client_urls else None
+
+    def preferred(self, urls: Sequence[ClientUrl]) -> ClientUrl:
+        """Return the first URL with this agent's own scheme, else the first. A certificate may be the agent's login."""
+        return min(urls, key=self.is_second_choice)
+
+    def is_second_choice(self, url: ClientUrl) -> bool:
+        return not url.startswith(f"{self.client_scheme}:")
 
     def metrics_url(self, private_ip: str) -> str:
         """Return the metrics URL of the etcd at this address. It is plain HTTP, and answers even without a quorum."""

@@ -1,11 +1,16 @@
 """The settings that must be equal on all members of a cluster.
 
 The peer port, the metrics port, and the names in certificates and DNS may differ: they can change member by member.
+The TLS mode changes through `tls.also`. Members work together if they are at most one step apart:
+
+    off  -  ca, also off  -  ca        off  -  files, also off  -  files
+    files  -  files, also ca  -  ca, also files  -  ca
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass
+from itertools import product
 
 from agent.model.ids import InstanceId
 from agent.model.policy import Policy
@@ -18,20 +23,26 @@ class SharedSettings:
     tls_modes: tuple[str, ...]  # the possible values of `tls.mode`
     client_port: int | None = None
     cluster: str | None = None  # the cluster's name
+    tls_also: str = ""
 
     @classmethod
     def of(cls, policy: Policy) -> SharedSettings:
-        mode = "ca" if policy.issues_certificates else "files" if policy.client_scheme == "https" else "off"
-        return cls((mode,), policy.client_port, policy.cluster)
+        return cls((policy.tls_mode,), policy.client_port, policy.cluster, policy.tls_also)
+
+    @property
+    def tls(self) -> str:
+        """The TLS settings, to follow "tls.mode is"."""
+        modes = " or ".join(f'"{mode}"' for mode in self.tls_modes)
+        return f'{modes} with tls.also = "{self.tls_also}"' if self.tls_also else modes
 
     def differences(self, other: SharedSettings) -> list[tuple[str, str, str]]:
         """Return each setting that is known to differ, as (key, this value, the other value)."""
         found = []
         if self.cluster and other.cluster and self.cluster != other.cluster:
             found.append(("cluster.name", f'"{self.cluster}"', f'"{other.cluster}"'))
-        if set(self.tls_modes).isdisjoint(other.tls_modes):
-            here, there = (" or ".join(f'"{mode}"' for mode in each.tls_modes) for each in (self, other))
-            found.append(("tls.mode", here, there))
+        pairs = product(self.tls_modes, other.tls_modes)
+        if not any(_work_together((here, self.tls_also), (there, other.tls_also)) for here, there in pairs):
+            found.append(("tls.mode", self.tls, other.tls))
         if self.client_port and other.client_port and self.client_port != other.client_port:
             found.append(("etcd.client_port", str(self.client_port), str(other.client_port)))
         return found
@@ -45,6 +56,17 @@ class ServingMember:
     settings: SharedSettings
 
 
+def _work_together(one: tuple[str, str], other: tuple[str, str]) -> bool:
+    """Return whether two members can dial each other. Each is given as `tls.mode` and `tls.also`."""
+    if "off" in (one[0], other[0]):
+        return "off" in one and "off" in other
+    return one[0] in other and other[0] in one
+
+
+def is_tls(url: str) -> bool:
+    return url.startswith("https:")
+
+
 def tls_modes_of(url: str) -> tuple[str, ...]:
-    """Return the values of `tls.mode` that give a member this URL."""
-    return ("files", "ca") if url.startswith("https:") else ("off",)
+    """Return the values of `tls.mode` that give a member this URL, unless `tls.also` is set."""
+    return ("files", "ca") if is_tls(url) else ("off",)

@@ -1,6 +1,6 @@
 """Reads the settings of serving members from their agents' `/status`, for an instance that cannot reach their etcd.
 
-It uses only fields that released agents also serve. The response is not authenticated, because an instance with the
+It needs only fields that released agents also serve. The response is not authenticated, because an instance with the
 wrong `tls.mode` cannot verify it. No secret is sent, and a response can only cause an alert and a wait.
 """
 
@@ -71,7 +71,10 @@ def _settings(status: Document) -> SharedSettings:
     url = urlsplit(seen.within("membership").text("via"))
     identity = seen.within("disk").within("identity")
     mode = "ca" if "issued" in seen.value else "files" if url.scheme == "https" else "off"
-    return SharedSettings((mode,), url.port, identity.text("cluster"))
+    also = ""
+    if status.has("tls"):
+        mode, also = status.within("tls").text("mode"), status.within("tls").text("also")
+    return SharedSettings((mode,), url.port, identity.text("cluster"), also)
 
 
 def _status(host: str, port: int, within: timedelta, *, tls: bool) -> str:

@@ -195,11 +195,7 @@ def _check_action(action: Action, o: Observation, memory: Memory) -> tuple[str, 
         case RegisterTarget() | DeregisterTarget():
             return _check_target_change(action, o, memory)
         case CreateAuthority():
-            has_no_data = isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
-            return failing(
-                no_certificate_authority_exists=o.authorities is None,
-                no_cluster_was_ever_formed=o.head is None and has_no_data,
-            )
+            return _check_create_authority(o)
 
         case NoAction() | Wait() | AlertOperator() | BeginTask() | HeartbeatHook() | ProtectFromScaleIn():
             return ()
@@ -407,6 +403,22 @@ def _check_reload(o: Observation) -> tuple[str, ...]:
         ),
         the_certificates_are_valid=isinstance(o.issued, IssuedCertificates) and o.issued.expires_at > o.wall,
         etcd_can_restart_on_its_own_data=identity is not None and identity.stage is not Stage.FENCED,
+    )
+
+
+def _check_create_authority(o: Observation) -> tuple[str, ...]:
+    """Require that the new authority replaces none that a member relies on."""
+    is_first_start = o.head is None and isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
+    own = o.disk.identity.member_id if isinstance(o.disk, Disk) and o.disk.identity is not None else None
+    trusting = {} if isinstance(o.trusting, Unknown) else o.trusting
+    unused = (
+        o.issued is None
+        and isinstance(o.membership, Membership)
+        and all(each.id == own or trusting.get(each.id) == frozenset() for each in o.membership.members)
+    )
+    return failing(
+        no_certificate_authority_exists=o.authorities is None,
+        no_member_can_be_using_one=is_first_start or unused,
     )
 
 

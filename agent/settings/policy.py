@@ -8,7 +8,7 @@ from dataclasses import fields
 from typing import Any
 
 from agent import __version__
-from agent.model.dns import DnsNames
+from agent.model.dns import PLAIN_SERVICE, TLS_SERVICE, DnsNames
 from agent.model.policy import Policy
 from agent.settings.schema import DECLARED, Settings
 
@@ -28,7 +28,8 @@ def policy(settings: Settings) -> Policy:
         defragment_share=settings.maintenance.defragment_percent / 100,
         maintenance_after=settings.maintenance.after,
         dns=_dns_names(settings),
-        issues_certificates=settings.tls.mode == "ca",
+        issues_certificates=settings.tls.uses("ca"),
+        tls_also=settings.tls.also,
         certificate_names=_certificate_names(settings),
         **_with_same_name(settings),
     )
@@ -45,8 +46,8 @@ def _with_same_name(settings: Settings) -> dict[str, Any]:
 def _dns_names(settings: Settings) -> DnsNames | None:
     if not settings.dns.name:
         return None
-    service = "_etcd-client-ssl._tcp" if settings.tls.mode != "off" else "_etcd-client._tcp"
-    return DnsNames(f"{settings.dns.name}.", settings.dns.ttl, service)
+    answered = {PLAIN_SERVICE: settings.tls.uses("off"), TLS_SERVICE: settings.tls.mode != "off"}
+    return DnsNames(f"{settings.dns.name}.", settings.dns.ttl, tuple(each for each in answered if answered[each]))
 
 
 def _certificate_names(settings: Settings) -> tuple[str, ...]:

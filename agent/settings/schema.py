@@ -392,6 +392,11 @@ class Tls:
         "off",
         "off: no TLS; files: you put certificates on each instance; ca: the agents issue certificates",
     )
+    also: str = setting(
+        Choice(("", "off", "files", "ca")),
+        "",
+        "during a change of mode, the other mode: off also answers plain text; files or ca also trusts its authorities",
+    )
     parameters: str = setting(
         _PARAMETERS,
         "",
@@ -428,6 +433,10 @@ class Tls:
     peer_key: Path | None = setting(
         AbsolutePath(optional=True), None, 'mode "files": the private key for tls.peer_cert (PEM)'
     )
+
+    def uses(self, mode: str) -> bool:
+        """Return whether this is the mode, or the other mode of a change."""
+        return mode in (self.mode, self.also)
 
 
 @dataclass(frozen=True, slots=True)
@@ -566,13 +575,18 @@ class Settings:
 
     @property
     def scheme(self) -> str:
-        """The scheme of etcd's client and peer URLs."""
+        """The scheme with which the agent asks its etcd."""
         return "http" if self.tls.mode == "off" else "https"
 
     @property
+    def peer_scheme(self) -> str:
+        """The scheme of etcd's peer URL. It is plain for as long as a member without certificates may dial it."""
+        return "http" if self.tls.uses("off") else "https"
+
+    @property
     def authority_path(self) -> str:
-        """The Parameter Store path of the certificate authorities. Empty unless `tls.mode` is "ca"."""
-        if self.tls.mode != "ca":
+        """The Parameter Store path of the certificate authorities. Empty unless `tls.mode` or `tls.also` is "ca"."""
+        if not self.tls.uses("ca"):
             return ""
         return self.tls.parameters or f"/etcd-asg-agent/{self.cluster.name}"
 

@@ -86,11 +86,17 @@ def _timings(s: Settings) -> Iterator[tuple[str, str, str]]:
 def _tls_files(s: Settings) -> Iterator[tuple[str, str, str]]:
     if s.http.tls and s.tls.mode == "off":
         yield "http.tls", "true", 'false, or tls.mode = "files" or "ca": with "off" there is no certificate'
+    if s.tls.also and s.tls.mode == "off":
+        yield "tls.also", f'"{s.tls.also}"', 'nothing: to answer both, set tls.mode = "files" or "ca", and also = "off"'
+    elif s.tls.also == s.tls.mode:
+        yield "tls.also", f'"{s.tls.also}"', "nothing, or another value than tls.mode"
     for name in ("ca", "cert", "key", "peer_ca", "peer_cert", "peer_key"):
         path = getattr(s.tls, name)
         if s.tls.mode == "files" and path is None:
             yield f"tls.{name}", "nothing", 'an absolute path, since tls.mode is "files"'
-        if s.tls.mode != "files" and path is not None:
+        elif s.tls.also == "files" and path is None and name in ("ca", "peer_ca"):
+            yield f"tls.{name}", "nothing", 'an absolute path, since tls.also is "files"'
+        if not s.tls.uses("files") and path is not None:
             yield f"tls.{name}", str(path), f'nothing, or tls.mode = "files": with "{s.tls.mode}" it is not used'
 
 

@@ -94,7 +94,7 @@ def _known(member: Member | MemberEntry, memory: Memory, policy: Policy) -> Know
     address = next((found[0] for url in member.peer_urls if (found := endpoint_of(ClientUrl(url)))), "")
     announced = member.client_urls if isinstance(member, Member) else ()
     instance = instance_of(member, memory.bucket.head, memory.bucket.formed)
-    client_url = announced[0] if announced else policy.client_url(address)
+    client_url = policy.preferred(announced) if announced else policy.client_url(address)
     return KnownMember(member.id, instance, address, client_url, member.is_learner)
 
 

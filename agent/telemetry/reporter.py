@@ -120,6 +120,7 @@ class Reporter:
             **describe.round_status(self._last, self._proof),
             "hazards": describe.hazards(self._hazards),
             "version_notes": version_notes(self._last, self._policy),
+            "tls": {"mode": self._policy.tls_mode, "also": self._policy.tls_also},
         }
 
     def groups(self) -> tuple[Group, ...] | None:

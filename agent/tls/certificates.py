@@ -5,6 +5,7 @@
         peer.crt, peer.key, peers-ca.crt     for connections between members
         server.crt, server.key               etcd's server certificate; clients-ca.crt verifies its clients
         agent.crt, agent.key                 the agent's client certificate
+        both-clients-ca.crt, both-peers-ca.crt   during a change from or to `files`: with the operator's authorities
         about.json                           the set's metadata; written last
 
 Keys are generated locally, are readable only by their owner and never leave this folder. etcd opens the certificate and
@@ -14,12 +15,14 @@ The previous set is kept until the next replacement, for a process that has just
 
 from __future__ import annotations
 
+import base64
 import json
 import os
+import re
 import shutil
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -31,7 +34,8 @@ from agent.model.documents import Document
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import ClientUrl, Nonce
 from agent.model.known import Unknown, UnknownReason
-from agent.model.limits import DOCUMENT
+from agent.model.limits import DOCUMENT, PEM_FILE
+from agent.model.shared_settings import is_tls
 from agent.system import bounded, durable
 from agent.tls.authorities import FIRST, AuthorityStore, Keys
 from agent.tls.handshake import read_handshake
@@ -40,6 +44,10 @@ from agent.tls.signing import CertificateSpec, Pair, expiry_of, issue, subject_o
 LOOPBACK = ("127.0.0.1", "::1")
 AGENT = "root"
 """The CN of the agent's certificate. If authentication is enabled, this is etcd's administrator."""
+
+BOTH_CLIENTS, BOTH_PEERS = "both-clients-ca.crt", "both-peers-ca.crt"
+OWN_PART = {BOTH_CLIENTS: "clients-ca.crt", BOTH_PEERS: "peers-ca.crt"}
+PEM_CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----([A-Za-z0-9+/=\s]+)-----END CERTIFICATE-----")
 
 AUTHORITY_REPLACED = (
     "certificate authority {number} was replaced by another, so members would reject each other: restore the original, "
@@ -56,6 +64,14 @@ class CertifiedInstance:
     names: tuple[str, ...] = ()  # DNS names under which clients reach this instance
 
 
+@dataclass(frozen=True, slots=True)
+class OperatorsAuthorities:
+    """`tls.ca` and `tls.peer_ca`, which are trusted too during a change from or to the mode `files`."""
+
+    clients: Path
+    peers: Path
+
+
 class InstanceCertificates:
     """`agent.interfaces.Certificates` below one data root."""
 
@@ -68,14 +84,28 @@ class InstanceCertificates:
         now: Callable[[], datetime],
         nonce: Callable[[], Nonce],
         handshake_within: timedelta,
+        also: OperatorsAuthorities | None = None,
     ) -> None:
+        self._also = also
         self._folder = root / "tls"
         self._store, self._here, self._life = store, here, life
         self._now, self._nonce, self._within = now, nonce, handshake_within
 
     def issued(self) -> IssuedCertificates | None:
         about = self._about()
-        return None if about is None else _issued(about)
+        return None if about is None or not self._has_current_bundles() else _issued(about)
+
+    def _operators_bundles(self) -> dict[str, str]:
+        """Return the operator's authorities, by the file in which they follow the cluster's own."""
+        also = self._also
+        return {} if also is None else {BOTH_CLIENTS: read_pem(also.clients), BOTH_PEERS: read_pem(also.peers)}
+
+    def _has_current_bundles(self) -> bool:
+        here, bundles = self._folder / "current", self._operators_bundles()
+        return all(
+            (here / name).exists() and read_pem(here / name) == read_pem(here / OWN_PART[name]) + text
+            for name, text in bundles.items()
+        )
 
     def authorities(self) -> Authorities | None:
         return self._store.authorities()
@@ -99,15 +129,22 @@ class InstanceCertificates:
 
     def trusted_by(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, frozenset[int] | Unknown]:
         known = _subjects(self._about() or {})
-        return {each: self._trusted_at(each, known) for each in endpoints}
+        operators = _der_in(self._operators_bundles().get(BOTH_CLIENTS, ""))
+        return {each: self._trusted_at(each, known, operators) for each in endpoints}
 
-    def _trusted_at(self, endpoint: ClientUrl, known: Mapping[bytes, int]) -> frozenset[int] | Unknown:
+    def _trusted_at(
+        self, endpoint: ClientUrl, known: Mapping[bytes, int], operators: bytes
+    ) -> frozenset[int] | Unknown:
+        """A subject is looked for in the operator's certificates as bytes: etcd sends it exactly as it is there."""
+        if not is_tls(endpoint):
+            return frozenset()
         url = urlsplit(endpoint)
         try:
             shown = read_handshake(url.hostname or "", url.port or 0, self._within)
         except CallError as trouble:
             return trouble.unknown if isinstance(trouble, Unavailable | Refused) else Unknown(UnknownReason.FAILED)
-        return frozenset(known.get(each, UNKNOWN_AUTHORITY) for each in shown.authorities)
+        subjects = (each for each in shown.authorities if each in known or each not in operators)
+        return frozenset(known.get(each, UNKNOWN_AUTHORITY) for each in subjects)
 
     def _about(self) -> dict[str, dict[str, str]] | None:
         return _about_in(self._folder)
@@ -139,6 +176,7 @@ class InstanceCertificates:
         files |= {f"{name}.key": pair.key for name, pair in pairs.items()}
         files["peers-ca.crt"] = "".join(keys[each].peers.certificate for each in authorities.trusted)
         files["clients-ca.crt"] = "".join(keys[each].clients.certificate for each in authorities.trusted)
+        files |= {name: files[OWN_PART[name]] + text for name, text in self._operators_bundles().items()}
         name = f"{now:%Y%m%dT%H%M%SZ}-{self._nonce()[:8]}"
         with durable.refusing(f"writing certificates below {self._folder}"):
             self._folder.mkdir(mode=0o700, exist_ok=True)
@@ -191,6 +229,29 @@ def server_tls(root: Path) -> ServerTls:
     here = root / "tls" / "current"
     clients = (here / "clients-ca.crt", here / "server.crt", here / "server.key")
     return ServerTls(*clients, here / "peers-ca.crt", here / "peer.crt", here / "peer.key")
+
+
+def trusting_both(files: ServerTls, root: Path) -> ServerTls:
+    """Return these files with the authorities of the modes `ca` and `files` together."""
+    here = root / "tls" / "current"
+    return replace(files, ca=here / BOTH_CLIENTS, peer_ca=here / BOTH_PEERS)
+
+
+def read_pem(path: Path) -> str:
+    """Return the certificates in a PEM file, without anything else that it holds. Raise Refused if there is none."""
+    with durable.refusing(f"reading {path}"):
+        bounded.checked(path, PEM_FILE)
+        found = [each[0] for each in PEM_CERTIFICATE.finditer(path.read_text("ascii", errors="replace"))]
+    if not found:
+        raise Refused(f"{path} holds no certificate in PEM", UnknownReason.OURS)
+    return "".join(f"{each}\n" for each in found)
+
+
+def _der_in(pem: str) -> bytes:
+    try:
+        return b"".join(map(base64.b64decode, PEM_CERTIFICATE.findall(pem)))
+    except ValueError as error:
+        raise Refused(f"tls.ca holds a damaged certificate: {error}", UnknownReason.OURS) from error
 
 
 def client_tls(root: Path) -> TlsFiles:

@@ -3,21 +3,66 @@
 Such an instance adds no member and does not complete its launching hook, so its group terminates no member in exchange.
 Settings are compared only while no quorum answers this agent, because an answer proves that they match. Recovery comes
 earlier in the table, so a fleet that was replaced as a whole recovers with its new settings.
+
+During a change of the TLS mode, an answer proves that only for the member that gave it. So an instance that is about to
+join also checks every other member, by its URLs and by a handshake.
 """
 
 from __future__ import annotations
 
 from agent.decide.situation import Situation, do
 from agent.model.actions import AlertOperator, Decision
-from agent.model.disk import StartFailure, StartFailureKind
-from agent.model.known import Unknown
+from agent.model.cluster import Member
+from agent.model.disk import Data, EtcdStopped, StartFailure, StartFailureKind
+from agent.model.known import Unknown, known_or
+from agent.model.observation import Observation
 from agent.model.reasons import Reason
-from agent.model.shared_settings import SharedSettings, tls_modes_of
+from agent.model.shared_settings import SharedSettings, is_tls, tls_modes_of
 
 REFUSED_FLAG = AlertOperator(
     "correct the setting, also in the launch template, and restart the agent; `config check` tries [etcd] extra",
     Reason.UNFIT_FLAG,
 )
+
+SKIPPED_STEP = AlertOperator(
+    "cancel the instance refresh, and terminate this instance once the launch template has a step that fits: the TLS "
+    "mode changes through tls.also, and each step must reach every member before the next (docs/tls.md)",
+    Reason.SETTINGS_DIFFER,
+)
+
+
+def alert_on_skipped_tls_step(s: Situation) -> Decision | None:
+    """Alert instead of joining, or of moving a member here, if this instance and some member could not talk."""
+    membership = s.o.membership
+    if isinstance(membership, Unknown) or not is_about_to_join(s.o) or s.leaving or s.pooled:
+        return None
+    own = s.own_entry(membership)
+    others = (each for each in membership.members if each.started and each != own and each.name != s.me.instance)
+    found = [f"{each} {why}" for each in others if (why := _tls_conflict(s, each))]
+    if not found:
+        return None
+    here = SharedSettings.of(s.policy).tls
+    return do(SKIPPED_STEP, f"this instance cannot join: tls.mode is {here} here, and {'; '.join(found)}")
+
+
+def is_about_to_join(o: Observation) -> bool:
+    """Return whether etcd is stopped, and would start as a new member or under a new peer URL."""
+    if not isinstance(o.process, EtcdStopped) or isinstance(o.disk, Unknown):
+        return False
+    return o.disk.data is not Data.PRESENT or o.disk.identity is None or o.disk.identity.peer_url != o.me.peer_url
+
+
+def _tls_conflict(s: Situation, member: Member) -> str:
+    """Return what this member does that keeps it and this instance apart, or ""."""
+    has_tls_peer_url = any(map(is_tls, member.peer_urls))
+    if s.policy.client_scheme == "http":
+        answers_plain = not member.client_urls or not all(map(is_tls, member.client_urls))
+        return "" if answers_plain and not has_tls_peer_url else "requires TLS"
+    # only an agent is known to give etcd peer certificates along with those for clients
+    dials_tls = has_tls_peer_url or (not member.is_unmanaged and any(map(is_tls, member.client_urls)))
+    if is_tls(s.me.peer_url) and not dials_tls:
+        return "uses plain text between members"
+    return "" if isinstance(s.o.distrust, Unknown) else s.o.distrust.get(member.id, "")
 
 
 def alert_on_wrong_settings(s: Situation) -> Decision | None:
@@ -49,15 +94,24 @@ def alert_if_settings_differ(s: Situation) -> Decision | None:
         why = f"there is no generation in the bucket, but an etcd runs on another instance: {both}"
         return do(AlertOperator(hint, Reason.CLUSTER_ELSEWHERE), why)
     hint = "cancel the instance refresh, put the cluster's values into the launch template, and correct this instance"
+    if any(key == "tls.mode" for key, _, _ in found):
+        hint += "; the TLS mode changes in steps, through tls.also (docs/tls.md)"
     return do(AlertOperator(hint, Reason.SETTINGS_DIFFER), f"this instance cannot reach its cluster: {both}")
 
 
 def _cluster_settings(s: Situation) -> dict[str, SharedSettings]:
-    """Return the settings of serving members, by source. If none answers, the record's peer URLs imply TLS modes."""
+    """Return the settings of serving members, by source. If none answers, the record's peer URLs imply TLS modes.
+
+    The mode may have changed since the record was written. So only initial members count that are still up and
+    have filed no report: one that has reported is without a quorum itself.
+    """
     if not isinstance(s.o.serving, Unknown) and s.o.serving:
         return {f"on {each.instance}": each.settings for each in s.o.serving}
     record = s.record
     if record is None or (s.holds_data and s.identity is not None and s.identity.peer_url == s.me.peer_url):
         return {}
-    modes = {mode for url in record.founders.values() for mode in tls_modes_of(url)}
-    return {f"in generation {record.generation}": SharedSettings(tuple(sorted(modes)))}
+    fleet = s.memory.ec2.known_fleet
+    up = {each.id for each in fleet.up} if fleet is not None and s.policy.tls_also != "off" else set()
+    silent = up - {each.report.instance for each in known_or(s.o.reports, ())} - {s.me.instance}
+    modes = {mode for name, url in record.founders.items() if name in silent for mode in tls_modes_of(url)}
+    return {f"in generation {record.generation}": SharedSettings(tuple(sorted(modes)))} if modes else {}

@@ -49,7 +49,9 @@ def left_out(reports: Collection[Report], before: GenerationRecord | None) -> di
 
 def _by_preference(reports: Collection[Report], before: GenerationRecord | None) -> list[Report]:
     """Sort the reports so that the settings that clients most likely use come first."""
-    previous_tls_modes = {tls_modes_of(url) for url in before.founders.values()} if before is not None else set()
+    last_urls = [url for report in reports for member in report.members for url in member.peer_urls]
+    first_urls = () if before is None else before.founders.values()  # outdated after a change of the TLS mode
+    previous_tls_modes = {tls_modes_of(url) for url in last_urls or first_urls}
     settings = {report.instance: _settings(report) for report in reports}
     conflict_count = {
         one: sum(bool(one.differences(other)) for other in settings.values()) for one in set(settings.values())
@@ -64,4 +66,5 @@ def _by_preference(reports: Collection[Report], before: GenerationRecord | None)
 
 
 def _settings(report: Report) -> SharedSettings:
-    return SharedSettings((report.tls_mode,) if report.tls_mode else tls_modes_of(report.peer_url), report.client_port)
+    modes = (report.tls_mode,) if report.tls_mode else tls_modes_of(report.peer_url)
+    return SharedSettings(modes, report.client_port, tls_also=report.tls_also)

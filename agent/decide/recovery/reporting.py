@@ -32,7 +32,6 @@ from agent.model.generation import (
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.members import Damaged, DataInspection, LogPosition, MemberEntry
-from agent.model.shared_settings import SharedSettings
 from agent.model.versions import CORRUPTING_VERSIONS
 
 Entries = tuple[MemberEntry, ...]
@@ -102,9 +101,9 @@ def _report_without_generation(s: Situation) -> Report:
 
 def _base_report(s: Situation, data: ReportedData) -> Report:
     """Return a report with the fields by which initial members are chosen."""
-    (tls_mode,) = SharedSettings.of(s.policy).tls_modes
-    report = Report(s.me.instance, s.me.peer_url, s.me.boot_id, data)
-    return replace(report, tls_mode=tls_mode, client_port=s.policy.client_port, cannot_start=_why_cannot_start(s))
+    policy = s.policy
+    report = Report(s.me.instance, s.me.peer_url, s.me.boot_id, data, cannot_start=_why_cannot_start(s))
+    return replace(report, tls_mode=policy.tls_mode, tls_also=policy.tls_also, client_port=policy.client_port)
 
 
 def _why_cannot_start(s: Situation) -> str:

@@ -2,7 +2,8 @@
 
     Parameter Store   certificates on this disk           action
     unknown           any                                 none: unknown is not absent
-    no authority      -                                   create one if no cluster was ever formed, else alert
+    no authority      -                                   create one if no cluster was ever formed, or if the mode
+                                                          changes and no member trusts one; else alert
     authorities       none, or for another instance,      issue
                       address, authority set or names
     authorities       two thirds of their lifetime over   issue
@@ -25,7 +26,7 @@ from agent.decide.situation import Situation, do, wait
 from agent.model.actions import AlertOperator, CreateAuthority, Decision, IssueCertificates, ReloadEtcd
 from agent.model.certificates import ISSUE_RETRY_INTERVAL, Authorities, IssuedCertificates
 from agent.model.cluster import Member, Membership, MemberStatus
-from agent.model.known import NOT_ASKED, Unknown
+from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.reasons import Blocker, Reason
 from agent.model.work import TaskRunning
 
@@ -56,7 +57,7 @@ def issue_certificates(s: Situation) -> Decision | None:
 
 
 def _without_an_authority(s: Situation, issued: IssuedCertificates | None) -> Decision | None:
-    """Create the first authority, or alert. A missing authority means "not yet" only before the first generation."""
+    """Create the first authority, or alert. A missing authority means "not yet" only while no member uses one."""
     if isinstance(s.o.head, Unknown) or s.o.is_foreign:  # its authority is in that other account or region
         return None
     if s.o.head is None and issued is None and not s.holds_data:
@@ -65,8 +66,21 @@ def _without_an_authority(s: Situation, issued: IssuedCertificates | None) -> De
         return None  # the existing certificates still work: see `alert_on_missing_authority`
     if _terminates_without_data(s) or file_report(s) is not None:
         return None  # a recovery waits for the report of every instance
+    if s.policy.tls_also and not s.without_a_cluster and not any(_trust_of_members(s)):
+        if None in _trust_of_members(s) or _failed_recently(s, issued):
+            return None
+        return do(CreateAuthority(), "the TLS mode changes, and no member trusts an authority of the cluster yet")
     gone = do(AlertOperator(HINT, Reason.NO_AUTHORITY), "there is no certificate authority in Parameter Store")
     return alert_if_settings_differ(s) or gone
+
+
+def _trust_of_members(s: Situation) -> list[frozenset[int] | None]:
+    """Return the authorities that each other member trusts beside the operator's. None: unknown."""
+    membership, trusting = s.o.membership, s.o.trusting
+    if isinstance(membership, Unknown) or isinstance(trusting, Unknown):
+        return [None]
+    others = (each for each in membership.members if s.identity is None or each.id != s.identity.member_id)
+    return [known_or(trusting[each.id], None) if each.id in trusting else None for each in others]
 
 
 def _terminates_without_data(s: Situation) -> bool:
@@ -123,6 +137,8 @@ def await_certificates(s: Situation) -> Decision | None:
         return None
     trouble = next((each for each in (s.o.issued, s.o.authorities) if isinstance(each, Unknown)), None)
     why = "none were issued" if trouble is None or trouble == NOT_ASKED else str(trouble)
+    if s.policy.tls_also:
+        why += "; if the cluster has no authority yet, every other member must answer before one is created"
     return alert_if_settings_differ(s) or wait(Blocker.CERTIFICATES, f"this instance has no certificates yet: {why}")
 
 

@@ -84,7 +84,7 @@ def _make_room(s: Situation, membership: Membership, full: list[Alarm], why: str
         return do(Compact(safe), f"{why}; what came before revision {safe} is in {newest.name}")
     for member in _leader_last(membership, statuses):
         if member.id not in s.memory.tasks.defragmented:
-            return _defragment(member, statuses[member.id], why)
+            return _defragment(s, member, statuses[member.id], why)
     too_big = [each for each in membership.members if statuses[each.id].db_size_bytes >= ROOM * s.policy.quota_bytes]
     if not too_big:
         return do(Disarm(full[0]), f"{why}; there is room again")
@@ -111,13 +111,13 @@ def defragment(s: Situation) -> Decision | None:
         status, last = statuses[member.id], s.memory.tasks.defragmented.get(member.id)
         recently = last is not None and s.o.now - last < MIN_DEFRAGMENT_INTERVAL
         if not recently and _is_fragmented(s, status):
-            return _defragment(member, status, "it is fragmented")
+            return _defragment(s, member, status, "it is fragmented")
     return None
 
 
-def _defragment(member: Member, status: MemberStatus, why: str) -> Decision:
+def _defragment(s: Situation, member: Member, status: MemberStatus, why: str) -> Decision:
     size, used = status.db_size_bytes / 1e6, status.db_size_in_use_bytes / 1e6
-    task = Defragment(member.id, member.client_urls[0])
+    task = Defragment(member.id, s.policy.preferred(member.client_urls))
     return do(BeginTask(task), f"{member} uses {used:.0f} of {size:.0f} MB; {why}")
 
 

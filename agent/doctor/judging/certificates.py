@@ -54,6 +54,18 @@ def judge(mode: str, pairs: Sequence[Pair], account: Account | None, now: dateti
         yield from _key(each, account)
 
 
+def judge_change(also: str) -> Iterator[Finding]:
+    """Warn while `tls.also` is set: a change of mode that is left half done protects less than either mode seems to."""
+    if also:
+        impact = (
+            "any client that reaches etcd's ports needs no certificate, and traffic between members is unencrypted"
+            if also == "off"
+            else "certificates of both modes are accepted"
+        )
+        fix = "finish the change of mode: `etcd-asg-agent tls status` names the next step"
+        yield warning("tls", f'tls.also is "{also}"', impact, fix)
+
+
 def _pair(pair: Pair, now: datetime) -> Iterator[Finding]:
     check, handshake = "tls", pair.handshake
     if isinstance(handshake, Unknown) and handshake.why is UnknownReason.DENIED:

@@ -39,7 +39,7 @@ MUTANTS = (
         "The parameter is deleted, and an agent creates an authority that no member trusts.",
         "test_a_lost_authority_is_not_made_anew_by_agents",
         always("_without_an_authority", "s.o.head is None"),
-        always("_check_action", "o.head is None"),
+        always("_check_create_authority", "o.head is None"),
     ),
     Mutant(
         "worn-certificates-are-kept",
