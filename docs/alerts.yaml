@@ -27,8 +27,13 @@ groups:
           runbook: "docs/operate.md#{{ $labels.reason }}"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#{{ $labels.reason }}'
 
+      # In a handover the group may have no voter. The last part finds a quorum that only unmanaged members form.
       - alert: EtcdNoQuorum
-        expr: count by (job) (etcd_asg_agent_build_info) unless on (job) count by (job) (etcd_asg_agent_has_leader == 1)
+        expr: >-
+          count by (job) (etcd_asg_agent_build_info) unless on (job) count by (job) (etcd_asg_agent_has_leader == 1)
+          unless on (job) etcd_asg_agent_handover_phase{phase=~"awaited|recorded|handed-over"} == 1
+          unless on (job) (etcd_asg_agent_unmanaged_members > 0
+            and on (job, instance) etcd_asg_agent_cluster_health{health=~"healthy|degraded"} == 1)
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -57,7 +62,9 @@ groups:
           cloudwatch: member-missing
 
       - alert: EtcdInstanceCannotJoin
-        expr: etcd_asg_agent_blocked{reason=~"assembly|formation|learner-slot|sync|startup|address|restore|certificates"} == 1
+        expr: >-
+          etcd_asg_agent_blocked{reason=~"assembly|formation|learner-slot|sync|startup|address|restore|certificates|handover"} == 1
+          unless on (job) etcd_asg_agent_handover_phase{phase="handed-over"} == 1
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -124,6 +131,7 @@ groups:
         expr: >-
           max by (job) (etcd_asg_agent_recovery_blockers) > 0
           unless on (job) count by (job) (etcd_asg_agent_has_leader == 1)
+          unless on (job) etcd_asg_agent_handover_phase{phase=~"awaited|recorded|handed-over"} == 1
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -142,7 +150,9 @@ groups:
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdnewgeneration'
 
       - alert: EtcdNoSnapshot
-        expr: max by (job) (etcd_asg_agent_snapshot_newest_timestamp_seconds) == 0
+        expr: >-
+          max by (job) (etcd_asg_agent_snapshot_newest_timestamp_seconds) == 0
+          unless on (job) etcd_asg_agent_handover_phase{phase=~"awaited|recorded|handed-over"} == 1
         for: 30m
         labels: {severity: critical}
         annotations:
@@ -192,8 +202,9 @@ groups:
       # Twice the default of snapshots.drill_interval; the timestamp is 0 before the first restore test. A skipped test counts as none.
       - alert: EtcdDrillOld
         expr: >-
-          time() - max by (job) (etcd_asg_agent_drill_last_timestamp_seconds) > 172800
-          or max by (job) (etcd_asg_agent_drill_last_result{result="skipped"}) == 1
+          (time() - max by (job) (etcd_asg_agent_drill_last_timestamp_seconds) > 172800
+            or max by (job) (etcd_asg_agent_drill_last_result{result="skipped"}) == 1)
+          unless on (job) etcd_asg_agent_handover_phase{phase=~"awaited|recorded|handed-over"} == 1
         for: 1h
         labels: {severity: warning}
         annotations:

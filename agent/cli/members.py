@@ -12,10 +12,12 @@ from urllib.parse import urlsplit
 from agent.cli.config import add_settings_arguments, load_settings
 from agent.cli.plan import plan_round
 from agent.daemon.wiring import Wired, wire
+from agent.decide.handover.members import current_handover
 from agent.decide.last_known_members import last_known_members
 from agent.model.cluster import Member, Membership, MemberStatus
 from agent.model.disk import Data, Disk
 from agent.model.faults import Unavailable, try_read
+from agent.model.handover import Handover, is_unmanaged
 from agent.model.ids import ClientUrl, ClusterId, MemberId
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.members import MemberEntry
@@ -37,17 +39,19 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def show_members(args: argparse.Namespace) -> int:
     wired = wire(load_settings(args))
-    o = plan_round(wired).observation
+    planned = plan_round(wired)
+    o, handover = planned.observation, current_handover(planned.observation, planned.memory)
     if isinstance(found := o.membership, Membership):
         urls = {each.id: url for each in found.members if (url := wired.policy.client_url_of(each))}
-        _print(found.cluster_id, found.via, _rows(wired, found.members, urls), confirmed=True, as_json=args.json)
+        rows = _rows(wired, found.members, urls, handover)
+        _print(found.cluster_id, found.via, rows, confirmed=True, as_json=args.json)
         return 0
     last = last_known_members(_with_local_lists(wired, o))
     if last is None:
         raise Unavailable(found.why, f"no quorum answers, so the member list is unknown: {found}")
     hosts = {each.id: urlsplit(url).hostname for each in last.members for url in each.peer_urls[:1]}
     urls = {id_: wired.policy.client_url(host) for id_, host in hosts.items() if host}
-    _print(last.cluster_id, last.source, _rows(wired, last.members, urls), confirmed=False, as_json=args.json)
+    _print(last.cluster_id, last.source, _rows(wired, last.members, urls, handover), confirmed=False, as_json=args.json)
     raise Unavailable(found.why, f"no quorum answers, so this list may be outdated ({found.detail}); see `status`")
 
 
@@ -63,10 +67,17 @@ def _with_local_lists(wired: Wired, o: Observation) -> Observation:
 
 
 def _rows(
-    wired: Wired, members: Sequence[Member | MemberEntry], urls: Mapping[MemberId, ClientUrl]
+    wired: Wired, members: Sequence[Member | MemberEntry], urls: Mapping[MemberId, ClientUrl], handover: Handover | None
 ) -> list[dict[str, Any]]:
+    """An unmanaged member is asked where it has answered, and not where it advertises."""
+    named = handover.members if handover is not None else ()
+    urls = {**urls, **{each.id: each.client_url for each in named if each.id is not None and each.client_url}}
     statuses = wired.clients.etcd.statuses(sorted(set(urls.values())))
-    return [_row(each, statuses.get(urls[each.id]) if each.id in urls else None) for each in members]
+    return [
+        _row(each, statuses.get(urls[each.id]) if each.id in urls else None)
+        | {"unmanaged": is_unmanaged(each, handover)}
+        for each in members
+    ]
 
 
 def _row(member: Member | MemberEntry, status: MemberStatus | Unknown | None) -> dict[str, Any]:
@@ -97,4 +108,6 @@ def _print(
         return
     how = "read through" if confirmed else "NO QUORUM: last known list, from"
     heading = one_line(f"cluster {cluster or 'unknown'}, {how} {source}")
-    print(heading, *table([rows[0].keys(), *(row.values() for row in rows)]), sep="\n", flush=True)
+    columns = [each for each in rows[0] if each != "unmanaged"]
+    shown = (row | {"state": f"{row['state']}, unmanaged"} if row["unmanaged"] else row for row in rows)
+    print(heading, *table([columns, *([row[each] for each in columns] for row in shown)]), sep="\n", flush=True)

@@ -37,6 +37,10 @@ def of_generation(record: GenerationRecord) -> Entry:
     if record.cause.kind == "operator":
         evidence = record.cause.evidence
         cause += f" ({evidence.get('by') or 'an unknown operator'}: {evidence.get('why') or 'no reason given'})"
+    if record.is_adopted:
+        return Entry(
+            record.created_at, GENERATION, f"generation {record.generation} was created {cause}, for a running cluster"
+        )
     data = "empty"
     if seed is not None:
         name = seed.manifest.removesuffix(MANIFEST)

@@ -34,8 +34,10 @@ from agent.model.round import Round
 from agent.summary import changes, rounds
 from agent.summary.combining import summarise
 from agent.summary.evidence import Evidence, Target, targets
+from agent.summary.handover import open_handover
+from agent.summary.problems import lacks_voters
 from agent.summary.rounds import Roster
-from agent.summary.values import AgentState, Summary
+from agent.summary.values import AgentState, HandoverPhase, Summary
 from agent.summary.views import CLOCK_SKEW, AgentAnswer, AgentView, Facts
 
 T = TypeVar("T")
@@ -96,7 +98,7 @@ class Summariser:
             return None
         state = (view.quorum, view.silent_since, view.recovery, view.activity.entry, facts.hold and facts.hold.hold)
         leader = getattr(self._round.observation.local, "leader", None)
-        return (*state, leader, self._roster.members, facts.machines and facts.machines.listed)
+        return (*state, leader, open_handover(facts), self._roster.members, facts.machines and facts.machines.listed)
 
     def view(self) -> AgentView | None:
         """Return what this agent shares with the others, or None before its first round has ended."""
@@ -126,7 +128,7 @@ class Summariser:
 
     def refresh(self, ask: Witnesses, *, watched: bool) -> Summary | None:
         """Return a new summary, or None before the first round. `watched` means that an operator waits for it."""
-        last, roster = self._round, self._roster
+        last, roster = self._round, self._own(self._roster)
         if last is None:
             return None
         me = last.observation.me.instance
@@ -145,11 +147,17 @@ class Summariser:
         )
         state = self._local_state()
         agents[me] = AgentAnswer(state, self.view() if state in (AgentState.RUNNING, AgentState.STUCK) else None)
+        roster = self._own(roster)
         evidence = Evidence(now, self._policy, me, roster, self._facts, statuses, agents, ask.archive_statements)
         summary = summarise(evidence, self.summary)
         self._record(summary, [each for view in views for each in view.changes if each.at <= now + CLOCK_SKEW])
         self.summary = replace(summary, changes=self.history[-changes.SHOWN :])
         return self.summary
+
+    def _own(self, roster: Roster) -> Roster:
+        """Return no members once the cluster is handed over: their list is no longer kept up to date."""
+        handover = open_handover(self._facts)
+        return Roster() if handover is not None and handover.phase is HandoverPhase.HANDED_OVER else roster
 
     def _ask_members(self, ask: Witnesses, roster: Roster, last: Round) -> tuple[Roster, Statuses]:
         """Ask the members. If a leader answers but few others do, they may have been removed since the last round."""
@@ -185,7 +193,8 @@ class Summariser:
         with self._lock:
             made, self._made = self._made, []
         seen = () if self.summary is None else changes.between(self.summary, summary)
-        found = (*self.history, *heard, *made, *seen, *changes.of_generation(self._facts.generation))
+        recorded = (*changes.of_generation(self._facts.generation), *changes.of_handover(self._facts.handover))
+        found = (*self.history, *heard, *made, *seen, *recorded)
         self.history = changes.merged(found)[-history_file.KEPT :]
 
     def _start_reads(self, ask: Witnesses, last: Round, *, watched: bool) -> Iterator[Future[Facts]]:
@@ -207,6 +216,9 @@ class Summariser:
         def volumes() -> Facts:
             return Facts(volumes=rounds.volumes_fact(ask.bucket.volumes(), now))
 
+        def handover() -> Facts:
+            return Facts(handover=rounds.handover_fact(ask.bucket.handover(), now))
+
         wanted: dict[str, tuple[Callable[[], Facts], timedelta]] = {}
         if watched:
             wanted = {
@@ -214,10 +226,11 @@ class Summariser:
                 "groups": (fleet, AWS_EVERY),
                 "snapshots": (snapshots, AWS_EVERY),
                 "restore_test": (restore_test, AWS_EVERY),
+                "handover": (handover, HOLD_EVERY if open_handover(facts) else AWS_EVERY),
             }
             if knows_kept_volumes(last.observation, memory) or (facts.volumes and facts.volumes.used):
                 wanted["volumes"] = (volumes, AWS_EVERY)
-        elif last.observation.local_is_leader and _lacks_voters(self.summary):
+        elif last.observation.local_is_leader and self.summary is not None and lacks_voters(self.summary):
             wanted = {"groups": (fleet, GROUPS_EVERY)}
         for name, (read, every) in wanted.items():
             known, tried = getattr(facts, name), self._reads.get(name)
@@ -229,10 +242,6 @@ class Summariser:
 
 def _statuses(ask: Witnesses, roster: Roster) -> Statuses:
     return ask.etcd.statuses([each.client_url for each in roster.members]) if roster.members else {}
-
-
-def _lacks_voters(summary: Summary | None) -> bool:
-    return summary is not None and summary.voters is not None and summary.voters.present < (summary.voters.wanted or 0)
 
 
 def _or_no_facts(read: Callable[[], Facts], on_exception: OnException) -> Facts:

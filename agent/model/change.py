@@ -9,7 +9,12 @@ GENERATION = "generation"
 """The subject of a new generation."""
 REPLAY = "log archive"
 """The subject of the replay in the recovery that created a generation."""
-CAUSES = {"first": "as the first cluster", "quorum-lost": "after the quorum was lost", "operator": "by `recover`"}
+CAUSES = {
+    "first": "as the first cluster",
+    "quorum-lost": "after the quorum was lost",
+    "operator": "by `recover`",
+    "adopted": "by `adopt`",
+}
 
 
 @dataclass(frozen=True, slots=True)

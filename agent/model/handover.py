@@ -78,8 +78,11 @@ class Handover:
         """Whether no agent may add or promote a member."""
         return self.phase in (Phase.HANDING_OVER, Phase.HANDED_OVER)
 
+    def find(self, member: Member | MemberEntry) -> UnmanagedMember | None:
+        return next((each for each in self.members if each.matches(member)), None)
+
     def names(self, member: Member | MemberEntry) -> bool:
-        return any(each.matches(member) for each in self.members)
+        return self.find(member) is not None
 
     def marking(self, membership: Membership) -> Membership:
         """Return the member list with this entry's members marked."""

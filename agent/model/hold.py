@@ -32,9 +32,14 @@ class Hold:
     since: datetime | None = None  # None: set by a tag, which has no time
     stops_generation: GenerationNumber | None = None  # its followers stop etcd; older agents ignore this
 
+    @property
+    def awaits_adoption(self) -> bool:
+        """Whether this is the tag that holds only while there is no generation."""
+        return self.since is None and self.why.strip().lower() == UNTIL_ADOPTED
+
     def has_lapsed(self, record: GenerationRecord | None) -> bool:
         """Return whether this is the tag that awaits an adoption, and a generation exists."""
-        return record is not None and self.since is None and self.why.strip().lower() == UNTIL_ADOPTED
+        return record is not None and self.awaits_adoption
 
     def to_json(self) -> str:
         return _document(True, self)

@@ -7,6 +7,7 @@ other agent shares. All functions here are pure. No decision reads the summary.
     combining.py  views, answers   -> Summary (values.py), with the verdict of problems.py
     loss.py       views, answers   -> the seconds of writes that are in no backup
     volumes.py    ledger, views    -> where each kept volume is
+    handover.py   facts            -> the phase of a handover, and the next command
     changes.py    two summaries    -> the changes between them
     wording.py    a Summary        -> the texts that the terminal and the page lay out
 """

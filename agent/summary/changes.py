@@ -9,7 +9,7 @@ from agent.model.actions import AskToBeReplaced, Compact, Outcome, Quarantine, S
 from agent.model.change import CAUSES, GENERATION, REPLAY, Change
 from agent.model.round import Round
 from agent.summary.values import AgentState, EtcdState, Health, Role, Row, Summary
-from agent.summary.views import Generation
+from agent.summary.views import Generation, LastHandover
 
 SHOWN = 20
 
@@ -54,6 +54,13 @@ def of_generation(head: Generation | None) -> Iterator[Change]:
             yield Change(head.created_at, REPLAY, head.replay.text)
 
 
+def of_handover(last: LastHandover | None) -> Iterator[Change]:
+    if last is not None and (entry := last.entry) is not None:
+        yield Change(
+            entry.at, "handover", f"`{entry.direction.value}` by {entry.by} reached the phase {entry.phase.value}"
+        )
+
+
 def between(before: Summary, after: Summary) -> Iterator[Change]:
     """Yield what differs. A fact that is unknown in either summary has not changed."""
     for subject, text in (*_of_cluster(before, after), *_of_members(before, after), *_of_volumes(before, after)):
@@ -83,7 +90,7 @@ def _leader(s: Summary) -> str | None:
 
 def _of_members(before: Summary, after: Summary) -> Iterator[tuple[str, str]]:
     was, now = ({each.member: each for each in s.members if each.member} for s in (before, after))
-    if before.members_confirmed_at is not None:
+    if before.members_confirmed_at is not None and not after.stands_aside:
         for member in sorted(was.keys() - now.keys()):
             if all(each.instance != was[member].instance for each in now.values()):  # else it has a new member ID
                 yield f"{member} role", f"{was[member].instance} is no longer a member"

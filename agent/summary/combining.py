@@ -10,6 +10,7 @@ from datetime import datetime, timedelta
 from agent.model.cluster import MemberStatus, quorum_of
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.summary.evidence import Evidence, Target, targets
+from agent.summary.handover import open_handover
 from agent.summary.loss import loss
 from agent.summary.problems import with_verdict
 from agent.summary.rounds import KnownMember
@@ -50,6 +51,7 @@ def summarise(e: Evidence, before: Summary | None) -> Summary:
         holds=_holds(e.facts),
         hold_read_at=e.facts.hold.read_at if e.facts.hold else None,
         volumes=kept,
+        handover=open_handover(e.facts),
     )
     return with_verdict(summary, e)
 
@@ -104,7 +106,7 @@ def _row(e: Evidence, target: Target, leader: KnownMember | None, before: Summar
     if member is None:
         return row
     role = Role.LEADER if member == leader else Role.LEARNER if member.is_learner else Role.VOTER
-    row = replace(row, member=str(member.id), role=role)
+    row = replace(row, member=str(member.id), role=role, unmanaged=member.is_unmanaged)
     status = _status(e, member)
     if isinstance(status, MemberStatus):
         return _with_status(row, status, _status(e, leader) if leader else NOT_ASKED)
@@ -113,7 +115,7 @@ def _row(e: Evidence, target: Target, leader: KnownMember | None, before: Summar
     if status.why is UnknownReason.FAILED:  # it answered, but the call needs a login, and that needs a leader
         return replace(row, etcd=EtcdState.LEADERLESS)
     since = _silent_since(str(member.id), e, before)
-    return replace(row, etcd=EtcdState.SILENT, silent_since=since, started=bool(member.instance))
+    return replace(row, etcd=EtcdState.SILENT, silent_since=since, started=member.started)
 
 
 def _with_status(row: Row, status: MemberStatus, leader: MemberStatus | Unknown) -> Row:
@@ -149,6 +151,7 @@ def _voters(voters: Sequence[Row], facts: Facts) -> Voters:
         may_fail=max(0, len(working) - quorum),
         zones_that_may_fail=tuple(spare) if known else None,
         zones_that_must_not_fail=tuple(each for each in zones if each not in spare) if known else None,
+        unmanaged=sum(each.unmanaged for each in voters),
     )
 
 
@@ -171,5 +174,8 @@ def _holds(facts: Facts) -> tuple[ActiveHold, ...] | None:
     """Return the holds in the bucket and in tags. If none is known and one source was never read, return None."""
     in_bucket = facts.hold.hold if facts.hold else None
     on_instances = [each.hold for each in facts.machines.listed if each.expected] if facts.machines else []
-    found = tuple(filter(None, (in_bucket, *(facts.groups.holds if facts.groups else ()), *on_instances)))
+    on_groups = facts.groups.holds if facts.groups else ()
+    if facts.groups and not (facts.generation and facts.generation.number):
+        on_groups += facts.groups.for_adoption
+    found = tuple(filter(None, (in_bucket, *on_groups, *on_instances)))
     return found if found or None not in (facts.hold, facts.groups, facts.machines) else None

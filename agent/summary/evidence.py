@@ -19,10 +19,10 @@ MAX_ROWS = 12
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """An instance that gets a row in the summary."""
+    """An instance, or an unmanaged member, that gets a row in the summary."""
 
     instance: str
-    address: str | None
+    address: str | None  # of its agent; None: unknown, or it has none
     member: KnownMember | None
     machine: Machine | None
 
@@ -51,6 +51,9 @@ def targets(roster: Roster, facts: Facts, also: str | None = None) -> list[Targe
     by_address = {each.address: each for each in machines.values() if each.expected}
     found = []
     for member in roster.members:
+        if member.is_unmanaged:
+            found.append(Target(member.instance or member.address, None, member, None))
+            continue
         machine = machines.get(member.instance) if member.instance else by_address.get(member.address)
         name = machine.instance if machine else member.instance or member.address
         found.append(Target(name, member.address, member, machine))

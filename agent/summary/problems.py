@@ -6,13 +6,26 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 
+from agent.model.cluster import MOST_VOTERS
 from agent.model.fleet import SHUTTING_DOWN_OR_TERMINATED, InstanceState
 from agent.model.hold import HOLD_TAG
 from agent.model.snapshot import RestoreTestResult
 from agent.summary.evidence import Evidence
+from agent.summary.handover import next_step
 from agent.summary.loss import overdue_after
-from agent.summary.values import AgentState, EtcdState, Health, Problem, Role, Row, Summary, Volume, VolumeState
-from agent.summary.wording import LABELS, counted, duration, keeps_all_voters, since
+from agent.summary.values import (
+    AgentState,
+    EtcdState,
+    HandoverPhase,
+    Health,
+    Problem,
+    Role,
+    Row,
+    Summary,
+    Volume,
+    VolumeState,
+)
+from agent.summary.wording import LABELS, counted, duration, keeps_all_voters, label, since
 
 TOO_FAR_BEHIND = 5000
 """Raft entries. etcd refuses writes on a member that has this many left to apply."""
@@ -29,10 +42,12 @@ _MISSING = "EtcdMemberMissing"
 
 def with_verdict(s: Summary, e: Evidence) -> Summary:
     """Return the summary with its problems and its verdict. Its health is, so far, only that of the quorum."""
+    if s.handover is not None and s.stands_aside:
+        return _standing_aside(s, next_step(s.handover))
     found = (*_alerts(s), *_quorum(s, e), *_members(s, e), *_size(s), *_databases(s), *_agents(s), *_backups(s, e))
     problems = tuple(
         sorted(
-            (*found, *_log_archive(s, e), *_aws(s, e), *_holds(s), *_new_generation(s, e)),
+            (*found, *_log_archive(s, e), *_aws(s, e), *_holds(s), *_handover(s), *_new_generation(s, e)),
             key=lambda each: not each.degrades,
         )
     )
@@ -40,9 +55,21 @@ def with_verdict(s: Summary, e: Evidence) -> Summary:
     health = Health.DEGRADED if degraded else s.health
     if not problems:
         return replace(s, verdict=f"{LABELS[health]}: {_answering(s)}.", todo=NOTHING_TO_DO)
-    first, label = problems[0], f"{LABELS[health]}{', but' if health is Health.HEALTHY else ':'}"
-    verdict = f"{label} {first.what}{since(first.since, s.at)}."
+    first, start = problems[0], f"{LABELS[health]}{', but' if health is Health.HEALTHY else ':'}"
+    verdict = f"{start} {first.what}{since(first.since, s.at)}."
     return replace(s, health=health, verdict=verdict, todo=first.todo, problems=problems)
+
+
+def _standing_aside(s: Summary, step: Problem) -> Summary:
+    """The cluster is in other hands, so neither its quorum nor its backups are this fleet's problem."""
+    return replace(
+        s,
+        health=Health.HEALTHY if s.phase is HandoverPhase.HANDED_OVER else Health.UNKNOWN,
+        verdict=f"{label(s)}: {step.what}{since(step.since, s.at)}.",
+        todo=step.todo,
+        problems=(step, *_alerts(s), *(_holds(s) if s.phase is HandoverPhase.RECORDED else ())),
+        no_quorum_since=None,
+    )
 
 
 def _answering(s: Summary) -> str:
@@ -137,10 +164,15 @@ def _missing_instances(s: Summary, e: Evidence) -> list[str]:
 
 def _advice_without_quorum(s: Summary, e: Evidence) -> str:
     missing = _missing_instances(s, e)
-    if not missing:
+    if not missing and s.handover is None:
         return _automatic(s, "the agents restart etcd, or recover once the loss is proven")
     if _may_be_cut_off(s, e):
         return "Ask another instance first: this one reaches neither them nor EC2, so it may be cut off."
+    if s.handover is not None:
+        return (
+            f"Bring back {' and '.join(missing) or 'the members'}. The agents recover nothing during a handover, "
+            "unless you stop all unmanaged members for good and run `etcd-asg-agent recover --exclude unmanaged`."
+        )
     otherwise = "Terminate only what is beyond repair: the agents then recover, and writes may be lost."
     if keeps_all_voters(s):
         otherwise = "Or terminate what is beyond repair: its volume then moves to the next instance in its zone."
@@ -162,6 +194,8 @@ def _members(s: Summary, e: Evidence) -> Iterator[Problem]:
     """Voters come first. Without a quorum, its problem covers the members."""
     for row in sorted(s.members, key=lambda each: each.role is Role.LEARNER) if s.no_quorum_since is None else ():
         look = f"Run `etcd-asg-agent doctor` on {row.instance}"
+        if row.unmanaged:
+            look = f"Read etcd's log on {row.instance}"
         if volume := next((each for each in _moving(s) if row.moving and each.volume == row.volume), None):
             yield _moves(row, volume, s, e)
         elif row.etcd is EtcdState.SILENT:
@@ -192,7 +226,11 @@ def _silent(row: Row, s: Summary) -> Problem:
     no_replacement = "The agents replace no member on hold."
     state = "is silent"
     todo = f"Check the instance. {no_replacement if _is_held(s) else 'If it is beyond repair, terminate it.'}"
-    if _is_gone(row) or row.terminating:
+    if row.unmanaged and row.started:
+        state, todo = "is unmanaged, and silent", "Bring its etcd back yourself: no agent restarts or replaces it."
+    elif row.unmanaged:
+        state, todo = "is unmanaged, and has not started", "Start its etcd, with the flags that `release` prints."
+    elif _is_gone(row) or row.terminating:
         state = "is terminated, silent" if _is_gone(row) else "is terminating, silent"
         todo = _automatic(s, "the agents remove its member, and the group replaces it if needed")
     elif row.ec2 in (InstanceState.STOPPING, InstanceState.STOPPED):
@@ -210,18 +248,26 @@ def _silent(row: Row, s: Summary) -> Problem:
 
 
 def _size(s: Summary) -> Iterator[Problem]:
-    if s.no_quorum_since is not None or s.voters is None or s.voters.present >= (s.voters.wanted or 0):
+    if s.no_quorum_since is not None or s.voters is None or not lacks_voters(s):
         return
-    spare = [each for each in s.members if each.role in (Role.LEARNER, Role.NONE) and not each.terminating]
+    staying = [each for each in s.members if not each.terminating and not each.unmanaged]
+    spare = [each for each in staying if each.role in (Role.LEARNER, Role.NONE)]
     joining = [each for each in spare if each.agent is not AgentState.DOWN]
     todo = "No instance is there to join. If that lasts, check the Auto Scaling group's activity history."
     if joining:
         todo = _automatic(s, f"{joining[0].instance} is joining")
     elif spare:
         todo = f"No agent runs on {spare[0].instance}. Unless it is booting, see `journalctl -u etcd-asg-agent` there."
-    yield Problem(
-        f"the cluster has {s.voters.present} of {s.voters.wanted} wanted voters", todo, "EtcdInstanceCannotJoin"
-    )
+    whose, present = "group" if s.voters.unmanaged else "cluster", s.voters.present - s.voters.unmanaged
+    yield Problem(f"the {whose} has {present} of {s.voters.wanted} wanted voters", todo, "EtcdInstanceCannotJoin")
+
+
+def lacks_voters(s: Summary) -> bool:
+    """Return whether the fleet has fewer voters than it wants, although more may join."""
+    v = s.voters
+    if v is None or s.phase is HandoverPhase.HANDING_OVER:
+        return False
+    return v.present - v.unmanaged < (v.wanted or 0) and v.present < MOST_VOTERS
 
 
 def _databases(s: Summary) -> Iterator[Problem]:
@@ -291,6 +337,11 @@ def _holds(s: Summary) -> Iterator[Problem]:
         else:
             todo = f"Remove the instance's tag {HOLD_TAG} when you are done."
             yield Problem(f"the agent on {each.instance} is on hold", todo, "waiting-hold", degrades=False)
+
+
+def _handover(s: Summary) -> Iterator[Problem]:
+    if s.handover is not None:
+        yield next_step(s.handover)
 
 
 def _new_generation(s: Summary, e: Evidence) -> Iterator[Problem]:

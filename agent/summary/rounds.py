@@ -17,6 +17,7 @@ from agent.model.dns import endpoint_of
 from agent.model.fleet import FleetDescription
 from agent.model.founders import instance_of
 from agent.model.generation import GenerationRecord
+from agent.model.handover import Handover, applying_to, is_unmanaged
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, ClusterId, MemberId
 from agent.model.kept import Ledger
@@ -38,7 +39,9 @@ from agent.summary.views import (
     Facts,
     Generation,
     Groups,
+    HandoverEntry,
     KnownManifest,
+    LastHandover,
     Machine,
     Machines,
     Recovery,
@@ -54,10 +57,12 @@ MAX_INSTANCES = 24
 @dataclass(frozen=True, slots=True)
 class KnownMember:
     id: MemberId
-    instance: str  # "": it never started
+    instance: str  # "": it never started; the name of an unmanaged member
     address: str
     client_url: ClientUrl
     is_learner: bool
+    started: bool
+    is_unmanaged: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +75,7 @@ class Roster:
 
     @property
     def instances(self) -> frozenset[str]:
-        return frozenset(each.instance for each in self.members if each.instance)
+        return frozenset(each.instance for each in self.members if each.instance and not each.is_unmanaged)
 
     @property
     def quorum(self) -> int:
@@ -95,7 +100,13 @@ def _known(member: Member | MemberEntry, memory: Memory, policy: Policy) -> Know
     announced = member.client_urls if isinstance(member, Member) else ()
     instance = instance_of(member, memory.bucket.head, memory.bucket.formed)
     client_url = policy.preferred(announced) if announced else policy.client_url(address)
-    return KnownMember(member.id, instance, address, client_url, member.is_learner)
+    handover = applying_to(memory.bucket.head, memory.bucket.handover)
+    unmanaged = is_unmanaged(member, handover)
+    known = KnownMember(member.id, instance, address, client_url, member.is_learner, bool(instance), unmanaged)
+    if handover is None or (named := handover.find(member)) is None:
+        return known
+    # Several unmanaged members may advertise one URL, that of their load balancer.
+    return replace(known, instance=member.name or named.name, client_url=named.client_url or client_url)
 
 
 def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> AgentView:
@@ -164,6 +175,7 @@ def facts_of(round_: Round, roster: Roster) -> Facts:
         snapshots=None if isinstance(o.snapshots, Unknown) else snapshots_fact(o.snapshots, memory.bucket.head, now),
         restore_test=None if isinstance(o.last_drill, Unknown) else restore_test_fact(o.last_drill, now),
         volumes=None if isinstance(o.volumes, Unknown) else volumes_fact(o.volumes, now),
+        handover=None if isinstance(o.handover, Unknown) else handover_fact(o.handover, now),
     )
 
 
@@ -179,12 +191,22 @@ def machines_fact(fleet: FleetDescription, members: Collection[str], now: dateti
 
 def groups_fact(fleet: FleetDescription, membership: Membership | None, now: datetime) -> Groups:
     wanted = None if fleet.uncounted else voter_target(fleet.desired_capacity)
-    holds = tuple(filter(None, (_hold(each.hold) for each in fleet.groups)))
-    return Groups(now, wanted if membership is None else voters_wanted(membership, fleet), holds)
+    tags = [each.hold for each in fleet.groups if each.hold is not None]
+    return Groups(
+        now,
+        wanted if membership is None else voters_wanted(membership, fleet),
+        holds=tuple(filter(None, (_hold(each) for each in tags if not each.awaits_adoption))),
+        for_adoption=tuple(filter(None, (_hold(each) for each in tags if each.awaits_adoption))),
+    )
 
 
 def hold_fact(hold: Hold | None, now: datetime) -> BucketHold:
     return BucketHold(now, _hold(hold))
+
+
+def handover_fact(last: Handover | None, now: datetime) -> LastHandover:
+    entry = None if last is None else HandoverEntry(last.generation, last.direction, last.phase, last.by, last.at)
+    return LastHandover(now, entry)
 
 
 def _hold(hold: Hold | None, instance: str | None = None) -> ActiveHold | None:

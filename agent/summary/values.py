@@ -13,6 +13,7 @@ from typing import Annotated
 from msgspec import Meta
 
 from agent.model.change import Change
+from agent.model.handover import Direction
 from agent.model.log_archive import ShippingState
 
 Time = Annotated[datetime, Meta(tz=True)]
@@ -52,7 +53,7 @@ class AgentState(StrEnum):
     STARTING = "starting"  # its first round has not ended
     OLDER = "older"  # its version shares no view
     DOWN = "down"  # the instance refuses connections to the agent's port
-    UNKNOWN = "unknown"  # no answer; a firewall may be the cause
+    UNKNOWN = "unknown"  # no answer, or its member is unmanaged; a firewall may be the cause
 
 
 class VolumeState(StrEnum):
@@ -62,6 +63,17 @@ class VolumeState(StrEnum):
     MOVING = "moving"  # its member has left one instance, and does not run on the next yet
     RETIRING = "retiring"  # it has no voter's data and no instance, so the leader's agent will retire it
     RETIRED = "retired"
+
+
+class HandoverPhase(StrEnum):
+    """The open phases of `agent.model.handover`, and the two before its first entry. A metric label."""
+
+    AWAITED = "awaited"  # the group is on hold for `adopt`, and has no generation
+    RECORDED = "recorded"  # `adopt` has written the generation record, but no entry yet
+    SHARED = "shared"
+    TAKING_OVER = "taking-over"
+    HANDING_OVER = "handing-over"
+    HANDED_OVER = "handed-over"
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,16 +110,18 @@ class Row:
     page: str | None = None  # the URL of its agent's status page
     volume: str | None = None  # the kept volume of its member, or else of its instance; None: none is known
     moving: bool = False  # its member moves to another instance with that volume
+    unmanaged: bool = False  # its member has no agent; `instance` is then the member's name
 
 
 @dataclass(frozen=True, slots=True)
 class Voters:
-    wanted: Count | None
+    wanted: Count | None  # of the fleet
     present: Count
     answering: Count
     may_fail: Count  # how many more voters the quorum can lose
     zones_that_may_fail: tuple[str, ...] | None
     zones_that_must_not_fail: tuple[str, ...] | None
+    unmanaged: Count = 0  # of those present
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,6 +200,14 @@ class ActiveHold:
 
 
 @dataclass(frozen=True, slots=True)
+class OpenHandover:
+    direction: Direction
+    phase: HandoverPhase
+    by: str | None = None  # the operator; None: it has no entry yet
+    since: Time | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class Problem:
     """Something that the operator should know, and what to do about it."""
 
@@ -217,3 +239,13 @@ class Summary:
     hold_read_at: Time | None
     changes: tuple[Change, ...] = ()  # the last twenty, oldest first
     volumes: Volumes | None = None  # None: the cluster keeps none, or their ledger was never read
+    handover: OpenHandover | None = None  # None: none is known to be open
+
+    @property
+    def phase(self) -> HandoverPhase | None:
+        return None if self.handover is None else self.handover.phase
+
+    @property
+    def stands_aside(self) -> bool:
+        """Whether the fleet is meant to have no member, because the cluster is not yet or no longer its own."""
+        return self.phase in (HandoverPhase.AWAITED, HandoverPhase.RECORDED, HandoverPhase.HANDED_OVER)

@@ -11,6 +11,7 @@ from datetime import datetime, timedelta
 
 from agent.model.change import Change
 from agent.model.documents import YEARS
+from agent.model.handover import Direction, Phase
 from agent.summary.replays import Replay
 from agent.summary.values import ActiveHold, Activity, AgentState, Count, LastRestoreTest, Snapshots, Time
 
@@ -42,12 +43,28 @@ class Groups:
     read_at: Time
     voters_wanted: Count | None  # None: unknown, because the desired capacity is not a number of instances
     holds: tuple[ActiveHold, ...] = ()
+    for_adoption: tuple[ActiveHold, ...] = ()  # the tags that hold only while there is no generation
 
 
 @dataclass(frozen=True, slots=True)
 class BucketHold:
     read_at: Time
     hold: ActiveHold | None
+
+
+@dataclass(frozen=True, slots=True)
+class HandoverEntry:
+    generation: Count
+    direction: Direction
+    phase: Phase
+    by: str
+    at: Time
+
+
+@dataclass(frozen=True, slots=True)
+class LastHandover:
+    read_at: Time
+    entry: HandoverEntry | None  # None: the bucket has none
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +108,7 @@ class Facts:
     snapshots: Snapshots | None = None
     restore_test: LastRestoreTest | None = None
     volumes: VolumeLedger | None = None
+    handover: LastHandover | None = None
 
     def updated(self, news: Facts, now: datetime) -> Facts:
         """Return the newer version of each fact."""

@@ -12,6 +12,7 @@ from agent.model.log_archive import ShippingState
 from agent.summary.values import (
     AgentState,
     EtcdState,
+    HandoverPhase,
     Health,
     LogArchive,
     Problem,
@@ -53,6 +54,13 @@ class Text(NamedTuple):
 UNKNOWN = Text("?")
 
 
+def label(s: Summary) -> str:
+    """Return the verdict in a word or two."""
+    if s.stands_aside:
+        return "Handed over" if s.phase is HandoverPhase.HANDED_OVER else "Waiting"
+    return LABELS[s.health]
+
+
 def tone_of(s: Summary) -> Tone:
     if s.health is Health.HEALTHY:
         return Tone.WARNING if s.problems else Tone.GOOD
@@ -91,6 +99,8 @@ def size(count: int) -> str:
 
 def impact(s: Summary) -> str:
     """Return what the verdict means for clients."""
+    if s.stands_aside:
+        return "This group has no member, and serves no clients."
     if s.health is Health.NO_QUORUM:
         return "Writes and linearizable reads fail."
     if s.no_quorum_since is not None or s.voters is None:
@@ -111,10 +121,11 @@ def sentence(problem: Problem, s: Summary) -> str:
 def cells(row: Row, s: Summary) -> tuple[Text, ...]:
     """Return the texts under `COLUMNS`."""
     ec2 = "terminating" if row.terminating and row.ec2 == "running" else row.ec2
+    missing = Text("-") if row.unmanaged else UNKNOWN
     return (
         Text(row.instance),
         Text(row.zone or "?"),
-        UNKNOWN if ec2 is None else Text(ec2, Tone.PLAIN if ec2 in ("running", "pending") else Tone.BAD),
+        missing if ec2 is None else Text(ec2, Tone.PLAIN if ec2 in ("running", "pending") else Tone.BAD),
         Text(f"{row.role.value}, moving", Tone.WARNING) if row.moving else Text(row.role.value),
         *((Text("-"),) * 3 if row.role is Role.NONE else (_behind(row), _database(row), _etcd(row, s.at))),
         _agent(row),
@@ -141,6 +152,8 @@ def _etcd(row: Row, now: datetime) -> Text:
 
 
 def _agent(row: Row) -> Text:
+    if row.unmanaged:
+        return Text("unmanaged")
     if row.agent is AgentState.RUNNING:
         alerts = row.activity is not None and row.activity.hint is not None
         return Text(f"{row.agent_version}, alerts", Tone.BAD) if alerts else Text(row.agent_version or "?")
@@ -162,14 +175,18 @@ def table_note(s: Summary) -> str:
 
 
 def facts(s: Summary) -> Iterator[tuple[str, Text]]:
-    """Yield the lines on voters, kept volumes, backups and the hold, each with its label."""
+    """Yield the lines on a handover, voters, kept volumes, backups and the hold, each with its label."""
+    if s.handover is not None:
+        by = f", by {s.handover.by}" if s.handover.by else ""
+        yield "handover", Text(f"{s.handover.direction.value}: {s.handover.phase.value}{by}")
     if s.voters is not None:
         yield "voters", _voters(s.voters, s.generation)
         if s.no_quorum_since is None:
             yield "zones", _zones(s.voters)
     if s.volumes is not None:
         yield from (("volumes", line) for line in volume_lines(s.volumes, s.at))
-    yield from _backups(s)
+    if not s.stands_aside:
+        yield from _backups(s)
     for each in s.holds or ():
         yield "hold", Text(f"by {each.who}{since(each.since, s.at)}: {each.why or 'no reason given'}", Tone.WARNING)
     if not s.holds:
@@ -177,7 +194,8 @@ def facts(s: Summary) -> Iterator[tuple[str, Text]]:
 
 
 def _voters(v: Voters, generation: int | None) -> Text:
-    counts = f"{'?' if v.wanted is None else v.wanted} wanted, {v.present} present, {v.answering} answering"
+    present = f"{v.present - v.unmanaged} present" + (f" and {v.unmanaged} unmanaged" if v.unmanaged else "")
+    counts = f"{'?' if v.wanted is None else v.wanted} wanted, {present}, {v.answering} answering"
     return Text(f"{counts}, {quorum_of(v.present)} needed" + (f" (generation {generation})" if generation else ""))
 
 

@@ -26,10 +26,10 @@ from agent.model.snapshot import ListedSnapshot, RestoreTestRecord, RestoreTestR
 from agent.model.spot import SpotAction
 from agent.model.versions import ADVICE, advice_on
 from agent.model.work import Task, TaskRunning
-from agent.summary.values import AgentState, EtcdState, Health, Summary, VolumeState
+from agent.summary.values import AgentState, EtcdState, HandoverPhase, Health, Summary, VolumeState
 
 TASKS = tuple(sorted(external_name(each) for each in get_args(Task)))
-CAUSES = ("first", "quorum-lost", "operator")
+CAUSES = ("first", "quorum-lost", "operator", "adopted")
 OTHER = "other"
 """The label for an undeclared value. Such a value is a bug in the caller, but must not create unbounded series."""
 
@@ -82,7 +82,8 @@ def _voters_answering(s: Summary) -> Value:
 
 
 def _agents_down(s: Summary) -> Value:
-    states = [row.agent for row in s.members if row.member and row.etcd is not EtcdState.SILENT]
+    managed = [row for row in s.members if row.member and not row.unmanaged]
+    states = [row.agent for row in managed if row.etcd is not EtcdState.SILENT]
     return states.count(AgentState.DOWN) or (None if AgentState.UNKNOWN in states else 0)
 
 
@@ -321,6 +322,17 @@ SUMMARY_GAUGES = (
         "1 for the state of the cluster's log archive, 0 for the others.",
         lambda s: None if s.backups.log_archive is None else {s.backups.log_archive.state.value: 1},
         labels={"state": tuple(each for each in ShippingState if each is not ShippingState.STANDBY)},
+    ),
+    SummaryGauge(
+        "handover_phase",
+        "1 for the phase of an open `adopt` or `release`, 0 for the others.",
+        lambda s: {s.phase.value: 1} if s.phase else None if s.hold_read_at is None else {},
+        labels={"phase": tuple(HandoverPhase)},
+    ),
+    SummaryGauge(
+        "unmanaged_members",
+        "Members without an agent in the last known member list.",
+        lambda s: sum(row.unmanaged for row in s.members) if s.voters else None,
     ),
     SummaryGauge(
         "kept_volumes",

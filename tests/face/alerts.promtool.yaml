@@ -57,6 +57,38 @@ tests:
               runbook: "docs/operate.md#etcdrecoverywaits"
               runbook_url: "http://a:9379/runbook#etcdrecoverywaits"
 
+  - name: a group that has handed its cluster over, one whose voters are all unmanaged, and one that has lost those
+    interval: 1m
+    input_series:
+      - {series: 'etcd_asg_agent_build_info{job="gone",instance="a:9379"}', values: '1x90'}
+      - {series: 'etcd_asg_agent_handover_phase{job="gone",instance="a:9379",phase="handed-over"}', values: '1x90'}
+      - {series: 'etcd_asg_agent_blocked{job="gone",instance="a:9379",reason="handover"}', values: '1x90'}
+      - {series: 'etcd_asg_agent_recovery_blockers{job="gone",instance="a:9379"}', values: '1x90'}
+      - {series: 'etcd_asg_agent_snapshot_newest_timestamp_seconds{job="gone",instance="a:9379"}', values: '0x90'}
+      - {series: 'etcd_asg_agent_drill_last_result{job="gone",instance="a:9379",result="skipped"}', values: '1x90'}
+      - {series: 'etcd_asg_agent_build_info{job="joining",instance="a:9379"}', values: '1x90'}
+      - {series: 'etcd_asg_agent_unmanaged_members{job="joining",instance="a:9379"}', values: '3x90'}
+      - {series: 'etcd_asg_agent_cluster_health{job="joining",instance="a:9379",health="degraded"}', values: '1x90'}
+      - {series: 'etcd_asg_agent_build_info{job="prod",instance="a:9379"}', values: '1x90'}
+      - {series: 'etcd_asg_agent_handover_phase{job="prod",instance="a:9379",phase="handed-over"}', values: '0x90'}
+      - {series: 'etcd_asg_agent_handover_phase{job="prod",instance="a:9379",phase="shared"}', values: '1x90'}
+      - {series: 'etcd_asg_agent_unmanaged_members{job="prod",instance="a:9379"}', values: '3x90'}
+      - {series: 'etcd_asg_agent_cluster_health{job="prod",instance="a:9379",health="degraded"}', values: '0x90'}
+    alert_rule_test:
+      - {eval_time: 80m, alertname: EtcdRecoveryWaits, exp_alerts: []}
+      - {eval_time: 80m, alertname: EtcdInstanceCannotJoin, exp_alerts: []}
+      - {eval_time: 80m, alertname: EtcdNoSnapshot, exp_alerts: []}
+      - {eval_time: 80m, alertname: EtcdDrillOld, exp_alerts: []}
+      - eval_time: 80m
+        alertname: EtcdNoQuorum
+        exp_alerts:
+          - exp_labels: {severity: critical, job: prod}
+            exp_annotations:
+              summary: "No member of prod sees a leader: writes fail."
+              runbook: "docs/operate.md#etcdnoquorum"
+              runbook_url: "http://a:9379/runbook#etcdnoquorum"
+              cloudwatch: no-quorum
+
   - name: only a standby learner is left, whose view of the leader is unknown
     interval: 1m
     input_series:

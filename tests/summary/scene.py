@@ -17,6 +17,7 @@ from agent.model.actions import Decision, NoAction, Outcome, Result
 from agent.model.cluster import Answers, Membership, MemberStatus
 from agent.model.faults import Unavailable
 from agent.model.fleet import Fleet, InstanceState
+from agent.model.handover import Handover
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.kept import Ledger
@@ -48,6 +49,8 @@ class Scene:
         self.confirmed: Membership | None = None  # the answer to a read of the member list
         self.ledger: Ledger = ()
         self.held: Hold | None = None
+        self.entry: Handover | None = None
+        self.unmanaged: dict[ClientUrl, MemberStatus | Unknown] = {}  # the answers of members outside the fleet
         self.tested: RestoreTestRecord | None = None
         self.aws_error: Exception | None = None
         self.exceptions: list[Exception] = []
@@ -108,7 +111,7 @@ class Scene:
         return AgentAnswer(state, view, f"http://{address}:9379/")
 
     def statuses(self, endpoints: Sequence[ClientUrl]) -> dict[ClientUrl, MemberStatus | Unknown]:
-        known = {ex.client(name): answer for name, answer in self.answers.items()}
+        known = {ex.client(name): answer for name, answer in self.answers.items()} | self.unmanaged
         return {each: known.get(each, ex.SILENT) for each in endpoints}
 
     def membership(self, _endpoint: ClientUrl) -> Membership:
@@ -121,6 +124,9 @@ class Scene:
 
     def hold(self) -> Hold | None:
         return self._from_aws("hold", self.held)
+
+    def handover(self) -> Handover | None:
+        return self._from_aws("handover", self.entry)
 
     def snapshots(self) -> tuple[ListedSnapshot, ...]:
         return self._from_aws("snapshots", self.listed)

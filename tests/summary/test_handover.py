@@ -1,0 +1,217 @@
+"""The summary before, during and after `adopt` and `release`."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+from typing import Any
+
+import pytest
+
+from agent.cli import timeline
+from agent.cli.status import screen
+from agent.model.actions import AlertOperator, Decision
+from agent.model.cluster import Member
+from agent.model.fleet import Group
+from agent.model.generation import ADOPTED, FIRST_GENERATION, Cause
+from agent.model.handover import Direction, Handover, Phase, UnmanagedMember
+from agent.model.hold import Hold, from_tag
+from agent.model.ids import ClientUrl, InstanceId, MemberId, PeerUrl
+from agent.model.reasons import Reason
+from agent.summary.handover import ENTRY
+from agent.summary.values import Health, Summary
+from agent.telemetry.gauges import SUMMARY_GAUGES, Value
+from agent.telemetry.plain import plain
+from agent.telemetry.runbook import served_page
+from tests.decide import examples as ex
+from tests.decide.examples import NOW, A, B, C
+from tests.summary.scene import IDLE, Scene
+
+RECORD = replace(ex.record(A), founders={}, cause=Cause(ADOPTED, {}))
+BALANCER = ClientUrl("http://etcd.example:2379")
+TAG = from_tag("adopt", "the group")
+SINCE = "since 12:00:00 UTC (0 s)"
+
+
+def old(number: int, name: str = "") -> Member:
+    """Return a member outside the fleet. All advertise one URL, at which none of them answers."""
+    return replace(
+        ex.voter(A),
+        id=MemberId(0x100 + number),
+        name=InstanceId(name or f"old-{number}"),
+        peer_urls=(PeerUrl(f"http://10.9.0.{number}:2380"),),
+        client_urls=(BALANCER,),
+    )
+
+
+def url(member: Member) -> ClientUrl:
+    return ClientUrl(member.peer_urls[0].replace("2380", "2379"))
+
+
+OLD = (old(1), old(2), old(3, "i-0old"))
+
+
+def entry(phase: Phase, direction: Direction = Direction.ADOPT, members: tuple[Member, ...] = OLD) -> Handover:
+    named = tuple(UnmanagedMember(each.name, each.peer_urls, each.id, url(each)) for each in members)
+    return Handover(1, FIRST_GENERATION, direction, phase, named, "anna", NOW)
+
+
+def scene_with(
+    last: Handover | None,
+    others: tuple[Member, ...] = OLD,
+    joined: tuple[InstanceId, ...] = (A, B, C),
+    decision: Decision = IDLE,
+    **seen: Any,
+) -> Scene:
+    """Return an adopted cluster of these members. The group has the tag that held it before."""
+    scene = Scene(first_rounds=False)
+    scene.entry, scene.listing = last, replace(scene.listing, groups=(Group("group", 3, hold=TAG),))
+    leader = ex.MEMBERS[joined[0]] if joined else next((each.id for each in others), None)
+    scene.unmanaged = {url(each): replace(ex.status(A), member_id=each.id, leader=leader) for each in others}
+    members = (*map(ex.voter, joined), *others)
+    facts = {"membership": ex.membership(*members) if members else ex.SILENT, "head": RECORD, "hold": None, **seen}
+    for name in (A, B, C):
+        example = ex.a_healthy_three(name) if name in joined else ex.before_the_first_generation(name)
+        scene.plays(example.seeing(handover=last, fleet=scene.listing, snapshots=scene.listed, **facts), decision)
+    return scene
+
+
+def lines(s: Summary) -> list[str]:
+    return [" ".join(each.text.split()) for each in screen({"summary": plain(s)})]
+
+
+def gauges(s: Summary, *names: str) -> list[Value]:
+    rows = {row.name: row for row in SUMMARY_GAUGES}
+    return [rows[each].value(s) for each in names]
+
+
+def test_unmanaged_members_are_shown_and_are_no_fault() -> None:
+    s = scene_with(entry(Phase.SHARED)).summary()
+    assert s.verdict == f"Healthy, but the adoption has been open {SINCE}."
+    assert s.todo.endswith("then run `etcd-asg-agent adopt --finish`.")
+    assert [each.instance for each in s.members if each.unmanaged] == ["i-0old", "old-1", "old-2"]
+    assert {
+        "old-1 ? - voter 0 976 KiB 3.5.30 unmanaged",
+        "handover adopt: shared, by anna",
+        "voters 3 wanted, 3 present and 3 unmanaged, 6 answering, 4 needed (generation 1)",
+        "hold none",
+    } <= set(lines(s))
+    assert gauges(s, "handover_phase", "unmanaged_members", "agents_down") == [{"shared": 1}, 3, 0]
+    assert f'id="{ENTRY}"' in (served_page("/runbook") or "")
+
+
+def test_no_agent_replaces_a_silent_unmanaged_member() -> None:
+    scene = scene_with(entry(Phase.SHARED))
+    scene.unmanaged[url(OLD[0])] = ex.SILENT
+    s = scene.summary()
+    assert s.verdict == f"Degraded: old-1 is unmanaged, and silent {SINCE}."
+    assert s.todo == "Bring its etcd back yourself: no agent restarts or replaces it."
+
+
+def test_an_unmanaged_member_has_no_doctor() -> None:
+    scene = scene_with(entry(Phase.SHARED))
+    scene.unmanaged[url(OLD[0])] = replace(ex.status(A, leader=None), member_id=OLD[0].id)
+    assert scene.summary().todo == "Read etcd's log on old-1, and check its peer port."
+
+
+def test_a_learner_that_release_has_added_has_its_name_before_it_starts() -> None:
+    new = old(1, "new")
+    unstarted = replace(new, name=InstanceId(""), client_urls=(), is_learner=True)
+    scene = scene_with(entry(Phase.SHARED, Direction.RELEASE, (new,)), (unstarted,))
+    scene.unmanaged.clear()
+    s = scene.summary()
+    assert s.verdict.startswith("Degraded: new is unmanaged, and has not started")
+    assert s.todo == "Start its etcd, with the flags that `release` prints."
+
+
+def test_only_the_fleets_voters_count_towards_the_wanted_ones() -> None:
+    s = scene_with(entry(Phase.SHARED), joined=(A, B)).summary()
+    assert (s.verdict, s.todo) == ("Degraded: the group has 2 of 3 wanted voters.", "Wait: i-c is joining.")
+
+
+def test_no_voter_is_missed_while_there_are_seven_or_the_fleet_leaves() -> None:
+    five = tuple(map(old, range(1, 6)))
+    assert scene_with(entry(Phase.SHARED, members=five), five, joined=(A, B)).summary().health is Health.HEALTHY
+    assert scene_with(entry(Phase.HANDING_OVER), joined=(A, B)).summary().health is Health.HEALTHY
+
+
+@pytest.mark.parametrize(
+    ("direction", "phase", "command"),
+    [
+        (Direction.ADOPT, Phase.TAKING_OVER, "adopt --finish"),
+        (Direction.ADOPT, Phase.HANDING_OVER, "adopt --back"),
+        (Direction.ADOPT, Phase.HANDED_OVER, "adopt URL"),
+        (Direction.RELEASE, Phase.SHARED, "release --finish"),
+        (Direction.RELEASE, Phase.TAKING_OVER, "release --back"),
+        (Direction.RELEASE, Phase.HANDING_OVER, "release --finish"),
+    ],
+)
+def test_each_phase_names_the_next_command(direction: Direction, phase: Phase, command: str) -> None:
+    assert scene_with(entry(phase, direction)).summary().todo.endswith(f"`etcd-asg-agent {command}`.")
+
+
+def test_without_a_quorum_no_termination_helps() -> None:
+    scene = scene_with(entry(Phase.SHARED))
+    scene.unmanaged.clear()
+    s = scene.summary()
+    assert s.health is Health.NO_QUORUM
+    assert s.todo.startswith("Bring back i-0old and old-1 and old-2. The agents recover nothing during a handover")
+    assert s.todo.endswith("`etcd-asg-agent recover --exclude unmanaged`.")
+
+
+def test_a_group_that_waits_for_adopt_is_not_told_to_end_its_hold() -> None:
+    s = scene_with(None, (), (), head=None).summary()
+    assert (s.health, s.verdict) == (Health.UNKNOWN, "Waiting: the group waits for a cluster to adopt.")
+    assert "adopt URL --dry-run" in s.todo
+    assert len(s.problems) == 1
+    assert "hold by the tag etcd-asg-agent:hold of the group: adopt" in lines(s)
+
+
+def test_an_adopted_record_without_an_entry_needs_adopt_again() -> None:
+    scene = scene_with(None, (), (), formed=None)
+    s = scene.summary()
+    assert (s.health, s.todo) == (Health.UNKNOWN, "Unless it still runs, go on with `etcd-asg-agent adopt`.")
+    assert s.holds == ()
+    scene.held = Hold("anna", "wait", NOW)
+    scene.passes(2)
+    assert [each.what for each in scene.summary().problems[1:]] == ["on hold by anna"]
+
+
+def test_a_cluster_that_is_handed_over_is_no_outage() -> None:
+    scene = scene_with(entry(Phase.HANDING_OVER, Direction.RELEASE))
+    scene.summary()
+    scene.entry = replace(entry(Phase.HANDED_OVER, Direction.RELEASE), at=NOW + timedelta(hours=2))
+    scene.answers.clear()
+    scene.unmanaged.clear()
+    scene.passes(2 * 3600)
+    s = scene.summary()
+    assert (s.health, s.no_quorum_since, len(s.problems)) == (Health.HEALTHY, None, 1)
+    assert lines(s)[:3] == [
+        "Handed over: the new members have had the cluster to themselves since 14:00:00 UTC (0 s).",
+        "The group can be deleted: its agents take no more backups.",
+        "This group has no member, and serves no clients.",
+    ]
+    assert [each.member for each in s.members] == [None] * 3
+    assert gauges(s, "handover_phase", "unmanaged_members") == [{"handed-over": 1}, None]
+    assert scene.history() == [
+        f"`release` by anna reached the phase {each}" for each in ("handing-over", "handed-over")
+    ]
+
+
+def test_an_agents_alert_is_stated_after_the_handover_too() -> None:
+    alert = Decision(AlertOperator("free some space", Reason.DISK_FULL), "the disk is full", "heal")
+    s = scene_with(entry(Phase.HANDED_OVER), decision=alert).summary()
+    assert s.problems[1].what == "i-a needs an operator: the disk is full"
+
+
+@pytest.mark.parametrize(
+    ("phase", "generation"), [(Phase.TAKEN_OVER, RECORD), (Phase.SHARED, ex.record(A, B, C, generation=2))]
+)
+def test_a_finished_handover_and_one_of_an_earlier_generation_are_not_stated(phase: Phase, generation: object) -> None:
+    s = scene_with(entry(phase), (), head=generation).summary()
+    assert s.handover is None
+    assert gauges(s, "handover_phase", "unmanaged_members") == [{}, 0]
+
+
+def test_an_adopted_generation_is_neither_empty_nor_has_it_initial_members() -> None:
+    assert timeline.of_generation(RECORD).text == "generation 1 was created by `adopt`, for a running cluster"
