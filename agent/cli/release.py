@@ -83,7 +83,7 @@ def _release(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     if args.targets == [handover.STATUS]:
         tls = client_tls_files(settings)
         return handover_status.show(read_facts(clients), Direction.RELEASE, tls, args.via, as_json=args.json)
-    if request.goal is Goal.SHARE and settings.tls.mode == "ca":
+    if request.goal is Goal.SHARE and settings.tls.uses("ca"):
         raise Refused(OWN_AUTHORITY)
     _refuse_other_scheme(newcomers, operator.peer_url("example"))
     return handover.go_on(clients, request, args, how_to_start=partial(_how_to_start, settings))

@@ -37,9 +37,12 @@ class HandoverClients:
     store_snapshot: Callable[[GenerationNumber, ClientUrl], object]
 
 
-def read_facts(clients: HandoverClients, endpoints: Collection[ClientUrl] = ()) -> Facts:
+def read_facts(
+    clients: HandoverClients, endpoints: Collection[ClientUrl] = (), ending: Collection[ClientUrl] = ()
+) -> Facts:
     """Return the facts. Errors of the bucket propagate. `endpoints` are asked besides the members that are known.
 
+    `ending` are those of members that were just removed: etcd panics if it is asked in its last second.
     The entry is read before the member list. So a member of the entry that the list lacks has been removed.
     """
     bucket = clients.bucket
@@ -51,7 +54,7 @@ def read_facts(clients: HandoverClients, endpoints: Collection[ClientUrl] = ()) 
     fleet = try_read(lambda: clients.cloud.fleet(frozenset(), True))
     hold = _hold(bucket.hold(), fleet, record)
     addresses = () if isinstance(fleet, Unknown) else (each.private_ip for each in fleet.up if each.private_ip)
-    known = {*endpoints, *unmanaged_urls(record, entry), *map(clients.policy.client_url, addresses)}
+    known = {*endpoints, *unmanaged_urls(record, entry), *map(clients.policy.client_url, addresses)} - {*ending}
     cluster_id = record.adopted_cluster if formed is None else formed.cluster_id
     answers = clients.etcd.statuses(sorted(known))
     membership = _membership(clients.etcd, _of_cluster(cluster_id, answers), answers)

@@ -37,10 +37,11 @@ def run(
     `facts` are those that the operator has agreed to. The command ends if another turns the handover meanwhile.
     """
     generation, allowed = facts.record.generation, {facts.phase, *request.goal.value}
-    removed: set[str] = set()
+    removed: list[Member] = []
+    ending: set[ClientUrl] = set()
     while True:
         try:
-            facts = read_facts(clients, endpoints)
+            facts = read_facts(clients, endpoints, ending)
             if facts.phase in request.goal.value:
                 allowed = set(request.goal.value)
             chosen = (
@@ -49,7 +50,9 @@ def run(
             if isinstance(chosen, Step):
                 chosen = _carry_out(clients, chosen, facts)
             if isinstance(chosen, Step) and isinstance(chosen.change, RemoveMember):
-                removed |= {each.name for each in _unmanaged(facts) if each.id == chosen.change.member and each.name}
+                member = chosen.change.member
+                removed += (each for each in _members(facts) if each.id == member)
+                ending |= {url for each, url in facts.urls.items() if each == member}
         except CallError as trouble:
             chosen = Await(str(trouble))
         yield chosen, facts
@@ -67,14 +70,14 @@ def _why_overtaken(facts: Facts, generation: int, allowed: Collection[object]) -
     return None
 
 
-def _unmanaged(facts: Facts) -> list[Member]:
-    members = facts.membership.members if isinstance(facts.membership, Membership) else ()
-    return [each for each in members if each.is_unmanaged]
+def _members(facts: Facts) -> tuple[Member, ...]:
+    return facts.membership.members if isinstance(facts.membership, Membership) else ()
 
 
-def _has_returned(facts: Facts, removed: Collection[str]) -> Refusal | None:
-    """End the command if a removed member is back: it would remove that member for ever."""
-    back = ", ".join(each.name for each in _unmanaged(facts) if each.name in removed)
+def _has_returned(facts: Facts, removed: Collection[Member]) -> Refusal | None:
+    """End the command if a removed unmanaged member is back: it would remove that member for ever."""
+    names = {each.name for each in removed if each.is_unmanaged and each.started}
+    back = ", ".join(each.name for each in _members(facts) if each.name in names)
     return Refusal(f"{back} has joined again: stop the tool that adds it, and run this again") if back else None
 
 
