@@ -187,6 +187,7 @@ def test_a_member_is_never_looked_for_at_localhost_or_at_a_shared_url(advertised
         (old(1, "https", "http"), "off", FAILURE, 'tls.mode = "files"'),
         (old(1, "http", "https"), "off", FAILURE, 'tls.mode = "files"'),
         (old(1, "https", "http"), "both", WARNING, "in plain text, without a certificate"),
+        (old(1, "http", "https"), "both", WARNING, "in plain text, without a certificate"),
         (replace(old(1, "https", "https"), serves_anonymous=True), "tls", WARNING, "give every client one"),
     ],
 )

@@ -39,8 +39,8 @@ def judge_transport(facts: ClusterFacts, own_peer_url: PeerUrl, *, has_certifica
     elif False in peers and only_tls:
         fix = 'set tls.also = "off" until the old members are gone (docs/tls.md)'
         yield failure(check, f"{found}, and the group only TLS", "they cannot connect to the group's members", fix)
-    elif clients == {True} and not only_tls:
-        impact = "the group's members also answer clients in plain text, without a certificate"
+    elif {True} in (clients, peers) and not only_tls:
+        impact = "the group's members answer clients and peers in plain text, without a certificate"
         yield warning(check, f'{found}, and tls.also is "off"', impact, "remove tls.also after `adopt --finish`")
     elif only_tls and any(each.serves_anonymous for each in facts.members):
         impact = "the group's members answer only clients that have a certificate of tls.ca"

@@ -8,13 +8,12 @@ from dataclasses import dataclass, field
 from agent.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.doctor.judging.adoption.facts import OldMember, listed
 from agent.model.fleet import Fleet
-from agent.model.hold import HOLD_TAG, Hold
+from agent.model.hold import HOLD_TAG, UNTIL_ADOPTED, Hold
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.model.observation import BucketUnsound, BucketVerdict
 from agent.summary.values import AgentState
 
-ADOPT = "adopt"
 ANSWERING = (AgentState.RUNNING, AgentState.STARTING)
 
 
@@ -56,13 +55,16 @@ def _hold(facts: GroupFacts) -> Iterator[Finding]:
     check, fleet = "hold", facts.fleet
     of_cluster = [each for each in (facts.hold, *(group.hold for group in fleet.groups)) if isinstance(each, Hold)]
     of_instances = [each.hold for each in fleet.up if each.hold is not None]
-    lasting = [*(each for each in of_cluster if each == facts.hold or each.why.strip().lower() != ADOPT), *of_instances]
+    lasting = [
+        *(each for each in of_cluster if each == facts.hold or each.why.strip().lower() != UNTIL_ADOPTED),
+        *of_instances,
+    ]
     for each in lasting:
         impact = "`adopt` does not release this hold, and waits for the agents that it pauses"
         yield warning(check, str(each), impact, "release it once `adopt` waits for the agents, and not before")
     if not of_cluster and not facts.has_generation:
         found = f"the hold is {facts.hold}" if isinstance(facts.hold, Unknown) else "the group is not on hold"
-        fix = f"tag the group with {HOLD_TAG} = {ADOPT}, which holds it until it has a cluster"
+        fix = f"tag the group with {HOLD_TAG} = {UNTIL_ADOPTED}, which holds it until it has a cluster"
         yield failure(check, found, "its agents may form a cluster of their own at any moment", fix)
     elif of_cluster and not lasting:
         yield ok(check, str(of_cluster[0]))

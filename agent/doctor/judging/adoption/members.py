@@ -10,11 +10,10 @@ from agent.doctor.judging.adoption.access import ROOT
 from agent.doctor.judging.adoption.facts import ClusterFacts, listed, probe_entry
 from agent.doctor.judging.disk import size_text
 from agent.host.start_failures import MIN_FREE_BYTES
-from agent.model.cluster import Membership, MemberStatus
+from agent.model.cluster import MOST_VOTERS, Membership, MemberStatus
 from agent.model.ids import PeerUrl
 from agent.model.known import Unknown, UnknownReason
 
-MAX_VOTERS = 7
 FULL_PERCENT = 90
 """A database that fills this much of the group's quota could reach it during the adoption."""
 TRANSFER_BYTES_PER_SECOND = 100 << 20
@@ -62,8 +61,8 @@ def judge_list(membership: Membership, own_peer_url: PeerUrl) -> Iterator[Findin
         if count > 1:
             impact = "a new member cannot tell them apart, and does not start"
             yield failure(check, f"{count} members are named {name}", impact, "restart each with a --name of its own")
-    if len(voters) >= MAX_VOTERS:
-        impact = f"a cluster has at most {MAX_VOTERS} voters, so no member of the group could become one"
+    if len(voters) >= MOST_VOTERS:
+        impact = f"a cluster has at most {MOST_VOTERS} voters, so no member of the group could become one"
         yield failure(check, f"{len(voters)} voters", impact, "shrink the cluster to five with `etcdctl member remove`")
     else:
         yield ok(check, f"voters: {listed(voters)}")
