@@ -23,10 +23,18 @@ from agent.model.certificates import UNKNOWN_AUTHORITY, Authorities
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, Nonce
 from agent.tls.authorities import AuthorityStore, Keys
-from agent.tls.certificates import CertifiedInstance, InstanceCertificates, client_tls, server_tls
+from agent.tls.certificates import (
+    CertifiedInstance,
+    InstanceCertificates,
+    OperatorsAuthorities,
+    client_tls,
+    server_tls,
+    trusting_both,
+)
 from agent.tls.handshake import read_handshake
 from agent.tls.signing import AUTHORITY_LIFE, CertificateSpec, expiry_of, issue, new_authority, subject_of
 from tests.contracts.aws_stand_in import answering, tcp_server
+from tests.contracts.tls_material import Authority
 
 NOW = datetime.now(UTC).replace(microsecond=0)
 LIFE = timedelta(days=1)
@@ -57,11 +65,13 @@ class Instance:
     store: FakeStore = field(default_factory=FakeStore)
     now: datetime = NOW
     issues: int = 0
+    also: OperatorsAuthorities | None = None
 
     def client(self) -> InstanceCertificates:
         store = cast("AuthorityStore", self.store)
         here = CertifiedInstance("i-0abc", "127.0.0.1", ("etcd.example.internal",))
-        return InstanceCertificates(self.root, store, here, LIFE, lambda: self.now, self.nonce, timedelta(seconds=10))
+        within = timedelta(seconds=10)
+        return InstanceCertificates(self.root, store, here, LIFE, lambda: self.now, self.nonce, within, self.also)
 
     def nonce(self) -> Nonce:
         self.issues += 1
@@ -243,3 +253,51 @@ def test_a_clients_certificate_is_for_any_address() -> None:
         x509.load_pem_x509_certificate(pair.certificate.encode()).extensions.get_extension_for_class(
             x509.SubjectAlternativeName
         )
+
+
+# ---- a change from or to the operator's files
+
+
+def with_operators_authorities(instance: Instance) -> OperatorsAuthorities:
+    instance.also = OperatorsAuthorities(
+        Authority(instance.root, "clients").cert, Authority(instance.root, "peers").cert
+    )
+    return instance.also
+
+
+def test_each_port_trusts_both_of_its_authorities_and_only_during_the_change(instance: Instance) -> None:
+    also = with_operators_authorities(instance)
+    instance.client().issue(FIRST)
+    own, keys = server_tls(instance.root), instance.store.held[1]
+    both = trusting_both(own, instance.root)
+    assert both.ca.read_text() == keys.clients.certificate + also.clients.read_text()
+    assert both.peer_ca.read_text() == keys.peers.certificate + also.peers.read_text()
+    assert (own.ca.read_text(), own.peer_ca.read_text()) == (keys.clients.certificate, keys.peers.certificate)
+
+
+def test_a_set_without_the_operators_current_authorities_counts_as_none(instance: Instance) -> None:
+    instance.client().issue(FIRST)
+    for _ in range(2):
+        with_operators_authorities(instance)
+        assert instance.client().issued() is None
+        instance.client().issue(FIRST)
+        assert instance.client().issued() is not None
+
+
+def test_a_file_without_a_certificate_is_named(instance: Instance) -> None:
+    with_operators_authorities(instance).peers.write_text("nothing")
+    with pytest.raises(Refused, match=r"peers\.pem holds no certificate"):
+        instance.client().issue(FIRST)
+
+
+def test_the_operators_authority_is_no_reason_to_restart_until_the_change_is_over(instance: Instance) -> None:
+    operators = subject_of(with_operators_authorities(instance).clients.read_text())
+    instance.client().issue(FIRST)
+    certificate = instance.pem("server.crt").public_bytes(serialization.Encoding.DER)
+    with answering(
+        [flight(certificate, [operators, subject_of(instance.store.held[1].clients.certificate)])]
+    ) as address:
+        tls, plain = ClientUrl(f"https://{address}"), ClientUrl(f"http://{address}")
+        assert instance.client().trusted_by([tls, plain]) == {tls: {1}, plain: set()}
+        instance.also = None
+        assert instance.client().trusted_by([tls]) == {tls: {1, UNKNOWN_AUTHORITY}}

@@ -30,6 +30,7 @@ from agent.model.cluster import Alarm, AlarmKind, Member, MemberStatus
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, MemberId, PeerUrl
 from agent.model.known import UnknownReason
+from agent.tls.mutual import MutualHandshakes
 from tests.contracts.etcd_calls import (
     add_when_settled,
     by_leadership,
@@ -327,6 +328,20 @@ def test_the_right_tls_files_work(tls: Secured, mutual_tls: Secured) -> None:
         assert etcd.status(secured_by.endpoint).leads
         assert len(etcd.membership(secured_by.endpoint).voters) == 1
         etcd.close()
+
+
+@pytest.mark.every_line
+def test_a_handshake_tells_another_authority_from_a_member_that_is_down(mutual_tls: Secured) -> None:
+    def distrust(trusted: Authority, issuer: Authority, endpoint: ClientUrl = mutual_tls.endpoint) -> str:
+        pair = issuer.issue("joiner")
+        handshakes = MutualHandshakes(TlsFiles(trusted.cert, pair.cert, pair.key), timedelta(seconds=60))
+        return handshakes.distrust([endpoint]).get(endpoint, "")
+
+    ours, other = mutual_tls.ca, mutual_tls.other_ca
+    assert distrust(ours, ours) == ""
+    assert distrust(ours, other).startswith("does not accept")
+    assert distrust(other, ours).startswith("presents a certificate")
+    assert distrust(other, other, ClientUrl(mutual_tls.endpoint.rpartition(":")[0] + ":1")) == ""
 
 
 HANDSHAKE = """

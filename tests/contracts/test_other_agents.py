@@ -50,6 +50,11 @@ def test_the_settings_of_a_serving_member_are_read() -> None:
     assert read([status()]) == [SharedSettings(("off",), 2379, "prod")]
 
 
+def test_a_step_of_a_change_is_read() -> None:
+    body = json.dumps(json.loads(status(issued=SILENT)) | {"tls": {"mode": "files", "also": "ca"}}).encode()
+    assert read([body]) == [SharedSettings(("files",), 2379, "prod", "ca")]
+
+
 def test_settings_are_read_over_tls(tmp_path: Path) -> None:
     pair, context = Authority(tmp_path, "ca").issue("member"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(pair.cert, pair.key)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from agent.doctor.finding import Level
-from agent.doctor.judging.certificates import Handshake, Pair, judge, judge_password
+from agent.doctor.judging.certificates import Handshake, Pair, judge, judge_change, judge_password
 from agent.doctor.judging.installation import Account, FileInfo
 from agent.doctor.looking.certificates import pairs, try_handshake
 from agent.model.faults import Refused
@@ -119,3 +119,7 @@ def test_disabled_tls_is_mentioned() -> None:
     (found,) = judge("off", (), None, NOON)
     assert found.level is Level.OK
     assert "unencrypted" in found.found
+
+
+def test_an_unfinished_change_of_mode_is_a_warning() -> None:
+    assert [each.level for also in ("", "off", "files") for each in judge_change(also)] == [Level.WARNING] * 2

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import stat
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -10,7 +11,7 @@ import pytest
 
 from agent.aws.permissions import policy
 from agent.cli.main import main
-from agent.cli.tls import Handshakes, Unchecked, first_unused, issue_client, next_step
+from agent.cli.tls import Handshakes, Unchecked, change_step, first_unused, issue_client, next_step
 from agent.daemon.iam_scope import iam_scope
 from agent.lab.iam import Request, allowed
 from agent.model.certificates import Authorities, IssuedCertificates
@@ -121,3 +122,29 @@ def test_the_docs_say_that_later_authorities_need_an_operator(page: str, entry: 
     assert not may_the_role_make(2, tmp_path)
     told = (DOCS / page).read_text().partition(entry)[2].partition("\n#")[0]
     assert "an operator's" in told
+
+
+def test_a_change_of_mode_waits_for_the_members_at_another_step() -> None:
+    members: list[Handshakes | Unchecked] = [
+        seen("files", {0}, {0}),
+        seen("files-ca", {0, 1}, {0}),
+        seen("ca-files", {0, 1}, {1}),
+        replace(seen("ca-off", {1}, {1}), answers_plain=True),
+        Unchecked("off", "answers only plain text", answers_plain=True),
+    ]
+    for mode, also, said in (
+        ("files", "ca", 'tls.mode = "ca"'),
+        ("ca", "files", "tls issue"),
+        ("ca", "off", "last step"),
+    ):
+        step, waits = change_step(mode, also, members) or ("", ())
+        assert said in step
+        assert {each.name for each in members} - {each.split()[0].rstrip(":") for each in waits} == {f"{mode}-{also}"}
+    _, waits = change_step("ca", "", members) or ("", ())
+    assert waits == ("ca-off still answers plain text", "off still answers plain text")
+    assert change_step("ca", "", members[:3]) is None
+
+
+def test_no_rotation_begins_during_a_change_of_mode(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["tls", "rotate", *GIVEN, "--set", "tls.mode=ca", "--set", "tls.also=off"]) == 1
+    assert "finish the change of mode first" in capsys.readouterr().err

@@ -95,7 +95,6 @@ def test_a_new_instance_names_the_mistake(make_lab: MakeLab, before: Any, after:
 
 
 def test_the_tls_mode_changes_through_a_group_at_zero(make_lab: MakeLab) -> None:
-    """As docs/tls.md describes it."""
     lab = make_lab(instances=1, settings=SETTINGS, pace=PACE, terminate_hook_s=60)
     wait_formed(lab, 1, 120)
     lab.scale(0)
@@ -103,7 +102,7 @@ def test_the_tls_mode_changes_through_a_group_at_zero(make_lab: MakeLab) -> None
     lab.change(settings=SETTINGS | CA)
     lab.scale(1)
     new = wait_new(lab)
-    wait_alert(new, '"ca" here and "off" in generation 1')
+    wait_alert(new, "etcd-asg-agent tls init")
     done = on_machine(lab, new, "tls", "init", "--number", "1")
     assert done.returncode == 0, done.stderr
     wait_formed(lab, 2, 120)

@@ -11,16 +11,20 @@ from typing import Any
 
 import pytest
 
-from agent.lab import members
+from agent.lab import members, old_cluster
 from agent.lab.client import Instance, Lab
 from agent.lab.members import ClientTls
+from agent.lab.spec import ZONES
 from tests import etcd_versions
 from tests.chaos.certificates import Certificates, issued
 from tests.lab.conftest import MakeLab
 from tests.lab.group import terminate_in_group, wait_gone
+from tests.lab.handing_over import OLD_TIMING, PASSWORD, SETTINGS, Scenes, Security, scenes
 from tests.lab.harness import Write, Writer, alert_of, ready, wait_until
 from tests.lab.losing import PACE, TIMING_UNDER_LOAD, acted, generations, on_machine, terminate_together, wait_formed
 from tests.lab.test_agent_upgrade import CHECKOUT, ETCD_LINE, Versions
+
+__all__ = ["scenes"]
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 
@@ -256,3 +260,33 @@ def test_a_quorum_that_is_lost_in_the_last_step_is_recovered(make_lab: MakeLab, 
     held = members.get_prefix(survivor.address, "by/", 30, tls) or {}
     assert [each for each in secure.acknowledged if held.get(each.key) != each.value] == []
     assert answering(lab, None) == [survivor.address]
+
+
+@pytest.mark.long
+def test_a_cluster_with_tls_for_clients_and_plain_peers_is_adopted(scenes: Scenes) -> None:
+    """Its members have no peer certificates, and the agents' only login is their client certificate."""
+    files = Certificates.settings(scenes.folder)["tls"]
+    scene = scenes.group(
+        security=Security.CERTIFICATE, hold=old_cluster.HOLD, settings=SETTINGS | {"tls": files | {"also": "off"}}
+    )
+    lab, names = scene.lab, old_cluster.names(3)
+    servers = [lab.add_server(name, zone) for name, zone in zip(names, ZONES, strict=True)]
+    cluster = ",".join(f"{each.name}=http://{each.address}:2380" for each in servers)
+    for each in servers:
+        client, peer = f"https://{each.address}:2379", f"http://{each.address}:2380"
+        flags = (
+            f"--name={each.name} --listen-client-urls={client} --advertise-client-urls={client} "
+            f"--listen-peer-urls={peer} --initial-advertise-peer-urls={peer} --initial-cluster={cluster} "
+            f"--client-cert-auth --trusted-ca-file={files['ca']} --cert-file={files['cert']} --key-file={files['key']}"
+        )
+        lab.on_server(each.name, "start", [scene.etcd, *flags.split(), *OLD_TIMING])
+    wait_until(lambda: members.acknowledged(servers[0].address, "by/first", "it", tls=lab.tls), 60, "a write")
+    with members.as_user("root", PASSWORD):
+        for words in (("user", "add", f"root:{PASSWORD}"), ("user", "grant-role", "root", "root"), ("auth", "enable")):
+            scene.etcdctl(*words)
+        with Client(lab, "by/tls/", tls=lab.tls) as secure:
+            scene.run("adopt", *scene.urls, "--yes")
+            scene.run("adopt", "--finish", "--yes")
+            scene.wait_fleet_alone()
+            secure.wait_served_by_all()
+        assert_all_kept(lab, lab.tls, secure)

@@ -42,6 +42,25 @@ MUTANTS = (
         always("_check_create_authority", "o.head is None"),
     ),
     Mutant(
+        "a-change-of-mode-replaces-a-lost-authority",
+        "The parameter is deleted during a change of mode, and an agent creates an authority in its place.",
+        "tests/decide/test_tls_change.py",
+        replaces("_without_an_authority", "any(...)", "False"),
+        always("_check_create_authority", "trusting.get(...)"),
+    ),
+    Mutant(
+        "a-step-to-tls-is-skipped",
+        "An instance that requires TLS joins members without certificates, and the refresh goes on.",
+        "tests/decide/test_tls_change.py",
+        never("_tls_conflict", "s.me.peer_url"),
+    ),
+    Mutant(
+        "a-moved-member-skips-a-step",
+        "A member on a kept volume starts with settings that another member cannot reach.",
+        "tests/decide/test_tls_change.py",
+        replaces("alert_on_skipped_tls_step", "is_about_to_join(...)", "not s.holds_data"),
+    ),
+    Mutant(
         "worn-certificates-are-kept",
         "Certificates are never renewed, so the cluster fails a week after it formed.",
         "test_certificates_are_renewed_in_time_although_parameter_store_is_out_for_a_quarter_of_it",
