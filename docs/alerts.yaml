@@ -43,7 +43,9 @@ groups:
           cloudwatch: no-quorum
 
       - alert: EtcdQuorumAtRisk
-        expr: max by (job) (etcd_asg_agent_quorum_margin) < 1
+        expr: >-
+          max by (job) (etcd_asg_agent_quorum_margin) < 1
+          unless on (job) etcd_asg_agent_handover_phase{phase="handed-over"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -52,7 +54,9 @@ groups:
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdquorumatrisk'
 
       - alert: EtcdMemberMissing
-        expr: max by (job, state) (etcd_asg_agent_members{state=~"unreachable|unstarted"}) > 0
+        expr: >-
+          max by (job, state) (etcd_asg_agent_members{state=~"unreachable|unstarted"}) > 0
+          unless on (job) etcd_asg_agent_handover_phase{phase="handed-over"} == 1
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -102,7 +106,9 @@ groups:
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#waiting-maintenance'
 
       - alert: EtcdQuorumEndangered
-        expr: max by (job, hazard) (etcd_asg_agent_hazard{hazard!="deletion-protection"}) == 1
+        expr: >-
+          max by (job, hazard) (etcd_asg_agent_hazard{hazard!="deletion-protection"}) == 1
+          unless on (job) etcd_asg_agent_handover_phase{phase="handed-over"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -262,7 +268,9 @@ groups:
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#unknown-{{ $labels.result }}'
 
       - alert: EtcdAgentCannotTell
-        expr: sum by (job, instance, door, ignorance) (increase(etcd_asg_agent_unknown_reads_total[15m])) > 3
+        expr: >-
+          sum by (job, instance, door, ignorance) (increase(etcd_asg_agent_unknown_reads_total[15m])) > 3
+          unless on (job) etcd_asg_agent_handover_phase{phase=~"awaited|recorded|handed-over"} == 1
         for: 30m
         labels: {severity: warning}
         annotations:

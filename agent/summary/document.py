@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from agent.model.known import UnknownReason
-from agent.summary.values import Summary
+from agent.summary.values import HandoverPhase, Summary
 
 
 def summary_in(status: Mapping[str, Any]) -> Summary | None:
@@ -39,6 +39,8 @@ def agent_facts(status: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
 def _agent_facts(status: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
     decision, observation = status.get("decision") or {}, status.get("observation") or {}
     recovery, hold, work = status.get("recovery"), status.get("hold") or {}, observation.get("work") or {}
+    if (summary := summary_in(status)) is not None and summary.stands_aside:
+        recovery = None  # the cluster is not this fleet's to recover
     yield "instance", [status.get("instance", "unknown")]
     if "who" in hold and not status.get("summary"):
         yield "HELD", [f"by {hold['who']}: {hold['why'] or 'no reason given'}"]
@@ -53,7 +55,8 @@ def _agent_facts(status: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
     if work.get("state") == "working":
         yield "work", [f"{work['task']}, {work['bytes_done'] / 1e6:.0f} MB so far"]
     yield "etcd version", list(status.get("version_notes") or ())
-    yield from _hazards(status.get("hazards") or {})
+    if summary is None or summary.phase is not HandoverPhase.HANDED_OVER:
+        yield from _hazards(status.get("hazards") or {})
     unknown = {name: v["unknown"] for name, v in observation.items() if isinstance(v, dict) and "unknown" in v}
     yield "unknown", [f"{name}: {each['why']}, {each['detail']}".rstrip(", ") for name, each in unknown.items()]
 

@@ -73,6 +73,13 @@ def test_with_an_authority_both_policies_equal_iam_policy(tmp_path: Path) -> Non
     assert [*both[0], *both[1]] == policy(iam_scope(settings))["Statement"]
 
 
+def test_the_authority_as_the_other_mode_needs_the_same_policies(tmp_path: Path) -> None:
+    conditions = ('tls != "off"', 'tls_also != ""', "authority", "files")
+    settings = settings_with(tmp_path, *conditions, tls="files", tls_also="ca")
+    both = [json.loads(filled(each.read_text()))["Statement"] for each in (TEMPLATE, AUTHORITY)]
+    assert [*both[0], *both[1]] == policy(iam_scope(settings))["Statement"]
+
+
 def test_own_certificates_need_no_further_policy(tmp_path: Path) -> None:
     settings = settings_with(tmp_path, 'tls != "off"', "files", tls="files")
     assert settings.tls.mode == "files"

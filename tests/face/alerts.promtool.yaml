@@ -63,6 +63,10 @@ tests:
       - {series: 'etcd_asg_agent_build_info{job="gone",instance="a:9379"}', values: '1x90'}
       - {series: 'etcd_asg_agent_handover_phase{job="gone",instance="a:9379",phase="handed-over"}', values: '1x90'}
       - {series: 'etcd_asg_agent_blocked{job="gone",instance="a:9379",reason="handover"}', values: '1x90'}
+      - {series: 'etcd_asg_agent_quorum_margin{job="gone",instance="a:9379"}', values: '0x90'}
+      - {series: 'etcd_asg_agent_members{job="gone",instance="a:9379",state="unstarted"}', values: '1x90'}
+      - {series: 'etcd_asg_agent_hazard{job="gone",instance="a:9379",hazard="any"}', values: '1x90'}
+      - {series: 'etcd_asg_agent_unknown_reads_total{job="gone",instance="a:9379",door="etcd",ignorance="unreachable"}', values: '0+30x90'}
       - {series: 'etcd_asg_agent_recovery_blockers{job="gone",instance="a:9379"}', values: '1x90'}
       - {series: 'etcd_asg_agent_snapshot_newest_timestamp_seconds{job="gone",instance="a:9379"}', values: '0x90'}
       - {series: 'etcd_asg_agent_drill_last_result{job="gone",instance="a:9379",result="skipped"}', values: '1x90'}
@@ -77,6 +81,10 @@ tests:
     alert_rule_test:
       - {eval_time: 80m, alertname: EtcdRecoveryWaits, exp_alerts: []}
       - {eval_time: 80m, alertname: EtcdInstanceCannotJoin, exp_alerts: []}
+      - {eval_time: 80m, alertname: EtcdQuorumAtRisk, exp_alerts: []}
+      - {eval_time: 80m, alertname: EtcdMemberMissing, exp_alerts: []}
+      - {eval_time: 80m, alertname: EtcdQuorumEndangered, exp_alerts: []}
+      - {eval_time: 80m, alertname: EtcdAgentCannotTell, exp_alerts: []}
       - {eval_time: 80m, alertname: EtcdNoSnapshot, exp_alerts: []}
       - {eval_time: 80m, alertname: EtcdDrillOld, exp_alerts: []}
       - eval_time: 80m

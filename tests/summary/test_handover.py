@@ -18,6 +18,7 @@ from agent.model.handover import Direction, Handover, Phase, UnmanagedMember
 from agent.model.hold import Hold, from_tag
 from agent.model.ids import ClientUrl, InstanceId, MemberId, PeerUrl
 from agent.model.reasons import Reason
+from agent.summary.document import agent_facts
 from agent.summary.handover import ENTRY
 from agent.summary.values import Health, Summary
 from agent.telemetry.gauges import SUMMARY_GAUGES, Value
@@ -196,6 +197,17 @@ def test_a_cluster_that_is_handed_over_is_no_outage() -> None:
     assert scene.history() == [
         f"`release` by anna reached the phase {each}" for each in ("handing-over", "handed-over")
     ]
+
+
+@pytest.mark.parametrize(("phase", "shown"), [(Phase.SHARED, True), (Phase.HANDED_OVER, False)])
+def test_a_group_that_can_be_deleted_has_no_recovery_and_no_hazard(phase: Phase, shown: bool) -> None:
+    status = {
+        "summary": plain(scene_with(entry(phase)).summary()),
+        "recovery": {"proven_lost": False, "blockers": [{"who": "old-1", "why": "has no fresh report"}]},
+        "hazards": {"found": [{"fact": "no deletion protection", "consequence": "it can go", "command": "aws"}]},
+    }
+    labels = dict(agent_facts(status))
+    assert ("recovery waits" in labels, "hazard" in labels) == (shown, shown)
 
 
 def test_an_agents_alert_is_stated_after_the_handover_too() -> None:

@@ -14,7 +14,7 @@ variable "vpc_id" {
 }
 
 variable "subnets" {
-  description = "Private subnets by availability zone: { \"eu-west-1a\" = \"subnet-0abc\", … }. They need a route to S3, EC2 and Auto Scaling, and with tls = \"ca\" to SSM: docs/terraform.md."
+  description = "Private subnets by availability zone: { \"eu-west-1a\" = \"subnet-0abc\", … }. They need a route to S3, EC2 and Auto Scaling, and with tls or tls_also = \"ca\" to SSM: docs/terraform.md."
   type        = map(string)
 
   validation {
