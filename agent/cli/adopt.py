@@ -83,7 +83,7 @@ def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
         return _begin(settings, operator, record, endpoints, args)
     if begins and not (args.finish or args.back):
         raise Refused("no adoption is under way: name the old cluster, as in `adopt https://10.0.1.5:2379 --dry-run`")
-    return handover.go_on(clients, handover.request_of(args, Direction.ADOPT), args, endpoints)
+    return handover.go_on(settings, clients, handover.request_of(args, Direction.ADOPT), args, endpoints)
 
 
 def _refuse_another_cluster(clients: HandoverClients, record: GenerationRecord, urls: Sequence[ClientUrl]) -> None:

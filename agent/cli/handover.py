@@ -5,14 +5,16 @@ from __future__ import annotations
 import argparse
 import json
 import sys
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
 
 from agent import __version__
 from agent.cli.config import add_settings_arguments
+from agent.cli.handover_status import clients_of
+from agent.cli.member_clients import MemberClients
 from agent.cli.progress import progress
 from agent.cli.whoami import whoami
-from agent.daemon.wiring import OperatorClients
+from agent.daemon.wiring import OperatorClients, client_tls_files
 from agent.decide.handover.steps import Await, Done, Facts, Goal, Next, Refusal, Request, Step, in_order, next_step
 from agent.handover.reading import HandoverClients, read_facts
 from agent.handover.run import run
@@ -101,6 +103,7 @@ def handover_clients(settings: Settings, clients: OperatorClients) -> HandoverCl
 
 
 def go_on(
+    settings: Settings,
     clients: HandoverClients,
     request: Request,
     args: argparse.Namespace,
@@ -114,6 +117,9 @@ def go_on(
         print(json.dumps({"steps": steps}, indent=2))
     elif steps:
         print_outline(steps)
+        found = clients_of(_leaving(facts, request), facts, client_tls_files(settings), via=None)
+        for line in still_in_use(found):
+            print(one_line(line))
     elif args.dry_run:
         print("Nothing is left to do.")
     if args.dry_run:
@@ -134,16 +140,31 @@ def outline(facts: Facts, request: Request) -> list[str]:
         if facts.phase not in request.goal.value:
             raise Unavailable(UnknownReason.UNREACHABLE, f"nothing was changed: {first.text}")
         return [f"go on, once this has changed: {first.text}"]
-    assert not isinstance(facts.membership, Unknown)
     if request.goal is Goal.SHARE:
         adds = (f"add {each} as a learner, print its flags, and promote it once it runs" for each in request.newcomers)
         joins = ["wait until the agents have joined"] if request.direction is Direction.ADOPT else adds
         return [first.text, *joins]
+    removals = [f"remove {each}" for each in _leaving(facts, request)]
+    if request.goal is Goal.TAKE_OVER:
+        return [*removals, "record that every member has an agent; a removed member cannot return"]
+    return [*removals, "record that no member has an agent; the zones of those that stay are not checked"]
+
+
+def _leaving(facts: Facts, request: Request) -> list[Member]:
+    if request.goal is Goal.SHARE or isinstance(facts.membership, Unknown):
+        return []
     takes_over = request.goal is Goal.TAKE_OVER
-    leaving = [each for each in facts.membership.members if each.is_unmanaged == takes_over]
-    removals = [f"remove {each}" for each in in_order(leaving, facts.statuses)]
-    ending = "a removed member cannot return" if takes_over else "their agents quarantine the data, and join no more"
-    return [*removals, f"record that it is {request.goal.value[1]}; {ending}"]
+    return in_order((each for each in facts.membership.members if each.is_unmanaged == takes_over), facts.statuses)
+
+
+def still_in_use(found: Mapping[Member, MemberClients]) -> Iterator[str]:
+    """Yield a warning for each member that clients write to or watch, and for each of which that is unknown."""
+    for member, each in found.items():
+        traffic = each.traffic
+        if isinstance(traffic, Unknown):
+            yield f"Warning: whether clients still use {member} is unknown: {traffic.detail}"
+        elif traffic.writes_per_second or traffic.watch_streams or traffic.keep_alive_streams:
+            yield f"Warning: clients still use {member}. Each must know a member that stays."
 
 
 def print_outline(lines: Iterable[str]) -> None:

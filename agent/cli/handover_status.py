@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any
 
 from agent.cli import member_clients
@@ -26,9 +26,7 @@ def show(facts: Facts, asked: Direction, tls: TlsFiles | None, via: str | None, 
     direction = entry.direction if entry is not None else Direction.ADOPT if facts.record.is_adopted else None
     members = () if isinstance(facts.membership, Unknown) else facts.membership.members
     adopts = (direction or asked) is Direction.ADOPT
-    leaving = {each: facts.urls[each.id] for each in members if each.is_unmanaged == adopts and each.id in facts.urls}
-    read = member_clients.read_clients(list(leaving.values()), tls, via)
-    clients = {member: read[url] for member, url in leaving.items()}
+    clients = clients_of([each for each in members if each.is_unmanaged == adopts], facts, tls, via)
     agents = () if isinstance(facts.fleet, Unknown) else [each.private_ip for each in facts.fleet.up if each.private_ip]
     document: dict[str, Any] = {
         "direction": direction,
@@ -46,12 +44,21 @@ def show(facts: Facts, asked: Direction, tls: TlsFiles | None, via: str | None, 
     return 0 if document["quorum"] else 1
 
 
+def clients_of(
+    members: Iterable[Member], facts: Facts, tls: TlsFiles | None, via: str | None
+) -> dict[Member, MemberClients]:
+    """Return the clients of each of these members that answers."""
+    urls = {each: facts.urls[each.id] for each in members if each.id in facts.urls}
+    read = member_clients.read_clients(list(urls.values()), tls, via)
+    return {member: read[url] for member, url in urls.items()}
+
+
 def _member(
     member: Member, facts: Facts, clients: Mapping[Member, MemberClients], agents: Collection[str]
 ) -> dict[str, object]:
     status = facts.statuses.get(member.id)
     return {
-        "name": member.name,
+        "name": facts.entry.name_of(member) if facts.entry else member.name,
         "id": str(member.id),
         "agent": not member.is_unmanaged,
         "role": role_of(member, status),

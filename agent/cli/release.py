@@ -19,7 +19,6 @@ from agent.decide.handover.steps import Facts, Goal
 from agent.handover.reading import read_facts
 from agent.host.etcd_launch import etcd_environment
 from agent.model.actions import Launch
-from agent.model.addresses import url_host
 from agent.model.cluster import Member, Membership
 from agent.model.documents import Document
 from agent.model.faults import Refused
@@ -86,7 +85,7 @@ def _release(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     if request.goal is Goal.SHARE and settings.tls.uses("ca"):
         raise Refused(OWN_AUTHORITY)
     _refuse_other_scheme(newcomers, operator.peer_url("example"))
-    return handover.go_on(clients, request, args, how_to_start=partial(_how_to_start, settings))
+    return handover.go_on(settings, clients, request, args, how_to_start=partial(_how_to_start, settings))
 
 
 def _refuse_other_scheme(newcomers: Sequence[UnmanagedMember], own: PeerUrl) -> None:
@@ -99,9 +98,9 @@ def _refuse_other_scheme(newcomers: Sequence[UnmanagedMember], own: PeerUrl) -> 
 def _how_to_start(settings: Settings, learner: Member, facts: Facts) -> Iterator[str]:
     assert facts.entry is not None
     assert not isinstance(facts.membership, Unknown)
-    name = next((each.name for each in facts.entry.members if each.matches(learner)), "") or str(learner.id)
-    newest = max(facts.statuses.values(), key=lambda each: each.leads).version
-    yield f"Start {name} with these flags and an empty --data-dir. The leader runs etcd {newest}."
+    name = facts.entry.name_of(learner)
+    version = max(facts.statuses.values(), key=lambda each: each.leads).version
+    yield f"Start {name} with these flags and an empty --data-dir. The leader runs etcd {version}."
     if settings.tls.mode != "off":
         yield "The certificates must be for its own address, from the cluster's authorities."
     yield shlex.join(["etcd", *etcd_flags(settings, name, learner, facts.membership)])
@@ -119,5 +118,6 @@ def etcd_flags(settings: Settings, name: str, learner: Member, membership: Membe
     try:
         ip_address(host)
     except ValueError:  # etcd listens only on addresses
-        flags |= {key: value.replace(url_host(host), ANY_ADDRESS) for key, value in flags.items() if "listen-" in key}
+        for flag in ("listen-peer-urls", "listen-client-urls"):
+            flags[flag] = flags[flag].lower().replace(f"//{host}:", f"//{ANY_ADDRESS}:")
     return [f"--{flag}={value}" for flag, value in flags.items()]

@@ -81,8 +81,17 @@ class Handover:
     def find(self, member: Member | MemberEntry) -> UnmanagedMember | None:
         return next((each for each in self.members if each.matches(member)), None)
 
+    @property
+    def needs_learner_slot(self) -> bool:
+        """Whether no agent may be a standby learner, because new unmanaged members join as learners."""
+        return (self.direction, self.phase) == (Direction.RELEASE, Phase.SHARED)
+
     def names(self, member: Member | MemberEntry) -> bool:
         return self.find(member) is not None
+
+    def name_of(self, member: Member) -> str:
+        """Return the member's name, also before its first start, or else its ID."""
+        return member.name or next((each.name for each in self.members if each.matches(member)), "") or str(member.id)
 
     def marking(self, membership: Membership) -> Membership:
         """Return the member list with this entry's members marked."""

@@ -246,12 +246,23 @@ class TestReleasing:
     def test_it_is_promoted_once_it_runs_and_is_in_sync(self) -> None:
         entry = self.scene(self.added).change(SHARE, newcomers=(pending(self.new),))
         assert entry.members == (replace(pending(self.new), id=self.new.id),)
-        assert self.scene(self.added, entry=entry).next(SHARE) == Await("unstarted (4) is not running", self.added)
+        assert self.scene(self.added, entry=entry).next(SHARE) == Await("old4 is not running", self.added)
         scene = self.scene(self.running, entry=self.scene(self.running, entry=entry).change(SHARE))
         assert scene.but(silent=(self.running,)).next(SHARE) == Await("old4 (4) does not answer")
         assert "catching up" in text_of(Await, scene.but(behind=(self.running,)).next(SHARE))
         assert scene.change(SHARE) == PromoteMember(self.new.id)
         assert "release --finish" in text_of(Done, scene.but(members=(*OWN, self.new)).next(SHARE))
+
+    def test_other_arguments_correct_a_member_that_never_ran(self) -> None:
+        other = (pending(static(5)),)
+        assert self.scene().change(SHARE, newcomers=other).members == other
+        entry = replace(self.asked, members=(replace(pending(self.new), id=self.new.id), *other))
+        assert self.scene(self.added, entry=entry).change(SHARE, newcomers=other) == RemoveMember(self.new.id)
+
+    def test_it_is_not_finished_while_a_new_member_does_not_vote(self) -> None:
+        entry = replace(self.asked, members=(unmanaged(OLD[0]), pending(self.new)))
+        assert "votes yet (old4)" in text_of(Refusal, self.scene(OLD[0], entry=entry).next(HAND_OVER))
+        assert self.scene(OLD[0], self.new, entry=entry).change(HAND_OVER).phase is Phase.HANDING_OVER
 
     def test_without_members_it_only_opens_the_handover(self) -> None:
         assert "add them" in text_of(Done, self.scene(entry=replace(self.asked, members=())).next(SHARE))
@@ -271,6 +282,12 @@ class TestReleasing:
         assert self.scene(*others, entry=entry).change(SHARE) == RemoveMember(OWN[1].id)
         full = sharing(Phase.SHARED, *OLD, *others, own=(), direction=RELEASE)
         assert "stays a learner" in text_of(Await, full.next(SHARE))
+
+    def test_it_can_go_back_after_a_voter_of_the_fleet_has_made_room(self) -> None:
+        scene = sharing(own=(*OWN, voter(D)), direction=RELEASE).reading(fleet=FIVE)
+        entry = scene.change(TAKE_OVER)
+        assert entry.phase is Phase.TAKING_OVER
+        assert "4 healthy voters" in text_of(Await, scene.but(entry=entry).next(TAKE_OVER))
 
     def test_the_only_leader_of_the_fleet_waits_for_a_fit_successor(self) -> None:
         others = tuple(map(static, (1, 2, 3, 5, 6, 7)))

@@ -13,7 +13,7 @@ from agent.decide.membership.promoting import has_enough_voters
 from agent.decide.situation import Situation, do, wait
 from agent.model.actions import Decision, RemoveMember
 from agent.model.cluster import Member, Membership
-from agent.model.handover import Direction, Phase
+from agent.model.handover import Phase
 from agent.model.known import Unknown
 from agent.model.reasons import Blocker
 
@@ -38,7 +38,7 @@ def why_not_join(s: Situation) -> str | None:
     if handover.bars_agents:
         done = "has been" if handover.phase is Phase.HANDED_OVER else "is being"
         return f"the cluster {done} handed over to members without an agent"
-    if (handover.direction, handover.phase) == (Direction.RELEASE, Phase.SHARED) and _would_be_standby(s):
+    if handover.needs_learner_slot and _would_be_standby(s):
         return "`release` needs etcd's only learner slot, and no voter is missing"
     return None
 

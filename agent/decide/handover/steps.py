@@ -181,7 +181,9 @@ def next_step(facts: Facts, request: Request) -> Next:
     if (entry.members, entry.removed) != (facts.entry.members, facts.entry.removed):
         return Step(entry, f"record the unmanaged members: {_names(entry.members) or 'none are left'}")
     if request.goal is Goal.SHARE:
-        return _await_agents(cluster) if request.direction is Direction.ADOPT else _add_newcomers(cluster, entry)
+        return (
+            _await_agents(cluster) if request.direction is Direction.ADOPT else _add_newcomers(cluster, request, entry)
+        )
     return _take_over(cluster, request, entry) if request.goal is Goal.TAKE_OVER else _hand_over(cluster, entry)
 
 
@@ -244,6 +246,8 @@ def _wanted_entry(c: _Cluster, request: Request) -> Handover:
     """Return the entry that would follow the last one, in the goal's first phase."""
     entry, record = c.facts.entry, c.facts.record
     known, removed = (entry.members, entry.removed) if entry is not None else (record.adopted_members, ())
+    if request.newcomers:  # they replace those of an earlier run, which may have had a typo
+        known = tuple(each for each in known if each.id is not None)
     members, gone = refreshed(known, request.newcomers, c.membership, c.fleet, c.facts.urls)
     if request.goal is not Goal.SHARE:
         members = tuple(each for each in members if each.id is not None)  # `release` never came to add the others
@@ -266,7 +270,8 @@ def _begin(c: _Cluster, request: Request, entry: Handover) -> Step | Refusal:
     if request.goal is Goal.TAKE_OVER:
         why, text = _why_fleet_is_not_ready(members, request.one_zone), "record that the unmanaged members leave"
     else:
-        why, text = _why_others_are_not_ready(members), "record that the fleet's members leave: no agent joins now"
+        why = _why_others_are_not_ready(members) or _why_release_is_incomplete(members, request)
+        text = "record that the fleet's members leave: no agent joins now"
     return Step(entry, text) if why is None else Refusal(why)
 
 
@@ -290,11 +295,15 @@ def _await_agents(c: _Cluster) -> Await | Done:
     return Await(why if c.facts.hold is None else f"the agents do not join while the cluster is {c.facts.hold}")
 
 
-def _add_newcomers(c: _Cluster, entry: Handover) -> Next:
+def _add_newcomers(c: _Cluster, request: Request, entry: Handover) -> Next:
     """Bring in one member after another. etcd allows one learner at a time."""
     learner = next(iter(c.membership.learners), None)
+    if learner is not None and not learner.is_unmanaged:
+        return _free_learner_slot(c, learner)
     if learner is not None:
-        return _promote(c, learner) if learner.is_unmanaged else _free_learner_slot(c, learner)
+        if request.newcomers and not learner.started and not any(each.matches(learner) for each in request.newcomers):
+            return c.step(RemoveMember(learner.id), f"remove {entry.name_of(learner)}: it never ran, and is not named")
+        return _promote(c, learner, entry.name_of(learner))
     pending = next((each for each in entry.members if each.id is None), None)
     if pending is not None:
         return c.step(AddLearner(pending.peer_urls[0]), f"add {pending} as a learner")
@@ -310,11 +319,10 @@ def _free_learner_slot(c: _Cluster, learner: Member) -> Step | Await:
     return c.step(RemoveMember(learner.id), f"remove the standby learner {learner}: etcd allows one learner")
 
 
-def _promote(c: _Cluster, learner: Member) -> Step | Await:
+def _promote(c: _Cluster, learner: Member, name: str) -> Step | Await:
     status = c.facts.statuses.get(learner.id)
     if status is None:
-        started = learner.started
-        return Await(f"{learner} does not answer") if started else Await(f"{learner} is not running", to_start=learner)
+        return Await(f"{learner} does not answer") if learner.started else Await(f"{name} is not running", learner)
     if c.facts.statuses[c.leader.id].committed_index - status.applied_index >= FAR_BEHIND:
         return Await(f"{learner} is catching up")
     if len(c.membership.voters) < MOST_VOTERS:
@@ -376,11 +384,12 @@ def _remove_next(c: _Cluster, leaving: Sequence[Member]) -> Step | Await:
 
 
 def _why_voters_are_missing(c: _Cluster) -> str | None:
-    """Return None if the fleet has its voters, or as many as fit and a learner that is ready to be the next."""
+    """Return None if the fleet has its voters, or as many as fit and, if one may join, a learner to be the next."""
     voters, wanted = c.membership.managed_voters, voters_wanted(c.membership, c.fleet)
     fit = c.fit(voters)
     waiting = any(c.answers(each) and not each.is_unmanaged for each in c.membership.learners)
-    if len(fit) >= wanted or (has_no_room(c.membership) and waiting and len(fit) == len(voters)):
+    kept_out = c.facts.entry is not None and c.facts.entry.needs_learner_slot
+    if len(fit) >= wanted or (has_no_room(c.membership) and (waiting or kept_out) and len(fit) == len(voters)):
         return None
     unfit = "".join(f"; {each} {c.why_unfit(each)}" for each in voters if each not in fit)
     return f"the fleet has {len(fit)} healthy voters of the {wanted} that it needs{unfit}"
@@ -396,6 +405,14 @@ def _why_fleet_is_not_ready(c: _Cluster, one_zone: bool) -> str | None:
     if len(zones) > 1:
         return None
     return "the fleet's voters are all in one zone: give the group another zone, or accept that with --one-zone"
+
+
+def _why_release_is_incomplete(c: _Cluster, request: Request) -> str | None:
+    entry = c.facts.entry
+    if request.direction is Direction.ADOPT or entry is None:
+        return None
+    missing = _names(each for each in entry.members if not any(map(each.matches, c.membership.voters)))
+    return f"not every new member votes yet ({missing}): run `release` again" if missing else None
 
 
 def _why_others_are_not_ready(c: _Cluster) -> str | None:
