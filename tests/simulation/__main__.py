@@ -16,6 +16,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from functools import partial
 
+from tests.simulation.handover_walk import HANDOVERS
 from tests.simulation.kept_walk import KEPT
 from tests.simulation.seeds import ORDINARY, STEPS, Ended, Trials, play_seed
 from tests.simulation.sim import Sim
@@ -30,7 +31,7 @@ EVERY = 30
 def main() -> int:
     chosen = _parser().parse_args()
     seeds = range(chosen.first, chosen.first + chosen.seeds)
-    trials = KEPT if chosen.kept else ORDINARY
+    trials = KEPT if chosen.kept else HANDOVERS if chosen.handover else ORDINARY
     return (
         _print_timelines(seeds, chosen.steps, trials)
         if chosen.story
@@ -46,7 +47,9 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--seeds", type=int, default=1000, help="the number of seeds")
     parser.add_argument("--jobs", type=int, default=2, help="processes")
     parser.add_argument("--steps", type=int, default=STEPS, help="faults in each walk")
-    parser.add_argument("--kept", action="store_true", help="with kept volumes: no write may ever be lost")
+    kind = parser.add_mutually_exclusive_group()
+    kind.add_argument("--kept", action="store_true", help="with kept volumes: no write may ever be lost")
+    kind.add_argument("--handover", action="store_true", help="during `adopt` or `release`")
     parser.add_argument("--story", action="store_true", help="print the whole timeline of each seed, failed or not")
     return parser
 

@@ -175,7 +175,9 @@ class SimEtcd(Fake):
         """
 
         def effect() -> None:
-            guard(self._target(endpoint)[0])
+            asked, _, _ = self._target(endpoint)
+            if asked.checks_changes:
+                guard(asked)
             leader, data = self._leader(endpoint)
             members = dict(data.members)
             try:
@@ -183,6 +185,7 @@ class SimEtcd(Fake):
             except Invalid:
                 self.sim.raft.propose(leader, data.members)
                 raise
+            self.sim.promises.at_change(self.agent, data.lineage, members, late=self.lands_late)
             self.sim.raft.propose(leader, members)
 
         self.write(effect)

@@ -148,7 +148,7 @@ class Fake:
             raise Unavailable(UnknownReason.TIMEOUT, "etcd: deadline exceeded")
         faults = self.agent.faults
         if not self.for_archive:
-            self.sim.promises.at_effect(self.agent)
+            self.sim.promises.at_effect(self.agent, self.name)
             faults.count_down("crash_before")
         if self.name not in ("host", "tasks") and faults.storms and self.sim.random.random() < faults.storms:
             raise Unavailable(UnknownReason.THROTTLED, f"{self.name}: slow down")

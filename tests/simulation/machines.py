@@ -69,6 +69,7 @@ class Machine:
     peer_port: int = 2380  # from the agent's settings
     etcd: str = "3.5.30"  # the installed version
     runs: str = ""  # the version that was started last
+    checks_changes: bool = True  # --strict-reconfig-check
     running: bool = False
     frozen: bool = False  # suspended by SIGSTOP
     blocked: bool = False  # being defragmented: it sends heartbeats, and answers no client

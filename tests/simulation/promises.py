@@ -69,7 +69,7 @@ class Promises:
         kept = {key: text for key, (text, _) in self.sim.objects.items() if key.startswith("generations/")}
         self.written_once.update(kept)
 
-    def at_effect(self, agent: Agent) -> None:
+    def at_effect(self, agent: Agent, service: str) -> None:
         """Check that a round has only one effect.
 
         A membership change without a reply may still be in flight when a later round requests the next. That is safe:
@@ -287,6 +287,9 @@ class Promises:
         """Return the acknowledged writes that are in no sound snapshot."""
         saved = {each for _, content in self.sim.sound_snapshots() for each in acknowledged(content)}
         return acknowledged(data.appended) - saved
+
+    def at_change(self, by: Agent, lineage: Lineage, members: Members, *, late: bool) -> None:
+        """Check a new member list before it is proposed. Among agents alone, etcd's own checks are enough."""
 
     def at_removal(self, by: Machine, lineage: Lineage, entry: Member, *, blind: bool, late: bool) -> None:
         """Forbid removing a voter whose data can return, or a healthy learner that the agent can see.
