@@ -171,7 +171,7 @@ class Bucket(Protocol):
         ...
 
     def write_handover(self, entry: Handover) -> bool:
-        """Write the entry once. Return False if another has its number."""
+        """Write the entry once. Return False if another has its number. `GUARD` is written first."""
         ...
 
     def exclusions(self, generation: GenerationNumber) -> tuple[Exclusion, ...]:

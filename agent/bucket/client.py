@@ -23,12 +23,13 @@ from agent.bucket import snapshot_listing
 from agent.bucket.chunk_store import LOG
 from agent.bucket.snapshot_listing import RESTORE_TESTS_PREFIX, SNAPSHOTS
 from agent.bucket.volume_ledger import VolumeLedger
+from agent.model import handover, kept
 from agent.model.faults import Unavailable
 from agent.model.generation import FIRST_GENERATION, Claim, Exclusion, FiledReport, Formed, GenerationRecord, Report
 from agent.model.handover import Handover
 from agent.model.hold import Hold, released
 from agent.model.ids import GenerationNumber, InstanceId
-from agent.model.kept import GUARD, GUARD_TEXT, Ledger, VolumeEntry
+from agent.model.kept import Ledger, VolumeEntry
 from agent.model.known import Unknown, UnknownReason
 from agent.model.location import Location
 from agent.model.observation import BucketSound, BucketUnsound, BucketVerdict
@@ -42,6 +43,7 @@ T = TypeVar("T")
 RECORD = re.compile(r"(\d{6,})\.json")
 HOLD = "hold.json"
 HANDOVER = "generations/handover/"
+GUARDS = (f"/{kept.GUARD}", f"/{handover.GUARD}")
 
 
 def numbered(generation: GenerationNumber) -> str:
@@ -227,7 +229,7 @@ class S3Bucket:
 
     def write_volume_entry(self, entry: VolumeEntry) -> bool:
         if not entry.retired:
-            self._objects.put_once(_excluded(entry.generation) + GUARD, GUARD_TEXT, str)
+            self._objects.put_once(_excluded(entry.generation) + kept.GUARD, kept.GUARD_TEXT, str)
         return self._ledger.append(entry)
 
     # ---- handovers ---------------------------------------------------------------------------------------------------
@@ -243,6 +245,7 @@ class S3Bucket:
         return entry
 
     def write_handover(self, entry: Handover) -> bool:
+        self._objects.put_once(_excluded(entry.generation) + handover.GUARD, handover.GUARD_TEXT, str)
         found = self._objects.put_once(_handover_key(entry), entry.to_json(), Handover.from_json)
         return found is None or found.to_json() == entry.to_json()
 
@@ -261,7 +264,7 @@ class S3Bucket:
 
     def exclusions(self, generation: GenerationNumber) -> tuple[Exclusion, ...]:
         keys = self._objects.keys(_excluded(generation))
-        found = (self._exclusion(key) for key in keys if key.endswith(".json") and not key.endswith(f"/{GUARD}"))
+        found = (self._exclusion(key) for key in keys if key.endswith(".json") and not key.endswith(GUARDS))
         return tuple(each for each in found if each is not None)
 
     def _exclusion(self, key: str) -> Exclusion | None:

@@ -83,6 +83,9 @@ def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
         return _begin(settings, operator, record, endpoints, args)
     if begins and not (args.finish or args.back):
         raise Refused("no adoption is under way: name the old cluster, as in `adopt https://10.0.1.5:2379 --dry-run`")
+    turns = entry is not None and (entry.direction, entry.phase) == (Direction.ADOPT, Phase.HANDING_OVER)
+    if turns and not (endpoints or args.finish or args.back):
+        raise Refused("the adoption is going back: go on with `adopt --back`, or undo that with `adopt URL`")
     return handover.go_on(settings, clients, handover.request_of(args, Direction.ADOPT), args, endpoints)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import re
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
@@ -151,10 +152,10 @@ def outline(facts: Facts, request: Request) -> list[str]:
 
 
 def _leaving(facts: Facts, request: Request) -> list[Member]:
-    if request.goal is Goal.SHARE or isinstance(facts.membership, Unknown):
+    if request.goal is Goal.SHARE:
         return []
     takes_over = request.goal is Goal.TAKE_OVER
-    return in_order((each for each in facts.membership.members if each.is_unmanaged == takes_over), facts.statuses)
+    return in_order((each for each in facts.members if each.is_unmanaged == takes_over), facts.statuses)
 
 
 def still_in_use(found: Mapping[Member, MemberClients]) -> Iterator[str]:
@@ -215,12 +216,13 @@ def follow(
 def _news(
     clients: HandoverClients, results: Iterable[tuple[Next, Facts]], timeout: timedelta
 ) -> Iterator[tuple[Next, Facts]]:
-    """Leave out waits that repeat. Raise Unavailable after `timeout` without a step or a new reason to wait."""
-    said: set[str] = set()
+    """Leave out waits that differ only in their figures. Raise Unavailable after `timeout` without anything new."""
+    said: set[tuple[int, str]] = set()
     since = clients.clock.now()
     for chosen, facts in results:
-        if not isinstance(chosen, Await) or chosen.text not in said:
-            said = {*said, chosen.text} if isinstance(chosen, Await) else set()
+        gist = sum(not each.is_learner for each in facts.members), re.sub(r"\d+", "", chosen.text)
+        if not isinstance(chosen, Await) or gist not in said:
+            said = {*said, gist} if isinstance(chosen, Await) else set()
             since = clients.clock.now()
             yield chosen, facts
         elif clients.clock.now() - since >= timeout:

@@ -24,8 +24,7 @@ def show(facts: Facts, asked: Direction, tls: TlsFiles | None, via: str | None, 
     """Print the status. Return 1 if no quorum answers."""
     entry = facts.entry
     direction = entry.direction if entry is not None else Direction.ADOPT if facts.record.is_adopted else None
-    members = () if isinstance(facts.membership, Unknown) else facts.membership.members
-    adopts = (direction or asked) is Direction.ADOPT
+    members, adopts = facts.members, (direction or asked) is Direction.ADOPT
     clients = clients_of([each for each in members if each.is_unmanaged == adopts], facts, tls, via)
     agents = () if isinstance(facts.fleet, Unknown) else [each.private_ip for each in facts.fleet.up if each.private_ip]
     document: dict[str, Any] = {

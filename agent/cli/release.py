@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 
 from agent.cli import handover, handover_status
 from agent.cli.config import load_settings
+from agent.daemon.status_client import agent_states
 from agent.daemon.wiring import client_tls_files, etcd_settings, operator_clients
 from agent.decide.handover.steps import Facts, Goal
 from agent.handover.reading import read_facts
@@ -22,11 +23,13 @@ from agent.model.actions import Launch
 from agent.model.cluster import Member, Membership
 from agent.model.documents import Document
 from agent.model.faults import Refused
+from agent.model.fleet import Fleet
 from agent.model.handover import Direction
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.known import Unknown
 from agent.model.members import UnmanagedMember
 from agent.settings.schema import Settings
+from agent.summary.values import AgentState
 
 DESCRIPTION = """\
 Moves the cluster to members without an agent, while its clients are served. See docs/move-in.md.
@@ -84,8 +87,17 @@ def _release(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
         return handover_status.show(read_facts(clients), Direction.RELEASE, tls, args.via, as_json=args.json)
     if request.goal is Goal.SHARE and settings.tls.uses("ca"):
         raise Refused(OWN_AUTHORITY)
+    if request.goal is not Goal.TAKE_OVER:
+        _refuse_older_agents(settings, operator.cloud.fleet(frozenset(), desired_capacity_too=False))
     _refuse_other_scheme(newcomers, operator.peer_url("example"))
     return handover.go_on(settings, clients, request, args, how_to_start=partial(_how_to_start, settings))
+
+
+def _refuse_older_agents(settings: Settings, fleet: Fleet) -> None:
+    older = [name for name, state in agent_states(settings, fleet).items() if state is AgentState.OLDER]
+    if older:
+        why = f"the agent on {', '.join(older)} knows no handover, and would join again after its removal"
+        raise Refused(f"nothing was changed: {why}; upgrade it first")
 
 
 def _refuse_other_scheme(newcomers: Sequence[UnmanagedMember], own: PeerUrl) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from http import HTTPStatus
 from ipaddress import ip_address
@@ -16,6 +17,8 @@ from agent.model.addresses import url_of
 from agent.model.credentials import AgentAuth
 from agent.model.documents import Document, load
 from agent.model.faults import Refused, Unavailable
+from agent.model.fleet import Fleet, Instance
+from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
 from agent.model.limits import AGENT_STATUS, DOCUMENT, PEM_FILE, Limit
 from agent.settings.schema import Settings
@@ -44,6 +47,17 @@ def read_agent_status(settings: Settings, *, fresh: bool = False) -> dict[str, A
     except _FAILURES as error:
         hint = "is it running? See `systemctl status etcd-asg-agent` and `journalctl -u etcd-asg-agent`"
         raise Unavailable(UnknownReason.UNREACHABLE, f"the agent does not answer at {url} ({error}); {hint}") from error
+
+
+def agent_states(settings: Settings, fleet: Fleet) -> dict[InstanceId, AgentState]:
+    """Return the state of the agent on each instance that is up and stays."""
+
+    def state(instance: Instance) -> AgentState:
+        return ask_for_view(settings, instance.private_ip).state if instance.private_ip else AgentState.UNKNOWN
+
+    staying = [each for each in fleet.up_with_agent if not each.leaving]
+    with ThreadPoolExecutor() as pool:
+        return dict(zip((each.id for each in staying), pool.map(state, staying), strict=True))
 
 
 def ask_for_view(settings: Settings, address: str, seconds: float = VIEW_TIMEOUT_SECONDS) -> AgentAnswer:

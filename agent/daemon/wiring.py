@@ -54,7 +54,7 @@ from agent.model.ebs import VolumeSize
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import InstanceId, PeerUrl
 from agent.model.known import UnknownReason
-from agent.model.observation import Me
+from agent.model.observation import OPERATOR, Me
 from agent.model.policy import Policy
 from agent.peers.addressed_cloud import AddressedCloud, EtcdAtAnyAddress
 from agent.peers.other_agents import HttpAgents
@@ -149,10 +149,6 @@ class OperatorClients:
     peer_url: Callable[[str], PeerUrl]
     can_bump_revisions: Callable[[], bool]
     """Whether the local restore tool can bump revisions. Meaningful only on an instance of the cluster."""
-
-
-OPERATOR = Me(InstanceId("operator"), private_ip="", peer_url=PeerUrl(""), boot_id="")
-"""The identity of a machine on which IMDS does not answer, such as an operator's laptop."""
 
 
 def metadata(settings: Settings, counter: CallCounter) -> Imds:

@@ -23,7 +23,7 @@ from agent.model.fleet import (
 )
 from agent.model.founders import instance_of
 from agent.model.generation import GenerationRecord
-from agent.model.handover import Handover
+from agent.model.handover import Handover, may_have_unmanaged_members
 from agent.model.ids import InstanceId
 from agent.model.kept import VolumeEntry
 from agent.model.known import Unknown, known_or
@@ -192,7 +192,7 @@ class Situation:
             return None
         name = instance_of(member, self.record, self.memory.bucket.formed)
         is_old = self.o.now - self.memory.cluster.seen_since.get(member.id, self.o.now) >= TERMINATED_LISTED_FOR
-        is_old = is_old and not (self.handover and self.handover.is_open)
+        is_old = is_old and not (self.record and may_have_unmanaged_members(self.record, self.handover))
         return self.proof_that_instance_ended(name, answers=self.o.answers.answered(member.id), is_old=is_old)
 
     def volume_of(self, member: Member) -> VolumeEntry | None:

@@ -255,9 +255,10 @@ def _aws(settings: Settings, region: str, imds: Imds | Unknown, me: Me | Unknown
     from agent.aws.hazards import look
     from agent.aws.objects import Objects
     from agent.daemon.iam_scope import iam_scope
-    from agent.daemon.wiring import OPERATOR, NullCounter, aws_session, cloud_client
+    from agent.daemon.wiring import NullCounter, aws_session, cloud_client
     from agent.doctor.judging import bucket, discovery, hazards, permissions
     from agent.doctor.looking import aws as looking_at_aws
+    from agent.model.observation import OPERATOR
 
     storage, tags = settings.storage, settings.discovery.tags
     aws = known(lambda: aws_session(settings, region, NullCounter()))

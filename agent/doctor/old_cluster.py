@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import dataclass, replace
 
-from agent.daemon.status_client import ask_for_view
-from agent.daemon.wiring import OPERATOR, OperatorClients, client_tls_files, login, server_tls_files
+from agent.daemon.status_client import agent_states
+from agent.daemon.wiring import OperatorClients, client_tls_files, login, server_tls_files
 from agent.doctor.finding import Finding, exit_code
 from agent.doctor.judging.adoption import access, group, members, versions
 from agent.doctor.judging.adoption import settings as compared
@@ -21,12 +20,12 @@ from agent.etcd.channels import TlsFiles
 from agent.etcd.client import EtcdClient
 from agent.host.client import EtcdBinary
 from agent.model.cluster import Membership, MemberStatus
-from agent.model.fleet import Fleet, Instance
+from agent.model.fleet import Fleet
 from agent.model.generation import GenerationRecord
 from agent.model.ids import ClientUrl, MemberId
 from agent.model.known import Unknown
+from agent.model.observation import OPERATOR
 from agent.settings.schema import Settings
-from agent.summary.values import AgentState
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,16 +102,15 @@ def _fit(
 
 
 def _group(settings: Settings, clients: OperatorClients, fleet: Fleet) -> group.GroupFacts:
-    def state(instance: Instance) -> AgentState:
-        return ask_for_view(settings, instance.private_ip).state if instance.private_ip else AgentState.UNKNOWN
-
-    staying = [each for each in fleet.up_with_agent if not each.leaving]
-    with ThreadPoolExecutor() as pool:
-        agents = dict(zip((each.id for each in staying), pool.map(state, staying), strict=True))
     bucket = clients.bucket
     has_generation = isinstance(known(lambda: bucket.head(None)), GenerationRecord)
     return group.GroupFacts(
-        fleet, agents, known(bucket.hold), has_generation, known(bucket.verdict), clients.cloud.others
+        fleet,
+        agent_states(settings, fleet),
+        known(bucket.hold),
+        has_generation,
+        known(bucket.verdict),
+        clients.cloud.others,
     )
 
 

@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial
 
+from agent.decide.agentless import with_agentless_groups
 from agent.decide.handover.members import unmanaged_urls
 from agent.decide.handover.steps import Facts
 from agent.decide.upkeep.snapshots import last_snapshot_age
@@ -16,8 +17,10 @@ from agent.model.fleet import Fleet
 from agent.model.generation import GenerationRecord
 from agent.model.handover import applying_to
 from agent.model.hold import Hold
-from agent.model.ids import ClientUrl, ClusterId, GenerationNumber
+from agent.model.ids import ClientUrl, ClusterId, GenerationNumber, Nonce
 from agent.model.known import Unknown, UnknownReason
+from agent.model.memory import Memory
+from agent.model.observation import OPERATOR, Observation
 from agent.model.policy import Policy
 
 Statuses = Mapping[ClientUrl, MemberStatus | Unknown]
@@ -59,14 +62,16 @@ def read_facts(
     answers = clients.etcd.statuses(sorted(known))
     membership = _membership(clients.etcd, _of_cluster(cluster_id, answers), answers)
     if isinstance(membership, Membership):
-        membership = membership if entry is None else entry.marking(membership)
         answered = {each.member_id for each in _of_cluster(cluster_id, answers).values()}
         silent = (each for each in membership.members if each.id not in answered)
         answers = {**answers, **_statuses(clients.etcd, {url for each in silent for url in each.client_urls} - known)}
     members = _of_cluster(cluster_id, answers)
     statuses = {each.member_id: each for each in members.values()}
     urls = {each.member_id: url for url, each in members.items()}
-    return Facts(clients.clock.wall(), record, formed, last, entry, age, hold, fleet, membership, statuses, urls)
+    now = clients.clock.wall()
+    seen = Observation(now, Nonce(""), OPERATOR, head=record, fleet=fleet, membership=membership)
+    fleet = with_agentless_groups(seen, Memory(), clients.policy).fleet
+    return Facts(now, record, formed, last, entry, age, hold, fleet, membership, statuses, urls)
 
 
 def _hold(in_bucket: Hold | None, fleet: Fleet | Unknown, record: GenerationRecord) -> Hold | None:

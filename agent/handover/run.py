@@ -51,7 +51,7 @@ def run(
                 chosen = _carry_out(clients, chosen, facts)
             if isinstance(chosen, Step) and isinstance(chosen.change, RemoveMember):
                 member = chosen.change.member
-                removed += (each for each in _members(facts) if each.id == member)
+                removed += (each for each in facts.members if each.id == member)
                 ending |= {url for each, url in facts.urls.items() if each == member}
         except CallError as trouble:
             chosen = Await(str(trouble))
@@ -70,14 +70,10 @@ def _why_overtaken(facts: Facts, generation: int, allowed: Collection[object]) -
     return None
 
 
-def _members(facts: Facts) -> tuple[Member, ...]:
-    return facts.membership.members if isinstance(facts.membership, Membership) else ()
-
-
 def _has_returned(facts: Facts, removed: Collection[Member]) -> Refusal | None:
     """End the command if a removed unmanaged member is back: it would remove that member for ever."""
     names = {each.name for each in removed if each.is_unmanaged and each.started}
-    back = ", ".join(each.name for each in _members(facts) if each.name in names)
+    back = ", ".join(each.name for each in facts.members if each.name in names)
     return Refusal(f"{back} has joined again: stop the tool that adds it, and run this again") if back else None
 
 

@@ -8,7 +8,7 @@ An *unmanaged* member has no agent. No agent removes it, and nothing that EC2 sa
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime
 from enum import StrEnum
@@ -22,6 +22,15 @@ from agent.model.members import MemberEntry, UnmanagedMember
 
 UNMANAGED = InstanceId("unmanaged")
 """The name under which an operator excludes all unmanaged members at once."""
+
+GUARD = "handovers-need-a-newer-agent.json"
+"""A key among a generation's exclusions. Agents that know no handover cannot read it, so they prove no loss."""
+
+GUARD_TEXT = dump(
+    what="This generation has, or has had, members without an agent.",
+    why="An older agent would overlook them, and start a second cluster. This object keeps it from recovering.",
+    action="Upgrade the agent. Delete this object only if `etcd-asg-agent release status` says taken-over.",
+)
 
 
 class Direction(StrEnum):
@@ -86,17 +95,10 @@ class Handover:
         """Whether no agent may be a standby learner, because new unmanaged members join as learners."""
         return (self.direction, self.phase) == (Direction.RELEASE, Phase.SHARED)
 
-    def names(self, member: Member | MemberEntry) -> bool:
-        return self.find(member) is not None
-
     def name_of(self, member: Member) -> str:
         """Return the member's name, also before its first start, or else its ID."""
-        return member.name or next((each.name for each in self.members if each.matches(member)), "") or str(member.id)
-
-    def marking(self, membership: Membership) -> Membership:
-        """Return the member list with this entry's members marked."""
-        members = (replace(each, in_handover=self.names(each)) for each in membership.members)
-        return replace(membership, members=tuple(members))
+        named = self.find(member)
+        return member.name or (named and named.name) or str(member.id)
 
     def to_json(self) -> str:
         return dump(
@@ -130,6 +132,17 @@ def applying_to(record: GenerationRecord | None, last: Handover | None) -> Hando
     return None if last is None or (record is not None and record.generation > last.generation) else last
 
 
+def named_members(record: GenerationRecord | None, handover: Handover | None) -> tuple[UnmanagedMember, ...]:
+    """Return the unmanaged members that the bucket names: in the entry, or before that in an adopted record."""
+    return handover.members if handover is not None else () if record is None else record.adopted_members
+
+
+def marked(membership: Membership, named: Collection[UnmanagedMember]) -> Membership:
+    """Return the member list with these members marked as unmanaged, and no others."""
+    members = (replace(each, in_handover=any(one.matches(each) for one in named)) for each in membership.members)
+    return replace(membership, members=tuple(members))
+
+
 def may_have_unmanaged_members(record: GenerationRecord, handover: Handover | None) -> bool:
     """Return whether a handover of this generation is open. An adoption is, from its record on."""
     return record.is_adopted if handover is None else handover.is_open
@@ -137,4 +150,6 @@ def may_have_unmanaged_members(record: GenerationRecord, handover: Handover | No
 
 def is_unmanaged(member: Member | MemberEntry, handover: Handover | None) -> bool:
     """Return whether the member has no agent: the handover names it, or its name is no instance ID."""
-    return (handover is not None and handover.names(member)) or (member.name != "" and not is_instance_id(member.name))
+    return (handover is not None and handover.find(member) is not None) or (
+        member.name != "" and not is_instance_id(member.name)
+    )

@@ -49,6 +49,10 @@ class Me:
     location: Location | None = None  # None: an operator's machine
 
 
+OPERATOR = Me(InstanceId("operator"), private_ip="", peer_url=PeerUrl(""), boot_id="")
+"""The identity of a machine on which IMDS does not answer, such as an operator's laptop."""
+
+
 @dataclass(frozen=True, slots=True)
 class BucketSound:
     """The bucket honours `If-None-Match`, and none of its lifecycle rules expires the generation records."""

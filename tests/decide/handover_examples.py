@@ -8,7 +8,7 @@ from typing import Any
 
 from agent.decide.handover.members import adoption
 from agent.decide.handover.steps import Facts, Goal, Next, Request, Step, next_step
-from agent.model.cluster import Member, Membership, MemberStatus
+from agent.model.cluster import Member, MemberStatus
 from agent.model.generation import GenerationRecord
 from agent.model.handover import Direction, Handover, Phase
 from agent.model.ids import ClientUrl, GenerationNumber, MemberId, PeerUrl
@@ -65,7 +65,6 @@ class Scene:
 
     @property
     def facts(self) -> Facts:
-        members: Membership = membership(*self.members)
         answering = [each for each in self.members if each.started and each not in self.silent]
         found = Facts(
             now=NOW,
@@ -76,7 +75,7 @@ class Scene:
             snapshot_age=timedelta(minutes=1),
             hold=None,
             fleet=fleet(instance(A), instance(B), instance(C)),
-            membership=members if self.entry is None else self.entry.marking(members),
+            membership=membership(*self.members),
             statuses={each.id: self._status(each) for each in answering},
             urls={each.id: each.client_urls[0] for each in answering},
         )

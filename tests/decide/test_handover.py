@@ -10,10 +10,11 @@ import pytest
 from agent.decide.handover.members import with_unmanaged_members
 from agent.decide.polling import Reads, facts_to_read, is_standby
 from agent.decide.recovery.loss import NotProven, judge_loss
-from agent.decide.recovery.manual import FromSurvivor, RecoveryPlan, plan_recovery
+from agent.decide.recovery.manual import FromNothing, FromSurvivor, RecoveryPlan, Refusal, plan_recovery
 from agent.decide.recovery.report import Liveness, liveness_of
 from agent.decide.upkeep.snapshots import snapshot_turn
 from agent.model.actions import (
+    Action,
     AddLearner,
     AlertOperator,
     Compact,
@@ -31,7 +32,7 @@ from agent.model.fleet import Group, InstanceState, Transition
 from agent.model.generation import Exclusion
 from agent.model.handover import UNMANAGED, Handover, Phase
 from agent.model.hold import Hold, from_tag
-from agent.model.ids import GenerationNumber
+from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.members import MemberEntry
 from agent.model.memory.cluster import Progress
 from agent.model.reasons import Blocker
@@ -88,6 +89,12 @@ def during(entry: Handover | None, example: Example, *members: Member) -> Exampl
 
 def of_adopted(example: Example) -> Example:
     return example.seeing(head=adopted(*OLD)).remembering(head=adopted(*OLD))
+
+
+def terminating(name: InstanceId) -> Example:
+    since = NOW - timedelta(seconds=1)
+    example = a_healthy_three(name).seeing(lifecycle_target="Terminated")
+    return example.remembering(leaving_since=since, heartbeat_at=since)
 
 
 def tagged(example: Example, value: str) -> Example:
@@ -163,15 +170,27 @@ class TestJoining:
 
     def test_a_terminating_voter_promotes_no_unmanaged_learner(self) -> None:
         new = static(4, is_learner=True)
-        since = NOW - timedelta(seconds=1)
-        leaving = a_healthy_three(B).seeing(lifecycle_target="Terminated")
-        leaving = leaving.remembering(leaving_since=since, heartbeat_at=since)
-        example = during(handover(Phase.SHARED, new, direction=RELEASE), leaving, *OWN, new)
+        example = during(handover(Phase.SHARED, new, direction=RELEASE), terminating(B), *OWN, new)
         assert example.action == RemoveMember(MEMBERS[B])
         assert example.checks_against(PromoteMember(new.id))
 
+    def test_unmanaged_voters_replace_no_terminating_voter_unless_the_cluster_is_handed_to_them(self) -> None:
+        def step(phase: Phase, *old: Member) -> Action:
+            return during(handover(phase, *old), terminating(B), *old, voter(A), voter(B)).action
+
+        assert step(Phase.SHARED, *OLD) == Wait(Blocker.TERMINATING)
+        assert (
+            step(Phase.HANDING_OVER, *OLD) == step(Phase.SHARED, *map(static, range(1, 6))) == RemoveMember(MEMBERS[B])
+        )
+
 
 class TestRemoving:
+    def test_an_adopted_record_protects_its_members_before_the_first_entry(self) -> None:
+        record = adopted(voter(C))
+        example = during(None, with_a_forgotten_member().seeing(head=record).remembering(head=record))
+        assert example.action == NoAction()
+        assert example.checks_against(RemoveMember(MEMBERS[C]))
+
     def test_a_terminated_instance_proves_nothing_about_an_unmanaged_member(self) -> None:
         dead = with_member_down(a_healthy_three(), C, InstanceState.TERMINATED)
         assert during(handover(Phase.SHARED), dead).action == RemoveMember(MEMBERS[C])
@@ -282,3 +301,12 @@ class TestRecovering:
         plan = plan_recovery(report, FromSurvivor(), (EXCLUDED,), None)
         assert isinstance(plan, RecoveryPlan)
         assert (plan.exclusions, UNMANAGED in plan.risk) == ((EXCLUDED,), True)
+
+    def test_recover_starts_no_generation_beside_them(self) -> None:
+        report = recovery_report_of(during(handover(Phase.HANDED_OVER, *OLD), a_lost_three()))
+        assert isinstance(plan_recovery(report, FromNothing(), (), None), Refusal)
+        assert isinstance(plan_recovery(report, FromNothing(), (EXCLUDED,), None), RecoveryPlan)
+        alive = replace(report, answers={InstanceId(OLD[0].client_urls[0]): status(A, None)})
+        refusal = plan_recovery(alive, FromNothing(), (EXCLUDED,), None)
+        assert isinstance(refusal, Refusal)
+        assert OLD[0].client_urls[0] in refusal.why

@@ -121,6 +121,12 @@ class TestJoining:
     def test_a_hold_is_named(self) -> None:
         assert "held by ops" in text_of(Await, sharing(own=()).reading(hold=Hold("ops", "why")).next(SHARE))
 
+    def test_a_hold_pauses_changes_of_members_and_the_last_decision(self) -> None:
+        held = {"hold": Hold("ops", "why")}
+        assert "held by ops" in text_of(Await, sharing().reading(**held).next(TAKE_OVER))
+        assert "held by ops" in text_of(Await, sharing(Phase.HANDING_OVER).reading(**held).next(HAND_OVER))
+        assert sharing().reading(**held).change(HAND_OVER).phase is Phase.HANDING_OVER
+
     def test_seven_voters_and_a_learner_are_all_that_fits(self) -> None:
         four = (*OWN, voter(D))
         assert isinstance(sharing(own=four).reading(fleet=FIVE).next(SHARE), Await)
@@ -225,6 +231,7 @@ class TestHandingOver:
         over = Scene(OLD, replace(end, direction=RELEASE))
         assert isinstance(over.next(SHARE), Done)
         assert isinstance(over.next(HAND_OVER), Done)
+        assert "`adopt URL` takes it back" in text_of(Refusal, over.next(TAKE_OVER))
         again = over.change(SHARE, ADOPT)
         assert (again.direction, again.phase) == (ADOPT, Phase.SHARED)
 
@@ -265,7 +272,7 @@ class TestReleasing:
         assert self.scene(OLD[0], self.new, entry=entry).change(HAND_OVER).phase is Phase.HANDING_OVER
 
     def test_without_members_it_only_opens_the_handover(self) -> None:
-        assert "add them" in text_of(Done, self.scene(entry=replace(self.asked, members=())).next(SHARE))
+        assert "add yours" in text_of(Done, self.scene(entry=replace(self.asked, members=())).next(SHARE))
 
     def test_a_release_after_an_adoption_keeps_what_that_removed(self) -> None:
         entry = self.scene(entry=handover(Phase.TAKEN_OVER, removed=(OLD[0].id,))).change(SHARE, RELEASE)
@@ -293,6 +300,21 @@ class TestReleasing:
         others = tuple(map(static, (1, 2, 3, 5, 6, 7)))
         scene = sharing(Phase.SHARED, *others, self.running, own=OWN[:1], direction=RELEASE)
         assert "can take the leadership" in text_of(Await, scene.but(leader=OWN[0], behind=others).next(SHARE))
+
+    def test_a_learner_that_never_starts_can_be_taken_back_while_the_fleet_lacks_a_voter(self) -> None:
+        stuck = sharing(Phase.SHARED, self.added, own=OWN[:2], direction=RELEASE).but(leader=OWN[0])
+        assert stuck.but(entry=stuck.change(TAKE_OVER)).change(TAKE_OVER) == RemoveMember(self.new.id)
+        beside_a_voter = sharing(Phase.SHARED, OLD[0], self.added, own=OWN[:2], direction=RELEASE)
+        assert "etcdctl member remove 4" in text_of(Refusal, beside_a_voter.next(TAKE_OVER))
+
+    def test_an_unstarted_learner_may_be_another_tools(self) -> None:
+        assert "joins first" in text_of(Await, self.scene(replace(self.added, peer_urls=())).next(SHARE))
+
+    def test_members_are_shown_as_unmanaged_before_an_entry_names_them(self) -> None:
+        scene = self.scene(static(5, name="i-0other"))
+        assert [each.is_unmanaged for each in scene.facts.members] == [False, False, False, True]
+        assert not scene.reading(membership=SILENT).facts.members
+        assert not scene.reading(fleet=THROTTLED).facts.members[-1].is_unmanaged
 
     def test_going_back_forgets_members_that_were_never_added(self) -> None:
         entry = self.scene().change(TAKE_OVER)

@@ -23,11 +23,12 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.generation import Formed, GenerationRecord
 from agent.model.handover import Handover, Phase
 from agent.model.ids import MemberId, PeerUrl
+from agent.model.known import Unknown
 from agent.model.policy import Policy
 from agent.model.snapshot import ListedSnapshot
 from agent.settings.schema import Settings
 from tests.decide.examples import NOW, SILENT, a_snapshot, membership
-from tests.decide.handover_examples import ADOPT, OLD, OWN, Scene, handover, sharing, static
+from tests.decide.handover_examples import ADOPT, OLD, OWN, RELEASE, Scene, handover, sharing, static
 
 Capture = pytest.CaptureFixture[str]
 FINISH = Request(ADOPT, Goal.TAKE_OVER, "ops")
@@ -91,6 +92,11 @@ def test_the_outline_names_the_members_in_the_order_of_their_removal() -> None:
     assert command.outline(sharing().facts, FINISH)[:3] == ["remove old2 (2)", "remove old3 (3)", "remove old1 (1)"]
 
 
+def test_the_outline_tells_another_tools_members_from_the_fleets() -> None:
+    opened = Scene((*OWN, static(4, name="i-0other")), handover(Phase.SHARED, direction=RELEASE), OWN[0])
+    assert command.outline(opened.facts, Request(RELEASE, Goal.TAKE_OVER, "ops"))[:-1] == ["remove i-0other (4)"]
+
+
 def test_a_command_that_cannot_begin_says_that_nothing_was_changed() -> None:
     with pytest.raises(Refused, match="nothing was changed: the fleet has 2 healthy voters"):
         command.outline(sharing(own=OWN[:2]).facts, FINISH)
@@ -99,7 +105,7 @@ def test_a_command_that_cannot_begin_says_that_nothing_was_changed() -> None:
 
 
 def test_members_that_clients_may_still_use_are_named_before_their_removal() -> None:
-    traffic = (Traffic(0, 0, 3.0, 0.0), Traffic(1, 0, 0.0, 0.0), SILENT)
+    traffic: tuple[Traffic | Unknown, ...] = (Traffic(0, 0, 3.0, 0.0), Traffic(1, 0, 0.0, 0.0), SILENT)
     found = {member: MemberClients(each, SILENT) for member, each in zip(OLD, traffic, strict=True)}
     used, unknown = command.still_in_use(found)
     assert ("still use old2" in used, "old3 (3) is unknown" in unknown) == (True, True)

@@ -8,7 +8,7 @@ from dataclasses import replace
 from agent.model.cluster import Member, Membership
 from agent.model.fleet import Fleet
 from agent.model.generation import ADOPTED, Cause, GenerationRecord
-from agent.model.handover import Handover, applying_to
+from agent.model.handover import Handover, applying_to, marked, named_members
 from agent.model.ids import ClientUrl, MemberId
 from agent.model.known import Unknown, known_or
 from agent.model.members import UnmanagedMember
@@ -23,16 +23,13 @@ def current_handover(o: Observation, memory: Memory) -> Handover | None:
 
 def with_unmanaged_members(o: Observation, memory: Memory) -> Observation:
     """Return the observation with the handover's members marked in its member list."""
-    handover = current_handover(o, memory)
-    if handover is None or isinstance(o.membership, Unknown):
-        return o
-    return replace(o, membership=handover.marking(o.membership))
+    named = named_members(known_or(o.head, memory.bucket.head), current_handover(o, memory))
+    return o if not named or isinstance(o.membership, Unknown) else replace(o, membership=marked(o.membership, named))
 
 
 def unmanaged_urls(record: GenerationRecord | None, handover: Handover | None) -> set[ClientUrl]:
     """Return where the unmanaged members have answered. EC2 lists none of these addresses."""
-    members = handover.members if handover is not None else record.adopted_members if record is not None else ()
-    return {each.client_url for each in members if each.client_url}
+    return {each.client_url for each in named_members(record, handover) if each.client_url}
 
 
 def adoption(membership: Membership, urls: Mapping[MemberId, ClientUrl]) -> Cause:
@@ -53,6 +50,7 @@ def refreshed(
     A member that an incomplete listing of the fleet made look unmanaged is dropped again.
     """
     known = [each for each in known if not fleet.mentions(each.name)]
+    membership = marked(membership, known)
     gone = tuple(each.id for each in known if each.id is not None and membership.find(each.id) is None)
     members = [_updated(each, membership, urls) for each in known if each.id not in gone]
     taken = {url for each in members for url in each.peer_urls}
@@ -64,7 +62,7 @@ def refreshed(
 def _outside(fleet: Fleet, membership: Membership, urls: Mapping[MemberId, ClientUrl]) -> Iterator[Member]:
     """Yield the members that another tool has added. A silent one with an instance's name may be a dead agent's."""
     for each in membership.members:
-        if (each.is_unmanaged or (each.started and each.id in urls)) and not fleet.mentions(each.name):
+        if each.is_unmanaged or (each.started and each.id in urls and not fleet.mentions(each.name)):
             yield each
 
 

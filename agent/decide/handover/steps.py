@@ -30,7 +30,7 @@ from agent.model.cluster import MOST_VOTERS, Answers, Member, Membership, Member
 from agent.model.fleet import Fleet
 from agent.model.founders import instance_of
 from agent.model.generation import Formed, GenerationRecord
-from agent.model.handover import NEXT_PHASES, Direction, Handover, Phase
+from agent.model.handover import NEXT_PHASES, Direction, Handover, Phase, marked, named_members
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, InstanceId, MemberId
 from agent.model.known import Unknown
@@ -81,13 +81,23 @@ class Facts:
     snapshot_age: timedelta | None  # of this generation's last sound snapshot
     hold: Hold | None
     fleet: Fleet | Unknown
-    membership: Membership | Unknown  # with its unmanaged members marked
+    membership: Membership | Unknown
     statuses: Mapping[MemberId, MemberStatus]  # of the members that answer
     urls: Mapping[MemberId, ClientUrl]  # where they answer
 
     @property
     def phase(self) -> Phase | None:
         return None if self.entry is None else self.entry.phase
+
+    @property
+    def members(self) -> tuple[Member, ...]:
+        """The members, with the unmanaged ones marked even if no entry names them yet. Empty without a quorum."""
+        if isinstance(self.membership, Unknown):
+            return ()
+        named = named_members(self.record, self.entry)
+        if isinstance(self.fleet, Fleet):
+            named, _ = refreshed(named, (), self.membership, self.fleet, self.urls)
+        return marked(self.membership, named).members
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,7 +167,13 @@ class _Cluster:
 
 
 def next_step(facts: Facts, request: Request) -> Next:
-    """Return what the command does next."""
+    """Return what the command does next. A hold pauses changes of members, and what cannot be undone."""
+    chosen = _next_step(facts, request)
+    is_paused = isinstance(chosen, Step) and (chosen.via is not None or request.goal is Goal.TAKE_OVER)
+    return Await(f"the cluster is {facts.hold}") if is_paused and facts.hold is not None else chosen
+
+
+def _next_step(facts: Facts, request: Request) -> Next:
     ended = _without_a_step(facts, request)
     if ended is not None:
         return ended
@@ -205,6 +221,8 @@ def _without_a_step(facts: Facts, request: Request) -> Done | Refusal | None:
     if facts.phase is Phase.TAKEN_OVER:
         finished = Done("the adoption is finished: every member has an agent")
         return finished if request.goal is Goal.SHARE else Refusal("no unmanaged member is left: see `release --help`")
+    if facts.phase is Phase.HANDED_OVER:
+        return Refusal("the cluster is handed over: `adopt URL` takes it back")
     if first not in NEXT_PHASES[facts.phase]:
         goal = Goal.TAKE_OVER if facts.phase is Phase.TAKING_OVER else Goal.SHARE
         state = facts.phase or "not shared yet"
@@ -226,7 +244,7 @@ def _cluster(facts: Facts) -> _Cluster | Await:
     leader = Candidates(facts.membership, facts.statuses, None).leader
     if leader is None:
         return Await("the leader does not answer, or an election is under way")
-    return _Cluster(facts, facts.membership, facts.fleet, leader)
+    return _Cluster(facts, replace(facts.membership, members=facts.members), facts.fleet, leader)
 
 
 def _why_clashing(c: _Cluster, newcomer: UnmanagedMember) -> str | None:
@@ -245,7 +263,7 @@ def _why_clashing(c: _Cluster, newcomer: UnmanagedMember) -> str | None:
 def _wanted_entry(c: _Cluster, request: Request) -> Handover:
     """Return the entry that would follow the last one, in the goal's first phase."""
     entry, record = c.facts.entry, c.facts.record
-    known, removed = (entry.members, entry.removed) if entry is not None else (record.adopted_members, ())
+    known, removed = named_members(record, entry), () if entry is None else entry.removed
     if request.newcomers:  # they replace those of an earlier run, which may have had a typo
         known = tuple(each for each in known if each.id is not None)
     members, gone = refreshed(known, request.newcomers, c.membership, c.fleet, c.facts.urls)
@@ -265,19 +283,16 @@ def _begin(c: _Cluster, request: Request, entry: Handover) -> Step | Refusal:
         if age is None or age > RECENT_SNAPSHOT:
             source = min(c.fit(c.membership.voters) or [c.leader], key=lambda each: (each == c.leader, each.id))
             return Step(StoreSnapshot(source.id), f"store a snapshot of {source}")
-        return Step(entry, f"open the handover; members without an agent: {_names(entry.members) or 'none yet'}")
-    members = _marked(c, entry)
+        verb = "undo the removal of the fleet's members" if c.facts.phase is Phase.HANDING_OVER else "open the handover"
+        return Step(entry, f"{verb}; members without an agent: {_names(entry.members) or 'none yet'}")
     if request.goal is Goal.TAKE_OVER:
-        why, text = _why_fleet_is_not_ready(members, request.one_zone), "record that the unmanaged members leave"
+        loses_voters = c.membership.voters != c.membership.managed_voters
+        why = _why_fleet_is_not_ready(c, request.one_zone) if loses_voters else None
+        text = "record that the unmanaged members leave"
     else:
-        why = _why_others_are_not_ready(members) or _why_release_is_incomplete(members, request)
+        why = _why_others_are_not_ready(c) or _why_release_is_incomplete(c, request)
         text = "record that the fleet's members leave: no agent joins now"
     return Step(entry, text) if why is None else Refusal(why)
-
-
-def _marked(c: _Cluster, entry: Handover) -> _Cluster:
-    """Return the cluster with the unmanaged members of an entry that is not written yet."""
-    return replace(c, membership=entry.marking(c.membership))
 
 
 def _names(members: Iterable[object]) -> str:
@@ -309,13 +324,13 @@ def _add_newcomers(c: _Cluster, request: Request, entry: Handover) -> Next:
         return c.step(AddLearner(pending.peer_urls[0]), f"add {pending} as a learner")
     voters = len(c.membership.voters) - len(c.membership.managed_voters)
     if not voters:
-        return Done("the agents leave other members alone now; add them, then run `release --finish`")
+        return Done("the agents leave running members alone now; add yours, then run `release --finish`")
     return Done(f"{voters} members without an agent vote; move the clients, then run `release --finish`")
 
 
 def _free_learner_slot(c: _Cluster, learner: Member) -> Step | Await:
-    if _why_voters_are_missing(c) is not None:
-        return Await(f"{learner} joins first, because the fleet lacks a voter")
+    if not learner.started or _why_voters_are_missing(c) is not None:
+        return Await(f"{learner} joins first: etcd allows one learner")
     return c.step(RemoveMember(learner.id), f"remove the standby learner {learner}: etcd allows one learner")
 
 
@@ -392,7 +407,9 @@ def _why_voters_are_missing(c: _Cluster) -> str | None:
     if len(fit) >= wanted or (has_no_room(c.membership) and (waiting or kept_out) and len(fit) == len(voters)):
         return None
     unfit = "".join(f"; {each} {c.why_unfit(each)}" for each in voters if each not in fit)
-    return f"the fleet has {len(fit)} healthy voters of the {wanted} that it needs{unfit}"
+    blocking = (each for each in c.membership.learners if each.is_unmanaged)
+    hint = "".join(f"; no agent joins until {each} runs, or `etcdctl member remove {each.id}`" for each in blocking)
+    return f"the fleet has {len(fit)} healthy voters of the {wanted} that it needs{unfit}{hint}"
 
 
 def _why_fleet_is_not_ready(c: _Cluster, one_zone: bool) -> str | None:

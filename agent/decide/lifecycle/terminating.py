@@ -79,7 +79,7 @@ from agent.model.actions import (
     StopReason,
     Wait,
 )
-from agent.model.cluster import Member, Membership, MemberStatus
+from agent.model.cluster import MOST_VOTERS, Member, Membership, MemberStatus
 from agent.model.disk import Stage
 from agent.model.fleet import FleetDescription, Transition
 from agent.model.known import Unknown
@@ -401,7 +401,7 @@ def _next_leave_step(s: Situation, entry: Member, membership: Membership) -> Dec
         return wait(Blocker.TERMINATING, f"cannot leave: no quorum of the other {len(others)} voters answers")
     if s.o.local_is_leader:
         return transfer_leadership(s, others)
-    wanted = voters_to_keep(s, membership)
+    wanted, others = voters_to_keep(s, membership), [each for each in others if not each.is_unmanaged]
     standby = standby_in_sync(s, membership) if _count_staying(s, others) < wanted and can_promote(s) else None
     if standby is not None:
         return _promote_standby(standby)
@@ -476,9 +476,16 @@ def best_next_leader(s: Situation, others: list[Member]) -> Member | None:
 
 
 def voters_to_keep(s: Situation, membership: Membership) -> int:
-    """Return the voters wanted by the last listing, however old: a needless wait or an extra voter does no harm."""
+    """Return the voters wanted by the last listing, however old: a needless wait or an extra voter does no harm.
+
+    During a handover it is no more than can join.
+    """
     fleet = s.recent_listing or s.memory.ec2.fleet
-    return 0 if fleet is None else voters_wanted(membership, fleet)
+    if fleet is None or (s.handover is not None and s.handover.bars_agents):
+        return 0
+    unmanaged = len(membership.voters) - len(membership.managed_voters)
+    wanted = voters_wanted(membership, fleet)
+    return min(wanted, MOST_VOTERS - unmanaged) if unmanaged else wanted
 
 
 def _count_staying(s: Situation, others: list[Member]) -> int:

@@ -13,6 +13,7 @@ from typing import assert_never
 
 from agent.decide.forming.first_generation import choose_by_peer_url
 from agent.decide.forming.initial_members import left_out
+from agent.decide.handover.members import current_handover
 from agent.decide.recovery import archiving
 from agent.decide.recovery.loss import NotProven, member_lists_of, missing_volumes
 from agent.decide.recovery.point_plans import (
@@ -28,7 +29,7 @@ from agent.decide.recovery.report import Liveness, RecoveryReport, liveness_of, 
 from agent.decide.recovery.source import best_snapshot, best_survivor, bumps_between, holds_all_of, is_in_history
 from agent.model.cluster import Membership, quorum_of
 from agent.model.generation import Exclusion
-from agent.model.handover import UNMANAGED
+from agent.model.handover import UNMANAGED, may_have_unmanaged_members
 from agent.model.ids import GenerationNumber, InstanceId, PeerUrl
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.log_archive import ArchiveEnd, ChunkHeader
@@ -284,6 +285,8 @@ def _plan_replacement(
     stored = source.manifest if isinstance(source, FromSnapshot | FromPoint) else None
     if stored is not None and stored.name not in {each.name for each in facts.listed}:
         return Refusal(f"{stored.name} is not in the bucket any more: see `etcd-asg-agent snapshot list`")
+    if (refusal := _why_unmanaged_members_forbid_it(facts, exclude)) is not None:
+        return Refusal(refusal)
     stops = living_cluster(facts) if isinstance(source, FromPoint) else None
     if isinstance(source, FromPoint) and (refusal := why_refused(facts, source.reached, stops)) is not None:
         return Refusal(refusal)
@@ -323,6 +326,18 @@ def _plan_replacement(
         point=source.reached if isinstance(source, FromPoint) else None,
         stops=stops,
     )
+
+
+def _why_unmanaged_members_forbid_it(facts: RecoveryReport, exclude: frozenset[InstanceId]) -> str | None:
+    """No record stops a member without an agent, so the next generation would be a second cluster beside it."""
+    if facts.head is None or not may_have_unmanaged_members(facts.head, current_handover(facts.o, facts.memory)):
+        return None
+    answering = ", ".join(sorted(name for name in facts.answers if not facts.fleet.mentions(name)))
+    if answering or UNMANAGED not in exclude | facts.excluded_ids:
+        state = f"answer at {answering}" if answering else "may still serve"
+        fix = f"finish the handover, or stop them for good and add --exclude {UNMANAGED}"
+        return f"members without an agent {state}, and no record can stop them: {fix}"
+    return None
 
 
 def _too_old_for(manifest: Manifest, versions: Mapping[InstanceId, str]) -> dict[InstanceId, str]:
