@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 
 from agent.cli import handover, handover_status
 from agent.cli.config import load_settings
+from agent.cli.operator_input import confirm
 from agent.daemon.wiring import OperatorClients, client_tls_files, operator_clients
 from agent.decide.handover.steps import in_order
 from agent.doctor import finding
@@ -117,7 +118,7 @@ def _begin(
         return finding.exit_code(old.findings)
     _refuse_failures(old)
     if not args.yes:
-        handover.confirm(args)
+        confirm("yes", yes=False)
         before, old = old.findings, examine(probe=True)
         print(*finding.lines(each for each in old.findings if each not in before), sep="\n")
         _refuse_failures(old)

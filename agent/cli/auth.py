@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
@@ -13,6 +12,7 @@ from datetime import timedelta
 from functools import partial
 
 from agent.cli.config import add_settings_arguments, load_settings
+from agent.cli.operator_input import confirm, timeout_argument
 from agent.cli.switchover import Switchover
 from agent.daemon.credentials import credentials_of
 from agent.daemon.status_client import ask_for_auth
@@ -27,7 +27,6 @@ from agent.model.credentials import ROOT, AgentAuth, Credentials
 from agent.model.faults import CallError, Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
-from agent.settings.kinds import Duration, InvalidValue
 from agent.settings.schema import Settings
 from agent.system.terminal import one_line
 from agent.telemetry.plain import plain
@@ -39,7 +38,6 @@ etcd may hold another password for the agents' user. Without this user, nothing 
 """
 
 PAUSE = timedelta(milliseconds=500)
-TIMEOUT = Duration(timedelta(seconds=1), timedelta(hours=1))
 AT_ONCE = 16
 
 ENABLE = """\
@@ -60,7 +58,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     status.add_argument("--json", action="store_true", help="print JSON")
     enable = verbs.add_parser("enable", help="check the agents' credentials, and switch it on", description=ENABLE)
     enable.add_argument(
-        "--timeout", type=_timeout, default="2m", help="how long to wait for the agents (default: %(default)s)"
+        "--timeout", type=timeout_argument, default="2m", help="how long to wait for the agents (default: %(default)s)"
     )
     disable = verbs.add_parser("disable", help="switch it off; users and roles are kept")
     for verb in (enable, disable):
@@ -68,13 +66,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     for verb, command in ((status, _status), (enable, _enable), (disable, _disable)):
         add_settings_arguments(verb)
         verb.set_defaults(command=command)
-
-
-def _timeout(text: str) -> timedelta:
-    try:
-        return TIMEOUT.read_text(text)
-    except InvalidValue as error:
-        raise argparse.ArgumentTypeError(f"expected {TIMEOUT.expected}") from error
 
 
 def _status(args: argparse.Namespace) -> int:
@@ -153,7 +144,7 @@ class AuthSwitch:
             own=self.own,
         )
 
-    def enable(self, confirm: Callable[[], None], timeout: timedelta) -> None:
+    def enable(self, ask_operator: Callable[[], None], timeout: timedelta) -> None:
         """Switch authentication on, and return once every agent works with it. Raise a CallError otherwise."""
         facts = self.read()
         via = facts.membership.via
@@ -164,17 +155,17 @@ class AuthSwitch:
             if found := list(obstacles(facts)):
                 _say(*(f"problem: {each}" for each in found))
                 raise Refused("nothing was changed: fix each problem above, and repeat the command")
-            confirm()
+            ask_operator()
             self._prepare_root(facts)
             self._switch_on(facts, timeout)
         self.etcd.delete_user(via, SPARE)
         _say("Authentication is on, and every agent reaches a quorum.")
 
-    def disable(self, confirm: Callable[[], None]) -> None:
+    def disable(self, ask_operator: Callable[[], None]) -> None:
         """Switch authentication off."""
         via = self._membership().via
         if self.etcd.authenticates(via):
-            confirm()
+            ask_operator()
             self.etcd.set_authentication(via, enabled=False)
         self.etcd.delete_user(via, SPARE)
         _say("Authentication is off. Users and roles are kept.")
@@ -288,13 +279,7 @@ def _agent_document(said: AgentAuth | Unknown) -> object:
 
 def _confirm(word: str, warning: str, *, yes: bool) -> None:
     print(warning, flush=True)
-    if yes:
-        return
-    if sys.stdin.isatty():
-        print(f"Type `{word}` to go on: ", end="", file=sys.stderr, flush=True)
-        if sys.stdin.readline().strip() == word:
-            return
-    raise Refused("nothing was changed: confirm on a terminal, or pass --yes")
+    confirm(word, yes=yes)
 
 
 def _say(*lines: str) -> None:

@@ -13,6 +13,7 @@ from agent import __version__
 from agent.cli.config import add_settings_arguments
 from agent.cli.handover_status import clients_of
 from agent.cli.member_clients import MemberClients
+from agent.cli.operator_input import confirm, timeout_argument
 from agent.cli.progress import progress
 from agent.cli.whoami import whoami
 from agent.daemon.wiring import OperatorClients, client_tls_files
@@ -27,14 +28,13 @@ from agent.model.ids import ClientUrl, GenerationNumber
 from agent.model.known import Unknown, UnknownReason
 from agent.model.members import UnmanagedMember
 from agent.model.snapshot import Origin
-from agent.settings.kinds import Duration, InvalidValue, duration_text
+from agent.settings.kinds import duration_text
 from agent.settings.schema import Settings
 from agent.system.terminal import one_line
 from agent.tasks.context import TaskContext
 from agent.tasks.snapshot import SnapshotTasks
 
 STATUS = "status"
-TIMEOUT = Duration(timedelta(seconds=1), timedelta(days=7))
 
 HowToStart = Callable[[Member, Facts], Iterable[str]]
 """Returns the lines that tell the operator how to start a learner."""
@@ -51,7 +51,7 @@ def add_options(parser: argparse.ArgumentParser, *, finish: str, back: str) -> N
     parser.add_argument("--one-zone", action="store_true", help="accept that all remaining voters are in one zone")
     parser.add_argument("--steps", type=_count, metavar="N", help="stop after N steps; run it again to go on")
     parser.add_argument(
-        "--timeout", type=_duration, default="30m", metavar="TIME", help="stop waiting after this (default: 30m)"
+        "--timeout", type=timeout_argument, default="30m", metavar="TIME", help="stop waiting after this (default: 30m)"
     )
     parser.add_argument(
         "--via", metavar="COMMAND", help="status: runs a program on a member's machine, as 'ssh admin@{host}' does"
@@ -64,13 +64,6 @@ def _count(text: str) -> int:
     if not text.isdecimal() or int(text) < 1:
         raise argparse.ArgumentTypeError(f"expected a number of at least 1, got {text!r}")
     return int(text)
-
-
-def _duration(text: str) -> timedelta:
-    try:
-        return TIMEOUT.read_text(text)
-    except InvalidValue:
-        raise argparse.ArgumentTypeError(f"expected {TIMEOUT.expected}, got {text!r}") from None
 
 
 def check_usage(parser: argparse.ArgumentParser, args: argparse.Namespace) -> None:
@@ -126,7 +119,7 @@ def go_on(
     if args.dry_run:
         return 0
     if steps:
-        confirm(args)
+        confirm("yes", yes=args.yes)
     return follow(clients, request, facts, args, endpoints, how_to_start=how_to_start)
 
 
@@ -170,18 +163,6 @@ def still_in_use(found: Mapping[Member, MemberClients]) -> Iterator[str]:
 
 def print_outline(lines: Iterable[str]) -> None:
     print("The steps:", *(one_line(f"  {number}. {line}") for number, line in enumerate(lines, 1)), sep="\n")
-
-
-def confirm(args: argparse.Namespace) -> None:
-    """Return if the operator agrees. Raise Refused otherwise."""
-    if args.yes:
-        return
-    if not sys.stdin.isatty():
-        raise Refused("cannot ask for confirmation, because standard input is not a terminal: pass --yes")
-    sys.stdout.flush()
-    print("Type yes to go on: ", end="", file=sys.stderr, flush=True)
-    if sys.stdin.readline().strip() != "yes":
-        raise Refused("nothing was changed")
 
 
 def follow(

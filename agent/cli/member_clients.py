@@ -119,7 +119,7 @@ def read_connections(url: ClientUrl, via: str | None) -> Connections:
     host, port = host_and_port(url)
     if not HOST.fullmatch(host):
         raise Unavailable(UnknownReason.MALFORMED, f"{host!r} is not an address or a host name")
-    addresses = _addresses_of(host)
+    addresses = sockets.resolve(host)  # `via` may know a name that does not resolve here
     if any(map(_is_local, addresses)):
         there = _local_sockets()
     elif via is None:
@@ -136,13 +136,6 @@ def _local_sockets() -> list[sockets.Socket]:
         return list(sockets.parse(sockets.read_tables()))
     except OSError as error:
         raise Unavailable(UnknownReason.OURS, f"{error.filename}: {explained(error)}") from error
-
-
-def _addresses_of(host: str) -> set[str]:
-    try:
-        return {str(each[4][0]) for each in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)}
-    except (OSError, UnicodeError):  # `via` may still know the name
-        return set()
 
 
 def _is_local(address: str) -> bool:

@@ -7,11 +7,11 @@ import json
 import os
 import shutil
 import stat
-import sys
 from collections.abc import Sequence
 from pathlib import Path
 
 from agent.cli.config import add_settings_arguments, load_settings
+from agent.cli.operator_input import has_typed
 from agent.host import quarantine
 from agent.host.quarantine import Entry
 from agent.model.faults import Refused
@@ -91,10 +91,7 @@ def _is_in_use(root: Path, path: Path) -> bool:
 
 
 def _confirmed(selected: Sequence[Entry]) -> bool:
-    if not sys.stdin.isatty():
-        return False
-    print(*map(_line, selected), WARNING, "Type `delete` to go on: ", sep="\n", end="", file=sys.stderr, flush=True)
-    return sys.stdin.readline().strip() == "delete"
+    return has_typed("delete", *map(_line, selected), WARNING)
 
 
 def _as_json(found: Sequence[Entry]) -> list[dict[str, object]]:

@@ -20,6 +20,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, TextIO
 
 from agent.cli.config import add_settings_arguments, load_settings
+from agent.cli.operator_input import NO_TERMINAL, prompt
 from agent.cli.parse_point import HELP, METAVAR, point_argument
 from agent.cli.progress import OnBytes, progress
 from agent.cli.snapshot import age, latest, resolve_name
@@ -189,8 +190,8 @@ def _recover(args: argparse.Namespace) -> int:
     access = Access(logs_in, settings.storage.kms_key_id)
     exclude = tuple(map(InstanceId, dict.fromkeys(args.exclude)))
     request = Request(args.source, exclude, args.why, dry_run=args.dry_run, as_json=args.json, access=access)
-    prompt = _prompt if sys.stdin.isatty() else None
-    operator = Operator(whoami(), prompt, yes=args.yes, replace_living=args.replace_living_cluster)
+    asks = prompt if sys.stdin.isatty() else None
+    operator = Operator(whoami(), asks, yes=args.yes, replace_living=args.replace_living_cluster)
     read_report = partial(read_recovery_report, clients)
     with ExitStack() as scratch:
         if args.at is not None:
@@ -204,11 +205,6 @@ def _recover(args: argparse.Namespace) -> int:
 def _say(line: str) -> None:
     with suppress(OSError):  # a closed terminal must not leave the cluster stopped
         print(one_line(line), file=sys.stderr, flush=True)
-
-
-def _prompt(question: str) -> str:
-    print(question, end="", file=sys.stderr, flush=True)
-    return sys.stdin.readline().strip()
 
 
 # ---- planning -------------------------------------------------------------------------------------------------------
@@ -334,7 +330,7 @@ def _confirmed(plan: RecoveryPlan, operator: Operator, cluster: str) -> bool:
     if operator.yes:
         return True
     if operator.prompt is None:
-        raise Refused("cannot ask for confirmation, because standard input is not a terminal: pass --yes")
+        raise Refused(NO_TERMINAL)
     return operator.prompt("Type yes to go on: ") == "yes"
 
 

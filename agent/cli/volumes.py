@@ -5,13 +5,13 @@ from __future__ import annotations
 import argparse
 import json
 import os
-import sys
 from collections.abc import Iterator, Sequence
 from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.cli.config import add_settings_arguments, load_settings
+from agent.cli.operator_input import has_typed
 from agent.cli.volume import seconds, volume_id
 from agent.model.faults import Refused
 from agent.model.ids import VolumeId
@@ -171,10 +171,7 @@ def _deletable(found: Sequence[Item], names: Sequence[VolumeId], consequence: st
 
 
 def _confirmed(selected: Sequence[Item]) -> bool:
-    if not sys.stdin.isatty():
-        return False
-    print(*_table(selected), WARNING, "Type `delete` to go on: ", sep="\n", end="", file=sys.stderr, flush=True)
-    return sys.stdin.readline().strip() == "delete"
+    return has_typed("delete", *_table(selected), WARNING)
 
 
 def _cost(found: Sequence[Item]) -> float:

@@ -10,6 +10,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from agent.model.addresses import canonical_address
+
 TABLES = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
 ESTABLISHED, LISTEN = "01", "0A"
 ANY = ("0.0.0.0", "::")  # noqa: S104 - compared with, not bound to
@@ -60,3 +62,11 @@ def _address(text: str) -> str:
     packed = struct.pack(f"={len(words)}I", *words)
     found = socket.inet_ntop(socket.AF_INET if len(words) == 1 else socket.AF_INET6, packed)
     return found.removeprefix("::ffff:")
+
+
+def resolve(host: str) -> frozenset[str]:
+    """Return the addresses of a host, or none if it does not resolve."""
+    try:
+        return frozenset(canonical_address(str(each[4][0])) for each in socket.getaddrinfo(host, None))
+    except (OSError, UnicodeError):
+        return frozenset()

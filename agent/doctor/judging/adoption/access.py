@@ -6,10 +6,11 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from agent.doctor.finding import Finding, failure, ok, unknown, warning
-from agent.doctor.judging.adoption.facts import LOCAL_HOSTS, ClusterFacts, OldMember, listed, own_urls, uses_tls
+from agent.doctor.judging.adoption.facts import LOCAL_HOSTS, ClusterFacts, OldMember, listed, own_urls
 from agent.model.cluster import Membership
 from agent.model.ids import MemberId, PeerUrl
 from agent.model.known import Unknown, UnknownReason
+from agent.model.shared_settings import is_tls
 
 OLD_AUTHORITY = 'set tls.mode = "files", with certificates of the old cluster\'s authority'
 ROOT = "give the agents the role root: a login in [auth], or the common name of tls.cert (docs/auth.md)"
@@ -30,9 +31,9 @@ class Probed:
 
 def judge_transport(facts: ClusterFacts, own_peer_url: PeerUrl, *, has_certificates: bool) -> Iterator[Finding]:
     """Compare the use of TLS. A group with certificates and a plain peer URL has `tls.also = "off"`."""
-    peers = {uses_tls(url) for each in facts.members for url in each.entry.peer_urls}
-    clients = {uses_tls(url) for each in facts.members for url in each.entry.client_urls}
-    check, only_tls = "tls", uses_tls(own_peer_url)
+    peers = {is_tls(url) for each in facts.members for url in each.entry.peer_urls}
+    clients = {is_tls(url) for each in facts.members for url in each.entry.client_urls}
+    check, only_tls = "tls", is_tls(own_peer_url)
     found = f"the old members use {_kind(clients)} for clients and {_kind(peers)} for peers"
     if True in peers | clients and not has_certificates:
         yield failure(check, f'{found}, and tls.mode is "off"', "the group cannot connect to them", OLD_AUTHORITY)

@@ -65,10 +65,6 @@ def host_of(url: str) -> str:
         return ""
 
 
-def uses_tls(url: str) -> bool:
-    return url.startswith("https://")
-
-
 def own_urls(member: Member, membership: Membership, urls: Iterable[ClientUrl]) -> list[ClientUrl]:
     """Return the URLs that can mean this member on every instance: not localhost, and not a shared load balancer."""
     others = {url for each in membership.members if each != member for url in each.client_urls}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
@@ -14,10 +13,10 @@ from agent.doctor.looking.adoption import pages
 from agent.doctor.looking.known import known
 from agent.etcd.channels import TlsFiles
 from agent.etcd.client import EtcdClient
-from agent.model.addresses import canonical_address
 from agent.model.cluster import Member, Membership, MemberStatus
 from agent.model.ids import ClientUrl
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.system.sockets import resolve
 
 T = TypeVar("T")
 
@@ -123,11 +122,3 @@ def _member(
 def _why_silent(entry: Member, answers: Sequence[MemberStatus | Unknown]) -> Unknown:
     elsewhere = Unknown(UnknownReason.UNREACHABLE, f"it advertises {listed(entry.client_urls)}, which is not its own")
     return next((each for each in answers if isinstance(each, Unknown)), elsewhere)
-
-
-def resolve(host: str) -> frozenset[str]:
-    """Return the addresses of a host, or none if it does not resolve."""
-    try:
-        return frozenset(canonical_address(str(each[4][0])) for each in socket.getaddrinfo(host, None))
-    except (OSError, UnicodeError):
-        return frozenset()

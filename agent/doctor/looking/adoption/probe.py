@@ -24,7 +24,6 @@ from tenacity import Retrying, retry_if_exception_type, stop_after_delay, wait_f
 
 from agent.doctor.judging.adoption.access import Probed
 from agent.doctor.judging.adoption.facts import probe_entry
-from agent.doctor.looking.adoption.cluster import resolve
 from agent.doctor.looking.known import known
 from agent.etcd.channels import TlsFiles, host_and_port
 from agent.etcd.client import EtcdClient
@@ -35,6 +34,7 @@ from agent.model.ids import ClientUrl, MemberId, PeerUrl
 from agent.model.known import UnknownReason
 from agent.model.limits import HTTP_REQUEST
 from agent.system.durable import explained
+from agent.system.sockets import resolve
 
 WAIT = timedelta(seconds=15)
 """For the members to connect. Each dials ten times a second."""

@@ -1,0 +1,39 @@
+"""Reads what an operator types: an answer on the terminal, or a duration as an argument."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from datetime import timedelta
+
+from agent.model.faults import Refused
+from agent.settings.kinds import Duration, InvalidValue
+
+TIMEOUT = Duration(timedelta(seconds=1), timedelta(days=7))
+
+NO_TERMINAL = "cannot ask for confirmation, because standard input is not a terminal: pass --yes"
+
+
+def prompt(question: str) -> str:
+    """Ask on standard error, which a script does not read, and return the answer."""
+    sys.stdout.flush()
+    print(question, end="", file=sys.stderr, flush=True)
+    return sys.stdin.readline().strip()
+
+
+def has_typed(word: str, *warning: str) -> bool:
+    """Show the warning, and return whether the operator types the word. False without a terminal."""
+    return sys.stdin.isatty() and prompt("\n".join((*warning, f"Type `{word}` to go on: "))) == word
+
+
+def confirm(word: str, *, yes: bool) -> None:
+    """Return if `--yes` was given, or the operator types the word. Raise Refused otherwise."""
+    if not yes and not has_typed(word):
+        raise Refused("nothing was changed" if sys.stdin.isatty() else f"nothing was changed: {NO_TERMINAL}")
+
+
+def timeout_argument(text: str) -> timedelta:
+    try:
+        return TIMEOUT.read_text(text)
+    except InvalidValue:
+        raise argparse.ArgumentTypeError(f"expected {TIMEOUT.expected}, got {text!r}") from None
