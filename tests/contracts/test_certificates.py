@@ -298,6 +298,6 @@ def test_the_operators_authority_is_no_reason_to_restart_until_the_change_is_ove
         [flight(certificate, [operators, subject_of(instance.store.held[1].clients.certificate)])]
     ) as address:
         tls, plain = ClientUrl(f"https://{address}"), ClientUrl(f"http://{address}")
-        assert instance.client().trusted_by([tls, plain]) == {tls: {1}, plain: set()}
+        assert instance.client().trusted_by([tls, plain]) == {tls: frozenset({1}), plain: frozenset()}
         instance.also = None
-        assert instance.client().trusted_by([tls]) == {tls: {1, UNKNOWN_AUTHORITY}}
+        assert instance.client().trusted_by([tls]) == {tls: frozenset({1, UNKNOWN_AUTHORITY})}
