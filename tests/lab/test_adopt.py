@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -16,7 +17,7 @@ from tests import etcd_versions
 from tests.lab.cluster_bucket import fill
 from tests.lab.evidence import quarantined
 from tests.lab.handing_over import GRACE_S, WITHIN_S, Scene, Scenes, Security, scenes, serving
-from tests.lab.harness import stays, wait_until, wait_whole
+from tests.lab.harness import stays, stop_agent, wait_until, wait_whole
 from tests.lab.losing import (
     acted,
     assert_no_recovery,
@@ -133,6 +134,22 @@ def open_handover(scene: Scene) -> None:
     scene.step_until(lambda: keys(scene.lab, "generations/handover/"), "adopt", *scene.urls)
 
 
+def share_with(scene: Scene, joining: int) -> Sequence[Instance]:
+    """Open the handover, and let only that many instances join. Return the others, whose agents are stopped."""
+    scene.step_until(lambda: generations(scene.lab), "adopt", *scene.urls)
+    absent = scene.lab.instances()[joining:]
+    for each in absent:
+        stop_agent(scene.lab, each)
+    open_handover(scene)
+    wait_until(lambda: len(scene.voters()) == 3 + joining, WITHIN_S, f"{joining} new voters")
+    return absent
+
+
+def start_agents(scene: Scene, instances: Sequence[Instance]) -> None:
+    for each in instances:
+        scene.lab.start_agent(each.id)
+
+
 def first_to_join(scene: Scene) -> Instance:
     """Return an instance as soon as it is in the member list, usually as a learner that has not started."""
 
@@ -148,12 +165,12 @@ def test_back_half_way_leaves_the_old_members_alone_and_adopt_begins_again(scene
     scene = scenes.to_adopt()
     before = scene.members()
     with serving(scene):
-        open_handover(scene)
-        wait_until(lambda: len(scene.voters()) > 3, WITHIN_S, "a first new voter", every_s=0.02)
-        (joined, *_) = scene.voters() & scene.fleet()
+        absent = share_with(scene, 2)
+        joined = scene.voters() & scene.fleet()
         scene.run("adopt", "--back", "--yes")
+        start_agents(scene, absent)
         scene.wait_servers_alone()
-        assert quarantined(scene.lab.instance(joined))
+        assert all(quarantined(scene.lab.instance(each)) for each in joined)
         assert_no_recovery(scene.lab, LONGER_THAN_A_RECOVERY_S, lambda: scene.members() == before)
         adopt(scene)
         finish(scene)
@@ -196,6 +213,13 @@ def the_old_leader_is_killed_while_agents_join(scene: Scene) -> None:
     scene.run("adopt", "--yes")
 
 
+def an_old_follower_dies_for_good_before_all_have_joined(scene: Scene) -> None:
+    absent = share_with(scene, 1)
+    scene.lab.on_server(scene.server_that("voter").name, "kill-etcd")
+    start_agents(scene, absent)
+    scene.run("adopt", "--yes", "--timeout", "90s")
+
+
 def the_command_is_killed_and_goes_on_off_the_instances(scene: Scene) -> None:
     command = scene.begin("adopt", *scene.urls, "--yes")
     first_to_join(scene)
@@ -207,23 +231,27 @@ def the_command_is_killed_and_goes_on_off_the_instances(scene: Scene) -> None:
 
 
 def the_network_is_cut_while_the_old_members_have_the_quorum(scene: Scene) -> None:
-    open_handover(scene)
-    first_to_join(scene)
-    cut_and_heal(scene)
-    scene.run("adopt", "--yes")
+    absent = share_with(scene, 1)
+    with cut_off(scene):
+        start_agents(scene, absent)
+        address = scene.server_that("leader").address
+        wait_until(lambda: members.put(address, "during", "the cut"), 60, "a write to the old members")
 
 
 def the_network_is_cut_while_neither_side_has_a_quorum(scene: Scene) -> None:
     adopt(scene)
-    cut_and_heal(scene)
-    scene.wait_only(lambda: scene.fleet() | set(scene.lab.servers()), 6)
+    with cut_off(scene):
+        assert members.put(scene.lab.addresses()[0], "during", "the cut") is None
 
 
-def cut_and_heal(scene: Scene) -> None:
+@contextmanager
+def cut_off(scene: Scene) -> Iterator[None]:
     """Clients reach both sides, so a second cluster would acknowledge writes that are missing in the end."""
     scene.lab.cut_servers(outbound=True, inbound=True)
+    yield
     assert_no_recovery(scene.lab, LONGER_THAN_A_RECOVERY_S)
     scene.lab.cut_servers(outbound=False, inbound=False)
+    scene.run("adopt", "--yes")
     assert len(scene.old()) == 3
 
 
@@ -253,10 +281,10 @@ def an_instance_is_terminated_during_the_finish(scene: Scene) -> None:
 def an_instance_is_cut_off_during_the_finish(scene: Scene) -> None:
     adopt(scene)
     remove_one_old(scene)
-    cut_off = scene.lab.isolate(scene.lab.instances()[-1].id)
+    isolated = scene.lab.isolate(scene.lab.instances()[-1].id)
     command = scene.begin("adopt", "--finish", "--yes")
     stays(lambda: members.put(scene.leader()[0], "quorum", "kept", 30), 10, "a quorum")
-    scene.lab.heal(cut_off)
+    scene.lab.heal(isolated)
     command.ends()
 
 
@@ -265,6 +293,7 @@ FAULTS = (
     the_agent_that_joins_is_killed,
     the_instance_that_joins_is_terminated,
     the_old_leader_is_killed_while_agents_join,
+    an_old_follower_dies_for_good_before_all_have_joined,
     the_command_is_killed_and_goes_on_off_the_instances,
     the_network_is_cut_while_the_old_members_have_the_quorum,
     the_network_is_cut_while_neither_side_has_a_quorum,
@@ -358,7 +387,7 @@ def refusal(scene: Scene, *dry_run: str) -> str:
 def test_it_refuses_old_members_that_cannot_reach_the_group(scenes: Scenes) -> None:
     scene = scenes.to_adopt()
     scene.lab.cut_servers(outbound=True, inbound=False)
-    assert "reach" in refusal(scene, "--probe")
+    assert "did not connect" in refusal(scene, "--probe")
     assert generations(scene.lab) == []
     scene.lab.cut_servers(outbound=False, inbound=False)
     adopt(scene)
@@ -387,5 +416,5 @@ def test_it_refuses_a_group_that_has_a_cluster(scenes: Scenes) -> None:
     scene = scenes.to_adopt(hold="")
     own = wait_whole(scene.lab, 3)
     wait_formed(scene.lab, 1)
-    assert "generation" in refusal(scene)
+    assert "has a cluster already" in refusal(scene)
     assert wait_whole(scene.lab, 3) == own
