@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import shlex
+import sys
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -94,10 +95,15 @@ def _release(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
 
 
 def _refuse_older_agents(settings: Settings, fleet: Fleet) -> None:
-    older = [name for name, state in agent_states(settings, fleet).items() if state is AgentState.OLDER]
+    states = agent_states(settings, fleet)
+    older, unknown = (
+        ", ".join(name for name in states if states[name] is state) for state in (AgentState.OLDER, AgentState.UNKNOWN)
+    )
     if older:
-        why = f"the agent on {', '.join(older)} knows no handover, and would join again after its removal"
+        why = f"the agent on {older} knows no handover, and would join again after its removal"
         raise Refused(f"nothing was changed: {why}; upgrade it first")
+    if unknown:
+        print(f"Warning: the agent on {unknown} did not answer. It must be newer than release 0.1.0.", file=sys.stderr)
 
 
 def _refuse_other_scheme(newcomers: Sequence[UnmanagedMember], own: PeerUrl) -> None:

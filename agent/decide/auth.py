@@ -77,6 +77,9 @@ def _why_locked_out(credentials: Credentials, facts: AuthFacts) -> str | None:
     certificate, login = credentials.certificate_user, credentials.login_user
     if facts.certificate_suffices(credentials):
         return None
+    if facts.is_administrator(certificate):  # over TLS it would hide a wrong password, which plain text needs
+        plain = ", ".join(facts.plain_members)
+        return f"it logs in by its certificate, but plain text is still served by {plain}: finish the change to TLS"
     if login == ROOT and ROOT not in facts.users and not facts.root_gets_password:
         return "it needs root's password, which this command lacks: run the command there"
     if login is not None:
@@ -85,9 +88,6 @@ def _why_locked_out(credentials: Credentials, facts: AuthFacts) -> str | None:
         return credentials.problem
     if certificate is None:
         return f"it has neither a certificate nor a password: {GIVE_LOGIN}"
-    if facts.plain_members:
-        why = f"it has only a certificate, but plain text is still served by {', '.join(facts.plain_members)}"
-        return f"{why}: finish the change to TLS, or {GIVE_LOGIN}"
     return f"{_grant(certificate, facts.users)}; or {GIVE_LOGIN}"
 
 

@@ -307,6 +307,7 @@ class TestRecovering:
         assert isinstance(plan_recovery(report, FromNothing(), (), None), Refusal)
         assert isinstance(plan_recovery(report, FromNothing(), (EXCLUDED,), None), RecoveryPlan)
         alive = replace(report, answers={InstanceId(OLD[0].client_urls[0]): status(A, None)})
-        refusal = plan_recovery(alive, FromNothing(), (EXCLUDED,), None)
-        assert isinstance(refusal, Refusal)
-        assert OLD[0].client_urls[0] in refusal.why
+        for source in (FromNothing(), FromSurvivor()):
+            refusal = plan_recovery(alive, source, (EXCLUDED,), None)
+            assert isinstance(refusal, Refusal)
+            assert OLD[0].client_urls[0] in refusal.why

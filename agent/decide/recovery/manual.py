@@ -149,6 +149,8 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
         return Refusal(
             "the agents wait for the blockers above; use --exclude INSTANCE for one that will never come back"
         )
+    if UNMANAGED in (each.instance for each in new) and (answering := _answering_unmanaged(facts)):
+        return Refusal(f"members without an agent answer at {answering}: stop them for good, and then exclude them")
     after = facts.with_exclusions(new)
     if not after.excluded_ids.issuperset(each.instance for each in new):
         return Refusal("a longer raft log has been reported since: run this command again and check its output")
@@ -332,12 +334,16 @@ def _why_unmanaged_members_forbid_it(facts: RecoveryReport, exclude: frozenset[I
     """No record stops a member without an agent, so the next generation would be a second cluster beside it."""
     if facts.head is None or not may_have_unmanaged_members(facts.head, current_handover(facts.o, facts.memory)):
         return None
-    answering = ", ".join(sorted(name for name in facts.answers if not facts.fleet.mentions(name)))
+    answering = _answering_unmanaged(facts)
     if answering or UNMANAGED not in exclude | facts.excluded_ids:
         state = f"answer at {answering}" if answering else "may still serve"
         fix = f"finish the handover, or stop them for good and add --exclude {UNMANAGED}"
         return f"members without an agent {state}, and no record can stop them: {fix}"
     return None
+
+
+def _answering_unmanaged(facts: RecoveryReport) -> str:
+    return ", ".join(sorted(name for name in facts.answers if not facts.fleet.mentions(name)))
 
 
 def _too_old_for(manifest: Manifest, versions: Mapping[InstanceId, str]) -> dict[InstanceId, str]:
