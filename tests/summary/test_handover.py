@@ -14,9 +14,10 @@ from agent.model.actions import AlertOperator, Decision
 from agent.model.cluster import Member
 from agent.model.fleet import Group
 from agent.model.generation import ADOPTED, FIRST_GENERATION, Cause
-from agent.model.handover import Direction, Handover, Phase, UnmanagedMember
+from agent.model.handover import Direction, Handover, Phase
 from agent.model.hold import Hold, from_tag
 from agent.model.ids import ClientUrl, InstanceId, MemberId, PeerUrl
+from agent.model.members import UnmanagedMember
 from agent.model.reasons import Reason
 from agent.summary.document import agent_facts
 from agent.summary.handover import ENTRY
