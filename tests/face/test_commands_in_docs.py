@@ -67,7 +67,7 @@ def test_every_block_is_valid_shell() -> None:
 # ---- single commands, in blocks and in prose ------------------------------------------------------------------------
 
 PLACEHOLDERS = {"N": "1", "VOLUME": "vol-0123456789abcdef0"}
-MESSAGES = ("status page failed",)
+MESSAGES = ("status page failed", "members without an agent may still serve (`--exclude unmanaged` excludes them)")
 """Quoted messages that begin like a command."""
 
 
