@@ -109,7 +109,7 @@ def grant(endpoint: str, spec: LabSpec) -> None:
         protects=autoscaling.get("protect_voters", False),
         replaces=autoscaling.get("replace_unhealthy", False),
         zone_id=spec.settings.get("dns", {}).get("zone_id", ""),
-        parameters=f"/etcd-asg-agent/{cluster}" if tls.get("mode") == "ca" else "",
+        parameters=f"/etcd-asg-agent/{cluster}" if "ca" in (tls.get("mode"), tls.get("also")) else "",
         parameters_key_id=tls.get("kms_key_id", ""),
         target_groups=tuple(spec.settings.get("load_balancer", {}).get("target_groups", ())),
         volumes=Owner.of(cluster, storage["bucket"], storage["prefix"]) if is_kept else None,

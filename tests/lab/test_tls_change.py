@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import json
 import time
+from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
-from itertools import pairwise
+from itertools import count, pairwise
 from pathlib import Path
 from typing import Any
 
@@ -28,7 +29,7 @@ __all__ = ["scenes"]
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 
-WITHIN_S = 180
+WITHIN_S, PAUSE_S = 180, 0.1
 OFF, CA, CA_AND_OFF = {"mode": "off"}, {"mode": "ca"}, {"mode": "ca", "also": "off"}
 
 Tls = dict[str, str]
@@ -39,6 +40,23 @@ class Client(Writer):
     """A writer that uses only TLS, or without `tls` only plain text."""
 
     tls: ClientTls | None = None
+
+    def _run(self) -> None:
+        """Write through all members at once, so that one that is starting and does not answer yet causes no gap."""
+        pending: dict[str, Future[None]] = {}
+        numbers = count()
+        with ThreadPoolExecutor(8) as pool:
+            for round_ in count():
+                if round_ % 10 == 0:
+                    addresses = self.lab.addresses()
+                for each in addresses:
+                    if each not in pending or pending[each].done():
+                        pending[each] = pool.submit(self._record, next(numbers), each)
+                if self._stop.wait(PAUSE_S):
+                    return
+
+    def _record(self, number: int, address: str) -> None:
+        self.ledger.append(self._write(number, address))
 
     def _write(self, number: int, address: str) -> Write:
         key, began = f"{self.prefix}{number:08d}", time.monotonic()
