@@ -1,4 +1,7 @@
-"""A random walk during a handover. The operator changes direction at random, and a quorum of the disks survives.
+"""A random walk during a handover. Two operators type commands at random.
+
+With an even seed a quorum of the disks survives, and the handover must end with every write. With an odd one it may
+not, and in the end all unmanaged members are lost: the fleet must recover once they are excluded.
 
 Run more seeds with `python -m tests.simulation --handover`.
 """
@@ -16,9 +19,10 @@ from tests.simulation.handovers import BACK, ENDS, FINISH, check_outcome, ready_
 from tests.simulation.logs import Lineage
 from tests.simulation.machines import Broken, Machine
 from tests.simulation.operators import Operator
+from tests.simulation.scenarios import RECOVERY, becomes_whole, lose
 from tests.simulation.seeds import STEPS, WITHIN, Ended, Trial, Trials
 from tests.simulation.unmanaged import MixedSim, Naming
-from tests.simulation.walk import FAULTS, Step, Walk, draw
+from tests.simulation.walk import FAULTS, Walk, draw
 
 OF_THE_FLEET = (
     *("reboot", "reboot_all", "kill_etcd", "freeze_etcd", "kill_agent", "pause_agent", "crash", "stop", "isolate"),
@@ -30,13 +34,14 @@ HANDOVER_FAULTS = {name: FAULTS[name] for name in OF_THE_FLEET} | {
     "kill_command": 2,
     "type_a_command": 14,
 }
+FATAL_FAULTS = {name: FAULTS[name] for name in ("disaster", "leave", "leave_all", "refresh")} | {"lose_unmanaged": 4}
 
 
 class HandoverWalk(Walk):
     sim: MixedSim
 
-    def __init__(self, sim: MixedSim, steps: tuple[Step, ...], direction: str) -> None:
-        super().__init__(sim, steps)
+    def __init__(self, sim: MixedSim, trial: Trial, direction: str) -> None:
+        super().__init__(sim, trial.steps, trial.fatal)
         self.direction = direction
         self.operators = ready_for(sim, direction), Operator(sim, "second")
         self.operators[0].begin(direction)
@@ -59,6 +64,9 @@ class HandoverWalk(Walk):
 
     def kill_unmanaged(self) -> None:
         handovers.an_unmanaged_member_is_killed(self.sim, self.operators[0], self.operators[0])
+
+    def lose_unmanaged(self) -> None:
+        self.sim.terminate(self.random.choice(self.sim.unmanaged).id)
 
     def cut_the_sides_apart(self) -> None:
         handovers.the_two_sides_are_cut_apart(self.sim, self.operators[0], self.operators[0])
@@ -95,12 +103,32 @@ class HandoverWalk(Walk):
             (command,) = [each for each in ENDS if ENDS[each] is end and each.startswith(self.direction)]
             operator.finishes(command, within=WITHIN)
         self.met.add(f"{self.direction} ends {self.sim.phase}")
+        check_outcome(self.sim, WITHIN)
+
+    def lose_all_unmanaged(self) -> bool:
+        """Let the agents try to recover beside the unmanaged members, then without. Return whether they needed help."""
+        sim = self.sim
+        sim.run(RECOVERY)
+        if sim.phase is None:
+            return False  # there may be no snapshot
+        lose(sim, *(each.id for each in sim.unmanaged))
+        if sim.phase is Phase.TAKEN_OVER:
+            return becomes_whole(sim, WITHIN)
+        sim.run(RECOVERY / 2)  # an exclusion covers only the logs that were reported before it
+        lineage = sim.lineage_of(sim.newest())
+        if lineage is not None and sim.leader(lineage) is not None:
+            return False
+        self.met.add(f"a recovery in the phase {sim.phase}")
+        sim.exclude_unmanaged()
+        becomes_whole(sim, WITHIN)
+        return True
 
 
 def handover_trial_of(seed: int, steps: int = STEPS) -> Trial:
     chance = random.Random(f"handover trial {seed}")
-    drawn = tuple(replace(each, pause=each.pause % 40) for each in draw(chance, steps, HANDOVER_FAULTS))
-    return Trial(seed, chance.choice((1, 3, 3, 3, 4, 5)), 1, frozenset(), 0.0, True, drawn)
+    faults = HANDOVER_FAULTS | FATAL_FAULTS if seed % 2 else HANDOVER_FAULTS
+    drawn = tuple(replace(each, pause=each.pause % 40) for each in draw(chance, steps, faults))
+    return Trial(seed, chance.choice((1, 3, 3, 3, 4, 5)), 1, frozenset(), seed % 2, True, drawn)
 
 
 def play_handover(trial: Trial) -> Ended:
@@ -108,15 +136,17 @@ def play_handover(trial: Trial) -> Ended:
     chance = random.Random(f"handover {trial.seed}")
     old, naming, strict = chance.choice((0, 0, 0, 1, 3, 3, 5)), chance.choice(list(Naming)), chance.random() < 0.7
     sim = MixedSim(trial.seed, trial.instances, old=old, naming=naming, strict=strict, interleave=0.1)
-    walk, broke = HandoverWalk(sim, trial.steps, "adopt" if old else "release"), None
+    walk, broke, helped = HandoverWalk(sim, trial, "adopt" if old else "release"), None, False
     try:
         walk.play()
-        walk.end_the_handover()
-        check_outcome(sim, WITHIN)
+        if trial.fatal:
+            helped = walk.lose_all_unmanaged()
+        else:
+            walk.end_the_handover()
     except Broken as broken:
         broke = str(broken)
         sim.tell(f"BROKEN: {broke}")
-    return Ended(trial, sim.story, sim.elapsed / 60, broke, walk.taken, len(sim.records), met=frozenset(walk.met))
+    return Ended(trial, sim.story, sim.elapsed / 60, broke, walk.taken, len(sim.records), helped, frozenset(walk.met))
 
 
 HANDOVERS = Trials(handover_trial_of, play_handover, " --handover")

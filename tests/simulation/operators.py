@@ -9,12 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import timedelta
 
-from agent.decide.handover.steps import COMMANDS, Await, Done, Facts, Goal, Next, Refusal, Request, Step
+from agent.decide.handover.steps import COMMANDS, Await, Done, Facts, Next, Refusal, Request, Step
 from agent.handover.reading import HandoverClients, read_facts
 from agent.handover.run import run, write_record
 from agent.model.cluster import Member, MemberStatus
 from agent.model.faults import CallError, Refused
-from agent.model.handover import Direction
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
 from agent.model.members import UnmanagedMember
 from agent.model.snapshot import Origin
@@ -90,9 +89,16 @@ class Operator(Agent):
         if command == "adopt" and c.bucket.head(None) is None:
             self._write_record(clients)
             self.effects = 0
-        named = self.sim.unmanaged if (direction, goal) == (Direction.RELEASE, Goal.SHARE) else ()
-        newcomers = tuple(UnmanagedMember(each.id, (peer_url_of(each),)) for each in named if _may_join(each))
+        named = self._newcomers() if command == "release" else ()
+        newcomers = tuple(UnmanagedMember(each.id, (peer_url_of(each),)) for each in named)
         return run(clients, Request(direction, goal, self.name, newcomers, self.one_zone), read_facts(clients))
+
+    def _newcomers(self) -> list[Machine]:
+        """Return the machines for `release`. After `release --back` it takes a new one."""
+        unused = [
+            each for each in self.sim.unmanaged if not each.data or each.data.member not in each.data.lineage.gone
+        ]
+        return unused or [self.sim.add_unmanaged()]
 
     def _write_record(self, clients: HandoverClients) -> None:
         answers = clients.etcd.statuses([self.policy.client_url(each.ip) for each in self.sim.unmanaged])
@@ -106,10 +112,6 @@ class Operator(Agent):
         if machine is not None:
             members = facts.membership.members  # type: ignore[union-attr]
             self.sim.start_unmanaged(machine, tuple((each.name, each.peer_urls[0]) for each in members))
-
-
-def _may_join(machine: Machine) -> bool:
-    return machine.data is None or machine.data.member not in machine.data.lineage.gone
 
 
 class _Clock(SimClock):

@@ -108,7 +108,7 @@ def test_the_leader_is_removed_last_and_not_as_the_leader(mixed: Mixed) -> None:
     assert not any(f"remove {leader.id}" in line for line in sim.story)
 
 
-def test_no_agent_joins_or_recovers_before_the_snapshot_is_stored(mixed: Mixed) -> None:
+def test_no_agent_forms_or_joins_a_cluster_before_the_snapshot_is_stored(mixed: Mixed) -> None:
     sim, operator = before(mixed, "adopt")
     sim.run(60)
     assert not sim.records
@@ -298,9 +298,6 @@ def test_a_cluster_that_was_taken_over_recovers_by_itself(mixed: Mixed, command:
     lose(sim, *sim.live()[:lost])
     replace_the_lost(sim)
     recovers(sim)
-    sim.terminate(sim.live()[0])
-    sim.launch()
-    sim.run_until(lambda: sim.whole() and len(sim.voters()) == 3, within=RECOVERY)
 
 
 def test_without_the_old_members_only_an_exclusion_lets_the_fleet_recover(mixed: Mixed) -> None:
@@ -311,6 +308,9 @@ def test_without_the_old_members_only_an_exclusion_lets_the_fleet_recover(mixed:
     sim.exclude_unmanaged()
     recovers(sim)
     assert sim.acknowledged() <= sim.kept()
+    lose(sim, *sim.live()[1:])
+    replace_the_lost(sim)
+    recovers(sim, 3)
 
 
 @pytest.mark.parametrize("steps", [1, 2, None], ids=["no snapshot", "no entry", "handed over"])

@@ -187,7 +187,7 @@ def test_a_mixed_cluster_scales_to_zero_and_back(kept: Kept, seed: int) -> None:
     sim.run_until(lambda: not sim.live(), within=180)
     sim.desired, sim.keeps = 3, True
     replace_the_lost(sim)
-    recovers(sim)
+    comes_to_rest(sim)  # in the same generation if the last voter had a kept volume
     assert nothing_is_lost(sim)
 
 

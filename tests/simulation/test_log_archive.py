@@ -142,6 +142,8 @@ def test_two_minor_versions_do_not_take_turns_at_a_long_interval(begin: Begin, s
     sim: Sim = begin(seed, 3, archive_interval=20, image="3.5.33")
     sim.keep_busy()
     sim.run_until(lambda: sim.whole() and len(sim.archive.of(1)) >= 2, within=240)
+    shippers = [each.shipper for each in sim.agents.values() if each.shipper]
+    sim.run_until(lambda: sum(each.state().state is ShippingState.STANDBY for each in shippers) == 2, within=120)
     upgraded = next(each for each in sim.live() if each not in sim.archive_promises.shippers())
     sim.machines[upgraded].etcd = "3.6.18"
     sim.kill_etcd(upgraded)

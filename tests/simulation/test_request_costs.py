@@ -14,7 +14,7 @@ from tests.simulation.sim import Sim
 def test_a_steady_cluster_makes_few_aws_calls(begin: Begin, instances: int) -> None:
     """The budget per hour:
 
-    - each agent: 50 calls, 4 for the hold and 12 for its lifecycle state
+    - each agent: 46 calls, 8 for the hold and the handover, and 12 for its lifecycle state
     - the leader's agent: 12 to list the generations
     - each snapshot: 6
     - a standby learner: 6 to read the fleet

@@ -15,6 +15,7 @@ from agent.model.work import TaskEnded
 from tests.simulation.logs import acknowledged
 from tests.simulation.scenarios import (
     AN_HOUR,
+    RECOVERY,
     Begin,
     a_follower,
     every_seed,
@@ -289,7 +290,7 @@ def test_of_a_fleet_that_is_taken_at_once_nothing_is_lost(begin: Begin, seed: in
     assert snapshots(sim)
     for _ in range(3):
         sim.launch()
-    recovers(sim)
+    sim.run_until(sim.whole, RECOVERY)  # an agent may have begun a generation in its last seconds, which never formed
     assert before <= sim.kept()
 
 

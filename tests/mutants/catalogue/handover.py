@@ -1,0 +1,245 @@
+"""Handovers: what agents do beside unmanaged members, and the steps of `adopt` and `release`."""
+
+from tests.mutants.mutant import Mutant, always, never, replaces, returns, sets, skips
+
+RULES = "tests/decide/test_handover.py"
+STEPS = "tests/decide/test_handover_steps.py"
+
+ADOPTION = "test_an_adoption_ends_with_the_fleets_voters_and_no_old_process"
+RELEASE = "test_a_release_finds_room_for_its_members"
+TOO_WEAK = "test_no_member_leaves_while_the_side_that_stays_is_too_weak"
+DEAD_OLD_MEMBER = "test_a_dead_old_member_stays_until_the_adoption_is_finished"
+EXCLUSION = "test_without_the_old_members_only_an_exclusion_lets_the_fleet_recover"
+RECOVERS = "test_a_cluster_that_was_taken_over_recovers_by_itself"
+RIVALS = "test_of_two_operators_who_go_opposite_ways_one_wins"
+
+ANY_MEMBER_HAS_AN_AGENT = returns("has_an_agent", "True")
+
+AGENTS = (
+    Mutant(
+        "the-adopt-tag-holds-nothing",
+        "The group forms a cluster of its own beside the one that it is to adopt.",
+        "test_no_agent_forms_or_joins_a_cluster_before_the_snapshot_is_stored",
+        always("Hold.has_lapsed", "record"),
+        returns("tag_holds", "False"),
+    ),
+    Mutant(
+        "agents-join-before-the-snapshot",
+        "The old cluster's members change before a snapshot of it is stored.",
+        "test_no_agent_forms_or_joins_a_cluster_before_the_snapshot_is_stored",
+        never("why_not_join", "is_adopted"),
+        sets("check_agents_may_join", "the_adoption_has_stored_its_snapshot", "True"),
+    ),
+    Mutant(
+        "agents-join-a-cluster-that-was-handed-over",
+        "Each member that `--back` removes joins again.",
+        "test_a_cluster_that_was_handed_back_takes_no_instance_until_it_is_adopted_again",
+        returns("Handover.bars_agents", "False"),
+        returns("is_being_handed_over", "False"),
+    ),
+    Mutant(
+        "a-late-learner-stays",
+        "A learner that was added during `--back` keeps the only learner slot of a cluster without agents.",
+        "test_a_learner_that_is_added_after_the_handover_is_removed_again",
+        never("stay_out", "bars_agents"),
+    ),
+    Mutant(
+        "a-standby-takes-the-slot-of-a-release",
+        "A standby learner joins again whenever `release` has removed it.",
+        f"{RULES} {RELEASE}",
+        never("why_not_join", "needs_learner_slot"),
+    ),
+    Mutant(
+        "an-old-member-is-taken-for-a-dead-instance",
+        "An agent removes an unmanaged member because EC2 says that an instance of its name is terminated.",
+        DEAD_OLD_MEMBER,
+        never("Situation.proof_of_termination", "is_unmanaged"),
+        ANY_MEMBER_HAS_AN_AGENT,
+    ),
+    Mutant(
+        "only-names-tell-who-is-unmanaged",
+        "Old members that are named after their instances count as the fleet's.",
+        DEAD_OLD_MEMBER,
+        returns("with_unmanaged_members", "o"),
+        ANY_MEMBER_HAS_AN_AGENT,
+    ),
+    Mutant(
+        "a-newcomer-is-a-stalled-learner",
+        "An agent removes the learner whose flags the operator is still copying.",
+        "test_no_agent_removes_a_newcomer_that_is_started_late",
+        never("remove_stalled_learner", "is_unmanaged"),
+        ANY_MEMBER_HAS_AN_AGENT,
+    ),
+    Mutant(
+        "old-voters-count-as-the-fleets",
+        "The agents stay learners, because the cluster has enough voters without them.",
+        ADOPTION,
+        replaces("remaining_voters", "membership.managed_voters", "membership.voters"),
+    ),
+    Mutant(
+        "agents-make-an-eighth-voter",
+        "Three old members and five instances all vote.",
+        ADOPTION,
+        returns("has_no_room", "False"),
+        sets("check_promotion_in_handover", "there_is_room_for_a_voter", "True"),
+    ),
+    Mutant(
+        "agents-promote-an-unmanaged-learner",
+        "A terminating voter promotes a member that `release` has not finished adding.",
+        RULES,
+        never("may_promote", "is_unmanaged"),
+        sets("check_promotion_in_handover", "the_learner_has_an_agent", "True"),
+    ),
+    Mutant(
+        "an-open-handover-allows-a-recovery",
+        "The agents begin a second cluster beside members that they cannot reach.",
+        "test_agents_that_have_missed_a_release_begin_no_generation",
+        returns("_handover_blockers", "iter(())"),
+        returns("no_unmanaged_member_may_serve", "True"),
+    ),
+    Mutant(
+        "an-unread-handover-is-none",
+        "An agent that cannot read the handover acts as if there were none.",
+        RULES,
+        never("_handover_blockers", "failed_reads"),
+        never("no_unmanaged_member_may_serve", "NOT_ASKED", "isinstance"),
+    ),
+    Mutant(
+        "unmanaged-members-cannot-be-excluded",
+        "The old members are gone for good, and the fleet never recovers.",
+        EXCLUSION,
+        always("_handover_blockers", "UNMANAGED", "excluded_ids"),
+    ),
+    Mutant(
+        "removed-members-block-a-recovery",
+        "The newest snapshot lists the old members, so an adopted cluster never recovers by itself.",
+        RECOVERS,
+        never("_why_unaccounted", "removed_unmanaged"),
+    ),
+    Mutant(
+        "removed-members-cannot-vote",
+        "A survivor with an old member list could still be elected by members that were removed.",
+        RULES,
+        skips("_quorum_blockers", "removed_unmanaged"),
+    ),
+    Mutant(
+        "a-handover-outlives-its-generation",
+        "The handover of a replaced generation keeps the next one from recovering.",
+        EXCLUSION,
+        returns("applying_to", "last"),
+    ),
+    Mutant(
+        "an-adopted-cluster-starts-empty",
+        "An adopted generation without a snapshot is replaced by an empty one.",
+        RULES,
+        never("recovering.recover", "is_adopted"),
+        always("_check_successor", "bool(o.head.founders)"),
+    ),
+    Mutant(
+        "agents-defragment-unmanaged-members",
+        "The leader's agent blocks a member that another tool may be maintaining.",
+        RULES,
+        never("maintenance._reason_to_wait", "has_unmanaged"),
+    ),
+)
+
+COMMANDS = (
+    Mutant(
+        "a-handover-begins-without-a-snapshot",
+        "The members change, and the bucket has nothing to go back to.",
+        "test_no_agent_forms_or_joins_a_cluster_before_the_snapshot_is_stored",
+        never("steps._begin", "age is None", "RECENT_SNAPSHOT"),
+    ),
+    Mutant(
+        "old-members-leave-a-weak-fleet",
+        "`--finish` begins, beyond return, while the fleet lacks a voter.",
+        TOO_WEAK,
+        returns("_why_fleet_is_not_ready", "None"),
+    ),
+    Mutant(
+        "the-fleet-is-checked-only-once",
+        "`--finish` goes on after one of the fleet's voters has failed.",
+        TOO_WEAK,
+        always("_take_over", "why is None"),
+    ),
+    Mutant(
+        "one-zone-will-do",
+        "A cluster in three zones is moved into one without a word.",
+        "test_no_old_member_is_removed_for_a_fleet_in_one_zone",
+        always("_why_fleet_is_not_ready", "len(zones)"),
+    ),
+    Mutant(
+        "the-fleet-leaves-members-without-a-quorum",
+        "`--back` begins although most old members are down.",
+        TOO_WEAK,
+        always("_why_others_are_not_ready", "quorum_of"),
+    ),
+    Mutant(
+        "the-others-are-checked-only-once",
+        "`--back` goes on after most old members have failed.",
+        TOO_WEAK,
+        never("steps._hand_over", "why is not None"),
+    ),
+    Mutant(
+        "a-release-makes-room-at-any-cost",
+        "A healthy voter is removed while three others are down.",
+        "test_a_release_makes_no_room_at_the_cost_of_the_quorum",
+        always("_remove_next", "quorum_survives_without"),
+    ),
+    Mutant(
+        "a-release-makes-an-eighth-voter",
+        "Five instances and three new members all vote.",
+        RELEASE,
+        always("steps._promote", "len(...) < MOST_VOTERS"),
+    ),
+    Mutant(
+        "the-leader-is-removed-as-the-leader",
+        "Clients wait for an election.",
+        "test_the_leader_is_removed_last_and_not_as_the_leader",
+        never("_remove_next", "member.id == c.leader.id"),
+    ),
+    Mutant(
+        "the-leader-leaves-first",
+        "The leadership changes while the old members still serve clients.",
+        "test_the_leader_is_removed_last_and_not_as_the_leader",
+        replaces("in_order", "each.id in leaders", "False"),
+    ),
+    Mutant(
+        "the-loser-of-a-race-goes-on",
+        "Two operators go in opposite directions, and the second is not told of the first.",
+        RIVALS,
+        returns("_why_overtaken", "None"),
+    ),
+    Mutant(
+        "any-phase-may-follow",
+        "`--back` begins after `--finish` has removed old members.",
+        STEPS,
+        never("_without_a_step", "NEXT_PHASES"),
+    ),
+    Mutant(
+        "a-dead-old-member-blocks-the-end",
+        "`--finish` keeps a silent old voter while it waits for an agent that cannot join beside it.",
+        STEPS,
+        replaces("_take_over", "each.is_learner or not c.answers(each)", "each.is_learner"),
+    ),
+    Mutant(
+        "a-silent-stranger-is-the-fleets",
+        "The handover ends, or removes a member, although that member may be another tool's.",
+        STEPS,
+        returns("_await_unlisted", "None"),
+    ),
+    Mutant(
+        "a-newcomer-takes-an-instances-address",
+        "`release` adds a learner at the address of an instance of the fleet.",
+        STEPS,
+        returns("_why_clashing", "None"),
+    ),
+    Mutant(
+        "a-release-finishes-half-way",
+        "The fleet's members leave although only one of three new members votes.",
+        STEPS,
+        returns("_why_release_is_incomplete", "None"),
+    ),
+)
+
+MUTANTS = AGENTS + COMMANDS
