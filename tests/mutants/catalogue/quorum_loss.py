@@ -106,7 +106,7 @@ MUTANTS = (
         "a-quorum-of-disks-is-no-quorum",
         "A cluster counts as lost although a majority has its data and is only partitioned.",
         "test_a_quorum_that_may_come_back_is_waited_for",
-        replaces("judge_loss", "_quorum_blockers(...)", "()"),
+        returns("_quorum_blockers", "iter(())"),
         sets("_check_loss", "no_member_list_still_has_a_quorum", "True"),
     ),
     Mutant(

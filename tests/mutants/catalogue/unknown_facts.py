@@ -76,7 +76,7 @@ MUTANTS = (
         "A start whose reply was lost is repeated, although etcd already runs.",
         "test_when_every_reply_is_lost_the_bucket_says_who_won",
         replaces(
-            "_carry_out",
+            "rounds._carry_out",
             "result = act(...)",
             "result = act(...)\nif result.outcome is Outcome.MAYBE: result = act(...)",
         ),
