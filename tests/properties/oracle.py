@@ -56,6 +56,7 @@ from agent.model.generation import (
     ReportedData,
     SourceSnapshot,
 )
+from agent.model.handover import Handover, Phase
 from agent.model.ids import InstanceId, MemberId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.log_archive import ArchiveEnd
@@ -837,6 +838,16 @@ def is_forbidden_while_held(action: Action, disk: Disk | Unknown) -> bool:
             return rescued is not None
         case _:
             return False
+
+
+def handover_is_respected(action: Action, entry: Handover, o: Observation) -> None:
+    """Assert the conditions for this action while the entry applies, and no operator has excluded its members."""
+    if isinstance(action, RemoveMember | PromoteMember):
+        assert action.member not in {each.id for each in entry.members}, "no agent changes an unmanaged member"
+    if isinstance(action, AddLearner | PromoteMember):
+        assert entry.phase not in (Phase.HANDING_OVER, Phase.HANDED_OVER)
+    if isinstance(action, CreateGeneration) and o.head is not None:
+        assert entry.phase is Phase.TAKEN_OVER, "unmanaged members may have a quorum"
 
 
 def is_sound(action: Action, example: Example) -> None:

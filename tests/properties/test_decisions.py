@@ -8,8 +8,10 @@ from datetime import timedelta
 
 import pytest
 from hypothesis import HealthCheck, Phase, event, find, given, settings
+from hypothesis import strategies as st
 
 from agent.decide import RULES, facts_to_read
+from agent.decide.handover.members import with_unmanaged_members
 from agent.decide.holding import HOLD
 from agent.decide.table import LOCAL_STATE_UNKNOWN
 from agent.loop.rounds import pause_after
@@ -33,11 +35,14 @@ from agent.model.actions import (
     Wait,
     WriteClaim,
 )
+from agent.model.cluster import Member
+from agent.model.handover import Phase as HandoverPhase
 from agent.model.known import NOT_ASKED
 from agent.model.memory import remember, remember_result
 from tests.decide.examples import NOW, Example
-from tests.properties.oracle import is_sound
-from tests.properties.wild import FIELDS, POLICY, situations
+from tests.decide.handover_examples import handover
+from tests.properties.oracle import handover_is_respected, is_sound
+from tests.properties.wild import FIELDS, POLICY, member, situations
 
 MANY = settings(
     max_examples=400, deadline=None, suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large]
@@ -57,6 +62,16 @@ def test_every_decision_is_sound_with_and_without_the_safety_checks(example: Exa
     assert checked.because.strip()
     is_sound(checked.action, example)
     is_sound(example.decided.action, example)  # no rule may rely on a safety check to reject its action
+
+
+@pytest.mark.long
+@MANY
+@given(situations(), st.sampled_from(HandoverPhase), st.lists(member(), max_size=2))
+def test_every_decision_respects_a_handover(example: Example, phase: HandoverPhase, unmanaged: list[Member]) -> None:
+    entry = handover(phase, *([] if phase is HandoverPhase.TAKEN_OVER else unmanaged), generation=3)
+    example = replace(example, o=with_unmanaged_members(replace(example.o, handover=entry), example.memory))
+    for action in (example.decided.action, example.checked.action):
+        handover_is_respected(action, entry, example.o)
 
 
 @SOME

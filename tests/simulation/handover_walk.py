@@ -15,11 +15,11 @@ from agent.model.handover import Phase
 from tests.simulation import handovers
 from tests.simulation.agents import Agent
 from tests.simulation.fake_services import Faults
-from tests.simulation.handovers import BACK, ENDS, FINISH, check_outcome, ready_for
+from tests.simulation.handovers import BACK, ENDS, FINISH, PROOF, check_outcome, ready_for
 from tests.simulation.logs import Lineage
 from tests.simulation.machines import Broken, Machine
 from tests.simulation.operators import Operator
-from tests.simulation.scenarios import RECOVERY, becomes_whole, lose
+from tests.simulation.scenarios import becomes_whole, lose
 from tests.simulation.seeds import STEPS, WITHIN, Ended, Trial, Trials
 from tests.simulation.unmanaged import MixedSim, Naming
 from tests.simulation.walk import FAULTS, Walk, draw
@@ -108,13 +108,13 @@ class HandoverWalk(Walk):
     def lose_all_unmanaged(self) -> bool:
         """Let the agents try to recover beside the unmanaged members, then without. Return whether they needed help."""
         sim = self.sim
-        sim.run(RECOVERY)
+        sim.run(PROOF)
         if sim.phase is None:
             return False  # there may be no snapshot
         lose(sim, *(each.id for each in sim.unmanaged))
         if sim.phase is Phase.TAKEN_OVER:
             return becomes_whole(sim, WITHIN)
-        sim.run(RECOVERY / 2)  # an exclusion covers only the logs that were reported before it
+        sim.run(PROOF / 2)  # an exclusion covers only the logs that were reported before it
         lineage = sim.lineage_of(sim.newest())
         if lineage is not None and sim.leader(lineage) is not None:
             return False

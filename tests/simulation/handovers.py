@@ -20,6 +20,9 @@ ENDS: Mapping[str, Phase] = {
     "release --back": Phase.TAKEN_OVER,
 }
 
+PROOF = 75
+"""Seconds in which agents that wrongly prove a loss write the next generation."""
+
 WITHIN = 600
 """Seconds for a command after one fault: its duration, a learner's timeout, and the steps."""
 

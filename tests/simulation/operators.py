@@ -12,7 +12,7 @@ from datetime import timedelta
 from agent.decide.handover.steps import COMMANDS, Await, Done, Facts, Next, Refusal, Request, Step
 from agent.handover.reading import HandoverClients, read_facts
 from agent.handover.run import run, write_record
-from agent.model.cluster import Member, MemberStatus
+from agent.model.cluster import Member, Membership, MemberStatus
 from agent.model.faults import CallError, Refused
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
 from agent.model.members import UnmanagedMember
@@ -67,6 +67,8 @@ class Operator(Agent):
             self._process = self._process or self._start(plan[0])
             self.wakes_at = self.sim.now + timedelta(seconds=self.sim.random.uniform(0, 0.3))
             said, facts = next(self._process)
+            if isinstance(said, Await) and said.to_start is not None:
+                self._start_member(said.to_start, facts)
         except CallError as trouble:
             said = Refusal(str(trouble))
         if isinstance(said, Step) or said != self.said:
@@ -80,8 +82,6 @@ class Operator(Agent):
             self._process, self.wakes_at = None, self.sim.now + AGAIN
         elif isinstance(said, Await):
             self.wakes_at = self.sim.now + timedelta(seconds=2)
-            if said.to_start is not None:
-                self._start_member(said.to_start, facts)
 
     def _start(self, command: str) -> Iterator[tuple[Next, Facts]]:
         (direction, goal), c = GOALS[command], self.clients
@@ -109,8 +109,9 @@ class Operator(Agent):
 
     def _start_member(self, learner: Member, facts: Facts) -> None:
         machine = self.sim.at(learner.peer_urls[0])
+        assert isinstance(facts.membership, Membership)
         if machine is not None:
-            members = facts.membership.members  # type: ignore[union-attr]
+            members = facts.membership.members
             self.sim.start_unmanaged(machine, tuple((each.name, each.peer_urls[0]) for each in members))
 
 

@@ -13,13 +13,14 @@ from agent.decide.handover.steps import Await, Refusal
 from agent.model.handover import Phase
 from agent.model.ids import InstanceId
 from tests.simulation.conftest import LAST_LINES
-from tests.simulation.fake_services import LATEST, Faults
+from tests.simulation.fake_services import LATEST
 from tests.simulation.handover_walk import handover_trial_of, play_handover
 from tests.simulation.handovers import (
     BACK,
     ENDS,
     FAULTS,
     FINISH,
+    PROOF,
     WITHIN,
     Fault,
     check_outcome,
@@ -29,7 +30,7 @@ from tests.simulation.handovers import (
 )
 from tests.simulation.machines import Machine
 from tests.simulation.operators import GOALS, Operator
-from tests.simulation.scenarios import AN_HOUR, RECOVERY, lose, recovers, replace_the_lost, seeds, set_faults, snapshots
+from tests.simulation.scenarios import AN_HOUR, lose, recovers, replace_the_lost, seeds, set_faults, snapshots
 from tests.simulation.unmanaged import MixedSim, Naming
 
 Mixed = Callable[..., MixedSim]
@@ -303,7 +304,7 @@ def test_a_cluster_that_was_taken_over_recovers_by_itself(mixed: Mixed, command:
 def test_without_the_old_members_only_an_exclusion_lets_the_fleet_recover(mixed: Mixed) -> None:
     sim, _ = before(mixed, "adopt --finish", naming=Naming.INSTANCES)
     lose(sim, *(each.id for each in sim.unmanaged))
-    sim.run(RECOVERY)
+    sim.run(PROOF)
     assert [*sim.records] == [1]
     sim.exclude_unmanaged()
     recovers(sim)
@@ -320,19 +321,17 @@ def test_agents_that_reach_no_member_begin_no_generation(mixed: Mixed, steps: in
     sim.run_until(lambda: not operator.plan or sum("`: Step" in line for line in sim.story) == steps, within=120)
     operator.begin()
     sim.isolate(*(each.id for each in sim.unmanaged))
-    sim.run(RECOVERY)
+    sim.run(PROOF)
     assert [*sim.records] == [1]
 
 
-def test_agents_that_have_missed_a_release_begin_no_generation(mixed: Mixed) -> None:
-    """They have not read the bucket since before it, and the newest snapshot lists only the fleet's members."""
+def test_new_instances_begin_no_generation_beside_a_released_cluster(mixed: Mixed) -> None:
+    """The newest snapshot lists only members of terminated instances, so only the entry tells of the others."""
     sim, operator = before(mixed, "release")
     set_faults(sim, down={"s3"})
     operator.finishes("release", "release --finish")
     sim.isolate(*(each.id for each in sim.unmanaged))
-    lose(sim, *sim.live()[1:])
-    replace_the_lost(sim)
-    for agent in sim.agents.values():
-        agent.faults = Faults()
-    sim.run(RECOVERY)
+    lose(sim, *sim.live())
+    replace_the_lost(sim, within=1)
+    sim.run(PROOF)
     assert [*sim.records] == [1]

@@ -93,7 +93,7 @@ AGENTS = (
     Mutant(
         "an-open-handover-allows-a-recovery",
         "The agents begin a second cluster beside members that they cannot reach.",
-        "test_agents_that_have_missed_a_release_begin_no_generation",
+        "test_new_instances_begin_no_generation_beside_a_released_cluster",
         returns("_handover_blockers", "iter(())"),
         returns("no_unmanaged_member_may_serve", "True"),
     ),
