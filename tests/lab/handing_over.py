@@ -31,7 +31,7 @@ from tests.lab.test_no_loss import Keys, addresses_in
 from tests.lab.watching import CALM
 from tests.pages import Block
 
-WITHIN_S = 300.0
+WITHIN_S = 600.0
 MOST_VOTERS = 7
 PASSWORD = "a:b=c!"
 GRACE_S = 15

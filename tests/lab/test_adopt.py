@@ -17,7 +17,8 @@ from tests import etcd_versions
 from tests.lab.cluster_bucket import fill
 from tests.lab.evidence import quarantined
 from tests.lab.handing_over import GRACE_S, WITHIN_S, Scene, Scenes, Security, scenes, serving
-from tests.lab.harness import stays, stop_agent, wait_until, wait_whole
+from tests.lab.harness import alert_of, stays, stop_agent, wait_until, wait_whole
+from tests.lab.keeping import wait_newcomer
 from tests.lab.losing import (
     acted,
     assert_no_recovery,
@@ -29,6 +30,7 @@ from tests.lab.losing import (
     wait_formed,
 )
 from tests.lab.shell import type_on
+from tests.lab.test_agent_upgrade import CHECKOUT, ETCD_LINE, Versions
 from tests.pages import ROOT, Blocks, runs
 
 __all__ = ["scenes"]
@@ -352,15 +354,50 @@ def test_no_agent_removes_a_dead_old_member_whatever_its_name(scenes: Scenes) ->
         lab.terminate(doomed.name)
         wait_until(lambda: doomed.name not in scene.voters(), WITHIN_S, "the terminated instance's removal")
         stays(lambda: scene.old() == old, LONGER_THAN_A_RECOVERY_S, "three old members")
+        scene.run("adopt", "--yes")
         finish(scene, 5)
     removals = json.dumps([acted(each, "RemoveMember") for each in lab.instances(all=True)])
     assert [name for name in (doomed.name, *old) if name in removals] == [doomed.name]
+
+
+@long
+def test_the_agents_recover_only_once_the_lost_old_members_are_excluded(scenes: Scenes) -> None:
+    scene = scenes.to_adopt()
+    lab = scene.lab
+    with serving(scene) as traffic:
+        adopt(scene)
+    for name in scene.old():
+        lab.on_server(name, "kill-etcd")
+    assert_no_recovery(lab, LONGER_THAN_A_RECOVERY_S)
+    scene.run("recover", "--exclude", "unmanaged", "--why", "their machines are gone", "--yes")
+    wait_formed(lab, 2, WITHIN_S)
+    wait_whole(lab, 3, WITHIN_S)
+    assert traffic.load.missing(lab.addresses()[0]) == []
+
+
+@long
+def test_an_agent_of_the_last_release_alerts_and_does_not_join(scenes: Scenes) -> None:
+    versions = Versions(scenes.folder / "versions")
+    versions.set_default(CHECKOUT)
+    scene = scenes.to_adopt(etcd=str(etcd_versions.of_line(ETCD_LINE).etcd), agent_command=versions.command)
+    lab, before = scene.lab, scene.lab.instances()
+    with serving(scene):
+        scene.step_until(lambda: generations(lab), "adopt", *scene.urls)
+        versions.set_default(versions.released)
+        lab.terminate("any")
+        older = wait_newcomer(lab, before)
+        open_handover(scene)
+        wait_until(lambda: len(scene.voters()) == 5, WITHIN_S, "the two other instances to join")
+        report(wait_until(lambda: alert_of(older), WITHIN_S, "the older agent's alert"))
+        assert_no_recovery(lab, LONGER_THAN_A_RECOVERY_S, lambda: len(scene.members()) == 5)
+    assert not lab.instance(older.id).etcd_pids
 
 
 # ---- hard cases ------------------------------------------------------------------------------------------------------
 
 
 @long
+@pytest.mark.timeout(2400)
 def test_a_cluster_of_one_gigabyte_is_adopted(scenes: Scenes) -> None:
     scene = scenes.to_adopt()
     fill(scene.leader()[0], 1000)

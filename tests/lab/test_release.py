@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from tests import etcd_versions
 from tests.lab.handing_over import GRACE_S, Scene, Scenes, Security, scenes, serving
 from tests.lab.harness import wait_whole
-from tests.lab.losing import assert_no_recovery, generations, wait_formed
+from tests.lab.losing import assert_no_recovery, generations, keys, wait_formed
 from tests.lab.shell import type_on
+from tests.lab.test_agent_upgrade import ETCD_LINE, Versions
 from tests.pages import Blocks, runs
 
 __all__ = ["scenes"]
@@ -53,6 +55,15 @@ def test_back_removes_the_new_members_and_one_that_never_started(scenes: Scenes)
         scene.wait_fleet_alone()
     wait_whole(scene.lab, 3)
     assert generations(scene.lab) == [1]
+
+
+def test_it_is_refused_beside_an_agent_of_the_last_release(scenes: Scenes) -> None:
+    versions = Versions(scenes.folder / "versions")
+    scene = scenes.group(etcd=str(etcd_versions.of_line(ETCD_LINE).etcd), agent_command=versions.command)
+    wait_formed(scene.lab, 1)
+    before = wait_whole(scene.lab, 3)
+    assert "knows no handover" in scene.run("release", *scene.add_servers("a"), "--yes", code=1)
+    assert (scene.members(), keys(scene.lab, "generations/handover/")) == (before, [])
 
 
 @runs("move-in.md#release")
