@@ -455,6 +455,10 @@ class Handshakes(Protocol):
         """Return the endpoints at which one side rejects the other's authority, each with what that member does."""
         ...
 
+    def any_trusts_both(self, endpoints: Sequence[ClientUrl]) -> bool:
+        """Return whether one of these trusts an authority that an agent created and another, as in a change of mode."""
+        ...
+
 
 class TargetGroups(Protocol):
     """Elastic Load Balancing: the configured target groups, and this instance's registration in them."""

@@ -305,6 +305,10 @@ def _with_distrust(clients: Clients, o: Observation, policy: Policy) -> Observat
     asked = {each.id: url for each in doubted if (url := policy.client_url_of(each)) and is_tls(url)}
     if not asked or o.issued is None:
         return o
+    if not policy.tls_also:
+        o = replace(
+            o, trusts_both=try_read(partial(clients.handshakes.any_trusts_both, (*_answering(o, policy).values(),)))
+        )
     found = try_read(partial(clients.handshakes.distrust, tuple(asked.values())))
     if isinstance(found, Unknown):
         return replace(o, distrust=found)

@@ -135,6 +135,8 @@ class Observation:
     """The numbers of the authorities that each member's running etcd trusts."""
     distrust: Mapping[MemberId, str] | Unknown = _from("etcd")
     """While etcd is stopped: the members that share no authority with this instance, each with what it does."""
+    trusts_both: bool | Unknown = _from("etcd")
+    """While a member is silent, too: whether another trusts the authorities of both `files` and `ca`."""
 
     @property
     def wall(self) -> datetime:

@@ -32,6 +32,7 @@ from agent.tls.certificates import (
     trusting_both,
 )
 from agent.tls.handshake import read_handshake
+from agent.tls.mutual import MutualHandshakes
 from agent.tls.signing import AUTHORITY_LIFE, CertificateSpec, expiry_of, issue, new_authority, subject_of
 from tests.contracts.aws_stand_in import answering, tcp_server
 from tests.contracts.tls_material import Authority
@@ -301,3 +302,13 @@ def test_the_operators_authority_is_no_reason_to_restart_until_the_change_is_ove
         assert instance.client().trusted_by([tls, plain]) == {tls: frozenset({1}), plain: frozenset()}
         instance.also = None
         assert instance.client().trusted_by([tls]) == {tls: frozenset({1, UNKNOWN_AUTHORITY})}
+
+
+def test_only_both_kinds_of_authority_show_a_change_of_mode(tmp_path: Path) -> None:
+    own, operators = (new_authority(each, NOW) for each in ("prod etcd clients 000001 0a1b2c3d", "Acme"))
+    handshakes = MutualHandshakes(client_tls(tmp_path), timedelta(seconds=60))
+    for trusted, is_change in (((own,), False), ((operators,), False), ((own, operators), True)):
+        with answering([flight(b"any", [subject_of(each.certificate) for each in trusted])]) as address:
+            assert handshakes.any_trusts_both([ClientUrl(f"https://{address}")]) is is_change
+    with answering([b"\x15\x03\x03\x00\x02\x02\x46"]) as only_tls_1_3:
+        assert not handshakes.any_trusts_both([ClientUrl(f"https://{only_tls_1_3}")])

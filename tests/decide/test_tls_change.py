@@ -10,9 +10,19 @@ import pytest
 
 from agent.decide import Reads, facts_to_read
 from agent.decide.forming.initial_members import left_out
-from agent.model.actions import AddLearner, CreateAuthority, FileReport, StartEtcd, UpdatePeerUrl, Wait
+from agent.model.actions import (
+    AddLearner,
+    AlertOperator,
+    CreateAuthority,
+    FileReport,
+    HeartbeatHook,
+    StartEtcd,
+    UpdatePeerUrl,
+    Wait,
+)
 from agent.model.certificates import UNKNOWN_AUTHORITY
 from agent.model.cluster import Member
+from agent.model.fleet import InstanceState, Transition
 from agent.model.generation import Report
 from agent.model.ids import ClientUrl, InstanceId, PeerUrl
 from agent.model.known import NOT_ASKED
@@ -21,6 +31,7 @@ from agent.model.reasons import Blocker, Reason
 from agent.model.shared_settings import SharedSettings
 from tests.decide.examples import (
     IPS,
+    LONG_AGO,
     MEMBERS,
     NOW,
     SILENT,
@@ -40,6 +51,7 @@ from tests.decide.examples import (
     empty_report,
     entry,
     fleet,
+    for_each,
     fresh,
     instance,
     membership,
@@ -142,6 +154,32 @@ class TestJoining:
         assert reason(at(CA, a_new_instance(), voter(A), voter(B)).seeing(lifecycle_target=target)) is None
 
 
+def with_a_silent_member(step: Step) -> Example:
+    return at(step, about_to_join(), member_at(step, A), member_at(step, B)).answering(B, SILENT)
+
+
+class TestASilentMember:
+    @for_each(
+        this_agent_changes=with_a_silent_member(CA_FILES),
+        another_member_changes=with_a_silent_member(CA).seeing(trusts_both=True),
+        that_is_unknown=with_a_silent_member(CA).seeing(trusts_both=TIMEOUT),
+        no_handshake=with_a_silent_member(CA_OFF).seeing(distrust=TIMEOUT),
+    )
+    def test_is_waited_for_while_authorities_may_change(self, example: Example) -> None:
+        assert (example.rule, example.action) == ("check-tls-step", Wait(Blocker.UNKNOWN_FACT))
+
+    def test_bars_nothing_outside_a_change_even_with_a_bad_certificate(self) -> None:
+        example = with_a_silent_member(FILES).seeing(distrust={MEMBERS[B]: "does not accept it"})
+        assert isinstance(example.seeing(trusts_both=False).action, AddLearner)
+        assert reason(example.seeing(trusts_both=True)) is Reason.SETTINGS_DIFFER
+
+    @pytest.mark.parametrize("end", [{"lifecycle": "Terminating:Wait"}, {"state": InstanceState.TERMINATED}])
+    def test_does_not_bar_its_own_replacement(self, end: dict[str, Any]) -> None:
+        example = with_a_silent_member(CA_FILES).seeing(distrust={MEMBERS[B]: "does not accept it"})
+        listed = fleet(instance(A), replace(instance(B), **end), instance(D))
+        assert example.remembering(fleet=listed).rule != "check-tls-step"
+
+
 class TestTheRecordOfAnotherMode:
     """The mode changes within a generation, so the peer URLs in its record may be outdated."""
 
@@ -205,9 +243,26 @@ class TestTheFirstAuthority:
         assert example.checks_against(CreateAuthority())
 
     def test_is_missed_if_no_quorum_answers_for_long(self) -> None:
-        assert reason(cut_off(without_an_authority())) is Reason.NO_AUTHORITY
+        alert = cut_off(without_an_authority()).action_as(AlertOperator)
+        assert alert.reason is Reason.NO_AUTHORITY
+        assert "tls init --number 1" in alert.hint
+
+    def test_is_missed_by_a_volume_with_another_instances_certificates(self) -> None:
+        example = without_an_authority(example=a_stopped_member(C)).seeing(issued=issued(E))
+        assert reason(example) is Reason.NO_AUTHORITY
+        assert example.seeing(authorities=NOT_ASKED).action == Wait(Blocker.CERTIFICATES)
 
     def test_is_not_created_beside_certificates_of_an_earlier_one(self) -> None:
         example = without_an_authority().seeing(issued=issued(D))
         assert example.decided.action != CreateAuthority()
         assert example.checks_against(CreateAuthority())
+
+
+@for_each(
+    skipped_step=at(CA, a_new_instance(), member_at(CA_OFF, A), member_at(OFF, B)),
+    silent_member=with_a_silent_member(CA_FILES),
+    no_authority_yet=without_an_authority().seeing(trusting=NOT_ASKED),
+)
+def test_an_instance_that_cannot_join_yet_keeps_its_launching_hook(example: Example) -> None:
+    """A hook that times out with CONTINUE would let the refresh terminate a healthy voter."""
+    assert example.remembering(launching_since=LONG_AGO).action == HeartbeatHook(Transition.LAUNCHING)

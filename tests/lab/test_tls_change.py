@@ -44,7 +44,7 @@ class Client(Writer):
     def _run(self) -> None:
         """Write through all members at once, so that one that is starting and does not answer yet causes no gap."""
         pending: dict[str, Future[None]] = {}
-        numbers = count()
+        numbers, addresses = count(), self.through
         with ThreadPoolExecutor(8) as pool:
             for round_ in count():
                 if round_ % 10 == 0:

@@ -10,13 +10,16 @@ join also checks every other member, by its URLs and by a handshake.
 
 from __future__ import annotations
 
-from agent.decide.situation import Situation, do
+from agent.decide.situation import Situation, do, wait
 from agent.model.actions import AlertOperator, Decision
 from agent.model.cluster import Member
 from agent.model.disk import Data, EtcdStopped, StartFailure, StartFailureKind
+from agent.model.fleet import SHUTTING_DOWN_OR_TERMINATED
+from agent.model.ids import InstanceId
 from agent.model.known import Unknown, known_or
+from agent.model.lifecycle import TERMINATING_OR_IN_WARM_POOL, phase_of
 from agent.model.observation import Observation
-from agent.model.reasons import Reason
+from agent.model.reasons import Blocker, Reason
 from agent.model.shared_settings import SharedSettings, is_tls, tls_modes_of
 
 REFUSED_FLAG = AlertOperator(
@@ -25,24 +28,46 @@ REFUSED_FLAG = AlertOperator(
 )
 
 SKIPPED_STEP = AlertOperator(
-    "cancel the instance refresh, and terminate this instance once the launch template has a step that fits: the TLS "
-    "mode changes through tls.also, and each step must reach every member before the next (docs/tls.md)",
+    "the TLS mode changes through tls.also, and each step must reach every member before the next (docs/tls.md): "
+    "cancel the instance refresh, put a step that fits into the launch template, and terminate this instance; if no "
+    "step was skipped, repair that member's certificates or terminate its instance",
     Reason.SETTINGS_DIFFER,
 )
 
 
 def alert_on_skipped_tls_step(s: Situation) -> Decision | None:
-    """Alert instead of joining, or of moving a member here, if this instance and some member could not talk."""
+    """Alert instead of joining, or of moving a member here, if this instance and some member could not talk.
+
+    Its URLs do not show which authorities a member trusts. So while those change, wait for a member that is silent.
+    """
     membership = s.o.membership
     if isinstance(membership, Unknown) or not is_about_to_join(s.o) or s.leaving or s.pooled:
         return None
     own = s.own_entry(membership)
-    others = (each for each in membership.members if each.started and each != own and each.name != s.me.instance)
-    found = [f"{each} {why}" for each in others if (why := _tls_conflict(s, each))]
-    if not found:
-        return None
-    here = SharedSettings.of(s.policy).tls
-    return do(SKIPPED_STEP, f"this instance cannot join: tls.mode is {here} here, and {'; '.join(found)}")
+    others = [each for each in membership.members if each.started and each != own and _stays(s, each)]
+    changes_authority = s.policy.tls_also in ("files", "ca") or s.o.trusts_both is True
+    distrust = known_or(s.o.distrust, {}) if changes_authority or s.policy.tls_also else {}
+    found = [f"{each} {why}" for each in others if (why := _conflict_of_urls(s, each) or distrust.get(each.id))]
+    if found:
+        here = SharedSettings.of(s.policy).tls
+        return do(SKIPPED_STEP, f"this instance cannot join: tls.mode is {here} here, and {'; '.join(found)}")
+    failed = s.o.failed_reads()
+    silent = ", ".join(str(each) for each in others if not s.o.answers.answered(each.id))
+    if silent and (changes_authority or "trusts_both" in failed):
+        return wait(Blocker.UNKNOWN_FACT, f"the TLS mode may be changing, and the step of {silent} is unknown")
+    if s.policy.tls_also and "distrust" in failed:
+        return wait(Blocker.UNKNOWN_FACT, f"whether the members accept this instance's certificate is {s.o.distrust}")
+    return None
+
+
+def _stays(s: Situation, member: Member) -> bool:
+    """Return False for this instance's old entry, and for a member whose instance is terminating or terminated."""
+    fleet = s.memory.ec2.known_fleet
+    instance = None if fleet is None or member.is_unmanaged else fleet.find(InstanceId(member.name))
+    ends = instance is not None and (
+        instance.state in SHUTTING_DOWN_OR_TERMINATED or phase_of(instance.lifecycle) in TERMINATING_OR_IN_WARM_POOL
+    )
+    return not ends and member.name != s.me.instance
 
 
 def is_about_to_join(o: Observation) -> bool:
@@ -52,7 +77,7 @@ def is_about_to_join(o: Observation) -> bool:
     return o.disk.data is not Data.PRESENT or o.disk.identity is None or o.disk.identity.peer_url != o.me.peer_url
 
 
-def _tls_conflict(s: Situation, member: Member) -> str:
+def _conflict_of_urls(s: Situation, member: Member) -> str:
     """Return what this member does that keeps it and this instance apart, or ""."""
     has_tls_peer_url = any(map(is_tls, member.peer_urls))
     if s.policy.client_scheme == "http":
@@ -60,9 +85,7 @@ def _tls_conflict(s: Situation, member: Member) -> str:
         return "" if answers_plain and not has_tls_peer_url else "requires TLS"
     # only an agent is known to give etcd peer certificates along with those for clients
     dials_tls = has_tls_peer_url or (not member.is_unmanaged and any(map(is_tls, member.client_urls)))
-    if is_tls(s.me.peer_url) and not dials_tls:
-        return "uses plain text between members"
-    return "" if isinstance(s.o.distrust, Unknown) else s.o.distrust.get(member.id, "")
+    return "uses plain text between members" if is_tls(s.me.peer_url) and not dials_tls else ""
 
 
 def alert_on_wrong_settings(s: Situation) -> Decision | None:

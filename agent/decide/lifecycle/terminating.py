@@ -52,7 +52,7 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from agent.decide.alerts.settings import alert_on_wrong_settings
+from agent.decide.alerts.settings import alert_on_skipped_tls_step, alert_on_wrong_settings
 from agent.decide.handover.joining import why_not_join
 from agent.decide.holding import current_hold
 from agent.decide.lifecycle.draining import LEAVE_NOW_BELOW
@@ -174,8 +174,10 @@ def _why_launch_is_delayed(s: Situation) -> str | None:
         return f"{hold}"
     if (kept_out := why_not_join(s)) is not None:
         return kept_out
-    if alert_on_wrong_settings(s) is not None:
+    if (alert_on_wrong_settings(s) or alert_on_skipped_tls_step(s)) is not None:
         return "its settings do not fit"  # a hook that times out with CONTINUE would have a member terminated
+    if s.policy.tls_also and s.o.issued is None:
+        return "the TLS mode changes, and it has no certificates yet"
     if isinstance(s.o.membership, Unknown):
         return "no quorum answers" if since is None or s.o.now - since < LAUNCH_TIMEOUT else None
     if not s.running and _blocking_learners(s, s.o.membership) and complete_launch(s) is None:

@@ -41,6 +41,10 @@ HINT = (
     "create a new one, on an instance that has certificates from the old one, with an operator's credentials: "
     "etcd-asg-agent tls init"
 )
+HINT_IN_A_CHANGE = (
+    "if the cluster has never had an authority, create the first: etcd-asg-agent tls init --number 1; otherwise "
+    "restore it in Parameter Store (tls.parameters)"
+)
 
 
 def issue_certificates(s: Situation) -> Decision | None:
@@ -70,7 +74,8 @@ def _without_an_authority(s: Situation, issued: IssuedCertificates | None) -> De
         if None in _trust_of_members(s) or _failed_recently(s, issued):
             return None
         return do(CreateAuthority(), "the TLS mode changes, and no member trusts an authority of the cluster yet")
-    gone = do(AlertOperator(HINT, Reason.NO_AUTHORITY), "there is no certificate authority in Parameter Store")
+    hint = HINT_IN_A_CHANGE if s.policy.tls_also else HINT
+    gone = do(AlertOperator(hint, Reason.NO_AUTHORITY), "there is no certificate authority in Parameter Store")
     return alert_if_settings_differ(s) or gone
 
 
@@ -131,15 +136,25 @@ def await_certificates(s: Situation) -> Decision | None:
 
     Old certificates are enough to start: a peer that rejects them does so whether or not etcd runs.
     """
-    if not s.policy.issues_certificates or s.running or isinstance(s.o.issued, IssuedCertificates):
+    if not s.policy.issues_certificates or s.running or _terminates_without_data(s):
         return None
-    if _terminates_without_data(s):
-        return None
+    if isinstance(s.o.issued, IssuedCertificates):
+        return _await_own_certificates(s, s.o.issued)
     trouble = next((each for each in (s.o.issued, s.o.authorities) if isinstance(each, Unknown)), None)
     why = "none were issued" if trouble is None or trouble == NOT_ASKED else str(trouble)
     if s.policy.tls_also:
         why += "; if the cluster has no authority yet, every other member must answer before one is created"
     return alert_if_settings_differ(s) or wait(Blocker.CERTIFICATES, f"this instance has no certificates yet: {why}")
+
+
+def _await_own_certificates(s: Situation, issued: IssuedCertificates) -> Decision | None:
+    """During a change of mode, a kept volume may bring certificates of an authority that was deleted long ago."""
+    if not s.policy.tls_also or issued.instance == s.me.instance:
+        return None
+    why = f"the certificates on this disk are those of {issued.instance}"
+    if s.o.authorities is None:
+        return do(AlertOperator(HINT, Reason.NO_AUTHORITY), f"{why}, and Parameter Store has no authority")
+    return wait(Blocker.CERTIFICATES, why)
 
 
 def reload_authorities(s: Situation) -> Decision | None:

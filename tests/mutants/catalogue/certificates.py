@@ -52,7 +52,7 @@ MUTANTS = (
         "a-step-to-tls-is-skipped",
         "An instance that requires TLS joins members without certificates, and the refresh goes on.",
         "tests/decide/test_tls_change.py",
-        never("_tls_conflict", "s.me.peer_url"),
+        never("_conflict_of_urls", "s.me.peer_url"),
     ),
     Mutant(
         "a-moved-member-skips-a-step",
