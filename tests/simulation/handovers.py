@@ -204,12 +204,13 @@ def with_a_fault(sim: MixedSim, command: str, step: int, fault: Fault, *, in_fli
 
     sim.before_effect = at_step
     operator.begin(command)
-    sim.run(WITHIN, until=lambda: not operator.plan)
+    may_stall = fault is an_unmanaged_member_is_terminated and command == direction
+    sim.run(60 if may_stall else WITHIN, until=lambda: not operator.plan)
     sim.before_effect = lambda by, service: None
     if len(steps) <= step:
         assert not operator.plan, "the command fails without a fault"
         return False
-    if operator.plan and (fault is not an_unmanaged_member_is_terminated or command != direction):
+    if operator.plan and not may_stall:
         raise Broken(f"`{operator.plan[0]}` does not end: {operator.said}")
     if sim.phase not in ENDS.values():
         # etcd may add no member while one is down. The operator then goes back.

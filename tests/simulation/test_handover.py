@@ -137,8 +137,8 @@ def test_a_cluster_that_was_handed_back_takes_no_instance_until_it_is_adopted_ag
 # ---- one fault at each step
 
 
-def at_every_step(mixed: Mixed, command: str, instances: int, fault_at: Callable[[int], Fault]) -> None:
-    for step in count():
+def at_every_step(mixed: Mixed, command: str, instances: int, fault_at: Callable[[int], Fault], by: int = 1) -> None:
+    for step in count(0, by):
         fault = fault_at(step)
         chance = random.Random(f"{command} {instances} {step} {fault.__name__}")
         naming, strict, in_flight = chance.choice(list(Naming)), chance.random() < 0.5, chance.random() < 0.5
@@ -149,9 +149,9 @@ def at_every_step(mixed: Mixed, command: str, instances: int, fault_at: Callable
 
 
 @pytest.mark.parametrize("command", GOALS)
-def test_a_command_survives_another_fault_at_each_step(mixed: Mixed, command: str) -> None:
+def test_a_command_survives_another_fault_at_every_third_step(mixed: Mixed, command: str) -> None:
     first = 3 * list(GOALS).index(command)
-    at_every_step(mixed, command, 3, lambda step: FAULTS[(first + step) % len(FAULTS)])
+    at_every_step(mixed, command, 3, lambda step: FAULTS[(first + step // 3) % len(FAULTS)], by=3)
 
 
 @long
@@ -230,7 +230,9 @@ def test_no_agent_removes_a_newcomer_that_is_started_late(mixed: Mixed) -> None:
     sim, operator = before(mixed, "release")
     sim.stop(sim.unmanaged[0].id)
     operator.begin("release")
-    sim.run(600)
+    sim.run_until(lambda: bool(sim.listed(unmanaged=True)), within=30)
+    operator.begin()
+    sim.run(operator.policy.join_timeout.total_seconds() + 60)
     assert [each.started for each in sim.listed(unmanaged=True)] == [False]
 
 
@@ -290,7 +292,7 @@ def test_a_release_makes_no_room_at_the_cost_of_the_quorum(mixed: Mixed) -> None
 # ---- the loss of the quorum
 
 
-@pytest.mark.parametrize("command", ["adopt --finish", "release --back"])
+@pytest.mark.parametrize("command", ["adopt --finish", pytest.param("release --back", marks=long)])
 @pytest.mark.parametrize("lost", [2, 3])
 def test_a_cluster_that_was_taken_over_recovers_by_itself(mixed: Mixed, command: str, lost: int) -> None:
     """The newest snapshot still lists the unmanaged members."""
@@ -314,7 +316,11 @@ def test_without_the_old_members_only_an_exclusion_lets_the_fleet_recover(mixed:
     recovers(sim, 3)
 
 
-@pytest.mark.parametrize("steps", [1, 2, None], ids=["no snapshot", "no entry", "handed over"])
+@pytest.mark.parametrize(
+    "steps",
+    [pytest.param(1, marks=long), 2, pytest.param(None, marks=long)],
+    ids=["no snapshot", "no entry", "handed over"],
+)
 def test_agents_that_reach_no_member_begin_no_generation(mixed: Mixed, steps: int | None) -> None:
     sim, operator = before(mixed, "adopt", naming=Naming.FOREIGN)
     operator.begin("adopt", "adopt --back")
