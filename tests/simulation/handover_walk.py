@@ -109,7 +109,7 @@ class HandoverWalk(Walk):
         """Let the agents try to recover beside the unmanaged members, then without. Return whether they needed help."""
         sim = self.sim
         sim.run(PROOF)
-        if sim.phase is None:
+        if Phase.SHARED not in sim.phases:
             return False  # there may be no snapshot
         lose(sim, *(each.id for each in sim.unmanaged))
         if sim.phase is Phase.TAKEN_OVER:
