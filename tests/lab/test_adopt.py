@@ -369,7 +369,7 @@ def test_the_agents_recover_only_once_the_lost_old_members_are_excluded(scenes: 
     for name in scene.old():
         lab.on_server(name, "kill-etcd")
     assert_no_recovery(lab, LONGER_THAN_A_RECOVERY_S)
-    scene.run("recover", "--exclude", "unmanaged", "--why", "their machines are gone", "--yes")
+    scene.run("recover", "--exclude", "unmanaged", "--why", "they are gone", "--yes", "--replace-living-cluster")
     wait_formed(lab, 2, WITHIN_S)
     wait_whole(lab, 3, WITHIN_S)
     assert traffic.load.missing(lab.addresses()[0]) == []
