@@ -17,7 +17,8 @@ from agent.cli.operator_input import confirm, timeout_argument
 from agent.cli.progress import progress
 from agent.cli.whoami import whoami
 from agent.daemon.wiring import OperatorClients, client_tls_files
-from agent.decide.handover.steps import Await, Done, Facts, Goal, Next, Refusal, Request, Step, in_order, next_step
+from agent.decide.handover.steps import in_order, next_step
+from agent.decide.handover.values import Await, Done, Facts, Goal, Next, Refusal, Request, Step
 from agent.handover.reading import HandoverClients, read_facts
 from agent.handover.run import run
 from agent.host.disk import DataRoot

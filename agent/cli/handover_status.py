@@ -8,7 +8,8 @@ from typing import Any
 
 from agent.cli import member_clients
 from agent.cli.member_clients import MemberClients
-from agent.decide.handover.steps import COMMANDS, Done, Facts, Goal, Request, Step, next_step
+from agent.decide.handover.steps import next_step
+from agent.decide.handover.values import COMMANDS, Done, Facts, Goal, Request, Step
 from agent.etcd.channels import TlsFiles
 from agent.model.cluster import Member, MemberStatus
 from agent.model.handover import Direction, Phase

@@ -17,7 +17,7 @@ from agent.cli import handover, handover_status
 from agent.cli.config import load_settings
 from agent.daemon.status_client import agent_states
 from agent.daemon.wiring import client_tls_files, etcd_settings, operator_clients
-from agent.decide.handover.steps import Facts, Goal
+from agent.decide.handover.values import Facts, Goal
 from agent.handover.reading import read_facts
 from agent.host.etcd_launch import etcd_environment
 from agent.model.actions import Launch

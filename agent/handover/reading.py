@@ -8,7 +8,7 @@ from functools import partial
 
 from agent.decide.agentless import with_agentless_groups
 from agent.decide.handover.members import unmanaged_urls
-from agent.decide.handover.steps import Facts
+from agent.decide.handover.values import Facts
 from agent.decide.upkeep.snapshots import last_snapshot_age
 from agent.interfaces import Bucket, Clock, Cloud, Etcd
 from agent.model.cluster import Membership, MemberStatus

@@ -8,7 +8,8 @@ from typing import assert_never
 
 from agent.decide.forming.first_generation import record_of
 from agent.decide.handover.members import adoption
-from agent.decide.handover.steps import Await, Done, Facts, Next, Refusal, Request, Step, StoreSnapshot, next_step
+from agent.decide.handover.steps import next_step
+from agent.decide.handover.values import Await, Done, Facts, Next, Refusal, Request, Step, StoreSnapshot
 from agent.handover.reading import HandoverClients, read_facts
 from agent.model.actions import AddLearner, MoveLeader, PromoteMember, RemoveMember, WriteFormed
 from agent.model.cluster import Member, Membership

@@ -7,7 +7,8 @@ from datetime import timedelta
 from typing import Any
 
 from agent.decide.handover.members import adoption
-from agent.decide.handover.steps import Facts, Goal, Next, Request, Step, next_step
+from agent.decide.handover.steps import next_step
+from agent.decide.handover.values import Facts, Goal, Next, Request, Step
 from agent.model.cluster import Member, MemberStatus
 from agent.model.generation import GenerationRecord
 from agent.model.handover import Direction, Handover, Phase

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from agent.decide.handover.members import unmanaged_urls
-from agent.decide.handover.steps import Await, Done, Goal, Next, Refusal, Step, StoreSnapshot
+from agent.decide.handover.values import Await, Done, Goal, Next, Refusal, Step, StoreSnapshot
 from agent.model.actions import AddLearner, MoveLeader, PromoteMember, RemoveMember, WriteFormed
 from agent.model.cluster import Member
 from agent.model.fleet import Fleet
@@ -137,6 +137,10 @@ class TestTakingOver:
     def test_the_decision_is_written_first_and_only_if_the_fleet_is_ready(self) -> None:
         assert sharing().change(TAKE_OVER).phase is Phase.TAKING_OVER
         assert "2 healthy voters" in text_of(Refusal, sharing().but(behind=OWN[:1]).next(TAKE_OVER))
+
+    def test_a_dead_old_member_that_blocks_the_joins_is_named_with_the_way_out(self) -> None:
+        scene = sharing(own=OWN[:2]).but(silent=OLD[2:])
+        assert "`etcdctl member remove 3`" in text_of(Refusal, scene.next(TAKE_OVER))
 
     def test_a_terminating_instance_is_no_healthy_voter(self) -> None:
         listed = fleet(instance(A), instance(B), instance(C, lifecycle="Terminating:Wait"))

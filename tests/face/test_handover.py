@@ -15,7 +15,7 @@ from agent.cli import handover_status
 from agent.cli.main import main
 from agent.cli.member_clients import MemberClients
 from agent.cli.release import etcd_flags
-from agent.decide.handover.steps import Goal, Request
+from agent.decide.handover.values import Goal, Request
 from agent.etcd.traffic import Traffic
 from agent.handover.reading import HandoverClients
 from agent.model.cluster import Membership, MemberStatus

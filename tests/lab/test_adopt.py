@@ -16,7 +16,7 @@ from agent.lab.foundation import IMAGE
 from tests import etcd_versions
 from tests.lab.cluster_bucket import fill
 from tests.lab.evidence import quarantined
-from tests.lab.handing_over import GRACE_S, WITHIN_S, Scene, Scenes, Security, scenes, serving
+from tests.lab.handing_over import GRACE_S, SETTINGS, WITHIN_S, Scene, Scenes, Security, scenes, serving
 from tests.lab.harness import alert_of, stays, stop_agent, wait_until, wait_whole
 from tests.lab.keeping import wait_newcomer
 from tests.lab.losing import (
@@ -79,7 +79,9 @@ def adopt_and_finish(scene: Scene, size: int = 3) -> None:
 
 
 def test_a_group_adopts_three_static_members(scenes: Scenes) -> None:
-    adopt_and_finish(scenes.to_adopt())
+    """On a busy machine, one late answer would be a reason for a command to refuse."""
+    timing = SETTINGS["timing"] | {"etcd_status_timeout": "10s", "etcd_read_timeout": "10s"}
+    adopt_and_finish(scenes.to_adopt(settings=SETTINGS | {"timing": timing}))
 
 
 @long

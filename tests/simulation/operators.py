@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import timedelta
 
-from agent.decide.handover.steps import COMMANDS, Await, Done, Facts, Next, Refusal, Request, Step
+from agent.decide.handover.values import COMMANDS, Await, Done, Facts, Next, Refusal, Request, Step
 from agent.handover.reading import HandoverClients, read_facts
 from agent.handover.run import run, write_record
 from agent.model.cluster import Member, Membership, MemberStatus

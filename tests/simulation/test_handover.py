@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide.handover.steps import Await, Refusal
+from agent.decide.handover.values import Await, Refusal
 from agent.model.handover import Phase
 from agent.model.ids import InstanceId
 from tests.simulation.conftest import LAST_LINES

@@ -154,7 +154,7 @@ COMMANDS = (
         "old-members-leave-a-weak-fleet",
         "`--finish` begins, beyond return, while the fleet lacks a voter.",
         TOO_WEAK,
-        returns("_why_fleet_is_not_ready", "None"),
+        returns("why_fleet_is_not_ready", "None"),
     ),
     Mutant(
         "the-fleet-is-checked-only-once",
@@ -166,13 +166,13 @@ COMMANDS = (
         "one-zone-will-do",
         "A cluster in three zones is moved into one without a word.",
         "test_no_old_member_is_removed_for_a_fleet_in_one_zone",
-        always("_why_fleet_is_not_ready", "len(zones)"),
+        always("why_fleet_is_not_ready", "len(zones)"),
     ),
     Mutant(
         "the-fleet-leaves-members-without-a-quorum",
         "`--back` begins although most old members are down.",
         TOO_WEAK,
-        always("_why_others_are_not_ready", "quorum_of"),
+        always("why_others_are_not_ready", "quorum_of"),
     ),
     Mutant(
         "the-others-are-checked-only-once",
@@ -232,13 +232,13 @@ COMMANDS = (
         "a-newcomer-takes-an-instances-address",
         "`release` adds a learner at the address of an instance of the fleet.",
         STEPS,
-        returns("_why_clashing", "None"),
+        returns("why_clashing", "None"),
     ),
     Mutant(
         "a-release-finishes-half-way",
         "The fleet's members leave although only one of three new members votes.",
         STEPS,
-        returns("_why_release_is_incomplete", "None"),
+        returns("why_release_is_incomplete", "None"),
     ),
 )
 

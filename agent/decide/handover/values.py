@@ -1,0 +1,123 @@
+"""The input and output of a handover's steps: the request, the facts, and what comes next."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from enum import Enum
+
+from agent.decide.handover.members import refreshed
+from agent.model.actions import AddLearner, MoveLeader, PromoteMember, RemoveMember, WriteFormed
+from agent.model.cluster import Member, Membership, MemberStatus
+from agent.model.fleet import Fleet
+from agent.model.generation import Formed, GenerationRecord
+from agent.model.handover import Direction, Handover, Phase, marked, named_members
+from agent.model.hold import Hold
+from agent.model.ids import ClientUrl, MemberId
+from agent.model.known import Unknown
+from agent.model.members import UnmanagedMember
+
+
+class Goal(Enum):
+    """What a command works towards: the phase that it begins with, and the one that it ends in."""
+
+    SHARE = (Phase.SHARED, Phase.SHARED)
+    TAKE_OVER = (Phase.TAKING_OVER, Phase.TAKEN_OVER)
+    HAND_OVER = (Phase.HANDING_OVER, Phase.HANDED_OVER)
+
+
+COMMANDS: Mapping[tuple[Direction, Goal], str] = {
+    (Direction.ADOPT, Goal.SHARE): "adopt",
+    (Direction.ADOPT, Goal.TAKE_OVER): "adopt --finish",
+    (Direction.ADOPT, Goal.HAND_OVER): "adopt --back",
+    (Direction.RELEASE, Goal.SHARE): "release",
+    (Direction.RELEASE, Goal.TAKE_OVER): "release --back",
+    (Direction.RELEASE, Goal.HAND_OVER): "release --finish",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """An operator's command."""
+
+    direction: Direction
+    goal: Goal
+    by: str
+    newcomers: tuple[UnmanagedMember, ...] = ()  # the members that `release` adds
+    one_zone: bool = False  # the fleet's voters may all be in one zone
+
+
+@dataclass(frozen=True, slots=True)
+class Facts:
+    """What a command reads before each step."""
+
+    now: datetime  # wall time
+    record: GenerationRecord
+    formed: Formed | None
+    last: Handover | None  # the last entry, of whichever generation
+    entry: Handover | None  # the same, if it applies to this generation
+    snapshot_age: timedelta | None  # of this generation's last sound snapshot
+    hold: Hold | None
+    fleet: Fleet | Unknown
+    membership: Membership | Unknown
+    statuses: Mapping[MemberId, MemberStatus]  # of the members that answer
+    urls: Mapping[MemberId, ClientUrl]  # where they answer
+
+    @property
+    def phase(self) -> Phase | None:
+        return None if self.entry is None else self.entry.phase
+
+    @property
+    def members(self) -> tuple[Member, ...]:
+        """The members, with the unmanaged ones marked even if no entry names them yet. Empty without a quorum."""
+        if isinstance(self.membership, Unknown):
+            return ()
+        named = named_members(self.record, self.entry)
+        if isinstance(self.fleet, Fleet):
+            named, _ = refreshed(named, (), self.membership, self.fleet, self.urls)
+        return marked(self.membership, named).members
+
+
+@dataclass(frozen=True, slots=True)
+class StoreSnapshot:
+    """Store a snapshot of this member."""
+
+    member: MemberId
+
+
+Change = Handover | WriteFormed | StoreSnapshot | AddLearner | PromoteMember | MoveLeader | RemoveMember
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """One change, and a line that describes it. A change of the members is sent to the leader."""
+
+    change: Change
+    text: str
+    via: ClientUrl | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Await:
+    """Nothing can be done now, but that may pass."""
+
+    text: str
+    to_start: Member | None = None  # a learner that the operator has to start
+
+
+@dataclass(frozen=True, slots=True)
+class Done:
+    """The goal is reached."""
+
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
+class Refusal:
+    """The command does not begin, or cannot go on."""
+
+    text: str
+
+
+Next = Step | Await | Done | Refusal
