@@ -14,7 +14,7 @@ from agent.cli import handover, handover_status
 from agent.cli.config import load_settings
 from agent.cli.operator_input import confirm
 from agent.daemon.wiring import OperatorClients, client_tls_files, operator_clients
-from agent.decide.handover.steps import in_order
+from agent.decide.handover.steps import RECENT_SNAPSHOT, in_order
 from agent.doctor import finding
 from agent.doctor.old_cluster import OldCluster, examine_old_cluster
 from agent.etcd.channels import TlsFiles
@@ -25,6 +25,7 @@ from agent.model.faults import Refused
 from agent.model.generation import GenerationRecord
 from agent.model.handover import Direction, Phase, applying_to
 from agent.model.ids import ClientUrl
+from agent.settings.kinds import duration_text
 from agent.settings.schema import Settings
 from agent.summary.wording import size
 from agent.system.layout import table
@@ -170,7 +171,7 @@ def _steps(old: OldCluster) -> Iterator[str]:
     later = max(0, wanted + len(old.membership.voters) - MOST_VOTERS)
     yield "add and remove a learner that never starts, to see that the old members reach this instance"
     yield f"write the record that makes cluster {old.membership.cluster_id} this group's"
-    yield "store a snapshot in the bucket"
+    yield f"store a snapshot in the bucket, unless it has one of the last {duration_text(RECENT_SNAPSHOT)}"
     yield f"{wanted - later} of the group's instances join as learners, one at a time, and vote once they are in sync"
     yield "you move the clients; `adopt status` shows those that are left, and `adopt --back` undoes the joins"
     yield f"`adopt --finish` removes {', '.join(each.name for each in in_order(old.membership.members, old.statuses))}"

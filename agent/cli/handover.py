@@ -22,7 +22,7 @@ from agent.decide.handover.values import Await, Done, Facts, Goal, Next, Refusal
 from agent.handover.reading import HandoverClients, read_facts
 from agent.handover.run import run
 from agent.host.disk import DataRoot
-from agent.model.cluster import Member
+from agent.model.cluster import Member, quorum_of
 from agent.model.faults import Refused, Unavailable
 from agent.model.handover import Direction
 from agent.model.ids import ClientUrl, GenerationNumber
@@ -36,6 +36,7 @@ from agent.tasks.context import TaskContext
 from agent.tasks.snapshot import SnapshotTasks
 
 STATUS = "status"
+STOPPED = "stopped: nothing is undone, and the agents keep working; run the command again to go on"
 
 HowToStart = Callable[[Member, Facts], Iterable[str]]
 """Returns the lines that tell the operator how to start a learner."""
@@ -113,7 +114,7 @@ def go_on(
     elif steps:
         print_outline(steps)
         found = clients_of(_leaving(facts, request), facts, client_tls_files(settings), via=None)
-        for line in still_in_use(found):
+        for line in (*still_in_use(found), *too_few_stay(facts, request)):
             print(one_line(line))
     elif args.dry_run:
         print("Nothing is left to do.")
@@ -152,6 +153,14 @@ def _leaving(facts: Facts, request: Request) -> list[Member]:
     return in_order((each for each in facts.members if each.is_unmanaged == takes_over), facts.statuses)
 
 
+def too_few_stay(facts: Facts, request: Request) -> Iterator[str]:
+    """Yield a warning if the members that take the cluster from the group cannot lose another."""
+    staying = [each for each in facts.members if each.is_unmanaged and not each.is_learner]
+    answering = sum(each.id in facts.statuses for each in staying)
+    if request.goal is Goal.HAND_OVER and staying and answering <= quorum_of(len(staying)):
+        yield f"Warning: {answering} of the {len(staying)} voters that stay answer. One more failure stops the cluster."
+
+
 def still_in_use(found: Mapping[Member, MemberClients]) -> Iterator[str]:
     """Yield a warning for each member that clients write to or watch, and for each of which that is unknown."""
     for member, each in found.items():
@@ -181,7 +190,11 @@ def follow(
         print(f"step: {text}", flush=True)
     steps, results = len(done), _news(clients, run(clients, request, facts, endpoints), args.timeout)
     while steps != args.steps:
-        chosen, now = next(results)
+        try:
+            chosen, now = next(results)
+        except KeyboardInterrupt:
+            print(f"\n{STOPPED}", file=sys.stderr)
+            raise
         if isinstance(chosen, Refusal):
             raise Refused(chosen.text)
         label = "waiting" if isinstance(chosen, Await) else "step" if isinstance(chosen, Step) else "done"
@@ -191,7 +204,7 @@ def follow(
         if isinstance(chosen, Done):
             return 0
         steps += isinstance(chosen, Step)
-    print("stopped: run the command again to go on")
+    print(STOPPED)
     return 0
 
 

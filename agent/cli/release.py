@@ -26,7 +26,7 @@ from agent.model.documents import Document
 from agent.model.faults import Refused
 from agent.model.fleet import Fleet
 from agent.model.handover import Direction
-from agent.model.ids import InstanceId, PeerUrl
+from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.model.members import UnmanagedMember
 from agent.settings.schema import Settings
@@ -78,6 +78,7 @@ def _release(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     if any(len({getattr(each, field) for each in newcomers}) < len(newcomers) for field in ("name", "peer_urls")):
         parser.error("each member needs its own name and its own URL")
     settings = load_settings(args)
+    _refuse_unfit_urls(newcomers, settings)
     operator = operator_clients(settings)
     clients, request = (
         handover.handover_clients(settings, operator),
@@ -90,7 +91,6 @@ def _release(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
         raise Refused(OWN_AUTHORITY)
     if request.goal is not Goal.TAKE_OVER:
         _refuse_older_agents(settings, operator.cloud.fleet(frozenset(), desired_capacity_too=False))
-    _refuse_other_scheme(newcomers, operator.peer_url("example"))
     return handover.go_on(settings, clients, request, args, how_to_start=partial(_how_to_start, settings))
 
 
@@ -106,11 +106,12 @@ def _refuse_older_agents(settings: Settings, fleet: Fleet) -> None:
         print(f"Warning: the agent on {unknown} did not answer. It must be newer than release 0.1.0.", file=sys.stderr)
 
 
-def _refuse_other_scheme(newcomers: Sequence[UnmanagedMember], own: PeerUrl) -> None:
-    scheme = urlsplit(own).scheme
-    for each in newcomers:
-        if urlsplit(each.peer_urls[0]).scheme != scheme:
-            raise Refused(f"nothing was changed: the cluster's peers use {scheme}, and {each.peer_urls[0]} does not")
+def _refuse_unfit_urls(newcomers: Sequence[UnmanagedMember], settings: Settings) -> None:
+    for url in (each.peer_urls[0] for each in newcomers):
+        if urlsplit(url).scheme != settings.peer_scheme:
+            raise Refused(f"nothing was changed: the cluster's peers use {settings.peer_scheme}, and {url} does not")
+        if urlsplit(url).port == settings.etcd.client_port:
+            raise Refused(f"nothing was changed: {url} has the client port; name the member's peer URL")
 
 
 def _how_to_start(settings: Settings, learner: Member, facts: Facts) -> Iterator[str]:

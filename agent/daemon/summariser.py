@@ -121,7 +121,7 @@ class Summariser:
         return view is None or not listed or any(each.instance == view.instance for each in listed)
 
     def hold_changed(self) -> bool:
-        """Return True once after the summary has learned of another hold than the loop last read."""
+        """Return True once after the summary has learned of another hold or handover than the loop last read."""
         with self._lock:
             changed, self._hold_changed = self._hold_changed, False
         return changed
@@ -183,11 +183,14 @@ class Summariser:
 
     def _absorb(self, news: Sequence[Facts], now: datetime) -> None:
         with self._lock:
-            before = self._facts.hold
+            before = self._facts
             for each in news:
                 self._facts = self._facts.updated(each, now)
-            after = self._facts.hold
-            self._hold_changed |= before is not None and after is not None and before.hold != after.hold
+            hold, last = self._facts.hold, self._facts.handover
+            self._hold_changed |= before.hold is not None and hold is not None and before.hold.hold != hold.hold
+            self._hold_changed |= (
+                before.handover is not None and last is not None and before.handover.entry != last.entry
+            )
 
     def _record(self, summary: Summary, heard: Sequence[Change]) -> None:
         with self._lock:

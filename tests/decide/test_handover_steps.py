@@ -101,7 +101,7 @@ class TestBeginning:
 
     def test_it_can_go_back_before_the_first_entry_but_not_finish(self) -> None:
         assert self.recorded.change(HAND_OVER).phase is Phase.HANDING_OVER
-        assert text_of(Refusal, self.recorded.next(TAKE_OVER)) == "the handover is not shared yet: run `adopt`"
+        assert text_of(Refusal, self.recorded.next(TAKE_OVER)) == "no agent has joined yet: go on with `adopt`"
 
     def test_a_cluster_that_agents_formed_has_nothing_to_finish(self) -> None:
         own = Scene(OWN, None, OWN[0]).reading(record=record(A, B, C))
@@ -199,7 +199,7 @@ class TestTakingOver:
 
     def test_it_does_not_end_beside_a_voter_of_unknown_origin(self) -> None:
         scene = Scene((*OWN, static(4, name="")), handover(Phase.TAKING_OVER), OWN[0])
-        assert "is not in the fleet" in text_of(Await, scene.next(TAKE_OVER))
+        assert "is not in the group" in text_of(Await, scene.next(TAKE_OVER))
 
     def test_there_is_no_way_back(self) -> None:
         for goal in (SHARE, HAND_OVER):
@@ -216,6 +216,9 @@ class TestHandingOver:
         assert "no quorum of their own" in text_of(
             Await, sharing(Phase.HANDING_OVER).but(silent=OLD[1:]).next(HAND_OVER)
         )
+
+    def test_it_is_not_finished_instead_once_it_has_begun(self) -> None:
+        assert "go on with `adopt --back`" in text_of(Refusal, sharing(Phase.HANDING_OVER).next(TAKE_OVER))
 
     def test_the_last_voters_are_never_removed(self) -> None:
         scene = Scene(OWN, handover(Phase.SHARED, direction=RELEASE), OWN[0])
@@ -327,8 +330,8 @@ class TestReleasing:
     @pytest.mark.parametrize(
         ("newcomer", "why"),
         [
-            (static(4, peer_urls=OWN[0].peer_urls), "of the fleet"),
-            (static(4, name=B), "of the fleet"),
+            (static(4, peer_urls=OWN[0].peer_urls), "of the group"),
+            (static(4, name=B), "of the group"),
             (static(4, name="old1"), "has the name"),
             (static(1, name="other"), "has the URL"),
         ],

@@ -6,6 +6,7 @@ import argparse
 import json
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
+from pathlib import Path
 from typing import Any, cast
 
 import pytest
@@ -98,7 +99,7 @@ def test_the_outline_tells_another_tools_members_from_the_fleets() -> None:
 
 
 def test_a_command_that_cannot_begin_says_that_nothing_was_changed() -> None:
-    with pytest.raises(Refused, match="nothing was changed: the fleet has 2 healthy voters"):
+    with pytest.raises(Refused, match="nothing was changed: the group has 2 healthy voters"):
         command.outline(sharing(own=OWN[:2]).facts, FINISH)
     with pytest.raises(Unavailable, match="nothing was changed: no quorum answers"):
         command.outline(sharing().reading(membership=SILENT).facts, FINISH)
@@ -109,6 +110,22 @@ def test_members_that_clients_may_still_use_are_named_before_their_removal() -> 
     found = {member: MemberClients(each, SILENT) for member, each in zip(OLD, traffic, strict=True)}
     used, unknown = command.still_in_use(found)
     assert ("still use old2" in used, "old3 (3) is unknown" in unknown) == (True, True)
+
+
+def test_going_back_to_members_that_cannot_lose_another_is_warned_of() -> None:
+    back = Request(ADOPT, Goal.HAND_OVER, "ops")
+    assert not list(command.too_few_stay(sharing().facts, back))
+    (warning,) = command.too_few_stay(sharing().but(silent=OLD[2:]).facts, back)
+    assert "2 of the 3 voters that stay" in warning
+
+
+@pytest.mark.parametrize(
+    ("url", "said"), [("http://10.0.1.5:2379", "client port"), ("https://10.0.1.5:2380", "use http")]
+)
+def test_a_url_that_cannot_be_a_peers_is_refused(url: str, said: str, tmp_path: Path, capsys: Capture) -> None:
+    (tmp_path / "config.toml").write_text('[cluster]\nname = "prod"\n[storage]\nbucket = "acme"\n')
+    assert main(["release", f"a={url}", "--config", str(tmp_path / "config.toml")]) == 1
+    assert said in capsys.readouterr().err
 
 
 def test_status_without_a_quorum_says_so_and_exits_with_1(capsys: Capture) -> None:
@@ -189,7 +206,7 @@ def test_it_stops_after_the_given_number_of_steps_and_goes_on_later(capsys: Capt
 
 def test_a_wait_is_printed_once_and_ends_with_the_timeout(capsys: Capture) -> None:
     fakes = Fakes(sharing(own=OWN[:2]))
-    with pytest.raises(Unavailable, match=r"no progress for 1m: the fleet has 2 healthy voters.*run the command again"):
+    with pytest.raises(Unavailable, match=r"no progress for 1m: the group has 2 healthy voters.*run the command again"):
         fakes.follow(Request(ADOPT, Goal.SHARE, "ops"))
     assert (capsys.readouterr().out.count("waiting:"), fakes.time - NOW) == (1, timedelta(minutes=1))
 

@@ -8,6 +8,7 @@ from datetime import timedelta
 from agent.model.actions import Decision, Quarantine
 from agent.model.change import Change
 from agent.model.cluster import Member
+from agent.model.handover import Phase
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId
 from agent.summary.changes import merged
@@ -16,6 +17,7 @@ from agent.summary.values import AgentState, Health, Summary
 from agent.summary.views import BucketHold, Facts
 from tests.decide import examples as ex
 from tests.decide.examples import NOW, A, B, C, D
+from tests.decide.handover_examples import RELEASE, handover
 from tests.summary.scene import NO_ANSWER, Scene
 
 
@@ -70,6 +72,14 @@ def test_a_hold_reaches_the_other_agents_and_their_loops_once(scene: Scene) -> N
     scene.summary(B)
     assert scene.summary(C, watched=False).holds
     assert [scene.agents[C].hold_changed() for _ in range(2)] == [True, False]
+
+
+def test_a_release_reaches_the_loop_of_an_agent_whose_status_is_asked(scene: Scene) -> None:
+    scene.summary(B)
+    scene.entry = handover(Phase.SHARED, direction=RELEASE)
+    scene.passes(15)
+    scene.summary(B)
+    assert [scene.agents[B].hold_changed() for _ in range(2)] == [True, False]
 
 
 def test_only_news_asks_for_a_refresh(scene: Scene) -> None:

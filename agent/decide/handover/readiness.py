@@ -51,7 +51,7 @@ def cluster_of(facts: Facts) -> Cluster | Await:
     if isinstance(facts.membership, Unknown):
         return Await(f"no quorum answers: {facts.membership.detail}")
     if isinstance(facts.fleet, Unknown):
-        return Await(f"EC2 did not list the fleet: {facts.fleet.detail}")
+        return Await(f"EC2 did not list the group: {facts.fleet.detail}")
     leader = Candidates(facts.membership, facts.statuses, None).leader
     if leader is None:
         return Await("the leader does not answer, or an election is under way")
@@ -67,7 +67,7 @@ def why_clashing(c: Cluster, newcomer: UnmanagedMember) -> str | None:
     (url,) = newcomer.peer_urls
     owner = next((each.id for each in c.fleet.up if urlsplit(url).hostname in (each.private_ip, each.ipv6)), None)
     if owner is not None or c.fleet.mentions(newcomer.name):
-        return f"{newcomer} has the name or address of an instance of the fleet: give it a machine without an agent"
+        return f"{newcomer} has the name or address of an instance of the group: give it a machine without an agent"
     for each in c.membership.members:
         same_url, same_name = url in each.peer_urls, each.name == newcomer.name
         if same_url != same_name and (each.started or not each.is_unmanaged):
@@ -86,7 +86,7 @@ def why_voters_are_missing(c: Cluster) -> str | None:
     unfit = "".join(f"; {each} {c.why_unfit(each)}" for each in voters if each not in fit)
     blocking = (each for each in c.membership.members if each.is_unmanaged and (each.is_learner or not c.answers(each)))
     hint = "".join(f"; {each} can block joins: start it, or `etcdctl member remove {each.id}`" for each in blocking)
-    return f"the fleet has {len(fit)} healthy voters of the {wanted} that it needs{unfit}{hint}"
+    return f"the group has {len(fit)} healthy voters of the {wanted} that it needs{unfit}{hint}"
 
 
 def why_fleet_is_not_ready(c: Cluster, one_zone: bool) -> str | None:
@@ -98,7 +98,7 @@ def why_fleet_is_not_ready(c: Cluster, one_zone: bool) -> str | None:
     zones = {each.zone for each in c.fleet.up_with_agent if more_join or each.id in voters}
     if len(zones) > 1:
         return None
-    return "the fleet's voters are all in one zone: give the group another zone, or accept that with --one-zone"
+    return "the group's voters are all in one zone: give the group another zone, or accept that with --one-zone"
 
 
 def why_release_is_incomplete(c: Cluster, request: Request) -> str | None:

@@ -112,10 +112,16 @@ def _without_a_step(facts: Facts, request: Request) -> Done | Refusal | None:
     if facts.phase is Phase.HANDED_OVER:
         return Refusal("the cluster is handed over: `adopt URL` takes it back")
     if first not in NEXT_PHASES[facts.phase]:
-        goal = Goal.TAKE_OVER if facts.phase is Phase.TAKING_OVER else Goal.SHARE
-        state = facts.phase or "not shared yet"
-        return Refusal(f"the handover is {state}: run `{COMMANDS[request.direction, goal]}`")
+        state, goal = _UNDER_WAY[facts.phase]
+        return Refusal(f"{state}: go on with `{COMMANDS[request.direction, goal]}`")
     return None
+
+
+_UNDER_WAY: Mapping[Phase | None, tuple[str, Goal]] = {
+    None: ("no agent has joined yet", Goal.SHARE),
+    Phase.TAKING_OVER: ("the members without an agent are leaving, which cannot be undone", Goal.TAKE_OVER),
+    Phase.HANDING_OVER: ("the group's members are leaving", Goal.HAND_OVER),
+}
 
 
 _OUTCOMES = {
@@ -147,7 +153,7 @@ def _begin(c: Cluster, request: Request, entry: Handover) -> Step | Refusal:
         if age is None or age > RECENT_SNAPSHOT:
             source = min(c.fit(c.membership.voters) or [c.leader], key=lambda each: (each == c.leader, each.id))
             return Step(StoreSnapshot(source.id), f"store a snapshot of {source}")
-        verb = "undo the removal of the fleet's members" if c.facts.phase is Phase.HANDING_OVER else "open the handover"
+        verb = "undo the removal of the group's members" if c.facts.phase is Phase.HANDING_OVER else "open the handover"
         return Step(entry, f"{verb}; members without an agent: {names_of(entry.members) or 'none yet'}")
     if request.goal is Goal.TAKE_OVER:
         loses_voters = c.membership.voters != c.membership.managed_voters
@@ -155,7 +161,7 @@ def _begin(c: Cluster, request: Request, entry: Handover) -> Step | Refusal:
         text = "record that the unmanaged members leave"
     else:
         why = why_others_are_not_ready(c) or why_release_is_incomplete(c, request)
-        text = "record that the fleet's members leave: no agent joins now"
+        text = "record that the group's members leave: no agent joins now"
     return Step(entry, text) if why is None else Refusal(why)
 
 
@@ -166,7 +172,7 @@ def _await_agents(c: Cluster) -> Await | Done:
     why = why_voters_are_missing(c)
     if why is None:
         voters = len(c.membership.managed_voters)
-        return Done(f"{voters} of the fleet's members vote; move the clients, then run `adopt --finish`")
+        return Done(f"voters of the group: {voters}; move the clients, then run `adopt --finish`")
     return Await(why if c.facts.hold is None else f"the agents do not join while the cluster is {c.facts.hold}")
 
 
@@ -177,7 +183,10 @@ def _add_newcomers(c: Cluster, request: Request, entry: Handover) -> Next:
         return _free_learner_slot(c, learner)
     if learner is not None:
         if request.newcomers and not learner.started and not any(each.matches(learner) for each in request.newcomers):
-            return c.step(RemoveMember(learner.id), f"remove {entry.name_of(learner)}: it never ran, and is not named")
+            return c.step(
+                RemoveMember(learner.id),
+                f"remove {entry.name_of(learner)}: it never ran, and this command names other URLs",
+            )
         return _promote(c, learner, entry.name_of(learner))
     pending = next((each for each in entry.members if each.id is None), None)
     if pending is not None:
@@ -185,7 +194,7 @@ def _add_newcomers(c: Cluster, request: Request, entry: Handover) -> Next:
     voters = len(c.membership.voters) - len(c.membership.managed_voters)
     if not voters:
         return Done("the agents leave running members alone now; add yours, then run `release --finish`")
-    return Done(f"{voters} members without an agent vote; move the clients, then run `release --finish`")
+    return Done(f"voters without an agent: {voters}; move the clients, then run `release --finish`")
 
 
 def _free_learner_slot(c: Cluster, learner: Member) -> Step | Await:
@@ -234,7 +243,7 @@ def _await_unlisted(c: Cluster) -> Await | None:
     """Wait for a silent voter that the fleet lacks. It may be another tool's, or that of a terminated instance."""
     named = ((each, instance_of(each, c.facts.record, c.facts.formed)) for each in c.membership.managed_voters)
     unlisted = names_of(each for each, name in named if not c.fleet.mentions(name))
-    why = f"{unlisted} does not answer, and is not in the fleet: start it, or remove it with `etcdctl member remove`"
+    why = f"{unlisted} does not answer, and is not in the group: start it, or remove it with `etcdctl member remove`"
     return Await(why) if unlisted else None
 
 

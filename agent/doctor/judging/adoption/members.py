@@ -27,7 +27,7 @@ def judge_endpoints(facts: ClusterFacts) -> Iterator[Finding]:
     for url, why in silent.items():
         fix = "check the URL, that etcd runs there, and that its security group admits this instance"
         if why.why is UnknownReason.OURS:
-            fix = "check the URL's scheme, and set [tls] and [auth] for this cluster; --cacert reads it meanwhile"
+            fix = "check the URL's scheme and client port, and set [tls] and [auth] to fit; --cacert reads it meanwhile"
         yield failure("endpoints", f"{url} does not answer: {why.detail}", "it cannot be examined", fix)
     if len(set(clusters.values())) > 1:
         found = listed(f"{url} is in cluster {cluster}" for url, cluster in clusters.items())
