@@ -94,6 +94,7 @@ def test_a_release_finds_room_for_its_members(mixed: Mixed, command: str, instan
     """Four instances have a standby learner in etcd's only slot. Five and the newcomers would be eight voters."""
     sim, operator = before(mixed, command, instances)
     assert {each.id for each in sim.unmanaged} < {*sim.voters()}
+    operator.one_zone = instances == 1
     operator.finishes(command)
     check_outcome(sim)
     assert sim.phase is ENDS[command]
