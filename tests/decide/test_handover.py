@@ -203,6 +203,19 @@ class TestRemoving:
         assert during(handover(Phase.SHARED), with_a_forgotten_member()).action == NoAction()
         assert during(handover(Phase.TAKEN_OVER), with_a_forgotten_member()).action == RemoveMember(MEMBERS[C])
 
+    @pytest.mark.parametrize("entry", [unstarted(A), learner(A)], ids=["unstarted", "started"])
+    @pytest.mark.parametrize(("stalled", "removes"), [(19, False), (20, True)])
+    def test_an_agent_without_etcd_removes_a_stalled_learner(self, entry: Member, stalled: int, removes: bool) -> None:
+        example = during(handover(Phase.SHARED, *OLD), about_to_join(), *OLD, entry)
+        big = {each.id: replace(status(A), member_id=each.id, db_size_bytes=1_000_000_000) for each in OLD}
+        since = NOW - example.policy.join_timeout - timedelta(seconds=100 + stalled)
+        example = example.seeing(answers=Answers(big)).remembering(learners={entry.id: Progress(0, since)})
+        assert example.action == (RemoveMember(entry.id) if removes else Wait(Blocker.LEARNER_SLOT))
+
+    def test_an_agent_leaves_its_own_stalled_learner_to_the_others(self) -> None:
+        example = during(handover(Phase.SHARED, *OLD), a_learner(), *OLD, learner(D))
+        assert example.remembering(learners={MEMBERS[D]: Progress(0, LONG_AGO)}).action == PromoteMember(MEMBERS[D])
+
     def test_a_learner_of_a_release_may_take_its_time(self) -> None:
         entry = handover(Phase.SHARED, direction=RELEASE, members=(pending(voter(D)),))
         example = during(entry, with_a_stalled_learner())

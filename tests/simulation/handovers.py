@@ -210,6 +210,8 @@ def with_a_fault(sim: MixedSim, command: str, step: int, fault: Fault, *, in_fli
     if len(steps) <= step:
         assert not operator.plan, "the command fails without a fault"
         return False
+    if fault is the_operator_goes_back and operator.plan == [BACK[direction]] and command == FINISH[direction]:
+        operator.finishes(command, within=WITHIN)  # its entry landed first, so `--back` was refused
     if operator.plan and not may_stall:
         raise Broken(f"`{operator.plan[0]}` does not end: {operator.said}")
     if sim.phase not in ENDS.values():

@@ -11,7 +11,7 @@ from datetime import timedelta
 from agent.decide.situation import Situation, do
 from agent.decide.standing_in import may_stand_in
 from agent.model.actions import Decision, RemoveMember
-from agent.model.cluster import Answers, Member, Membership, quorum_of
+from agent.model.cluster import Answers, Member, Membership, MemberStatus, quorum_of
 from agent.model.fleet import InstanceState
 from agent.model.ids import InstanceId, MemberId
 from agent.model.known import Unknown
@@ -52,14 +52,17 @@ def remove_stalled_learner(s: Situation) -> Decision | None:
 def _may_judge(s: Situation, learner: Member, membership: Membership, progress: Progress) -> bool:
     """Return whether an agent other than the leader's may treat this learner as stalled.
 
-    That a started learner does not answer is not enough: this agent may be the one that is partitioned.
+    That a started learner does not answer is not enough: this agent may be the one that is partitioned. But during a
+    handover the leader may have no agent, and no agent may have an etcd yet, so every agent judges.
     """
+    overdue = may_stand_in(progress.since + learner_timeout(s), s.o)
+    if any(each.is_unmanaged for each in membership.voters):
+        return overdue and _is_another_member(s, learner, membership)
     if not learner.started:
         return s.running and _stands_in(s, learner, membership)
     listing = described(s.o.fleet)
     instance = None if listing is None else listing.find(InstanceId(learner.name))
     stopped = instance is not None and instance.state is InstanceState.STOPPED
-    overdue = may_stand_in(progress.since + learner_timeout(s), s.o)
     return is_settled(s.o) and overdue and (stopped or s.o.answers.answered(learner.id))
 
 
@@ -70,15 +73,20 @@ def is_responsible_for(s: Situation, member: Member, membership: Membership) -> 
 
 def _stands_in(s: Situation, member: Member, membership: Membership) -> bool:
     """Return whether the leader's agent has left this unresponsive member in the member list for too long."""
+    silent_since = s.memory.cluster.silent_since.get(member.id)
+    return _is_another_member(s, member, membership) and may_stand_in(silent_since, s.o)
+
+
+def _is_another_member(s: Situation, member: Member, membership: Membership) -> bool:
+    """Return whether this is a member of this agent's cluster, and not its own."""
     same = s.memory.bucket.formed is not None and s.memory.bucket.formed.cluster_id == membership.cluster_id
-    return (
-        same and member != s.own_entry(membership) and may_stand_in(s.memory.cluster.silent_since.get(member.id), s.o)
-    )
+    return same and member != s.own_entry(membership)
 
 
 def learner_timeout(s: Situation) -> timedelta:
     """Return `join_timeout` plus the time to transfer the database over a slow network."""
-    size = 0 if isinstance(s.o.local, Unknown) else s.o.local.db_size_bytes
+    statuses = s.o.answers.of.values() if isinstance(s.o.local, Unknown) else [s.o.local]
+    size = max((each.db_size_bytes for each in statuses if isinstance(each, MemberStatus)), default=0)
     return s.policy.join_timeout + timedelta(seconds=size / SLOWEST_TRANSFER_BYTES_PER_SECOND)
 
 
