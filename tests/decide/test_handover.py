@@ -212,6 +212,12 @@ class TestRemoving:
         example = example.seeing(answers=Answers(big)).remembering(learners={entry.id: Progress(0, since)})
         assert example.action == (RemoveMember(entry.id) if removes else Wait(Blocker.LEARNER_SLOT))
 
+    def test_a_silent_learner_is_left_to_the_fleets_voter_once_there_is_one(self) -> None:
+        example = during(handover(Phase.SHARED, *OLD), about_to_join(), *OLD, voter(B), learner(A))
+        answers = Answers({each: said for each, said in example.o.answers.of.items() if each != MEMBERS[A]})
+        example = example.seeing(answers=answers).remembering(learners={MEMBERS[A]: Progress(0, LONG_AGO)})
+        assert example.action == Wait(Blocker.LEARNER_SLOT)
+
     def test_an_agent_leaves_its_own_stalled_learner_to_the_others(self) -> None:
         example = during(handover(Phase.SHARED, *OLD), a_learner(), *OLD, learner(D))
         assert example.remembering(learners={MEMBERS[D]: Progress(0, LONG_AGO)}).action == PromoteMember(MEMBERS[D])

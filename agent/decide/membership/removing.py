@@ -52,11 +52,11 @@ def remove_stalled_learner(s: Situation) -> Decision | None:
 def _may_judge(s: Situation, learner: Member, membership: Membership, progress: Progress) -> bool:
     """Return whether an agent other than the leader's may treat this learner as stalled.
 
-    That a started learner does not answer is not enough: this agent may be the one that is partitioned. But during a
-    handover the leader may have no agent, and no agent may have an etcd yet, so every agent judges.
+    That a started learner does not answer is not enough: this agent may be the one that is partitioned. But until the
+    first of the fleet's members votes in an adopted cluster, no voter has an agent, so every agent judges.
     """
     overdue = may_stand_in(progress.since + learner_timeout(s), s.o)
-    if any(each.is_unmanaged for each in membership.voters):
+    if not membership.managed_voters:
         return overdue and _is_another_member(s, learner, membership)
     if not learner.started:
         return s.running and _stands_in(s, learner, membership)
