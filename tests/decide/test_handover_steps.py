@@ -312,7 +312,8 @@ class TestReleasing:
         stuck = sharing(Phase.SHARED, self.added, own=OWN[:2], direction=RELEASE).but(leader=OWN[0])
         assert stuck.but(entry=stuck.change(TAKE_OVER)).change(TAKE_OVER) == RemoveMember(self.new.id)
         beside_a_voter = sharing(Phase.SHARED, OLD[0], self.added, own=OWN[:2], direction=RELEASE)
-        assert "etcdctl member remove 4" in text_of(Refusal, beside_a_voter.next(TAKE_OVER))
+        assert beside_a_voter.change(TAKE_OVER).phase is Phase.TAKING_OVER
+        assert "etcdctl member remove 4" in text_of(Refusal, beside_a_voter.but(silent=OWN[:1]).next(TAKE_OVER))
 
     def test_an_unstarted_learner_may_be_another_tools(self) -> None:
         assert "joins first" in text_of(Await, self.scene(replace(self.added, peer_urls=())).next(SHARE))
@@ -339,3 +340,13 @@ class TestReleasing:
     def test_a_name_or_url_in_use_is_refused(self, newcomer: Member, why: str) -> None:
         scene = sharing(direction=RELEASE)
         assert why in text_of(Refusal, scene.next(SHARE, newcomers=(pending(newcomer),)))
+
+    def test_it_goes_back_after_it_removed_a_voter_to_make_room_for_a_learner(self) -> None:
+        new = (*OLD[:2], static(3, is_learner=True))
+        scene = sharing(Phase.SHARED, *new, own=OWN[:2], direction=RELEASE)
+        assert scene.change(TAKE_OVER).phase is Phase.TAKING_OVER
+        assert sharing(Phase.TAKING_OVER, *new, own=OWN[:2], direction=RELEASE).change(TAKE_OVER) == RemoveMember(
+            new[2].id
+        )
+        assert "healthy voters" in text_of(Refusal, scene.but(silent=OWN[:1]).next(TAKE_OVER))
+        assert "healthy voters" in text_of(Refusal, sharing(Phase.SHARED, *new, own=OWN[:2]).next(TAKE_OVER))

@@ -157,12 +157,19 @@ def _begin(c: Cluster, request: Request, entry: Handover) -> Step | Refusal:
         return Step(entry, f"{verb}; members without an agent: {names_of(entry.members) or 'none yet'}")
     if request.goal is Goal.TAKE_OVER:
         loses_voters = c.membership.voters != c.membership.managed_voters
-        why = why_fleet_is_not_ready(c, request.one_zone) if loses_voters else None
+        why = why_fleet_is_not_ready(c, request.one_zone) if loses_voters and not _made_room(c, request) else None
         text = "record that the unmanaged members leave"
     else:
         why = why_others_are_not_ready(c) or why_release_is_incomplete(c, request)
         text = "record that the group's members leave: no agent joins now"
     return Step(entry, text) if why is None else Refusal(why)
+
+
+def _made_room(c: Cluster, request: Request) -> bool:
+    """Return whether a release may have removed a voter for its learner. No agent joins until that learner is gone."""
+    own = c.membership.managed_voters
+    blocked = any(each.is_unmanaged for each in c.membership.learners) and len(c.fit(own)) == len(own) > 0
+    return request.direction is Direction.RELEASE and blocked
 
 
 # ---- sharing ---------------------------------------------------------------------------------------------------------
