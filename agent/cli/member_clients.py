@@ -27,6 +27,7 @@ from agent.model.known import Unknown, UnknownReason
 from agent.system import sockets
 from agent.system.clock import SystemClock
 from agent.system.durable import explained
+from agent.system.programs import run_program
 from agent.system.terminal import one_line
 
 BETWEEN_SAMPLES = timedelta(seconds=2)
@@ -157,15 +158,7 @@ def read_tables_via(via: str, host: str, timeout: timedelta = VIA_TIMEOUT) -> st
     command = [*(each.replace("{host}", host) for each in words), "cat", *map(str, sockets.TABLES)]
     said, seconds = f"`{shlex.join(command)}`", timeout.total_seconds()
     try:
-        done = subprocess.run(
-            command,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            errors="replace",
-            timeout=seconds,
-            check=False,
-        )
+        done = run_program(command, seconds)
     except subprocess.TimeoutExpired as error:
         raise Unavailable(UnknownReason.TIMEOUT, f"{said} did not end within {seconds:g} s") from error
     except OSError as error:

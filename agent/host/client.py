@@ -28,6 +28,7 @@ from agent.model.ids import Nonce, PeerUrl
 from agent.model.known import UnknownReason
 from agent.model.members import Damaged, DataInspection
 from agent.system import durable
+from agent.system.programs import run_program
 
 VERSION = re.compile(r"^etcd Version: (\S+)", re.MULTILINE)
 VERSION_TIMEOUT = timedelta(seconds=10)
@@ -201,15 +202,7 @@ def _file_stamp(path: Path) -> object:
 
 def _version_of(path: str) -> str:
     try:
-        done = subprocess.run(
-            [path, "--version"],
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            errors="replace",
-            timeout=VERSION_TIMEOUT.total_seconds(),
-            check=False,
-        )
+        done = run_program([path, "--version"], VERSION_TIMEOUT.total_seconds())
     except subprocess.TimeoutExpired as error:
         raise Unavailable(UnknownReason.TIMEOUT, f"{path} --version did not end in time") from error
     match = VERSION.search(done.stdout)

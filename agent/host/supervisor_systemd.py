@@ -17,6 +17,7 @@ from agent.model.disk import EtcdProcess, EtcdRunning, EtcdStopped
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.system import durable
+from agent.system.programs import run_program
 
 FILES = "EnvironmentFiles"  # one line per file, such as "/var/lib/etcd/etcd.env (ignore_errors=no)"
 PROPERTIES = (
@@ -130,15 +131,7 @@ class SystemdSupervisor:
         command = [self._systemctl, verb, *arguments]
         doing = f"systemctl {verb} {self._unit}"
         try:
-            done = subprocess.run(
-                command,
-                stdin=subprocess.DEVNULL,
-                capture_output=True,
-                text=True,
-                errors="replace",
-                timeout=CALL_TIMEOUT.total_seconds(),
-                check=False,
-            )
+            done = run_program(command, CALL_TIMEOUT.total_seconds())
         except subprocess.TimeoutExpired as error:
             raise Unavailable(UnknownReason.TIMEOUT, f"{doing} did not answer in time") from error
         except OSError as error:

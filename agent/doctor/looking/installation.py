@@ -23,6 +23,7 @@ from agent.doctor.judging.units import Unit, values
 from agent.doctor.looking.known import known
 from agent.model.faults import Refused
 from agent.model.known import Unknown, UnknownReason
+from agent.system.programs import run_program
 
 LIBRARIES = {
     "etcd3": "agent.etcd.library",  # imports etcd3 and gRPC the way the agent needs them
@@ -168,15 +169,7 @@ def _verify_messages(name: str, path: Path) -> tuple[str, ...]:
     if analyze is None:
         raise Refused("systemd-analyze is not installed", UnknownReason.OURS)
     try:
-        done = subprocess.run(
-            [analyze, "verify", "--man=no", str(path)],
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            errors="replace",
-            timeout=VERIFY_TIMEOUT_SECONDS,
-            check=False,
-        )
+        done = run_program([analyze, "verify", "--man=no", str(path)], VERIFY_TIMEOUT_SECONDS)
     except subprocess.TimeoutExpired as error:
         raise Refused("systemd-analyze verify timed out", UnknownReason.TIMEOUT) from error
     return tuple(line.strip() for line in done.stderr.splitlines() if f"/{name}" in line or line.startswith(f"{name}:"))

@@ -17,6 +17,7 @@ from agent.model.etcd_flags import FlagVerdict
 from agent.model.faults import Refused
 from agent.model.known import Unknown, UnknownReason
 from agent.system import durable
+from agent.system.programs import run_program
 
 TOOL_VERSION = re.compile(r"^(?:etcdutl|etcdctl) version: (\S+)", re.MULTILINE)
 TOOL_TIMEOUT_SECONDS = 10
@@ -40,15 +41,8 @@ def flags(binary: str, version: str | Unknown, extra: Mapping[str, str]) -> tupl
 def _tool_version(tool: Path) -> str:
     with durable.refusing(f"running {tool} version"):
         try:
-            done = subprocess.run(
-                [tool, "version"],
-                env={"PATH": os.environ.get("PATH", ""), "ETCDCTL_API": "3"},
-                stdin=subprocess.DEVNULL,
-                capture_output=True,
-                text=True,
-                errors="replace",
-                timeout=TOOL_TIMEOUT_SECONDS,
-                check=False,
+            done = run_program(
+                [tool, "version"], TOOL_TIMEOUT_SECONDS, {"PATH": os.environ.get("PATH", ""), "ETCDCTL_API": "3"}
             )
         except subprocess.TimeoutExpired as error:
             raise Refused(f"{tool} version timed out", UnknownReason.TIMEOUT) from error
