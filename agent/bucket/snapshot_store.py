@@ -192,8 +192,12 @@ class SnapshotStore:
         Raise `Refused` if the data is missing or does not match the manifest, or if the disk write fails. The folder
         must exist. A `.partial` file left by a killed agent is replaced. The file is not synced.
         """
-        pieces = self._contents_of(manifest, on_bytes)
-        with heap.trimming(), closing(pieces), download.atomic_file(into) as file:
+        with download.atomic_file(into) as file:
+            self.fetch_into(manifest, file, on_bytes)
+
+    def fetch_into(self, manifest: Manifest, file: IO[bytes], on_bytes: OnBytes = lambda _: None) -> None:
+        """Download the snapshot to an open file, which is unusable if this raises. A failed write raises OSError."""
+        with heap.trimming(), closing(self._contents_of(manifest, on_bytes)) as pieces:
             download.write_all(file, pieces)
 
     def verify(self, manifest: Manifest, on_bytes: OnBytes = lambda _: None) -> None:

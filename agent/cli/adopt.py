@@ -6,18 +6,16 @@ import argparse
 import json
 from collections.abc import Iterator, Sequence
 from functools import partial
-from pathlib import Path
 from typing import Any
-from urllib.parse import urlsplit
 
 from agent.cli import handover, handover_status
 from agent.cli.config import load_settings
+from agent.cli.etcd_arguments import add_tls_arguments, check_tls_arguments, is_client_url, tls_files
 from agent.cli.operator_input import confirm
 from agent.daemon.wiring import OperatorClients, client_tls_files, operator_clients
 from agent.decide.handover.steps import RECENT_SNAPSHOT, in_order
 from agent.doctor import finding
 from agent.doctor.old_cluster import OldCluster, examine_old_cluster
-from agent.etcd.channels import TlsFiles
 from agent.handover.reading import HandoverClients, read_facts
 from agent.handover.run import write_record
 from agent.model.cluster import MOST_VOTERS, MemberStatus, voter_target
@@ -50,26 +48,19 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--probe", action="store_true", help="--dry-run: add and remove a learner, to see the old members connect"
     )
-    for option, what in (("cacert", "authority"), ("cert", "client certificate"), ("key", "private key")):
-        parser.add_argument(f"--{option}", type=Path, metavar="FILE", help=f"the {what} for examining the old cluster")
+    add_tls_arguments(parser, "examining the old cluster")
     parser.set_defaults(command=partial(_adopt, parser))
 
 
 def _target(text: str) -> str:
-    try:
-        url = urlsplit(text)
-        is_url = url.scheme in ("http", "https") and url.hostname and url.port and url.path in ("", "/")
-    except ValueError:
-        is_url = False
-    if text != handover.STATUS and (not is_url or "@" in text):
+    if text != handover.STATUS and not is_client_url(text):
         raise argparse.ArgumentTypeError(f"expected `status`, or a URL such as https://10.0.1.5:2379, got {text!r}")
     return text.removesuffix("/")
 
 
 def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     handover.check_usage(parser, args)
-    if (args.cert is None) != (args.key is None) or (args.cert and not args.cacert):
-        parser.error("--cert and --key go together, and need --cacert")
+    check_tls_arguments(parser, args)
     settings = load_settings(args)
     operator = operator_clients(settings)
     clients = handover.handover_clients(settings, operator)
@@ -111,8 +102,7 @@ def _begin(
     args: argparse.Namespace,
 ) -> int:
     """Examine the cluster, and adopt it. The probe changes the member list, so it waits for the confirmation."""
-    tls = TlsFiles(args.cacert, args.cert, args.key) if args.cacert else None
-    examine = partial(examine_old_cluster, settings, operator, endpoints, tls)
+    examine = partial(examine_old_cluster, settings, operator, endpoints, tls_files(args))
     old = examine(probe=args.probe if args.dry_run else args.yes)
     _print(old, as_json=args.json)
     if args.dry_run:

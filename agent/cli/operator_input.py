@@ -1,13 +1,17 @@
-"""Reads what an operator types: an answer on the terminal, or a duration as an argument."""
+"""Reads what an operator types: an answer on the terminal, or a duration or number as an argument."""
 
 from __future__ import annotations
 
 import argparse
 import sys
+from collections.abc import Callable
 from datetime import timedelta
+from typing import TypeVar
 
 from agent.model.faults import Refused
-from agent.settings.kinds import Duration, InvalidValue
+from agent.settings.kinds import Duration, Integer, InvalidValue
+
+T = TypeVar("T")
 
 TIMEOUT = Duration(timedelta(seconds=1), timedelta(days=7))
 
@@ -33,7 +37,17 @@ def confirm(word: str, *, yes: bool) -> None:
 
 
 def timeout_argument(text: str) -> timedelta:
+    return _read(TIMEOUT.read_text, TIMEOUT.expected, text)
+
+
+def number_up_to(most: int) -> Callable[[str], int]:
+    """Return an argument type for a whole number from 1 to `most`."""
+    kind = Integer(1, most)
+    return lambda text: _read(kind.read_text, kind.expected, text)
+
+
+def _read(read: Callable[[str], T], expected: str, text: str) -> T:
     try:
-        return TIMEOUT.read_text(text)
+        return read(text)
     except InvalidValue:
-        raise argparse.ArgumentTypeError(f"expected {TIMEOUT.expected}, got {text!r}") from None
+        raise argparse.ArgumentTypeError(f"expected {expected}, got {text!r}") from None

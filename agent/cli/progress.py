@@ -1,14 +1,15 @@
 """Shows the progress of a transfer as one line on standard error, if that is a terminal.
 
-Nothing goes to standard output, which a script may be reading. Any thread may report progress: the last call wins.
+No bar goes to standard output, which a script may be reading. Any thread may report progress: the last call wins.
 """
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from time import perf_counter
-from typing import TextIO
+from typing import NamedTuple, TextIO
 
 from agent.system.terminal import one_line, unfiltered
 
@@ -19,11 +20,19 @@ WIDTH = 24
 CLEAR = "\r\x1b[K"
 
 
+class Unit(NamedTuple):
+    name: str
+    size: float
+
+
+MEGABYTES, KEYS = Unit("MB", 1e6), Unit("keys", 1)
+
+
 @contextmanager
 def progress(
-    label: str, total_bytes: int, stream: TextIO, elapsed: Callable[[], float] = perf_counter
+    label: str, total: int, stream: TextIO, elapsed: Callable[[], float] = perf_counter, unit: Unit = MEGABYTES
 ) -> Iterator[OnBytes]:
-    """Yield a callback that takes the number of bytes done. `total_bytes` is 0 if the size is unknown."""
+    """Yield a callback that takes the number of bytes, or keys, that are done. `total` is 0 if it is unknown."""
     if not stream.isatty():
         yield lambda _: None
         return
@@ -34,7 +43,7 @@ def progress(
         now = elapsed() - began
         if now - shown[0] >= REDRAW_SECONDS:
             shown[0] = now
-            stream.write(f"{CLEAR}{label}  {_bar(done, total_bytes)}  {_rate(done, now)}")
+            stream.write(f"{CLEAR}{label}  {_bar(done, total, unit)}  {_rate(done, now, unit)}")
             stream.flush()
 
     try:
@@ -44,13 +53,21 @@ def progress(
         stream.flush()
 
 
-def _bar(done: int, total: int) -> str:
+def print_above(line: str) -> None:
+    """Print a line on standard output while a bar may be shown. The next report draws the bar again."""
+    if sys.stderr.isatty():
+        print(CLEAR, end="", file=unfiltered(sys.stderr), flush=True)
+    print(line, flush=True)
+
+
+def _bar(done: int, total: int, unit: Unit) -> str:
     if total <= 0:
-        return f"{done / 1e6:.0f} MB"
+        return f"{done / unit.size:.0f} {unit.name}"
     share = min(1.0, done / total)
     full = int(share * WIDTH)
-    return f"[{'#' * full}{'.' * (WIDTH - full)}] {share:4.0%}  {done / 1e6:.0f} of {total / 1e6:.0f} MB"
+    amount = f"{done / unit.size:.0f} of {total / unit.size:.0f} {unit.name}"
+    return f"[{'#' * full}{'.' * (WIDTH - full)}] {share:4.0%}  {amount}"
 
 
-def _rate(done: int, seconds: float) -> str:
-    return f"{done / 1e6 / seconds:.0f} MB/s" if seconds > 0 else ""
+def _rate(done: int, seconds: float, unit: Unit) -> str:
+    return f"{done / unit.size / seconds:.0f} {unit.name}/s" if seconds > 0 else ""

@@ -23,7 +23,8 @@ from agent.cli.config import add_settings_arguments, load_settings
 from agent.cli.operator_input import NO_TERMINAL, prompt
 from agent.cli.parse_point import HELP, METAVAR, point_argument
 from agent.cli.progress import OnBytes, progress
-from agent.cli.snapshot import age, latest, resolve_name
+from agent.cli.snapshot import age
+from agent.cli.snapshot_names import latest, resolve_name
 from agent.cli.stop_writes import WriteStopper
 from agent.cli.whoami import whoami
 from agent.decide.forming.first_generation import record_of

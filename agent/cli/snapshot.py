@@ -3,6 +3,7 @@
 - `list`, `verify` and `prune` use only the bucket, so they work on any machine with AWS credentials.
 - `take --at` also needs etcd's programs, but no running member.
 - Plain `take` and `drill` need this instance's etcd and disk. They refuse to run while the agent runs a task.
+- `get`, `export` and `diff` are in `snapshot_keys`.
 - Each verb is a function that takes its clients as arguments and returns the exit code.
 """
 
@@ -20,12 +21,14 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from agent.archive.expiry import expired_chunks
 from agent.archive.reach import Period, periods
+from agent.cli import snapshot_keys
 from agent.cli.config import add_settings_arguments, load_settings
 from agent.cli.parse_point import HELP, METAVAR, point_argument
 from agent.cli.progress import OnBytes, progress
+from agent.cli.snapshot_names import latest, resolve_name
 from agent.decide.recovery import archiving
 from agent.decide.recovery.points import in_utc
-from agent.decide.recovery.source import best_snapshot, source_snapshot_of
+from agent.decide.recovery.source import source_snapshot_of
 from agent.interfaces import ChunkStore
 from agent.model.cluster import MemberStatus
 from agent.model.disk import Disk
@@ -35,10 +38,8 @@ from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.policy import Policy
 from agent.model.retention import expired, kept_for
-from agent.model.rollback import not_undone
 from agent.model.snapshot import (
     IMPORTED_GENERATION,
-    SUFFIXES,
     ListedSnapshot,
     Manifest,
     Origin,
@@ -133,6 +134,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         verb.add_argument("--json", action="store_true", help="print JSON")
         verb.set_defaults(command=command)
         _add_options(name, verb)
+    snapshot_keys.add_verbs(verbs)
 
 
 def _add_options(verb: str, parser: argparse.ArgumentParser) -> None:
@@ -325,29 +327,6 @@ def _cells(row: dict[str, Any]) -> Iterable[str]:
         f"{row['state']}: {row['why']}" if row["why"] else row["state"],
         ", ".join([*(text for key, text in notes.items() if row[key]), *made]),
     )
-
-
-def latest(head: GenerationRecord | None, listed: Iterable[ListedSnapshot]) -> SnapshotName | None:
-    """Return the snapshot that a recovery would use now. Without a generation record, return the newest sound one."""
-    if head is not None:
-        return best_snapshot(head, listed)
-    return max((each.name for each in not_undone(listed)), default=None)
-
-
-def resolve_name(text: str, head: GenerationRecord | None, listed: Sequence[ListedSnapshot]) -> SnapshotName:
-    """Return the snapshot for `latest`, a name or an object key. Raise Refused if there is none."""
-    if text == "latest":
-        found = latest(head, listed)
-        if found is None:
-            raise Refused("there is no sound snapshot: see `etcd-asg-agent snapshot list`")
-        return found
-    stem = next((text.removesuffix(end) for end in SUFFIXES if text.endswith(end)), text)
-    name = SnapshotName.parse(stem if stem.startswith("snapshots/") else f"snapshots/{stem}")
-    if name is None:
-        raise Refused(f"{text!r} is not a snapshot name: `etcd-asg-agent snapshot list` prints them")
-    if name not in {each.name for each in listed}:
-        raise Refused(f"there is no {name} in the bucket: see `etcd-asg-agent snapshot list`")
-    return name
 
 
 # ---- verify ---------------------------------------------------------------------------------------------------------

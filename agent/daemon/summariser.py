@@ -35,10 +35,11 @@ from agent.summary import changes, rounds
 from agent.summary.combining import summarise
 from agent.summary.evidence import Evidence, Target, targets
 from agent.summary.handover import open_handover
-from agent.summary.problems import lacks_voters
+from agent.summary.problems import SAMPLE_EVERY, is_nearly_full, lacks_voters
 from agent.summary.rounds import Roster
 from agent.summary.values import AgentState, HandoverPhase, Summary
-from agent.summary.views import CLOCK_SKEW, AgentAnswer, AgentView, Facts
+from agent.summary.views import CLOCK_SKEW, AgentAnswer, AgentView, Facts, LargestPrefix
+from agent.system.quoting import quoted
 
 T = TypeVar("T")
 
@@ -61,6 +62,7 @@ class Witnesses:
     on_exception: OnException = reraise
     patience_seconds: float = 2.5  # for AWS and the agents; a later answer of AWS counts in the next refresh
     archive_statements: tuple[str, ...] = ()  # to show if the role may not write the log archive
+    largest_prefix: Callable[[], tuple[bytes, float] | None] = lambda: None  # in the local database, with its share
 
 
 class Summariser:
@@ -201,7 +203,7 @@ class Summariser:
         self.history = changes.merged(found)[-history_file.KEPT :]
 
     def _start_reads(self, ask: Witnesses, last: Round, *, watched: bool) -> Iterator[Future[Facts]]:
-        """Start the reads of AWS that are due, unless the previous one is still running."""
+        """Start the reads that are due, unless the previous one is still running."""
         now, facts, memory, members = ask.wall(), self._facts, last.memory, self._roster.instances
 
         def fleet() -> Facts:
@@ -235,12 +237,24 @@ class Summariser:
                 wanted["volumes"] = (volumes, AWS_EVERY)
         elif last.observation.local_is_leader and self.summary is not None and lacks_voters(self.summary):
             wanted = {"groups": (fleet, GROUPS_EVERY)}
+        if self._is_nearly_full(last):
+            wanted["largest_prefix"] = (partial(_largest_prefix, ask, now), SAMPLE_EVERY)
         for name, (read, every) in wanted.items():
             known, tried = getattr(facts, name), self._reads.get(name)
             fresh = known is not None and abs(now - known.read_at) < every
             if not fresh and (tried is None or (tried[1].done() and abs(now - tried[0]) >= every)):
                 self._reads[name] = now, _started(partial(_or_no_facts, read, ask.on_exception))
                 yield self._reads[name][1]
+
+    def _is_nearly_full(self, last: Round) -> bool:
+        local = last.observation.local
+        return isinstance(local, MemberStatus) and is_nearly_full(local.db_size_bytes, self._policy.quota_bytes)
+
+
+def _largest_prefix(ask: Witnesses, now: datetime) -> Facts:
+    found = ask.largest_prefix()
+    prefix, share = (None, 0.0) if found is None else (quoted(found[0]), found[1])
+    return Facts(largest_prefix=LargestPrefix(now, prefix, round(100 * share)))
 
 
 def _statuses(ask: Witnesses, roster: Roster) -> Statuses:

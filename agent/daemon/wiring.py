@@ -47,6 +47,7 @@ from agent.host.supervisor import Supervisor
 from agent.host.supervisor_process import ProcessSupervisor
 from agent.host.supervisor_systemd import SystemdSupervisor
 from agent.interfaces import Clients, LogArchive
+from agent.keyspace.largest import largest_prefix_in
 from agent.model.addresses import Family, family_of, url_of, wanted
 from agent.model.containment import OnException, reraise
 from agent.model.disk import Data, EtcdRunning
@@ -300,7 +301,9 @@ def witnesses(settings: Settings, wired: Wired, on_exception: OnException = rera
 
     etcd, cloud = _etcd(settings, NullCounter()), cloud_client(settings, wired.aws, wired.me)
     wall, statements = wired.clients.clock.wall, statements_for(Feature.LOG_ARCHIVE, iam_scope(settings))
-    return Witnesses(etcd, wired.clients.bucket, cloud, ask_agent, wall, on_exception, archive_statements=statements)
+    data = DataRoot(settings.etcd.data_root, SystemClock(), boot_id="").data
+    ask = Witnesses(etcd, wired.clients.bucket, cloud, ask_agent, wall, on_exception, archive_statements=statements)
+    return replace(ask, largest_prefix=lambda: largest_prefix_in(data / "member" / "snap" / "db"))
 
 
 def bucket_only(settings: Settings) -> BucketClients:

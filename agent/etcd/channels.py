@@ -44,9 +44,12 @@ OPTIONS: Final = (
     ("grpc.http2.bdp_probe", 0),
     ("grpc.http2.lookahead_bytes", 4 * 1024 * 1024),
     ("grpc.enable_http_proxy", 0),  # an https_proxy is for the Internet, not for members
-    ("grpc.max_receive_message_length", 4 * 1024 * 1024),
-    ("grpc.max_send_message_length", 64 * 1024),
 )
+
+MessageLimits = tuple[tuple[str, int], ...]
+SMALL_MESSAGES: Final = (("grpc.max_receive_message_length", 4 << 20), ("grpc.max_send_message_length", 64 << 10))
+ANY_MESSAGES: Final = (("grpc.max_receive_message_length", -1), ("grpc.max_send_message_length", -1))
+"""For keys and values, which only etcd's `max-request-bytes` limits."""
 
 BATCH_SIZE: Final = 16
 """The number of endpoints that are queried at once. It exceeds the size of a cluster."""
@@ -115,13 +118,15 @@ class Stream(Generic[Request, Answer]):
 class Link:
     """A channel to one endpoint and the calls on it."""
 
-    def __init__(self, endpoint: ClientUrl, tls: TlsFiles | None) -> None:
+    def __init__(self, endpoint: ClientUrl, tls: TlsFiles | None, limits: MessageLimits = SMALL_MESSAGES) -> None:
         self.endpoint = endpoint
         files = _tls_arguments(endpoint, tls)
-        self._client = lib.Etcd3Client(**_address_of(endpoint), **files, grpc_options=OPTIONS)
+        self._client = lib.Etcd3Client(**_address_of(endpoint), **files, grpc_options=(*OPTIONS, *limits))
         kv, cluster, maintenance = self._client.kvstub, self._client.clusterstub, self._client.maintenancestub
         # python-etcd3's own messages
         self.range: Method[Any, Any] = Method("Range", kv.Range)
+        self.txn: Method[Any, Any] = Method("Txn", kv.Txn)
+        self.lease_grant: Method[Any, Any] = Method("LeaseGrant", self._client.leasestub.LeaseGrant)
         self.member_remove: Method[Any, Any] = Method("MemberRemove", cluster.MemberRemove)
         self.member_update: Method[Any, Any] = Method("MemberUpdate", cluster.MemberUpdate)
         self.alarm: Method[Any, Any] = Method("Alarm", maintenance.Alarm)
@@ -151,6 +156,15 @@ class Link:
             ),
         )
 
+    def watch(self) -> Stream[Any, Any]:
+        """Return the Watch call for a single request. etcd goes on sending after the client's side has ended."""
+        call = self._client.channel.unary_stream(
+            "/etcdserverpb.Watch/Watch",
+            request_serializer=lib.etcdrpc.WatchRequest.SerializeToString,
+            response_deserializer=lib.etcdrpc.WatchResponse.FromString,
+        )
+        return Stream("Watch", call)
+
     def auth(self, name: str) -> Method[bytes, Any]:
         """Return a call that manages users. Its request is already encoded: python-etcd3's lack newer fields."""
         answer = getattr(lib.etcdrpc, f"Auth{name.removeprefix('Auth')}Response")
@@ -178,8 +192,8 @@ def _blob_of(message: bytes) -> bytes:
 class LinkPool:
     """The pool of open channels, by endpoint. Thread-safe."""
 
-    def __init__(self, tls: TlsFiles | None) -> None:
-        self._tls = tls
+    def __init__(self, tls: TlsFiles | None, limits: MessageLimits = SMALL_MESSAGES) -> None:
+        self._tls, self._limits = tls, limits
         self._lock = threading.Lock()
         self._open: OrderedDict[ClientUrl, Link] = OrderedDict()
         self._stamp: object = None
@@ -190,7 +204,7 @@ class LinkPool:
             self._close_if_tls_changed(endpoint)
             link = self._open.get(endpoint)
             if link is None:
-                link = self._open[endpoint] = _open_link(endpoint, self._tls)
+                link = self._open[endpoint] = self._connect(endpoint)
             self._open.move_to_end(endpoint)
             if len(self._open) > MAX_CHANNELS:
                 self._open.popitem(last=False)[1].close()
@@ -204,7 +218,7 @@ class LinkPool:
         """Open an unshared channel for a long call. The caller closes it."""
         with self._lock:
             self._close_if_tls_changed(endpoint)
-        return _open_link(endpoint, self._tls)
+        return self._connect(endpoint)
 
     def close(self) -> None:
         with self._lock:
@@ -225,12 +239,11 @@ class LinkPool:
         while self._open:
             self._open.popitem()[1].close()
 
-
-def _open_link(endpoint: ClientUrl, tls: TlsFiles | None) -> Link:
-    try:
-        return Link(endpoint, tls)
-    except OSError as error:
-        raise Unavailable(UnknownReason.OURS, f"TLS files: {error}") from error
+    def _connect(self, endpoint: ClientUrl) -> Link:
+        try:
+            return Link(endpoint, self._tls, self._limits)
+        except OSError as error:
+            raise Unavailable(UnknownReason.OURS, f"TLS files: {error}") from error
 
 
 def host_and_port(endpoint: ClientUrl) -> tuple[str, int]:

@@ -14,11 +14,21 @@ from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 from time import perf_counter
-from typing import Any, TypeVar
+from typing import Any, ClassVar, TypeVar
 
 from agent.etcd import lazily as lib
 from agent.etcd.auth import AUTH_DISABLED, Login, Tokens
-from agent.etcd.channels import BATCH_SIZE, Answer, Link, LinkPool, Method, Request, TlsFiles
+from agent.etcd.channels import (
+    BATCH_SIZE,
+    SMALL_MESSAGES,
+    Answer,
+    Link,
+    LinkPool,
+    MessageLimits,
+    Method,
+    Request,
+    TlsFiles,
+)
 from agent.etcd.errors import translate_error
 from agent.etcd.listeners import accepting
 from agent.etcd.metrics import leader_seen
@@ -67,6 +77,8 @@ class HashKv:
 class EtcdClient:
     """`agent.interfaces.Etcd` over gRPC. Thread-safe. Uses TLS if the endpoint's scheme is `https`."""
 
+    MESSAGE_LIMITS: ClassVar[MessageLimits] = SMALL_MESSAGES
+
     def __init__(
         self,
         tls: TlsFiles | None = None,
@@ -74,7 +86,7 @@ class EtcdClient:
         on_call: OnCall = lambda *_: None,
         login: Login | None = None,
     ) -> None:
-        self._links = LinkPool(tls)
+        self._links = LinkPool(tls, self.MESSAGE_LIMITS)
         self._tokens = Tokens(login)
         self._deadlines = deadlines or Deadlines()
         self._on_call = on_call

@@ -18,7 +18,13 @@ from agent.etcd import lazily as lib
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 
+NO_LEASE = "etcdserver: requested lease not found"
+TOO_LARGE = ("etcdserver: request is too large", "grpc: received message larger than max")
+
 REFUSALS = (
+    NO_LEASE,
+    *TOO_LARGE,
+    "etcdserver: too many operations in txn request",
     "etcdserver: unhealthy cluster",
     "etcdserver: re-configuration failed due to not enough started members",
     "etcdserver: too many learner members in cluster",

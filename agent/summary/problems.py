@@ -31,6 +31,8 @@ TOO_FAR_BEHIND = 5000
 """Raft entries. etcd refuses writes on a member that has this many left to apply."""
 NEARLY_FULL = 0.9
 """The share of its quota above which a database is a problem."""
+SAMPLE_EVERY = timedelta(minutes=5)
+"""How often an agent samples such a database for its largest prefix. An estimate is shown for twice as long."""
 NO_SNAPSHOT_FOR, SNAPSHOT_OLD_AFTER, NEW_FOR = timedelta(minutes=30), timedelta(hours=1), timedelta(hours=1)
 """As in the alerts EtcdNoSnapshot, EtcdSnapshotOld and EtcdNewGeneration."""
 
@@ -44,7 +46,7 @@ def with_verdict(s: Summary, e: Evidence) -> Summary:
     """Return the summary with its problems and its verdict. Its health is, so far, only that of the quorum."""
     if s.handover is not None and s.stands_aside:
         return _standing_aside(s, next_step(s.handover))
-    found = (*_alerts(s), *_quorum(s, e), *_members(s, e), *_size(s), *_databases(s), *_agents(s), *_backups(s, e))
+    found = (*_alerts(s), *_quorum(s, e), *_members(s, e), *_size(s), *_databases(s, e), *_agents(s), *_backups(s, e))
     problems = tuple(
         sorted(
             (*found, *_log_archive(s, e), *_aws(s, e), *_holds(s), *_handover(s), *_new_generation(s, e)),
@@ -270,19 +272,32 @@ def lacks_voters(s: Summary) -> bool:
     return v.present - v.unmanaged < (v.wanted or 0) and v.present < MOST_VOTERS
 
 
-def _databases(s: Summary) -> Iterator[Problem]:
+def _databases(s: Summary, e: Evidence) -> Iterator[Problem]:
     alarms = {kind for each in s.members for kind in each.alarms}
     if "CORRUPT" in alarms:
         yield Problem("etcd found corrupt data, and refuses requests", "Follow the runbook.", "corruption")
     if "RECOVER" in alarms:
         todo = "If that command no longer runs, `etcd-asg-agent hold off` brings the cluster back."
         yield Problem("`recover --at` has stopped writes", todo, "waiting-hold")
-    free = "Delete keys and compact, or raise etcd.quota_backend_bytes."
-    full = [r.instance for r in s.members if r.quota_bytes and (r.db_bytes or 0) >= NEARLY_FULL * r.quota_bytes]
+    free = "Delete keys and compact, or raise etcd.quota_backend_bytes. `etcd-asg-agent space` shows what fills it."
+    full = [r.instance for r in s.members if r.quota_bytes and is_nearly_full(r.db_bytes or 0, r.quota_bytes)]
+    largest = _largest_prefix(s, e)
     if "NOSPACE" in alarms:
-        yield Problem("a database is full, and etcd refuses writes", free, "database-full")
+        yield Problem(f"a database is full{largest}, and etcd refuses writes", free, "database-full")
     elif full:
-        yield Problem(f"the database on {full[0]} is over {NEARLY_FULL:.0%} of its quota", free, "database-full")
+        what = f"the database on {full[0]} is over {NEARLY_FULL:.0%} of its quota{largest}"
+        yield Problem(what, free, "database-full")
+
+
+def is_nearly_full(db_bytes: int, quota_bytes: int) -> bool:
+    return db_bytes >= NEARLY_FULL * quota_bytes
+
+
+def _largest_prefix(s: Summary, e: Evidence) -> str:
+    found = e.facts.largest_prefix
+    if found is None or found.prefix is None or s.at - found.read_at > 2 * SAMPLE_EVERY:
+        return ""
+    return f" (largest prefix: {found.prefix} with about {found.percent}% of it)"
 
 
 def _agents(s: Summary) -> Iterator[Problem]:

@@ -98,8 +98,17 @@ class VolumeLedger:
 
 
 @dataclass(frozen=True, slots=True)
+class LargestPrefix:
+    """An estimate for a database that is nearly full."""
+
+    read_at: Time
+    prefix: str | None  # quoted; None: its keys have no prefix
+    percent: Count = 0  # of the database's file
+
+
+@dataclass(frozen=True, slots=True)
 class Facts:
-    """The last known state of AWS. None: never read."""
+    """The last known state of AWS, and of what else is costly to read. None: never read."""
 
     machines: Machines | None = None
     groups: Groups | None = None
@@ -109,6 +118,7 @@ class Facts:
     restore_test: LastRestoreTest | None = None
     volumes: VolumeLedger | None = None
     handover: LastHandover | None = None
+    largest_prefix: LargestPrefix | None = None
 
     def updated(self, news: Facts, now: datetime) -> Facts:
         """Return the newer version of each fact."""

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from agent.archive.search import archive_end
 from agent.archive.shipper import Shipper
-from agent.etcd.files import bolt
+from agent.etcd.files.btree import Tree
 from agent.etcd.files.tail import LogTail
 from agent.model.ids import InstanceId
 from agent.model.log_archive import Assignment, ChunkHeader
@@ -80,6 +80,6 @@ class ArchiveRig(TaskRig):
 def data_in(database: Path) -> dict[bytes, dict[bytes, bytes]]:
     """Return every key and value that etcd stores about keys, leases, users, roles and alarms, as bytes."""
     with database.open("rb", buffering=0) as file:
-        opened = bolt._Database(file.fileno())
-        found = {name: dict(opened._pairs(each)) for name, each in opened._buckets().items()}
+        opened = Tree(file.fileno())
+        found = {name: dict(opened.pairs(each)) for name, each in opened.buckets().items()}
     return {name: pairs for name, pairs in found.items() if name not in OF_THE_CLUSTER}

@@ -8,12 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 
 from agent.etcd.client import EtcdClient
 from tests import etcd_versions
 from tests.contracts.aws_stand_in import REAL, REGION, Gateway, client, moto_behind_a_gateway
+from tests.contracts.keys_rig import KeysRig, keys_rig
 from tests.etcd_versions import EtcdVersion
 
 
@@ -50,3 +52,11 @@ def gateway() -> Iterator[Gateway]:
         s3 = client("s3")
         s3.create_bucket(Bucket=REAL, CreateBucketConfiguration={"LocationConstraint": REGION})
         yield gateway
+
+
+@pytest.fixture
+def keys(
+    version: EtcdVersion, gateway: Gateway, tmp_path: Path, capsysbinary: pytest.CaptureFixture[bytes]
+) -> Iterator[KeysRig]:
+    with keys_rig(version, tmp_path, capsysbinary) as rig:
+        yield rig

@@ -11,7 +11,7 @@ import pytest
 
 from agent.cli import main as cli
 from agent.cli.recover import Operator, Request, recover
-from agent.cli.snapshot import latest
+from agent.cli.snapshot_names import latest
 from agent.decide.recovery.report import RecoveryReport
 from agent.model.archived import Archived
 from agent.model.faults import Refused, Unavailable

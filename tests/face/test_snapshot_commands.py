@@ -10,7 +10,8 @@ from typing import Any
 import pytest
 
 from agent.cli import main as cli
-from agent.cli.snapshot import age, latest, prune, resolve_name, restore_test, show_list, take, verify
+from agent.cli.snapshot import age, prune, restore_test, show_list, take, verify
+from agent.cli.snapshot_names import latest, resolve_name
 from agent.model.archived import Archived
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber

@@ -1,0 +1,86 @@
+"""Downloads and indexes the snapshot that an operator names, for the commands that read keys."""
+
+from __future__ import annotations
+
+import argparse
+import base64
+import os
+import re
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from typing import TYPE_CHECKING, NamedTuple
+
+from agent.cli.progress import progress
+from agent.cli.snapshot_names import resolve_name
+from agent.keyspace import scratch
+from agent.keyspace.index import KeyIndex
+from agent.model.faults import Refused
+from agent.model.snapshot import SnapshotName
+from agent.system.terminal import one_line
+
+if TYPE_CHECKING:
+    from agent.settings.schema import Settings
+
+NAME_HELP = "a name from `snapshot list`, or `latest`; NAME@REVISION reads an earlier revision in its history"
+
+
+class Source(NamedTuple):
+    """A snapshot as the operator names it."""
+
+    name: str
+    revision: int | None = None  # None: its newest
+
+
+def source_argument(text: str) -> Source:
+    name, at, revision = text.partition("@")
+    if at and not re.fullmatch(r"[1-9][0-9]{0,17}", revision):
+        raise argparse.ArgumentTypeError(f"expected a revision after the @, as in latest@812, got {text!r}")
+    return Source(name, int(revision) if at else None)
+
+
+def add_base64_argument(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--base64", action="store_true", help="the key or prefix is in base64, as for a zero byte")
+
+
+def key_bytes(text: str, args: argparse.Namespace) -> bytes:
+    """Return a key or prefix as the shell passed it, or decoded if `--base64` is set."""
+    try:
+        return base64.b64decode(text, validate=True) if args.base64 else os.fsencode(text)
+    except ValueError as error:
+        raise Refused(f"{text!r} is not valid base64: correct it, or leave out --base64") from error
+
+
+class Snapshots:
+    """The bucket's snapshots, listed once. It needs nothing but read access to the bucket."""
+
+    def __init__(self, settings: Settings) -> None:
+        from agent.daemon.wiring import bucket_only
+
+        clients = bucket_only(settings)
+        self.bucket, self._store = clients.bucket, clients.store
+        self.head, self.listed = self.bucket.head(None), self.bucket.snapshots()
+
+    def resolve(self, source: Source) -> SnapshotName:
+        return resolve_name(source.name, self.head, self.listed)
+
+    @contextmanager
+    def open(self, source: Source, wanted: Callable[[bytes], bool]) -> Iterator[KeyIndex]:
+        """Provide the wanted keys of a snapshot, once its digests are verified."""
+        name = self.resolve(source)
+        manifest = self.bucket.manifest(name)
+        if manifest is None:
+            raise Refused(f"{name} is unfinished, so it cannot be verified: use another one from `snapshot list`")
+        if any(each.name == name and each.bad for each in self.listed):
+            print(one_line(f"warning: {name} is marked as bad: {self.bucket.why_bad(name)}"), file=sys.stderr)
+        with scratch.temporary_file(manifest.size_bytes) as file:
+            with scratch.refusing(), progress("downloading", manifest.size_bytes, sys.stderr) as on_bytes:
+                self._store.fetch_into(manifest, file, on_bytes)
+            with closing(KeyIndex(manifest, file.fileno(), source.revision)) as index:
+                with progress("reading keys", manifest.size_bytes, sys.stderr) as on_bytes:
+                    index.build(wanted, on_bytes)
+                yield index
+
+
+def starting_with(prefix: bytes) -> Callable[[bytes], bool]:
+    return lambda key: key.startswith(prefix)

@@ -1,0 +1,34 @@
+"""Finds the snapshot that an operator names."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from agent.decide.recovery.source import best_snapshot
+from agent.model.faults import Refused
+from agent.model.generation import GenerationRecord
+from agent.model.rollback import not_undone
+from agent.model.snapshot import SUFFIXES, ListedSnapshot, SnapshotName
+
+
+def latest(head: GenerationRecord | None, listed: Iterable[ListedSnapshot]) -> SnapshotName | None:
+    """Return the snapshot that a recovery would use now. Without a generation record, return the newest sound one."""
+    if head is not None:
+        return best_snapshot(head, listed)
+    return max((each.name for each in not_undone(listed)), default=None)
+
+
+def resolve_name(text: str, head: GenerationRecord | None, listed: Sequence[ListedSnapshot]) -> SnapshotName:
+    """Return the snapshot for `latest`, a name or an object key. Raise Refused if there is none."""
+    if text == "latest":
+        found = latest(head, listed)
+        if found is None:
+            raise Refused("there is no sound snapshot: see `etcd-asg-agent snapshot list`")
+        return found
+    stem = next((text.removesuffix(end) for end in SUFFIXES if text.endswith(end)), text)
+    name = SnapshotName.parse(stem if stem.startswith("snapshots/") else f"snapshots/{stem}")
+    if name is None:
+        raise Refused(f"{text!r} is not a snapshot name: `etcd-asg-agent snapshot list` prints them")
+    if name not in {each.name for each in listed}:
+        raise Refused(f"there is no {name} in the bucket: see `etcd-asg-agent snapshot list`")
+    return name

@@ -1,0 +1,199 @@
+"""`etcd-asg-agent space`: shows what fills the database, from a snapshot. It needs only the bucket."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+from collections.abc import Iterator
+from contextlib import ExitStack
+from datetime import datetime
+from typing import Any
+
+from agent.cli.config import add_settings_arguments, load_settings
+from agent.cli.open_snapshot import Snapshots, Source, add_base64_argument, key_bytes, starting_with
+from agent.cli.operator_input import number_up_to
+from agent.keyspace import pace
+from agent.keyspace.report import Measured, SpaceReport, space_report
+from agent.keyspace.usage import Node, Shape, Usage
+from agent.model.faults import Refused
+from agent.model.snapshot import SnapshotName
+from agent.summary.wording import counted, duration, size
+from agent.system.clock import SystemClock
+from agent.system.layout import labelled, table
+from agent.system.quoting import abridged, as_json
+
+DESCRIPTION = """Shows which prefixes fill the database and how they have grown, what compaction and defragmentation
+would free, and when the quota is reached at the current pace. It reads snapshots from the bucket, so it puts no load on
+the cluster. For the state of this minute, run `snapshot take` first."""
+
+NONE = "none"
+MOST_LEVELS, MOST_ROWS = 100, 1_000_000
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.description = DESCRIPTION
+    add = parser.add_argument
+    add("--snapshot", default="latest", metavar="NAME", help="a name from `snapshot list` (default: %(default)s)")
+    add("--since", metavar="NAME", help=f"the earlier snapshot, or `{NONE}` (default: a day older, or else the oldest)")
+    add(
+        "--depth",
+        type=number_up_to(MOST_LEVELS),
+        default=2,
+        metavar="N",
+        help="levels of the tree (default: %(default)s)",
+    )
+    add(
+        "--top",
+        type=number_up_to(MOST_ROWS),
+        default=10,
+        metavar="N",
+        help="rows below each prefix (default: %(default)s)",
+    )
+    add("--prefix", default="", metavar="P", help="begin the tree at this prefix")
+    add("--separator", type=_separator, default="/", metavar="TEXT", help="what ends a level (default: %(default)s)")
+    add("--json", action="store_true", help="print JSON")
+    add_base64_argument(parser)
+    add_settings_arguments(parser)
+    parser.set_defaults(command=_space)
+
+
+def _separator(text: str) -> bytes:
+    if not text:
+        raise argparse.ArgumentTypeError("expected at least one character")
+    return os.fsencode(text)
+
+
+def _space(args: argparse.Namespace) -> int:
+    prefix, settings = key_bytes(args.prefix, args), load_settings(args)
+    snapshots, source = Snapshots(settings), Source(args.snapshot)
+    since = _earlier(snapshots, snapshots.resolve(source), args.since)
+    with ExitStack() as stack:
+        now = stack.enter_context(snapshots.open(source, lambda _: True))
+        then = None if since is None else stack.enter_context(snapshots.open(Source(str(since)), starting_with(prefix)))
+        shape, quota = Shape(args.depth, args.top, args.separator), settings.etcd.quota_backend_bytes
+        report = space_report(now, then, prefix, shape, quota)
+    print(json.dumps(_document(report), indent=2) if args.json else "\n".join(lines(report, SystemClock().wall())))
+    return 0
+
+
+def _earlier(snapshots: Snapshots, name: SnapshotName, since: str | None) -> SnapshotName | None:
+    if since is None:
+        return pace.earlier_than(name, snapshots.listed)
+    found = None if since == NONE else snapshots.resolve(Source(since))
+    if found is not None and found.generation == name.generation and found >= name:
+        raise Refused(f"{found} is not earlier than {name}: name an older one with --since")
+    return found
+
+
+# ---- text -----------------------------------------------------------------------------------------------------------
+
+
+def lines(report: SpaceReport, now: datetime) -> Iterator[str]:
+    for label, facts in _facts(report, now):
+        yield from labelled(label, facts)
+    with_growth = report.earlier is not None
+    heading = ("stored", "history", "keys", "versions", "per key", *(("growth", "new keys") if with_growth else ()))
+    rows = ((*_cells(usage)[: len(heading)], name) for usage, name in _rows(report.tree, 0))
+    yield ""
+    yield from table([(*heading, "prefix or key"), *rows])
+    if report.most_versions:
+        rows = ((f"{each.versions:,}", size(each.all_bytes), abridged(each.key)) for each in report.most_versions)
+        yield ""
+        yield from table([("versions", "stored", "the keys with the most versions"), *rows])
+
+
+def _facts(r: SpaceReport, now: datetime) -> Iterator[tuple[str, list[str]]]:
+    database, compacted = r.now.size, r.now.compact_revision
+    history = f"compacted up to {compacted}" if compacted else "never compacted"
+    yield "snapshot", [f"{r.now.name}, {duration(now - database.at)} old", f"revision {r.now.revision}, {history}"]
+    share = f"{database.size_bytes / r.quota_bytes:.0%} of etcd.quota_backend_bytes ({size(r.quota_bytes)})"
+    yield "database", [f"{size(database.size_bytes)}, {share}; {size(database.in_use_bytes)} in use"]
+    yield "compaction", [f"would free about {size(r.compaction_frees_bytes)} for new writes; the file does not shrink"]
+    alone, both = size(r.defragmentation_frees_bytes), size(r.both_free_bytes)
+    yield "defragmentation", [f"would shrink the file by about {alone}, or by {both} after a compaction"]
+    if r.earlier is not None:
+        grown, period = database.in_use_bytes - r.earlier.size.in_use_bytes, duration(database.at - r.earlier.size.at)
+        yield "growth", [f"{_signed(grown)} in use within {period}, since {r.earlier.name}"]
+    yield "quota", [_forecast(r, now)]
+
+
+def _forecast(r: SpaceReport, now: datetime) -> str:
+    if r.now.size.size_bytes >= r.quota_bytes:
+        return "reached: see `etcd-asg-agent runbook database-full`"
+    if r.earlier is None or r.bytes_per_day is None:
+        return "the pace is unknown without an earlier snapshot"
+    speed = f"at {_signed(r.bytes_per_day)} a day"
+    if r.now.size.at - r.earlier.size.at < pace.PERIOD:
+        speed += " (a rough pace: the snapshots are less than a day apart)"
+    if r.full_at is None:
+        return f"not reached within ten years {speed}"
+    left = f"in {duration(r.full_at - now)}" if r.full_at > now else "which has passed"
+    return f"reached about {r.full_at:%F %H:%M} UTC, {left}, {speed}"
+
+
+def _rows(node: Node, level: int) -> Iterator[tuple[Usage, str]]:
+    yield node.usage, "  " * level + (abridged(node.path) if node.path else "(all keys)")
+    for child in node.children:
+        yield from _rows(child, level + 1)
+    if node.others:
+        yield node.others_usage, f"{'  ' * (level + 1)}({counted(node.others, 'other')})"
+
+
+def _cells(u: Usage) -> tuple[str | None, ...]:
+    per_key = f"{u.versions / u.keys:,.1f}" if u.keys else None
+    growth = (_signed(u.stored_bytes - u.earlier_stored_bytes), f"{u.keys - u.earlier_keys:+,}")
+    return (size(u.stored_bytes), size(u.history_bytes), f"{u.keys:,}", f"{u.versions:,}", per_key, *growth)
+
+
+def _signed(count: int) -> str:
+    return f"{'-' if count < 0 else '+'}{size(abs(count))}"
+
+
+# ---- JSON -----------------------------------------------------------------------------------------------------------
+
+
+def _document(r: SpaceReport) -> dict[str, Any]:
+    return {
+        **_snapshot_as_json(r.now),
+        "earlier": r.earlier and _snapshot_as_json(r.earlier),
+        "compaction_frees_bytes": r.compaction_frees_bytes,
+        "defragmentation_frees_bytes": r.defragmentation_frees_bytes,
+        "both_free_bytes": r.both_free_bytes,
+        "quota_bytes": r.quota_bytes,
+        "growth_bytes_per_day": r.bytes_per_day,
+        "quota_reached_at": r.full_at and r.full_at.isoformat(),
+        "tree": _node_as_json(r.tree, with_growth=r.earlier is not None),
+        "most_versions": [
+            {**as_json("key", each.key), "versions": each.versions, "stored_bytes": each.all_bytes}
+            for each in r.most_versions
+        ],
+    }
+
+
+def _snapshot_as_json(measured: Measured) -> dict[str, Any]:
+    return {
+        "snapshot": measured.name,
+        "as_of": measured.size.at.isoformat(),
+        "revision": measured.revision,
+        "compact_revision": measured.compact_revision,
+        "size_bytes": measured.size.size_bytes,
+        "in_use_bytes": measured.size.in_use_bytes,
+    }
+
+
+def _node_as_json(node: Node, *, with_growth: bool) -> dict[str, Any]:
+    def sums(u: Usage) -> dict[str, int | None]:
+        return {
+            **{name: value for name, value in u._asdict().items() if not name.startswith("earlier")},
+            "growth_keys": u.keys - u.earlier_keys if with_growth else None,
+            "growth_bytes": u.stored_bytes - u.earlier_stored_bytes if with_growth else None,
+        }
+
+    return {
+        **as_json("path", node.path),
+        "is_key": node.is_key,
+        **sums(node.usage),
+        "children": [_node_as_json(each, with_growth=with_growth) for each in node.children],
+        "others": {"count": node.others, **sums(node.others_usage)} if node.others else None,
+    }

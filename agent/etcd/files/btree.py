@@ -1,0 +1,221 @@
+"""Reads the buckets of a bbolt file, the format of etcd's database. Never writes.
+
+The format (go.etcd.io/bbolt: page.go, db.go) is a copy-on-write tree of fixed-size pages. Two meta pages with checksums
+are written alternately. The valid one with the higher transaction ID points to the root.
+
+Reading is safe while etcd writes. A transaction reuses only pages that its predecessor freed, so a read is valid if the
+newest transaction is still the same afterwards. The file is read with `pread` and not mapped, because truncating a
+mapped file kills the reader.
+"""
+
+from __future__ import annotations
+
+import os
+import struct
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from math import ceil
+from typing import NamedTuple
+
+from agent.etcd.files.damage import Damage
+
+MAGIC, VERSION = 0xED0CDAED, 2
+META = struct.Struct("<IIIIQQQQQQ")  # magic, version, page size, flags, root, sequence, freelist, pages, txid, checksum
+PAGE = struct.Struct("<QHHI")  # number, flags, elements, overflow (the number of continuation pages)
+BRANCH = struct.Struct("<IIQ")  # key offset, key length, child page
+LEAF = struct.Struct("<IIII")  # flags, key offset, key length, value length; the value follows the key
+BUCKET = struct.Struct("<QQ")  # root page, sequence; root 0 means that the page follows inline
+
+IS_BRANCH, IS_LEAF, IS_BUCKET = 0x01, 0x02, 0x01
+PAGE_SIZES = tuple(512 << power for power in range(8))  # bbolt uses the page size of the host that created the file
+MAX_DEPTH = 32
+MAX_PAGE_BYTES = 64 << 20  # including overflow; values are below 2 MiB, and even a huge request is below this
+META_PAGES = 2
+FILL, FEWEST_ELEMENTS = 0.9, 2
+"""etcd starts a new page at this share of its size, once the page has this many elements."""
+
+
+@dataclass(frozen=True, slots=True)
+class Meta:
+    """The meta page of the newest transaction."""
+
+    txid: int
+    page_size: int
+    root: int
+    pages: int  # one more than the highest page in use
+
+    @property
+    def size_bytes(self) -> int:
+        return self.pages * self.page_size
+
+
+class Page(NamedTuple):
+    """A page with its overflow."""
+
+    offset: int  # in the file; 0 for a bucket that is inline in its parent
+    content: bytes
+
+    @property
+    def is_branch(self) -> bool:
+        return bool(PAGE.unpack_from(self.content)[1] & IS_BRANCH)
+
+    def children(self) -> list[tuple[bytes, int]]:
+        """Return the first key and the number of each page below this branch."""
+        found = [
+            (self.content[at + offset : at + offset + length], child)
+            for at, (offset, length, child) in self._headers(BRANCH)
+        ]
+        if not found:
+            raise Damage("database: a branch of the tree without children")
+        return found
+
+    def elements(self) -> Iterator[tuple[int, bytes, int, int]]:
+        """Yield the flags and the key of each element of this leaf, and where its value begins and ends."""
+        for at, (flags, offset, key_length, value_length) in self._headers(LEAF):
+            begin = at + offset + key_length
+            if begin + value_length > len(self.content):
+                raise Damage("database: a key or a value reaches beyond its page")
+            yield flags, self.content[at + offset : begin], begin, begin + value_length
+
+    def _headers(self, header: struct.Struct) -> Iterator[tuple[int, tuple[int, ...]]]:
+        end = PAGE.size + PAGE.unpack_from(self.content)[2] * header.size
+        return zip(range(PAGE.size, end, header.size), header.iter_unpack(self.content[PAGE.size : end]), strict=True)
+
+
+class Tree:
+    """A view of the transaction that was the newest when the object was created. Methods raise Damage or OSError.
+
+    A bucket is given by its value in the root bucket. None stands for a bucket that does not exist.
+    """
+
+    def __init__(self, descriptor: int) -> None:
+        self._file = descriptor
+        self._meta = self._newest()
+
+    @property
+    def meta(self) -> Meta:
+        if self._meta is None:
+            raise Damage("database: neither of its two meta pages is valid")
+        return self._meta
+
+    def unchanged(self) -> bool:
+        return self._newest() == self._meta
+
+    def _newest(self) -> Meta | None:
+        head = os.pread(self._file, 2 * PAGE_SIZES[-1], 0)
+        metas = (_meta_at(head, 0), *(_meta_at(head, size) for size in PAGE_SIZES))
+        return max((meta for meta in metas if meta is not None), key=lambda meta: meta.txid, default=None)
+
+    @property
+    def root(self) -> bytes:
+        """The bucket that has all others."""
+        return BUCKET.pack(self.meta.root, 0)
+
+    def buckets(self) -> dict[bytes, bytes]:
+        size = os.fstat(self._file).st_size
+        if size < self.meta.size_bytes:
+            raise Damage(f"database: {size} bytes long, and {self.meta.size_bytes} are in use")
+        return {key: value for flags, key, value in self._elements(self.root) if flags & IS_BUCKET}
+
+    def pairs(self, bucket: bytes | None) -> Iterator[tuple[bytes, bytes]]:
+        """Yield the keys and values of a bucket, in order."""
+        return ((key, value) for _, key, value in self._elements(bucket))
+
+    def _elements(self, bucket: bytes | None) -> Iterator[tuple[int, bytes, bytes]]:
+        for page in self.pages(bucket):
+            if not page.is_branch:
+                yield from ((flags, key, page.content[begin:end]) for flags, key, begin, end in page.elements())
+
+    def pages(self, bucket: bytes | None) -> Iterator[Page]:
+        """Yield the branches and leaves of a bucket. The leaves come in the order of their keys."""
+        if bucket is not None:
+            yield from self._below(self._top(bucket), 0)
+
+    def _below(self, page: Page, depth: int) -> Iterator[Page]:
+        yield page
+        for _, child in page.children() if page.is_branch else ():
+            yield from self._below(self._page(child, depth + 1), depth + 1)
+
+    def leaf_of(self, bucket: bytes, key: bytes) -> Page:
+        """Return the leaf that has this key, or would have it."""
+        page, depth = self._top(bucket), 0
+        while page.is_branch:
+            children, depth = page.children(), depth + 1
+            after = bisect_right(children, key, key=lambda child: child[0])
+            page = self._page(children[max(0, after - 1)][1], depth)
+        return page
+
+    def leaf_at(self, bucket: bytes, number: int) -> Page | None:
+        """Return the bucket's leaf that occupies this page, or None if the page is free or has another use.
+
+        Only a leaf's first page has a header, and a free page keeps its old one. So the tree must lead to the page.
+        """
+        size = self.meta.page_size
+        for first in range(number, max(META_PAGES, number - MAX_PAGE_BYTES // size) - 1, -1):
+            own_number, flags, _, overflow = PAGE.unpack(os.pread(self._file, PAGE.size, first * size))
+            if own_number == first:
+                if flags != IS_LEAF or first + overflow < number:
+                    return None
+                page = self._page(first)
+                with suppress(Damage, StopIteration):  # the overflow of a free page may be in use again
+                    found = self.leaf_of(bucket, next(page.elements())[1])
+                    return found if found.offset == page.offset else None
+                return None
+        return None
+
+    def _top(self, bucket: bytes) -> Page:
+        number, _ = BUCKET.unpack_from(bucket)
+        return Page(0, bucket[BUCKET.size :]) if number == 0 else self._page(number)
+
+    def _page(self, number: int, depth: int = 0) -> Page:
+        size = self.meta.page_size
+        if depth > MAX_DEPTH or not META_PAGES <= number < self.meta.pages:
+            raise Damage(f"database: page {number} is out of range, or too deep in the tree")
+        head = os.pread(self._file, size, number * size)
+        own_number, flags, _, overflow = PAGE.unpack_from(head)
+        if own_number != number or flags not in (IS_BRANCH, IS_LEAF) or overflow * size > MAX_PAGE_BYTES:
+            raise Damage(f"database: page {number} is not a page of the tree")
+        rest = os.pread(self._file, overflow * size, (number + 1) * size) if overflow else b""
+        return Page(number * size, head + rest)
+
+
+def packed_bytes(elements: Iterable[int], key_bytes: int, page_size: int) -> int:
+    """Estimate the size of a bucket that is written in one go. `elements` are their sizes, with header and key."""
+    leaves = pages = count = 0
+    used = PAGE.size
+    for size in elements:
+        if count >= FEWEST_ELEMENTS and used + size > FILL * page_size:
+            leaves, pages, count, used = leaves + 1, pages + ceil(used / page_size), 0, PAGE.size
+        count, used = count + 1, used + size
+    branches = ceil(leaves * (BRANCH.size + key_bytes) / (FILL * page_size))
+    return (pages + ceil(used / page_size) + branches) * page_size
+
+
+@contextmanager
+def errors_as_damage() -> Iterator[None]:
+    """Translate the errors that invalid offsets and encodings cause into Damage."""
+    try:
+        yield
+    except (struct.error, ValueError, KeyError, TypeError, IndexError) as error:
+        raise Damage(f"database: its content is invalid ({type(error).__name__}: {error})") from error
+
+
+def _meta_at(head: bytes, offset: int) -> Meta | None:
+    """Return the meta page at this offset, or None if there is no valid one."""
+    begin = offset + PAGE.size
+    if len(head) < begin + META.size:
+        return None
+    magic, version, size, _, root, _, _, pages, txid, checksum = META.unpack_from(head, begin)
+    if (magic, version) != (MAGIC, VERSION) or size not in PAGE_SIZES or offset not in (0, size):
+        return None
+    return Meta(txid, size, root, pages) if _fnv(head[begin : begin + META.size - 8]) == checksum else None
+
+
+def _fnv(content: bytes) -> int:
+    """Return the 64-bit FNV-1a hash."""
+    digest = 0xCBF29CE484222325
+    for byte in content:
+        digest = ((digest ^ byte) * 0x100000001B3) & 0xFFFFFFFFFFFFFFFF
+    return digest

@@ -1,0 +1,136 @@
+"""Reads the keys in etcd's database (mvcc/kvstore.go, lease/lessor.go). The format is the same from 3.4 to 3.7.
+
+The bucket `key` has one record for each write that no compaction has dropped, in the order of revisions. A record's
+name is its revision, followed by `t` for a deletion. Its content is a `KeyValue`; that of a deletion has only the key.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+import re
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from agent.etcd.files import bolt
+from agent.etcd.files.btree import LEAF, META_PAGES, Page, Tree, errors_as_damage, packed_bytes
+from agent.etcd.files.damage import Damage
+from agent.etcd.key_value import KeyValue
+from agent.etcd.protobuf_fields import int_fields, varint
+
+KEYS, LEASES = b"key", b"lease"
+NAME_BYTES = 17
+"""The length of a record's name, without the mark of a deletion."""
+
+KEY_TAG = 0x0A
+UP_TO_THE_VALUE = re.compile(rb"(?:[\x10\x18\x20][\x80-\xff]*[\x00-\x7f])*\x2a")
+"""The numeric fields after the key, and the value's tag. To skip them is several times as fast as to decode them."""
+
+
+class Record(NamedTuple):
+    """A write or a deletion, without its value."""
+
+    key: bytes
+    revision: int
+    deleted: bool
+    value_bytes: int
+    stored_bytes: int  # all that it takes in its page
+    offset: int  # of its `KeyValue` in the file; for a database of less than a page, in the inline bucket
+    length: int
+
+
+class KeyVersions:
+    """The keys of a database that does not change, such as a snapshot. Methods raise Damage or OSError."""
+
+    def __init__(self, descriptor: int) -> None:
+        self._file, self._tree = descriptor, Tree(descriptor)
+        contents = bolt.contents(self._tree)
+        self.revision, self.compact_revision = contents.revision, contents.compact_revision
+        self.size_bytes = self._tree.meta.size_bytes  # etcd's dbSize
+        with errors_as_damage():
+            buckets = self._tree.buckets()
+            self._keys, self._leases = buckets.pop(KEYS, None), buckets.get(LEASES)
+            others = (page for each in (self._tree.root, *buckets.values()) for page in self._tree.pages(each))
+            self._other_bytes = META_PAGES * self._tree.meta.page_size + sum(map(_own_bytes, others))
+            top = next(self._tree.pages(self._keys), None)
+        self._inline = top.content if top is not None and not top.offset else None
+        self.in_use_bytes = 0
+        """The pages that are not free. It is complete once `records` has ended."""
+
+    def records(self, on_bytes: Callable[[int], None] = lambda _: None) -> Iterator[Record]:
+        """Yield all records, oldest first, and report the bytes read."""
+        self.in_use_bytes = self._other_bytes
+        with errors_as_damage():
+            for page in self._tree.pages(self._keys):
+                self.in_use_bytes += _own_bytes(page)
+                if self.in_use_bytes > self.size_bytes:
+                    raise Damage("database: its tree has a page more than once")
+                if page.is_branch:
+                    on_bytes(self.in_use_bytes)
+                else:
+                    yield from _records_of(page)
+
+    def read(self, offset: int, length: int) -> KeyValue:
+        """Return the content of a record."""
+        message = os.pread(self._file, length, offset) if self._inline is None else self._inline[offset:][:length]
+        with errors_as_damage():
+            return KeyValue.decode(message)
+
+    def lease_ttl(self, lease: int) -> int | None:
+        """Return the seconds for which a lease was granted, or None if it has ended."""
+        if self._leases is None:
+            return None
+        with errors_as_damage():
+            name = lease.to_bytes(8, "big", signed=True)
+            page = self._tree.leaf_of(self._leases, name)
+            found = (page.content[begin:end] for _, key, begin, end in page.elements() if key == name)
+            return next((int_fields(each).get(2) for each in found), None)
+
+    def defragmented_bytes(self, stored: Iterable[int]) -> int:
+        """Estimate the database's size after a defragmentation, if it had records of these sizes."""
+        return self._other_bytes + packed_bytes(stored, NAME_BYTES, self._tree.meta.page_size)
+
+
+def _own_bytes(page: Page) -> int:
+    return len(page.content) if page.offset else 0
+
+
+def _records_of(leaf: Page) -> Iterator[Record]:
+    offset, content = leaf
+    for _, name, begin, end in leaf.elements():
+        length, at = varint(content, begin + 1)
+        if content[begin] != KEY_TAG or at + length > end:
+            raise Damage("database: a record has no key")
+        value = UP_TO_THE_VALUE.match(content, at + length, end)
+        yield Record(
+            content[at : at + length],
+            int.from_bytes(name[:8], "big"),
+            len(name) > NAME_BYTES,
+            varint(content, value.end())[0] if value else 0,
+            LEAF.size + len(name) + end - begin,
+            offset + begin,
+            end - begin,
+        )
+
+
+def sample(path: Path, count: int) -> Iterator[tuple[bytes, float]]:
+    """Yield the keys on `count` pages, each with the share of the file that it stands for. Raise OSError.
+
+    etcd may be running. Each page is read in the newest transaction, and left out if etcd overwrites it meanwhile.
+    """
+    chance = random.Random(0)  # evenly spaced pages could keep in step with a pattern of writes
+    with path.open("rb", buffering=0) as file:
+        for number in range(count):
+            for key, share in _keys_at(Tree(file.fileno()), (number + chance.random()) / count):
+                yield key, share / count
+
+
+def _keys_at(tree: Tree, position: float) -> list[tuple[bytes, float]]:
+    with suppress(Damage), errors_as_damage():
+        leaf = tree.leaf_at(tree.buckets()[KEYS], int(position * tree.meta.pages))
+        records = [] if leaf is None else list(_records_of(leaf))
+        total = sum(each.stored_bytes for each in records)
+        return [(each.key, each.stored_bytes / total) for each in records]
+    return []

@@ -1,0 +1,301 @@
+"""`give-back` against a real etcd: what it writes, what it leaves to other clients, and how it stops."""
+
+from __future__ import annotations
+
+import os
+import random
+import signal
+import subprocess
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
+from datetime import datetime, timedelta
+from functools import partial
+from typing import cast
+
+import pytest
+
+from agent.cli.open_snapshot import Snapshots, Source, starting_with
+from agent.etcd.key_client import Event, KeyClient, Write
+from agent.interfaces import Clock
+from agent.keyspace.comparison import KEY_BYTES, Comparison
+from agent.keyspace.deletions import Deletions
+from agent.keyspace.writing import Outcome, Writer
+from agent.settings.schema import Settings
+from tests.contracts.etcd_calls import enable_auth, etcdctl
+from tests.contracts.etcd_cluster import wait_until
+from tests.contracts.keys_rig import ODD, KeysRig, Ran
+from tests.etcd_versions import EtcdVersion
+
+pytestmark = pytest.mark.etcd
+
+
+def arguments(keys: KeysRig, prefix: str) -> tuple[str, ...]:
+    return ("give-back", "--prefix", prefix, "--from", "latest", "--endpoint", keys.server.client_url)
+
+
+def give_back(keys: KeysRig, *words: str, prefix: str = "/p/") -> Ran:
+    return keys.run(*arguments(keys, prefix), "--rate", "100000", *words)
+
+
+def lost(keys: KeysRig, count: int, value: bytes = b"old") -> dict[bytes, bytes]:
+    """Write keys below /p/, take a snapshot, delete them, and return them."""
+    pairs = {b"/p/%04d" % number: value for number in range(count)}
+    keys.put(pairs)
+    keys.snapshot()
+    keys.delete(b"/p/")
+    return pairs
+
+
+@contextmanager
+def asked(keys: KeysRig, *words: str) -> Iterator[Callable[[str], Ran]]:
+    """Start the command on a terminal, and wait for its first question. Provide a function that types the answers."""
+    keyboard, terminal = os.openpty()
+    with keys.start(*arguments(keys, "/p/"), *words, stdin=terminal, stderr=subprocess.PIPE) as process:
+
+        def answer(text: str) -> Ran:
+            os.write(keyboard, f"{text}\n".encode())
+            out, err = process.communicate()
+            return Ran(process.returncode, out, err)
+
+        try:
+            assert process.stderr is not None
+            said = b""
+            while not (b"Type " in said and said.endswith(b": ")):
+                said += (more := os.read(process.stderr.fileno(), 4096))
+                assert more, said
+            yield answer
+        finally:
+            process.kill()
+            os.close(keyboard)
+            os.close(terminal)
+
+
+def test_only_missing_keys_are_written_unless_overwrite_is_named(keys: KeysRig) -> None:
+    keys.put(dict.fromkeys((b"/p/lost", b"/p/newer", b"/p/same", b"/p0"), b"old"))
+    keys.snapshot()
+    keys.delete(b"/p/lost")
+    keys.delete(b"/p0")
+    revision = keys.put({b"/p/newer": b"new", b"/p/young": b"new"})
+    dry = give_back(keys, "--dry-run", "--overwrite")
+    assert "1 key missing in the cluster\n  /p/lost  3 bytes\n1 key with another value" in dry.out
+    assert "Kubernetes" not in dry.out
+    assert "pass --yes" in give_back(keys).err
+    assert keys.put({b"/p/young": b"new"}) == revision + 1, "neither wrote anything"
+
+    assert give_back(keys, "--yes").out.endswith("1 of 1 key written.\n")
+    expected = {b"/p/lost": b"old", b"/p/newer": b"new", b"/p/same": b"old", b"/p/young": b"new"}
+    assert keys.values() == expected
+    assert give_back(keys, "--yes", "--only-missing").out.endswith("Nothing to write.\n")
+    assert give_back(keys, "--yes", "--overwrite").code == 0
+    assert keys.values() == expected | {b"/p/newer": b"old"}
+    assert keys.stored()[b"/p/same"]["version"] == "1"
+    assert "has no key with this prefix" in give_back(keys, "--yes", prefix="/typo/").err
+
+
+@pytest.mark.every_line
+def test_odd_keys_and_values_return_as_they_were(keys: KeysRig) -> None:
+    everything = ODD | {b"\0": b"first", b"\xff\xff": b"last"}
+    keys.put(everything)
+    keys.snapshot()
+    keys.call("kv/deleterange", key="AA==", range_end="AA==")
+    ran = give_back(keys, "--yes", prefix="")
+    assert (ran.code, keys.values()) == (0, everything), ran.err
+    assert all(line.isprintable() for line in ran.out.split("\n"))
+
+
+@pytest.mark.every_line
+def test_what_clients_do_while_the_operator_reads_is_kept_even_with_overwrite(keys: KeysRig) -> None:
+    pairs = lost(keys, 6)
+    keys.put(dict.fromkeys((b"/p/0003", b"/p/0004", b"/p/0005"), b"seen by the operator"))
+    with asked(keys, "--overwrite") as answer:
+        keys.put(dict.fromkeys((b"/p/0000", b"/p/0001", b"/p/0003"), b"unseen"))
+        keys.delete(b"/p/0001")
+        keys.delete(b"/p/0004")
+        ran = answer("overwrite")
+    assert ran.out.endswith("2 of 6 keys written; 4 left out: changed meanwhile.\n")
+    assert "left out: /p/0001  changed meanwhile" in ran.out
+    del pairs[b"/p/0001"], pairs[b"/p/0004"]
+    assert (ran.code, keys.values()) == (0, pairs | {b"/p/0000": b"unseen", b"/p/0003": b"unseen"})
+
+
+@pytest.mark.parametrize("mode", ["--only-missing", "--overwrite"])
+def test_no_write_or_deletion_of_busy_clients_is_lost(keys: KeysRig, mode: str) -> None:
+    pairs, stop = lost(keys, 1500), threading.Event()
+    keys.put(dict.fromkeys(sorted(pairs)[::2], b"seen"))
+    expected = pairs | (keys.values() if mode == "--only-missing" else {})
+
+    def client(own: Sequence[bytes]) -> dict[bytes, bytes | None]:
+        chance, last = random.Random(own[0]), dict[bytes, bytes | None]()
+        while not stop.is_set() or len(last) < 20:
+            key = chance.choice(own)
+            value = last[key] = chance.choice((None, chance.randbytes(8)))
+            keys.put({key: value or b"passing"})
+            if value is None:
+                keys.delete(key)
+        return last
+
+    with asked(keys, mode, "--rate", "1000") as answer, ThreadPoolExecutor(3) as pool:
+        clients = [pool.submit(client, sorted(pairs)[number::4]) for number in range(3)]
+        try:
+            ran = answer("yes" if mode == "--only-missing" else "overwrite")
+        finally:
+            stop.set()
+    assert ran.code == 0, ran.err
+    last = {**expected, **{key: value for each in clients for key, value in each.result().items()}}
+    assert keys.values() == {key: value for key, value in last.items() if value is not None}
+
+
+class StepClock:
+    """A clock that advances only by sleeping."""
+
+    def __init__(self) -> None:
+        self.slept = timedelta(0)
+
+    def now(self) -> datetime:
+        return datetime.fromisoformat("2026-01-01T00:00Z") + self.slept
+
+    def sleep(self, duration: timedelta) -> None:
+        self.slept += duration
+
+
+def written_with(
+    keys: KeysRig, before_write: Callable[[Sequence[Write]], None], clock: StepClock, rate: int
+) -> dict[bytes, Outcome]:
+    """Give /p/ back, and call the function in the last moment before each transaction."""
+    url, snapshots = keys.server.client_url, Snapshots(Settings.load(keys.config))
+    with closing(KeyClient()) as etcd, snapshots.open(Source("latest"), starting_with(b"/p/")) as index:
+
+        def write(writes: Sequence[Write]) -> tuple[int, list[bool]]:
+            before_write(writes)
+            return etcd.write(url, writes)
+
+        _, revision = etcd.position(url, b"/p/")
+        events: Iterator[list[Event]]
+        with etcd.watch(url, b"/p/", revision) as events:
+            deletions = Deletions(events)
+            writer = Writer(index, write, partial(etcd.grant_lease, url), deletions, revision, None)
+            batches = list(writer.run(Comparison(index, partial(etcd.get, url)), rate, cast("Clock", clock)))
+        deletions.close()
+    return dict(outcome for batch in batches for outcome in batch)
+
+
+def test_a_deletion_in_the_last_moment_is_restored(keys: KeysRig) -> None:
+    pairs = lost(keys, 2)
+
+    def writes_and_deletes(writes: Sequence[Write]) -> None:
+        if len(writes) == len(pairs):
+            keys.put({b"/p/0000": b"passing"})
+            keys.delete(b"/p/0000")
+
+    outcomes = written_with(keys, writes_and_deletes, StepClock(), 100)
+    assert outcomes == {b"/p/0000": Outcome.CHANGED, b"/p/0001": Outcome.WRITTEN}
+    assert keys.values() == {b"/p/0001": b"old"}
+
+
+def test_the_rate_bounds_keys_and_bytes(keys: KeysRig) -> None:
+    keys.put({b"/p/large": bytes(20 * KEY_BYTES - len(b"/p/large"))})
+    lost(keys, 25)
+    clock, sent = StepClock(), list[tuple[float, int]]()
+    written_with(keys, lambda writes: sent.append((clock.slept.total_seconds(), len(writes))), clock, 10)
+    assert (sent, clock.slept.total_seconds()) == ([(0, 10), (1, 10), (2, 5), (2.5, 1)], 4.5)
+
+
+@pytest.mark.parametrize("how", [signal.SIGINT, signal.SIGKILL])
+def test_a_stopped_run_is_finished_by_the_next(keys: KeysRig, how: signal.Signals) -> None:
+    pairs = lost(keys, 300)
+    with keys.start(*arguments(keys, "/p/"), "--yes", "--rate", "1") as process:
+        try:
+            wait_until(keys.values, "nothing is written")
+        finally:
+            process.send_signal(how)
+        out, _ = process.communicate()
+    if how is signal.SIGINT:
+        assert process.returncode == 130
+        assert f"\n{len(keys.values())} of 300 keys written.\nStopped: run the same command again" in out
+    assert give_back(keys, "--yes").code == 0
+    assert keys.values() == pairs
+    assert {each["version"] for each in keys.stored().values()} == {"1"}
+
+
+def test_nothing_is_written_after_the_watch_has_broken(keys: KeysRig) -> None:
+    lost(keys, 3)
+    with asked(keys) as answer:
+        keys.server.kill()
+        keys.server.start([keys.server])
+        wait_until(keys.server.healthy, "etcd does not return")
+        ran = answer("yes")
+    assert (ran.code, keys.values()) == (1, {})
+    assert "run the same command again" in ran.err
+
+
+@pytest.mark.every_line
+def test_each_choice_for_leases(keys: KeysRig) -> None:
+    alive, ended = keys.grant(3600), keys.grant(1800)
+    keys.put({b"/p/alive": b"x"}, alive)
+    keys.put({b"/p/ended1": b"x", b"/p/ended2": b"x"}, ended)
+    keys.put({b"/p/plain": b"x"})
+    keys.snapshot()
+    keys.call("lease/revoke", ID=ended)
+
+    def leases_after(choice: str) -> dict[bytes, int]:
+        keys.delete(b"/p/")
+        assert give_back(keys, "--yes", "--leases", choice).code == 0
+        return {key.removeprefix(b"/p/"): int(each.get("lease", 0)) for key, each in keys.stored().items()}
+
+    undecided = give_back(keys, "--yes")
+    assert f"2 keys of these had a lease\n  /p/ended1  1 bytes, lease {ended:016x}\n" in undecided.out
+    assert (undecided.code, "pass --leases" in undecided.err, len(keys.values())) == (1, True, 2)
+    assert leases_after("skip") == {b"plain": 0}
+    assert leases_after("keep") == {b"alive": alive, b"plain": 0}
+    assert set(leases_after("drop").items()) == {(b"alive", 0), (b"ended1", 0), (b"ended2", 0), (b"plain", 0)}
+    renewed = leases_after("renew")
+    assert renewed[b"ended1"] == renewed[b"ended2"] not in (0, ended, renewed[b"alive"])
+    assert keys.call("lease/timetolive", ID=renewed[b"ended1"])["grantedTTL"] == "1800"
+
+
+def test_the_operator_is_asked_about_leases_and_warned_of_kubernetes(keys: KeysRig) -> None:
+    keys.put({b"/p/pod": b"k8s\0..."}, keys.grant(3600))
+    lost(keys, 1)
+    with asked(keys) as answer:
+        ran = answer("drop\nyes")
+    assert "Kubernetes owns these keys" in ran.out
+    assert (ran.code, "lease" in keys.stored()[b"/p/pod"]) == (0, False)
+
+
+def test_a_key_that_is_too_large_now_stops_no_other(keys: KeysRig) -> None:
+    keys.put({b"/p/large": bytes(100_000), b"/p/larger": bytes(1_000_000)})
+    pairs = lost(keys, 2)
+    keys.server.kill()
+    keys.server.environment = {**keys.server.environment, "ETCD_MAX_REQUEST_BYTES": "50000"}
+    keys.server.start([keys.server])
+    wait_until(keys.server.healthy, "etcd does not return")
+    ran = give_back(keys, "--yes")
+    assert (ran.code, keys.values()) == (1, pairs)
+    assert "2 left out: too large" in ran.out
+
+
+def test_keys_that_could_fill_the_database_are_refused(keys: KeysRig) -> None:
+    lost(keys, 8, bytes(1_000_000))
+    ran = give_back(keys, "--yes", "--set", "etcd.quota_backend_bytes=16MiB")
+    assert (ran.code, "could fill the database" in ran.err, keys.values()) == (1, True, {})
+
+
+@pytest.mark.every_line
+def test_a_user_needs_only_a_role_for_the_prefix(keys: KeysRig, version: EtcdVersion) -> None:
+    lost(keys, 3)
+    ctl = partial(etcdctl, version, keys.server.client_url)
+    ctl("user", "add", "app:secret")
+    ctl("role", "add", "app")
+    ctl("role", "grant-permission", "app", "readwrite", "/p/", "--prefix")
+    ctl("user", "grant-role", "app", "app")
+    enable_auth(version, keys.server.client_url)
+    refused = give_back(keys, "--yes")
+    assert (refused.code, "set auth.user and auth.password_file" in refused.err) == (1, True)
+    password = keys.config.with_name("password")
+    password.touch(0o600)
+    password.write_text("secret\n")
+    ran = give_back(keys, "--yes", "--set", "auth.user=app", "--set", f"auth.password_file={password}")
+    assert ran.code == 0, ran.err
+    assert '"count":3' in ctl("--user", "app:secret", "get", "--prefix", "/p/")
