@@ -52,6 +52,7 @@ class Scene:
         self.entry: Handover | None = None
         self.unmanaged: dict[ClientUrl, MemberStatus | Unknown] = {}  # the answers of members outside the fleet
         self.tested: RestoreTestRecord | None = None
+        self.samples: list[tuple[bytes, float] | None] = []  # the results of the next samples of a database
         self.aws_error: Exception | None = None
         self.exceptions: list[Exception] = []
         self.aws_calls = Counter[str]()
@@ -98,9 +99,8 @@ class Scene:
     @property
     def witnesses(self) -> Witnesses:
         fake = cast("Any", self)
-        return Witnesses(
-            fake, fake, fake, self._agent, lambda: self.now, lambda _, e: self.exceptions.append(e), 60, STATEMENTS
-        )
+        ask = Witnesses(fake, fake, fake, self._agent, lambda: self.now, lambda _, e: self.exceptions.append(e), 60)
+        return replace(ask, archive_statements=STATEMENTS, largest_prefix=lambda: self.samples.pop(0))
 
     def _agent(self, address: str) -> AgentAnswer:
         name = next(each for each, ip in ex.IPS.items() if ip == address)

@@ -45,6 +45,20 @@ def test_a_member_that_was_back_is_silent_from_the_second_time(scene: Scene) -> 
     assert [scene.summary(each).members[2].silent_since for each in (A, B)] == [scene.now, scene.now]
 
 
+def test_the_largest_prefix_is_sampled_seldom_and_only_where_the_database_is_nearly_full(scene: Scene) -> None:
+    scene.samples = [(b"/odd\n/", 0.714), None]
+    scene.summary(A)
+    scene.reports(C, db_size_bytes=2 * 10**9)
+    scene.quiet_round(C, local=scene.answers[C])
+    full = "Degraded: the database on i-c is over 90% of its quota"
+    named = rf"{full} (largest prefix: $'/odd\n/' with about 71% of it)."
+    assert [scene.summary(each, watched=False).verdict for each in (A, C, C, A)] == [f"{full}.", named, named, named]
+    scene.passes(601)
+    assert scene.summary(A).problems[0].what.endswith("quota"), "the estimate is too old"
+    assert scene.summary(C).problems[0].what.endswith("quota"), "no key has a prefix now"
+    assert (scene.samples, scene.exceptions) == ([], [])
+
+
 def test_many_looks_cost_few_calls_even_if_aws_fails(scene: Scene) -> None:
     scene.aws_error = NO_ANSWER
     for _ in range(30):

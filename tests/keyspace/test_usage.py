@@ -1,0 +1,63 @@
+"""Keys add up by prefix, and a sample names the largest."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from agent.keyspace.index import Entry
+from agent.keyspace.largest import largest_prefix
+from agent.keyspace.usage import Node, Shape, Usage, tree
+
+SIZES = st.dictionaries(st.lists(st.sampled_from(b"/:ab\0\xff"), min_size=1, max_size=6).map(bytes), st.integers(1, 99))
+
+
+def entries(sizes: Mapping[bytes, int]) -> list[Entry]:
+    return [Entry(key, 2, False, 1, size, 0, 0, 1, size) for key, size in sorted(sizes.items())]
+
+
+def nodes(node: Node) -> Iterator[Node]:
+    yield node
+    for each in node.children:
+        yield from nodes(each)
+
+
+@given(SIZES, SIZES, st.builds(Shape, st.integers(1, 4), st.integers(1, 3), st.sampled_from([b"/", b":", b"//"])))
+def test_each_row_has_the_sums_of_its_keys(now: dict[bytes, int], earlier: dict[bytes, int], shape: Shape) -> None:
+    for node in nodes(tree(b"", entries(now), entries(earlier), shape)):
+        below = {key for key in (*now, *earlier) if (key == node.path if node.is_key else key.startswith(node.path))}
+        assert node.usage.stored_bytes == sum(now.get(key, 0) for key in below)
+        assert node.usage.earlier_stored_bytes == sum(earlier.get(key, 0) for key in below)
+        assert len({(each.path, each.is_key) for each in node.children}) == len(node.children) <= shape.top
+
+
+def test_the_largest_children_are_kept_and_the_rest_is_summed() -> None:
+    now = {b"/a/1": 5, b"/b/1": 30, b"/b/2/x": 40, b"/c": 1, b"/d/1": 2}
+    root = tree(b"", entries(now), entries({b"/gone/1": 50}), Shape(depth=2, top=2))
+    assert [each.path for each in nodes(root)] == [b"", b"/b/", b"/b/2/", b"/b/1", b"/gone/", b"/gone/1"]
+    assert (root.others, root.others_usage.stored_bytes) == (3, 8)
+
+
+def test_history_is_all_but_the_current_version() -> None:
+    rewritten, deleted = Entry(b"a", 9, False, 10, 50, 0, 0, 3, 140), Entry(b"b", 9, True, 0, 37, 0, 0, 2, 90)
+    found = tree(b"", [rewritten, deleted], [], Shape(1, 1)).usage
+    assert found == Usage(keys=1, versions=5, stored_bytes=230, history_bytes=180, data_bytes=11)
+
+
+@pytest.mark.parametrize(
+    ("sample", "expected"),
+    [
+        ({b"/r/events/a/1": 4, b"/r/events/b/1": 3, b"/r/pods/a/1": 2, b"/x/1": 1}, (b"/r/events/", 7)),
+        ({b"/r/a/1": 2, b"/r/b/1": 2, b"/x/1": 3}, (b"/r/", 4)),
+        ({b"/a/b/c/d/e": 1}, (b"/a/b/c/", 1)),
+        ({b"/tokens/secret/": 1}, (b"/tokens/", 1)),
+        ({b"/a/" + b"b" * 100 + b"/c": 1}, (b"/a/", 1)),
+        ({b"secret": 1, b"/secret": 1}, None),
+        ({}, None),
+    ],
+)
+def test_the_largest_prefix_is_short_and_never_a_key(sample: dict[bytes, int], expected: object) -> None:
+    assert largest_prefix(sample.items()) == expected
