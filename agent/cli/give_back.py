@@ -25,7 +25,8 @@ from agent.daemon.wiring import client_tls_files, login
 from agent.etcd.key_client import KeyClient
 from agent.keyspace.comparison import Choice, Compared, Comparison, Leases, State
 from agent.keyspace.deletions import Deletions
-from agent.keyspace.writing import Outcome, Outcomes, Writer
+from agent.keyspace.index import KeyIndex
+from agent.keyspace.writing import Outcome, Writer
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
@@ -37,7 +38,7 @@ from agent.system.terminal import one_line
 DESCRIPTION = """\
 Compares the keys of one prefix in a snapshot with the running cluster, shows what would change, asks, and writes.
 It never deletes a key that only the cluster has, and leaves out any key that a client changes after the comparison.
-Ctrl-C stops it after the current transaction, and the same command then does the rest.
+Ctrl-C stops it after the current transaction, and another run with the same snapshot does the rest.
 
 It reads the bucket, and needs etcd's client port with the login of [auth] or a certificate. Exit code 0 if it went
 through all keys, even if it left some to other clients; otherwise 1."""
@@ -57,7 +58,6 @@ owner is missing are deleted again. If you can, apply the objects with kubectl i
 SHOWN = 20
 """The most keys in a list, except with --dry-run."""
 DEFAULT_RATE, MOST_RATE = 500, 100_000
-REPEAT = "run the same command again to do the rest"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -98,21 +98,23 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
     with ExitStack() as stack:
         tls = tls_files(args) or client_tls_files(settings)
         etcd = stack.enter_context(closing(KeyClient(tls, login=login(settings))))
-        target = find_target(etcd, args.endpoint, prefix, settings, snapshots)  # before the download, which is slow
+        find = partial(find_target, etcd, args.endpoint, prefix, settings, snapshots.bucket)
+        find()  # fails before the download, which may take minutes
         index = stack.enter_context(snapshots.open(args.source, starting_with(prefix)))
-        _, revision = etcd.position(target.endpoint, prefix)
-        deletions = stack.enter_context(_watching(etcd, target.endpoint, prefix, revision))
+        target = find()
+        url, revision = target.endpoint, target.revision
+        deletions = stack.enter_context(_watching(etcd, url, prefix, revision))
         with progress("comparing", 0, sys.stderr, unit=KEYS) as on_keys:
-            comparison = Comparison(index, partial(etcd.get, target.endpoint), on_keys)
-        print(f"from {index}", f"  to cluster {target.cluster_id} at {target.endpoint}, revision {revision}", sep="\n")
+            comparison = Comparison(index, partial(etcd.get, url), on_keys)
+        print(f"from {index}", f"  to cluster {target.cluster_id} at {url}, revision {revision}", sep="\n")
         choice = _choose(comparison, target, args)
         if choice is None:
             return 0
-        write, grant = partial(etcd.write, target.endpoint), partial(etcd.grant_lease, target.endpoint)
+        write, grant = partial(etcd.write, url), partial(etcd.grant_lease, url)
         writer = Writer(index, write, grant, deletions, revision, choice.leases)
         with _stop_on_signals() as stop:
-            outcomes = writer.run(filter(choice.selects, comparison), args.rate, SystemClock(stop))
-            return _follow(outcomes, sum(map(choice.selects, comparison)), stop)
+            outcomes = writer.run(filter(choice.selects, comparison), args.rate, SystemClock(stop), stop.is_set)
+            return _follow(outcomes, sum(map(choice.selects, comparison)), _how_to_repeat(index, choice))
 
 
 @contextmanager
@@ -148,13 +150,14 @@ def _choose(comparison: Comparison, target: Target, args: argparse.Namespace) ->
         print("Nothing to write.")
         return None
     stored_bytes = sum(each.entry.stored_bytes for each in comparison if choice.selects(each))
-    print(*target.warnings, *[KUBERNETES] * comparison.is_of_kubernetes, sep="\n")
     print(f"To write: {counted(count, 'key')}, {size(stored_bytes)}, at most {counted(args.rate, 'key')} a second.")
-    target.require_room(stored_bytes)
+    for warning in (*map(one_line, target.warnings(stored_bytes)), *[KUBERNETES] * comparison.is_of_kubernetes):
+        print(warning)
     if args.dry_run:
         print("Dry run: nothing was changed.")
         return None
     confirm("overwrite" if choice.overwrite and states[State.DIFFERS] else "yes", yes=args.yes)
+    target.warnings(stored_bytes)  # the database may have grown meanwhile
     return choice
 
 
@@ -201,28 +204,29 @@ def _stop_on_signals() -> Iterator[threading.Event]:
             signal.signal(each, handler)
 
 
-def _follow(batches: Iterator[Outcomes], total: int, stop: threading.Event) -> int:
-    """Run the writes with a progress bar, name each key that is left out, and return the exit code."""
+def _how_to_repeat(index: KeyIndex, choice: Choice) -> str:
+    """`latest` may by then be a snapshot that lacks the keys."""
+    loses = "; --overwrite then also replaces what clients have written since" if choice.overwrite else ""
+    return f"to do the rest, run it again with --from {index.name}@{index.revision}{loses}"
+
+
+def _follow(outcomes: Iterator[tuple[bytes, Outcome]], total: int, repeat: str) -> int:
+    """Run the writes with a progress bar, name each key that is not written, and return the exit code."""
     counts = Counter[Outcome]()
     try:
         with progress("writing", total, sys.stderr, unit=KEYS) as on_keys:
-            for batch in batches:
-                counts.update(outcome for _, outcome in batch)
-                for key, outcome in batch:
-                    if outcome is not Outcome.WRITTEN:
-                        print_above(one_line(f"left out: {abridged(key)}  {outcome}"))
-                on_keys(counts.total())
-                if stop.is_set():
-                    break
+            for done, (key, outcome) in enumerate(outcomes, start=1):
+                counts[outcome] += 1
+                if outcome is not Outcome.WRITTEN:
+                    print_above(f"  {abridged(key)}  {outcome}")
+                on_keys(done)
     except CallError as trouble:
-        raise Unavailable(UnknownReason.FAILED, f"{trouble}; the last batch may be written: {REPEAT}") from trouble
+        raise Unavailable(UnknownReason.FAILED, f"{trouble}: {repeat}") from trouble
     finally:
-        left_out = (
-            f"; {counts[each]:,} left out: {each}" for each in Outcome if each is not Outcome.WRITTEN and counts[each]
-        )
-        print(f"{counts[Outcome.WRITTEN]:,} of {counted(total, 'key')} written{''.join(left_out)}.", flush=True)
+        others = (f"; {counts[each]:,} {each}" for each in Outcome if each is not Outcome.WRITTEN and counts[each])
+        print(f"{counts[Outcome.WRITTEN]:,} of {counted(total, 'key')} written{''.join(others)}.", flush=True)
     if counts.total() < total:
-        print(f"Stopped: {REPEAT}.")
+        print(f"Stopped: {repeat}.")
         return EXIT_INTERRUPTED
     if counts[Outcome.TOO_LARGE]:
         raise Refused("some keys exceed etcd's max-request-bytes: raise it, or write them from `snapshot get --raw`")

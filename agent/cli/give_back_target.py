@@ -6,10 +6,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 
-from agent.cli.open_snapshot import Snapshots
 from agent.daemon.wiring import operator_clients
 from agent.etcd.key_client import KeyClient
-from agent.model.cluster import MemberStatus
+from agent.interfaces import Bucket
 from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl, ClusterId
 from agent.model.known import Unknown, UnknownReason
@@ -24,33 +23,42 @@ HINT = "name a member with --endpoint; for a login, set auth.user and auth.passw
 
 @dataclass(frozen=True, slots=True)
 class Target:
+    etcd: KeyClient
     endpoint: ClientUrl
     cluster_id: ClusterId
-    room_bytes: int | None  # below the quota; None: unknown
-    warnings: tuple[str, ...]
+    revision: int
+    quota_bytes: int
+    is_own: bool  # the bucket shows that it is the newest generation
 
-    def require_room(self, stored_bytes: int) -> None:
-        """Raise Refused if the keys could fill the database. etcd would then refuse the writes of all clients."""
-        if self.room_bytes is not None and stored_bytes * PAGE_OVERHEAD > self.room_bytes:
-            room = f"{size(self.room_bytes)} are left below etcd.quota_backend_bytes"
-            raise Refused(f"nothing was changed: these keys could fill the database, because {room}; see `space`")
+    def warnings(self, stored_bytes: int) -> list[str]:
+        """Return what to warn of. Raise Refused if the keys could fill the database, which stops all clients' writes.
+
+        Free pages do not count as room: the quota limits the file, and a large value needs pages in a row.
+        """
+        found = [] if self.is_own else [f"warning: the bucket does not show that {self.endpoint} is of this cluster."]
+        status = try_read(partial(self.etcd.status, self.endpoint))
+        if isinstance(status, Unknown):
+            return [*found, f"warning: check that the database has room for the keys: its size is {status}."]
+        if status.db_size_bytes + stored_bytes * PAGE_OVERHEAD > self.quota_bytes:
+            full = f"{size(status.db_size_bytes)} of etcd.quota_backend_bytes ({size(self.quota_bytes)})"
+            hint = "compact and defragment it first, or raise the quota; see `space`"
+            raise Refused(f"nothing was changed: these keys could fill the database, which has {full}: {hint}")
+        return found
 
 
 def find_target(
-    etcd: KeyClient, named: Sequence[ClientUrl], prefix: bytes, settings: Settings, snapshots: Snapshots
+    etcd: KeyClient, named: Sequence[ClientUrl], prefix: bytes, settings: Settings, bucket: Bucket
 ) -> Target:
     """Return the first endpoint that serves the prefix. One that EC2 lists must be of the newest generation."""
-    formed = None if snapshots.head is None else snapshots.bucket.formed(snapshots.head.generation)
+    head = bucket.head(None)
+    formed = None if head is None else bucket.formed(head.generation)
     failures = []
     for endpoint in named or _listed_by_ec2(etcd, settings):
         found = try_read(partial(etcd.position, endpoint, prefix))
         if isinstance(found, Unknown):
             failures.append(found.detail)
-        elif formed is not None and found[0] == formed.cluster_id:
-            return _target(etcd, endpoint, found[0], settings, ())
-        elif named:
-            warning = f"warning: the bucket does not show that {endpoint} belongs to {settings.cluster.name}."
-            return _target(etcd, endpoint, found[0], settings, (warning,))
+        elif (is_own := formed is not None and found[0] == formed.cluster_id) or named:
+            return Target(etcd, endpoint, *found, settings.etcd.quota_backend_bytes, is_own)
         else:
             failures.append(f"the bucket does not show that {endpoint} belongs to the newest generation")
     why = failures[0] if failures else "EC2 lists no running instance"
@@ -64,14 +72,3 @@ def _listed_by_ec2(etcd: KeyClient, settings: Settings) -> list[ClientUrl]:
     urls = sorted({url for each in fleet.up if each.private_ip for url in clients.policy.client_urls(each.private_ip)})
     answers = etcd.statuses(urls)
     return sorted(urls, key=lambda url: (isinstance(answers[url], Unknown), clients.policy.is_second_choice(url)))
-
-
-def _target(
-    etcd: KeyClient, endpoint: ClientUrl, cluster_id: ClusterId, settings: Settings, warnings: tuple[str, ...]
-) -> Target:
-    status = try_read(partial(etcd.status, endpoint))
-    if isinstance(status, MemberStatus):
-        room_bytes = max(0, settings.etcd.quota_backend_bytes - status.db_size_in_use_bytes)
-        return Target(endpoint, cluster_id, room_bytes, warnings)
-    unknown = f"warning: check that the database has room for the keys: its size is {status}."
-    return Target(endpoint, cluster_id, None, (*warnings, unknown))

@@ -83,13 +83,15 @@ def _why_absent(deletion: Entry | None, index: KeyIndex, snapshots: Snapshots) -
         last = f"{index.name}@{deletion.revision - 1}"
         return f"it was deleted at revision {deletion.revision}; --from {last} has its last value"
     if not compacted:
-        return "it never existed"
+        return "it was never written up to that revision"
     sound = (each.name for each in snapshots.listed if each.sound and each.name < index.name)
     older = max((each for each in sound if each.revision < compacted), default=None)
     hint = "the bucket has no snapshot from before that" if older is None else f"try --from {older}"
     if deletion is not None:
         return f"it was deleted at revision {deletion.revision}, and compaction has dropped its last value; {hint}"
-    return f"it never existed, or was deleted by revision {compacted}, up to which the history is compacted; {hint}"
+    return (
+        f"it was not written yet, or was deleted by revision {compacted}, up to which the history is compacted; {hint}"
+    )
 
 
 def _facts(pair: KeyValue, index: KeyIndex) -> dict[str, str]:
@@ -124,22 +126,26 @@ def _diff(args: argparse.Namespace) -> int:
     with snapshots.open(args.first, wanted) as first, snapshots.open(args.second, wanted) as second:
         compacted = second.database.compact_revision
         dropped = (first.revision + 1, compacted) if first.revision < compacted else None
+        recovered = first.name.generation != second.name.generation
         for each in differences(first, second):
             counts[each.kind] += 1
             if each.kind in (Kind.ADDED, Kind.CHANGED, Kind.DELETED):
-                print(json.dumps(_difference_as_json(each, dropped)) if args.json else _line(each, dropped))
+                line = _line(each, dropped, recovered=recovered)
+                print(json.dumps(_difference_as_json(each, dropped)) if args.json else line)
         _conclude(f"from {first} to {second}: {', '.join(f'{counts[kind]:,} {kind}' for kind in Kind)}")
     return 0
 
 
-def _line(each: Difference, dropped: tuple[int, int] | None) -> str:
+def _line(each: Difference, dropped: tuple[int, int] | None, *, recovered: bool) -> str:
     """`dropped` are the revisions since the first snapshot that the second has lost to compaction."""
     if each.after is not None:
         when = f"at revision {each.after.mod_revision}"
     elif each.deleted_at is not None:
         when = f"at revision {each.deleted_at}"
+    elif dropped is None:
+        when = "without a deletion: B is older, or of another history"
     else:
-        when = "in B's history, no deletion" if dropped is None else "at a revision from {} to {}".format(*dropped)
+        when = f"at a revision from {dropped[0]} to {dropped[1]}{', or lost in a recovery' if recovered else ''}"
     before = "" if each.before is None else f", written before at {each.before.mod_revision}"
     return f"{each.kind:<7}  {abridged(each.key)}  {when}{before}"
 

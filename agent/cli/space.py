@@ -71,6 +71,8 @@ def _space(args: argparse.Namespace) -> int:
     with ExitStack() as stack:
         now = stack.enter_context(snapshots.open(source, lambda _: True))
         then = None if since is None else stack.enter_context(snapshots.open(Source(str(since)), starting_with(prefix)))
+        if then is not None and (then.as_of, then.name) >= (now.as_of, now.name):
+            raise Refused(f"{then.name} is not earlier than {now.name}: pass --since with an older one, or `{NONE}`")
         shape, quota = Shape(args.depth, args.top, args.separator), settings.etcd.quota_backend_bytes
         report = space_report(now, then, prefix, shape, quota)
     print(json.dumps(_document(report), indent=2) if args.json else "\n".join(lines(report, SystemClock().wall())))
@@ -80,10 +82,7 @@ def _space(args: argparse.Namespace) -> int:
 def _earlier(snapshots: Snapshots, name: SnapshotName, since: str | None) -> SnapshotName | None:
     if since is None:
         return pace.earlier_than(name, snapshots.listed)
-    found = None if since == NONE else snapshots.resolve(Source(since))
-    if found is not None and found.generation == name.generation and found >= name:
-        raise Refused(f"{found} is not earlier than {name}: name an older one with --since")
-    return found
+    return None if since == NONE else snapshots.resolve(Source(since))
 
 
 # ---- text -----------------------------------------------------------------------------------------------------------

@@ -19,8 +19,8 @@ from agent.model.known import UnknownReason
 MOST_OPERATIONS = 64
 """The keys of one call. etcd's default limit is 128, which nested transactions share with the outer one."""
 
-LONG_KEY_BYTES = 4096
-"""A condition names only this much of a key, or a long key would not fit into a request twice."""
+LARGE_REQUEST_BYTES, NAMED_BYTES = 1 << 20, 4096
+"""A long key may not fit into a large request twice, so the condition there names only its beginning."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,9 +96,9 @@ def _range(prefix: bytes) -> dict[str, bytes]:
 def _is_unchanged(write: Write) -> Any:
     """For a long key, no key that begins like it may have been written since."""
     compare = lib.etcdrpc.Compare
-    if len(write.key) <= LONG_KEY_BYTES:
+    if len(write.key) <= NAMED_BYTES or 2 * len(write.key) + len(write.value or b"") <= LARGE_REQUEST_BYTES:
         return compare(key=write.key, target=compare.MOD, result=compare.EQUAL, mod_revision=write.mod_revision)
-    similar = _range(write.key[:LONG_KEY_BYTES])
+    similar = _range(write.key[:NAMED_BYTES])
     return compare(**similar, target=compare.MOD, result=compare.LESS, mod_revision=write.read_at + 1)
 
 

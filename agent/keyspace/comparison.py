@@ -42,6 +42,7 @@ class Compared(NamedTuple):
     entry: Entry
     lease: int  # in the snapshot
     mod_revision: int  # in the cluster; 0: it is missing; or SAME_VALUE
+    current_lease: int  # in the cluster
 
     @property
     def state(self) -> State:
@@ -61,7 +62,7 @@ class Choice:
 
 
 class Comparison:
-    """The result for each key of the snapshot, in 16 bytes of memory. Keys that only the cluster has are not read."""
+    """The result for each key of the snapshot, in 24 bytes of memory. Keys that only the cluster has are not read."""
 
     def __init__(
         self,
@@ -71,14 +72,14 @@ class Comparison:
     ) -> None:
         self.index = index
         self.is_of_kubernetes = False
-        self._leases, self._revisions = array("q"), array("q")
+        self._leases, self._revisions, self._current_leases = array("q"), array("q"), array("q")
         for batch in batches(self._existing(), weight, MOST_OPERATIONS):
             for entry, current in zip(batch, get([each.key for each in batch]), strict=True):
                 self._note(index.read(entry), current)
             on_keys(len(self._leases))
 
     def __iter__(self) -> Iterator[Compared]:
-        return map(Compared, self._existing(), self._leases, self._revisions)
+        return map(Compared, self._existing(), self._leases, self._revisions, self._current_leases)
 
     def _existing(self) -> Iterator[Entry]:
         return (each for each in self.index.entries() if not each.deleted)
@@ -87,6 +88,7 @@ class Comparison:
         same = current is not None and current.value == old.value
         self._leases.append(old.lease)
         self._revisions.append(SAME_VALUE if same else 0 if current is None else current.mod_revision)
+        self._current_leases.append(0 if current is None else current.lease)
         self.is_of_kubernetes |= old.key.startswith(KUBERNETES_PREFIX) or old.value.startswith(KUBERNETES_VALUES)
 
 

@@ -5,6 +5,7 @@ A condition cannot tell a missing key from one that a client has written and del
 
 from __future__ import annotations
 
+import math
 import threading
 from collections.abc import Iterator
 from datetime import timedelta
@@ -26,7 +27,7 @@ class Deletions:
         self._failure: CallError | None = None
         with scratch.refusing():
             self._tables = scratch.temporary_tables()
-            self._tables.execute("CREATE TABLE deleted (key PRIMARY KEY, revision)")
+            self._tables.execute("CREATE TABLE deleted (key, revision, PRIMARY KEY (key, revision))")
         self._thread = threading.Thread(target=self._read, args=(events,), name="deletions", daemon=True)
         self._thread.start()
 
@@ -35,11 +36,11 @@ class Deletions:
         self._thread.join()
         self._tables.close()
 
-    def first(self, key: bytes) -> int | None:
-        """Return the revision of the key's first deletion so far, or None if none was seen."""
+    def has(self, key: bytes, after: int, before: float = math.inf) -> bool:
+        """Return whether a deletion of the key between these revisions was seen so far."""
+        query = "SELECT 1 FROM deleted WHERE key = ? AND revision > ? AND revision < ?"
         with self._changed, scratch.refusing():
-            found = self._tables.execute("SELECT revision FROM deleted WHERE key = ?", (key,)).fetchone()
-        return None if found is None else int(found[0])
+            return self._tables.execute(query, (key, after, before)).fetchone() is not None
 
     def require_watch(self) -> None:
         """Return once the watch is confirmed, unless it has ended since."""

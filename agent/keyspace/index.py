@@ -22,6 +22,7 @@ SELECT key, revision, deleted, value_bytes, stored_bytes, at, length,
 FROM records GROUP BY key ORDER BY key"""
 """With `max`, SQLite takes the plain columns from the row that has the maximum: the key's newest record."""
 
+TABLE_BYTES = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"
 ENTRIES = "SELECT key, revision, deleted, value_bytes, stored_bytes, at, length, versions, all_bytes FROM keys"
 
 
@@ -60,11 +61,18 @@ class KeyIndex:
 
     def build(self, wanted: Callable[[bytes], bool], on_bytes: Callable[[int], None] = lambda _: None) -> None:
         """Read the whole snapshot once, and sort the wanted keys."""
-        records = self.database.records(on_bytes)
+
+        def on_progress(read_bytes: int) -> None:
+            scratch.require_room(0)
+            on_bytes(read_bytes)
+
+        records = self.database.records(on_progress)
         kept = (each for each in records if each.revision <= self.revision and wanted(each.key))
         with self._translating():
             self._tables.execute(RECORDS)
             self._tables.executemany("INSERT INTO records VALUES (?, ?, ?, ?, ?, ?, ?)", kept)
+            (table_bytes,) = self._tables.execute(TABLE_BYTES).fetchone()
+            scratch.require_room(3 * table_bytes)  # for the sorted runs, their merge, and the result
             self._tables.execute(KEYS)
 
     def close(self) -> None:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from itertools import pairwise
+from operator import itemgetter
 from pathlib import Path
 
 from agent.etcd.files import key_versions
@@ -13,8 +15,8 @@ from agent.system import durable
 SAMPLED_PAGES = 400
 """With these, the standard error of a share is at most 2.5 points."""
 
-MOST_LEVELS, MOST_BYTES = 3, 100
-"""The status page needs no login, so it names only short prefixes, and never a key."""
+MOST_LEVELS, MOST_BYTES, LEAST_SHARE = 3, 100, 0.1
+"""The status page needs no login. It never names a key, and a deeper level only if that is short and large."""
 
 
 def largest_prefix_in(database: Path) -> tuple[bytes, float] | None:
@@ -24,19 +26,28 @@ def largest_prefix_in(database: Path) -> tuple[bytes, float] | None:
 
 
 def largest_prefix(sample: Iterable[tuple[bytes, float]]) -> tuple[bytes, float] | None:
-    """Return the largest prefix with its share, or a longer one that has most of that. None if no key has one."""
+    """Return the largest prefix with its share, or a longer one that has most of that.
+
+    Return None if the keys without a prefix take more.
+    """
     shares: defaultdict[bytes, defaultdict[bytes, float]] = defaultdict(lambda: defaultdict(float))
+    without_prefix = 0.0
     for key, share in sample:
-        prefix = b""
-        for _ in range(MOST_LEVELS):
-            child, _ = child_of(prefix, key, b"/")
-            if child == key or len(child) > MOST_BYTES:
-                break
-            shares[prefix][child] += share
-            prefix = child
-    found, least = None, 0.0
-    children = shares[b""]
-    while children and (child_and_share := max(children.items(), key=lambda each: each[1]))[1] > least:
-        found, least = child_and_share, least or child_and_share[1] / 2
-        children = shares[found[0]]
+        prefixes = list(_prefixes(key))
+        without_prefix += 0 if prefixes else share
+        for parent, child in pairwise((b"", *prefixes)):
+            shares[parent][child] += share
+    found, least, children = None, without_prefix, shares[b""]
+    while children and (largest := max(children.items(), key=itemgetter(1)))[1] > least:
+        least = least if found else max(LEAST_SHARE, largest[1] / 2)
+        found, children = largest, shares[largest[0]]
     return found
+
+
+def _prefixes(key: bytes) -> Iterator[bytes]:
+    prefix = b""
+    for _level in range(MOST_LEVELS):
+        prefix, _ = child_of(prefix, key, b"/")
+        if prefix == key or len(prefix) > MOST_BYTES:
+            return
+        yield prefix

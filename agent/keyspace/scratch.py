@@ -25,13 +25,18 @@ def folder() -> str:
     return os.environ.get("TMPDIR") or ON_DISK
 
 
+def require_room(size_bytes: int) -> None:
+    """Raise Refused if this many bytes would nearly fill the disk, which etcd may be using. May raise OSError."""
+    free, needed = shutil.disk_usage(folder()).free, size_bytes + SPARE_BYTES
+    if free < needed:
+        why = f"{free / 1e6:.0f} MB are free in {folder()}, and reading the snapshot needs {needed / 1e6:.0f} MB more"
+        raise Refused(f"{why}: {HINT}", UnknownReason.OURS)
+
+
 def temporary_file(size_bytes: int) -> IO[bytes]:
-    """Return a file for this many bytes. Raise Refused if they would fill the disk, which etcd may be using."""
+    """Return a file for this many bytes. Raise Refused if there is no room."""
     with durable.refusing(f"making a file in {folder()} (TMPDIR names another folder)"):
-        free, needed = shutil.disk_usage(folder()).free, size_bytes + SPARE_BYTES
-        if free < needed:
-            why = f"{free / 1e6:.0f} MB are free in {folder()}, and the snapshot needs {needed / 1e6:.0f} MB"
-            raise Refused(f"{why}: {HINT}", UnknownReason.OURS)
+        require_room(size_bytes)
         return tempfile.TemporaryFile(buffering=0, dir=folder())
 
 

@@ -2,7 +2,7 @@
 
 - Each key has its own condition: it is as the comparison found it.
 - A key that a client has deleted since then is left out. If the watch shows that only after the write, it is undone.
-- A write without a reply is not sent again. A new comparison shows whether it took place.
+- A write without a reply is neither sent again nor undone: its keys are reported, and the run ends.
 """
 
 from __future__ import annotations
@@ -18,17 +18,15 @@ from agent.interfaces import Clock
 from agent.keyspace.comparison import Compared, Leases, batches, weight
 from agent.keyspace.deletions import Deletions
 from agent.keyspace.index import KeyIndex
-from agent.model.faults import Refused
+from agent.model.faults import CallError, Refused
 
 
 class Outcome(StrEnum):
     WRITTEN = "written"
-    CHANGED = "changed meanwhile"
-    LEASE_ENDED = "its lease has ended"
-    TOO_LARGE = "too large for a transaction"
-
-
-Outcomes = list[tuple[bytes, Outcome]]
+    CHANGED = "left out: changed meanwhile"
+    LEASE_ENDED = "left out: the lease has ended"
+    TOO_LARGE = "left out: too large for a transaction"
+    UNKNOWN = "unknown: perhaps written, even over a deletion in the last moment"
 
 
 @dataclass(slots=True)
@@ -43,34 +41,51 @@ class Writer:
     leases: Leases | None
     _lease_for: dict[int, int | None] = field(default_factory=dict)  # by the old lease; None: it has ended
 
-    def run(self, keys: Iterable[Compared], per_second: int, clock: Clock) -> Iterator[Outcomes]:
-        """Write the keys, and yield the outcomes of each batch once it is settled. The caller may stop there."""
+    def run(
+        self, keys: Iterable[Compared], per_second: int, clock: Clock, stopped: Callable[[], bool]
+    ) -> Iterator[tuple[bytes, Outcome]]:
+        """Write the keys, and yield the outcome of each. `stopped` ends the run between two batches."""
         for batch in batches(keys, lambda each: weight(each.entry), min(MOST_OPERATIONS, per_second)):
+            if stopped():
+                return
             next_at = clock.now() + timedelta(seconds=sum(weight(each.entry) for each in batch) / per_second)
-            outcomes = self._write(batch)
+            yield from self._write(batch)
             clock.sleep(next_at - clock.now())
-            yield outcomes
 
-    def _write(self, batch: Sequence[Compared]) -> Outcomes:
+    def _write(self, batch: Sequence[Compared]) -> Iterator[tuple[bytes, Outcome]]:
         self.deletions.require_watch()
-        prepared = [(each.entry.key, self._prepared(each)) for each in batch]
+        prepared = {each.entry.key: self._prepared(each) for each in batch}
+        writes = [each for each in prepared.values() if isinstance(each, Write)]
+        outcomes = {key: each if isinstance(each, Outcome) else Outcome.UNKNOWN for key, each in prepared.items()}
+        sent = None
         try:
-            sent = self._send([each for _, each in prepared if isinstance(each, Write)])
-        except Refused as refusal:  # a single key makes etcd refuse the whole transaction
-            is_lease = NO_LEASE in str(refusal)
-            if not is_lease and not any(text in str(refusal) for text in TOO_LARGE):
-                raise
-            if len(batch) > 1:
-                return [outcome for each in batch for outcome in self._write([each])]
-            if is_lease:
-                self._lease_for[batch[0].lease] = None
-            return [(batch[0].entry.key, Outcome.LEASE_ENDED if is_lease else Outcome.TOO_LARGE)]
-        return [(key, sent[key] if isinstance(each, Write) else each) for key, each in prepared]
+            sent = self.write(writes) if writes else (0, [])
+            outcomes |= self._settled(writes, *sent)
+        except CallError as trouble:
+            if sent is None and isinstance(trouble, Refused):
+                yield from self._one_by_one(batch, trouble)
+                return
+            yield from outcomes.items()
+            raise
+        yield from outcomes.items()
+
+    def _one_by_one(self, batch: Sequence[Compared], refusal: Refused) -> Iterator[tuple[bytes, Outcome]]:
+        """Find the keys for which etcd has refused a whole transaction. Raise a refusal that concerns all keys."""
+        is_lease = NO_LEASE in str(refusal)
+        if not is_lease and not any(text in str(refusal) for text in TOO_LARGE):
+            raise refusal
+        if len(batch) > 1:
+            for each in batch:
+                yield from self._write([each])
+            return
+        if is_lease:
+            self._lease_for[batch[0].lease] = None
+        yield batch[0].entry.key, Outcome.LEASE_ENDED if is_lease else Outcome.TOO_LARGE
 
     def _prepared(self, key: Compared) -> Write | Outcome:
-        if self.deletions.first(key.entry.key) is not None:
+        if self.deletions.has(key.entry.key, after=key.mod_revision):
             return Outcome.CHANGED
-        lease = self._lease(key.lease)
+        lease = key.current_lease or self._lease(key.lease)  # a client's lock must still expire
         if lease is None:
             return Outcome.LEASE_ENDED
         return Write(key.entry.key, self.index.read(key.entry).value, key.mod_revision, self.compared_at, lease)
@@ -84,15 +99,14 @@ class Writer:
             self._lease_for[old] = None if ttl is None else self.grant_lease(ttl)
         return self._lease_for.get(old, old)
 
-    def _send(self, writes: Sequence[Write]) -> dict[bytes, Outcome]:
-        if not writes:
-            return {}
-        revision, succeeded = self.write(writes)
-        written = {each.key for each, took_place in zip(writes, succeeded, strict=True) if took_place}
-        if written:
+    def _settled(self, writes: Sequence[Write], revision: int, succeeded: Sequence[bool]) -> dict[bytes, Outcome]:
+        """Undo the writes that have revived a key which a client deleted after the comparison."""
+        if any(succeeded):
             self.deletions.wait_for(revision)
-        for key in sorted(written):
-            if (self.deletions.first(key) or revision) < revision:
-                self.write([Write(key, None, revision, revision)])
-                written.remove(key)
-        return {each.key: Outcome.WRITTEN if each.key in written else Outcome.CHANGED for each in writes}
+        outcomes = {}
+        for each, took_place in zip(writes, succeeded, strict=True):
+            revived = took_place and self.deletions.has(each.key, after=each.mod_revision, before=revision)
+            if revived:
+                self.write([Write(each.key, None, revision, revision)])
+            outcomes[each.key] = Outcome.WRITTEN if took_place and not revived else Outcome.CHANGED
+        return outcomes

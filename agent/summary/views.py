@@ -102,7 +102,7 @@ class LargestPrefix:
     """An estimate for a database that is nearly full."""
 
     read_at: Time
-    prefix: str | None  # quoted; None: its keys have no prefix
+    prefix: str | None  # quoted; None: most of it is in keys without a prefix
     percent: Count = 0  # of the database's file
 
 

@@ -27,7 +27,7 @@ from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.snapshot import Manifest, Origin, SnapshotName
 from agent.settings.schema import Settings
 from tests.contracts.aws_stand_in import REAL, REGION
-from tests.contracts.etcd_cluster import Server, running
+from tests.contracts.etcd_cluster import Server, running, wait_until
 from tests.etcd_versions import EtcdVersion
 
 ODD = {
@@ -102,6 +102,12 @@ class KeysRig:
 
     def values(self) -> dict[bytes, bytes]:
         return {key: base64.b64decode(each.get("value", "")) for key, each in self.stored().items()}
+
+    def restart(self, **environment: str) -> None:
+        self.server.kill()
+        self.server.environment = {**self.server.environment, **environment}
+        self.server.start([self.server])
+        wait_until(self.server.healthy, "etcd does not return")
 
     def snapshot(self) -> str:
         """Store a snapshot that is dated a day after the previous one, and return its name."""

@@ -7,9 +7,11 @@ import random
 import signal
 import subprocess
 import threading
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
 from typing import cast
@@ -22,9 +24,11 @@ from agent.interfaces import Clock
 from agent.keyspace.comparison import KEY_BYTES, Comparison
 from agent.keyspace.deletions import Deletions
 from agent.keyspace.writing import Outcome, Writer
+from agent.model.faults import Unavailable
+from agent.model.known import UnknownReason
 from agent.settings.schema import Settings
 from tests.contracts.etcd_calls import enable_auth, etcdctl
-from tests.contracts.etcd_cluster import wait_until
+from tests.contracts.etcd_cluster import PATIENCE_S, wait_until
 from tests.contracts.keys_rig import ODD, KeysRig, Ran
 from tests.etcd_versions import EtcdVersion
 
@@ -115,7 +119,7 @@ def test_what_clients_do_while_the_operator_reads_is_kept_even_with_overwrite(ke
         keys.delete(b"/p/0004")
         ran = answer("overwrite")
     assert ran.out.endswith("2 of 6 keys written; 4 left out: changed meanwhile.\n")
-    assert "left out: /p/0001  changed meanwhile" in ran.out
+    assert "  /p/0001  left out: changed meanwhile" in ran.out
     del pairs[b"/p/0001"], pairs[b"/p/0004"]
     assert (ran.code, keys.values()) == (0, pairs | {b"/p/0000": b"unseen", b"/p/0003": b"unseen"})
 
@@ -160,46 +164,84 @@ class StepClock:
         self.slept += duration
 
 
-def written_with(
-    keys: KeysRig, before_write: Callable[[Sequence[Write]], None], clock: StepClock, rate: int
-) -> dict[bytes, Outcome]:
-    """Give /p/ back, and call the function in the last moment before each transaction."""
+@contextmanager
+def writer_for(keys: KeysRig, late: threading.Event | None = None) -> Iterator[tuple[Writer, Callable[[], Comparison]]]:
+    """Provide the parts of `give-back`, for a test that acts between them. The watch shows no event before `late`."""
     url, snapshots = keys.server.client_url, Snapshots(Settings.load(keys.config))
-    with closing(KeyClient()) as etcd, snapshots.open(Source("latest"), starting_with(b"/p/")) as index:
+
+    def delayed(events: Iterator[list[Event]]) -> Iterator[list[Event]]:
+        for each in events:
+            assert late is None or not each or late.wait(PATIENCE_S)
+            yield each
+
+    with ExitStack() as stack:
+        etcd = stack.enter_context(closing(KeyClient()))
+        index = stack.enter_context(snapshots.open(Source("latest"), starting_with(b"/p/")))
+        _, revision = etcd.position(url, b"/p/")
+        with etcd.watch(url, b"/p/", revision) as events:
+            deletions = stack.enter_context(closing(Deletions(delayed(events))))
+            writer = Writer(index, partial(etcd.write, url), partial(etcd.grant_lease, url), deletions, revision, None)
+            yield writer, lambda: Comparison(index, partial(etcd.get, url))
+
+
+def run(writer: Writer, comparison: Comparison, clock: StepClock | None = None) -> Iterator[tuple[bytes, Outcome]]:
+    return writer.run(comparison, 10, cast("Clock", clock or StepClock()), lambda: False)
+
+
+def test_a_deletion_that_the_watch_shows_late_is_restored_unless_the_key_was_written_again(keys: KeysRig) -> None:
+    lost(keys, 3)
+    late = threading.Event()
+    with writer_for(keys, late) as (writer, compare):
+        keys.put({b"/p/0000": b"passing"})
+        keys.delete(b"/p/0000")
+        keys.put({b"/p/0000": b"seen by the operator"})
+        comparison = compare()
+        keys.put({b"/p/0001": b"passing"})
+        keys.delete(b"/p/0001")
 
         def write(writes: Sequence[Write]) -> tuple[int, list[bool]]:
-            before_write(writes)
-            return etcd.write(url, writes)
+            late.set()
+            return writer.write(writes)
 
-        _, revision = etcd.position(url, b"/p/")
-        events: Iterator[list[Event]]
-        with etcd.watch(url, b"/p/", revision) as events:
-            deletions = Deletions(events)
-            writer = Writer(index, write, partial(etcd.grant_lease, url), deletions, revision, None)
-            batches = list(writer.run(Comparison(index, partial(etcd.get, url)), rate, cast("Clock", clock)))
-        deletions.close()
-    return dict(outcome for batch in batches for outcome in batch)
+        outcomes = [outcome for _, outcome in run(replace(writer, write=write), comparison)]
+    assert outcomes == [Outcome.WRITTEN, Outcome.CHANGED, Outcome.WRITTEN]
+    assert keys.values() == {b"/p/0000": b"old", b"/p/0002": b"old"}
 
 
-def test_a_deletion_in_the_last_moment_is_restored(keys: KeysRig) -> None:
-    pairs = lost(keys, 2)
+def test_a_write_without_a_reply_ends_the_run_and_names_its_keys(keys: KeysRig) -> None:
+    pairs, outcomes = lost(keys, 15), list[tuple[bytes, Outcome]]()
+    with writer_for(keys) as (writer, compare):
 
-    def writes_and_deletes(writes: Sequence[Write]) -> None:
-        if len(writes) == len(pairs):
-            keys.put({b"/p/0000": b"passing"})
-            keys.delete(b"/p/0000")
+        def write(writes: Sequence[Write]) -> tuple[int, list[bool]]:
+            writer.write(writes)
+            raise Unavailable(UnknownReason.TIMEOUT, "no reply")
 
-    outcomes = written_with(keys, writes_and_deletes, StepClock(), 100)
-    assert outcomes == {b"/p/0000": Outcome.CHANGED, b"/p/0001": Outcome.WRITTEN}
-    assert keys.values() == {b"/p/0001": b"old"}
+        with pytest.raises(Unavailable, match="no reply"):
+            outcomes.extend(run(replace(writer, write=write), compare()))
+    assert outcomes == [(key, Outcome.UNKNOWN) for key in list(pairs)[:10]]
+    assert len(keys.values()) == 10
 
 
 def test_the_rate_bounds_keys_and_bytes(keys: KeysRig) -> None:
     keys.put({b"/p/large": bytes(20 * KEY_BYTES - len(b"/p/large"))})
     lost(keys, 25)
-    clock, sent = StepClock(), list[tuple[float, int]]()
-    written_with(keys, lambda writes: sent.append((clock.slept.total_seconds(), len(writes))), clock, 10)
-    assert (sent, clock.slept.total_seconds()) == ([(0, 10), (1, 10), (2, 5), (2.5, 1)], 4.5)
+    clock = StepClock()
+    with writer_for(keys) as (writer, compare):
+        times = [clock.slept.total_seconds() for _ in run(writer, compare(), clock)]
+    assert (Counter(times), clock.slept.total_seconds()) == ({0: 10, 1: 10, 2: 5, 2.5: 1}, 4.5)
+
+
+def test_long_keys_that_begin_alike_do_not_hinder_each_other(keys: KeysRig) -> None:
+    keys.put({b"/p/" + b"k" * 5000 + b"%d" % number: b"" for number in range(100)})
+    lost(keys, 1)
+    assert give_back(keys, "--yes").out.endswith("101 of 101 keys written.\n")
+
+
+def test_an_overwritten_key_keeps_the_lease_that_it_has_now(keys: KeysRig) -> None:
+    pairs = lost(keys, 1)
+    keys.put({b"/p/0000": b"a lock"}, lease := keys.grant(3600))
+    assert give_back(keys, "--yes", "--overwrite").code == 0
+    assert (keys.values(), keys.stored()[b"/p/0000"]["lease"]) == (pairs, str(lease))
 
 
 @pytest.mark.parametrize("how", [signal.SIGINT, signal.SIGKILL])
@@ -213,7 +255,7 @@ def test_a_stopped_run_is_finished_by_the_next(keys: KeysRig, how: signal.Signal
         out, _ = process.communicate()
     if how is signal.SIGINT:
         assert process.returncode == 130
-        assert f"\n{len(keys.values())} of 300 keys written.\nStopped: run the same command again" in out
+        assert f"\n{len(keys.values())} of 300 keys written.\nStopped: to do the rest" in out
     assert give_back(keys, "--yes").code == 0
     assert keys.values() == pairs
     assert {each["version"] for each in keys.stored().values()} == {"1"}
@@ -222,12 +264,10 @@ def test_a_stopped_run_is_finished_by_the_next(keys: KeysRig, how: signal.Signal
 def test_nothing_is_written_after_the_watch_has_broken(keys: KeysRig) -> None:
     lost(keys, 3)
     with asked(keys) as answer:
-        keys.server.kill()
-        keys.server.start([keys.server])
-        wait_until(keys.server.healthy, "etcd does not return")
+        keys.restart()
         ran = answer("yes")
     assert (ran.code, keys.values()) == (1, {})
-    assert "run the same command again" in ran.err
+    assert "run it again with --from snapshots/" in ran.err
 
 
 @pytest.mark.every_line
@@ -267,10 +307,7 @@ def test_the_operator_is_asked_about_leases_and_warned_of_kubernetes(keys: KeysR
 def test_a_key_that_is_too_large_now_stops_no_other(keys: KeysRig) -> None:
     keys.put({b"/p/large": bytes(100_000), b"/p/larger": bytes(1_000_000)})
     pairs = lost(keys, 2)
-    keys.server.kill()
-    keys.server.environment = {**keys.server.environment, "ETCD_MAX_REQUEST_BYTES": "50000"}
-    keys.server.start([keys.server])
-    wait_until(keys.server.healthy, "etcd does not return")
+    keys.restart(ETCD_MAX_REQUEST_BYTES="50000")
     ran = give_back(keys, "--yes")
     assert (ran.code, keys.values()) == (1, pairs)
     assert "2 left out: too large" in ran.out
@@ -278,6 +315,7 @@ def test_a_key_that_is_too_large_now_stops_no_other(keys: KeysRig) -> None:
 
 def test_keys_that_could_fill_the_database_are_refused(keys: KeysRig) -> None:
     lost(keys, 8, bytes(1_000_000))
+    keys.compact(keys.delete(b"/p/"))  # free pages are no room
     ran = give_back(keys, "--yes", "--set", "etcd.quota_backend_bytes=16MiB")
     assert (ran.code, "could fill the database" in ran.err, keys.values()) == (1, True, {})
 

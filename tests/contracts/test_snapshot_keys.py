@@ -6,6 +6,8 @@ import base64
 import json
 import os
 import random
+import re
+import shutil
 import subprocess
 from hashlib import sha256
 from pathlib import Path
@@ -15,9 +17,11 @@ import pytest
 
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt, btree
+from agent.host.etcd_restore import restore, restore_tool
 from agent.keyspace.largest import largest_prefix_in
 from tests.contracts.etcd_cluster import wait_until
 from tests.contracts.keys_rig import ODD, KeysRig, encoded
+from tests.etcd_versions import EtcdVersion
 from tests.lab.harness import in_background
 
 pytestmark = pytest.mark.etcd
@@ -58,11 +62,13 @@ def with_history(keys: KeysRig) -> int:
 @pytest.mark.every_line
 def test_the_totals_equal_etcds(keys: KeysRig, etcd: EtcdClient) -> None:
     compacted = with_history(keys)
+    keys.snapshot()  # commits what etcd has buffered
+    keys.restart()  # etcd counts freed pages as in use for some transactions; now only those of its start
     keys.snapshot()
     found, status, values = space(keys), etcd.status(keys.server.client_url), keys.values()
     assert (found["revision"], found["compact_revision"]) == (status.revision, compacted)
     assert found["size_bytes"] == status.db_size_bytes
-    assert 0 <= status.db_size_in_use_bytes - found["in_use_bytes"] <= 256 * PAGE, "etcd adds what it has just freed"
+    assert found["in_use_bytes"] == pytest.approx(status.db_size_in_use_bytes, abs=16 * PAGE)
 
     def check(node: Any) -> None:
         path = node["path"].encode()
@@ -185,9 +191,39 @@ def test_a_diff_tells_each_change_with_its_revision_while_that_is_known(keys: Ke
     assert f"by revision {changed}, up to which the history is compacted; try --from {first}" in (
         keys.run("snapshot", "get", "/p/early").err
     )
-    assert "never existed\n" in keys.run("snapshot", "get", "/p/added", "--from", first).err
+    assert "never written" in keys.run("snapshot", "get", "/p/added", "--from", first).err
     assert "use an older snapshot" in keys.run("snapshot", "export", "--from", f"latest@{written}").err
     assert "use a newer snapshot" in keys.run("snapshot", "export", "--from", "latest@1000").err
+
+
+@pytest.mark.every_line
+def test_a_snapshot_after_a_recovery_is_read(keys: KeysRig, version: EtcdVersion, etcd: EtcdClient) -> None:
+    keys.put(pairs := numbered("/k/", 50, 100))
+    server, file = keys.server, keys.config.with_name("snapshot.db")
+    file.write_bytes(b"".join(etcd.snapshot(server.client_url)))
+    server.kill()
+    shutil.rmtree(server.data)
+    member, peer_url = server.name, server.peer_url
+    cluster = ((member, peer_url),)
+    tool = restore_tool(str(version.etcd))
+    restore(
+        tool, file, server.data, name=member, peer_url=peer_url, token="t", initial_cluster=cluster, bump_revision=1000
+    )
+    keys.restart()
+    for more in ({}, {b"/l": b"later"}):
+        revision = keys.put(more) if more else etcd.status(server.client_url).revision
+        keys.snapshot()
+        found = space(keys)
+        assert (found["revision"], found["compact_revision"]) == (revision, 1002)
+        assert found["tree"]["keys"] == found["tree"]["versions"] == len(pairs | more)
+
+
+def test_damage_to_older_keys_does_not_change_the_revision(keys: KeysRig, etcd: EtcdClient) -> None:
+    revision, file = keys.put(numbered("/k/", 300, 100)), keys.config.with_name("snapshot.db")
+    database = b"".join(etcd.snapshot(keys.server.client_url))
+    older = re.compile(rb"\0{7}[\2-\4]_\0{7}[\0-\x62]")  # every name of a record, but the last of each transaction
+    file.write_bytes(older.sub(b"\xff" * 17, database))
+    assert bolt.read(file).revision == revision == 4
 
 
 def test_a_damaged_database_is_refused_and_never_counted_in_part(keys: KeysRig, etcd: EtcdClient) -> None:
@@ -211,8 +247,8 @@ def test_a_missing_folder_for_temporary_files_is_named(keys: KeysRig, monkeypatc
 @pytest.mark.every_line
 def test_a_sample_finds_the_largest_prefix_while_etcd_writes(keys: KeysRig) -> None:
     keys.put(numbered("/freed/", 8, 1_000_000))
-    keys.put(numbered("/app/many/", 10_000, 100))
     keys.put(numbered("/app/few/", 8, 1_000_000))
+    keys.put(numbered("/app/many/", 10_000, 100))  # each write moves the last leaf, so that must be a small one
     keys.delete(b"/freed/")
     keys.compact(revision := keys.put({b"/busy": b""}))
     wait_until(lambda: bolt.read(database_of(keys)).compact_revision == revision, "the compaction is not stored")
@@ -221,4 +257,6 @@ def test_a_sample_finds_the_largest_prefix_while_etcd_writes(keys: KeysRig) -> N
     few = exact["tree"]["children"][0]["children"][0]
     with in_background(lambda: keys.put({b"/busy": b""}), 0.01):
         found = largest_prefix_in(database_of(keys))
-    assert found == (b"/app/few/", pytest.approx(few["stored_bytes"] / exact["size_bytes"], abs=0.1))
+    assert found is not None
+    assert found[0] == b"/app/few/"
+    assert found[1] == pytest.approx(few["stored_bytes"] / exact["size_bytes"], abs=0.05)

@@ -56,8 +56,10 @@ def test_history_is_all_but_the_current_version() -> None:
         ({b"/tokens/secret/": 1}, (b"/tokens/", 1)),
         ({b"/a/" + b"b" * 100 + b"/c": 1}, (b"/a/", 1)),
         ({b"secret": 1, b"/secret": 1}, None),
+        ({b"plain": 0.9, b"/a/1": 0.02}, None),
+        ({b"/tokens/secret/1": 0.02}, (b"/tokens/", 0.02)),
         ({}, None),
     ],
 )
-def test_the_largest_prefix_is_short_and_never_a_key(sample: dict[bytes, int], expected: object) -> None:
+def test_the_largest_prefix_is_short_and_never_a_key(sample: dict[bytes, float], expected: object) -> None:
     assert largest_prefix(sample.items()) == expected

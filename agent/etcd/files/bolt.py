@@ -18,7 +18,6 @@ from agent.model.members import MemberEntry
 
 ATTEMPTS = 50
 CHUNK_BYTES = 1 << 20
-AFTER_ALL_REVISIONS = b"\xff"
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +85,7 @@ def contents(tree: Tree) -> Contents:
         return Contents(
             consistent_index=_number(meta, b"consistent_index"),
             term=_number(meta, b"term"),
-            revision=max(1, _newest_revision(tree, buckets.get(b"key")), compacted),  # as in etcd's mvcc/kvstore
+            revision=max(1, _revision(tree.last_key(buckets.get(b"key"))), compacted),  # as in etcd's mvcc/kvstore
             members=tuple(_member(key, value) for key, value in tree.pairs(buckets.get(b"members"))),
             removed=frozenset(MemberId(int(key, 16)) for key, _ in tree.pairs(buckets.get(b"members_removed"))),
             cluster_version=_text(dict(tree.pairs(buckets.get(b"cluster"))), b"clusterVersion"),
@@ -105,11 +104,6 @@ def _is_same_file(path: Path, descriptor: int) -> bool:
     """Return whether the path is still the open file. etcd replaces it to defragment or to install a snapshot."""
     now, then = path.stat(), os.fstat(descriptor)
     return (now.st_dev, now.st_ino) == (then.st_dev, then.st_ino)
-
-
-def _newest_revision(tree: Tree, bucket: bytes | None) -> int:
-    elements = () if bucket is None else tree.leaf_of(bucket, AFTER_ALL_REVISIONS).elements()
-    return max((_revision(key) for _, key, _, _ in elements), default=0)
 
 
 def _revision(encoded: bytes) -> int:

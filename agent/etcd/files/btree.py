@@ -79,6 +79,13 @@ class Page(NamedTuple):
                 raise Damage("database: a key or a value reaches beyond its page")
             yield flags, self.content[at + offset : begin], begin, begin + value_length
 
+    def last_key(self) -> bytes:
+        for at, (_, offset, length, _) in list(self._headers(LEAF))[-1:]:
+            if at + offset + length > len(self.content):
+                raise Damage("database: a key reaches beyond its page")
+            return self.content[at + offset : at + offset + length]
+        return b""
+
     def _headers(self, header: struct.Struct) -> Iterator[tuple[int, tuple[int, ...]]]:
         end = PAGE.size + PAGE.unpack_from(self.content)[2] * header.size
         return zip(range(PAGE.size, end, header.size), header.iter_unpack(self.content[PAGE.size : end]), strict=True)
@@ -137,6 +144,16 @@ class Tree:
         yield page
         for _, child in page.children() if page.is_branch else ():
             yield from self._below(self._page(child, depth + 1), depth + 1)
+
+    def last_key(self, bucket: bytes | None) -> bytes:
+        """Return the bucket's last key, or no bytes. It depends on no other key, so damage there cannot falsify it."""
+        if bucket is None:
+            return b""
+        page, depth = self._top(bucket), 0
+        while page.is_branch:
+            depth += 1
+            page = self._page(page.children()[-1][1], depth)
+        return page.last_key()
 
     def leaf_of(self, bucket: bytes, key: bytes) -> Page:
         """Return the leaf that has this key, or would have it."""

@@ -2,6 +2,7 @@
 
 The bucket `key` has one record for each write that no compaction has dropped, in the order of revisions. A record's
 name is its revision, followed by `t` for a deletion. Its content is a `KeyValue`; that of a deletion has only the key.
+A restore that bumps the revision adds a record without content.
 """
 
 from __future__ import annotations
@@ -100,6 +101,8 @@ def _own_bytes(page: Page) -> int:
 def _records_of(leaf: Page) -> Iterator[Record]:
     offset, content = leaf
     for _, name, begin, end in leaf.elements():
+        if begin == end:
+            continue
         length, at = varint(content, begin + 1)
         if content[begin] != KEY_TAG or at + length > end:
             raise Damage("database: a record has no key")
@@ -118,7 +121,7 @@ def _records_of(leaf: Page) -> Iterator[Record]:
 def sample(path: Path, count: int) -> Iterator[tuple[bytes, float]]:
     """Yield the keys on `count` pages, each with the share of the file that it stands for. Raise OSError.
 
-    etcd may be running. Each page is read in the newest transaction, and left out if etcd overwrites it meanwhile.
+    etcd may be running. Each page is read in the newest transaction, and left out if it is not valid by then.
     """
     chance = random.Random(0)  # evenly spaced pages could keep in step with a pattern of writes
     with path.open("rb", buffering=0) as file:
