@@ -241,7 +241,7 @@ def test_an_overwritten_key_keeps_the_lease_that_it_has_now(keys: KeysRig) -> No
     pairs = lost(keys, 1)
     keys.put({b"/p/0000": b"a lock"}, lease := keys.grant(3600))
     assert give_back(keys, "--yes", "--overwrite").code == 0
-    assert (keys.values(), keys.stored()[b"/p/0000"]["lease"]) == (pairs, str(lease))
+    assert (keys.values(), keys.stored()[b"/p/0000"].get("lease")) == (pairs, str(lease))
 
 
 @pytest.mark.parametrize("how", [signal.SIGINT, signal.SIGKILL])

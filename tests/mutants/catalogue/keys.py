@@ -1,0 +1,45 @@
+"""Reading a snapshot's keys, and giving them back."""
+
+from tests.mutants.mutant import Mutant, always, never, replaces, returns
+
+WHILE_ASKED = "test_what_clients_do_while_the_operator_reads_is_kept_even_with_overwrite"
+LATE_WATCH = "test_a_deletion_that_the_watch_shows_late_is_restored_unless_the_key_was_written_again"
+
+MUTANTS = (
+    Mutant(
+        "give-back-writes-without-a-condition",
+        "A value that a client wrote while the operator was reading is lost.",
+        WHILE_ASKED,
+        replaces("KeyClient.write", "[_is_unchanged(...)]", "[]"),
+    ),
+    Mutant(
+        "give-back-overwrites-unasked",
+        "Newer values are lost although the operator wanted only the missing keys.",
+        "test_only_missing_keys_are_written_unless_overwrite_is_named",
+        always("Choice.selects", "overwrite"),
+    ),
+    Mutant(
+        "give-back-revives-a-deleted-key",
+        "A key that a client deleted in the last moment is back.",
+        LATE_WATCH,
+        never("Writer._settled", "deletions.has(...)"),
+    ),
+    Mutant(
+        "give-back-undoes-for-an-old-deletion",
+        "A key that a client has deleted and written again is deleted by the command.",
+        LATE_WATCH,
+        replaces("Writer._settled", "each.mod_revision", "0"),
+    ),
+    Mutant(
+        "give-back-strips-a-lease",
+        "A client's lock never expires.",
+        "test_an_overwritten_key_keeps_the_lease_that_it_has_now",
+        never("Writer._prepared", "current_lease"),
+    ),
+    Mutant(
+        "give-back-fills-the-database",
+        "etcd refuses the writes of all clients.",
+        "test_keys_that_could_fill_the_database_are_refused",
+        returns("Target.warnings", "[]"),
+    ),
+)
