@@ -127,12 +127,6 @@ def write_all(file: IO[bytes], pieces: Iterator[bytes]) -> None:
         for piece in pieces:
             if writing is not None:
                 writing.result()
-            writing = pool.submit(_write, file, piece)
+            writing = pool.submit(durable.write_fully, file, piece)
         if writing is not None:
             writing.result()
-
-
-def _write(file: IO[bytes], piece: bytes) -> None:
-    left = memoryview(piece)
-    while left:
-        left = left[file.write(left) :]

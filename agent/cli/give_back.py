@@ -134,7 +134,7 @@ def _choose(comparison: Comparison, target: Target, args: argparse.Namespace) ->
     states, most = Counter(each.state for each in comparison), None if args.dry_run else SHOWN
     if not states:
         raise Refused("the snapshot has no key with this prefix: check it with `space`, or use an older snapshot")
-    differing = "the cluster's values will be lost" if choice.overwrite else "left as they are, without --overwrite"
+    differing = "the cluster's values will be lost" if choice.overwrite else "not written without --overwrite"
     for state, text in (
         (State.MISSING, "missing in the cluster"),
         (State.DIFFERS, f"with another value ({differing})"),
@@ -221,7 +221,7 @@ def _follow(outcomes: Iterator[tuple[bytes, Outcome]], total: int, repeat: str) 
                     print_above(f"  {abridged(key)}  {outcome}")
                 on_keys(done)
     except CallError as trouble:
-        raise Unavailable(UnknownReason.FAILED, f"{trouble}: {repeat}") from trouble
+        raise Unavailable(UnknownReason.FAILED, f"{trouble}. Once that is fixed: {repeat}") from trouble
     finally:
         others = (f"; {counts[each]:,} {each}" for each in Outcome if each is not Outcome.WRITTEN and counts[each])
         print(f"{counts[Outcome.WRITTEN]:,} of {counted(total, 'key')} written{''.join(others)}.", flush=True)

@@ -9,6 +9,7 @@ from functools import partial
 from agent.daemon.wiring import operator_clients
 from agent.etcd.key_client import KeyClient
 from agent.interfaces import Bucket
+from agent.model.cluster import AlarmKind
 from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl, ClusterId
 from agent.model.known import Unknown, UnknownReason
@@ -18,7 +19,7 @@ from agent.summary.wording import size
 PAGE_OVERHEAD = 1.5
 """Keys take up to about this many times their size in the database's pages."""
 
-HINT = "name a member with --endpoint; for a login, set auth.user and auth.password_file, or pass --cert"
+LOGIN = "check auth.user and auth.password_file, the certificates, and that the role covers the prefix"
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,10 +40,13 @@ class Target:
         status = try_read(partial(self.etcd.status, self.endpoint))
         if isinstance(status, Unknown):
             return [*found, f"warning: check that the database has room for the keys: its size is {status}."]
-        if status.db_size_bytes + stored_bytes * PAGE_OVERHEAD > self.quota_bytes:
-            full = f"{size(status.db_size_bytes)} of etcd.quota_backend_bytes ({size(self.quota_bytes)})"
+        needed, room = round(stored_bytes * PAGE_OVERHEAD), max(0, self.quota_bytes - status.db_size_bytes)
+        if any(AlarmKind.NOSPACE in each for each in status.errors):
+            raise Refused("nothing was changed: etcd refuses writes, because of the alarm NOSPACE: see `status`")
+        if needed > room:
+            why = f"they may need {size(needed)}, and its file is {size(room)} below etcd.quota_backend_bytes"
             hint = "compact and defragment it first, or raise the quota; see `space`"
-            raise Refused(f"nothing was changed: these keys could fill the database, which has {full}: {hint}")
+            raise Refused(f"nothing was changed: these keys could fill the database ({why}): {hint}")
         return found
 
 
@@ -52,17 +56,19 @@ def find_target(
     """Return the first endpoint that serves the prefix. One that EC2 lists must be of the newest generation."""
     head = bucket.head(None)
     formed = None if head is None else bucket.formed(head.generation)
-    failures = []
+    failures, is_local = [], False
     for endpoint in named or _listed_by_ec2(etcd, settings):
         found = try_read(partial(etcd.position, endpoint, prefix))
         if isinstance(found, Unknown):
+            is_local |= found.why is UnknownReason.OURS
             failures.append(found.detail)
         elif (is_own := formed is not None and found[0] == formed.cluster_id) or named:
             return Target(etcd, endpoint, *found, settings.etcd.quota_backend_bytes, is_own)
         else:
             failures.append(f"the bucket does not show that {endpoint} belongs to the newest generation")
     why = failures[0] if failures else "EC2 lists no running instance"
-    raise Unavailable(UnknownReason.UNREACHABLE, f"nothing was changed: no member serves the prefix ({why}): {HINT}")
+    hint = LOGIN if is_local else "see `status`, or name a member with --endpoint"
+    raise Unavailable(UnknownReason.FAILED, f"nothing was changed: {why}; {hint}")
 
 
 def _listed_by_ec2(etcd: KeyClient, settings: Settings) -> list[ClientUrl]:

@@ -9,6 +9,7 @@ Only the module of the command that is run gets imported, so that `--help` and `
 from __future__ import annotations
 
 import argparse
+import errno
 import gc
 import os
 import sys
@@ -61,6 +62,9 @@ COMMANDS = (
 EXIT_FAILED = 1
 EXIT_INTERRUPTED = 130
 
+NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
+"""Errors of standard output. Those of other files are translated where they occur."""
+
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run one command and return its exit code."""
@@ -82,8 +86,12 @@ def _dispatch(argv: Sequence[str]) -> int:
         return EXIT_FAILED
     except KeyboardInterrupt:
         return EXIT_INTERRUPTED
-    except BrokenPipeError:
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # the reader closed the pipe
+    except OSError as error:
+        if error.errno in NO_ROOM:
+            print(f"etcd-asg-agent: the output is incomplete: {error.strerror}", file=sys.stderr)
+        elif not isinstance(error, BrokenPipeError):  # which means that the reader has closed the pipe
+            raise
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # or the flush at exit fails again
         return EXIT_FAILED
     return code
 

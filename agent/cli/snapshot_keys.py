@@ -22,6 +22,7 @@ from agent.keyspace.diff import Difference, Kind, differences
 from agent.keyspace.index import Entry, KeyIndex
 from agent.model.faults import Refused
 from agent.summary.wording import counted
+from agent.system import durable
 from agent.system.layout import labelled
 from agent.system.quoting import abridged, as_json, quoted
 
@@ -67,7 +68,7 @@ def _get(args: argparse.Namespace) -> int:
             raise Refused(f"{abridged(key)} is not in {index}: {_why_absent(entry, index, snapshots)}")
         pair = index.read(entry)
         if args.raw:
-            sys.stdout.buffer.write(pair.value)
+            durable.write_fully(sys.stdout.buffer, pair.value)
         elif args.json:
             print(json.dumps(_pair_as_json(pair), indent=2))
         else:

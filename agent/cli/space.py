@@ -118,7 +118,7 @@ def _facts(r: SpaceReport, now: datetime) -> Iterator[tuple[str, list[str]]]:
 
 
 def _forecast(r: SpaceReport, now: datetime) -> str:
-    if r.now.size.size_bytes >= r.quota_bytes:
+    if r.now.size.is_full(r.quota_bytes):
         return "reached: see `etcd-asg-agent runbook database-full`"
     if r.earlier is None or r.bytes_per_day is None:
         return "the pace is unknown without an earlier snapshot"
@@ -134,7 +134,10 @@ def _forecast(r: SpaceReport, now: datetime) -> str:
 def _rows(node: Node, level: int) -> Iterator[tuple[Usage, str]]:
     yield node.usage, "  " * level + (abridged(node.path) if node.path else "(all keys)")
     for child in node.children:
-        yield from _rows(child, level + 1)
+        if child.path == node.path:
+            yield child.usage, f"{'  ' * (level + 1)}(the key of that name)"
+        else:
+            yield from _rows(child, level + 1)
     if node.others:
         yield node.others_usage, f"{'  ' * (level + 1)}({counted(node.others, 'other')})"
 

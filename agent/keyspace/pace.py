@@ -21,6 +21,10 @@ class Size:
     at: datetime
     size_bytes: int  # of its file, which is what the quota limits
     in_use_bytes: int
+    has_nospace: bool = False  # etcd raises this alarm before the write that would exceed the quota
+
+    def is_full(self, quota_bytes: int) -> bool:
+        return self.has_nospace or self.size_bytes >= quota_bytes
 
 
 def earlier_than(name: SnapshotName, listed: Iterable[ListedSnapshot]) -> SnapshotName | None:
@@ -42,7 +46,7 @@ def bytes_per_day(earlier: Size, now: Size) -> int | None:
 
 def full_at(now: Size, per_day: int | None, quota_bytes: int) -> datetime | None:
     """Return when the quota is reached, or None if not within the horizon. etcd fills free pages first."""
-    if now.size_bytes >= quota_bytes:
+    if now.is_full(quota_bytes):
         return now.at
     if per_day is None or per_day <= 0:
         return None

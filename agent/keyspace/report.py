@@ -61,5 +61,5 @@ def space_report(
 
 def _measured(index: KeyIndex) -> Measured:
     database = index.database
-    size = Size(index.as_of, database.size_bytes, database.in_use_bytes)
+    size = Size(index.as_of, database.size_bytes, database.in_use_bytes, database.has_nospace)
     return Measured(str(index.name), index.revision, database.compact_revision, size)

@@ -18,7 +18,8 @@ from agent.interfaces import Clock
 from agent.keyspace.comparison import Compared, Leases, batches, weight
 from agent.keyspace.deletions import Deletions
 from agent.keyspace.index import KeyIndex
-from agent.model.faults import CallError, Refused
+from agent.model.faults import CallError, Refused, Unavailable
+from agent.model.known import UnknownReason
 
 
 class Outcome(StrEnum):
@@ -62,14 +63,14 @@ class Writer:
             sent = self.write(writes) if writes else (0, [])
             outcomes |= self._settled(writes, *sent)
         except CallError as trouble:
-            if sent is None and isinstance(trouble, Refused):
+            if sent is None and _had_no_effect(trouble):
                 yield from self._one_by_one(batch, trouble)
                 return
             yield from outcomes.items()
             raise
         yield from outcomes.items()
 
-    def _one_by_one(self, batch: Sequence[Compared], refusal: Refused) -> Iterator[tuple[bytes, Outcome]]:
+    def _one_by_one(self, batch: Sequence[Compared], refusal: CallError) -> Iterator[tuple[bytes, Outcome]]:
         """Find the keys for which etcd has refused a whole transaction. Raise a refusal that concerns all keys."""
         is_lease = NO_LEASE in str(refusal)
         if not is_lease and not any(text in str(refusal) for text in TOO_LARGE):
@@ -110,3 +111,10 @@ class Writer:
                 self.write([Write(each.key, None, revision, revision)])
             outcomes[each.key] = Outcome.WRITTEN if took_place and not revived else Outcome.CHANGED
         return outcomes
+
+
+def _had_no_effect(trouble: CallError) -> bool:
+    """Return whether etcd has refused the call, or its credentials."""
+    return isinstance(trouble, Refused) or (
+        isinstance(trouble, Unavailable) and trouble.unknown.why is UnknownReason.OURS
+    )

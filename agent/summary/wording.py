@@ -94,7 +94,7 @@ def size(count: int) -> str:
     for scale, unit in ((1 << 30, "GiB"), (1 << 20, "MiB")):
         if count >= scale:
             return f"{round(count / scale, 1 if count < 10 * scale else 0):g} {unit}"
-    return f"{count >> 10} KiB" if count >= 1 << 10 else f"{count} bytes"
+    return f"{count >> 10} KiB" if count >= 1 << 10 else counted(count, "byte")
 
 
 def impact(s: Summary) -> str:

@@ -11,6 +11,7 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import IO
 
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
@@ -70,6 +71,13 @@ def _write_new(new: Path, content: bytes, mode: int) -> None:
         os.fsync(descriptor)
     finally:
         os.close(descriptor)
+
+
+def write_fully(file: IO[bytes], content: bytes) -> None:
+    """Write all of it, or raise OSError. An unbuffered file may take only a part at a time."""
+    left = memoryview(content)
+    while left:
+        left = left[file.write(left) :]
 
 
 def sync(folder: Path) -> None:

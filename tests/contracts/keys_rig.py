@@ -133,7 +133,7 @@ class KeysRig:
     def start(self, *words: str, **streams: Any) -> subprocess.Popen[str]:
         """Start a command in a process of its own."""
         command = [sys.executable, "-m", "agent.cli", *words, "--config", str(self.config)]
-        return subprocess.Popen(command, text=True, stdout=subprocess.PIPE, **streams)
+        return subprocess.Popen(command, text=True, **{"stdout": subprocess.PIPE, **streams})
 
 
 @contextmanager

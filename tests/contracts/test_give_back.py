@@ -285,7 +285,7 @@ def test_each_choice_for_leases(keys: KeysRig) -> None:
         return {key.removeprefix(b"/p/"): int(each.get("lease", 0)) for key, each in keys.stored().items()}
 
     undecided = give_back(keys, "--yes")
-    assert f"2 keys of these had a lease\n  /p/ended1  1 bytes, lease {ended:016x}\n" in undecided.out
+    assert f"2 keys of these had a lease\n  /p/ended1  1 byte, lease {ended:016x}\n" in undecided.out
     assert (undecided.code, "pass --leases" in undecided.err, len(keys.values())) == (1, True, 2)
     assert leases_after("skip") == {b"plain": 0}
     assert leases_after("keep") == {b"alive": alive, b"plain": 0}
@@ -330,7 +330,7 @@ def test_a_user_needs_only_a_role_for_the_prefix(keys: KeysRig, version: EtcdVer
     ctl("user", "grant-role", "app", "app")
     enable_auth(version, keys.server.client_url)
     refused = give_back(keys, "--yes")
-    assert (refused.code, "set auth.user and auth.password_file" in refused.err) == (1, True)
+    assert (refused.code, "check auth.user and auth.password_file" in refused.err) == (1, True)
     password = keys.config.with_name("password")
     password.touch(0o600)
     password.write_text("secret\n")

@@ -19,7 +19,7 @@ from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt, btree
 from agent.host.etcd_restore import restore, restore_tool
 from agent.keyspace.largest import largest_prefix_in
-from tests.contracts.etcd_cluster import wait_until
+from tests.contracts.etcd_cluster import raise_alarm, wait_until
 from tests.contracts.keys_rig import ODD, KeysRig, encoded
 from tests.etcd_versions import EtcdVersion
 from tests.lab.harness import in_background
@@ -236,6 +236,27 @@ def test_a_damaged_database_is_refused_and_never_counted_in_part(keys: KeysRig, 
     ran = keys.run("space")
     assert (ran.code, ran.out) == (1, "")
     assert "cannot be read: database: page" in ran.err
+
+
+def test_the_alarm_shows_that_the_quota_is_reached(keys: KeysRig, etcd: EtcdClient) -> None:
+    keys.put({b"/k": b"v"})
+    raise_alarm(keys.server.client_url, etcd.status(keys.server.client_url).member_id, "NOSPACE")
+    keys.snapshot()
+    assert "quota  reached: see" in keys.run("space").out
+    keys.delete(b"/k")
+    refused = keys.run("give-back", "--prefix", "/", "--from", "latest", "--endpoint", keys.server.client_url, "--yes")
+    assert "nothing was changed: etcd refuses writes" in refused.err
+
+
+def test_output_that_does_not_fit_is_an_error(keys: KeysRig) -> None:
+    keys.put({b"/k": b"v"})
+    keys.snapshot()
+    with (
+        Path("/dev/full").open("w") as full,
+        keys.start("snapshot", "export", stdout=full, stderr=subprocess.PIPE) as run,
+    ):
+        said = run.communicate()[1]
+    assert (run.returncode, said) == (1, "etcd-asg-agent: the output is incomplete: No space left on device\n")
 
 
 def test_a_missing_folder_for_temporary_files_is_named(keys: KeysRig, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -21,7 +21,8 @@ from agent.etcd.files.damage import Damage
 from agent.etcd.key_value import KeyValue
 from agent.etcd.protobuf_fields import int_fields, varint
 
-KEYS, LEASES = b"key", b"lease"
+KEYS, LEASES, ALARMS = b"key", b"lease", b"alarm"
+NOSPACE = 1
 NAME_BYTES = 17
 """The length of a record's name, without the mark of a deletion."""
 
@@ -55,6 +56,9 @@ class KeyVersions:
             self._keys, self._leases = buckets.pop(KEYS, None), buckets.get(LEASES)
             others = (page for each in (self._tree.root, *buckets.values()) for page in self._tree.pages(each))
             self._other_bytes = META_PAGES * self._tree.meta.page_size + sum(map(_own_bytes, others))
+            self.has_nospace = any(
+                int_fields(each).get(2) == NOSPACE for each, _ in self._tree.pairs(buckets.get(ALARMS))
+            )
             top = next(self._tree.pages(self._keys), None)
         self._inline = top.content if top is not None and not top.offset else None
         self.in_use_bytes = 0
