@@ -1,12 +1,14 @@
 """`make bench`: how fast the agent forms and replaces beside a bare etcd, and what an idle cluster costs.
 
-    python -m tests.bench [forming] [replacing] [moving] [snapshotting] [recovering] [archive] [idle]   default: all
+    python -m tests.bench [forming] [replacing] [moving] [snapshotting] [recovering] [archive] [keys] [idle], or all
     BENCH_ROUNDS=10 BENCH_IDLE_S=660 BENCH_SIZES_MB=0,107     how long (`forming`: 4 x the rounds), with how much data
     BENCH_MOVING_MB=100,1000,2000 BENCH_MOVING_ROUNDS=3       `moving`: the sizes, and the rounds at each
     BENCH_SNAPSHOT_MB=1000                                    the database of `snapshotting`
     BENCH_RECOVERY_MB=1000,100                                the databases of `recovering`: all lost, and two of three
     BENCH_SHIPPING_S=20                                       `archive`: how long each load lasts
     BENCH_LOG_CHUNKS=300 BENCH_LOG_MB=100 BENCH_LOG_ROUNDS=1  `archive`: the log, the database below it, and rounds
+    BENCH_KEYS=1000000 BENCH_KEYS_ROUNDS=3                    `keys`: how many (1 kB each), and rounds of `space`
+    BENCH_KEYS_COMMANDS=space,growth,prefix,export,diff       `keys`: what runs; `growth` is `space` with two snapshots
     BENCH_PEER=PATH                                           a peer to form beside us: see `tests.bench.forming`
 
 Machines are noisy: compare the ratios of one run, in which the two sides take turns; the first round is dropped by
@@ -23,7 +25,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from tests import etcd_versions
-from tests.bench import forming, idle, moving, recovering, replacing, replaying, shipping, snapshotting
+from tests.bench import forming, idle, keys, moving, recovering, replacing, replaying, shipping, snapshotting
 from tests.bench.report import Table, write_section
 
 DOCUMENT = Path(__file__).resolve().parents[2] / "docs" / "benchmarks.md"
@@ -41,6 +43,8 @@ def main() -> int:
     shipping_s = float(os.environ.get("BENCH_SHIPPING_S", "20"))
     log_rounds = int(os.environ.get("BENCH_LOG_ROUNDS", "1"))
     log_chunks, log_mb = int(os.environ.get("BENCH_LOG_CHUNKS", "300")), int(os.environ.get("BENCH_LOG_MB", "100"))
+    key_count, key_rounds = int(os.environ.get("BENCH_KEYS", "1000000")), int(os.environ.get("BENCH_KEYS_ROUNDS", "3"))
+    key_commands = os.environ.get("BENCH_KEYS_COMMANDS", ",".join(keys.COMMANDS)).split(",")
     benches: dict[str, Callable[[], Table | tuple[Table, ...]]] = {
         "forming": lambda: forming.measure(etcd, 4 * rounds, Path(peer) if peer else None),
         "replacing": lambda: replacing.measure(etcd, rounds, sizes_mb),
@@ -51,6 +55,7 @@ def main() -> int:
             shipping.measure(etcd, shipping_s),
             replaying.measure(etcd, log_rounds, log_chunks, log_mb),
         ),
+        "keys": lambda: keys.measure(etcd, key_rounds, key_count, key_commands),
         "idle": lambda: idle.measure(etcd, idle_s),
     }
     named = sys.argv[1:] or list(benches)

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
+import resource
+import time
+from collections.abc import Iterator
 from pathlib import Path
 
 TICKS = os.sysconf("SC_CLK_TCK")
@@ -34,3 +38,19 @@ def peak_mb(pid: int) -> float:
     status = Path(f"/proc/{pid}/status").read_text()
     Path(f"/proc/{pid}/clear_refs").write_text("5")
     return int(status.partition("VmHWM:")[2].split()[0]) * 1024 / 1e6
+
+
+def open_bytes(pid: int, folder: Path) -> int:
+    """Return the size of the files that it has open in this folder, including those without a name."""
+    links = Path(f"/proc/{pid}/fd").iterdir()
+    return sum(each.stat().st_size for each in links if each.readlink().parent == folder.resolve())
+
+
+@contextlib.contextmanager
+def timed() -> Iterator[list[float]]:
+    """Seconds, and CPU seconds of the processes that were started and ended in here."""
+    taken: list[float] = []
+    began, before = time.monotonic(), resource.getrusage(resource.RUSAGE_CHILDREN)
+    yield taken
+    after = resource.getrusage(resource.RUSAGE_CHILDREN)
+    taken += [time.monotonic() - began, after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime]

@@ -24,7 +24,7 @@ from agent.lab.spec import LabSpec, Pace
 from agent.model.snapshot import MANIFEST, SnapshotName
 from tests.bench import bare, processes, sink
 from tests.bench.report import Table, spread
-from tests.bench.snapshotting import Bench, _aws, _environment, restore_by_hand, save_by_hand
+from tests.bench.snapshotting import Bench, _aws, restore_by_hand, save_by_hand
 from tests.contracts.etcd_cluster import Cluster, Server
 from tests.etcd_versions import EtcdVersion
 
@@ -78,7 +78,7 @@ Losing = Callable[[Bench, Lab, Cluster], Taken]
 def _measure(etcd: EtcdVersion, rounds: int, size_mb: int, lose: Losing) -> list[Taken]:
     taken = []
     with tempfile.TemporaryDirectory(prefix="bench-") as name, sink.running() as (url, _):
-        bench = Bench(etcd, _aws(), Path(name), _environment(url))
+        bench = Bench(etcd, _aws(), Path(name), sink.environment(url))
         lab = Lab.start(_spec(etcd, url), bench.folder / "lab", lifeline=True)
         try:
             with bare.three(etcd.etcd, bench.folder / "bare") as cluster:

@@ -43,7 +43,6 @@ from tests.bench import bare, load, processes, sink
 from tests.bench.recovering import PATIENCE_S
 from tests.bench.report import Table, spread
 from tests.bench.shipping import assignment
-from tests.bench.snapshotting import _environment
 from tests.contracts.etcd_cluster import wait_until
 from tests.etcd_versions import EtcdVersion
 
@@ -94,7 +93,7 @@ def _lab(etcd: EtcdVersion) -> Iterator[Lab]:
 @contextlib.contextmanager
 def _using(url: str) -> Iterator[None]:
     """Make the sink this process's S3."""
-    before, during = dict(os.environ), _environment(url)
+    before, during = dict(os.environ), sink.environment(url)
     os.environ.clear()
     os.environ.update(during)
     try:

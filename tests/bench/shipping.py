@@ -23,7 +23,6 @@ from tests.bench import load, lone_shipper, processes, sink
 from tests.bench.lone_shipper import LoneShipper, Usage
 from tests.bench.report import Table
 from tests.bench.resident import running as resident
-from tests.bench.snapshotting import _environment
 from tests.contracts.etcd_calls import by_leadership
 from tests.contracts.etcd_cluster import Server, running, wait_until
 from tests.etcd_versions import EtcdVersion
@@ -117,7 +116,7 @@ def measure(etcd: EtcdVersion, seconds: float) -> Table:
 def _cluster(etcd: EtcdVersion) -> Iterator[tuple[load.Writer, list[Agent]]]:
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="bench-")))
-        environment = _environment(stack.enter_context(sink.running())[0])
+        environment = sink.environment(stack.enter_context(sink.running())[0])
         leader, *followers = by_leadership(stack.enter_context(running(etcd.etcd, folder, 3)))
         with resident(leader.client_url, etcd.etcd, environment) as tasks:
             snapshot = Manifest.from_json(tasks.order("take", 1)["manifest"])

@@ -13,6 +13,7 @@ import base64
 import contextlib
 import hashlib
 import itertools
+import os
 import re
 import subprocess
 import sys
@@ -304,6 +305,18 @@ def running(discard: bool = False) -> Iterator[tuple[str, int]]:
         finally:
             process.stdin.close()
             process.wait(30)
+
+
+def environment(url: str) -> dict[str, str]:
+    """Made-up credentials, no files and no IMDS: everything stays on loopback."""
+    kept = {
+        name: value for name, value in os.environ.items() if not name.startswith("AWS_") and "proxy" not in name.lower()
+    }
+    given = {"ENDPOINT_URL": url, "ACCESS_KEY_ID": "AKIATEST", "SECRET_ACCESS_KEY": "test", "REGION": "eu-west-1",
+             "DEFAULT_REGION": "eu-west-1", "EC2_METADATA_DISABLED": "true", "CONFIG_FILE": "/dev/null",
+             "SHARED_CREDENTIALS_FILE": "/dev/null",
+             "EC2_METADATA_SERVICE_ENDPOINT": "http://127.0.0.1:1"}  # fmt: skip
+    return kept | {f"AWS_{name}": value for name, value in given.items()} | {"ETCDCTL_API": "3"}
 
 
 def main() -> None:

@@ -7,20 +7,19 @@ restore` and etcd. They take turns. `aws` is `.cache/awscli/bin/aws` (`make awsc
 
 from __future__ import annotations
 
-import contextlib
 import json
 import os
 import random
-import resource
 import shutil
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from tests.bench import bare, resident, sink
+from tests.bench.processes import timed
 from tests.bench.report import Table, spread
 from tests.bench.resident import BUCKET, Resident
 from tests.contracts.etcd_cluster import Cluster, Server, _free_block, running
@@ -65,7 +64,7 @@ class Bench:
 def measure(etcd: EtcdVersion, rounds: int, size_mb: int) -> Table:
     """Both databases, rounds in turn; the first round of each is dropped."""
     with tempfile.TemporaryDirectory(prefix="bench-") as name, sink.running() as (url, _):
-        bench = Bench(etcd, _aws(), Path(name), _environment(url))
+        bench = Bench(etcd, _aws(), Path(name), sink.environment(url))
         noise = _measure(bench, rounds, size_mb, "random", bare.random_value, _round)
         text = _measure(bench, rounds, size_mb, "json", pod_like, _compression_round)
     return _table(rounds, size_mb, noise, text)
@@ -76,17 +75,6 @@ def _aws() -> Path:
     if not found.exists():
         raise SystemExit(f"no {found}: make awscli")
     return found
-
-
-def _environment(url: str) -> dict[str, str]:
-    """Made-up credentials, no files and no IMDS: everything stays on loopback."""
-    kept = {
-        name: value for name, value in os.environ.items() if not name.startswith("AWS_") and "proxy" not in name.lower()
-    }
-    given = {"ENDPOINT_URL": url, "ACCESS_KEY_ID": "AKIATEST", "SECRET_ACCESS_KEY": "test", "REGION": "eu-west-1",
-             "DEFAULT_REGION": "eu-west-1", "EC2_METADATA_DISABLED": "true", "CONFIG_FILE": "/dev/null",
-             "SHARED_CREDENTIALS_FILE": "/dev/null"}  # fmt: skip
-    return kept | {f"AWS_{name}": value for name, value in given.items()} | {"ETCDCTL_API": "3"}
 
 
 def _measure(
@@ -146,7 +134,7 @@ def _round(bench: Bench, cluster: Cluster, ours: Resident, taken: Taken) -> None
     """A snapshot each, and each restored."""
     number = random.randrange(1, 10**9)
     mine = ours.order("take", number)
-    with _timed() as theirs:
+    with timed() as theirs:
         saved = save_by_hand(bench, cluster.servers[0])
     saved.unlink()
     taken.snapshots.append(Pair(mine["s"], theirs[0], mine["cpu_s"], theirs[1]))
@@ -210,16 +198,6 @@ def restore_by_hand(bench: Bench, server: Server, servers: Sequence[Server], tok
 def _run(bench: Bench, *command: str) -> None:
     done = subprocess.run(command, env=bench.environment, capture_output=True, text=True, check=False)
     assert done.returncode == 0, f"{command}: {done.stderr}"
-
-
-@contextlib.contextmanager
-def _timed() -> Iterator[list[float]]:
-    """Seconds, and CPU seconds of the processes that were started and ended in here."""
-    taken: list[float] = []
-    began, before = time.monotonic(), resource.getrusage(resource.RUSAGE_CHILDREN)
-    yield taken
-    after = resource.getrusage(resource.RUSAGE_CHILDREN)
-    taken += [time.monotonic() - began, after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime]
 
 
 def _restored(bench: Bench, restore: Callable[[Path, Server], object]) -> float:
