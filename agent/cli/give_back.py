@@ -7,33 +7,32 @@ import signal
 import sys
 import threading
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import replace
 from functools import partial
-from itertools import islice
 from typing import Any
 
 from agent.cli.config import add_settings_arguments, load_settings
 from agent.cli.etcd_arguments import add_tls_arguments, check_tls_arguments, is_client_url, tls_files
-from agent.cli.give_back_target import Target, find_target
+from agent.cli.give_back_preview import LEASE_CHOICES, choose
+from agent.cli.give_back_target import find_target
 from agent.cli.main import EXIT_INTERRUPTED
 from agent.cli.open_snapshot import NAME_HELP, Snapshots, add_base64_argument, key_bytes, source_argument, starting_with
-from agent.cli.operator_input import confirm, number_up_to, prompt
+from agent.cli.operator_input import number_up_to
 from agent.cli.progress import KEYS, print_above, progress
 from agent.daemon.wiring import client_tls_files, login
 from agent.etcd.key_client import KeyClient
-from agent.keyspace.comparison import Choice, Compared, Comparison, Leases, State
+from agent.keyspace.comparison import Choice, Comparison, Leases
 from agent.keyspace.deletions import Deletions
 from agent.keyspace.index import KeyIndex
 from agent.keyspace.writing import Outcome, Writer
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
-from agent.summary.wording import counted, size
+from agent.summary.wording import counted
+from agent.system import signals
 from agent.system.clock import SystemClock
 from agent.system.quoting import abridged
-from agent.system.terminal import one_line
 
 DESCRIPTION = """\
 Compares the keys of one prefix in a snapshot with the running cluster, shows what would change, asks, and writes.
@@ -41,22 +40,8 @@ It never deletes a key that only the cluster has, and leaves out any key that a 
 Ctrl-C stops it after the current transaction, and another run with the same snapshot does the rest.
 
 It reads the bucket, and needs etcd's client port with the login of [auth] or a certificate. Exit code 0 if it went
-through all keys, even if it left some to other clients; otherwise 1."""
+through all keys, even if it left some to other clients; 130 if it was stopped; otherwise 1."""
 
-LEASE_CHOICES = {
-    Leases.SKIP: "leave them out; right for locks and sessions, which their clients write again",
-    Leases.KEEP: "attach them to their old lease, and leave them out if it has ended",
-    Leases.RENEW: "attach them to a new lease of the same length; no client keeps it alive, so they expire",
-    Leases.DROP: "write them without a lease; they never expire",
-}
-
-KUBERNETES = """\
-warning: Kubernetes owns these keys. Its API server checks none of these writes, and its caches and those of its
-controllers may not match them. Restart the API servers, controller managers and schedulers afterwards. Objects whose
-owner is missing are deleted again. If you can, apply the objects with kubectl instead."""
-
-SHOWN = 20
-"""The most keys in a list, except with --dry-run."""
 DEFAULT_RATE, MOST_RATE = 500, 100_000
 
 
@@ -107,7 +92,7 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
         with progress("comparing", 0, sys.stderr, unit=KEYS) as on_keys:
             comparison = Comparison(index, partial(etcd.get, url), on_keys)
         print(f"from {index}", f"  to cluster {target.cluster_id} at {url}, revision {revision}", sep="\n")
-        choice = _choose(comparison, target, args)
+        choice = choose(comparison, target, args)
         if choice is None:
             return 0
         write, grant = partial(etcd.write, url), partial(etcd.grant_lease, url)
@@ -125,77 +110,13 @@ def _watching(etcd: KeyClient, endpoint: ClientUrl, prefix: bytes, after: int) -
         yield deletions
 
 
-# ---- before any write -----------------------------------------------------------------------------------------------
-
-
-def _choose(comparison: Comparison, target: Target, args: argparse.Namespace) -> Choice | None:
-    """Show what would change, and ask. Return None if there is nothing to write. Raise Refused without consent."""
-    choice = Choice(args.overwrite, args.leases and Leases(args.leases))
-    states, most = Counter(each.state for each in comparison), None if args.dry_run else SHOWN
-    if not states:
-        raise Refused("the snapshot has no key with this prefix: check it with `space`, or use an older snapshot")
-    differing = "the cluster's values will be lost" if choice.overwrite else "not written without --overwrite"
-    for state, text in (
-        (State.MISSING, "missing in the cluster"),
-        (State.DIFFERS, f"with another value ({differing})"),
-    ):
-        _list(text, (each for each in comparison if each.state is state), states[state], most)
-    print(f"{counted(states[State.SAME], 'key')} with the same value")
-    if count := sum(1 for _ in _leased(comparison, replace(choice, leases=None))):
-        _list("of these had a lease", _leased(comparison, replace(choice, leases=None)), count, most)
-        choice = replace(choice, leases=choice.leases or _ask_about_leases(args))
-        print("" if choice.leases is None else f"--leases {choice.leases}: {LEASE_CHOICES[choice.leases]}")
-    count = sum(map(choice.selects, comparison))
-    if not count:
-        print("Nothing to write.")
-        return None
-    stored_bytes = sum(each.entry.stored_bytes for each in comparison if choice.selects(each))
-    print(f"To write: {counted(count, 'key')}, {size(stored_bytes)}, at most {counted(args.rate, 'key')} a second.")
-    for warning in (*map(one_line, target.warnings(stored_bytes)), *[KUBERNETES] * comparison.is_of_kubernetes):
-        print(warning)
-    if args.dry_run:
-        print("Dry run: nothing was changed.")
-        return None
-    confirm("overwrite" if choice.overwrite and states[State.DIFFERS] else "yes", yes=args.yes)
-    target.warnings(stored_bytes)  # the database may have grown meanwhile
-    return choice
-
-
-def _leased(comparison: Comparison, choice: Choice) -> Iterator[Compared]:
-    return (each for each in comparison if each.lease and choice.selects(each))
-
-
-def _list(text: str, keys: Iterable[Compared], count: int, most: int | None) -> None:
-    print(f"{counted(count, 'key')} {text}")
-    for each in islice(keys, min(count, most or count)):
-        lease = f", lease {each.lease:016x}" if each.lease else ""
-        print(f"  {abridged(each.entry.key)}  {size(each.entry.value_bytes)}{lease}")
-    if most is not None and count > most:
-        print(f"  and {count - most:,} more, which --dry-run lists")
-
-
-def _ask_about_leases(args: argparse.Namespace) -> Leases | None:
-    """Return the operator's choice, or None in a dry run."""
-    print("Choose what to do with them:", *(f"  {each:<5}  {text}" for each, text in LEASE_CHOICES.items()), sep="\n")
-    if args.dry_run:
-        return None
-    names = " or ".join(Leases)
-    answer = prompt(f"Type {names}: ") if sys.stdin.isatty() and not args.yes else ""
-    if answer not in list(Leases):
-        raise Refused(f"nothing was changed: some keys had a lease, so pass --leases with {names}")
-    return Leases(answer)
-
-
-# ---- writing --------------------------------------------------------------------------------------------------------
-
-
 @contextmanager
 def _stop_on_signals() -> Iterator[threading.Event]:
     """Provide an event that Ctrl-C, SIGTERM and a closed terminal set, so that the current batch can be settled."""
     stop = threading.Event()
     caught = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
     before: dict[signal.Signals, Any] = {
-        each: signal.signal(each, lambda *_: stop.set()) for each in caught if signal.getsignal(each) != signal.SIG_IGN
+        each: signal.signal(each, signals.setting(stop)) for each in caught if signal.getsignal(each) != signal.SIG_IGN
     }
     try:
         yield stop

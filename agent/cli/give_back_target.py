@@ -16,7 +16,7 @@ from agent.model.known import Unknown, UnknownReason
 from agent.settings.schema import Settings
 from agent.summary.wording import size
 
-PAGE_OVERHEAD = 1.5
+PAGE_OVERHEAD = 2
 """Keys take up to about this many times their size in the database's pages."""
 
 LOGIN = "check auth.user and auth.password_file, the certificates, and that the role covers the prefix"
@@ -31,7 +31,7 @@ class Target:
     quota_bytes: int
     is_own: bool  # the bucket shows that it is the newest generation
 
-    def warnings(self, stored_bytes: int) -> list[str]:
+    def check(self, stored_bytes: int) -> list[str]:
         """Return what to warn of. Raise Refused if the keys could fill the database, which stops all clients' writes.
 
         Free pages do not count as room: the quota limits the file, and a large value needs pages in a row.
@@ -40,7 +40,7 @@ class Target:
         status = try_read(partial(self.etcd.status, self.endpoint))
         if isinstance(status, Unknown):
             return [*found, f"warning: check that the database has room for the keys: its size is {status}."]
-        needed, room = round(stored_bytes * PAGE_OVERHEAD), max(0, self.quota_bytes - status.db_size_bytes)
+        needed, room = stored_bytes * PAGE_OVERHEAD, max(0, self.quota_bytes - status.db_size_bytes)
         if any(AlarmKind.NOSPACE in each for each in status.errors):
             raise Refused("nothing was changed: etcd refuses writes, because of the alarm NOSPACE: see `status`")
         if needed > room:

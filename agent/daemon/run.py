@@ -14,7 +14,6 @@ import sys
 import threading
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Any
 
 from agent import __version__
 from agent.aws.imds import NoAddress
@@ -44,7 +43,7 @@ from agent.model.round import Round
 from agent.settings.policy import policy
 from agent.settings.schema import Settings, Timing
 from agent.summary.values import AgentState
-from agent.system import heap
+from agent.system import heap, signals
 from agent.system.clock import SystemClock
 from agent.system.notify import Notifier
 from agent.system.routes import bind_address, routes
@@ -127,12 +126,8 @@ def _https_files(settings: Settings) -> ServerFiles | None:
 
 def _stop_on_signals() -> threading.Event:
     stop = threading.Event()
-
-    def on_signal(_number: int, _frame: Any) -> None:
-        stop.set()
-
     for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, on_signal)
+        signal.signal(number, signals.setting(stop))
     return stop
 
 

@@ -12,14 +12,13 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from enum import StrEnum
 
-from agent.etcd.errors import NO_LEASE, TOO_LARGE
+from agent.etcd.errors import AUTHENTICATION, NO_LEASE, TOO_LARGE
 from agent.etcd.key_client import MOST_OPERATIONS, Write
 from agent.interfaces import Clock
 from agent.keyspace.comparison import Compared, Leases, batches, weight
 from agent.keyspace.deletions import Deletions
 from agent.keyspace.index import KeyIndex
-from agent.model.faults import CallError, Refused, Unavailable
-from agent.model.known import UnknownReason
+from agent.model.faults import CallError, Refused
 
 
 class Outcome(StrEnum):
@@ -115,6 +114,4 @@ class Writer:
 
 def _had_no_effect(trouble: CallError) -> bool:
     """Return whether etcd has refused the call, or its credentials."""
-    return isinstance(trouble, Refused) or (
-        isinstance(trouble, Unavailable) and trouble.unknown.why is UnknownReason.OURS
-    )
+    return isinstance(trouble, Refused) or any(text in str(trouble) for text in AUTHENTICATION)

@@ -71,6 +71,7 @@ from agent.lab.refusals import ec2 as ec2_refusals
 from agent.lab.spec import ACCOUNT, CLOUD_PORT, OPERATOR_KEY, REGION, ROLE, LabError, LabSpec, Pace
 from agent.lab.volume_folders import VolumeFolders
 from agent.lab.volume_units import Devices
+from agent.system import signals
 
 log = logging.getLogger("agent.lab.cloud")
 
@@ -422,7 +423,7 @@ def main() -> None:
     logging.basicConfig(level=logging.WARNING, format="%(asctime)s %(levelname)s %(name)s %(message)s")
     down = threading.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: down.set())
+        signal.signal(number, signals.setting(down))
     try:
         spec = LabSpec.from_json((args.folder / sweep.SPEC).read_text())
         block, listener = claim_block()

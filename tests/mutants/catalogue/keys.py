@@ -40,6 +40,6 @@ MUTANTS = (
         "give-back-fills-the-database",
         "etcd refuses the writes of all clients.",
         "test_keys_that_could_fill_the_database_are_refused",
-        returns("Target.warnings", "[]"),
+        returns("Target.check", "[]"),
     ),
 )
