@@ -47,8 +47,8 @@ def applies(statement: Statement, request: Request) -> bool:
     named = any(_like(request.action.lower(), each.lower()) for each in _as_list(statement.get("Action", ())))
     if "NotAction" in statement:
         named = not any(_like(request.action.lower(), each.lower()) for each in _as_list(statement["NotAction"]))
-    about = any(_like(request.resource, each) for each in _resolved(statement["Resource"], request.context))
-    return named and about and _all_conditions_hold(statement.get("Condition", {}), request.context)
+    about = named and any(_like(request.resource, each) for each in _resolved(statement["Resource"], request.context))
+    return about and _all_conditions_hold(statement.get("Condition", {}), request.context)
 
 
 def _all_conditions_hold(conditions: Mapping[str, Mapping[str, Any]], context: Mapping[str, Sequence[str]]) -> bool:

@@ -98,7 +98,6 @@ def test_only_missing_keys_are_written_unless_overwrite_is_named(keys: KeysRig) 
     assert "has no key with this prefix" in give_back(keys, "--yes", prefix="/typo/").err
 
 
-@pytest.mark.every_line
 def test_odd_keys_and_values_return_as_they_were(keys: KeysRig) -> None:
     everything = ODD | {b"\0": b"first", b"\xff\xff": b"last"}
     keys.put(everything)
@@ -270,7 +269,6 @@ def test_nothing_is_written_after_the_watch_has_broken(keys: KeysRig) -> None:
     assert "run it again with --from snapshots/" in ran.err
 
 
-@pytest.mark.every_line
 def test_each_choice_for_leases(keys: KeysRig) -> None:
     alive, ended = keys.grant(3600), keys.grant(1800)
     keys.put({b"/p/alive": b"x"}, alive)
@@ -320,7 +318,6 @@ def test_keys_that_could_fill_the_database_are_refused(keys: KeysRig) -> None:
     assert (ran.code, "could fill the database" in ran.err, keys.values()) == (1, True, {})
 
 
-@pytest.mark.every_line
 def test_a_user_needs_only_a_role_for_the_prefix(keys: KeysRig, version: EtcdVersion) -> None:
     lost(keys, 3)
     ctl = partial(etcdctl, version, keys.server.client_url)

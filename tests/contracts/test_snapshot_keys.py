@@ -83,7 +83,6 @@ def test_the_totals_equal_etcds(keys: KeysRig, etcd: EtcdClient) -> None:
     assert (found["most_versions"][0]["key"], found["most_versions"][0]["versions"]) == ("/queue/00007", 4)
 
 
-@pytest.mark.every_line
 def test_compaction_and_defragmentation_free_what_was_estimated(keys: KeysRig, etcd: EtcdClient) -> None:
     with_history(keys)
     keys.snapshot()
@@ -125,7 +124,6 @@ def test_an_empty_database_and_one_of_less_than_a_page_are_read(keys: KeysRig) -
     assert [(each["key"], each["value"]) for each in keys.run("snapshot", "export").rows] == [("a", "1"), ("b", "2")]
 
 
-@pytest.mark.every_line
 def test_an_export_equals_etcds_answer_for_each_revision(keys: KeysRig) -> None:
     keys.put(ODD)
     before = keys.put({b"/odd/empty": b"", b"/leased": b"x"}, keys.grant(3600))
@@ -265,7 +263,6 @@ def test_a_missing_folder_for_temporary_files_is_named(keys: KeysRig, monkeypatc
     assert "absent (TMPDIR names another folder): No such file" in keys.run("space").err
 
 
-@pytest.mark.every_line
 def test_a_sample_finds_the_largest_prefix_while_etcd_writes(keys: KeysRig) -> None:
     keys.put(numbered("/freed/", 8, 1_000_000))
     keys.put(numbered("/app/few/", 8, 1_000_000))

@@ -211,6 +211,7 @@ def test_no_quorum(fleet: Lab, browser: Browser) -> None:
     assert told.todo.startswith(f"Bring back {stopped[0]} and {stopped[1]}.")
 
 
+@pytest.mark.long
 def test_recovering(make_lab: MakeLab, browser: Browser) -> None:
     """S3 refuses the next record, so that the recovery lasts. It has its own lab, whose verdict then stays changed."""
     fleet, generation = make_lab(settings=QUICK, pace=PACE), 2

@@ -15,7 +15,7 @@ from agent.system.root_volume import is_on_root_volume
 from tests.lab.harness import Writer, is_whole, the_leader, wait_until, wait_whole
 from tests.lab.watching import CALM, actions_done, checked_lab, cluster_state
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(1200)]
 
 ELSEWHERE = Path("/dev/shm")
 SETTINGS = {**CALM, "timing": {**CALM["timing"], "aws_read_timeout": "10s"}}

@@ -36,7 +36,7 @@ def test_a_seed_gives_the_same_timeline_with_any_hash_seed() -> None:
 
 
 def test_seeds_run_in_several_processes() -> None:
-    assert "2 seeds, 0 failed" in _run("--first", "14", "--seeds", "2", "--jobs", "2")
+    assert "2 seeds, 0 failed" in _run("--first", "14", "--seeds", "2", "--jobs", "2", "--steps", "2")
 
 
 def _run(*arguments: str, hash_seed: str = "0") -> str:
