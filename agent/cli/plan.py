@@ -11,8 +11,9 @@ from typing import Any
 
 from agent.cli.config import add_settings_arguments, load_settings
 from agent.daemon.wiring import Wired, wire
-from agent.decide import Reads, decide
+from agent.decide import decide
 from agent.decide.holding import current_hold
+from agent.loop.facts import Reads
 from agent.loop.rounds import plan
 from agent.model.actions import Action, AlertOperator
 from agent.model.generation import GenerationRecord

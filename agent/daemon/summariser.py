@@ -21,7 +21,7 @@ from agent.decide.recovery.loss import Lost, NotProven
 from agent.decide.situation import knows_kept_volumes
 from agent.host import history_file
 from agent.interfaces import Bucket, Cloud, Etcd
-from agent.loop.observe import Statuses
+from agent.loop.other_members import Statuses
 from agent.model.actions import FileReport
 from agent.model.change import Change
 from agent.model.cluster import MemberStatus

@@ -1,4 +1,4 @@
-"""The polling schedule: which facts a round reads, so that a steady state costs almost no requests.
+"""The polling intervals, chosen so that a steady state costs almost no requests. `agent.loop.facts` assigns them.
 
 Every round reads the local disk, process and etcd. The leader's agent also reads the other members' status. AWS is read
 while something is in progress, or when an interval has passed. A rule does not apply if a fact that it needs was not
@@ -10,7 +10,6 @@ read, so a mistake here costs time and never safety.
 from __future__ import annotations
 
 from datetime import datetime, timedelta
-from enum import StrEnum
 
 from agent.decide.alerts.location import foreign_agents
 from agent.decide.clients.dns import unchecked_for
@@ -45,6 +44,8 @@ from agent.model.observation import Observation, is_settled
 from agent.model.policy import Policy
 from agent.model.work import TaskEnded, TaskRunning, blocking_task
 
+EVERY_ROUND = timedelta(0)
+
 IDLE_CHECK_EVERY = timedelta(days=1)
 """An idle cluster takes no snapshots. This often the agent checks that the last one still exists."""
 
@@ -54,9 +55,6 @@ HOLD_HEAD_INTERVALS = 3
 SHARE_OF_THE_WAIT = 1 / 50
 """The polling interval as a share of the wait so far: 1.2 s after a minute, 12 s after ten, within policy limits."""
 
-REBALANCE_EVERY = timedelta(seconds=30)
-"""A rebalance recommendation affects no decision, and metrics are scraped about this often."""
-
 INVALID_RECORD_EVERY = timedelta(seconds=45)
 """An invalid record is read again this often, so that its alert ends soon after the repair."""
 
@@ -64,88 +62,64 @@ TRUST_EVERY = timedelta(seconds=30)
 """The authorities that the local etcd trusts change only when it starts."""
 
 
-class Reads(StrEnum):
-    """Fields of the Observation that cost a request to AWS or to other members."""
-
-    HEAD = "head"
-    BUCKET = "bucket"
-    FLEET = "fleet"
-    LIFECYCLE = "lifecycle_target"  # also the spot interruption notice
-    REBALANCE = "rebalance"
-    LISTENING = "listening"  # a connection to every instance's client port
-    OTHERS = "others"  # the other members, for the member list
-    REPORTS = "reports"  # the other agents' reports, and everything that the proof of a loss needs
-    SNAPSHOTS = "snapshots"
-    RESTORE_TEST = "last_drill"
-    ALARMS = "alarms"
-    HOLD = "hold"
-    DNS = "dns"
-    AUTHORITIES = "authorities"
-    TRUSTING = "trusting"  # a handshake with every member
-    TARGETS = "targets"
-    FOREIGN = "foreign_reports"
-    VOLUMES = "volumes"  # also read with the reports and, if volumes are kept, with the fleet
-
-
-def facts_to_read(o: Observation, memory: Memory, policy: Policy) -> frozenset[Reads]:
-    """Return the remote facts that are due in this round."""
-    fleet_every = _fleet_every(o, memory, policy)
-    terminating = memory.lifecycle.terminating_since is not None
-    wanted = {
-        Reads.HEAD: _head_every(o, memory, policy),
-        Reads.BUCKET: None if memory.bucket.verdict is not None else policy.patient_interval,
-        Reads.FLEET: None if fleet_every is None else max(fleet_every, min_fleet_interval(o, memory, policy)),
-        Reads.LIFECYCLE: policy.loop_interval if _has_data(o) and not terminating else policy.busy_interval,
-        Reads.REBALANCE: REBALANCE_EVERY,
-        Reads.LISTENING: timedelta(0) if _may_form(o, memory) else None,
-        Reads.OTHERS: timedelta(0) if terminating or not isinstance(o.membership, Membership) else None,
-        Reads.REPORTS: timedelta(0) if without_a_cluster(o, memory, policy) else None,
-        Reads.SNAPSHOTS: _snapshots_every(o, memory, policy),
-        Reads.RESTORE_TEST: _restore_test_every(o, memory, policy),
-        Reads.DNS: _dns_every(o, memory, policy),
-        Reads.TARGETS: _targets_every(o, memory, policy),
-        Reads.ALARMS: policy.patient_interval if _reports_nospace(o) else None,
-        Reads.FOREIGN: _foreign_every(memory, policy) if o.local_is_leader else None,
-        Reads.HOLD: timedelta(0) if _is_being_stopped(o, memory) else _hold_every(memory, policy),
-        Reads.AUTHORITIES: _authorities_every(o, memory, policy),
-        Reads.TRUSTING: _trusting_every(o, memory, policy),
-        Reads.VOLUMES: _volumes_every(o, policy),
-    }
-    due = frozenset(read for read, every in wanted.items() if every is not None and _due(read, every, o, memory))
-    if fleet_every is not None and _absence_timer_at_risk(o, memory, policy):
-        due |= {Reads.FLEET}
-    if Reads.LISTENING in due and Reads.FLEET not in due and is_far_back_in_queue(o, memory):
-        due -= {Reads.LISTENING}
-    may_expire = Reads.SNAPSHOTS in due and snapshot_turn(o.membership, o.local) == 0
-    return due | {Reads.HEAD} if may_expire else due  # never expire snapshots by a cached generation record
-
-
-def _absence_timer_at_risk(o: Observation, memory: Memory, policy: Policy) -> bool:
-    """Return whether to read the fleet despite a backoff: a longer gap would reset the timer of a missing instance."""
-    if not memory.ec2.listed_at or is_far_back_in_queue(o, memory):
-        return False
-    tried_at = memory.polling.asked_at.get(Reads.FLEET)  # None after a round that filed a report
-    paused = tried_at is None or o.now - tried_at >= min(policy.trouble_interval, policy.loop_interval)
-    return paused and LONGEST_EC2_GAP / 4 < o.now - memory.ec2.listed_at[-1] <= LONGEST_EC2_GAP
-
-
-def _due(read: Reads, every: timedelta, o: Observation, memory: Memory) -> bool:
-    last, backoff = memory.polling.asked_at.get(read), memory.polling.backoffs.get(read)
-    if backoff is not None and o.now < backoff.until:
+def is_due(fact: str, every: timedelta | None, o: Observation, memory: Memory) -> bool:
+    """Return whether the interval has passed since the last read of `fact`, and so has any backoff."""
+    last, backoff = memory.polling.asked_at.get(fact), memory.polling.backoffs.get(fact)
+    if every is None or (backoff is not None and o.now < backoff.until):
         return False
     return last is None or o.now - last >= every
 
 
-def _head_every(o: Observation, memory: Memory, policy: Policy) -> timedelta:
+def absence_timer_at_risk(o: Observation, memory: Memory, policy: Policy) -> bool:
+    """Return whether to read the fleet despite a backoff: a longer gap would reset the timer of a missing instance."""
+    if not memory.ec2.listed_at or is_far_back_in_queue(o, memory) or _wanted_fleet_interval(o, memory, policy) is None:
+        return False
+    tried_at = memory.polling.asked_at.get("fleet")  # None after a round that filed a report
+    paused = tried_at is None or o.now - tried_at >= min(policy.trouble_interval, policy.loop_interval)
+    return paused and LONGEST_EC2_GAP / 4 < o.now - memory.ec2.listed_at[-1] <= LONGEST_EC2_GAP
+
+
+def bucket_every(_o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+    """The bucket is tested until there is a verdict."""
+    return policy.patient_interval if memory.bucket.verdict is None else None
+
+
+def lifecycle_every(o: Observation, memory: Memory, policy: Policy) -> timedelta:
+    """IMDS is read more often while an instance launches or terminates, because a hook may be waiting."""
+    steady = _has_data(o) and memory.lifecycle.terminating_since is None
+    return policy.loop_interval if steady else policy.busy_interval
+
+
+def listening_every(o: Observation, memory: Memory, _policy: Policy) -> timedelta | None:
+    """The client ports are probed while this instance may create the first generation."""
+    may_form = memory.bucket.no_generation_since is not None and not _has_data(o)
+    return EVERY_ROUND if may_form else None
+
+
+def others_every(o: Observation, memory: Memory, _policy: Policy) -> timedelta | None:
+    """The other members are asked if the local etcd gave no member list, and while this instance terminates."""
+    terminating = memory.lifecycle.terminating_since is not None
+    return EVERY_ROUND if terminating or not isinstance(o.membership, Membership) else None
+
+
+def reports_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+    return EVERY_ROUND if without_a_cluster(o, memory, policy) else None
+
+
+def alarms_every(o: Observation, _memory: Memory, policy: Policy) -> timedelta | None:
+    return policy.patient_interval if _reports_nospace(o) else None
+
+
+def head_every(o: Observation, memory: Memory, policy: Policy) -> timedelta:
     if _long_without_a_leader(o, memory, policy) or _is_being_stopped(o, memory):
-        return timedelta(0)  # the generation may be proven lost in any round, or be replaced already
+        return EVERY_ROUND  # the generation may be proven lost in any round, or be replaced already
     formed = memory.bucket.head is not None and memory.bucket.formed is not None
     if formed and (is_settled(o) or is_standby(o, memory)):  # until then, joining instances wait for formed.json
         invalid = memory.bucket.head_unread is not None and memory.bucket.head_unread.why is UnknownReason.MALFORMED
         return min(INVALID_RECORD_EVERY, policy.head_interval) if invalid else policy.head_interval
     if isinstance(o.process, EtcdRunning) and not _is_not_yet_a_member(o):
         return policy.patient_interval  # serving or trying to: a newer generation would fence this member
-    return timedelta(0)  # in every round: the rounds themselves slow down
+    return EVERY_ROUND  # the rounds themselves slow down
 
 
 def _is_being_stopped(o: Observation, memory: Memory) -> bool:
@@ -170,7 +144,7 @@ def _recovering(o: Observation, memory: Memory) -> bool:
     return o.now - at <= STAY_DOWN
 
 
-def _snapshots_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+def snapshots_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """Return the interval for listing snapshots.
 
     - A settled voter lists them when the last listing suggests that it is its turn to take one.
@@ -179,7 +153,7 @@ def _snapshots_every(o: Observation, memory: Memory, policy: Policy) -> timedelt
     """
     if not is_settled(o):
         if without_a_cluster(o, memory, policy) or may_be_last_voter(o, memory):
-            return timedelta(0)
+            return EVERY_ROUND
         return policy.patient_interval if _restores_a_snapshot(o, memory) else None
     turn = snapshot_turn(o.membership, o.local)
     if turn is None or blocking_task(o.work) is not None:
@@ -193,7 +167,7 @@ def _snapshots_every(o: Observation, memory: Memory, policy: Policy) -> timedelt
     if policy.nospace and _reports_nospace(o):
         return policy.patient_interval  # compaction may go up to the newest snapshot
     if isinstance(o.work, TaskEnded) and memory.snapshots.read_at < o.work.at <= o.now:
-        return timedelta(0)  # to see the task's snapshot, and the older ones that can now expire
+        return EVERY_ROUND  # to see the task's snapshot, and the older ones that can now expire
     if archive_needs_snapshot(o, memory.snapshots.manifest):
         return policy.trouble_interval
     if looks_rolled_back(o, memory, memory.snapshots.manifest, head, listed):
@@ -212,7 +186,7 @@ def _restores_a_snapshot(o: Observation, memory: Memory) -> bool:
     return starts and memory.bucket.head is not None and memory.bucket.head.seed is not None
 
 
-def _restore_test_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+def restore_test_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """Return the interval for reading the record of the last restore test.
 
     The first voter in the snapshot order reads it when a test seems due. An agent that last read a test that did
@@ -231,7 +205,7 @@ def _restore_test_every(o: Observation, memory: Memory, policy: Policy) -> timed
     return policy.patient_interval if last is None or o.now - last >= every else None
 
 
-def _dns_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+def dns_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """The leader's agent reads periodically. A follower's reads after a membership change, with exponential backoff."""
     if policy.dns is None or not is_settled(o):
         return None
@@ -243,7 +217,7 @@ def _dns_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | No
     return policy.patient_trouble_interval if unsure else policy.groups_interval
 
 
-def _authorities_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+def authorities_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """The authorities are read rarely while the local certificates are fresh, because a rotation can wait."""
     if not policy.issues_certificates:
         return None
@@ -255,16 +229,16 @@ def _authorities_every(o: Observation, memory: Memory, policy: Policy) -> timede
     return policy.patient_trouble_interval if memory.etcd.must_reload else policy.head_interval
 
 
-def _trusting_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+def trusting_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """The handshakes take a few milliseconds. They run in every round while a reload is due, else periodically."""
     if policy.tls_also and o.issued is None:
-        return timedelta(0)  # they may prove that the cluster has had no authority yet
+        return EVERY_ROUND  # they may prove that the cluster has had no authority yet
     if not policy.issues_certificates or not isinstance(o.local, MemberStatus):
         return None
-    return timedelta(0) if memory.etcd.must_reload else TRUST_EVERY
+    return EVERY_ROUND if memory.etcd.must_reload else TRUST_EVERY
 
 
-def _targets_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+def targets_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """Target groups are read at once when this member starts to serve or to leave, else to detect outside changes."""
     waits = memory.cluster.membership is not None and not _has_data(o)
     if not policy.target_groups or not (is_settled(o) or is_standby(o, memory) or waits):
@@ -272,10 +246,10 @@ def _targets_every(o: Observation, memory: Memory, policy: Policy) -> timedelta 
     spot = memory.lifecycle.spot
     if spot is not None and spot.is_termination and spot.at - o.wall < LEAVE_NOW_BELOW:
         return None
-    last = memory.polling.asked_at.get(Reads.TARGETS)
+    last = memory.polling.asked_at.get("targets")
     turned = (memory.etcd.serving_since, memory.lifecycle.terminating_since)
     if last is not None and any(each is not None and last < each for each in turned):
-        return timedelta(0)
+        return EVERY_ROUND
     steady = memory.routing.targets is not None and memory.lifecycle.terminating_since is None
     return policy.groups_interval if steady else policy.patient_trouble_interval
 
@@ -286,22 +260,27 @@ def _reports_nospace(o: Observation) -> bool:
     return o.local_is_leader and isinstance(status, MemberStatus) and any("NOSPACE" in e for e in status.errors)
 
 
-def _foreign_every(memory: Memory, policy: Policy) -> timedelta:
-    """Hourly by default; more often while it alerts, so that the alert ends soon after its cause."""
+def foreign_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+    """The leader's agent reads hourly, and more often while it alerts, so that the alert ends soon after its cause."""
+    if not o.local_is_leader:
+        return None
     return policy.head_interval if foreign_agents(memory) else 12 * policy.head_interval
 
 
-def _volumes_every(o: Observation, policy: Policy) -> timedelta | None:
+def volumes_every(o: Observation, _memory: Memory, policy: Policy) -> timedelta | None:
     """The ledger is read before etcd starts on a kept volume. Any leader's agent reads it hourly."""
     if isinstance(o.disk, Disk) and o.disk.volume is not None:
         if isinstance(o.process, EtcdStopped):
-            return timedelta(0)
+            return EVERY_ROUND
         if o.disk.identity is not None and o.disk.identity.volume is None:
             return policy.patient_trouble_interval
     return 12 * policy.head_interval if o.local_is_leader else None
 
 
-def _hold_every(memory: Memory, policy: Policy) -> timedelta:
+def hold_every(o: Observation, memory: Memory, policy: Policy) -> timedelta:
+    """The hold and the handover are read rarely while there is neither, and often while either may end."""
+    if _is_being_stopped(o, memory):
+        return EVERY_ROUND
     if isinstance(memory.bucket.hold, Unknown):
         return policy.patient_interval
     record = memory.bucket.head
@@ -332,9 +311,15 @@ def _long_without_a_leader(o: Observation, memory: Memory, policy: Policy) -> bo
     return long and not isinstance(o.membership, Membership)
 
 
-def _fleet_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+def fleet_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+    """The agents of a large fleet read less often than each alone would, because they share EC2's quota."""
+    wanted = _wanted_fleet_interval(o, memory, policy)
+    return None if wanted is None else max(wanted, min_fleet_interval(o, memory, policy))
+
+
+def _wanted_fleet_interval(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     if _recovering(o, memory):
-        return timedelta(0)
+        return EVERY_ROUND
     if memory.lifecycle.terminating_since is not None:
         return _trouble_interval(memory.lifecycle.terminating_since, o, policy)
     if is_settled(o):
@@ -395,11 +380,6 @@ def _restarts_in_place(o: Observation) -> bool:
 
 def _has_data(o: Observation) -> bool:
     return isinstance(o.disk, Disk) and o.disk.data is Data.PRESENT
-
-
-def _may_form(o: Observation, memory: Memory) -> bool:
-    """Return whether this instance may create the first generation: the bucket had none, and the disk has no data."""
-    return memory.bucket.no_generation_since is not None and not _has_data(o)
 
 
 def _is_not_yet_a_member(o: Observation) -> bool:

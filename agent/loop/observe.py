@@ -6,15 +6,11 @@ determines the remaining reads. Nothing here decides. A failed read becomes an U
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from functools import partial
-from urllib.parse import urlsplit
 
 from agent.archive.search import archive_end
-from agent.decide import Reads, facts_to_read
 from agent.decide.alerts.settings import is_about_to_join
-from agent.decide.handover.members import current_handover, unmanaged_urls
 from agent.decide.large_fleet import REPORTS_SKIPPED, is_far_back_in_queue
 from agent.decide.polling import keeps_failing, may_be_last_voter
 from agent.decide.recovery.source import manifest_wanted
@@ -22,16 +18,18 @@ from agent.decide.situation import knows_kept_volumes
 from agent.decide.standing_in import has_unhealthy_member, polls_other_members
 from agent.decide.upgrade.rules import changes_version, needs_snapshot_listing
 from agent.interfaces import Clients
-from agent.model.cluster import Answers, Membership, MemberStatus
+from agent.loop.facts import Reads, facts_to_read, with_polled_facts
+from agent.loop.other_members import with_others
+from agent.model.cluster import Membership, MemberStatus
 from agent.model.copying import replace
 from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
 from agent.model.expected import ids_to_look_up
 from agent.model.faults import try_read
 from agent.model.fleet import Fleet
 from agent.model.founders import instance_of
-from agent.model.generation import FIRST_GENERATION, FOREIGN, FiledReport, Formed, GenerationRecord
-from agent.model.ids import ClientUrl, ClusterId, GenerationNumber, MemberId
-from agent.model.known import NOT_ASKED, Unknown, UnknownReason, known_or
+from agent.model.generation import FIRST_GENERATION, FiledReport, GenerationRecord
+from agent.model.ids import ClientUrl, GenerationNumber, MemberId
+from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.log_archive import Shipping
 from agent.model.memory import Memory, groups_are_due
 from agent.model.observation import BucketVerdict, Me, Observation
@@ -39,8 +37,6 @@ from agent.model.policy import Policy
 from agent.model.shared_settings import is_tls
 from agent.model.unlisted import described
 from agent.model.versions import panics_on_v2_requests
-
-Statuses = Mapping[ClientUrl, MemberStatus | Unknown]
 
 
 def observe(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Observation:
@@ -59,7 +55,7 @@ def observe(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Observa
         return with_hold(clients, o) if Reads.HOLD in reads else o  # never contact a foreign cluster
     if Reads.OTHERS in reads and o.head is not None and o.formed is not None:
         # before the cluster has formed there is no member list, and a starting etcd makes callers wait
-        o = _with_others(clients, o, memory, policy)
+        o = with_others(clients, o, memory, policy)
     if keeps_failing(o, memory):
         o = replace(o, survey=try_read(clients.host.inspect_data), obstacle=try_read(clients.host.start_failure))
     elif may_be_last_voter(o, memory):
@@ -67,7 +63,8 @@ def observe(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Observa
     o = _with_start_checks(clients, o, reads, memory)
     o = _with_agent_ports(clients, o)
     o = _with_snapshots(clients, o, reads, memory)
-    o = _with_upkeep(clients, o, reads, policy)
+    if o.head is not None:
+        o = with_polled_facts(clients, o, reads, policy)
     o = with_hold(clients, o) if Reads.HOLD in reads else o
     o = _with_distrust(clients, _with_authorities(clients, o, reads, policy), policy)
     return _with_volumes(clients, _with_reports(clients, o, reads, memory, policy), reads, memory)
@@ -133,7 +130,7 @@ def _with_member_check(clients: Clients, near: Observation, memory: Memory, poli
     always = near.local_is_leader or policy.protect_voters or memory.etcd.must_reload
     if not isinstance(near.membership, Membership) or not (always or polls_other_members(near, memory)):
         return near
-    o = _with_others(clients, near, memory, policy)
+    o = with_others(clients, near, memory, policy)
     return o if always or has_unhealthy_member(o.answers) else near
 
 
@@ -326,23 +323,6 @@ def _answering(o: Observation, policy: Policy) -> dict[MemberId, ClientUrl]:
     return {**own, **others}
 
 
-def _with_upkeep(clients: Clients, o: Observation, reads: frozenset[Reads], policy: Policy) -> Observation:
-    """Add the facts for routine upkeep: alarms, DNS records, target groups, foreign reports, the last restore test."""
-    if o.head is None:
-        return o
-    if Reads.ALARMS in reads and isinstance(o.membership, Membership):
-        o = replace(o, alarms=try_read(partial(clients.etcd.alarms, o.membership.via)))
-    if Reads.DNS in reads and policy.dns is not None and clients.dns is not None:
-        o = replace(o, dns=try_read(partial(clients.dns.records, policy.dns.watched)))
-    if Reads.TARGETS in reads and clients.targets is not None:
-        o = replace(o, targets=try_read(clients.targets.groups))
-    if Reads.FOREIGN in reads:
-        o = replace(o, foreign_reports=try_read(lambda: clients.bucket.reports(FOREIGN)))
-    if Reads.RESTORE_TEST in reads:
-        o = replace(o, last_drill=try_read(clients.bucket.last_restore_test))
-    return o
-
-
 def _with_reports(
     clients: Clients, o: Observation, reads: frozenset[Reads], memory: Memory, policy: Policy
 ) -> Observation:
@@ -411,83 +391,3 @@ def _with_local_data(clients: Clients, o: Observation, policy: Policy) -> Observ
     if not isinstance(o.local, MemberStatus) or o.local.is_learner:
         return o  # a learner refuses to list the members
     return replace(o, own_list=try_read(partial(clients.etcd.local_member_list, policy.client_url(o.me.private_ip))))
-
-
-def _with_others(clients: Clients, o: Observation, memory: Memory, policy: Policy) -> Observation:
-    """Add the other members' status. If the local etcd gave no member list, read it through one of them."""
-    endpoints = _endpoints(o, memory, policy)
-    statuses = clients.etcd.statuses(endpoints) if endpoints else {}  # no other member may have a client URL yet
-    seen = _any_voter_sees_a_leader(statuses, _cluster_id(o, memory))
-    membership = o.membership
-    if isinstance(membership, Unknown):
-        membership = _membership_through(clients, o, memory, statuses, policy)
-    answers = _answers(o.local, membership, statuses)
-    return replace(o, leader_seen=seen or o.leader_seen, membership=membership, answers=answers)
-
-
-def _any_voter_sees_a_leader(statuses: Statuses, cluster_id: ClusterId | None) -> bool:
-    answered = [each for each in statuses.values() if isinstance(each, MemberStatus)]
-    return any(each.sees_a_leader and each.cluster_id == (cluster_id or each.cluster_id) for each in answered)
-
-
-def _endpoints(o: Observation, memory: Memory, policy: Policy) -> Sequence[ClientUrl]:
-    """Return where other members may answer, according to the member list, the fleet and the initial members."""
-    membership = o.membership if isinstance(o.membership, Membership) else memory.cluster.membership
-    fleet = o.fleet if isinstance(o.fleet, Fleet) else memory.ec2.fleet or described(o.fleet) or memory.ec2.described
-    record = o.head if isinstance(o.head, GenerationRecord) else memory.bucket.head
-    found: set[ClientUrl] = set()
-    if membership is not None:
-        found.update(filter(None, map(policy.client_url_of, membership.members)))
-    found.update(unmanaged_urls(record, current_handover(o, memory)))
-    if membership is None or isinstance(o.membership, Unknown):
-        ips = [each.private_ip for each in fleet.up] if fleet is not None else []
-        if membership is not None and o.fleet == NOT_ASKED and is_far_back_in_queue(o, memory):
-            ips = []  # the known members are enough until the fleet is read again
-        founders = record.founders.values() if record is not None else ()
-        ips += [urlsplit(url).hostname for url in founders]
-        found.update(url for ip in ips if ip for url in policy.client_urls(ip))
-    return sorted(found - {*policy.client_urls(o.me.private_ip)})
-
-
-def _membership_through(
-    clients: Clients, o: Observation, memory: Memory, statuses: Statuses, policy: Policy
-) -> Membership | Unknown:
-    """Read the member list through the first voter of this cluster that reaches a quorum. The leader is tried first."""
-    cluster_id = _cluster_id(o, memory)
-    answered = {url: each for url, each in statuses.items() if isinstance(each, MemberStatus)}
-    if not answered:
-        return Unknown(UnknownReason.UNREACHABLE, "no other member answers")
-    related = [url for url, each in answered.items() if each.cluster_id == cluster_id and not each.is_learner]
-    if not related and any(each.cluster_id == cluster_id for each in answered.values()):
-        return Unknown(UnknownReason.FAILED, "no other voter answers, only a learner")
-    if not related:
-        return Unknown(UnknownReason.FAILED, f"the members that answer belong to another cluster than {cluster_id}")
-    leading = [url for url in related if answered[url].leader is not None]
-    last = Unknown(UnknownReason.FAILED, "the members that answer know no leader")
-    for url in sorted(leading, key=lambda each: (policy.is_second_choice(each), not answered[each].leads, each)):
-        found = try_read(partial(clients.etcd.membership, url))
-        if isinstance(found, Membership):
-            return found
-        last = found
-    return last
-
-
-def _cluster_id(o: Observation, memory: Memory) -> ClusterId | None:
-    """Return the ID of this instance's cluster: from the identity file, or else from `formed.json`."""
-    identity = o.disk.identity if isinstance(o.disk, Disk) else None
-    if identity is not None and identity.cluster_id is not None:
-        return identity.cluster_id
-    formed = o.formed if isinstance(o.formed, Formed) else memory.bucket.formed
-    return None if formed is None else formed.cluster_id
-
-
-def _answers(local: MemberStatus | Unknown, membership: Membership | Unknown, statuses: Statuses) -> Answers:
-    """Return the status of each member in the member list, with Unknown for those that did not answer."""
-    answered = [each for each in (*statuses.values(), local) if isinstance(each, MemberStatus)]
-    if isinstance(membership, Unknown):
-        return Answers()
-    silent = Unknown(UnknownReason.UNREACHABLE, "did not answer Status")
-    by_id: dict[MemberId, MemberStatus | Unknown] = {each.id: silent for each in membership.members}
-    cluster = membership.cluster_id
-    by_id.update({each.member_id: each for each in answered if each.cluster_id == cluster and each.member_id in by_id})
-    return Answers(by_id)

@@ -11,7 +11,7 @@ from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 
-from agent.decide import Reads, decide
+from agent.decide import decide
 from agent.decide.agentless import with_agentless_groups
 from agent.decide.handover.members import with_unmanaged_members
 from agent.decide.lifecycle.state import end_is_outdated, must_read_own_group, with_lifecycle_from_group
@@ -21,6 +21,7 @@ from agent.decide.upkeep.shipping import assignment
 from agent.interfaces import Clients
 from agent.loop.act import act
 from agent.loop.contained import for_reading
+from agent.loop.facts import Reads
 from agent.loop.observe import observe, with_groups, with_hold
 from agent.model.actions import (
     AlertOperator,

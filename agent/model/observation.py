@@ -3,8 +3,8 @@
 Every field that has to be read may be Unknown. A field that was not due in this round is `NOT_ASKED`. A rule treats
 that like any other Unknown.
 
-A polled fact has its field here, its interval in `agent.decide.polling`, its read in `agent.loop.observe`, and any
-gauge in `agent.telemetry.gauges`. `/status`, the log of outages and the count of failed reads need no entry.
+A polled fact has its field here and a row in `agent.loop.facts`. `/status`, the log of outages, the count of failed
+reads and the backoff after throttling need no entry.
 """
 
 # ruff: noqa: RUF009 - `_from` returns a `dataclasses.field`

@@ -10,10 +10,11 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.observation import Observation
+from agent.model.observation import FACTS, Observation, Service
 from agent.model.policy import Policy
 
-READS = ("fleet", "dns", "targets", "authorities")
+SHARED_QUOTAS: frozenset[Service] = frozenset({"ec2", "route53", "elbv2", "ssm"})
+READS = tuple(name for name, service in FACTS.items() if service in SHARED_QUOTAS)
 """The fields of the Observation whose reads back off."""
 
 

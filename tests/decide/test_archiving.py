@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from agent.decide import Reads, facts_to_read
 from agent.decide.recovery import archiving
 from agent.decide.recovery.manual import FromSnapshot, FromSurvivor, RecoveryPlan, Source, plan_recovery
 from agent.decide.recovery.report import RecoveryReport
+from agent.loop.facts import Reads, facts_to_read
 from agent.model.actions import AlertOperator, BeginTask, NoAction, Wait
 from agent.model.archived import Archived
 from agent.model.disk import Data, Disk

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from agent.decide import Reads, facts_to_read
 from agent.decide.upkeep.certificates import HEALTHY_FOR
+from agent.loop.facts import Reads, facts_to_read
 from agent.model.actions import (
     Action,
     AlertOperator,

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from agent.decide import Reads, facts_to_read
 from agent.decide.clients.dns import SILENT_FOR
+from agent.loop.facts import Reads, facts_to_read
 from agent.model.actions import Decision, NoAction, Outcome, PublishRecords, Result
 from agent.model.cluster import Answers
 from agent.model.dns import DnsNames, RecordSet, RecordType, endpoint_of

@@ -8,11 +8,12 @@ from datetime import timedelta
 import pytest
 
 from agent.decide.handover.members import with_unmanaged_members
-from agent.decide.polling import Reads, facts_to_read, is_standby
+from agent.decide.polling import is_standby
 from agent.decide.recovery.loss import NotProven, judge_loss
 from agent.decide.recovery.manual import FromNothing, FromSurvivor, RecoveryPlan, Refusal, plan_recovery
 from agent.decide.recovery.report import Liveness, liveness_of
 from agent.decide.upkeep.snapshots import snapshot_turn
+from agent.loop.facts import Reads, facts_to_read
 from agent.model.actions import (
     Action,
     AddLearner,

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide import Reads, facts_to_read
+from agent.loop.facts import Reads, facts_to_read
 from agent.loop.rounds import pause_after
 from agent.model.actions import (
     AddLearner,

@@ -7,9 +7,9 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide.polling import Reads, facts_to_read
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss, missing_volumes
 from agent.decide.volumes.rescuing import alert_on_unrescued_volume
+from agent.loop.facts import Reads, facts_to_read
 from agent.model.actions import (
     AlertOperator,
     AskToBeReplaced,

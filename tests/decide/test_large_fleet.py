@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from agent.decide import Reads, facts_to_read
 from agent.decide.large_fleet import REPORTS_SKIPPED, min_fleet_interval, queue_position
 from agent.decide.polling import waiting_interval
+from agent.loop.facts import Reads, facts_to_read
 from agent.model.actions import FileReport
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from agent.decide import Reads, facts_to_read
 from agent.decide.upkeep.maintenance import is_safe_to_defragment
+from agent.loop.facts import Reads, facts_to_read
 from agent.loop.rounds import pause_after
 from agent.model.actions import AlertOperator, BeginTask, Compact, Disarm, NoAction, Outcome, Result, Wait
 from agent.model.cluster import Alarm, AlarmKind, Answers

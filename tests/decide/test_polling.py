@@ -7,9 +7,9 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide import Reads, facts_to_read
 from agent.decide.polling import may_be_last_voter, waiting_interval
 from agent.decide.upkeep.snapshots import RESTORE_TEST_RETRY
+from agent.loop.facts import Reads, facts_to_read
 from agent.model.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide.polling import Reads, facts_to_read
+from agent.loop.facts import Reads, facts_to_read
 from agent.model.actions import NoAction, RemoveMember, Wait
 from agent.model.fleet import LIVE, SHUTTING_DOWN_OR_TERMINATED, InstanceState
 from agent.model.reasons import Blocker

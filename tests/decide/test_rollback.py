@@ -7,10 +7,10 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide import Reads, facts_to_read
 from agent.decide.recovery.loss import excluded_ids, known_log_end
 from agent.decide.recovery.manual import FromSnapshot, RecoveryPlan, plan_recovery
 from agent.decide.recovery.source import best_snapshot
+from agent.loop.facts import Reads, facts_to_read
 from agent.model.actions import BeginTask, CreateGeneration
 from agent.model.disk import Data, Disk
 from agent.model.generation import FIRST_GENERATION, FiledReport

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from agent.decide import Reads, facts_to_read
 from agent.decide.lifecycle.scale_in_protection import SILENT_FOR, update_protection
 from agent.decide.situation import Situation
 from agent.decide.table import build_situation
+from agent.loop.facts import Reads, facts_to_read
 from agent.model.actions import Decision, NoAction, Outcome, ProtectFromScaleIn, Result
 from agent.model.cluster import Answers
 from agent.model.fleet import Fleet

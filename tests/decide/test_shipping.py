@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.decide import Reads, facts_to_read
 from agent.decide.upkeep.shipping import assignment
+from agent.loop.facts import Reads, facts_to_read
 from agent.model.actions import NoAction
 from agent.model.disk import Data, Disk, Stage
 from agent.model.known import NOT_ASKED

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.decide.polling import Reads, facts_to_read
 from agent.decide.standing_in import has_unhealthy_member, polls_other_members
+from agent.loop.facts import Reads, facts_to_read
 from agent.model.actions import NoAction, Outcome, PromoteMember, RemoveMember, Result
 from agent.model.cluster import Answers
 from agent.model.fleet import InstanceState

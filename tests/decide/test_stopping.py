@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.decide import Reads, facts_to_read
+from agent.loop.facts import Reads, facts_to_read
 from agent.model.actions import Disarm, Launch, StampIdentity, StartEtcd, StopEtcd, StopReason, Wait
 from agent.model.cluster import STOP_ALARM
 from agent.model.disk import Data, Disk, Stage

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from agent.decide import Reads, facts_to_read
 from agent.decide.forming.initial_members import left_out
+from agent.loop.facts import Reads, facts_to_read
 from agent.model.actions import (
     AddLearner,
     AlertOperator,

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from agent.decide import Reads, facts_to_read
 from agent.decide.upgrade.rules import changes_version, needs_snapshot_listing
+from agent.loop.facts import Reads, facts_to_read
 from agent.model.actions import (
     AddLearner,
     AlertOperator,

@@ -10,10 +10,11 @@ import pytest
 from hypothesis import HealthCheck, Phase, event, find, given, settings
 from hypothesis import strategies as st
 
-from agent.decide import RULES, facts_to_read
+from agent.decide import RULES
 from agent.decide.handover.members import with_unmanaged_members
 from agent.decide.holding import HOLD
 from agent.decide.table import LOCAL_STATE_UNKNOWN
+from agent.loop.facts import facts_to_read
 from agent.loop.rounds import pause_after
 from agent.model.actions import (
     AddLearner,

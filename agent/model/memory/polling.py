@@ -1,4 +1,4 @@
-"""When each fact was last read. `agent.decide.polling` derives from it what a round reads."""
+"""When each fact was last read. `agent.loop.facts` derives from it what a round reads."""
 
 from __future__ import annotations
 

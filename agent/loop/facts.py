@@ -1,0 +1,121 @@
+"""The table of polled facts: when each is due, and the call that reads it.
+
+A row with a `read` is all that a fact needs, besides its field in the Observation. A row without one is read by a step
+of `agent.loop.observe`, because other reads depend on it or the proof of a loss depends on its place in the order.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from datetime import timedelta
+from enum import StrEnum
+from functools import partial
+from typing import Any
+
+from agent.decide import polling
+from agent.decide.large_fleet import is_far_back_in_queue
+from agent.decide.upkeep.snapshots import snapshot_turn
+from agent.interfaces import Clients
+from agent.model.cluster import Alarm, Membership
+from agent.model.copying import replace
+from agent.model.dns import RecordSet
+from agent.model.faults import try_read
+from agent.model.generation import FOREIGN
+from agent.model.known import NOT_ASKED, Unknown
+from agent.model.memory import Memory
+from agent.model.observation import Observation
+from agent.model.policy import Policy
+from agent.model.targets import TargetGroup
+
+
+class Reads(StrEnum):
+    """Fields of the Observation that cost a request to AWS or to other members."""
+
+    HEAD = "head"
+    BUCKET = "bucket"
+    FLEET = "fleet"
+    LIFECYCLE = "lifecycle_target"  # also the spot interruption notice
+    REBALANCE = "rebalance"
+    LISTENING = "listening"  # a connection to every instance's client port
+    OTHERS = "others"  # the other members, for the member list
+    REPORTS = "reports"  # the other agents' reports, and everything that the proof of a loss needs
+    SNAPSHOTS = "snapshots"
+    HOLD = "hold"
+    AUTHORITIES = "authorities"
+    TRUSTING = "trusting"  # a handshake with every member
+    VOLUMES = "volumes"  # also read with the reports and, if volumes are kept, with the fleet
+    ALARMS = "alarms"
+    DNS = "dns"
+    TARGETS = "targets"
+    FOREIGN = "foreign_reports"
+    RESTORE_TEST = "last_drill"
+
+
+@dataclass(frozen=True, slots=True)
+class Polled:
+    """How one fact is polled."""
+
+    every: timedelta | Callable[[Observation, Memory, Policy], timedelta | None]
+    """The interval, or a function of the local facts that returns it. None means no read."""
+    read: Callable[[Clients, Observation, Policy], object] | None = None
+    """Returns the field's value, or raises `CallError`."""
+
+    def interval(self, o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+        return self.every if isinstance(self.every, timedelta) else self.every(o, memory, policy)
+
+
+def _alarms(clients: Clients, o: Observation, _policy: Policy) -> tuple[Alarm, ...] | Unknown:
+    return clients.etcd.alarms(o.membership.via) if isinstance(o.membership, Membership) else NOT_ASKED
+
+
+def _dns_records(clients: Clients, _o: Observation, policy: Policy) -> frozenset[RecordSet] | Unknown:
+    return NOT_ASKED if clients.dns is None or policy.dns is None else clients.dns.records(policy.dns.watched)
+
+
+def _target_groups(clients: Clients, _o: Observation, _policy: Policy) -> tuple[TargetGroup, ...] | Unknown:
+    return NOT_ASKED if clients.targets is None else clients.targets.groups()
+
+
+POLLED: Mapping[Reads, Polled] = {
+    Reads.HEAD: Polled(polling.head_every),
+    Reads.BUCKET: Polled(polling.bucket_every),
+    Reads.FLEET: Polled(polling.fleet_every),
+    Reads.LIFECYCLE: Polled(polling.lifecycle_every),
+    Reads.REBALANCE: Polled(timedelta(seconds=30)),  # it affects no decision, and metrics are scraped about this often
+    Reads.LISTENING: Polled(polling.listening_every),
+    Reads.OTHERS: Polled(polling.others_every),
+    Reads.REPORTS: Polled(polling.reports_every),
+    Reads.SNAPSHOTS: Polled(polling.snapshots_every),
+    Reads.HOLD: Polled(polling.hold_every),
+    Reads.AUTHORITIES: Polled(polling.authorities_every),
+    Reads.TRUSTING: Polled(polling.trusting_every),
+    Reads.VOLUMES: Polled(polling.volumes_every),
+    Reads.ALARMS: Polled(polling.alarms_every, _alarms),
+    Reads.DNS: Polled(polling.dns_every, _dns_records),
+    Reads.TARGETS: Polled(polling.targets_every, _target_groups),
+    Reads.FOREIGN: Polled(polling.foreign_every, lambda clients, *_: clients.bucket.reports(FOREIGN)),
+    Reads.RESTORE_TEST: Polled(polling.restore_test_every, lambda clients, *_: clients.bucket.last_restore_test()),
+}
+
+
+def facts_to_read(o: Observation, memory: Memory, policy: Policy) -> frozenset[Reads]:
+    """Return the facts that are due in this round, given the local facts."""
+    due = {fact for fact, row in POLLED.items() if polling.is_due(fact, row.interval(o, memory, policy), o, memory)}
+    if polling.absence_timer_at_risk(o, memory, policy):
+        due.add(Reads.FLEET)
+    if Reads.LISTENING in due and Reads.FLEET not in due and is_far_back_in_queue(o, memory):
+        due.remove(Reads.LISTENING)  # in a large fleet, probes are as rare as listings
+    if Reads.SNAPSHOTS in due and snapshot_turn(o.membership, o.local) == 0:
+        due.add(Reads.HEAD)  # this voter expires snapshots, and must not do so by a cached generation record
+    return frozenset(due)
+
+
+def with_polled_facts(clients: Clients, o: Observation, reads: frozenset[Reads], policy: Policy) -> Observation:
+    """Return the observation with each due fact whose row has a `read`."""
+    found: dict[str, Any] = {
+        fact.value: try_read(partial(row.read, clients, o, policy))
+        for fact, row in POLLED.items()
+        if row.read is not None and fact in reads
+    }
+    return replace(o, **found)

@@ -1,0 +1,105 @@
+"""Asks the other members for their status, and for the member list if the local etcd gave none."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from functools import partial
+from urllib.parse import urlsplit
+
+from agent.decide.handover.members import current_handover, unmanaged_urls
+from agent.decide.large_fleet import is_far_back_in_queue
+from agent.interfaces import Clients
+from agent.model.cluster import Answers, Membership, MemberStatus
+from agent.model.copying import replace
+from agent.model.disk import Disk
+from agent.model.faults import try_read
+from agent.model.fleet import Fleet
+from agent.model.generation import Formed, GenerationRecord
+from agent.model.ids import ClientUrl, ClusterId, MemberId
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.model.memory import Memory
+from agent.model.observation import Observation
+from agent.model.policy import Policy
+from agent.model.unlisted import described
+
+Statuses = Mapping[ClientUrl, MemberStatus | Unknown]
+
+
+def with_others(clients: Clients, o: Observation, memory: Memory, policy: Policy) -> Observation:
+    """Add the other members' status. If the local etcd gave no member list, read it through one of them."""
+    endpoints = _endpoints(o, memory, policy)
+    statuses = clients.etcd.statuses(endpoints) if endpoints else {}  # no other member may have a client URL yet
+    seen = _any_voter_sees_a_leader(statuses, _cluster_id(o, memory))
+    membership = o.membership
+    if isinstance(membership, Unknown):
+        membership = _membership_through(clients, o, memory, statuses, policy)
+    answers = _answers(o.local, membership, statuses)
+    return replace(o, leader_seen=seen or o.leader_seen, membership=membership, answers=answers)
+
+
+def _any_voter_sees_a_leader(statuses: Statuses, cluster_id: ClusterId | None) -> bool:
+    answered = [each for each in statuses.values() if isinstance(each, MemberStatus)]
+    return any(each.sees_a_leader and each.cluster_id == (cluster_id or each.cluster_id) for each in answered)
+
+
+def _endpoints(o: Observation, memory: Memory, policy: Policy) -> Sequence[ClientUrl]:
+    """Return where other members may answer, according to the member list, the fleet and the initial members."""
+    membership = o.membership if isinstance(o.membership, Membership) else memory.cluster.membership
+    fleet = o.fleet if isinstance(o.fleet, Fleet) else memory.ec2.fleet or described(o.fleet) or memory.ec2.described
+    record = o.head if isinstance(o.head, GenerationRecord) else memory.bucket.head
+    found: set[ClientUrl] = set()
+    if membership is not None:
+        found.update(filter(None, map(policy.client_url_of, membership.members)))
+    found.update(unmanaged_urls(record, current_handover(o, memory)))
+    if membership is None or isinstance(o.membership, Unknown):
+        ips = [each.private_ip for each in fleet.up] if fleet is not None else []
+        if membership is not None and o.fleet == NOT_ASKED and is_far_back_in_queue(o, memory):
+            ips = []  # the known members are enough until the fleet is read again
+        founders = record.founders.values() if record is not None else ()
+        ips += [urlsplit(url).hostname for url in founders]
+        found.update(url for ip in ips if ip for url in policy.client_urls(ip))
+    return sorted(found - {*policy.client_urls(o.me.private_ip)})
+
+
+def _membership_through(
+    clients: Clients, o: Observation, memory: Memory, statuses: Statuses, policy: Policy
+) -> Membership | Unknown:
+    """Read the member list through the first voter of this cluster that reaches a quorum. The leader is tried first."""
+    cluster_id = _cluster_id(o, memory)
+    answered = {url: each for url, each in statuses.items() if isinstance(each, MemberStatus)}
+    if not answered:
+        return Unknown(UnknownReason.UNREACHABLE, "no other member answers")
+    related = [url for url, each in answered.items() if each.cluster_id == cluster_id and not each.is_learner]
+    if not related and any(each.cluster_id == cluster_id for each in answered.values()):
+        return Unknown(UnknownReason.FAILED, "no other voter answers, only a learner")
+    if not related:
+        return Unknown(UnknownReason.FAILED, f"the members that answer belong to another cluster than {cluster_id}")
+    leading = [url for url in related if answered[url].leader is not None]
+    last = Unknown(UnknownReason.FAILED, "the members that answer know no leader")
+    for url in sorted(leading, key=lambda each: (policy.is_second_choice(each), not answered[each].leads, each)):
+        found = try_read(partial(clients.etcd.membership, url))
+        if isinstance(found, Membership):
+            return found
+        last = found
+    return last
+
+
+def _cluster_id(o: Observation, memory: Memory) -> ClusterId | None:
+    """Return the ID of this instance's cluster: from the identity file, or else from `formed.json`."""
+    identity = o.disk.identity if isinstance(o.disk, Disk) else None
+    if identity is not None and identity.cluster_id is not None:
+        return identity.cluster_id
+    formed = o.formed if isinstance(o.formed, Formed) else memory.bucket.formed
+    return None if formed is None else formed.cluster_id
+
+
+def _answers(local: MemberStatus | Unknown, membership: Membership | Unknown, statuses: Statuses) -> Answers:
+    """Return the status of each member in the member list, with Unknown for those that did not answer."""
+    answered = [each for each in (*statuses.values(), local) if isinstance(each, MemberStatus)]
+    if isinstance(membership, Unknown):
+        return Answers()
+    silent = Unknown(UnknownReason.UNREACHABLE, "did not answer Status")
+    by_id: dict[MemberId, MemberStatus | Unknown] = {each.id: silent for each in membership.members}
+    cluster = membership.cluster_id
+    by_id.update({each.member_id: each for each in answered if each.cluster_id == cluster and each.member_id in by_id})
+    return Answers(by_id)
