@@ -12,7 +12,7 @@ from agent.aws.ec2_instances import weight_of
 from agent.aws.errors import ApiCall, NotSupported
 from agent.aws.pages import items, listed
 from agent.aws.session import Aws
-from agent.model.faults import ROLE_CANNOT_HELP, Refused, Unavailable
+from agent.model.faults import ROLE_CANNOT_HELP, Refused, Unavailable, try_read
 from agent.model.fleet import Group, why_uncounted
 from agent.model.hazards import AwsSettings, GroupSettings, HealthyRange, Refresh, StatusCheck, own_tag
 from agent.model.known import Unknown, UnknownReason
@@ -66,7 +66,7 @@ def _group(
         max_lifetime_s=int(raw.get("MaxInstanceLifetime") or 0),
         replaces_in_a_shifted_zone=bool(zones.get("ZonalShiftEnabled")) and replaces,
         deletion_protection=str(raw.get("DeletionProtection") or "none"),
-        has_terminating_hook=_or_unknown(lambda: _has_terminating_hook(aws, name)),
+        has_terminating_hook=try_read(lambda: _has_terminating_hook(aws, name)),
         refreshes=_if_permitted(lambda: _refreshes(aws, name)),
         checks=checks if isinstance(checks, Unknown) else _if_permitted(lambda: _checks_of(aws, raw, checks)),
     )
@@ -228,16 +228,9 @@ def _batches(instances: Sequence[str]) -> Iterator[list[str]]:
 # ---- failed reads ----------------------------------------------------------------------------------------------------
 
 
-def _or_unknown(read: Callable[[], T]) -> T | Unknown:
-    try:
-        return read()
-    except (Unavailable, Refused) as error:
-        return error.unknown
-
-
 def _if_permitted(read: Callable[[], T]) -> T | Unknown:
     """Run a read that needs the statement SeeHazards. All denials give the same value, so they are reported once."""
-    found = _or_unknown(read)
+    found = try_read(read)
     lacking = isinstance(found, Unknown) and found.why is UnknownReason.DENIED and ROLE_CANNOT_HELP not in found.detail
     return NOT_PERMITTED if lacking else found
 

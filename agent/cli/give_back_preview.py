@@ -11,6 +11,7 @@ from itertools import islice
 
 from agent.cli.give_back_target import Target
 from agent.cli.operator_input import confirm, prompt
+from agent.etcd.key_value import lease_text
 from agent.keyspace.comparison import Choice, Compared, Comparison, Leases, State
 from agent.model.faults import Refused
 from agent.summary.wording import counted, size
@@ -76,7 +77,7 @@ def _leased(comparison: Comparison, choice: Choice) -> Iterator[Compared]:
 def _list(text: str, keys: Iterable[Compared], count: int, most: int | None) -> None:
     print(f"{counted(count, 'key')} {text}")
     for each in islice(keys, min(count, most or count)):
-        lease = f", lease {each.lease:016x}" if each.lease else ""
+        lease = f", lease {lease_text(each.lease)}" if each.lease else ""
         print(f"  {abridged(each.entry.key)}  {size(each.entry.value_bytes)}{lease}")
     if most is not None and count > most:
         print(f"  and {count - most:,} more, which --dry-run lists")

@@ -11,7 +11,7 @@ import signal
 import sys
 import tempfile
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -38,9 +38,6 @@ class ReplayedPoint:
     reached: Reached
     contents: BackupInspection
     store: Callable[[], Manifest]  # uploads it as a snapshot
-
-
-ReplayTo = Callable[[Point], AbstractContextManager[ReplayedPoint]]
 
 
 @contextmanager

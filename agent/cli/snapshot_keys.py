@@ -17,7 +17,7 @@ from agent.cli.open_snapshot import (
     source_argument,
     starting_with,
 )
-from agent.etcd.key_value import KeyValue
+from agent.etcd.key_value import KeyValue, lease_text
 from agent.keyspace.diff import Difference, Kind, differences
 from agent.keyspace.index import Entry, KeyIndex
 from agent.model.faults import Refused
@@ -103,7 +103,7 @@ def _facts(pair: KeyValue, index: KeyIndex) -> dict[str, str]:
         "key": quoted(pair.key),
         "created": f"at revision {pair.create_revision}",
         "written": f"at revision {pair.mod_revision}, as version {pair.version}",
-        "lease": f"{pair.lease:016x}, {granted}" if pair.lease else "none",
+        "lease": f"{lease_text(pair.lease)}, {granted}" if pair.lease else "none",
         "size": counted(len(pair.value), "byte"),
         "value": quoted(pair.value),
     }
@@ -130,9 +130,12 @@ def _diff(args: argparse.Namespace) -> int:
         recovered = first.name.generation != second.name.generation
         for each in differences(first, second):
             counts[each.kind] += 1
-            if each.kind in (Kind.ADDED, Kind.CHANGED, Kind.DELETED):
-                line = _line(each, dropped, recovered=recovered)
-                print(json.dumps(_difference_as_json(each, dropped)) if args.json else line)
+            if each.kind not in (Kind.ADDED, Kind.CHANGED, Kind.DELETED):
+                continue
+            if args.json:
+                print(json.dumps(_difference_as_json(each, dropped)))
+            else:
+                print(_line(each, dropped, recovered=recovered))
         _conclude(f"from {first} to {second}: {', '.join(f'{counts[kind]:,} {kind}' for kind in Kind)}")
     return 0
 
@@ -172,7 +175,7 @@ def _version_as_json(pair: KeyValue) -> dict[str, Any]:
         "create_revision": pair.create_revision,
         "mod_revision": pair.mod_revision,
         "version": pair.version,
-        "lease": f"{pair.lease:016x}" if pair.lease else None,  # as a number, most parsers would round it
+        "lease": lease_text(pair.lease) if pair.lease else None,  # as a number, most parsers would round it
     }
 
 

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 from time import perf_counter
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 from agent.etcd import lazily as lib
 from agent.etcd.auth import AUTH_DISABLED, Login, Tokens
@@ -29,20 +29,18 @@ from agent.etcd.channels import (
     Request,
     TlsFiles,
 )
-from agent.etcd.errors import translate_error
+from agent.etcd.errors import translate_rpc_error
 from agent.etcd.listeners import accepting
 from agent.etcd.metrics import leader_seen
 from agent.etcd.protobuf_fields import encode_bytes, encode_ints
 from agent.etcd.stream import snapshot_chunks
 from agent.model.cluster import Alarm, AlarmKind, Member, Membership, MemberStatus
 from agent.model.credentials import Users
-from agent.model.faults import Refused, Unavailable
+from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl, ClusterId, MemberId, PeerUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.members import MemberEntry
 from agent.model.versions import Minor, dotted
-
-T = TypeVar("T")
 
 BATCH_DEADLINES = 4
 """The number of Status deadlines after which no new batch starts. It bounds a round if many endpoints hang."""
@@ -107,7 +105,7 @@ class EtcdClient:
             return self._batch(endpoints, self._links.to)
         connected = [each for each in endpoints if self._links.is_open(each)]
         others = [each for each in endpoints if each not in connected]
-        up = _or_unknown(partial(accepting, others, self._deadlines.status))
+        up = try_read(partial(accepting, others, self._deadlines.status))
         results = self._batches(connected if isinstance(up, Unknown) else [*connected, *up])
         fallback = up if isinstance(up, Unknown) else Unknown(UnknownReason.UNREACHABLE, "it accepts no connection")
         return {each: results.get(each, fallback) for each in endpoints}
@@ -130,9 +128,9 @@ class EtcdClient:
     def _batch(
         self, endpoints: Sequence[ClientUrl], link_to: Callable[[ClientUrl], Link]
     ) -> dict[ClientUrl, MemberStatus | Unknown]:
-        asked = {endpoint: _or_unknown(partial(self._send_status, endpoint, link_to)) for endpoint in endpoints}
+        asked = {endpoint: try_read(partial(self._send_status, endpoint, link_to)) for endpoint in endpoints}
         return {
-            endpoint: pending if isinstance(pending, Unknown) else _or_unknown(pending)
+            endpoint: pending if isinstance(pending, Unknown) else try_read(pending)
             for endpoint, pending in asked.items()
         }
 
@@ -317,7 +315,7 @@ class EtcdClient:
         try:
             yield from self._snapshot_chunks(link)
         except lib.grpc.RpcError as error:
-            fault = translate_error(f"Snapshot at {endpoint}", *_code_and_details(error))
+            fault = translate_rpc_error(f"Snapshot at {endpoint}", error)
             result = "refused" if isinstance(fault, Refused) else fault.unknown.why.value
             raise fault from error
         except Unavailable as fault:
@@ -459,7 +457,7 @@ class EtcdClient:
         except lib.grpc.RpcError as error:
             if method.name == "Status" and error.code().name in NO_RESPONSE_CODES:
                 self._tokens.forget(link.endpoint)
-            fault = translate_error(f"{method.name} at {link.endpoint}", *_code_and_details(error))
+            fault = translate_rpc_error(f"{method.name} at {link.endpoint}", error)
             result = "refused" if isinstance(fault, Refused) else fault.unknown.why.value
             self._on_call(method.name, result, perf_counter() - started)
             raise fault from error
@@ -478,17 +476,6 @@ def _translate_closed_channel(link: Link) -> Iterator[None]:
         yield
     except ValueError as error:
         raise Unavailable(UnknownReason.UNREACHABLE, f"{link.endpoint}: {error}") from error
-
-
-def _code_and_details(error: Any) -> tuple[lib.grpc.StatusCode, str]:  # a call's RpcError is also a grpc.Call
-    return error.code(), error.details() or ""
-
-
-def _or_unknown(ask: Callable[[], T]) -> T | Unknown:
-    try:
-        return ask()
-    except (Unavailable, Refused) as fault:
-        return fault.unknown
 
 
 def _responder(answer: lib.wire.MemberListResponse) -> tuple[int, int]:

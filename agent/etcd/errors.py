@@ -13,6 +13,7 @@ with grpcio 1.85. `tests/contracts/test_etcd.py` provokes them.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Any
 
 from agent.etcd import lazily as lib
 from agent.model.faults import Refused, Unavailable
@@ -147,6 +148,11 @@ def _closed_on_connect(details: str) -> bool:
 def needs_token(details: str) -> bool:
     """Return whether the call had no effect and may succeed with a new token."""
     return details.startswith(AUTHENTICATION) and details.endswith(UNAUTHENTICATED)
+
+
+def translate_rpc_error(doing: str, error: Any) -> Unavailable | Refused:
+    """Return the error to raise for an `RpcError`. That of a call also has the methods of a `grpc.Call`."""
+    return translate_error(doing, error.code(), error.details() or "")
 
 
 def translate_error(doing: str, code: lib.grpc.StatusCode, details: str) -> Unavailable | Refused:

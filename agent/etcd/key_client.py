@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from agent.etcd import lazily as lib
 from agent.etcd.channels import ANY_MESSAGES
 from agent.etcd.client import EtcdClient
-from agent.etcd.errors import translate_error
+from agent.etcd.errors import translate_rpc_error
 from agent.etcd.key_value import KeyValue
 from agent.model.faults import Unavailable
 from agent.model.ids import ClientUrl, ClusterId
@@ -122,7 +122,7 @@ def _events(responses: Any, doing: str) -> Iterator[list[Event]]:
                 break
             yield [Event(each.kv.key, each.kv.mod_revision, each.type == each.DELETE) for each in response.events]
     except lib.grpc.RpcError as error:
-        raise translate_error(doing, error.code(), error.details() or "") from error
+        raise translate_rpc_error(doing, error) from error
     except ValueError as error:  # the channel was closed
         why = str(error)
     raise Unavailable(UnknownReason.FAILED, f"{doing}: {why}")

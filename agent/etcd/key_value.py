@@ -23,3 +23,8 @@ class KeyValue:
         field: Any = dict(fields(message)).get
         lease = int.from_bytes(field(6, 0).to_bytes(8), signed=True)
         return cls(field(1, b""), field(5, b""), field(2, 0), field(3, 0), field(4, 0), lease)
+
+
+def lease_text(lease: int) -> str:
+    """Return a lease's ID as etcdctl prints it."""
+    return f"{lease:016x}"

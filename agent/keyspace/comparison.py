@@ -73,16 +73,13 @@ class Comparison:
         self.index = index
         self.is_of_kubernetes = False
         self._leases, self._revisions, self._current_leases = array("q"), array("q"), array("q")
-        for batch in batches(self._existing(), weight, MOST_OPERATIONS):
+        for batch in batches(self.index.existing(), weight, MOST_OPERATIONS):
             for entry, current in zip(batch, get([each.key for each in batch]), strict=True):
                 self._note(index.read(entry), current)
             on_keys(len(self._leases))
 
     def __iter__(self) -> Iterator[Compared]:
-        return map(Compared, self._existing(), self._leases, self._revisions, self._current_leases)
-
-    def _existing(self) -> Iterator[Entry]:
-        return (each for each in self.index.entries() if not each.deleted)
+        return map(Compared, self.index.existing(), self._leases, self._revisions, self._current_leases)
 
     def _note(self, old: KeyValue, current: KeyValue | None) -> None:
         same = current is not None and current.value == old.value

@@ -82,9 +82,13 @@ class KeyIndex:
         """Yield the keys in order. A deleted key is included until a compaction drops its deletion."""
         return starmap(Entry, self._rows(f"{ENTRIES} ORDER BY rowid"))
 
+    def existing(self) -> Iterator[Entry]:
+        """Yield the keys that are not deleted, in order."""
+        return (each for each in self.entries() if not each.deleted)
+
     def pairs(self) -> Iterator[KeyValue]:
         """Yield what a client would read: the keys that exist, in order, with their values."""
-        return (self.read(each) for each in self.entries() if not each.deleted)
+        return map(self.read, self.existing())
 
     def read(self, entry: Entry) -> KeyValue:
         with self._translating():
