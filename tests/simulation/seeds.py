@@ -180,7 +180,14 @@ def _check_archive(sim: Sim) -> None:
         return
     if max(sim.records) not in sim.archive.harmed:
         sim.archive_promises.catches_up(CATCHES_UP_WITHIN)
+        if _root_replacement_is_pending(sim):  # its reboot would start a new shipper, which reads the archive
+            sim.run_until(lambda: not _root_replacement_is_pending(sim) and sim.whole(), within=3 * WITHIN)
         sim.archive_promises.comes_to_rest(3 * sim.archive_interval + 20)
+
+
+def _root_replacement_is_pending(sim: Sim) -> bool:
+    """If IMDS does not announce one, the agent notices it only when it next reads its group."""
+    return any("RootVolume" in (sim.machines[each].lifecycle or "") for each in sim.live())
 
 
 def shrink(failed: Ended, play: Callable[[Trial], Ended] = play, tries: int = 60) -> Ended:
