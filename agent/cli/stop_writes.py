@@ -169,26 +169,35 @@ class _Cluster:
                 return last
         raise self._not_archived(committed)
 
-    def _await_end_of_quorum(self, leader: MemberId | None) -> ChunkHeader | None:
-        """Return the chunk with the last entry that will ever be committed, or None if the quorum lasts.
+    def _await_end_of_quorum(self, last_leader: MemberId | None) -> ChunkHeader | None:
+        """Return the chunk with the last entry that will ever be committed, or None if a leader outlasts the wait."""
+        answering = list[MemberStatus]()
+        for _ in self._polls():
+            chunk = self._last_chunk()
+            answering = self._voters()
+            last_leader = _leader_of(answering) or last_leader
+            final_index = self._final_index(answering, last_leader)
+            if isinstance(final_index, int) and chunk is not None and chunk.end.index >= final_index:
+                return chunk
+
+        if _leader_of(answering) is not None:
+            return None
+        final_index = self._final_index(answering, last_leader)
+        if isinstance(final_index, Unknown):
+            raise Unavailable(final_index.why, f"{final_index.detail}: run this command again")
+        raise self._not_archived(final_index)
+
+    def _final_index(self, answering: Sequence[MemberStatus], last_leader: MemberId | None) -> int | Unknown:
+        """Return the commit index once it can no longer grow. Only the last leader is sure to know it.
 
         Silent followers prove nothing: etcd closes its client port first, and takes part in raft for some more seconds.
+        So the leader must have stepped down, too.
         """
-        voters = list[MemberStatus]()
-        for _ in self._polls():
-            last, voters = self._last_chunk(), self._voters()
-            leader = _leader_of(voters) or leader
-            if _leader_of(voters) is not None or len(voters) >= quorum_of(len(self.members.voters)):
-                continue
-            knows_the_end = leader in {each.member_id for each in voters}
-            if knows_the_end and last is not None and all(last.end.index >= each.committed_index for each in voters):
-                return last
-        if _leader_of(voters) is not None:
-            return None
-        if leader not in {each.member_id for each in voters}:
-            why = "the leader has stopped too, so its last entry is unknown: run this command again"
-            raise Unavailable(UnknownReason.FAILED, why)
-        raise self._not_archived(max(each.committed_index for each in voters))
+        if last_leader not in {each.member_id for each in answering}:
+            return Unknown(UnknownReason.FAILED, "the leader has stopped too, so its last entry is unknown")
+        if _leader_of(answering) is not None or len(answering) >= quorum_of(len(self.members.voters)):
+            return Unknown(UnknownReason.FAILED, "a majority of the voters still runs, so it may commit more entries")
+        return max(each.committed_index for each in answering)
 
     def await_fencing(self) -> None:
         """Wait until the old members have no quorum. An older agent reads the record only once in `head_interval`.

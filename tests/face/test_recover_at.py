@@ -41,6 +41,7 @@ class World(FakeBucket):
     voters: tuple[InstanceId, ...] = (A, B, C)
     obeying: tuple[InstanceId, ...] = (B, C)  # these stop under the hold
     fences: bool = True
+    elects: bool = True  # False: under the hold, a majority that runs has no leader
     ships: Callable[[World], bool] = lambda _: True
     meanwhile: Callable[[World], object] = lambda _: None
     record_fails: bool = False
@@ -94,7 +95,8 @@ class World(FakeBucket):
         if self.written and self.times_out_after_the_record:
             return dict.fromkeys(endpoints, Unknown(UnknownReason.TIMEOUT))
         errors = (f"memberID:{int(STOP_ALARM.member)} alarm:NOSPACE",) if self.alarmed else ()
-        found = {client(each): status(each, A if self.has_quorum else None) for each in self.running}
+        leader = A if self.has_quorum and (self.elects or not self.stopping) else None
+        found = {client(each): status(each, leader) for each in self.running}
         return {
             url: replace(found[url], committed_index=self.committed, errors=errors) if url in found else SILENT
             for url in endpoints
@@ -253,6 +255,7 @@ def release_by_hand(world: World) -> None:
         ({"ships": lambda world: not world.alarmed}, Unavailable, "does not reach"),
         ({"ships": lambda world: not world.stopping}, Unavailable, "does not reach"),
         ({"voters": (A, B, C), "obeying": (A, B)}, Unavailable, "its last entry is unknown"),
+        ({"obeying": (), "elects": False}, Unavailable, "a majority of the voters still runs"),
         ({"obeying": (), "meanwhile": disarm_by_hand}, Unavailable, "the alarm that stops writes is gone"),
         ({"meanwhile": release_by_hand}, Refused, "the hold was released"),
         ({"meanwhile": begin_a_series}, Unavailable, "has started anew"),
