@@ -47,7 +47,7 @@ def replay_with(settings: Settings, point: Point) -> Iterator[ReplayedPoint]:
 
     with (
         _interrupted_by_signals(),
-        scratch_below(settings.etcd.data_root) as scratch,
+        scratch_directory(settings.etcd.data_root) as scratch,
         replay_to(operators_archive_tasks(settings, scratch), point) as replayed,
     ):
         yield replayed
@@ -87,22 +87,31 @@ def replay_to(tasks: ArchiveTasks, point: Point) -> Iterator[ReplayedPoint]:
 
 
 @contextmanager
-def scratch_below(data_root: Path) -> Iterator[Path]:
-    """Provide the agent's scratch directory if this user may write there, or else a new one in TMPDIR."""
-    if not os.access(data_root, os.W_OK | os.X_OK):
+def scratch_directory(data_root: Path) -> Iterator[Path]:
+    """Provide a directory for large temporary files. The caller deletes what it creates there.
+
+    That is the agent's own, which outlasts the block, if this user may write to `data_root`. Otherwise it is a new one
+    in TMPDIR, which is deleted afterwards.
+    """
+    if os.access(data_root, os.W_OK | os.X_OK):
+        yield _ensure_agent_scratch(data_root)
+    else:
         with durable.refusing("making a folder in TMPDIR"):
             temporary = tempfile.TemporaryDirectory(prefix="etcd-asg-agent-")
         with temporary as name:
             yield Path(name)
-        return
+
+
+def _ensure_agent_scratch(data_root: Path) -> Path:
+    """Return the agent's scratch directory. If root has to create it, the agent's user still owns it."""
     scratch = data_root / "scratch"
     with durable.refusing(f"creating {scratch}"):
         if not scratch.exists():
             scratch.mkdir(exist_ok=True)
-            if os.geteuid() == 0:  # the agent must be able to use it afterwards
+            if os.geteuid() == 0:
                 owner = data_root.stat()
                 os.chown(scratch, owner.st_uid, owner.st_gid, follow_symlinks=False)
-    yield scratch
+    return scratch
 
 
 @contextmanager

@@ -52,6 +52,16 @@ class Shape:
     separator: bytes = b"/"
 
 
+Keys = Iterator[tuple[bytes, Usage]]
+"""Keys in order, to be read once. A key that is in both snapshots appears twice."""
+
+
+class _Ranked(NamedTuple):
+    size: int
+    tie_break: int  # unique, and greater for the earlier key
+    node: Node
+
+
 def tree(prefix: bytes, entries: Iterable[Entry], earlier: Iterable[Entry], shape: Shape) -> Node:
     """Return the tree below a prefix. Both streams are in the order of keys."""
     now = ((each.key, _usage(each)) for each in entries)
@@ -67,21 +77,32 @@ def _usage(entry: Entry) -> Usage:
     return Usage(1, entry.versions, entry.all_bytes, history, len(entry.key) + entry.value_bytes)
 
 
-def _node(prefix: bytes, keys: Iterator[tuple[bytes, Usage]], depth: int, shape: Shape) -> Node:
-    if not depth:
-        return Node(prefix, False, _total(usage for _, usage in keys))
-    largest: list[tuple[int, int, Node]] = []  # a heap
+def _node(prefix: bytes, keys: Keys, depth: int, shape: Shape) -> Node:
+    """Return the node of a prefix, with `depth` levels below it. Only its largest children are held in memory."""
+    if depth == 0:
+        return Node(prefix, is_key=False, usage=_total(usage for _, usage in keys))
+
+    largest: list[_Ranked] = []  # a heap
     others, others_usage = 0, NO_USAGE
-    groups = groupby(keys, lambda each: child_of(prefix, each[0], shape.separator))
-    for number, ((path, is_key), group) in enumerate(groups):
-        child = Node(path, True, _total(each for _, each in group)) if is_key else _node(path, group, depth - 1, shape)
-        rank = max(child.usage.stored_bytes, child.usage.earlier_stored_bytes)  # shows what has vanished, too
-        heapq.heappush(largest, (rank, -number, child))
+    for position, child in enumerate(_children(prefix, keys, depth, shape)):
+        size = max(child.usage.stored_bytes, child.usage.earlier_stored_bytes)  # shows what has vanished, too
+        heapq.heappush(largest, _Ranked(size, -position, child))
         if len(largest) > shape.top:
-            others, others_usage = others + 1, others_usage.plus(heapq.heappop(largest)[2].usage)
-    children = tuple(child for _, _, child in sorted(largest, reverse=True))
-    total = _total(each.usage for each in children).plus(others_usage)
-    return Node(prefix, False, total, children, others, others_usage)
+            others += 1
+            others_usage = others_usage.plus(heapq.heappop(largest).node.usage)
+
+    children = tuple(each.node for each in sorted(largest, reverse=True))
+    usage = _total(each.usage for each in children).plus(others_usage)
+    return Node(prefix, is_key=False, usage=usage, children=children, others=others, others_usage=others_usage)
+
+
+def _children(prefix: bytes, keys: Keys, depth: int, shape: Shape) -> Iterator[Node]:
+    """Yield each key and each prefix directly below `prefix`, in order."""
+    for (path, is_key), group in groupby(keys, lambda each: child_of(prefix, each[0], shape.separator)):
+        if is_key:
+            yield Node(path, is_key=True, usage=_total(usage for _, usage in group))
+        else:
+            yield _node(path, group, depth - 1, shape)
 
 
 def _total(usages: Iterator[Usage]) -> Usage:

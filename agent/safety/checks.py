@@ -206,26 +206,33 @@ def _check_action(action: Action, o: Observation, memory: Memory) -> tuple[str, 
 
 
 def _check_hold(action: Action, o: Observation, memory: Memory) -> tuple[str, ...]:
-    """During a hold, allow only actions that observe, preserve or fence."""
+    """During a hold, allow only actions that observe, preserve or fence. This round's read counts, or else the last.
+
+    A terminating instance need not have read its tags: it must be able to leave while EC2 does not answer.
+    """
     if isinstance(action, ALLOWED_ON_HOLD) or _preserves_state(action, o):
         return ()
     hold = memory.bucket.hold if isinstance(o.hold, Unknown) else o.hold
-    listing = memory.ec2.fleet if isinstance(o.fleet, Unknown) else o.fleet
-    by_id = o.fleet.described if isinstance(o.fleet, Unlisted) else memory.ec2.described
-    tagged = any(
-        any(tag_holds(each.hold, o, memory) for each in source.groups)
-        or any(tag_holds(each.hold, o, memory) for each in source.instances if each.id == o.me.instance)
-        for source in (listing, by_id)
-        if source is not None
-    )
+    hold_tags = _hold_tags(o, memory)
+    terminating = memory.lifecycle.terminating_since is not None
     return failing(
         the_hold_state_is_known=not isinstance(hold, Unknown),
-        the_cluster_is_not_on_hold=isinstance(hold, Unknown) or hold is None,
-        no_hold_tag_is_set=not tagged,
-        tags_were_read_unless_terminating=any(
-            each is not None for each in (listing, by_id, memory.lifecycle.terminating_since)
-        ),
+        the_cluster_is_not_on_hold=not isinstance(hold, Hold),
+        no_hold_tag_is_set=not any(tag_holds(each, o, memory) for each in hold_tags or ()),
+        tags_were_read_unless_terminating=hold_tags is not None or terminating,
     )
+
+
+def _hold_tags(o: Observation, memory: Memory) -> list[Hold | None] | None:
+    """Return the hold tags of the groups and of this instance, or None if EC2 has never answered."""
+    listed = memory.ec2.fleet if isinstance(o.fleet, Unknown) else o.fleet
+    described_by_id = o.fleet.described if isinstance(o.fleet, Unlisted) else memory.ec2.described
+    fleets = [each for each in (listed, described_by_id) if each is not None]
+    if not fleets:
+        return None
+    on_groups = [group.hold for fleet in fleets for group in fleet.groups]
+    on_this_instance = [each.hold for fleet in fleets for each in fleet.instances if each.id == o.me.instance]
+    return on_groups + on_this_instance
 
 
 def _preserves_state(action: Action, o: Observation) -> bool:

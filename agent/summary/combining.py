@@ -27,17 +27,24 @@ CANNOT_ASK = frozenset({UnknownReason.NOT_ASKED, UnknownReason.OURS, UnknownReas
 
 def summarise(e: Evidence, before: Summary | None) -> Summary:
     """Return the summary. `before` is the previous one, which knows since when members have been silent."""
-    statuses = [found for each in e.roster.members if isinstance(found := _status(e, each), MemberStatus)]
+    answers = [_status(e, each) for each in e.roster.members]
+    statuses = [each for each in answers if isinstance(each, MemberStatus)]
     leader = _elected(e, statuses)
+    has_leader = leader is not None
+
     rows = tuple(_row(e, each, leader, before) for each in targets(e.roster, e.facts, e.instance))
-    kept = volumes(e, rows, serves=leader is not None)
-    rows = tuple(with_volume(each, kept) for each in rows)
+    kept_volumes = volumes(e, rows, serves=has_leader)
+    rows = tuple(with_volume(each, kept_volumes) for each in rows)
     voters = [each for each in rows if each.role in (Role.LEADER, Role.VOTER)]
-    doubted_since = None if leader else (before.no_quorum_since if before else None) or e.now
+
+    no_quorum_since = None if has_leader else _leaderless_since(before, e.now)
+    quorum_health = Health.HEALTHY if no_quorum_since is None else _health_in_doubt(e, voters, no_quorum_since)
+
+    # Problems are found in the finished summary. `with_verdict` fills them in, and may lower the health.
     summary = Summary(
         at=e.now,
         instance=e.instance,
-        health=Health.HEALTHY if doubted_since is None else _health_in_doubt(e, voters, doubted_since),
+        health=quorum_health,
         verdict="",
         todo="",
         problems=(),
@@ -46,14 +53,18 @@ def summarise(e: Evidence, before: Summary | None) -> Summary:
         members_confirmed_at=e.roster.confirmed_at,
         ec2_read_at=e.facts.machines.read_at if e.facts.machines else None,
         voters=_voters(voters, e.facts) if voters else None,
-        no_quorum_since=doubted_since,
-        backups=_backups(e, voters, statuses, before, serves=leader is not None),
+        no_quorum_since=no_quorum_since,
+        backups=_backups(e, voters, statuses, before, serves=has_leader),
         holds=_holds(e.facts),
         hold_read_at=e.facts.hold.read_at if e.facts.hold else None,
-        volumes=kept,
+        volumes=kept_volumes,
         handover=open_handover(e.facts),
     )
     return with_verdict(summary, e)
+
+
+def _leaderless_since(before: Summary | None, now: datetime) -> datetime:
+    return now if before is None or before.no_quorum_since is None else before.no_quorum_since
 
 
 def _elected(e: Evidence, statuses: Sequence[MemberStatus]) -> KnownMember | None:

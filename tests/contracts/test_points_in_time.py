@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from agent.cli import main as cli
-from agent.cli.replay_point import scratch_below
+from agent.cli.replay_point import scratch_directory
 from agent.lab import members
 from agent.model.cluster import STOP_ALARM
 from agent.model.snapshot import IMPORTED_GENERATION, Manifest
@@ -114,12 +114,12 @@ def test_the_stop_alarm_refuses_puts_and_shows_in_the_status(rig: ArchiveRig) ->
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 def test_root_leaves_the_scratch_directory_to_the_agents_user(tmp_path: Path) -> None:
     shutil.chown(tmp_path, 54321, 54321)
-    with scratch_below(tmp_path) as scratch:
+    with scratch_directory(tmp_path) as scratch:
         assert (scratch, scratch.stat().st_uid, scratch.stat().st_gid) == (tmp_path / "scratch", 54321, 54321)
 
 
 def test_without_a_data_root_the_scratch_directory_is_temporary(tmp_path: Path) -> None:
-    with scratch_below(tmp_path / "absent") as scratch:
+    with scratch_directory(tmp_path / "absent") as scratch:
         assert scratch.is_dir()
     assert not scratch.exists()
     assert not (tmp_path / "absent").exists()
