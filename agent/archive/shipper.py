@@ -150,7 +150,7 @@ class Shipper:
 
     def _stand_by(self, job: Assignment, now: datetime) -> timedelta:
         """Take over unless the archive has what was applied at the last step. An idle cluster costs no request."""
-        progress, pause = self._progress, self._patience(job)
+        progress, pause = self._progress, self._takeover_delay(job)
         assert progress.header is not None, "an agent stands by for the writer of a chunk"
         if progress.awaited_index is None and job.applied_index == progress.header.end.index:
             progress.saved_at = now
@@ -168,7 +168,7 @@ class Shipper:
         progress.awaited_since = now
         return pause
 
-    def _patience(self, job: Assignment) -> timedelta:
+    def _takeover_delay(self, job: Assignment) -> timedelta:
         return self._interval + TAKEOVER_AFTER + job.turn * TAKEOVER_STAGGER
 
     def _follow(self, header: ChunkHeader, index: int) -> ChunkHeader:
@@ -204,7 +204,7 @@ class Shipper:
         if not progress.ships or (chunk is None and header is not None and header.instance != self._me):
             progress.ships, progress.is_behind = False, False
             progress.awaited_index, progress.awaited_since = status.applied_index, now
-            return self._patience(job)
+            return self._takeover_delay(job)
         if header is not None and header.end.index >= status.applied_index:
             progress.saved_at, progress.is_behind = now, chunk is not None
             return self._interval

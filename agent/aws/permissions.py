@@ -371,7 +371,7 @@ class Scope:
     groups: tuple[str, ...] = ()
     """The groups' names. Empty means any group that has `tags`."""
     kms_key_id: str = ""
-    drills: bool = True
+    restore_tests: bool = True
     archives: bool = True
     protects: bool = False
     replaces: bool = False
@@ -388,7 +388,7 @@ class Scope:
     def has(self, only: Feature | None) -> bool:
         needed = {
             Feature.BUCKET_KMS_KEY: bool(self.kms_key_id),
-            Feature.RESTORE_TESTS: self.drills,
+            Feature.RESTORE_TESTS: self.restore_tests,
             Feature.LOG_ARCHIVE: self.archives,
             Feature.SCALE_IN_PROTECTION: self.protects,
             Feature.REPLACE_UNHEALTHY: self.replaces or self.volumes is not None,

@@ -17,7 +17,7 @@ from agent.cli.switchover import Switchover
 from agent.daemon.credentials import credentials_of
 from agent.daemon.status_client import ask_for_auth
 from agent.daemon.wiring import client_tls_files, login, operator_clients
-from agent.decide.auth import AuthFacts, has_quorum_since, obstacles
+from agent.decide.auth import AuthFacts, auth_blockers, has_quorum_since
 from agent.etcd.auth import Login
 from agent.etcd.channels import TlsFiles
 from agent.etcd.client import EtcdClient
@@ -31,7 +31,7 @@ from agent.settings.schema import Settings
 from agent.system.terminal import one_line
 from agent.telemetry.plain import plain
 
-SPARE = "etcd-asg-agent-spare"
+FALLBACK_USER = "etcd-asg-agent-spare"
 """A user with the role root and this command's password, for the time of the switch.
 
 etcd may hold another password for the agents' user. Without this user, nothing could then undo the switch.
@@ -73,9 +73,9 @@ def _status(args: argparse.Namespace) -> int:
     if args.json:
         agents = {name: _agent_document(said) for name, said in facts.agents.items()}
         found = {"enabled": facts.enabled, "users": facts.users, "roles": facts.roles, "agents": agents}
-        print(json.dumps({**found, "obstacles": list(obstacles(facts))}, indent=2))
+        print(json.dumps({**found, "obstacles": list(auth_blockers(facts))}, indent=2))
     else:
-        _say(*_described(facts), *(f"problem: {each}" for each in obstacles(facts)))
+        _say(*_described(facts), *(f"problem: {each}" for each in auth_blockers(facts)))
     return 0
 
 
@@ -152,13 +152,13 @@ class AuthSwitch:
         if facts.enabled:
             self._verify(facts, timeout, "authentication was on already, and stays on")
         else:
-            if found := list(obstacles(facts)):
+            if found := list(auth_blockers(facts)):
                 _say(*(f"problem: {each}" for each in found))
                 raise Refused("nothing was changed: fix each problem above, and repeat the command")
             ask_operator()
             self._prepare_root(facts)
             self._switch_on(facts, timeout)
-        self.etcd.delete_user(via, SPARE)
+        self.etcd.delete_user(via, FALLBACK_USER)
         _say("Authentication is on, and every agent reaches a quorum.")
 
     def disable(self, ask_operator: Callable[[], None]) -> None:
@@ -167,7 +167,7 @@ class AuthSwitch:
         if self.etcd.authenticates(via):
             ask_operator()
             self.etcd.set_authentication(via, enabled=False)
-        self.etcd.delete_user(via, SPARE)
+        self.etcd.delete_user(via, FALLBACK_USER)
         _say("Authentication is off. Users and roles are kept.")
 
     def _membership(self) -> Membership:
@@ -203,10 +203,12 @@ class AuthSwitch:
         via, undoing = facts.membership.via, self.etcd
         with ExitStack() as stack:
             if self.login is not None and not facts.certificate_suffices(self.own):
-                self.etcd.delete_user(via, SPARE)
-                self.etcd.add_user(via, SPARE, self.login.password())
-                self.etcd.grant_role(via, SPARE, ROOT)
-                undoing = stack.enter_context(closing(EtcdClient(self.tls, login=replace(self.login, user=SPARE))))
+                self.etcd.delete_user(via, FALLBACK_USER)
+                self.etcd.add_user(via, FALLBACK_USER, self.login.password())
+                self.etcd.grant_role(via, FALLBACK_USER, ROOT)
+                undoing = stack.enter_context(
+                    closing(EtcdClient(self.tls, login=replace(self.login, user=FALLBACK_USER)))
+                )
             try:
                 self.etcd.set_authentication(via, enabled=True)
                 _say("Switched authentication on. Waiting for a round of each agent.")
@@ -223,11 +225,11 @@ class AuthSwitch:
             except CallError as error:
                 failure = error
             else:
-                try_read(partial(etcd.delete_user, url, SPARE))  # or the next run deletes it
+                try_read(partial(etcd.delete_user, url, FALLBACK_USER))  # or the next run deletes it
                 _say("Switched authentication off again.")
                 return
-        spare = "" if etcd is self.etcd else f" --set auth.user={SPARE}"
-        message = f"authentication may be on without being verified ({failure}): run `auth disable{spare}`"
+        as_user = "" if etcd is self.etcd else f" --set auth.user={FALLBACK_USER}"
+        message = f"authentication may be on without being verified ({failure}): run `auth disable{as_user}`"
         raise Unavailable(UnknownReason.FAILED, message)
 
     def _verify(self, facts: AuthFacts, timeout: timedelta, hint: str) -> None:

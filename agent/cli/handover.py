@@ -113,7 +113,7 @@ def go_on(
         print(json.dumps({"steps": steps}, indent=2))
     elif steps:
         print_outline(steps)
-        found = clients_of(_leaving(facts, request), facts, client_tls_files(settings), via=None)
+        found = clients_of(_members_to_remove(facts, request), facts, client_tls_files(settings), via=None)
         for line in (*still_in_use(found), *too_few_stay(facts, request)):
             print(one_line(line))
     elif args.dry_run:
@@ -140,13 +140,13 @@ def outline(facts: Facts, request: Request) -> list[str]:
         adds = (f"add {each} as a learner, print its flags, and promote it once it runs" for each in request.newcomers)
         joins = ["wait until the agents have joined"] if request.direction is Direction.ADOPT else adds
         return [first.text, *joins]
-    removals = [f"remove {each}" for each in _leaving(facts, request)]
+    removals = [f"remove {each}" for each in _members_to_remove(facts, request)]
     if request.goal is Goal.TAKE_OVER:
         return [*removals, "record that every member has an agent; a removed member cannot return"]
     return [*removals, "record that no member has an agent; the zones of those that stay are not checked"]
 
 
-def _leaving(facts: Facts, request: Request) -> list[Member]:
+def _members_to_remove(facts: Facts, request: Request) -> list[Member]:
     if request.goal is Goal.SHARE:
         return []
     takes_over = request.goal is Goal.TAKE_OVER

@@ -79,8 +79,8 @@ def plan_lines(planned: Round, policy: Policy, *, verbose: bool) -> Iterator[str
     for label, lines in reasons(planned.decided.because, recovery):
         yield from labelled(label, lines)
     yield from _what_to_do(planned.decided.action)
-    for objection in planned.objections:
-        yield from labelled("rejected", [objection])
+    for check in planned.objections:
+        yield from labelled("rejected", [check])
     hold = current_hold(o, planned.memory)
     yield from labelled("HELD", [str(hold)] if isinstance(hold, Hold) else [])
     volumes = kept_volumes(planned, policy)
@@ -158,9 +158,9 @@ def with_reported_leader_loss(second: Round, backdated: Memory, policy: Policy) 
     since = _leaderless_since(o)
     known = remember(_with_outage(backdated, no_quorum_since=since, leaderless_since=since), o, policy)
     decided = decide(o, known, policy)
-    objections = failed_checks(decided, o, known)
-    decision = rejected(decided, objections) if objections else decided
-    return replace(second, memory=known, decided=decided, objections=objections, decision=decision)
+    rejections = failed_checks(decided, o, known)
+    decision = rejected(decided, rejections) if rejections else decided
+    return replace(second, memory=known, decided=decided, objections=rejections, decision=decision)
 
 
 def _leaderless_since(o: Observation) -> datetime:

@@ -288,7 +288,7 @@ def _source(clients: RecoveryTarget, report: RecoveryReport, request: Request) -
     """Return the source that `--from` names. The default is the surviving members, if any may exist."""
     text = request.source
     if text is None:
-        if report.holders or request.exclude or liveness_of(report)[0] is Liveness.SERVES:
+        if report.with_data or request.exclude or liveness_of(report)[0] is Liveness.SERVES:
             return FromSurvivor()
         raise Refused("no instance reports data: name a source, with --from latest, MANIFEST, s3://BUCKET/KEY or empty")
     if text == "survivor":
@@ -428,15 +428,15 @@ def _unchanged(plan: RecoveryPlan, fresh: RecoveryPlan | Refusal) -> RecoveryPla
 def _record(
     report: RecoveryReport, plan: RecoveryPlan, source: Source, request: Request, operator: Operator
 ) -> GenerationRecord:
-    seed, replay = None, {}
+    snapshot, replay = None, {}
     if isinstance(source, FromSnapshot | FromPoint) and source.manifest is not None:
         name, digest = source.manifest.name, source.manifest.sha256
-        seed = SourceSnapshot(name.manifest_key, name.revision, digest, "operator", plan.bump_revision)
+        snapshot = SourceSnapshot(name.manifest_key, name.revision, digest, "operator", plan.bump_revision)
         if (made := source.manifest.replayed) is not None:
             replay = {"log_archive": {"replayed_until": made.at.isoformat(), "stopped": made.stopped}}
     point = {} if plan.point is None else {"from": "log archive", "point": _point_as_json(report, plan.point)}
     cause = Cause("operator", _evidence(report, request, operator) | point | replay)
-    return record_of(report.o, report.policy, plan.generation, plan.founders, cause, seed)
+    return record_of(report.o, report.policy, plan.generation, plan.initial_members, cause, snapshot)
 
 
 def _evidence(report: RecoveryReport, request: Request, operator: Operator) -> dict[str, Any]:
@@ -563,7 +563,7 @@ def _print_json(report: RecoveryReport, plan: RecoveryPlan | None, wrote: tuple[
 def _plan_as_json(plan: RecoveryPlan) -> dict[str, Any]:
     return {
         "generation": plan.generation,
-        "founders": dict(plan.founders),
+        "founders": dict(plan.initial_members),
         "exclude": [each.instance for each in plan.exclusions],
         "bump_revision": plan.bump_revision,
         "consequences": list(plan.consequences),

@@ -113,7 +113,7 @@ Exit code 1 if any snapshot is bad or cannot be read."""
 _PRUNE = """Deletes the snapshots that snapshots.keep_newest, keep_hourly and keep_daily do not keep, as the agents do.
 It always keeps the newest sound snapshot of each generation, the source snapshot of the newest generation, and any
 snapshot that has no newer sound one. It also deletes the chunks of the log archive that no kept point in time needs."""
-_DRILL = """Runs a restore test: restores a snapshot into a scratch etcd on loopback, and compares the revision, key
+_TEST = """Runs a restore test: restores a snapshot into a scratch etcd on loopback, and compares the revision, key
 count and hash with the manifest. It needs free space below etcd.data_root. The result is recorded in the bucket, like
 the agents' own restore tests. Exit code 1 unless the test passes."""
 
@@ -127,7 +127,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         ("list", _list, "list the snapshots in the bucket", _LIST),
         ("verify", _verify, "download snapshots and check their digests", _VERIFY),
         ("prune", _prune, "delete what the retention settings do not keep", _PRUNE),
-        ("drill", _drill, "test that a snapshot can be restored", _DRILL),
+        ("drill", _restore_test, "test that a snapshot can be restored", _TEST),
     ):
         verb = verbs.add_parser(name, help=text, description=description)
         add_settings_arguments(verb)
@@ -193,7 +193,7 @@ def _take(args: argparse.Namespace) -> int:
     return take(wired.tasks, generation, status.db_size_bytes, as_json=args.json)
 
 
-def _drill(args: argparse.Namespace) -> int:
+def _restore_test(args: argparse.Namespace) -> int:
     from agent.daemon.status_client import refuse_if_agent_is_busy
     from agent.daemon.wiring import bucket_only, wire
 

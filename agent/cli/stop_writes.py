@@ -37,7 +37,7 @@ from agent.model.policy import Policy
 
 REASON = "`recover --at` stops the cluster. If that command no longer runs, `hold off` brings the cluster back"
 POLL = timedelta(milliseconds=250)
-PATIENCE = timedelta(seconds=30)
+WAIT_TIMEOUT = timedelta(seconds=30)
 """For each wait, beyond the agents' intervals. etcd takes seconds to stop, and a standby shipper to take over."""
 
 
@@ -234,7 +234,7 @@ class _Cluster:
 
     def _polls(self, longer: timedelta = timedelta(0)) -> Iterator[None]:
         clock, policy = self.on.clock, self.on.policy
-        deadline = clock.now() + PATIENCE + 3 * (policy.loop_interval + policy.archive_interval) + longer
+        deadline = clock.now() + WAIT_TIMEOUT + 3 * (policy.loop_interval + policy.archive_interval) + longer
         while clock.now() < deadline:
             yield
             clock.sleep(POLL)

@@ -33,7 +33,7 @@ def of_change(change: Change) -> Entry:
 
 
 def of_generation(record: GenerationRecord) -> Entry:
-    cause, seed = CAUSES.get(record.cause.kind, f"with cause {record.cause.kind}"), record.seed
+    cause, snapshot = CAUSES.get(record.cause.kind, f"with cause {record.cause.kind}"), record.seed
     if record.cause.kind == "operator":
         evidence = record.cause.evidence
         cause += f" ({evidence.get('by') or 'an unknown operator'}: {evidence.get('why') or 'no reason given'})"
@@ -42,10 +42,10 @@ def of_generation(record: GenerationRecord) -> Entry:
             record.created_at, GENERATION, f"generation {record.generation} was created {cause}, for a running cluster"
         )
     data = "empty"
-    if seed is not None:
-        name = seed.manifest.removesuffix(MANIFEST)
-        origin = f"the raft log of {seed.source}" if seed.source.startswith("survivor") else name
-        data = f"from {origin} at revision {seed.revision}"
+    if snapshot is not None:
+        name = snapshot.manifest.removesuffix(MANIFEST)
+        origin = f"the raft log of {snapshot.source}" if snapshot.source.startswith("survivor") else name
+        data = f"from {origin} at revision {snapshot.revision}"
     members = ", ".join(sorted(record.founders))
     text = f"generation {record.generation} was created {cause}, {data}; initial members {members}"
     return Entry(record.created_at, GENERATION, text)

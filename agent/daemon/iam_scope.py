@@ -16,7 +16,7 @@ def iam_scope(settings: Settings, groups: tuple[str, ...] = (), partition: str =
         tags=() if groups else settings.discovery.tags,
         groups=groups,
         kms_key_id=storage.kms_key_id,
-        drills=settings.snapshots.drill_interval > timedelta(0),
+        restore_tests=settings.snapshots.drill_interval > timedelta(0),
         archives=settings.snapshots.archive_interval > timedelta(0),
         protects=settings.autoscaling.protect_voters,
         replaces=settings.autoscaling.replace_unhealthy,

@@ -60,7 +60,7 @@ class Witnesses:
     agent: Callable[[str], AgentAnswer]  # asks the agent at an address
     wall: Callable[[], datetime]
     on_exception: OnException = reraise
-    patience_seconds: float = 2.5  # for AWS and the agents; a later answer of AWS counts in the next refresh
+    timeout_seconds: float = 2.5  # for AWS and the agents; a later answer of AWS counts in the next refresh
     archive_statements: tuple[str, ...] = ()  # to show if the role may not write the log archive
     largest_prefix: Callable[[], tuple[bytes, float] | None] = lambda: None  # in the local database, with its share
 
@@ -138,7 +138,7 @@ class Summariser:
         asked = {
             t.instance: _started(partial(self._ask, ask, t)) for t in targets(roster, self._facts) if t.instance != me
         }
-        deadline = perf_counter() + ask.patience_seconds
+        deadline = perf_counter() + ask.timeout_seconds
         roster, statuses = self._ask_members(ask, roster, last)
         pending: list[Future[Any]] = [*reads, *asked.values()]
         wait(pending, max(0.0, deadline - perf_counter()))
@@ -207,8 +207,8 @@ class Summariser:
         now, facts, memory, members = ask.wall(), self._facts, last.memory, self._roster.instances
 
         def fleet() -> Facts:
-            holders = [each.instance for each in facts.volumes.used] if facts.volumes else []
-            found = ask.cloud.fleet(frozenset(map(InstanceId, (*members, *holders))), True)
+            with_volume = [each.instance for each in facts.volumes.used] if facts.volumes else []
+            found = ask.cloud.fleet(frozenset(map(InstanceId, (*members, *with_volume))), True)
             groups = rounds.groups_fact(found, memory.cluster.membership, now)
             return Facts(machines=rounds.machines_fact(found, members, now), groups=groups)
 

@@ -60,7 +60,9 @@ def _long_running_groups(fleet: Fleet, o: Observation, policy: Policy) -> set[st
     """
     here = fleet.find(o.me.instance)
     turn = sum(each.name < ((here and here.group) or "") for each in fleet.groups) if o.head is None else 0
-    running = (each for each in fleet.up if each.state is InstanceState.RUNNING and not each.leaving)
+    running = (
+        each for each in fleet.up if each.state is InstanceState.RUNNING and not each.terminating_or_in_warm_pool
+    )
     return {each.group for each in running if o.wall - each.launched_at >= (2 + turn / 2) * policy.founding_grace}
 
 

@@ -44,7 +44,7 @@ class Topic(StrEnum):
     ATTACHMENT = "attachment"  # EC2 to finish or to show an attachment
     CREATION = "creation"  # EC2 to finish or to show this instance's new volume
     DEVICE = "device"  # a listing that shows what has the device name
-    HOLDER = "holder"  # another instance's terminating hook to end; that of a dead instance has to time out
+    HOOK = "holder"  # another instance's terminating hook to end; that of a dead instance has to time out
     VOLUME = "volume"  # EC2 to release another instance's volume
 
 
@@ -110,7 +110,7 @@ class Newcomer:
     volume_wait: timedelta
 
     @property
-    def patience(self) -> timedelta:
+    def ec2_timeout(self) -> timedelta:
         """How long EC2 may take to finish a change, or to show it."""
         return min(self.volume_wait, UNKNOWN_FOR)
 
@@ -225,7 +225,7 @@ def _own_volume(me: Newcomer, facts: Facts, volumes: tuple[EbsVolume, ...], prog
         )
     if attachment.state is AttachmentState.ATTACHED:
         return Use(volume, tuple(each.id for each, _ in here if each is not volume))
-    if progress.has_waited(Topic.ATTACHMENT, me.patience):
+    if progress.has_waited(Topic.ATTACHMENT, me.ec2_timeout):
         return Fail(
             f"{volume.id} is stuck in the state {attachment.state} on this instance, so etcd has no disk. Terminate "
             "this instance: that releases the volume for the next one"
@@ -235,7 +235,7 @@ def _own_volume(me: Newcomer, facts: Facts, volumes: tuple[EbsVolume, ...], prog
 
 def _request(me: Newcomer, volumes: tuple[EbsVolume, ...], progress: Progress) -> Step | None:
     """Return the step for an attachment that was requested and that the listing does not show."""
-    requested, is_overdue = progress.requested, progress.has_waited(Topic.ATTACHMENT, me.patience)
+    requested, is_overdue = progress.requested, progress.has_waited(Topic.ATTACHMENT, me.ec2_timeout)
     if requested is None:
         return None
     if progress.accepted and is_overdue:
@@ -294,7 +294,7 @@ def _device(me: Newcomer, volumes: tuple[EbsVolume, ...], progress: Progress) ->
         )
     if device != progress.taken_device:
         return device
-    if progress.has_waited(Topic.DEVICE, me.patience):
+    if progress.has_waited(Topic.DEVICE, me.ec2_timeout):
         return SkipDevice(device)
     return Wait(Topic.DEVICE, f"{device} is taken, perhaps by a volume of the cluster that EC2 does not show yet")
 
@@ -317,7 +317,7 @@ def _claim(me: Newcomer, volume: EbsVolume, records: Records, fleet: FleetDescri
     if volume.created_for == me.instance:
         return Claim.CREATED_HERE
     creator = None if isinstance(fleet, Unknown) else fleet.find(volume.created_for)
-    is_awaited = creator is not None and creator.live and not creator.leaving
+    is_awaited = creator is not None and creator.live and not creator.terminating_or_in_warm_pool
     return Claim.UNRECORDED if records.newest is None and not is_awaited else None
 
 
@@ -330,7 +330,7 @@ def _new_volume(me: Newcomer, ours: list[EbsVolume], usable: list[EbsVolume], pr
     awaited = progress.created if created is None and progress.created is not None else next(iter(pending), None)
     if awaited is None:
         return None
-    if progress.has_waited(Topic.CREATION, me.patience):
+    if progress.has_waited(Topic.CREATION, me.ec2_timeout):
         return _creation_failed(f"{awaited} was created, but has vanished or has not become available")
     return Wait(Topic.CREATION, f"{awaited} is being created")
 
@@ -374,7 +374,7 @@ def _coming_volume(
         if each.instance == me.instance or not _is_live(each.instance, fleet)
     ]
     awaits_hook = len(coming) == sum(_awaits_its_hook(each, fleet) for each in occupied)
-    topic = Topic.HOLDER if awaits_hook else Topic.VOLUME
+    topic = Topic.HOOK if awaits_hook else Topic.VOLUME
     if not coming or progress.has_waited(topic, me.volume_wait):
         return None
     just_taken = len(usable) - len(occupied)  # by newcomers that the listing still shows without a volume
@@ -389,9 +389,9 @@ def _why_soon_free(volume: EbsVolume, fleet: FleetDescription) -> str | None:
     attachment = volume.attachments[0]
     if attachment.is_ending:
         return f"it is {attachment.state} on {attachment.instance}"
-    holder = fleet.find(attachment.instance)
-    if holder is not None and holder.state in SHUTTING_DOWN_OR_TERMINATED:
-        return f"{holder.id} is {holder.state}"
+    attached_to = fleet.find(attachment.instance)
+    if attached_to is not None and attached_to.state in SHUTTING_DOWN_OR_TERMINATED:
+        return f"{attached_to.id} is {attached_to.state}"
     if _awaits_its_hook(volume, fleet):
         return f"{attachment.instance} is in {fleet.lifecycle_of(attachment.instance)}"
     return None
@@ -402,8 +402,8 @@ def _awaits_its_hook(volume: EbsVolume, fleet: FleetDescription) -> bool:
     attachment = next((each for each in volume.attachments if not each.is_ending), None)
     if attachment is None or phase_of(fleet.lifecycle_of(attachment.instance)) is not LifecyclePhase.TERMINATING:
         return False
-    holder = fleet.find(attachment.instance)
-    state = InstanceState.RUNNING if holder is None else holder.state
+    attached_to = fleet.find(attachment.instance)
+    state = InstanceState.RUNNING if attached_to is None else attached_to.state
     is_stopped = state in (InstanceState.STOPPING, InstanceState.STOPPED)
     return is_stopped or (state in UP and fleet.desired_capacity >= SMALLEST_TO_MOVE)
 
@@ -425,5 +425,5 @@ def _newcomers_ahead(me: Newcomer, fleet: FleetDescription, ours: list[EbsVolume
     return sum(
         (each.launched_at, each.id) > (own.launched_at, own.id)
         for each in fleet.up_with_agent
-        if each.zone == me.zone and not each.leaving and each.id not in served
+        if each.zone == me.zone and not each.terminating_or_in_warm_pool and each.id not in served
     )

@@ -54,7 +54,7 @@ class AuthFacts:
         return [name for name, said in self.agents.items() if name in members or _has_quorum(said)]
 
 
-def obstacles(facts: AuthFacts) -> Iterator[str]:
+def auth_blockers(facts: AuthFacts) -> Iterator[str]:
     """Yield each reason against switching authentication on, with its fix."""
     for member in facts.membership.members:
         status, said = facts.statuses[member.id], facts.agents.get(member.name)

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 from agent.model.cluster import MemberStatus
-from agent.model.founders import instance_of
 from agent.model.generation import Formed, GenerationRecord
 from agent.model.ids import ClusterId
 from agent.model.known import Unknown, known_or
+from agent.model.member_instance import instance_of
 from agent.model.members import DataInspection, MemberEntry
 from agent.model.observation import Observation
 from agent.model.snapshot import Manifest

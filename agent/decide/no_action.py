@@ -7,8 +7,8 @@ from agent.decide.situation import Situation, do
 from agent.model.actions import Decision, NoAction, Wait
 from agent.model.cluster import Member, Membership, quorum_of
 from agent.model.disk import EtcdRunning
-from agent.model.founders import instance_of
 from agent.model.known import Unknown
+from agent.model.member_instance import instance_of
 from agent.model.reasons import Blocker
 
 

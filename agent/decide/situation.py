@@ -21,12 +21,12 @@ from agent.model.fleet import (
     FleetDescription,
     InstanceState,
 )
-from agent.model.founders import instance_of
 from agent.model.generation import GenerationRecord
 from agent.model.handover import Handover, may_have_unmanaged_members
 from agent.model.ids import InstanceId
 from agent.model.kept import VolumeEntry
 from agent.model.known import Unknown, known_or
+from agent.model.member_instance import instance_of
 from agent.model.memory import Memory
 from agent.model.observation import Me, Observation
 from agent.model.policy import Policy
@@ -99,15 +99,15 @@ class Situation:
         return listing if read_at and self.o.now - read_at <= window else None
 
     @property
-    def leaving(self) -> bool:
+    def terminating(self) -> bool:
         """Whether Auto Scaling is terminating this instance, or AWS is reclaiming it together with its disk."""
         return self.group_terminates or (self.spot is not None and self.spot.is_termination)
 
     @property
     def imds_reports_termination(self) -> bool:
-        """Like `leaving`, but IMDS says so in this round. A remembered answer must not change the membership."""
+        """Like `terminating`, but IMDS says so in this round. A remembered answer must not change the membership."""
         taken = isinstance(self.o.spot, SpotNotice) and self.o.spot.is_termination
-        return self.o.leaving or taken
+        return self.o.terminating or taken
 
     @property
     def spot(self) -> SpotNotice | None:
@@ -134,12 +134,12 @@ class Situation:
         """
         if isinstance(self.o.lifecycle_target, Unknown):
             return self.memory.lifecycle.leaving_since is not None
-        return self.o.leaving
+        return self.o.terminating
 
     @property
-    def pooled(self) -> bool:
+    def in_warm_pool(self) -> bool:
         """Whether this instance is in the warm pool or moving there, according to the last answer of IMDS."""
-        return self.memory.lifecycle.pooled if isinstance(self.o.lifecycle_target, Unknown) else self.o.pooled
+        return self.memory.lifecycle.pooled if isinstance(self.o.lifecycle_target, Unknown) else self.o.in_warm_pool
 
     @property
     def without_a_cluster(self) -> bool:

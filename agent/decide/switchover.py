@@ -87,10 +87,10 @@ def why_unfit(c: Candidates, leader: Member, member: Member) -> str | None:
         return f"is {behind} raft entries behind the leader"
     if member.id in c.reclaimed:
         return "has a spot interruption notice"
-    return None if c.fleet is None else _why_going_down(c.fleet, member)
+    return None if c.fleet is None else _why_shutting_down(c.fleet, member)
 
 
-def _why_going_down(fleet: FleetDescription, member: Member) -> str | None:
+def _why_shutting_down(fleet: FleetDescription, member: Member) -> str | None:
     instance, lifecycle = fleet.find(member.name), fleet.lifecycle_of(member.name)
     if phase_of(lifecycle) in TERMINATING_OR_IN_WARM_POOL:
         return f"is leaving its Auto Scaling group ({lifecycle})"

@@ -13,12 +13,12 @@ from agent.decide.handover.joining import stay_out
 from agent.decide.holding import first_allowed, reason_to_pause
 from agent.decide.lifecycle import draining, root_replacement, scale_in_protection, terminating
 from agent.decide.lifecycle.state import only_reboots
-from agent.decide.membership import fencing, healing, joining, promoting, removing, restarting, settling
+from agent.decide.membership import crash_loop, fencing, joining, promoting, removing, restarting, settling
 from agent.decide.recovery import recovering, replaying, reporting, stopping
 from agent.decide.situation import Situation, wait
 from agent.decide.upgrade import rules as upgrade
 from agent.decide.upkeep import certificates, maintenance, snapshots
-from agent.decide.volumes import arriving, leaving, making_way, retiring
+from agent.decide.volumes import handing_over, making_way, retiring, taking_over
 from agent.model.actions import Decision
 from agent.model.known import Unknown
 from agent.model.memory import Memory
@@ -50,10 +50,10 @@ RULES: tuple[Rule, ...] = (
     Rule("strange-cluster-id", contradictions.alert_on_wrong_cluster_id),
     Rule("corruption", contradictions.alert_on_corruption),
     Rule("corrupting-version", contradictions.alert_on_corrupting_version),
-    Rule("let-failed-disk-go", healing.complete_hook_for_failed_disk),
+    Rule("let-failed-disk-go", crash_loop.complete_hook_for_failed_disk),
     Rule("fence-older-generation", fencing.fence_older_generation),
     Rule("fence-removed-member", fencing.fence_removed_member),
-    Rule("fence-volume", arriving.fence_copied_or_retired),
+    Rule("fence-volume", taking_over.fence_copied_or_retired),
     Rule("stop-fenced", fencing.stop_fenced_etcd),
     Rule("quarantine-fenced", fencing.quarantine_fenced_data),
     Rule("foreign-bucket", location.alert_on_foreign_bucket),
@@ -65,20 +65,20 @@ RULES: tuple[Rule, ...] = (
     Rule(RECOVER_RULE, recovering.recover),
     Rule("replay-early", replaying.replay_early),
     Rule("stay-down", recovering.stay_down),
-    Rule("hand-over-volume", leaving.hand_over_volume),
-    Rule("record-volume", arriving.record_volume),
+    Rule("hand-over-volume", handing_over.hand_over_volume),
+    Rule("record-volume", taking_over.record_volume),
     Rule("check-copied-disk", copied_disk.check_copied_disk),
     Rule("save-last-log", terminating.save_last_voter_log),
     Rule("look-first", restarting.wait_for_generation_read),
-    Rule("remove-own-broken", healing.remove_own_broken_member),
-    Rule("ask-replacement", healing.request_replacement),
-    Rule("name-obstacle", healing.alert_on_start_failure),
+    Rule("remove-own-broken", crash_loop.remove_own_broken_member),
+    Rule("ask-replacement", crash_loop.request_replacement),
+    Rule("name-obstacle", crash_loop.alert_on_start_failure),
     Rule("back-off", restarting.back_off),
-    Rule("give-up-move", arriving.give_up_moved_member),
+    Rule("give-up-move", taking_over.remove_stuck_moved_member),
     Rule("check-upgrade", upgrade.check_restart_version),
     Rule("await-certificates", certificates.await_certificates),
     Rule("check-tls-step", settings.alert_on_skipped_tls_step),
-    Rule("take-over-volume", arriving.take_over_member),
+    Rule("take-over-volume", taking_over.take_over_member),
     Rule("tell-of-move", restarting.update_moved_peer_url),
     Rule("restart-in-place", restarting.restart_in_place),
     Rule("stamp-membership", settling.record_member_id),
@@ -91,7 +91,7 @@ RULES: tuple[Rule, ...] = (
     Rule("deregister", target_groups.deregister),
     Rule("drain", draining.drain_clients),
     Rule("replace-root", root_replacement.allow_root_replacement),
-    Rule("stop-for-move", leaving.stop_for_move),
+    Rule("stop-for-move", handing_over.stop_for_move),
     Rule("leave", terminating.leave),
     Rule("step-aside", terminating.transfer_leadership_before_stop),
     Rule("give-up-seat", recovering.give_up_initial_slot),

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from agent.etcd.files import bolt
 from agent.etcd.files.damage import Damage
-from agent.etcd.files.inspection import SegmentCache, survey
+from agent.etcd.files.inspection import SegmentCache, inspect_files
 from agent.etcd.files.v2_requests import v2_requests_to_replay
 from agent.host import etcd_exit, version_note
 from agent.host.disk import DataRoot
@@ -69,7 +69,7 @@ class InstanceHost:
         self._disk.quarantine(why)
 
     def inspect_data(self) -> DataInspection | Damaged:
-        return survey(self._disk.data, self._segments)
+        return inspect_files(self._disk.data, self._segments)
 
     def data_version(self) -> str | None:
         path = self._disk.data / "member" / "snap" / "db"

@@ -78,12 +78,12 @@ class DataRoot:
             data = state_of(self.data)
             names = _names(self.scratch)
             quarantined = _names(self._quarantine)
-        seeds = frozenset(self._of_this_boot(SOURCE_SNAPSHOT, names))
+        digests = frozenset(self._of_this_boot(SOURCE_SNAPSHOT, names))
         restored = frozenset(map(Nonce, self._of_this_boot(RESTORED, names)))
         return Disk(
             identity=identity,
             data=data,
-            seeds=seeds,
+            seeds=digests,
             restored=restored,
             broken_at=tuple(_broken_at(quarantined)),
             on_root=self._on_root,

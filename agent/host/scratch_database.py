@@ -68,9 +68,9 @@ class ScratchDatabase:
 
     def stage_bytes(self) -> int:
         with translate_copy_errors("the database to replay on"):
-            spare = require_room(self.path.parent, self.path.stat().st_size)
+            free_bytes = require_room(self.path.parent, self.path.stat().st_size)
         memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-        on_disk = (spare + HEADROOM_BYTES) // DISK_SHARE
+        on_disk = (free_bytes + HEADROOM_BYTES) // DISK_SHARE
         return self.etcd.stage_bytes or min(memory // MEMORY_SHARE, on_disk, MAX_STAGE_BYTES)
 
     def with_entries(self, entries: Iterable[bytes]) -> ScratchDatabase:

@@ -97,7 +97,7 @@ class Member(models.InstanceState):
         return self.lifecycle_state.removeprefix("Warmed:").startswith("Terminating")
 
     @property
-    def pooled(self) -> bool:
+    def in_warm_pool(self) -> bool:
         """Whether the instance is in the warm pool. The group then neither lists nor counts it."""
         return self.lifecycle_state.startswith("Warmed:")
 
@@ -162,14 +162,14 @@ class Group(models.FakeAutoScalingGroup):
         return [state for state in self.instance_states if isinstance(state, Member)]
 
     @property
-    def pooled(self) -> list[Member]:
+    def warm_pool_members(self) -> list[Member]:
         """The instances in the warm pool."""
-        return [member for member in self.members if member.pooled]
+        return [member for member in self.members if member.in_warm_pool]
 
     @property
     def instances(self) -> list[models.InstanceState]:
         """The instances that DescribeAutoScalingGroups lists."""
-        return [member for member in self.members if not member.pooled]
+        return [member for member in self.members if not member.in_warm_pool]
 
     @property
     def activities(self) -> list[Activity]:
@@ -200,7 +200,7 @@ def settle(group: Group, now: float, pace: Pace, assign_address: AssignAddress) 
     """Advance every instance by one state, and move the group towards its desired capacity."""
     for member in group.members:
         _step(group, member, now, pace)
-    staying = [member for member in group.members if not member.terminating and not member.pooled]
+    staying = [member for member in group.members if not member.terminating and not member.in_warm_pool]
     missing = group.wanted - len(staying)
     if missing > 0 and now >= group.launch_after and not group.suspended("Launch"):
         for _ in range(missing - len(warm_pool.take(group, missing))):
@@ -296,7 +296,7 @@ def _is_unhealthy(group: Group, member: Member) -> bool:
     """Return whether the instance is down in EC2 or marked unhealthy. An instance in Standby is never replaced."""
     if group.suspended("ReplaceUnhealthy") or member.lifecycle_state == "Standby":
         return False
-    if member.pooled:
+    if member.in_warm_pool:
         return member.power in GONE
     is_down = member.power in GONE if member.may_stay_stopped else member.power not in POWERED
     dead = is_down and not group.suspended("HealthCheck")
@@ -307,7 +307,7 @@ def begin_terminating(group: Group, member: Member, cause: str) -> Activity:
     """Start terminating an instance: its hooks run, EC2 terminates it, and then it leaves the group."""
     if not member.terminating:
         member.hooks.clear()
-        pool = "Warmed:" if member.pooled else ""
+        pool = "Warmed:" if member.in_warm_pool else ""
         member.lifecycle_state, member.target = f"{pool}Terminating", f"{pool}Terminated"
         member.activity = group.begin(f"Terminating EC2 instance: {member.instance.id}", cause)
     return member.activity
@@ -482,8 +482,8 @@ class Response(AutoScalingResponse):
         """Describe the warm pool with its instances, which moto does not track."""
         name = self._get_param("AutoScalingGroupName")
         pool = self._backend.describe_warm_pool(name)
-        pooled = next((group.pooled for group in self._backend.groups if group.name == name), [])
-        return ActionResult({"WarmPoolConfiguration": pool, "Instances": pooled})
+        members = next((group.warm_pool_members for group in self._backend.groups if group.name == name), [])
+        return ActionResult({"WarmPoolConfiguration": pool, "Instances": members})
 
     def describe_scaling_activities(self) -> ActionResult:
         """List the activities of one group or of all groups, newest first, in pages."""

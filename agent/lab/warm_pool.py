@@ -27,13 +27,13 @@ def size(group: Group) -> int:
 
 def settle(group: Group, launch: Callable[[], object], terminate: Callable[[Member], object]) -> None:
     """Launch or terminate instances to bring the pool to its target size."""
-    pooled = [member for member in group.pooled if not member.terminating]
-    missing = size(group) - len(pooled)
+    staying = [member for member in group.warm_pool_members if not member.terminating]
+    missing = size(group) - len(staying)
     for _ in range(missing):
         launch()
-    for member in pooled[: max(0, -missing)]:
+    for member in staying[: max(0, -missing)]:
         terminate(member)
-    if _is_being_deleted(group) and not group.pooled:
+    if _is_being_deleted(group) and not group.warm_pool_members:
         group.warm_pool = None
 
 
@@ -53,7 +53,7 @@ def prepare(group: Group, member: Member) -> None:
 
 def take(group: Group, count: int) -> Sequence[Member]:
     """Move up to `count` ready instances into the group and return them. They start as `Pending`, like new ones."""
-    taken = [member for member in group.pooled if member.lifecycle_state in READY][: max(0, count)]
+    taken = [member for member in group.warm_pool_members if member.lifecycle_state in READY][: max(0, count)]
     for member in taken:
         if member.lifecycle_state == STOPPED:
             group.ec2_backend.start_instances([member.instance.id])

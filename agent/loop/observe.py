@@ -26,11 +26,11 @@ from agent.model.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
 from agent.model.expected import ids_to_look_up
 from agent.model.faults import try_read
 from agent.model.fleet import Fleet
-from agent.model.founders import instance_of
 from agent.model.generation import FIRST_GENERATION, FiledReport, GenerationRecord
 from agent.model.ids import ClientUrl, GenerationNumber, MemberId
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.log_archive import Shipping
+from agent.model.member_instance import instance_of
 from agent.model.memory import Memory, groups_are_due
 from agent.model.observation import BucketVerdict, Me, Observation
 from agent.model.policy import Policy

@@ -55,8 +55,8 @@ def _endpoints(o: Observation, memory: Memory, policy: Policy) -> Sequence[Clien
         ips = [each.private_ip for each in fleet.up] if fleet is not None else []
         if membership is not None and o.fleet == NOT_ASKED and is_far_back_in_queue(o, memory):
             ips = []  # the known members are enough until the fleet is read again
-        founders = record.founders.values() if record is not None else ()
-        ips += [urlsplit(url).hostname for url in founders]
+        initial_urls = record.founders.values() if record is not None else ()
+        ips += [urlsplit(url).hostname for url in initial_urls]
         found.update(url for ip in ips if ip for url in policy.client_urls(ip))
     return sorted(found - {*policy.client_urls(o.me.private_ip)})
 

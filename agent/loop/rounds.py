@@ -68,13 +68,13 @@ def plan(clients: Clients, me: Me, memory: Memory, policy: Policy, on_exception:
         memory = remember_hold(memory, o)
         decided = _decide(o, memory, policy, on_exception)
     checked = attempt(Where.SAFETY_CHECK, partial(failed_checks, decided, o, memory), on_exception)
-    objections = (
+    rejections = (
         (f"a safety check raised {describe_exception(checked)}",) if isinstance(checked, Exception) else checked
     )
     failed = isinstance(checked, Exception) or decided.action == Wait(Blocker.EXCEPTION)
-    decision = rejected(decided, objections) if objections else decided
+    decision = rejected(decided, rejections) if rejections else decided
     took = clients.clock.now() - o.now
-    return Round(o, decided, objections, decision, Result(Outcome.DONE), memory, took, timedelta(0), failed)
+    return Round(o, decided, rejections, decision, Result(Outcome.DONE), memory, took, timedelta(0), failed)
 
 
 def _decide(o: Observation, memory: Memory, policy: Policy, on_exception: OnException) -> Decision:

@@ -73,7 +73,7 @@ class Instance:
         return phase_of(self.lifecycle) in IN_WARM_POOL
 
     @property
-    def leaving(self) -> bool:
+    def terminating_or_in_warm_pool(self) -> bool:
         """Whether it is terminating or in a warm pool. Its etcd may still serve, but it is never an initial member."""
         return phase_of(self.lifecycle) in TERMINATING_OR_IN_WARM_POOL
 
@@ -180,7 +180,7 @@ class Fleet(FleetDescription):
     @property
     def is_at_capacity(self) -> bool:
         """Whether the groups are known to have all the instances that they want, and so launch no more."""
-        staying = sum(not each.leaving for each in self.up_with_agent)
+        staying = sum(not each.terminating_or_in_warm_pool for each in self.up_with_agent)
         return self.uncounted is None and 0 < self.desired_capacity <= staying
 
     @property

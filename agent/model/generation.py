@@ -93,7 +93,7 @@ class GenerationRecord:
         return self._with_evidence({**needed, "left_out": str(DOCUMENT.exceeded())})
 
     def _with_evidence(self, evidence: Mapping[str, Any]) -> str:
-        seed = self.seed and {
+        source = self.seed and {
             "manifest": self.seed.manifest,
             "revision": self.seed.revision,
             "sha256": self.seed.sha256,
@@ -109,7 +109,7 @@ class GenerationRecord:
             agent=self.agent,
             nonce=self.nonce,
             **({} if self.is_adopted else {"founders": dict(sorted(self.founders.items()))}),
-            seed=seed,
+            seed=source,
             cause={"kind": self.cause.kind, "evidence": dict(evidence)},
             **location_field(self.location),
         )
@@ -143,10 +143,10 @@ def _adoption(evidence: Mapping[str, Any]) -> tuple[ClusterId, tuple[UnmanagedMe
 
 
 def _initial_members(doc: Document) -> dict[InstanceId, PeerUrl]:
-    founders = doc.table("founders", Document.name, Document.peer_url)
-    if len(set(founders.values())) < len(founders):
+    urls = doc.table("founders", Document.name, Document.peer_url)
+    if len(set(urls.values())) < len(urls):
         raise doc.wrong("founders", "a different URL for each")
-    return {InstanceId(name): url for name, url in founders.items()}
+    return {InstanceId(name): url for name, url in urls.items()}
 
 
 def _source_snapshot(doc: Document) -> SourceSnapshot:

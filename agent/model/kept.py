@@ -14,9 +14,9 @@ from datetime import datetime
 
 from agent.model.cluster import Member
 from agent.model.documents import Document, dump
-from agent.model.founders import instance_of
 from agent.model.generation import FIRST_GENERATION, Formed, GenerationRecord
 from agent.model.ids import GenerationNumber, InstanceId, MemberId, VolumeId
+from agent.model.member_instance import instance_of
 
 SMALLEST_TO_MOVE = 3
 """A cluster with fewer voters has no quorum while one of them moves, so it replaces the member instead."""

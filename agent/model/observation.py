@@ -157,16 +157,16 @@ class Observation:
         return isinstance(self.local, MemberStatus) and self.local.leads
 
     @property
-    def leaving(self) -> bool:
+    def terminating(self) -> bool:
         """Whether, as read in this round, this instance is terminating or entering the warm pool with a member's data.
 
         An instance without data has nothing to leave: it waits in the warm pool until it is needed.
         """
         empty = isinstance(self.disk, Disk) and self.disk.data is not Data.PRESENT
-        return self.lifecycle_target == "Terminated" or (self.pooled and not empty)
+        return self.lifecycle_target == "Terminated" or (self.in_warm_pool and not empty)
 
     @property
-    def pooled(self) -> bool:
+    def in_warm_pool(self) -> bool:
         """Whether this instance is in a warm pool or entering one."""
         return phase_of(self.lifecycle_target) in IN_WARM_POOL
 

@@ -100,7 +100,7 @@ from agent.safety.volume_checks import (
     is_on_kept_volume,
     is_parked_here,
     is_recorded,
-    is_retired_or_spare_copy,
+    is_retired_or_unneeded_copy,
     outlives_instance,
     previous_entry,
 )
@@ -698,7 +698,7 @@ def _check_stamp_identity(action: StampIdentity, o: Observation, memory: Memory)
     if identity.stage is Stage.FENCED:
         if action.ends:
             return _check_fence_before_termination(o)
-        return () if is_retired_or_spare_copy(o) else _check_fence(o.disk.identity, o, memory)
+        return () if is_retired_or_unneeded_copy(o) else _check_fence(o.disk.identity, o, memory)
     before = o.disk.identity
     same_identity = before is not None and (identity.nonce, identity.generation) == (before.nonce, before.generation)
     return check_volume_in_identity(identity, o) or failing(

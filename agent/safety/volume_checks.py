@@ -99,7 +99,7 @@ def check_volume_before_start(o: Observation) -> tuple[str, ...]:
     )
 
 
-def is_retired_or_spare_copy(o: Observation) -> bool:
+def is_retired_or_unneeded_copy(o: Observation) -> bool:
     """Return whether the data may be fenced for its origin: a retired volume, or a copy that no recovery needs."""
     if not isinstance(o.disk, Disk) or o.disk.identity is None or not isinstance(o.process, EtcdStopped):
         return False
@@ -107,5 +107,5 @@ def is_retired_or_spare_copy(o: Observation) -> bool:
     is_foreign, last = identity.instance != o.me.instance, _last_entries(o).get(here)
     if identity.volume == here:
         return is_foreign and last is not None and bool(last.retired)
-    is_spare = o.disk.data is not Data.PRESENT or isinstance(o.membership, Membership)
-    return is_spare and (is_foreign or None not in (identity.volume, here))
+    is_unneeded = o.disk.data is not Data.PRESENT or isinstance(o.membership, Membership)
+    return is_unneeded and (is_foreign or None not in (identity.volume, here))

@@ -153,15 +153,15 @@ def _silent_since(member: str, e: Evidence, before: Summary | None) -> datetime:
 def _voters(voters: Sequence[Row], facts: Facts) -> Voters:
     working, quorum = _working(voters), quorum_of(len(voters))
     zones = sorted({each.zone or "" for each in working})
-    spare = [zone for zone in zones if sum(each.zone != zone for each in working) >= quorum]
+    may_fail = [zone for zone in zones if sum(each.zone != zone for each in working) >= quorum]
     known = "" not in zones
     return Voters(
         wanted=facts.groups.voters_wanted if facts.groups else None,
         present=len(voters),
         answering=sum(each.etcd in (EtcdState.ANSWERS, EtcdState.LEADERLESS) for each in voters),
         may_fail=max(0, len(working) - quorum),
-        zones_that_may_fail=tuple(spare) if known else None,
-        zones_that_must_not_fail=tuple(each for each in zones if each not in spare) if known else None,
+        zones_that_may_fail=tuple(may_fail) if known else None,
+        zones_that_must_not_fail=tuple(each for each in zones if each not in may_fail) if known else None,
         unmanaged=sum(each.unmanaged for each in voters),
     )
 

@@ -146,9 +146,9 @@ def _moving(s: Summary) -> list[Volume]:
 def _advice_on_volumes(s: Summary, awaited: Sequence[Volume]) -> str:
     """An instance takes a volume only at its boot, so one that has another is in the way, unless a third one boots."""
     in_ledger = {each.volume for each in s.volumes.listed} if s.volumes else set()
-    spare = [each for each in s.members if not each.member and not each.terminating]
-    zones = {each.zone for each in awaited} - {each.zone for each in spare if each.volume is None}
-    in_the_way = next((each for each in spare if each.zone in zones and each.volume not in in_ledger), None)
+    non_members = [each for each in s.members if not each.member and not each.terminating]
+    zones = {each.zone for each in awaited} - {each.zone for each in non_members if each.volume is None}
+    in_the_way = next((each for each in non_members if each.zone in zones and each.volume not in in_ledger), None)
     todo = _automatic(s, "the agents recover once the group has launched an instance for each volume")
     if in_the_way is not None:
         todo = f"Terminate {in_the_way.instance}: it has another volume, and its replacement takes the right one."
@@ -253,13 +253,14 @@ def _size(s: Summary) -> Iterator[Problem]:
     if s.no_quorum_since is not None or s.voters is None or not lacks_voters(s):
         return
     staying = [each for each in s.members if not each.terminating and not each.unmanaged]
-    spare = [each for each in staying if each.role in (Role.LEARNER, Role.NONE)]
-    joining = [each for each in spare if each.agent is not AgentState.DOWN]
+    non_voters = [each for each in staying if each.role in (Role.LEARNER, Role.NONE)]
+    joining = [each for each in non_voters if each.agent is not AgentState.DOWN]
     todo = "No instance is there to join. If that lasts, check the Auto Scaling group's activity history."
     if joining:
         todo = _automatic(s, f"{joining[0].instance} is joining")
-    elif spare:
-        todo = f"No agent runs on {spare[0].instance}. Unless it is booting, see `journalctl -u etcd-asg-agent` there."
+    elif non_voters:
+        first = non_voters[0].instance
+        todo = f"No agent runs on {first}. Unless it is booting, see `journalctl -u etcd-asg-agent` there."
     whose, present = "group" if s.voters.unmanaged else "cluster", s.voters.present - s.voters.unmanaged
     yield Problem(f"the {whose} has {present} of {s.voters.wanted} wanted voters", todo, "EtcdInstanceCannotJoin")
 

@@ -15,13 +15,13 @@ from agent.model.cluster import Member, Membership, quorum_of, voter_target
 from agent.model.disk import Disk
 from agent.model.dns import endpoint_of
 from agent.model.fleet import FleetDescription
-from agent.model.founders import instance_of
 from agent.model.generation import GenerationRecord
 from agent.model.handover import Handover, applying_to, is_unmanaged
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, ClusterId, MemberId
 from agent.model.kept import Ledger
 from agent.model.known import Unknown
+from agent.model.member_instance import instance_of
 from agent.model.members import MemberEntry
 from agent.model.memory import Memory
 from agent.model.names import external_name, runbook_entry
@@ -183,7 +183,15 @@ def machines_fact(fleet: FleetDescription, members: Collection[str], now: dateti
     expected = {each.id for each in fleet.up_with_agent}
     ranked = sorted(fleet.instances, key=lambda each: (each.id not in members, each.id not in expected))
     listed = (
-        Machine(i.id, i.zone, i.state.value, i.private_ip, i.id in expected, i.leaving, _hold(i.hold, i.id))
+        Machine(
+            i.id,
+            i.zone,
+            i.state.value,
+            i.private_ip,
+            i.id in expected,
+            i.terminating_or_in_warm_pool,
+            _hold(i.hold, i.id),
+        )
         for i in ranked[:MAX_INSTANCES]
     )
     return Machines(now, tuple(listed))

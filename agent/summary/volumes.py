@@ -28,37 +28,37 @@ def with_volume(row: Row, found: Volumes | None) -> Row:
 
 def _volume(e: Evidence, used: UsedVolume, rows: Sequence[Row], *, serves: bool) -> Volume:
     """An agent names its volume before the ledger does, and a moved member keeps its old name until it starts."""
-    holder = next((each.instance for each in e.views if each.volume == used.volume), used.instance)
+    instance = next((each.instance for each in e.views if each.volume == used.volume), used.instance)
     is_current = e.facts.generation is None or e.facts.generation.number <= used.generation
-    row = _member_on(used, holder, rows) if is_current else None
-    found = Volume(used.volume, used.zone, VolumeState.IN_USE, holder, None if row is None else row.member)
+    row = _member_on(used, instance, rows) if is_current else None
+    found = Volume(used.volume, used.zone, VolumeState.IN_USE, instance, None if row is None else row.member)
     if row is not None and row.etcd in (EtcdState.ANSWERS, EtcdState.LEADERLESS):
         return found
     may_have_a_voter = is_current and (not serves or (row is not None and row.role is not Role.LEARNER))
-    if _has_lost_its_instance(e, used, holder):
+    if _has_lost_its_instance(e, used, instance):
         state = VolumeState.MOVING if may_have_a_voter else VolumeState.RETIRING
-        return replace(found, state=state, instance=None, last_instance=holder)
-    if row is not None and row.instance != holder:
+        return replace(found, state=state, instance=None, last_instance=instance)
+    if row is not None and row.instance != instance:
         return replace(found, state=VolumeState.MOVING, last_instance=row.instance)
     if row is not None and may_have_a_voter and row.terminating:
-        return replace(found, state=VolumeState.MOVING, instance=None, last_instance=holder)
+        return replace(found, state=VolumeState.MOVING, instance=None, last_instance=instance)
     return found
 
 
-def _member_on(used: UsedVolume, holder: str, rows: Sequence[Row]) -> Row | None:
+def _member_on(used: UsedVolume, instance: str, rows: Sequence[Row]) -> Row | None:
     """Match by ID or by instance, as `VolumeEntry.holds` does."""
     members = (each for each in rows if each.member)
     return next(
-        (each for each in members if each.member == used.member or each.instance in (used.instance, holder)), None
+        (each for each in members if each.member == used.member or each.instance in (used.instance, instance)), None
     )
 
 
-def _has_lost_its_instance(e: Evidence, used: UsedVolume, holder: str) -> bool:
+def _has_lost_its_instance(e: Evidence, used: UsedVolume, instance: str) -> bool:
     """EC2 forgets a terminated instance. A listing that is older than the entry may not know a new one yet."""
     machines = e.facts.machines
     if machines is None:
         return False
-    machine = next((each for each in machines.listed if each.instance == holder), None)
+    machine = next((each for each in machines.listed if each.instance == instance), None)
     if machine is not None:
         return machine.state in SHUTTING_DOWN_OR_TERMINATED
-    return machines.read_at > used.at and all(each.instance != holder for each in e.views)
+    return machines.read_at > used.at and all(each.instance != instance for each in e.views)

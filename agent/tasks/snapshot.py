@@ -15,7 +15,7 @@ from agent.bucket.snapshot_store import SnapshotStore
 from agent.bucket.snapshot_stream import Uploaded
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt, rescue_copy
-from agent.etcd.files.inspection import survey
+from agent.etcd.files.inspection import inspect_files
 from agent.etcd.fingerprints import current_fingerprint, fingerprint_at
 from agent.host.client import EtcdBinary
 from agent.host.disk import DataRoot
@@ -122,7 +122,7 @@ class SnapshotTasks:
         A temporary etcd replays the log on a copy and is stopped. Its database file is then uploaded directly, because
         with authentication on, etcd would refuse a Snapshot call from the loopback client.
         """
-        found = survey(self._root.data)
+        found = inspect_files(self._root.data)
         if isinstance(found, Damaged):
             raise Refused(f"the data of {rescued.instance} cannot be rescued: {found.why}", UnknownReason.MALFORMED)
         if not found.position.last_index:

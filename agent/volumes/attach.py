@@ -121,8 +121,8 @@ class Attaching:
 
     def _with_the_rest(self, facts: Facts) -> Facts:
         records = try_read(lambda: read_records(self._clients.bucket))
-        holders = {one.instance for each in known_or(facts.volumes, ()) for one in each.attachments}
-        fleet = self._clients.fleet(frozenset[InstanceId](holders))
+        with_volume = {one.instance for each in known_or(facts.volumes, ()) for one in each.attachments}
+        fleet = self._clients.fleet(frozenset[InstanceId](with_volume))
         if not isinstance(fleet, Unknown) and (own := fleet.find(self._me.instance)) is not None:
             self._launched_at = own.launched_at
         target = try_read(self._clients.metadata.target_lifecycle_state)
@@ -187,7 +187,7 @@ class Attaching:
             message = f"a limit of AWS is reached, so etcd has no disk ({refusal}). {advice}"
             raise Refused(message, UnknownReason.OURS) from refusal
         since = self._denied_since.setdefault(call, self._clock.now())
-        if refusal.unknown.why is not UnknownReason.DENIED or self._clock.now() - since >= self._me.patience:
+        if refusal.unknown.why is not UnknownReason.DENIED or self._clock.now() - since >= self._me.ec2_timeout:
             advice = "Check [volumes] in the settings, and compare the role with `etcd-asg-agent iam-policy`"
             raise Refused(f"EC2 refuses {call}, so etcd has no disk ({refusal}). {advice}") from refusal
         self._pause_after(refusal)
@@ -224,7 +224,7 @@ class Attaching:
         lasting = (UnknownReason.DENIED, UnknownReason.MALFORMED)
         denied = any(isinstance(each, Unknown) and each.why in lasting for each in reads)
         if step.topic is Topic.ANSWER and denied:
-            if now - self._denied_since.setdefault("reads", now) >= self._me.patience:
+            if now - self._denied_since.setdefault("reads", now) >= self._me.ec2_timeout:
                 raise Refused(f"no volume was chosen, so etcd has no disk: {step.why}")
         else:
             self._denied_since.pop("reads", None)

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from agent.etcd.files import bolt, wal
-from agent.etcd.files.inspection import survey
+from agent.etcd.files.inspection import inspect_files
 from agent.etcd.library import Etcd3Client, etcdrpc, grpc
 from agent.host.client import InstanceHost
 from agent.host.disk import DataRoot
@@ -122,7 +122,7 @@ def under_load(endpoints: list[ClientUrl], value: bytes = b"x" * 100, writers: i
 
 
 def inspected(data: Path) -> DataInspection:
-    found = survey(data)
+    found = inspect_files(data)
     assert isinstance(found, DataInspection), found
     return found
 

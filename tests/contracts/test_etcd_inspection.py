@@ -20,7 +20,7 @@ import pytest
 
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import wal
-from agent.etcd.files.inspection import SegmentCache, survey
+from agent.etcd.files.inspection import SegmentCache, inspect_files
 from agent.etcd.files.records import LENGTH_MASK, Segment
 from agent.etcd.files.rescue_copy import prepare
 from agent.etcd.library import etcdrpc, grpc
@@ -53,7 +53,7 @@ pytestmark = pytest.mark.etcd
 
 
 def damage(data: Path) -> str:
-    found = survey(data)
+    found = inspect_files(data)
     assert isinstance(found, Damaged), found
     return found.why
 
@@ -113,7 +113,7 @@ def agrees(etcd: EtcdClient, server: Server) -> None:
             and found.restart_members == ()
         )
 
-    wait_until(same, f"{survey(server.data)} is not {etcd.local_member_list(server.client_url)}")
+    wait_until(same, f"{inspect_files(server.data)} is not {etcd.local_member_list(server.client_url)}")
 
 
 def test_members_killed_under_load_are_read_as_raft_reads_them(
@@ -146,7 +146,7 @@ def test_a_member_under_load_never_looks_damaged_and_never_goes_back(version: Et
         with under_load([server.client_url], value=b"x" * 5000, writers=2):
             stop = time.monotonic() + 1.5
             while time.monotonic() < stop or before.last_index <= 20:
-                found = survey(server.data, keep)
+                found = inspect_files(server.data, keep)
                 assert isinstance(found, DataInspection)
                 assert found.position.last_index >= before.last_index
                 assert found.position.committed_index >= before.committed_index
@@ -241,11 +241,11 @@ def test_a_database_that_is_missing_is_filled_from_the_whole_log(version: EtcdVe
 
 def test_what_cannot_be_read_is_unknown_and_not_damaged(data: Path, tmp_path: Path) -> None:
     with pytest.raises(Unavailable):
-        survey(tmp_path / "nowhere")
+        inspect_files(tmp_path / "nowhere")
     shutil.rmtree(data / "member" / "wal")
     (data / "member" / "wal").write_text("")
     with pytest.raises(Unavailable, match="Not a directory"):
-        survey(data)
+        inspect_files(data)
 
 
 def test_garbage_in_the_database_never_raises(data: Path) -> None:
@@ -256,7 +256,7 @@ def test_garbage_in_the_database_never_raises(data: Path) -> None:
         for _ in range(dice.randint(1, 60)):
             hurt[dice.randrange(min(len(hurt), 1 << 18))] = dice.randrange(256)
         database.write_bytes(hurt)
-        assert isinstance(survey(data), DataInspection | Damaged)
+        assert isinstance(inspect_files(data), DataInspection | Damaged)
 
 
 # ---- logs of several segments ---------------------------------------------------------------------------------------
@@ -339,7 +339,7 @@ def test_a_member_list_in_an_unknown_format_is_unavailable_and_not_damaged(long_
     newest.unlink()
     newest.write_bytes(encode_ints(google_crc32c.value(content)) + b"\x12" + encode_varint(len(content)) + content)
     with pytest.raises(Unavailable, match="lists the members in an unknown format"):
-        survey(long_copy)
+        inspect_files(long_copy)
 
 
 def test_a_log_of_several_segments_is_whole_under_its_new_cluster_id(
@@ -362,7 +362,7 @@ def test_sealed_segments_are_read_once(long_copy: Path) -> None:
     def kept(path: Path, make: Callable[[], Segment]) -> Segment:
         return keep(path, lambda: read.append(path) or make())  # type: ignore[func-returns-value]
 
-    assert survey(long_copy, kept) == survey(long_copy, kept)
+    assert inspect_files(long_copy, kept) == inspect_files(long_copy, kept)
     assert read == segments(long_copy)[:2]
 
 

@@ -16,7 +16,7 @@ from agent.daemon.status_client import read_agent_status
 from agent.etcd.channels import TlsFiles
 from agent.etcd.files import records as etcd_records
 from agent.etcd.files.damage import Damage
-from agent.etcd.files.inspection import survey
+from agent.etcd.files.inspection import inspect_files
 from agent.etcd.metrics import leader_seen
 from agent.etcd.protobuf_fields import encode_ints, encode_varint
 from agent.host.disk import DataRoot
@@ -124,7 +124,7 @@ def test_a_large_identity_is_unknown(tmp_path: Path) -> None:
 def test_a_large_raft_log_is_unknown_and_not_damaged(tmp_path: Path) -> None:
     over(limits.RAFT_FILE, tmp_path / "member" / "wal" / f"{0:016x}-{0:016x}.wal")
     with pytest.raises(Unavailable, match="limit of 1 GiB"):
-        survey(tmp_path)
+        inspect_files(tmp_path)
 
 
 def test_a_deep_membership_change_is_damage() -> None:

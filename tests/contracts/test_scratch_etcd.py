@@ -15,7 +15,7 @@ import pytest
 
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import wal
-from agent.etcd.files.inspection import SegmentCache, read_files, survey
+from agent.etcd.files.inspection import SegmentCache, inspect_files, read_files
 from agent.etcd.files.records import ENTRY, ChangeKind
 from agent.etcd.files.rescue_copy import _append, mark_committed, prepare
 from agent.etcd.library import etcdrpc
@@ -235,7 +235,7 @@ def test_an_entry_replaces_what_came_after_its_index_and_a_gap_is_damage(copy: P
     assert (found.last_index, found.last_term) == (log.last_index + 1, log.last_term + 3)
     assert found.changes == log.changes
     _append(found.end, ENTRY, an_entry(found.last_index + 3, 9, b""))
-    assert "are missing" in str(survey(copy))
+    assert "are missing" in str(inspect_files(copy))
 
 
 # ---- the process ----------------------------------------------------------------------------------------------------

@@ -20,7 +20,7 @@ from typing import Any
 import pytest
 
 from agent.etcd.files import wal
-from agent.etcd.files.inspection import survey
+from agent.etcd.files.inspection import inspect_files
 from agent.etcd.fingerprints import fingerprint_at
 from agent.etcd.library import etcdrpc, grpc
 from agent.host.scratch import working_folder
@@ -310,7 +310,7 @@ def test_a_damaged_log_is_refused_for_good(stopped: Path, tmp_path: Path) -> Non
     task = a_survivor(rig, stopped)
     log = segments(rig.root.data)[-1]
     flip(log, log.read_bytes().index(b"k5"))
-    assert isinstance(survey(rig.root.data), Damaged)
+    assert isinstance(inspect_files(rig.root.data), Damaged)
     before = contents(rig.root.data)
     with pytest.raises(Refused, match=r"the data of i-0a cannot be rescued: log: .*") as raised:
         rig.run(task)
@@ -540,7 +540,7 @@ def test_a_killed_fetch_and_a_killed_restore_can_be_repeated(
     assert rig.root.read().restored == frozenset()
     rig.run(task)
     assert rig.root.read().restored == {Nonce("n1")}
-    assert isinstance(survey(rig.root.restored(Nonce("n1"))), DataInspection)
+    assert isinstance(inspect_files(rig.root.restored(Nonce("n1"))), DataInspection)
     assert contents(rig.root.data) == before
 
 

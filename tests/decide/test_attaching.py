@@ -261,10 +261,10 @@ def test_a_volume_that_is_about_to_be_free_is_awaited(listed: EbsVolume, others:
 @pytest.mark.parametrize(("state", "desired"), [(InstanceState.RUNNING, 3), (InstanceState.STOPPED, 1)])
 def test_the_wait_for_a_hook_and_that_for_the_release_have_a_timer_each(state: InstanceState, desired: int) -> None:
     held = fleet(instance(OLD, "Terminating:Wait", state=state), desired=desired)
-    assert topic(step(on(OLD), fleet=held, progress=waited(Topic.HOLDER, 9.9))) is Topic.HOLDER
-    assert isinstance(step(on(OLD), fleet=held, progress=waited(Topic.HOLDER, 10)), Create)
+    assert topic(step(on(OLD), fleet=held, progress=waited(Topic.HOOK, 9.9))) is Topic.HOOK
+    assert isinstance(step(on(OLD), fleet=held, progress=waited(Topic.HOOK, 10)), Create)
     ending = fleet(instance(OLD, "Terminating:Proceed", state=InstanceState.SHUTTING_DOWN))
-    assert topic(step(on(OLD), fleet=ending, progress=waited(Topic.HOLDER, 10))) is Topic.VOLUME
+    assert topic(step(on(OLD), fleet=ending, progress=waited(Topic.HOOK, 10))) is Topic.VOLUME
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from agent.decide.auth import AuthFacts, has_quorum_since, obstacles
+from agent.decide.auth import AuthFacts, auth_blockers, has_quorum_since
 from agent.model.credentials import AgentAuth, Credentials, Users
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown
@@ -51,7 +51,7 @@ def with_agent(name: str, answer: AgentAuth | Unknown) -> AuthFacts:
     ],
 )
 def test_nothing_stands_in_the_way(facts: AuthFacts) -> None:
-    assert list(obstacles(facts)) == []
+    assert list(auth_blockers(facts)) == []
 
 
 @pytest.mark.parametrize(
@@ -74,14 +74,14 @@ def test_nothing_stands_in_the_way(facts: AuthFacts) -> None:
     ],
 )
 def test_one_fault_is_one_obstacle(facts: AuthFacts, begins: str) -> None:
-    (found,) = obstacles(facts)
+    (found,) = auth_blockers(facts)
     assert found.startswith(begins)
 
 
 def test_root_is_not_created_without_the_password_that_agents_need() -> None:
     facts = replace(three(CERTIFICATE), own=CERTIFICATE)
-    assert list(obstacles(facts)) == []
-    found = obstacles(replace(facts, users={}))
+    assert list(auth_blockers(facts)) == []
+    found = auth_blockers(replace(facts, users={}))
     assert [each.partition(", which")[0] for each in found] == [f"{each}: it needs root's password" for each in (A, C)]
 
 

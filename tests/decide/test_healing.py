@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from agent.decide.lifecycle.terminating import COMPLETE_EVERY
-from agent.decide.membership.healing import CRASH_LOOP, RECENT_HEALING
+from agent.decide.membership.crash_loop import CRASH_LOOP, RECENT_QUARANTINE
 from agent.decide.polling import keeps_failing
 from agent.model.actions import (
     AlertOperator,
@@ -172,7 +172,7 @@ class TestOnceAnHour:
         example = healed_before(a_broken_member())
         assert isinstance(example.action, AlertOperator)
         assert "last hour" in example.checked.because
-        later = healed_before(a_broken_member(), minutes_ago=RECENT_HEALING / timedelta(minutes=1) + 1)
+        later = healed_before(a_broken_member(), minutes_ago=RECENT_QUARANTINE / timedelta(minutes=1) + 1)
         assert later.action == REMOVE_B
 
     def test_a_clock_that_was_set_back_delays_healing_by_two_hours_at_most(self) -> None:

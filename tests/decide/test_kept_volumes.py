@@ -454,7 +454,7 @@ class TestLostQuorum:
         assert own_report(with_two_parked()) == parked_report(B, D)
         verdict = judge_loss(*with_two_parked().values)
         assert isinstance(verdict, Lost)
-        assert [each.instance for each in verdict.holders] == [A, D, E]
+        assert [each.instance for each in verdict.with_data] == [A, D, E]
         assert verdict.evidence["reports"][D]["volume"] == VOLUMES[B]
 
     def test_a_member_that_has_been_taken_over_votes(self) -> None:

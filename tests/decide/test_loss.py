@@ -100,7 +100,7 @@ def without_c(**more: Any) -> Fleet:
 def test_two_of_three_are_terminated_and_all_others_have_reported(seen_by: InstanceId) -> None:
     verdict = judged(a_lost_three(seen_by))
     assert isinstance(verdict, Lost)
-    assert [each.instance for each in verdict.holders] == [A]
+    assert [each.instance for each in verdict.with_data] == [A]
 
 
 def test_the_evidence_for_the_record() -> None:
@@ -534,4 +534,4 @@ class TestExcluded:
     def test_a_surviving_member_can_be_excluded(self) -> None:
         verdict = judged(self.but_for(A))
         assert isinstance(verdict, Lost)
-        assert verdict.holders == ()
+        assert verdict.with_data == ()

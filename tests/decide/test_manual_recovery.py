@@ -191,7 +191,7 @@ def test_the_automatic_recovery_is_described() -> None:
 def test_the_plan_for_the_newest_snapshot() -> None:
     found = planned(recovery_report_of(all_terminated()))
     assert found.generation == 2
-    assert found.founders == {D: peer(D), E: peer(E)}
+    assert found.initial_members == {D: peer(D), E: peer(E)}
     assert found.bump_revision == BUMP
     assert found.risk == ""
     assert f"generation 2 begins with {snapshot_name()}, taken 0:04:00 ago by {B}" in found.consequences
@@ -220,36 +220,36 @@ def test_replacing_a_cluster_that_serves_or_may_serve_is_a_risk() -> None:
 
 def test_an_excluded_instance_is_no_initial_member() -> None:
     case = recovery_report_of(all_terminated())
-    assert set(planned(case, LATEST, D).founders) == {E}
-    assert set(planned(case.with_exclusions((excluded(E),))).founders) == {D}
+    assert set(planned(case, LATEST, D).initial_members) == {E}
+    assert set(planned(case.with_exclusions((excluded(E),))).initial_members) == {D}
     assert "no instance is up" in refused(case, LATEST, D, E)
 
 
 def test_a_terminating_instance_or_one_without_an_address_is_no_initial_member() -> None:
     listed = fleet(instance(A, lifecycle="Terminating:Wait"), instance(B), instance(C))
     case = seeing(within=listed, peer_urls={A: peer(A), B: peer(B)})
-    assert set(planned(case).founders) == {B}
+    assert set(planned(case).initial_members) == {B}
 
 
 def test_an_instance_that_cannot_start_is_no_initial_member() -> None:
     full = empty_report(D, cannot_start="its disk is full")
     case = seeing(full, empty_report(E), within=fleet(instance(D), instance(E)))
-    assert set(planned(case).founders) == {E}
+    assert set(planned(case).initial_members) == {E}
     assert f"{D}: its disk is full" in refused(case, LATEST, E)
 
 
 def test_without_reports_initial_members_are_chosen_by_address() -> None:
     case = seeing(within=fleet(instance(A), instance(B), instance(C)), head=None)
-    assert planned(case).founders == {each: peer(each) for each in (A, B, C)}
+    assert planned(case).initial_members == {each: peer(each) for each in (A, B, C)}
 
 
 def test_reporting_instances_are_preferred() -> None:
     listed = fleet(*(instance(each) for each in (A, B, C, D, E)))
     reported = seeing(empty_report(C), empty_report(D), empty_report(E), within=listed)
-    assert set(planned(reported).founders) == {C, D, E}
+    assert set(planned(reported).initial_members) == {C, D, E}
     few = seeing(empty_report(E), within=fleet(instance(A), instance(E)))
     found = planned(few)
-    assert set(found.founders) == {A, E}
+    assert set(found.initial_members) == {A, E}
     assert f"no recent report from {A}: check that their agents are running" in found.warnings
 
 

@@ -32,7 +32,7 @@ def test_a_proven_loss_is_reported_as_lost() -> None:
     case = recovery_report_of(a_lost_three(A))
     assert liveness_of(case)[0] is Liveness.LOST
     assert isinstance(case.verdict, Lost)
-    assert [each.instance for each in case.holders] == [A]
+    assert [each.instance for each in case.with_data] == [A]
     assert [each.instance for each in case.fresh] == [A, D, E]
 
 

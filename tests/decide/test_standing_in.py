@@ -10,8 +10,8 @@ from agent.loop.facts import Reads, facts_to_read
 from agent.model.actions import NoAction, Outcome, PromoteMember, RemoveMember, Result
 from agent.model.cluster import Answers
 from agent.model.fleet import InstanceState
-from agent.model.founders import instance_of
 from agent.model.hold import Hold
+from agent.model.member_instance import instance_of
 from agent.model.memory import remember_result
 from tests.decide.examples import (
     LONG_AGO,

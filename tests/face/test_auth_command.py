@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.auth import SPARE, AuthSwitch
+from agent.cli.auth import FALLBACK_USER, AuthSwitch
 from agent.cli.main import main
 from agent.daemon.credentials import credentials_of
 from agent.daemon.status_client import ask_for_auth
@@ -151,14 +151,14 @@ def test_an_interrupt_undoes_the_switch(rig: Rig) -> None:
 @pytest.mark.etcd
 def test_after_a_killed_run_it_stays_on_and_the_spare_user_switches_it_off(rig: Rig) -> None:
     etcd, switch = rig.client(), rig.switch(rig.login("right"))
-    for user in ("root", SPARE):
+    for user in ("root", FALLBACK_USER):
         etcd.add_user(rig.url, user, "right")
         etcd.grant_role(rig.url, user, "root")
     etcd.set_authentication(rig.url, enabled=True)
     with pytest.raises(Unavailable, match="stays on"):
         replace(switch, ask=rig.switch(None).ask).enable(confirmed, SHORT)
     assert rig.is_on()
-    rig.switch(rig.login("right", SPARE)).disable(confirmed)
+    rig.switch(rig.login("right", FALLBACK_USER)).disable(confirmed)
     assert list(etcd.users(rig.url)) == ["root"]
 
 

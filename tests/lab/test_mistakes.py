@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from agent.decide.membership.healing import CRASH_LOOP
+from agent.decide.membership.crash_loop import CRASH_LOOP
 from agent.lab.client import Instance, Lab
 from agent.lab.ledger import Ledger
 from tests.etcd_versions import LINES, of_line

@@ -52,13 +52,13 @@ def test_which_states_are_leaving_or_in_the_warm_pool(state: str, leaves: bool, 
     """The last state is invented: nothing follows from a state that AWS adds later."""
     assert ((phase_of(state) in TERMINATING_OR_IN_WARM_POOL), (phase_of(state) in IN_WARM_POOL)) == (leaves, pooled)
     found = instance(A, lifecycle=state)
-    assert (found.leaving, found.in_warm_pool) == (leaves, pooled)
+    assert (found.terminating_or_in_warm_pool, found.in_warm_pool) == (leaves, pooled)
 
 
 def test_a_missing_state_has_no_phase() -> None:
     assert phase_of(None) is None
     assert phase_of(NOT_ASKED) is None
-    assert not replace(instance(A), lifecycle=None).leaving
+    assert not replace(instance(A), lifecycle=None).terminating_or_in_warm_pool
     assert not replace(instance(A), lifecycle=None).in_warm_pool
 
 

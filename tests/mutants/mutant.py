@@ -14,8 +14,8 @@ safety check would reject the result of the mistake, the mutant disables that ch
 Tests are separated by spaces and run in that order. Each is a path as pytest takes it, or the name of a test function,
 which is found anywhere under tests/.
 
-The first argument of a change is the qualified name of a function (`judge_loss`, `Situation.leaving`) or of a module
-constant. It is found anywhere under agent/. Put the module's last name in front only where the name is ambiguous.
+The first argument of a change is the qualified name of a function (`judge_loss`, `Situation.terminating`) or of a
+module constant. It is found anywhere under agent/. Put the module's last name in front only where that is ambiguous.
 
     returns(f, "X")            f returns X at once; a constant has the value X
     always(f, "CODE", …)       the smallest condition that mentions all CODE is true
@@ -28,7 +28,7 @@ A condition is the test of an `if`, the filter of a comprehension, or an operand
 
 CODE is matched as a syntax tree, so formatting and comments do not matter:
 
-- A bare name also matches an attribute: `leaving` matches `s.leaving`.
+- A bare name also matches an attribute: `terminating` matches `s.terminating`.
 - `...` matches any expression, all arguments of a call, or a whole block.
 - In the X of `replaces`, `...` stands for the first expression or arguments that a `...` matched.
 

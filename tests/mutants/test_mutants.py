@@ -20,7 +20,7 @@ ATTRIBUTE = re.compile(r"\.([A-Za-z_]\w*)")
 
 EXAMPLE = """
 def f(s, limit):
-    if s.running and not (s.leaving or is_late(s, limit)):
+    if s.running and not (s.terminating or is_late(s, limit)):
         log(s, level=1)
     return [each for each in s.members if each.age < limit]
 """
@@ -74,8 +74,8 @@ def test_every_safety_check_has_a_mutant() -> None:
     [
         (returns("f", "[]"), "def f(s, limit):\n    return []\n"),
         (always("f", "running"), "if True and"),
-        (never("f", "is_late"), "(s.leaving or False)"),
-        (never("f", "leaving", "is_late"), "s.running and (not False)"),
+        (never("f", "is_late"), "(s.terminating or False)"),
+        (never("f", "terminating", "is_late"), "s.running and (not False)"),
         (always("f", "age"), "in s.members if True]"),
         (skips("f", "log"), "limit))):\n        pass\n"),
         (sets("f", "level", "2"), "log(s, level=2)"),

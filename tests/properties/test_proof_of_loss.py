@@ -233,11 +233,11 @@ def test_the_best_survivor_has_every_committed_entry_that_is_left() -> None:
         found = verdict(history.example())
         if not isinstance(found, Lost):
             continue
-        best = best_survivor(found.holders)
+        best = best_survivor(found.with_data)
         if best is None:
             continue
         homes = {machine.name: machine for machine in history.machines}
-        survivors = {each.instance: homes[each.instance].member for each in found.holders if sound(each)}
+        survivors = {each.instance: homes[each.instance].member for each in found.with_data if sound(each)}
         logs = {name: rescued(member) for name, member in survivors.items() if member is not None}
         log = logs[best.instance]
         for member in survivors.values():
@@ -330,18 +330,20 @@ def without_restarts(report: Report) -> Report:
 
 def only_the_longest_list_counts(facts: loss._Facts) -> Iterator[loss.Blocked]:
     """Count quorums only in the newest member list."""
-    held: set[MemberId | None] = {each.member_id for each in facts.holders}
-    for newest in sorted(facts.holders, key=lambda each: -(each.position.committed_index if each.position else 0))[:1]:
+    held: set[MemberId | None] = {each.member_id for each in facts.with_data}
+    for newest in sorted(facts.with_data, key=lambda each: -(each.position.committed_index if each.position else 0))[
+        :1
+    ]:
         if loss._why_electable(newest, held):
             yield loss.Blocked(newest.instance, "may be elected")
 
 
 def only_members_count(facts: loss._Facts) -> Iterator[loss.Blocked]:
     """Count only the members with data that are still in the newest list."""
-    held: set[MemberId | None] = {each.member_id for each in facts.holders}
-    newest = max(facts.holders, key=lambda each: each.position.committed_index if each.position else 0, default=None)
+    held: set[MemberId | None] = {each.member_id for each in facts.with_data}
+    newest = max(facts.with_data, key=lambda each: each.position.committed_index if each.position else 0, default=None)
     listed = {each.id for each in newest.members} if newest else set()
-    for holder in facts.holders:
+    for holder in facts.with_data:
         if holder.member_id in listed and loss._why_electable(holder, held & listed):
             yield loss.Blocked(holder.instance, "may be elected")
 

@@ -38,7 +38,7 @@ def check_copied_disk(s: Situation) -> Decision | None:
     if identity is None or identity.instance == s.me.instance or not s.holds_data or s.running:
         return None
     if is_from_elsewhere(s):
-        return None  # a kept volume's ID tells the two apart (`agent.decide.volumes.arriving`)
+        return None  # a kept volume's ID tells the two apart (`agent.decide.volumes.taking_over`)
     entry = None if isinstance(membership, Unknown) else s.own_entry(membership)
     if entry is not None and s.o.answers.answered(entry.id):
         why = f"this disk is a copy: member {entry} runs on another instance"

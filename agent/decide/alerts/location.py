@@ -23,7 +23,7 @@ RECENT_REPORT_SECONDS = 5 * REPORT_EVERY.total_seconds()
 
 def alert_on_foreign_bucket(s: Situation) -> Decision | None:
     """File a report and alert when the newest generation belongs to another account or region."""
-    if not s.o.is_foreign or (s.leaving and not s.holds_data):
+    if not s.o.is_foreign or (s.terminating and not s.holds_data):
         return None
     why = f"the cluster in this bucket belongs to {s.o.location}, and this instance runs in {s.me.location}"
     last = s.memory.attempts.last_at(FileReport, Outcome.DONE)

@@ -41,7 +41,7 @@ def alert_on_skipped_tls_step(s: Situation) -> Decision | None:
     Its URLs do not show which authorities a member trusts. So while those change, wait for a member that is silent.
     """
     membership = s.o.membership
-    if isinstance(membership, Unknown) or not is_about_to_join(s.o) or s.leaving or s.pooled:
+    if isinstance(membership, Unknown) or not is_about_to_join(s.o) or s.terminating or s.in_warm_pool:
         return None
     own = s.own_entry(membership)
     others = [each for each in membership.members if each.started and each != own and _stays(s, each)]
@@ -90,7 +90,7 @@ def _conflict_of_urls(s: Situation, member: Member) -> str:
 
 def alert_on_wrong_settings(s: Situation) -> Decision | None:
     """Alert instead of joining when etcd refuses the flags, or the cluster's name, TLS mode or client port differs."""
-    if s.pooled:
+    if s.in_warm_pool:
         return None
     if etcd_refuses_flags(s):
         return do(REFUSED_FLAG, str(s.o.obstacle))

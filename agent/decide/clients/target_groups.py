@@ -68,7 +68,7 @@ def _why_deregister(s: Situation) -> str | None:
         return "this member is a standby learner: it serves no clients"
     if _has_no_member(s, s.o.membership):
         return "this instance has no member"
-    if not s.leaving or since is None or isinstance(s.o.local, Unknown):
+    if not s.terminating or since is None or isinstance(s.o.local, Unknown):
         return None  # health checks handle a mere reboot
     if read_at is None or read_at < since:
         return None  # the other targets' health must be read again first
@@ -81,7 +81,7 @@ def _has_no_member(s: Situation, membership: Membership) -> bool:
     waits_since = s.memory.etcd.unsettled_since
     if s.running or s.holds_data or membership.named(s.me.instance) or waits_since is None:
         return False
-    return s.leaving or s.o.now - waits_since >= NO_MEMBER_TIMEOUT
+    return s.terminating or s.o.now - waits_since >= NO_MEMBER_TIMEOUT
 
 
 def _has_another_healthy_target(s: Situation, group: TargetGroup) -> bool:
@@ -89,5 +89,7 @@ def _has_another_healthy_target(s: Situation, group: TargetGroup) -> bool:
     fleet = s.recent_fleet
     if fleet is None or s.me.instance not in group.registered:
         return False
-    staying = {each.id for each in fleet.up if not each.leaving}  # the target group is an older read than the fleet
+    staying = {
+        each.id for each in fleet.up if not each.terminating_or_in_warm_pool
+    }  # the target group is an older read than the fleet
     return bool(group.healthy & staying - {s.me.instance})

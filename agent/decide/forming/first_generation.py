@@ -106,7 +106,11 @@ def _may_come_back(s: Situation, fleet: Fleet, filed: FiledReport) -> bool:
 def reporting_instances(s: Situation, fleet: Fleet, reports: Sequence[FiledReport]) -> dict[Instance, Report]:
     """Return the instances that are up, are not terminating, and have a fresh report."""
     fresh = {each.instance: each for each in fresh_reports(reports, s.policy.report_max_age)}
-    return {instance: fresh[instance.id] for instance in fleet.up if instance.id in fresh and not instance.leaving}
+    return {
+        instance: fresh[instance.id]
+        for instance in fleet.up
+        if instance.id in fresh and not instance.terminating_or_in_warm_pool
+    }
 
 
 def _reports_needed(s: Situation, fleet: Fleet) -> int:
@@ -117,7 +121,11 @@ def _reports_needed(s: Situation, fleet: Fleet) -> int:
 
 
 def _describe_missing(fleet: Fleet, present: dict[Instance, Report]) -> str:
-    absent = [instance.id for instance in fleet.up_with_agent if instance not in present and not instance.leaving]
+    absent = [
+        instance.id
+        for instance in fleet.up_with_agent
+        if instance not in present and not instance.terminating_or_in_warm_pool
+    ]
     names = f", waiting for {', '.join(absent)}" if absent else ""
     return f"{len(present)} of {fleet.desired_capacity} instances have reported{names}{why_left_out(present, None)}"
 

@@ -45,10 +45,10 @@ from agent.decide.membership.removing import quorum_survives_without
 from agent.decide.standing_in import FAR_BEHIND
 from agent.model.actions import AddLearner, MoveLeader, PromoteMember, RemoveMember, WriteFormed
 from agent.model.cluster import MOST_VOTERS, Answers, Member, MemberStatus
-from agent.model.founders import instance_of
 from agent.model.generation import Formed
 from agent.model.handover import NEXT_PHASES, Direction, Handover, Phase, named_members
 from agent.model.ids import InstanceId, MemberId
+from agent.model.member_instance import instance_of
 
 RECENT_SNAPSHOT = timedelta(minutes=10)
 """A handover begins only after a snapshot. One of this age will do, so that a resumed command needs no second."""
@@ -227,23 +227,23 @@ def _promote(c: Cluster, learner: Member, name: str) -> Step | Await:
 
 
 def _take_over(c: Cluster, request: Request, entry: Handover) -> Step | Await:
-    leaving = [each for each in c.membership.members if each.is_unmanaged]
-    if not leaving:
+    to_remove = [each for each in c.membership.members if each.is_unmanaged]
+    if not to_remove:
         return _await_unlisted(c) or Step(
             replace(entry, phase=Phase.TAKEN_OVER), "record that every member has an agent"
         )
     # A silent voter adds nothing to the quorum, and etcd may let no agent join while it is listed.
-    useless = [each for each in leaving if each.is_learner or not c.answers(each)]
+    useless = [each for each in to_remove if each.is_learner or not c.answers(each)]
     why = None if useless else why_fleet_is_not_ready(c, request.one_zone)
-    return _remove_next(c, useless or leaving) if why is None else Await(why)
+    return _remove_next(c, useless or to_remove) if why is None else Await(why)
 
 
 def _hand_over(c: Cluster, entry: Handover) -> Step | Await:
-    leaving = [each for each in c.membership.members if not each.is_unmanaged]
-    if not leaving:
+    to_remove = [each for each in c.membership.members if not each.is_unmanaged]
+    if not to_remove:
         return Step(replace(entry, phase=Phase.HANDED_OVER), "record that no member has an agent")
     why = why_others_are_not_ready(c)
-    return Await(why) if why is not None else _await_unlisted(c) or _remove_next(c, leaving)
+    return Await(why) if why is not None else _await_unlisted(c) or _remove_next(c, to_remove)
 
 
 def _await_unlisted(c: Cluster) -> Await | None:
@@ -254,14 +254,14 @@ def _await_unlisted(c: Cluster) -> Await | None:
     return Await(why) if unlisted else None
 
 
-def in_order(leaving: Iterable[Member], statuses: Mapping[MemberId, MemberStatus]) -> list[Member]:
+def in_order(to_remove: Iterable[Member], statuses: Mapping[MemberId, MemberStatus]) -> list[Member]:
     """Return the members in the order of their removal."""
     leaders = {member for member, status in statuses.items() if status.leads}
-    return sorted(leaving, key=lambda each: (not each.is_learner, each.id in statuses, each.id in leaders, each.id))
+    return sorted(to_remove, key=lambda each: (not each.is_learner, each.id in statuses, each.id in leaders, each.id))
 
 
-def _remove_next(c: Cluster, leaving: Sequence[Member]) -> Step | Await:
-    member = in_order(leaving, c.facts.statuses)[0]
+def _remove_next(c: Cluster, to_remove: Sequence[Member]) -> Step | Await:
+    member = in_order(to_remove, c.facts.statuses)[0]
     if member.id == c.leader.id:
         staying = c.fit(each for each in c.membership.voters if each.is_unmanaged != member.is_unmanaged)
         if not staying:

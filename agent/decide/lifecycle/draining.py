@@ -23,7 +23,7 @@ LEAVE_NOW_BELOW = timedelta(seconds=60)
 def drain_clients(s: Situation) -> Decision | None:
     """Keep a voter serving for `timing.drain` when its instance is terminating or about to reboot."""
     since = s.memory.lifecycle.terminating_since
-    goes = s.leaving or only_reboots(s.o, s.memory, s.disk)
+    goes = s.terminating or only_reboots(s.o, s.memory, s.disk)
     if not goes or since is None or not s.running or isinstance(s.o.membership, Unknown):
         return None
     entry = s.own_entry(s.o.membership)

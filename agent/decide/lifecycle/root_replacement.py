@@ -46,7 +46,7 @@ from agent.model.reasons import Blocker
 
 def allow_root_replacement(s: Situation) -> Decision | None:
     """Allow a root volume replacement when the data is on another volume and the cluster can tolerate the reboot."""
-    if s.leaving or not only_reboots(s.o, s.memory, s.disk):
+    if s.terminating or not only_reboots(s.o, s.memory, s.disk):
         return None
     decision = _next_step(s)
     return None if decision is None else snapshot_while_waiting(s, decision)

@@ -182,8 +182,8 @@ def _why_launch_is_delayed(s: Situation) -> str | None:
         return "no quorum answers" if since is None or s.o.now - since < LAUNCH_TIMEOUT else None
     if not s.running and _blocking_learners(s, s.o.membership) and complete_launch(s) is None:
         return "another instance joins first"
-    arriving_since = s.memory.lifecycle.launching_since
-    hangs = s.memory.etcd.quick_exits or (arriving_since is not None and s.o.now - arriving_since >= LAUNCH_TIMEOUT)
+    launching_since = s.memory.lifecycle.launching_since
+    hangs = s.memory.etcd.quick_exits or (launching_since is not None and s.o.now - launching_since >= LAUNCH_TIMEOUT)
     return "its member is catching up" if s.running and not hangs and complete_launch(s) is None else None
 
 
@@ -208,7 +208,13 @@ def fence_saved_disk(s: Situation) -> Decision | None:
     This precedes completing the hook, which cannot be undone. The instance may keep running while another hook waits,
     and an instance launched meanwhile starts from the snapshot. A hold suspends this rule, and etcd keeps serving.
     """
-    if s.identity is None or not s.leaving or s.running or not isinstance(s.o.membership, Unknown) or not _is_saved(s):
+    if (
+        s.identity is None
+        or not s.terminating
+        or s.running
+        or not isinstance(s.o.membership, Unknown)
+        or not _is_saved(s)
+    ):
         return None
     because = "this disk's data is all in the bucket, and this instance is terminating"
     if not s.imds_reports_termination:
@@ -219,7 +225,7 @@ def fence_saved_disk(s: Situation) -> Decision | None:
 def save_last_voter_log(s: Situation) -> Decision | None:
     """Save the stopped last voter's raft log as a snapshot when the fleet scales to zero or its disk is about to go."""
     identity, inspection = s.identity, s.o.survey
-    if not s.leaving or identity is None or identity.stage is Stage.FENCED or not s.holds_data or s.running:
+    if not s.terminating or identity is None or identity.stage is Stage.FENCED or not s.holds_data or s.running:
         return None
     last = scales_to_zero(s) or _must_save_now(s) or _only_disk_is_replaced(s)
     if not last or not isinstance(s.o.membership, Unknown):
@@ -239,7 +245,7 @@ def save_last_voter_log(s: Situation) -> Decision | None:
 
 def leave(s: Situation) -> Decision | None:
     """Take a terminating instance's member out of the cluster, then complete the hook once nothing depends on it."""
-    if not s.leaving:
+    if not s.terminating:
         return None
     if not s.running and not s.holds_data:
         return _remove_unstarted_learner(s) or complete_terminating_hook(s, "this instance has no member")
@@ -274,7 +280,7 @@ def transfer_leadership_before_stop(s: Situation) -> Decision | None:
     This happens once per notice: two members that both have a notice would pass the leadership back and forth.
     """
     notice, transferred_at = s.o.spot, s.memory.attempts.last_at(MoveLeader, Outcome.DONE, Outcome.MAYBE)
-    if not isinstance(notice, SpotNotice) or s.leaving:
+    if not isinstance(notice, SpotNotice) or s.terminating:
         return None
     local = s.o.local
     if not isinstance(local, MemberStatus) or not local.leads or isinstance(s.o.membership, Unknown):
@@ -376,7 +382,7 @@ def pending_hook(s: Situation) -> Transition:
     hook for a new one (user guide, "Warm pool example events"). The agent completes both in turn, which is harmless for
     a hook that is not waiting.
     """
-    launched = s.pooled and was_just_completed(s, Transition.TERMINATING)
+    launched = s.in_warm_pool and was_just_completed(s, Transition.TERMINATING)
     return Transition.LAUNCHING if launched else Transition.TERMINATING
 
 

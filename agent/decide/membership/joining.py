@@ -29,9 +29,9 @@ from agent.model.actions import (
 )
 from agent.model.cluster import Member, Membership, MemberStatus
 from agent.model.disk import Data, Identity, Stage
-from agent.model.founders import instance_of
 from agent.model.generation import Claim, GenerationRecord
 from agent.model.known import Unknown
+from agent.model.member_instance import instance_of
 from agent.model.reasons import Blocker, Reason
 
 
@@ -42,7 +42,7 @@ def join(s: Situation) -> Decision | None:
         return None
     if isinstance(record, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"cannot join yet: the newest generation is {record}")
-    if s.pooled:
+    if s.in_warm_pool:
         return wait(Blocker.TERMINATING, "not joining: this instance is in the warm pool, or moving there")
     if isinstance(s.o.formed, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"whether generation {record.generation} has formed is {s.o.formed}")

@@ -65,7 +65,6 @@ from agent.model import rollback
 from agent.model.cluster import quorum_of
 from agent.model.expected import missing, unlisted
 from agent.model.fleet import TERMINATED_LISTED_FOR, UNKNOWN_FOR, Fleet, Instance, InstanceState
-from agent.model.founders import instance_of
 from agent.model.generation import (
     Exclusion,
     FiledReport,
@@ -81,6 +80,7 @@ from agent.model.handover import UNMANAGED, Handover, is_unmanaged, may_have_unm
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
 from agent.model.kept import VolumeEntry
 from agent.model.known import Unknown, known_or
+from agent.model.member_instance import instance_of
 from agent.model.members import LogEnd, MemberEntry
 from agent.model.memory import Memory
 from agent.model.observation import Observation
@@ -118,7 +118,7 @@ class NotProven:
 class Lost:
     """The verdict that the generation cannot come back, with the surviving members' reports and every fact used."""
 
-    holders: tuple[Report, ...]
+    with_data: tuple[Report, ...]
     evidence: Mapping[str, Any]
 
 
@@ -132,7 +132,7 @@ def judge_loss(o: Observation, memory: Memory, policy: Policy) -> Lost | NotProv
         return facts
     conditions = (_handover_blockers, _report_blockers, _member_blockers, _quorum_blockers, _volume_blockers)
     blockers = tuple(each for condition in conditions for each in condition(facts))
-    return NotProven(blockers) if blockers else Lost(facts.holders, _evidence(facts))
+    return NotProven(blockers) if blockers else Lost(facts.with_data, _evidence(facts))
 
 
 # ---- facts -----------------------------------------------------------------------------------------------------------
@@ -162,13 +162,13 @@ class _Facts:
         }
 
     @cached_property
-    def holders(self) -> tuple[Report, ...]:
+    def with_data(self) -> tuple[Report, ...]:
         return tuple(each for each in self.fresh.values() if each.data is not ReportedData.NONE)
 
     @cached_property
     def has_member_list(self) -> bool:
         """Whether any surviving data has a member list. If none has, every initial member may still exist."""
-        return any(each.members for each in self.holders)
+        return any(each.members for each in self.with_data)
 
     @cached_property
     def handover(self) -> Handover | None:
@@ -376,7 +376,7 @@ def _known_members(facts: _Facts) -> Sequence[MemberEntry]:
 
 def _why_unaccounted(facts: _Facts, entry: MemberEntry) -> str | None:
     """Return why this member's data is not accounted for, or None if it is."""
-    if any(each.member_id == entry.id for each in facts.holders) or str(entry.id) in facts.excluded_ids:
+    if any(each.member_id == entry.id for each in facts.with_data) or str(entry.id) in facts.excluded_ids:
         return None
     if entry.id in facts.removed_unmanaged or (UNMANAGED in facts.excluded_ids and _is_unmanaged(facts, entry)):
         return None
@@ -424,15 +424,15 @@ def _why_still_starting(facts: _Facts, name: InstanceId) -> str | None:
 
 
 def _quorum_blockers(facts: _Facts) -> Iterator[Blocked]:
-    with_data = {each.member_id for each in facts.holders if not each.parked}
-    with_data.update(() if UNMANAGED in facts.excluded_ids else facts.removed_unmanaged)
-    for report in facts.holders:
-        why = _why_electable(report, with_data)
+    possible_voters = {each.member_id for each in facts.with_data if not each.parked}
+    possible_voters.update(() if UNMANAGED in facts.excluded_ids else facts.removed_unmanaged)
+    for report in facts.with_data:
+        why = _why_electable(report, possible_voters)
         if why is not None:
             yield Blocked(report.instance, why)
 
 
-def _why_electable(report: Report, with_data: set[MemberId | None]) -> str | None:
+def _why_electable(report: Report, possible_voters: set[MemberId | None]) -> str | None:
     """Return why this member may still be elected under one of its member lists, or None."""
     if report.data is ReportedData.DAMAGED and not report.members:
         return None  # a member cannot campaign without a readable member list
@@ -442,7 +442,7 @@ def _why_electable(report: Report, with_data: set[MemberId | None]) -> str | Non
         return f"has data, but its log end or members are unknown{f' ({report.trouble})' if report.trouble else ''}"
     if report.position.pending_changes:
         return "has membership changes that are committed and not applied yet"
-    return next(filter(None, (_describe_quorum(members, with_data) for members in member_lists_of(report))), None)
+    return next(filter(None, (_describe_quorum(members, possible_voters) for members in member_lists_of(report))), None)
 
 
 def member_lists_of(report: Report) -> Iterator[tuple[MemberEntry, ...]]:
@@ -452,9 +452,9 @@ def member_lists_of(report: Report) -> Iterator[tuple[MemberEntry, ...]]:
         yield report.restart_members
 
 
-def _describe_quorum(members: tuple[MemberEntry, ...], with_data: set[MemberId | None]) -> str | None:
+def _describe_quorum(members: tuple[MemberEntry, ...], possible_voters: set[MemberId | None]) -> str | None:
     voters = [each for each in members if not each.is_learner]
-    present = [each for each in voters if each.id in with_data]
+    present = [each for each in voters if each.id in possible_voters]
     if len(present) < quorum_of(len(voters)):
         return None
     names = ", ".join(sorted(each.name or str(each.id) for each in present))

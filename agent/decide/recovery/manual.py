@@ -90,7 +90,7 @@ class RecoveryPlan:
     """What a manual recovery would write, with its consequences and warnings for the operator."""
 
     generation: GenerationNumber  # the generation to create, or the one that the exclusions apply to
-    founders: Mapping[InstanceId, PeerUrl] = field(default_factory=dict)
+    initial_members: Mapping[InstanceId, PeerUrl] = field(default_factory=dict)
     exclusions: tuple[Exclusion, ...] = ()  # to be written
     bump_revision: int = 0
     consequences: tuple[str, ...] = ()
@@ -103,7 +103,7 @@ class RecoveryPlan:
     @property
     def idle(self) -> bool:
         """Whether there is nothing to write, because the agents recover automatically."""
-        return not self.founders and not self.exclusions
+        return not self.initial_members and not self.exclusions
 
 
 def plan_recovery(
@@ -178,7 +178,7 @@ def describe_automatic_recovery(facts: RecoveryReport) -> str:
     verdict = facts.verdict
     if isinstance(verdict, NotProven):
         return f"the agents still wait for {verdict}"
-    survivor = best_survivor(verdict.holders)
+    survivor = best_survivor(verdict.with_data)
     newest = facts.o.manifest
     end = _to_be_replayed(facts)
     if end is not None:
@@ -211,7 +211,7 @@ def _beyond(facts: RecoveryReport, manifest: Manifest) -> ChunkHeader | None:
 
 def _to_be_replayed(facts: RecoveryReport) -> ChunkHeader | None:
     """Return the log archive's last chunk if the agents replay it: it is ahead of every snapshot and survivor."""
-    newest, survivor = facts.o.manifest, best_survivor(facts.holders)
+    newest, survivor = facts.o.manifest, best_survivor(facts.with_data)
     end = _beyond(facts, newest) if facts.policy.archive_interval and isinstance(newest, Manifest) else None
     position = None if survivor is None else survivor.position
     return None if end is None or (position is not None and position.end >= end.end) else end
@@ -227,7 +227,7 @@ def _awaited_archive(facts: RecoveryReport) -> ListedSnapshot | None:
     if facts.head is None or isinstance(facts.verdict, NotProven):
         return None
     archived = archiving.find(best_snapshot(facts.head, facts.listed), facts.listed)
-    survivor, newest = best_survivor(facts.verdict.holders), facts.o.manifest
+    survivor, newest = best_survivor(facts.verdict.with_data), facts.o.manifest
     if archived is None or survivor is None or archived.manifest_archived:
         return archived
     return archived if isinstance(newest, Manifest) and holds_all_of(newest, survivor) else None
@@ -243,7 +243,7 @@ def _alternative_to_waiting(facts: RecoveryReport) -> Iterator[str]:
 
 def _exclusion_warnings(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> Iterator[str]:
     for each in exclude:
-        held = next((report for report in facts.holders if report.instance == each.instance), None)
+        held = next((report for report in facts.with_data if report.instance == each.instance), None)
         if held is not None:
             to = "" if held.position is None else f" to index {held.position.last_index}"
             yield f"{each.instance} is up and reports {held.data.value} data{to}: it will be left out"
@@ -310,7 +310,7 @@ def _plan_replacement(
         bump += revisions_undone(facts.listed, origin)
     return RecoveryPlan(
         number,
-        founders=members,
+        initial_members=members,
         bump_revision=bump,
         consequences=(
             *_losses(facts, source, number),
@@ -377,7 +377,7 @@ def _initial_members(facts: RecoveryReport, without: frozenset[InstanceId]) -> d
     urls = {
         each: url
         for each in facts.fleet.up
-        if not each.leaving and each.id not in without
+        if not each.terminating_or_in_warm_pool and each.id not in without
         if (url := reported.get(each.id) or facts.peer_urls.get(each.id)) is not None
     }
     if not urls:
@@ -466,7 +466,7 @@ def _end_of_old_members(facts: RecoveryReport, number: GenerationNumber, stops: 
 def _replacement_warnings(
     facts: RecoveryReport, source: Replacement, members: Mapping[InstanceId, PeerUrl]
 ) -> Iterator[str]:
-    survivor = best_survivor(facts.holders)
+    survivor = best_survivor(facts.with_data)
     if survivor is not None and survivor.position is not None:
         at = survivor.position
         yield (

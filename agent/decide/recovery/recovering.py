@@ -83,7 +83,7 @@ def recover(s: Situation) -> Decision | None:
     record = s.o.head
     if not isinstance(record, GenerationRecord) or not s.without_a_cluster or _has_other_generation(s, record):
         return None
-    if (s.leaving or s.pooled) and not s.holds_data:
+    if (s.terminating or s.in_warm_pool) and not s.holds_data:
         return None  # this instance has no part in the next generation
     verdict = judge_loss(s.o, s.memory, s.policy)
     if isinstance(verdict, NotProven):
@@ -91,18 +91,18 @@ def recover(s: Situation) -> Decision | None:
     newest = _newest_snapshot(s, record)
     if isinstance(newest, Decision):
         return newest
-    survivor = best_survivor(verdict.holders)
+    survivor = best_survivor(verdict.with_data)
     replaying = replay_first(s, newest, survivor)
     if replaying is not None:
         return replaying
-    stuck = alert_on_unrescued_volume(verdict.holders, survivor, newest)
+    stuck = alert_on_unrescued_volume(verdict.with_data, survivor, newest)
     if stuck is not None:
         return stuck
     if survivor is not None and not _snapshot_supersedes(newest, survivor):
         return _rescue(s, record, verdict, survivor)
     if newest is not None:
         return _restore(s, record, verdict, newest)
-    if s.o.formed is None and record.seed is None and not record.is_adopted and not verdict.holders:
+    if s.o.formed is None and record.seed is None and not record.is_adopted and not verdict.with_data:
         return _create(s, record, verdict, None, "it never formed, and no instance has data of it")
     hint = "check quarantine/ on every instance, then run `recover --from MANIFEST`, `--from URL` or `--from empty`"
     why = f"generation {record.generation} is lost, and there is nothing to restore it from"

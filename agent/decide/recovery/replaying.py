@@ -44,10 +44,15 @@ def replay_early(s: Situation) -> Decision | None:
         return None
     if not isinstance(newest, Manifest) or newest.name != best_snapshot(record, s.o.snapshots):
         return None
-    if not isinstance(s.o.membership, Unknown) or s.leaving or s.pooled or _to_replay(s, newest, None) is None:
+    if (
+        not isinstance(s.o.membership, Unknown)
+        or s.terminating
+        or s.in_warm_pool
+        or _to_replay(s, newest, None) is None
+    ):
         return None
     verdict = _verdict_after_grace(s, record)
-    decision = replay_first(s, newest, best_survivor(verdict.holders)) if verdict is not None else None
+    decision = replay_first(s, newest, best_survivor(verdict.with_data)) if verdict is not None else None
     return decision if decision is not None and isinstance(decision.action, BeginTask) else None
 
 
@@ -63,7 +68,7 @@ def _verdict_after_grace(s: Situation, record: GenerationRecord) -> Lost | None:
     verdict = judge_loss(
         replace(s.o, head=record, fleet=s.recent_fleet or s.o.fleet, reports=later), s.memory, s.policy
     )
-    return verdict if isinstance(verdict, Lost) and not verdict.holders else None
+    return verdict if isinstance(verdict, Lost) and not verdict.with_data else None
 
 
 def replay_first(s: Situation, newest: Manifest | None, survivor: Report | None) -> Decision | None:

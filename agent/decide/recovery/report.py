@@ -50,7 +50,7 @@ class RecoveryReport:
         return fresh_reports(self.filed, self.policy.report_max_age)
 
     @property
-    def holders(self) -> tuple[Report, ...]:
+    def with_data(self) -> tuple[Report, ...]:
         return tuple(each for each in self.fresh if each.data is not ReportedData.NONE)
 
     @property

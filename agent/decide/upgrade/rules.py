@@ -41,7 +41,7 @@ def check_restart_version(s: Situation) -> Decision | None:
 
     A terminating instance starts etcd anyway: if it fails, the member is removed.
     """
-    return None if s.running or not s.holds_data or s.leaving else _first(_restart_problems(s))
+    return None if s.running or not s.holds_data or s.terminating else _first(_restart_problems(s))
 
 
 def check_join_version(s: Situation) -> Decision | None:

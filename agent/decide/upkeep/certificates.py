@@ -90,7 +90,7 @@ def _trust_of_members(s: Situation) -> list[frozenset[int] | None]:
 
 def _terminates_without_data(s: Situation) -> bool:
     """A terminating instance without data needs no certificates to complete its hook."""
-    return s.leaving and not s.holds_data
+    return s.terminating and not s.holds_data
 
 
 def alert_on_missing_authority(s: Situation) -> Decision | None:
@@ -187,7 +187,7 @@ def _predecessors(s: Situation, membership: Membership) -> list[Member]:
 def _not_now(s: Situation, membership: Membership) -> bool:
     """Return whether a member is or recently was unhealthy, or this instance is terminating or running a task."""
     since = s.memory.cluster.all_answer_since
-    if since is None or s.o.now - since < HEALTHY_FOR or s.leaving or isinstance(s.o.work, TaskRunning):
+    if since is None or s.o.now - since < HEALTHY_FOR or s.terminating or isinstance(s.o.work, TaskRunning):
         return True
     return not all(_is_healthy(s.o.answers.of.get(each.id)) for each in membership.members)
 

@@ -154,7 +154,7 @@ def _reason_to_wait(s: Situation, membership: Membership) -> str | None:
     for since in (s.memory.etcd.serving_since, s.memory.cluster.members_since):
         if since is None or s.o.now - since < s.policy.maintenance_after:
             return "this member has only just begun to serve, or the membership has just changed"
-    if s.leaving:
+    if s.terminating:
         return "this instance is terminating"
     if isinstance(s.o.work, TaskRunning) or not s.task_is_due:
         return "another task is not over"
@@ -168,7 +168,11 @@ def _fleet_change(fleet: Fleet | None, membership: Membership) -> str | None:
     full = bool(membership.learners) and has_enough_voters(
         membership, fleet
     )  # other instances then only wait for a slot
-    moving = [each.id for each in fleet.up_with_agent if each.leaving or (each.id not in names and not full)]
+    moving = [
+        each.id
+        for each in fleet.up_with_agent
+        if each.terminating_or_in_warm_pool or (each.id not in names and not full)
+    ]
     return f"{', '.join(moving)} is joining or terminating" if moving else None
 
 

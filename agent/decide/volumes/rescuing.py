@@ -15,14 +15,14 @@ from agent.model.snapshot import Manifest
 
 
 def alert_on_unrescued_volume(
-    holders: Sequence[Report], survivor: Report | None, newest: Manifest | None
+    with_data: Sequence[Report], survivor: Report | None, newest: Manifest | None
 ) -> Decision | None:
     """Alert instead of using a shorter log, when an intact kept volume cannot be rescued on its present instance.
 
     The cause may be that instance, such as its etcd version. A quorum of usable logs has every acknowledged write.
     A copy is no such log: it may lack what its member acknowledged later.
     """
-    intact = [each for each in holders if each.data is ReportedData.INTACT]
+    intact = [each for each in with_data if each.data is ReportedData.INTACT]
     usable = {each.member_id for each in intact if not each.trouble and not each.is_copy}
     for each in intact:
         if each.volume is None or not each.trouble or each.position is None:

@@ -57,7 +57,7 @@ class SegmentCache:
         return found
 
 
-def survey(data_dir: Path, keep: wal.SegmentLoader = lambda _, make: make()) -> DataInspection | Damaged:
+def inspect_files(data_dir: Path, keep: wal.SegmentLoader = lambda _, make: make()) -> DataInspection | Damaged:
     """Inspect a data directory, read-only. Damage counts only if two reads find it with no write in between.
 
     Raise Unavailable if a file cannot be read, or if etcd wrote during every attempt.

@@ -43,13 +43,13 @@ class LifecycleMemory:
     def after(self, o: Observation, previous_listing: FleetDescription | None) -> LifecycleMemory:
         listing = described(o.fleet)
         phase = _own_phase(listing, o)
-        leaving_since = self._leaving_since(o, _own_phase(previous_listing, o), phase)
+        since = self._group_terminates_since(o, _own_phase(previous_listing, o), phase)
         confirmed = self.termination_confirmed or phase is LifecyclePhase.TERMINATING
         updated = replace(
             self if listing is None else self._after_listing(listing, o),
-            leaving_since=leaving_since,
-            termination_confirmed=confirmed and leaving_since is not None,
-            pooled=self.pooled if isinstance(o.lifecycle_target, Unknown) else o.pooled,
+            leaving_since=since,
+            termination_confirmed=confirmed and since is not None,
+            pooled=self.pooled if isinstance(o.lifecycle_target, Unknown) else o.in_warm_pool,
         )
         if isinstance(o.spot, Unknown):
             return updated
@@ -71,7 +71,9 @@ class LifecycleMemory:
             updated = replace(updated, launching_since=(self.launching_since or o.now) if launching else None)
         return updated
 
-    def _leaving_since(self, o: Observation, was: LifecyclePhase | None, now: LifecyclePhase | None) -> datetime | None:
+    def _group_terminates_since(
+        self, o: Observation, was: LifecyclePhase | None, now: LifecyclePhase | None
+    ) -> datetime | None:
         """Return since when this instance has been heading for the terminating hook.
 
         If a root volume replacement fails, the instance is terminated: the hook waits again, so the time restarts. A
@@ -82,7 +84,7 @@ class LifecycleMemory:
         if isinstance(o.lifecycle_target, Unknown):
             refuted = now in LAUNCHING_OR_IN_SERVICE and not self.termination_confirmed and not self.pooled
             return None if refuted else self.leaving_since
-        return (self.leaving_since or o.now) if o.leaving else None
+        return (self.leaving_since or o.now) if o.terminating else None
 
 
 def _own_phase(listing: FleetDescription | None, o: Observation) -> LifecyclePhase | None:

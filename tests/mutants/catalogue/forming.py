@@ -86,7 +86,7 @@ MUTANTS = (
         "the-leaving-found",
         "A terminating instance becomes an initial member instead of its replacement.",
         "test_an_instance_that_is_being_terminated_founds_nothing",
-        never("reporting_instances", "leaving"),
+        never("reporting_instances", "terminating_or_in_warm_pool"),
     ),
     Mutant(
         "founding-beside-old-data",

@@ -32,7 +32,7 @@ MUTANTS = (
         "healing-without-end",
         "An instance on which every etcd fails adds and removes members all day.",
         "test_a_second_damage_within_an_hour_is_not_healed_at_once",
-        returns("healed_recently", "False"),
+        returns("quarantined_recently", "False"),
     ),
     Mutant(
         "a-broken-member-is-set-aside-like-any-other",

@@ -74,7 +74,7 @@ MUTANTS = (
         "a-moved-member-is-given-up-at-once",
         "One refused update of the peer URL costs the member, and the whole database is copied.",
         VALUES,
-        never("give_up_moved_member", "volume_wait"),
+        never("remove_stuck_moved_member", "volume_wait"),
     ),
     Mutant(
         "a-failed-rescue-falls-back-to-the-snapshot",

@@ -31,7 +31,7 @@ MUTANTS = (
         "let-go-before-it-is-out",
         "The terminating hook is completed while the member still serves and holds data.",
         "test_a_survivor_is_kept_until_what_it_holds_is_in_the_bucket",
-        replaces("leave", "not s.running and not s.holds_data", "s.leaving"),
+        replaces("leave", "not s.running and not s.holds_data", "s.terminating"),
         sets("_check_complete", "no_data_on_this_disk_is_needed", "True"),
     ),
     Mutant(
@@ -74,13 +74,13 @@ MUTANTS = (
         "a-warm-pool-joins",
         "An instance in the warm pool joins, is stopped as a member, and counts against the quorum.",
         "test_what_waits_in_a_warm_pool_is_no_member_until_it_is_wanted",
-        replaces("join", "pooled", "s.leaving"),
+        replaces("join", "in_warm_pool", "s.terminating"),
     ),
     Mutant(
         "a-warm-pool-takes-voters",
         "A group that scales in stops its voters in the warm pool, and the cluster loses its quorum.",
         "test_members_that_a_warm_pool_takes_back_leave_their_cluster_first",
-        never("Observation.leaving", "pooled"),
+        never("Observation.terminating", "in_warm_pool"),
     ),
     Mutant(
         "a-warm-pools-hook-is-not-completed",

@@ -14,7 +14,7 @@ MUTANTS = (
         "a-foreign-disk-starts",
         "Copied disks run a second cluster in another region.",
         "tests/decide/test_location.py",
-        replaces("alert_on_foreign_bucket", "s.leaving and not s.holds_data", "s.leaving or s.holds_data"),
+        replaces("alert_on_foreign_bucket", "s.terminating and not s.holds_data", "s.terminating or s.holds_data"),
     ),
     Mutant(
         "a-shared-bucket-alerts-for-ever",

@@ -22,7 +22,7 @@ MUTANTS = (
         "a-voter-asks-for-a-vote",
         "While a voter is missing, the others keep asking for their own promotion and do nothing else.",
         "tests/simulation/test_protecting.py",
-        replaces("promote_local_learner", "not entry.is_learner", "s.leaving"),
+        replaces("promote_local_learner", "not entry.is_learner", "s.terminating"),
         always("_check_promote", "is_learner"),
     ),
     Mutant(

@@ -126,7 +126,7 @@ MUTANTS = (
         "what-is-damaged-is-nothing",
         "Recovery ignores damaged data that an operator could repair and that would complete a quorum.",
         "test_damaged_data_of_a_quorum_may_be_repaired_and_is_waited_for",
-        replaces("_Facts.holders", "... is not ReportedData.NONE", "... is ReportedData.INTACT"),
+        replaces("_Facts.with_data", "... is not ReportedData.NONE", "... is ReportedData.INTACT"),
         replaces("_reports_with_data", "... is not ReportedData.NONE", "... is ReportedData.INTACT"),
     ),
     Mutant(

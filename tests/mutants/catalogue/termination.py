@@ -8,7 +8,9 @@ MUTANTS = (
         "A voter removes itself while another is down, and the remaining one cannot write.",
         "tests/decide/test_terminating.py",
         replaces(
-            "_next_leave_step", "not quorum_survives_without(...)", "not quorum_survives_without(...) and not s.leaving"
+            "_next_leave_step",
+            "not quorum_survives_without(...)",
+            "not quorum_survives_without(...) and not s.terminating",
         ),
         sets("_check_remove_member", "a_quorum_of_the_remaining_voters_answers", "True"),
     ),
@@ -52,7 +54,7 @@ MUTANTS = (
         "no-spare-is-waited-for",
         "A voter leaves before the standby learner is promoted, so for a while no failure is tolerated.",
         "test_a_spare_gets_the_vote_of_one_that_only_ec2_takes",
-        replaces("can_promote", "_deadline_is_near(...)", "s.leaving"),
+        replaces("can_promote", "_deadline_is_near(...)", "s.terminating"),
     ),
     Mutant(
         "the-lead-goes-to-one-that-leaves",
@@ -64,33 +66,33 @@ MUTANTS = (
         "nobody-looks-who-else-leaves",
         "Two voters start terminating at the same moment, and one transfers leadership to the other.",
         "tests/decide/test_terminating.py",
-        replaces("transfer_leadership", "_deadline_is_near(...)", "s.leaving"),
+        replaces("transfer_leadership", "_deadline_is_near(...)", "s.terminating"),
         times=MANY,
     ),
     Mutant(
         "the-lead-is-not-handed-over",
         "The leader removes itself, and writes wait a second or two for an election.",
         "test_a_reclaimed_member_leaves_in_time",
-        replaces("_next_leave_step", "local_is_leader", "s.o.local_is_leader and not s.leaving"),
+        replaces("_next_leave_step", "local_is_leader", "s.o.local_is_leader and not s.terminating"),
     ),
     Mutant(
         "the-last-spot-voter-serves-to-the-end",
         "AWS reclaims a whole spot fleet, and the writes since the last snapshot are lost.",
         "test_of_a_fleet_that_is_taken_at_once_nothing_is_lost",
-        replaces("_must_save_now", "... <= LAST_SAVE", "not s.leaving"),
+        replaces("_must_save_now", "... <= LAST_SAVE", "not s.terminating"),
     ),
     Mutant(
         "stopped-is-taken",
         "A spot instance that AWS only stops removes its member.",
         "tests/decide/test_terminating.py",
-        always("Situation.leaving", "is_termination"),
+        always("Situation.terminating", "is_termination"),
         always("_is_reclaimed", "SpotAction.TERMINATE"),
     ),
     Mutant(
         "two-that-are-stopped-play-ball",
         "Two voters that AWS is about to stop keep transferring leadership to each other.",
         "tests/decide/test_terminating.py",
-        replaces("transfer_leadership_before_stop", "... < LONGEST_NOTICE", "s.leaving"),
+        replaces("transfer_leadership_before_stop", "... < LONGEST_NOTICE", "s.terminating"),
     ),
     Mutant(
         "the-lead-is-handed-to-oneself",

@@ -50,7 +50,7 @@ MUTANTS = (
         "who-leaves-is-kept-by-its-version",
         "A terminating member fails the version check, and its hook waits for an operator.",
         "tests/decide/test_upgrade_rules.py",
-        never("check_restart_version", "leaving"),
+        never("check_restart_version", "terminating"),
     ),
     Mutant(
         "a-newcomer-is-checked-too-late",

@@ -60,7 +60,7 @@ HANDOVER_TIMEOUT = timedelta(minutes=1)
 
 def hand_over_volume(s: Situation) -> Decision | None:
     """Hand over a terminating instance's kept volume once etcd is stopped, or retire it if it has no data."""
-    if not s.leaving or s.running:
+    if not s.terminating or s.running:
         return None
     if not s.holds_data:
         return _retire_own_volume(s)
@@ -122,7 +122,7 @@ def _stop_at_zero(s: Situation, membership: Membership, because: str) -> Decisio
 
 def _keeps_its_data(s: Situation) -> bool:
     """Return whether the data outlives this instance. One that enters the warm pool takes its volume along."""
-    return s.disk.volume is not None and s.identity is not None and s.identity.volume is not None and not s.pooled
+    return s.disk.volume is not None and s.identity is not None and s.identity.volume is not None and not s.in_warm_pool
 
 
 def _why_no_quorum_needs_it(s: Situation) -> str | None:

@@ -54,7 +54,7 @@ def record_volume(s: Situation) -> Decision | None:
     identity, volume, ledger = s.identity, s.disk.volume, s.o.volumes
     if identity is None or volume is None or identity.stage is Stage.FENCED or is_copy(s):
         return None
-    if not s.holds_data and (s.leaving or has_moved(s)):
+    if not s.holds_data and (s.terminating or has_moved(s)):
         return None  # no member starts from this identity file
     if isinstance(ledger, Unknown):
         if s.running or (s.holds_data and not has_moved(s)):
@@ -75,7 +75,7 @@ def _is_current(entry: VolumeEntry, s: Situation, identity: Identity) -> bool:
     return entry.is_in_use(identity.generation) and entry.instance == s.me.instance and same_member
 
 
-def give_up_moved_member(s: Situation) -> Decision | None:
+def remove_stuck_moved_member(s: Situation) -> Decision | None:
     """Remove a moved member whose etcd version or address has been refused for `volume_wait`. It blocks all joins."""
     membership = None if s.identity is None or s.running or not has_moved(s) else _own_quorum(s, s.identity)
     entry = None if membership is None else s.own_entry(membership)

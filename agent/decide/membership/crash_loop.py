@@ -8,7 +8,7 @@
     2 or more              damaged data files                      quorum without it   remove this member
     2 or more              raft reports lost log entries           quorum without it   remove this member
     `CRASH_LOOP` or more   none, and the data files look intact    quorum without it   remove this member
-    as the 3 rows above    and healed within RECENT_HEALING        quorum without it   ask for a new instance
+    as the 3 rows above    and healed within RECENT_QUARANTINE        quorum without it   ask for a new instance
     2 or more              any, and the instance is terminating    quorum without it   remove this member
     2 or more              bad data, and no member ID is recorded  quorum              alert
     any                    -                                       no such quorum, or  back off, restart: the data
@@ -47,14 +47,19 @@ from agent.model.versions import is_newer_minor
 CRASH_LOOP = 8
 """Early exits in a row before data files that look intact are blamed. That takes about 90 s of backoff."""
 
-RECENT_HEALING = timedelta(hours=1)
+RECENT_QUARANTINE = timedelta(hours=1)
 """If a second member fails on the same instance within this time, the data was not the only cause."""
 
 
 def complete_hook_for_failed_disk(s: Situation) -> Decision | None:
     """Complete the terminating hook when the member is removed and its disk has failed, so that it cannot be fenced."""
     failure, membership = s.o.obstacle, s.o.membership
-    if not s.leaving or s.running or not isinstance(failure, StartFailure) or failure.kind is not StartFailureKind.DISK:
+    if (
+        not s.terminating
+        or s.running
+        or not isinstance(failure, StartFailure)
+        or failure.kind is not StartFailureKind.DISK
+    ):
         return None
     if isinstance(membership, Unknown) or not _is_own_cluster(s, membership) or s.own_entry(membership) is not None:
         return None
@@ -70,7 +75,7 @@ def remove_own_broken_member(s: Situation) -> Decision | None:
         broken = _crash_loop(s)  # whatever the cause, etcd will not come up on this instance again
     if broken is None or entry is None:
         return None
-    if not s.imds_reports_termination and (healed_recently(s) or find_start_failure(s) is not None):
+    if not s.imds_reports_termination and (quarantined_recently(s) or find_start_failure(s) is not None):
         return None
     return do(RemoveMember(entry.id), f"{broken}; the others have a quorum, and {entry} rejoins as a new member")
 
@@ -78,7 +83,7 @@ def remove_own_broken_member(s: Situation) -> Decision | None:
 def request_replacement(s: Situation) -> Decision | None:
     """Ask for a new instance when this one cannot run a member and the other voters have a quorum without it."""
     why = _why_instance_is_unfit(s)
-    if why is None or s.leaving or _removable_entry(s) is None:
+    if why is None or s.terminating or _removable_entry(s) is None:
         return None
     if s.policy.replace_unhealthy:
         return do(AskToBeReplaced(), why) if s.may_try(AskToBeReplaced) else None
@@ -152,14 +157,14 @@ def _why_instance_is_unfit(s: Situation) -> str | None:
     if isinstance(failure, StartFailure) and failure.kind is StartFailureKind.DISK:
         return str(failure)
     broken = _why_data_is_broken(s)
-    if broken is None or find_start_failure(s) is not None or not healed_recently(s):
+    if broken is None or find_start_failure(s) is not None or not quarantined_recently(s):
         return None
     return f"{broken}; this instance already rejoined as a new member within the last hour"
 
 
-def healed_recently(s: Situation) -> bool:
+def quarantined_recently(s: Situation) -> bool:
     """Return whether broken data was quarantined recently. `abs` keeps a clock step from blocking healing for long."""
-    return any(abs(s.o.wall - at) < RECENT_HEALING for at in s.disk.broken_at)
+    return any(abs(s.o.wall - at) < RECENT_QUARANTINE for at in s.disk.broken_at)
 
 
 def find_start_failure(s: Situation) -> StartFailure | None:
