@@ -23,8 +23,8 @@ LEAVE_NOW_BELOW = timedelta(seconds=60)
 def drain_clients(s: Situation) -> Decision | None:
     """Keep a voter serving for `timing.drain` when its instance is terminating or about to reboot."""
     since = s.memory.lifecycle.terminating_since
-    goes = s.terminating or only_reboots(s.o, s.memory, s.disk)
-    if not goes or since is None or not s.running or isinstance(s.o.membership, Unknown):
+    stops = s.terminating or only_reboots(s.o, s.memory, s.disk)
+    if not stops or since is None or not s.running or isinstance(s.o.membership, Unknown):
         return None
     entry = s.own_entry(s.o.membership)
     if entry is None or entry.is_learner:
