@@ -492,7 +492,7 @@ def _print_manifest(manifest: Manifest, generation: GenerationNumber) -> None:
     print(f"    sha256  {manifest.sha256}")
 
 
-# ---- drill ----------------------------------------------------------------------------------------------------------
+# ---- restore test ---------------------------------------------------------------------------------------------------
 
 
 def restore_test(bucket: SnapshotBucket, tasks: SnapshotTasks, which: str, me: InstanceId, *, as_json: bool) -> int:

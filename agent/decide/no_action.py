@@ -13,7 +13,7 @@ from agent.model.reasons import Blocker
 
 
 def keep_invalid_record_alert(s: Situation) -> Decision | None:
-    """Keep alerting on an invalid generation record between two reads of it. Healing and snapshots come first."""
+    """Keep alerting on an invalid generation record between two reads of it. Repairs and snapshots come first."""
     return alert_if_invalid(s.memory.bucket.head_unread)
 
 

@@ -308,7 +308,7 @@ class EtcdClient:
         Works without a leader. A stream that ends early always raises:
 
         - Unavailable(TIMEOUT) if no chunk arrives for `Deadlines.progress`. The consumer's time does not count.
-        - Unavailable(STRANGER) if only a token is missing, which no member can issue without a leader.
+        - Unavailable(UNAUTHENTICATED) if only a token is missing, which no member can issue without a leader.
         """
         link = self._links.dedicated(endpoint)
         started, result = perf_counter(), "ok"

@@ -189,7 +189,7 @@ class Cloud:
     def settle(self) -> None:
         """Advance EC2, the groups and the machines to the current time. The caller holds the lock.
 
-        Do nothing once the lab is going down. Otherwise a tick or request that was waiting for the lock would boot
+        Do nothing once the lab is shutting down. Otherwise a tick or request that was waiting for the lock would boot
         machines after the cleanup.
         """
         if self.down.is_set():

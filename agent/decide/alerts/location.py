@@ -47,7 +47,7 @@ def write_location(s: Situation) -> Decision | None:
 
 
 def alert_on_shared_bucket(s: Situation) -> Decision | None:
-    """Alert when agents in another account or region have reported recently. Other rules go first, so healing runs."""
+    """Alert when agents in another account or region have reported recently. Other rules go first, so repairs run."""
     recent = foreign_agents(s.memory)
     foreign = [f"{each.instance} ({each.location})" for each in recent if each.location != s.me.location]
     if not foreign:

@@ -42,7 +42,7 @@ A spot notice sets a deadline. As it approaches, the agent stops waiting for one
 
 Even with 5 s left, a leader transfers leadership (0.3 s; an election takes 1 to 2 s) before it removes itself.
 
-A spot instance that EC2 stops or hibernates keeps its disk. It stays a member, and only gives up the leadership. A
+A spot instance that EC2 stops or hibernates keeps its disk. It stays a member, and only transfers leadership. A
 rebalance recommendation is only shown as a metric and by `status`. With capacity rebalancing, the group launches
 another instance and terminates this one through its hook; without it, the instance may run for days.
 """

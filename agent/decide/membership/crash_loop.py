@@ -8,13 +8,13 @@
     2 or more              damaged data files                      quorum without it   remove this member
     2 or more              raft reports lost log entries           quorum without it   remove this member
     `CRASH_LOOP` or more   none, and the data files look intact    quorum without it   remove this member
-    as the 3 rows above    and healed within RECENT_QUARANTINE        quorum without it   ask for a new instance
+    as the 3 rows above    and again within RECENT_QUARANTINE      quorum without it   ask for a new instance
     2 or more              any, and the instance is terminating    quorum without it   remove this member
     2 or more              bad data, and no member ID is recorded  quorum              alert
     any                    -                                       no such quorum, or  back off, restart: the data
                                                                    unknown             may be needed
 
-Healing only removes the member. The fencing and joining rules do the rest, as for any member that was removed while
+These rules only remove the member. The fencing and joining rules do the rest, as for any member removed while
 down. A member ID must never return with an empty or older raft log, so the other members' quorum removes the old ID
 first. No data is lost: that quorum has every acknowledged write, and the old data stays in quarantine.
 
@@ -163,7 +163,7 @@ def _why_instance_is_unfit(s: Situation) -> str | None:
 
 
 def quarantined_recently(s: Situation) -> bool:
-    """Return whether broken data was quarantined recently. `abs` keeps a clock step from blocking healing for long."""
+    """Return whether broken data was quarantined recently. `abs` limits the effect of a clock step."""
     return any(abs(s.o.wall - at) < RECENT_QUARANTINE for at in s.disk.broken_at)
 
 

@@ -83,7 +83,7 @@ def restart_in_place(s: Situation) -> Decision | None:
     """Restart etcd when it is stopped and the disk holds its data. etcd then ignores the flags of a first start.
 
     If a quorum answered in this round, etcd compares its data with its peers'. A crash-looping etcd skips the
-    comparison: it may be the cause, and healing would then discard good data because of one bad peer.
+    comparison: it may be the cause, and the crash-loop rules would then discard good data because of one bad peer.
 
     If only the port has changed and the member list could not be updated, etcd also listens on the old port. Otherwise
     the members of a fleet that reboots with a new port would never find each other.

@@ -84,7 +84,7 @@ def _restart_problems(s: Situation) -> Iterator[Problem]:
 
 
 def _unchecked_downgrade(o: Observation) -> Iterator[Problem]:
-    """Block an older etcd while the data's version is unreadable. Damaged data starts anyway: healing needs a crash."""
+    """Block an older etcd while the data's version is unreadable. Damaged data starts anyway: removal needs a crash."""
     unread = isinstance(o.data_version, Unknown) and o.data_version.why is not UnknownReason.MALFORMED
     if unread and is_newer_minor(str(o.last_run), str(o.etcd_version)):
         fact = f"etcd {o.etcd_version} is installed, {o.last_run} ran last, and the data's version is {o.data_version}"
