@@ -1,7 +1,7 @@
 """The format of the catalogue: a mutant names a function of the agent and a change to it.
 
     Mutant(
-        "healing-costs-the-quorum",
+        "removing-a-broken-member-costs-the-quorum",
         "A damaged member removes itself while another is down, and the cluster loses its quorum.",
         "tests/decide/test_healing.py",
         always("_superfluous_entry", "quorum_survives_without"),

@@ -53,7 +53,7 @@ MUTANTS = (
         sets("restart_in_place", "known_at", "None"),
     ),
     Mutant(
-        "a-spare-votes-because-it-moved",
+        "a-standby-votes-because-it-moved",
         "A learner's address is updated in the member list, which makes etcd turn it into a voter.",
         "test_a_spare_that_moves_gets_no_vote_by_it",
         replaces("announce_move", "is_learner", "not entry.started"),

@@ -16,7 +16,7 @@ MUTANTS = (
         replaces("keep_invalid_record_alert", "alert_if_invalid(...)", "alert_if_invalid()"),
     ),
     Mutant(
-        "nobody-is-told-of-a-lost-identity",
+        "a-lost-identity-raises-no-alert",
         "A member whose data has no identity file stays down without an alert.",
         "test_data_of_uncertain_origin_is_neither_started_nor_moved",
         replaces("alert_on_missing_identity", "holds_data", "s.running"),
@@ -28,7 +28,7 @@ MUTANTS = (
         replaces("alert_on_foreign_cluster", "s.identity is not None", "s.running and s.identity is not None"),
     ),
     Mutant(
-        "an-empty-bucket-is-behind-nobody",
+        "an-emptied-bucket-raises-no-alert",
         "The records were deleted or the settings name the wrong bucket, and there is no alert.",
         "test_a_deleted_marker_stops_no_etcd",
         replaces(

@@ -35,7 +35,7 @@ MUTANTS = (
         returns("alert_on_missing_authority_without_quorum", "None"),
     ),
     Mutant(
-        "an-authority-beside-a-founded-cluster",
+        "an-authority-beside-a-formed-cluster",
         "The parameter is deleted, and an agent creates an authority that no member trusts.",
         "test_a_lost_authority_is_not_made_anew_by_agents",
         always("_without_an_authority", "s.o.head is None"),

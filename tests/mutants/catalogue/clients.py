@@ -4,7 +4,7 @@ from tests.mutants.mutant import MANY, Mutant, always, never, replaces, sets
 
 MUTANTS = (
     Mutant(
-        "names-of-nobody",
+        "a-dead-voter-stays-in-dns",
         "A dead voter stays in DNS.",
         "test_a_stopped_voter_leaves_the_records_until_it_returns",
         always("dns._serves", "is_named"),
@@ -24,7 +24,7 @@ MUTANTS = (
         sets("_check_publish_records", "every_address_belongs_to_a_voter", "True"),
     ),
     Mutant(
-        "everybody-keeps-the-names",
+        "every-agent-writes-dns",
         "All agents write the records, each from its own view, so the records keep changing.",
         "tests/decide/test_dns.py",
         always("publish_dns_records", "local_is_leader"),
@@ -36,39 +36,39 @@ MUTANTS = (
         always("_why_deregister", "time_left"),
     ),
     Mutant(
-        "a-spare-is-a-target",
+        "a-standby-is-a-target",
         "A load balancer that checks only the port sends clients to a learner, which serves no reads.",
         "test_a_spare_is_no_target_until_it_takes_a_vote",
         never("_why_deregister", "is_standby"),
     ),
     Mutant(
-        "the-last-target-goes",
+        "the-last-target-is-deregistered",
         "All instances terminate at once and deregister, so clients find no target while all still serve.",
         "test_all_that_leave_at_once_stay_targets_until_others_serve",
         replaces("deregister", "_has_another_healthy_target(...)", "s.me.instance in each.registered"),
         sets("_check_target_change", "another_target_is_healthy", "True"),
     ),
     Mutant(
-        "spot-targets-go-first",
+        "spot-targets-are-deregistered-first",
         "AWS reclaims all instances at once, and clients find no target while the last voter still serves.",
         "test_spot_notices_for_all_at_once_leave_a_target_that_serves",
         never("_why_deregister", "time_left"),
         times=MANY,
     ),
     Mutant(
-        "who-only-knows-a-quorum-is-a-target",
+        "a-silent-member-is-a-target",
         "An instance is registered because the others answer, although its own etcd does not.",
         "tests/decide/test_target_groups.py",
         replaces("register", "why_not_ready(...) is not None", "isinstance(s.o.membership, Unknown)"),
     ),
     Mutant(
-        "the-way-out-waits-for-a-balancer",
-        "A deregistration that keeps failing stops an instance from leaving.",
+        "a-termination-waits-for-a-balancer",
+        "A deregistration that keeps failing delays the termination of an instance.",
         "tests/decide/test_target_groups.py",
         always("target_groups.deregister", "may_try"),
     ),
     Mutant(
-        "the-member-goes-before-its-clients",
+        "a-member-leaves-before-draining",
         "A member removes itself in the round that announces its termination, while clients still use it.",
         "tests/decide/test_draining.py",
         replaces("drain_clients", "draining_for and ...", "..."),

@@ -35,7 +35,7 @@ MUTANTS = (
         sets("EtcdClient.add_learner", "isLearner", "False"),
     ),
     Mutant(
-        "no-objections",
+        "no-safety-checks",
         "The safety checks are off, so a mistake in a rule is carried out.",
         "tests/decide/test_safety_checks.py",
         returns("_check_action", "()"),

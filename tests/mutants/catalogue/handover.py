@@ -57,7 +57,7 @@ AGENTS = (
         ANY_MEMBER_HAS_AN_AGENT,
     ),
     Mutant(
-        "only-names-tell-who-is-unmanaged",
+        "only-names-mark-unmanaged-members",
         "Old members that are named after their instances count as the fleet's.",
         DEAD_OLD_MEMBER,
         returns("with_unmanaged_members", "o"),
@@ -118,7 +118,7 @@ AGENTS = (
     ),
     Mutant(
         "removed-members-cannot-vote",
-        "A survivor with an old member list could still be elected by members that were removed.",
+        "A surviving member with an old member list could still be elected by members that were removed.",
         RULES,
         skips("_quorum_blockers", "removed_unmanaged"),
     ),
@@ -223,7 +223,7 @@ COMMANDS = (
         replaces("_take_over", "each.is_learner or not c.answers(each)", "each.is_learner"),
     ),
     Mutant(
-        "a-silent-stranger-is-the-fleets",
+        "a-silent-unlisted-voter-is-the-fleets",
         "The handover ends, or removes a member, although that member may be another tool's.",
         STEPS,
         returns("_await_unlisted", "None"),

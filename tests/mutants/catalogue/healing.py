@@ -23,13 +23,13 @@ MUTANTS = (
         replaces("_why_data_is_broken", "lost_entries", "s.process.message"),
     ),
     Mutant(
-        "what-was-mended-is-given-no-try",
+        "no-start-after-the-cause-is-fixed",
         "The disk has room again, but the member is removed before its etcd gets another start.",
         "test_what_any_etcd_would_meet_there_changes_no_membership",
         never("LocalEtcdMemory.after", "StartFailure"),
     ),
     Mutant(
-        "healing-without-end",
+        "rejoining-without-end",
         "An instance on which every etcd fails adds and removes members all day.",
         "test_a_second_damage_within_an_hour_is_not_healed_at_once",
         returns("quarantined_recently", "False"),
@@ -41,28 +41,28 @@ MUTANTS = (
         replaces("quarantine_fenced_data", "BROKEN_SUFFIX", "'fenced'"),
     ),
     Mutant(
-        "healing-costs-the-quorum",
+        "removing-a-broken-member-costs-the-quorum",
         "A damaged member removes itself while another is down, and the cluster loses its quorum.",
         "tests/decide/test_healing.py",
         always("_removable_entry", "quorum_survives_without"),
         returns("_has_quorum_without", "True"),
     ),
     Mutant(
-        "let-go-by-a-strangers-list",
+        "another-clusters-list-completes-the-hook",
         "Another cluster answers at the members' addresses, and its member list releases the last disk.",
         "tests/decide/test_healing.py",
         always("complete_hook_for_failed_disk", "_is_own_cluster"),
         always("_was_removed", "cluster_id"),
     ),
     Mutant(
-        "a-disk-that-others-need-is-given-up",
+        "a-disk-that-others-need-is-terminated",
         "Auto Scaling terminates an instance whose data the others need for a quorum.",
         "test_a_disk_that_fails_is_kept_while_the_others_may_need_it",
         never("request_replacement", "_removable_entry(...) is None"),
         sets("_check_replacement", "a_quorum_of_the_other_voters_answers", "True"),
     ),
     Mutant(
-        "a-full-disk-is-nobodys-business",
+        "a-full-disk-raises-no-alert",
         "A member with a full disk stays down without an alert.",
         "test_what_any_etcd_would_meet_there_changes_no_membership",
         replaces(

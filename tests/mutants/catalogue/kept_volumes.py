@@ -8,7 +8,7 @@ SIMULATED = "tests/simulation/test_kept_volumes.py"
 MUTANTS = (
     Mutant(
         "a-recovery-does-not-wait-for-volumes",
-        "The first volume to arrive begins the next generation, without the writes that only the others have.",
+        "The first volume to be attached begins the next generation, without the writes that only the others have.",
         SIMULATED,
         returns("_volume_blockers", "iter(())"),
         sets("_check_loss", "every_kept_volume_is_reported", "True"),
@@ -71,7 +71,7 @@ MUTANTS = (
         sets("_check_retire", "a_quorum_of_the_remaining_voters_is_in_sync", "True"),
     ),
     Mutant(
-        "a-moved-member-is-given-up-at-once",
+        "a-moved-member-is-removed-at-once",
         "One refused update of the peer URL costs the member, and the whole database is copied.",
         VALUES,
         never("remove_stuck_moved_member", "volume_wait"),

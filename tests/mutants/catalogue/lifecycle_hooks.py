@@ -28,7 +28,7 @@ MUTANTS = (
         returns("ANSWERED", "tuple(Outcome)"),
     ),
     Mutant(
-        "let-go-before-it-is-out",
+        "the-hook-is-completed-before-the-removal",
         "The terminating hook is completed while the member still serves and holds data.",
         "test_a_survivor_is_kept_until_what_it_holds_is_in_the_bucket",
         replaces("leave", "not s.running and not s.holds_data", "s.terminating"),
@@ -41,25 +41,25 @@ MUTANTS = (
         always("was_just_completed", "COMPLETE_EVERY"),
     ),
     Mutant(
-        "a-learner-that-is-behind-has-arrived",
+        "a-lagging-learner-completes-its-launch",
         "An instance refresh terminates the next voter while the new learner has no data yet.",
         "tests/decide/test_terminating.py",
         always("complete_launch", "_is_in_sync"),
     ),
     Mutant(
-        "a-learner-is-let-in-before-it-votes",
+        "a-launch-is-completed-before-the-promotion",
         "An instance refresh terminates the next voter before the new learner is promoted.",
         "tests/decide/test_terminating.py",
         always("complete_launch", "_is_known_standby"),
     ),
     Mutant(
-        "a-spare-keeps-everybody-out",
+        "a-standby-blocks-every-launch",
         "With an even capacity, a refresh that launches first never ends: each new instance is abandoned.",
         "test_a_refresh_that_launches_first_gets_past_a_spare",
         returns("_blocking_standby", "None"),
     ),
     Mutant(
-        "several-are-let-in-past-a-spare",
+        "several-launches-complete-beside-a-standby",
         "Several groups complete a launch at once, and each terminates a voter in exchange.",
         "tests/decide/test_terminating.py",
         replaces("_blocking_standby", "waiting[:1] == [s.me.instance] and ...", "bool(waiting) or ..."),

@@ -12,7 +12,7 @@ MUTANTS = (
         always("_check_defragment", "len(...) == len(...)"),
     ),
     Mutant(
-        "a-spare-is-defragmented",
+        "a-standby-is-defragmented",
         "etcd refuses to defragment a learner, hour after hour, and a full learner keeps the alarm raised.",
         "test_a_spare_is_left_as_it_is",
         replaces("_leader_last", "voters", "membership.members"),
@@ -56,7 +56,7 @@ MUTANTS = (
         returns("clear_inherited_alarm", "None"),
     ),
     Mutant(
-        "a-members-own-alarm-is-taken-back",
+        "a-members-own-alarm-is-disarmed",
         "A member whose database is full accepts writes until its disk is full too.",
         "tests/decide/test_settling.py",
         always("clear_inherited_alarm", "find(...) is None"),

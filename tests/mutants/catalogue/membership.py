@@ -13,7 +13,7 @@ MUTANTS = (
         always("_check_start_existing", 'entry.name == ""'),
     ),
     Mutant(
-        "spares-vote",
+        "standbys-vote",
         "Standby learners are promoted. Each write waits for more disks, and no more failures are tolerated.",
         "test_four_instances_have_three_founders_and_a_spare_that_takes_over",
         replaces("has_enough_voters", "... >= voters_wanted(membership, fleet)", "... > 7"),
@@ -47,7 +47,7 @@ MUTANTS = (
         sets("_check_stop_or_quarantine", "etcd_has_stopped", "True"),
     ),
     Mutant(
-        "a-late-founder-is-a-removed-one",
+        "a-late-initial-member-counts-as-removed",
         "An initial member's restored data is quarantined, because the member list lacks its name so far.",
         "tests/decide/test_fencing.py",
         never("fence_removed_member", "_has_unstarted_slot"),
@@ -66,7 +66,7 @@ MUTANTS = (
         replaces("_is_left_without_leader", "o.now - ... >= timedelta(seconds=30)", "o.now >= ..."),
     ),
     Mutant(
-        "what-nobody-signed-may-be-signed",
+        "data-without-an-identity-counts-as-empty",
         "The safety check lets a rule treat data without an identity file as an empty disk.",
         "tests/decide/test_safety_checks.py",
         replaces("_check_stamp_identity", "... is not Data.PRESENT", "before is None"),

@@ -110,14 +110,14 @@ MUTANTS = (
         sets("_check_loss", "no_member_list_still_has_a_quorum", "True"),
     ),
     Mutant(
-        "open-seats-are-not-waited-for",
+        "open-slots-are-not-waited-for",
         "A slow initial member starts, and completes the quorum that was declared lost.",
         "test_founders_that_have_not_started_yet_are_waited_for",
         never("_why_instance_unaccounted", "InitialSlot.OPEN"),
         sets("_check_loss", "no_initial_member_may_still_start", "True"),
     ),
     Mutant(
-        "a-founder-denies-its-seat",
+        "an-initial-member-denies-its-slot",
         "An initial member that has its claim but has not started yet reports that it never will.",
         "test_founders_that_have_not_started_yet_are_waited_for",
         never("_initial_slot", "Data.EMPTY"),

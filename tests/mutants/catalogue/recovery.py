@@ -81,7 +81,7 @@ MUTANTS = (
         sets("best_snapshot", "key", "lambda each: each.name.revision"),
     ),
     Mutant(
-        "a-file-that-was-given-up-is-restored",
+        "an-abandoned-import-is-restored",
         "A file that an operator imported and then abandoned is restored once all snapshots are gone.",
         "tests/face/test_recover.py",
         always("is_in_history", "IMPORTED_GENERATION"),
@@ -118,7 +118,7 @@ MUTANTS = (
         sets("check_stop_for_rescue", "no_quorum_answered", "True"),
     ),
     Mutant(
-        "an-unverified-seed",
+        "an-unverified-source-snapshot",
         "The next generation is created from a snapshot that no agent has read and that cannot be restored.",
         "test_a_bad_newest_snapshot_is_marked_and_the_next_best_is_restored",
         never("recovering._restore", "seeds"),

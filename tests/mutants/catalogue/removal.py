@@ -75,7 +75,7 @@ MUTANTS = (
         replaces("_local_facts", "clock.now", "clients.clock.wall"),
     ),
     Mutant(
-        "objections-are-not-heeded",
+        "failed-safety-checks-are-ignored",
         "The loop carries out what a safety check rejected, here the mistake of stopped-is-gone.",
         "test_the_stopped_the_unreachable_and_the_unlisted_stay_members",
         replaces(
@@ -112,7 +112,7 @@ MUTANTS = (
         replaces("learner_timeout", "join_timeout + ...", "..."),
     ),
     Mutant(
-        "a-spare-that-nobody-asked-is-stalled",
+        "an-unpolled-standby-is-stalled",
         "After a leader change, the standby learner is removed as silent although no agent had polled it.",
         "test_a_spare_is_never_taken_for_stalled_when_the_leader_changes",
         replaces("cluster._progress", "if status is None: ...", "if status is None: return before or Progress(0, now)"),

@@ -23,7 +23,7 @@ MUTANTS = (
         sets("_check_reboot", "every_other_voter_answers", "True"),
     ),
     Mutant(
-        "nobody-waits-for-its-turn",
+        "no-voter-waits-for-its-turn",
         "Two replacements begin in the same second. Each voter sees the other answer, and both reboot.",
         "tests/decide/test_root_replacement.py",
         never("root_replacement._reason_to_wait", "first"),
@@ -53,7 +53,7 @@ MUTANTS = (
         always("Ec2Memory.lifecycle_was_read", "lifecycle_of"),
     ),
     Mutant(
-        "an-old-answer-of-imds-ends-what-arrives",
+        "an-old-answer-of-imds-removes-a-member",
         "A member is back with a new root volume, IMDS still says `Terminated`, and the member is removed.",
         "tests/decide/test_lifecycle_state.py",
         replaces("with_lifecycle_from_group", "... is LifecyclePhase.LAUNCHING", "... is None"),

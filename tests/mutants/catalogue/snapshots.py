@@ -10,7 +10,7 @@ MUTANTS = (
         replaces("snapshot_turn", "index(...)", "0"),
     ),
     Mutant(
-        "all-take-one-after-a-rest",
+        "all-take-one-after-an-idle-period",
         "The first write after an idle night makes every member upload the whole database at once.",
         "test_a_write_after_a_long_rest_is_the_first_ones_alone_to_snapshot",
         always("is_turn", "waited"),
@@ -34,13 +34,13 @@ MUTANTS = (
         always("take_snapshot", "task_is_due"),
     ),
     Mutant(
-        "a-restart-is-a-drill",
+        "a-restart-runs-a-restore-test",
         "Every start of an agent downloads the whole database for a restore test.",
         "tests/decide/test_snapshots.py",
         replaces("run_restore_test", "... < every", "... < s.policy.snapshot_interval"),
     ),
     Mutant(
-        "the-heads-seed-expires",
+        "the-source-snapshot-expires",
         "The source snapshot expires, and a late initial member has nothing to restore.",
         "test_retention_lets_go_only_behind_newer_ones",
         replaces("_always_kept", "values()", "sorted(sound)[-1:]"),

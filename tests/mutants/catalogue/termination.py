@@ -4,7 +4,7 @@ from tests.mutants.mutant import MANY, Mutant, always, never, replaces, returns,
 
 MUTANTS = (
     Mutant(
-        "a-leaver-takes-the-quorum-along",
+        "a-terminating-voter-costs-the-quorum",
         "A voter removes itself while another is down, and the remaining one cannot write.",
         "tests/decide/test_terminating.py",
         replaces(
@@ -39,7 +39,7 @@ MUTANTS = (
         ),
     ),
     Mutant(
-        "let-go-without-a-fence",
+        "the-hook-is-completed-without-a-fence",
         "The instance keeps running after its hook is completed. Its etcd restarts, and new writes are lost.",
         "test_a_member_never_serves_after_completing_its_hook",
         replaces("fence_saved_disk", "do(StampIdentity(...), ...)", "complete_terminating_hook(s, because)"),
@@ -51,19 +51,19 @@ MUTANTS = (
         always("RecoveryMemory.after_rule", "self.proven_lost == head.generation"),
     ),
     Mutant(
-        "no-spare-is-waited-for",
+        "no-standby-is-waited-for",
         "A voter leaves before the standby learner is promoted, so for a while no failure is tolerated.",
         "test_a_spare_gets_the_vote_of_one_that_only_ec2_takes",
         replaces("can_promote", "_deadline_is_near(...)", "s.terminating"),
     ),
     Mutant(
-        "the-lead-goes-to-one-that-leaves",
+        "leadership-goes-to-a-terminating-voter",
         "When all instances are replaced, leadership keeps passing between terminating voters.",
         "test_the_lead_is_not_handed_to_one_that_leaves",
         replaces("best_next_leader", "fleet is None", "fleet is not None"),
     ),
     Mutant(
-        "nobody-looks-who-else-leaves",
+        "other-terminations-are-not-checked",
         "Two voters start terminating at the same moment, and one transfers leadership to the other.",
         "tests/decide/test_terminating.py",
         replaces("transfer_leadership", "_deadline_is_near(...)", "s.terminating"),
@@ -102,13 +102,13 @@ MUTANTS = (
         always("_check_move_leader", "o.me.instance"),
     ),
     Mutant(
-        "all-go-at-once",
+        "terminating-voters-leave-at-once",
         "Two of three voters leave together, so writes are on one disk while their replacements boot.",
         "test_of_several_told_at_once_the_next_waits_for_another_voter",
         replaces("_next_leave_step", "wanted - 1", "0"),
     ),
     Mutant(
-        "who-is-not-kept-waits",
+        "a-voter-without-a-hook-waits",
         "Two of three are terminated without a hook. The second waits as a voter, and the quorum is lost.",
         "test_two_of_three_that_nothing_keeps_leave_a_quorum",
         always("has_time_for_replacement", "_hook_is_waiting"),

@@ -40,14 +40,14 @@ MUTANTS = (
         never("rules._too_new", "next_minor"),
     ),
     Mutant(
-        "whoever-is-here-founds",
+        "any-version-is-an-initial-member",
         "Initial members that cannot read the source snapshot keep the others from a quorum.",
         "test_a_half_upgraded_fleet_recovers_with_the_instances_that_can_read_the_snapshot",
         never("recovering._create", "is_newer_minor"),
         sets("_check_successor", "initial_members_can_read_the_source", "True"),
     ),
     Mutant(
-        "who-leaves-is-kept-by-its-version",
+        "the-version-check-blocks-a-termination",
         "A terminating member fails the version check, and its hook waits for an operator.",
         "tests/decide/test_upgrade_rules.py",
         never("check_restart_version", "terminating"),
@@ -65,7 +65,7 @@ MUTANTS = (
         returns("check_initial_version", "None"),
     ),
     Mutant(
-        "a-downgrade-stops-healing",
+        "a-downgrade-blocks-joins",
         "The downgrade stays enabled, so etcd refuses every new member.",
         "test_a_lost_member_is_replaced_during_a_downgrade",
         never("_start_joined", "_is_downgrading"),
