@@ -106,7 +106,7 @@ run "instances" {
   }
 }
 
-run "nobody_can_log_in_unasked" {
+run "login_is_off_by_default" {
   command = apply
 
   module {
