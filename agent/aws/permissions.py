@@ -465,8 +465,9 @@ def _resources(need: Permission, scope: Scope) -> list[str]:
 
 def object_arn(bucket: str, root: str, under: str, partition: str = "aws") -> str:
     """Return the ARN of one object or of everything below a prefix. "/" means all of the cluster's objects."""
-    below = "*" if under == "/" else f"{under}*" if under.endswith("/") else under
-    return f"arn:{partition}:s3:::{bucket}/{root}{below}"
+    path = "" if under == "/" else under
+    wildcard = "*" if under.endswith("/") else ""
+    return f"arn:{partition}:s3:::{bucket}/{root}{path}{wildcard}"
 
 
 def _key_arn(key: str, partition: str) -> str:

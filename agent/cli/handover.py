@@ -82,8 +82,12 @@ def check_usage(parser: argparse.ArgumentParser, args: argparse.Namespace) -> No
 
 
 def request_of(args: argparse.Namespace, direction: Direction, newcomers: Iterable[UnmanagedMember] = ()) -> Request:
-    takes_over = args.finish if direction is Direction.ADOPT else args.back
-    goal = Goal.TAKE_OVER if takes_over else Goal.HAND_OVER if args.finish or args.back else Goal.SHARE
+    if args.finish:
+        goal = Goal.TAKE_OVER if direction is Direction.ADOPT else Goal.HAND_OVER
+    elif args.back:
+        goal = Goal.HAND_OVER if direction is Direction.ADOPT else Goal.TAKE_OVER
+    else:
+        goal = Goal.SHARE
     return Request(direction, goal, whoami(), tuple(newcomers), args.one_zone)
 
 

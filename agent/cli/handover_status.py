@@ -22,20 +22,13 @@ HEADINGS = ("NAME", "ID", "AGENT", "ROLE", "ETCD", "URL")
 
 def show(facts: Facts, asked: Direction, tls: TlsFiles | None, via: str | None, *, as_json: bool) -> int:
     """Print the status. Return 1 if no quorum answers. `asked` counts only while no handover has begun."""
-    clients = clients_of(_members_to_remove(facts, _direction(facts) or asked), facts, tls, via)
+    clients = clients_of(_members_to_remove(facts, facts.direction or asked), facts, tls, via)
     if as_json:
         print(json.dumps(_document(facts, clients), indent=2))
     else:
         for line in _lines(facts, clients):
             print(one_line(line))
     return 1 if isinstance(facts.membership, Unknown) else 0
-
-
-def _direction(facts: Facts) -> Direction | None:
-    """Return the direction of this generation's handover. An adoption writes the record before its first entry."""
-    if facts.entry is not None:
-        return facts.entry.direction
-    return Direction.ADOPT if facts.record.is_adopted else None
 
 
 def _members_to_remove(facts: Facts, direction: Direction) -> list[Member]:
@@ -57,7 +50,7 @@ def clients_of(
 def _document(facts: Facts, clients: Mapping[Member, MemberClients]) -> dict[str, object]:
     entry = facts.entry
     return {
-        "direction": _direction(facts),
+        "direction": facts.direction,
         "phase": facts.phase,
         "by": entry and entry.by,
         "at": entry and entry.at.isoformat(),
@@ -98,7 +91,7 @@ def _lines(facts: Facts, clients: Mapping[Member, MemberClients]) -> Iterator[st
 
 
 def _headline(facts: Facts) -> str:
-    if _direction(facts) is None:
+    if facts.direction is None:
         return "No handover has begun in this generation."
     if facts.entry is None:
         return "adopt: the record is written, and no agent joins yet"
@@ -127,11 +120,10 @@ def role_of(member: Member, status: MemberStatus | None) -> str:
 
 def _next(facts: Facts) -> Iterator[tuple[str, str]]:
     """Yield each command that makes sense now, with what it would do first."""
-    direction = _direction(facts)
-    if direction is None:
+    if facts.direction is None:
         return
     goal = GOALS[facts.phase or Phase.SHARED]
     for each in list(Goal) if facts.phase is Phase.SHARED else [goal]:
-        first = next_step(facts, Request(direction, each, by=""))
+        first = next_step(facts, Request(facts.direction, each, by=""))
         state = "can go on" if isinstance(first, Step) else "done" if isinstance(first, Done) else "not now"
-        yield COMMANDS[direction, each], f"{state}: {first.text}"
+        yield COMMANDS[facts.direction, each], f"{state}: {first.text}"

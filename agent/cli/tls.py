@@ -198,7 +198,8 @@ def _settings_shown(member: Handshakes) -> tuple[str, str]:
     if member.answers_plain:
         return mode, "off"
     trusts_both = 0 in member.trusts and len(member.trusts) > 1
-    return mode, ("ca" if mode == "files" else "files") if trusts_both else ""
+    other_mode = "ca" if mode == "files" else "files"
+    return mode, other_mode if trusts_both else ""
 
 
 CHANGE_TEXT = {

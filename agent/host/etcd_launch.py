@@ -50,7 +50,8 @@ class EtcdSettings:
 
 def etcd_environment(launch: Launch, settings: EtcdSettings, version: str) -> dict[str, str]:
     """Return etcd's complete configuration as environment variables. The operator's extra flags take precedence."""
-    schemes = ("http",) if settings.tls is None else ("http", "https") if settings.also_plain else ("https",)
+    with_tls = ("http", "https") if settings.also_plain else ("https",)
+    schemes = ("http",) if settings.tls is None else with_tls
     client_urls = ",".join(url_of(each, settings.private_ip, settings.client_port) for each in schemes)
     return {
         "ETCD_NAME": launch.name,

@@ -82,10 +82,13 @@ class Comparison:
         return map(Compared, self.index.existing(), self._leases, self._revisions, self._current_leases)
 
     def _note(self, old: KeyValue, current: KeyValue | None) -> None:
-        same = current is not None and current.value == old.value
         self._leases.append(old.lease)
-        self._revisions.append(SAME_VALUE if same else 0 if current is None else current.mod_revision)
-        self._current_leases.append(0 if current is None else current.lease)
+        if current is None:
+            self._revisions.append(0)
+            self._current_leases.append(0)
+        else:
+            self._revisions.append(SAME_VALUE if current.value == old.value else current.mod_revision)
+            self._current_leases.append(current.lease)
         self.is_of_kubernetes |= old.key.startswith(KUBERNETES_PREFIX) or old.value.startswith(KUBERNETES_VALUES)
 
 

@@ -218,8 +218,9 @@ def _s3_context(environ: Mapping[str, Any], call: Call) -> dict[str, Sequence[st
 def _kms_requests(environ: Mapping[str, Any], call: Call, stored: Any, upload: Any) -> Iterator[tuple[str, str]]:
     """Yield the KMS action and key ARN of each request that S3 makes on behalf of the caller."""
     given = environ.get("HTTP_X_AMZ_SERVER_SIDE_ENCRYPTION_AWS_KMS_KEY_ID")
-    encrypted = upload if upload is not None else stored if call.operation in ("GetObject", "HeadObject") else None
-    key = given or (getattr(encrypted, "kms_key_id", None) if encrypted is not None else None)
+    read = stored if call.operation in ("GetObject", "HeadObject") else None
+    encrypted = read if upload is None else upload
+    key = given or getattr(encrypted, "kms_key_id", None)
     if key:
         arn = str(key) if str(key).startswith("arn:") else f"arn:aws:kms:{REGION}:{ACCOUNT}:key/{key}"
         for action in KMS.get(call.operation, ()):

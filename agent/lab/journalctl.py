@@ -80,7 +80,8 @@ def main(place: Place, words: list[str]) -> int:
     args = _parser().parse_intermixed_args(words)
     logs = [Log(name, place.folder / LOGS[name]) for name in dict.fromkeys(args.unit or LOGS)]
     entries = _selected(logs, args)
-    lines = args.lines if args.lines is not None else 10 if args.follow else len(entries)
+    default_lines = 10 if args.follow else len(entries)
+    lines = default_lines if args.lines is None else args.lines
     entries = entries[max(len(entries) - lines, 0) :]
     if not entries and not args.follow and args.output in ("short", "verbose"):
         print("-- No entries --")

@@ -134,7 +134,9 @@ def applying_to(record: GenerationRecord | None, last: Handover | None) -> Hando
 
 def named_members(record: GenerationRecord | None, handover: Handover | None) -> tuple[UnmanagedMember, ...]:
     """Return the unmanaged members that the bucket names: in the entry, or before that in an adopted record."""
-    return handover.members if handover is not None else () if record is None else record.adopted_members
+    if handover is not None:
+        return handover.members
+    return () if record is None else record.adopted_members
 
 
 def marked(membership: Membership, named: Collection[UnmanagedMember]) -> Membership:

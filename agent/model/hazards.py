@@ -183,8 +183,9 @@ def by_reason(missing: Iterable[tuple[str, Unknown]]) -> Mapping[Unknown, str]:
 
 def verdicts(seen: AwsSettings) -> Mapping[Hazard, bool | None]:
     """Return whether each hazard is present. None means unknown: one of its sources could not be read."""
-    there, missing = {each.hazard for each in found(seen)}, set(unread(seen))
-    return {row.hazard: True if row.hazard in there else None if row.reads & missing else False for row in HAZARDS}
+    missing = set(unread(seen))
+    not_found = {row.hazard: None if row.reads & missing else False for row in HAZARDS}
+    return not_found | {each.hazard: True for each in found(seen)}
 
 
 # ---- the table ------------------------------------------------------------------------------------------------------

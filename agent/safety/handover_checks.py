@@ -37,7 +37,8 @@ def tag_holds(hold: Hold | None, o: Observation, memory: Memory) -> bool:
 
 def has_an_agent(member: Member | MemberEntry, o: Observation, memory: Memory) -> bool:
     entry, record = _entry(o, memory), _record(o, memory)
-    others = entry.members if entry else record.adopted_members if record else ()
+    adopted = record.adopted_members if record else ()
+    others = entry.members if entry else adopted
     awaited = {url for each in others if each.id is None for url in each.peer_urls}
     is_named = member.id in {each.id for each in others} or not awaited.isdisjoint(member.peer_urls)
     return not is_named and member.name not in {each.name or None for each in others} and member.name[:2] in ("", "i-")

@@ -84,14 +84,14 @@ def _archive(known: Sequence[tuple[AgentView, Shipper]], e: Evidence) -> LogArch
     ranked = ((state, view, shipper) for state in PRECEDENCE for view, shipper in known if shipper.state == state)
     for state, view, shipper in ranked:
         lacks_statements = "WriteLogArchive" in shipper.trouble and ROLE_CANNOT_HELP not in shipper.trouble
-        has_worked = state is State.DENIED and shipper.chunk > 0
+        shown = State.SHIPPING if state is State.STANDBY else state
+        if state is State.DENIED and shipper.chunk > 0:  # it has worked before
+            shown = State.FAILING
         return LogArchive(
-            state=State.SHIPPING if state is State.STANDBY else State.FAILING if has_worked else state,
+            state=shown,
             instance=view.instance if state in (State.SHIPPING, State.FAILING) else None,
             why=shipper.trouble,
-            missing_statements=e.archive_statements
-            if state is State.DENIED and lacks_statements and not has_worked
-            else (),
+            missing_statements=e.archive_statements if shown is State.DENIED and lacks_statements else (),
             chunk=shipper.chunk,
         )
     return None

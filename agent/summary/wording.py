@@ -133,7 +133,9 @@ def cells(row: Row, s: Summary) -> tuple[Text, ...]:
 
 
 def _behind(row: Row) -> Text:
-    return Text("-") if row.role is Role.LEADER else UNKNOWN if row.behind is None else Text(f"{row.behind:,}")
+    if row.role is Role.LEADER:
+        return Text("-")
+    return UNKNOWN if row.behind is None else Text(f"{row.behind:,}")
 
 
 def _database(row: Row) -> Text:

@@ -136,14 +136,34 @@ def _behind_since(o: Observation, memory: Memory) -> Value:
 
 
 def _of_restore_test(o: Observation, value: Callable[[RestoreTestRecord], Value], if_none: Value = None) -> Value:
-    return KEEP if isinstance(o.last_drill, Unknown) else if_none if o.last_drill is None else value(o.last_drill)
+    if isinstance(o.last_drill, Unknown):
+        return KEEP
+    return if_none if o.last_drill is None else value(o.last_drill)
+
+
+def _disk_generation(o: Observation, _: Memory) -> Value:
+    if isinstance(o.disk, Unknown):
+        return None
+    return o.disk.identity.generation if o.disk.identity else 0
+
+
+def _spot_interruption(o: Observation, _: Memory) -> Value:
+    if isinstance(o.spot, Unknown):
+        return KEEP
+    return {} if o.spot is None else {o.spot.action.value: 1}
+
+
+def _handover_phase(s: Summary) -> Value:
+    if s.phase:
+        return {s.phase.value: 1}
+    return None if s.hold_read_at is None else {}  # the handover is read with the hold
 
 
 CLUSTER_GAUGES = (
     RoundGauge(
         "generation",
         "The generation this instance's data belongs to; 0 for none.",
-        lambda o, _: None if isinstance(o.disk, Unknown) else o.disk.identity.generation if o.disk.identity else 0,
+        _disk_generation,
     ),
     RoundGauge(
         "member",
@@ -197,7 +217,7 @@ ROUND_GAUGES = (
     RoundGauge(
         "spot_interruption",
         "1 for the interruption that EC2 announced for this spot instance, else 0.",
-        lambda o, _: KEEP if isinstance(o.spot, Unknown) else {} if o.spot is None else {o.spot.action.value: 1},
+        _spot_interruption,
         labels={"action": tuple(SpotAction)},
     ),
     RoundGauge(
@@ -326,7 +346,7 @@ SUMMARY_GAUGES = (
     SummaryGauge(
         "handover_phase",
         "1 for the phase of an open `adopt` or `release`, 0 for the others.",
-        lambda s: {s.phase.value: 1} if s.phase else None if s.hold_read_at is None else {},
+        _handover_phase,
         labels={"phase": tuple(HandoverPhase)},
     ),
     SummaryGauge(

@@ -56,7 +56,8 @@ class Silences:
     def _note(self, member: Member, since: datetime, round_: Round) -> None:
         now = round_.observation.now
         joins = member.is_learner or not member.started
-        grace = DURING_OUTAGE if self._outages.is_unsteady("local") else STARTUP if joins else timedelta(0)
+        usual_grace = STARTUP if joins else timedelta(0)
+        grace = DURING_OUTAGE if self._outages.is_unsteady("local") else usual_grace
         if member.id not in self._open and now - since < grace:
             return
         flaps = not self._repeats.is_first(member.id, now, STEADY)

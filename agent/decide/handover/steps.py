@@ -93,8 +93,8 @@ def _next_step(facts: Facts, request: Request) -> Next:
 
 def _without_a_step(facts: Facts, request: Request) -> Done | Refusal | None:
     """Return the outcome if the bucket alone decides it."""
-    entry, (first, last) = facts.entry, request.goal.value
-    under_way = entry.direction if entry is not None else Direction.ADOPT if facts.record.is_adopted else None
+    first, last = request.goal.value
+    under_way = facts.direction
     begins_release = (request.direction, request.goal) == (Direction.RELEASE, Goal.SHARE)
     if begins_release and (under_way is None or facts.phase is Phase.TAKEN_OVER):
         return None if facts.formed is not None else Refusal("the cluster has not formed yet: see `status`")

@@ -65,6 +65,13 @@ class Facts:
     urls: Mapping[MemberId, ClientUrl]  # where they answer
 
     @property
+    def direction(self) -> Direction | None:
+        """That of this generation's handover. An adoption writes the record before its first entry."""
+        if self.entry is not None:
+            return self.entry.direction
+        return Direction.ADOPT if self.record.is_adopted else None
+
+    @property
     def phase(self) -> Phase | None:
         return None if self.entry is None else self.entry.phase
 

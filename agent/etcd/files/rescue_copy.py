@@ -90,6 +90,11 @@ def _rewrite(copy: Path, metadata: bytes, *, drop_v2: bool) -> None:
         found = records(path.read_bytes())
         with path.open("wb") as file:
             for kind, old in found:
-                new = metadata if kind == METADATA else without_v2_request(old) if kind == ENTRY and drop_v2 else old
+                if kind == METADATA:
+                    new = metadata
+                elif kind == ENTRY and drop_v2:
+                    new = without_v2_request(old)
+                else:
+                    new = old
                 file.write(encode_record(kind, new, crc))
                 crc = google_crc32c.extend(crc, new)

@@ -89,7 +89,9 @@ def flags_in(command_line: Sequence[str]) -> dict[str, str]:
     for word, following in zip(command_line, (*command_line[1:], "-"), strict=False):
         if word.startswith("-"):
             name, equals, value = word.lstrip("-").partition("=")
-            flags[name] = value if equals else "true" if following.startswith("-") else following
+            if not equals:
+                value = "true" if following.startswith("-") else following
+            flags[name] = value
     return flags
 
 
