@@ -33,7 +33,8 @@ def _at_or_before(store: ChunkStore, generation: GenerationNumber, number: int) 
         end = archive_end(store, generation, number)
         if end is None:
             return None
-        found, number = end.header, max(0, end.newest.number - MAX_SKIPPED)
+        found = end.header
+        number = max(0, end.newest.number - MAX_SKIPPED)
     return found if isinstance(found, ChunkHeader) else None
 
 
@@ -46,7 +47,8 @@ def last_chunk(store: ChunkStore, end: ChunkHeader, fits: Callable[[ChunkHeader]
         middle = (low + high) // 2
         header = _at_or_before(store, end.generation, middle)
         if header is None or fits(header):
-            found, low = header or found, middle + 1
+            found = header or found
+            low = middle + 1
         else:
             high = header.number - 1
     return found

@@ -97,7 +97,8 @@ class Shipper:
 
     def step(self) -> timedelta:
         """Write at most one chunk, and return the pause before the next step."""
-        job, began = self.assignment, self._clock.now()
+        job = self.assignment
+        began = self._clock.now()
         if job is None:
             self._generation, self._state = 0, Shipping(ShippingState.WAITING)
             return FIRST_RETRY
@@ -150,7 +151,8 @@ class Shipper:
 
     def _stand_by(self, job: Assignment, now: datetime) -> timedelta:
         """Take over unless the archive has what was applied at the last step. An idle cluster costs no request."""
-        progress, pause = self._progress, self._takeover_delay(job)
+        progress = self._progress
+        pause = self._takeover_delay(job)
         assert progress.header is not None, "an agent stands by for the writer of a chunk"
         if progress.awaited_index is None and job.applied_index == progress.header.end.index:
             progress.saved_at = now
@@ -212,7 +214,8 @@ class Shipper:
 
     def _read_end(self, job: Assignment, now: datetime) -> None:
         """Note the archive's end. Stand by if another agent has taken over, as after losing a number to it."""
-        progress, end = self._progress, archive_end(self._store, job.generation)
+        progress = self._progress
+        end = archive_end(self._store, job.generation)
         wrote_last = progress.header is not None and progress.header.instance == self._me
         self._note(*((0, None) if end is None else (end.newest.number, end.header)))
         progress.confirmed_at = now
@@ -241,7 +244,8 @@ class Shipper:
 
     def _next_chunk(self, job: Assignment, status: MemberStatus, now: datetime) -> Chunk | None:
         """Return the chunk to write now, by the table above."""
-        last, at = self._progress.header, self._clock.wall()
+        last = self._progress.header
+        at = self._clock.wall()
         if last is None:
             return self._first_chunk(job, status, at)
         if status.applied_index < last.end.index:
@@ -302,7 +306,9 @@ class Shipper:
 
     def _new_series(self, job: Assignment, why: str, *, rolled_back: bool = False) -> Chunk | None:
         """Return a chunk with the last applied entry. Only a member that reaches the quorum may begin a series."""
-        status, last, at = self._up_to_date(job), self._progress.header, self._clock.wall()
+        status = self._up_to_date(job)
+        last = self._progress.header
+        at = self._clock.wall()
         found = self._log.read(status.applied_index, _applied(status), 0)
         if not isinstance(found, CommittedEntries):
             return None  # the next write brings one
@@ -313,7 +319,8 @@ class Shipper:
         return self._chunk(job, series, found, _revision(status), at)
 
     def _chunk(self, job: Assignment, series: Series, found: CommittedEntries, revision: int, at: datetime) -> Chunk:
-        number, first_index = self._progress.number + 1, found.end.index - len(found.entries) + 1
+        number = self._progress.number + 1
+        first_index = found.end.index - len(found.entries) + 1
         return Chunk(
             ChunkHeader(
                 job.generation, number, series, first_index, found.end, found.last_digest, revision, at, self._me

@@ -50,7 +50,8 @@ class Instances:
 
     def known(self, ids: Iterable[InstanceId], belongs: Belongs) -> dict[InstanceId, Instance]:
         """Return those of the instances that EC2 knows. Uses a filter, so an unknown ID does not fail the call."""
-        wanted, found = sorted(ids), dict[InstanceId, Instance]()
+        wanted = sorted(ids)
+        found = dict[InstanceId, Instance]()
         for start in range(0, len(wanted), IDS_PER_CALL):
             chunk = wanted[start : start + IDS_PER_CALL]
             found.update(self._filtered([{"Name": "instance-id", "Values": chunk}], belongs))
@@ -71,7 +72,8 @@ class Instances:
         by_zone = defaultdict[str, list[InstanceId]](list)
         for name in sorted(zones):
             by_zone[zones[name] or name].append(name)  # zones sort before instance IDs of unknown zones
-        found, failed = dict[InstanceId, Instance](), 0
+        found = dict[InstanceId, Instance]()
+        failed = 0
         for zone in sorted(by_zone, key=lambda each: (each.startswith("i-"), each))[:MAX_CALLS_BY_ID]:
             try:
                 found.update(self._by_id(by_zone[zone]))

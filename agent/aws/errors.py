@@ -300,7 +300,8 @@ def _remedy(error: aws.ClientError, request: ApiCall) -> str:
     message = " ".join((error.response.get("Error", {}).get("Message") or "").split())
     if request.operation == "DeleteVolume":
         return "the instance role may not delete volumes; use an operator's credentials"
-    denied, not_allowed = DENIED_BY.search(message), NOT_ALLOWED_BY.search(message)
+    denied = DENIED_BY.search(message)
+    not_allowed = NOT_ALLOWED_BY.search(message)
     if not_allowed is not None:
         return f"{ROLE_CANNOT_HELP}: the {not_allowed[1]} must allow {_statement(error, request)}"
     if denied is None:
@@ -320,7 +321,9 @@ def _statement(error: aws.ClientError, request: ApiCall) -> str:
     action, resource, need = request.action, request.arn, request.need
     match = DENIED_FOR.search(_one_line(error.response.get("Error", {}).get("Message") or ""))
     if match is not None and match[1] != action:
-        action, resource, need = match[1], match[2] or "*", permission_for_action(match[1], request.service)
+        action = match[1]
+        resource = match[2] or "*"
+        need = permission_for_action(match[1], request.service)
     if need is not None and need.only is Feature.KEPT_VOLUMES:  # without their conditions, they allow far too much
         sids = [each.sid for each in PERMISSIONS if each.only is need.only and action in each.actions]
         return f"{' and '.join(sids)} from `etcd-asg-agent iam-policy`"

@@ -48,7 +48,8 @@ def look(aws: Aws, groups: Collection[Group], agent_port: int, *, agent_tls: boo
 def _group(
     aws: Aws, group: Group, raw: Mapping[str, Any], checks: Mapping[StatusCheck, Tagged] | Unknown
 ) -> GroupSettings:
-    name, policy = str(raw["AutoScalingGroupName"]), raw.get("InstanceMaintenancePolicy") or {}
+    name = str(raw["AutoScalingGroupName"])
+    policy = raw.get("InstanceMaintenancePolicy") or {}
     least, most = policy.get("MinHealthyPercentage"), policy.get("MaxHealthyPercentage")
     zones = raw.get("AvailabilityZoneImpairmentPolicy") or {}
     weights = map(weight_of, (*raw.get("Instances", ()), *_types(raw)))
@@ -73,7 +74,8 @@ def _group(
 
 
 def _unweighted(raw: Mapping[str, Any]) -> str:
-    policy, types = raw.get("MixedInstancesPolicy") or {}, _types(raw)
+    policy = raw.get("MixedInstancesPolicy") or {}
+    types = _types(raw)
     if not any(map(_has_weight, types)):
         return ""
     kept = [{name: value for name, value in each.items() if name != "WeightedCapacity"} for each in types]
@@ -199,7 +201,8 @@ def _future_tags(group: Mapping[str, Any], current: Collection[Tagged]) -> Tagge
 
 
 def _tags(aws: Aws, instances: Sequence[str]) -> Mapping[str, Tagged]:
-    request, found = ApiCall("ec2", "DescribeInstances"), {}
+    request = ApiCall("ec2", "DescribeInstances")
+    found = {}
     for batch in _batches(instances):
         which = [{"Name": "instance-id", "Values": batch}]
         for reservation in _items(aws, request, "Reservations", Filters=which):

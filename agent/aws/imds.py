@@ -181,7 +181,8 @@ class Imds:
         return self._token
 
     def _request(self, what: str, method: str, path: str, headers: Mapping[str, str]) -> tuple[int, str]:
-        started, result = perf_counter(), "ok"
+        started = perf_counter()
+        result = "ok"
         try:
             status, text = self._fetch(what, method, path, headers)
             result = {200: "ok", 404: "not-found"}.get(status, str(UnknownReason.FAILED))

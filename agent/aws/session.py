@@ -173,7 +173,8 @@ class Aws:
         return self._attempt(request, parameters, limit)
 
     def _attempt(self, request: ApiCall, parameters: Mapping[str, Any], limit: Limit) -> Mapping[str, Any]:
-        started, result = perf_counter(), "ok"
+        started = perf_counter()
+        result = "ok"
         try:
             return self._send(request, parameters, limit)
         except (BotoCoreError, ClientError, HTTPError, ResponseParserError, ValueError, KeyError) as error:
@@ -220,7 +221,8 @@ class Aws:
         **_: object,
     ) -> None:
         """Count a finished request of the bulk client. Handles botocore's `response-received` event."""
-        operation, error = event_name.rpartition(".")[2], exception
+        operation = event_name.rpartition(".")[2]
+        error = exception
         if error is None and parsed_response["ResponseMetadata"]["HTTPStatusCode"] >= 300:
             error = ClientError(parsed_response, operation)
         result = "ok" if error is None else _result(translate_error(error, ApiCall("s3", operation)))

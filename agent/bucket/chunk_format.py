@@ -26,10 +26,12 @@ HEADER_BYTES = 4096
 
 def encode(chunk: Chunk) -> bytes:
     """Return the chunk as it is stored. Raise ValueError if it is too large to be read again."""
-    pack, parts = LENGTH.pack, list[bytes]()
+    pack = LENGTH.pack
+    parts = list[bytes]()
     for entry in chunk.entries:
         parts += (pack(len(entry)), entry)
-    plain, header = b"".join(parts), chunk.header.to_json().encode()
+    plain = b"".join(parts)
+    header = chunk.header.to_json().encode()
     packed = zstandard.ZstdCompressor(level=1).compress(plain)
     CHUNK.check(max(len(plain), HEADER_BYTES + len(packed)))
     checksums = google_crc32c.value(header), google_crc32c.value(packed)

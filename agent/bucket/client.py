@@ -78,7 +78,8 @@ class S3Bucket:
 
     def _lifecycle_fault(self) -> BucketUnsound | None:
         """Check that no lifecycle rule can expire a record, which would let agents form a second cluster."""
-        rules, bucket = self._lifecycle_rules(), self._objects.bucket
+        rules = self._lifecycle_rules()
+        bucket = self._objects.bucket
         found = rule_for_backups(rules, self._root + SNAPSHOTS)
         if found is not None:
             log.warning("lifecycle rule %r of bucket %s %s snapshots, the newest included", found[0], bucket, found[1])

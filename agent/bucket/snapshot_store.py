@@ -128,7 +128,8 @@ class SnapshotStore:
     def _verify(self, key: str, sent: Uploaded, checksum: str) -> None:
         """Raise unless S3 holds exactly what was sent."""
         objects = self._objects
-        request, params = objects.request("HeadObject", key), {"Bucket": objects.bucket, "Key": objects.root + key}
+        request = objects.request("HeadObject", key)
+        params = {"Bucket": objects.bucket, "Key": objects.root + key}
         answer = objects.aws.call(request, ChecksumMode="ENABLED", **params)
         if answer.get("ContentLength") != sent.stored_bytes:
             message = f"{key}: S3 holds {answer.get('ContentLength')} bytes of {sent.stored_bytes}"
@@ -231,7 +232,8 @@ class SnapshotStore:
 
     def _contents(self, key: str, wanted: Uploaded, on_bytes: OnBytes = lambda _: None) -> Generator[bytes, None, None]:
         """Yield the decompressed snapshot. Raise `Refused` unless it matches `wanted`."""
-        source, what = self._source(key), f"s3://{self._objects.bucket}/{self._objects.root}{key}"
+        source = self._source(key)
+        what = f"s3://{self._objects.bucket}/{self._objects.root}{key}"
         try:
             size, etag = source.size_and_etag()
         except NotFound as error:

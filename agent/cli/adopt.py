@@ -67,7 +67,8 @@ def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     if args.targets == [handover.STATUS]:
         tls = client_tls_files(settings)
         return handover_status.show(read_facts(clients), Direction.ADOPT, tls, args.via, as_json=args.json)
-    endpoints, record = [ClientUrl(each) for each in args.targets], clients.bucket.head(None)
+    endpoints = [ClientUrl(each) for each in args.targets]
+    record = clients.bucket.head(None)
     if record is not None and endpoints:
         _refuse_another_cluster(clients, record, endpoints)
     entry = applying_to(record, clients.bucket.handover())
@@ -84,7 +85,8 @@ def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
 
 def _refuse_another_cluster(clients: HandoverClients, record: GenerationRecord, urls: Sequence[ClientUrl]) -> None:
     """A group adopts one cluster: the one that its record names, or that it has released."""
-    formed, entry = clients.bucket.formed(record.generation), applying_to(record, clients.bucket.handover())
+    formed = clients.bucket.formed(record.generation)
+    entry = applying_to(record, clients.bucket.handover())
     hint = "nothing was changed; adopt with a new group, with its own cluster.name or storage.prefix"
     if not record.is_adopted and (entry is None or entry.phase is not Phase.HANDED_OVER):
         raise Refused(f"this group has a cluster already (generation {record.generation}): {hint}")
@@ -110,11 +112,13 @@ def _begin(
     _refuse_failures(old)
     if not args.yes:
         confirm("yes", yes=False)
-        before, old = old.findings, examine(probe=True)
+        before = old.findings
+        old = examine(probe=True)
         print(*finding.lines(each for each in old.findings if each not in before), sep="\n")
         _refuse_failures(old)
     assert old.membership is not None, "without a member list a check fails"
-    clients, urls = handover.handover_clients(settings, operator), list(old.client_urls.values())
+    clients = handover.handover_clients(settings, operator)
+    urls = list(old.client_urls.values())
     if record is None:
         write_record(clients, operator.me, old.membership, old.client_urls)
     first = [] if record else [f"write the record of generation 1 for cluster {old.membership.cluster_id}"]

@@ -234,7 +234,8 @@ class AuthSwitch:
 
     def _verify(self, facts: AuthFacts, timeout: timedelta, hint: str) -> None:
         """Wait until each agent has reached a quorum in a round that began after this call."""
-        end, waiting = self.clock.now() + timeout, facts.to_verify
+        end = self.clock.now() + timeout
+        waiting = facts.to_verify
         first: dict[str, AgentAuth] = {}
         while True:
             for name, said in self._ask_all(waiting).items():

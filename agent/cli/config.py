@@ -94,7 +94,8 @@ def config_check(args: argparse.Namespace) -> int:
 
 def _check_etcd_flags(settings: Settings) -> tuple[list[Problem], list[str]]:
     """Return the flags of `etcd.extra` that the installed etcd rejects, and notes on what could not be checked here."""
-    extra, binary = dict(settings.etcd.extra), settings.etcd.binary
+    extra = dict(settings.etcd.extra)
+    binary = settings.etcd.binary
     if not extra:
         return [], []
     from agent.host.client import EtcdBinary

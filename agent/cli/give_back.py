@@ -78,7 +78,8 @@ def _endpoint(text: str) -> ClientUrl:
 
 def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     check_tls_arguments(parser, args)
-    prefix, settings = key_bytes(args.prefix, args), load_settings(args)
+    prefix = key_bytes(args.prefix, args)
+    settings = load_settings(args)
     snapshots = Snapshots(settings)
     with ExitStack() as stack:
         tls = tls_files(args) or client_tls_files(settings)

@@ -40,7 +40,8 @@ class Target:
         status = try_read(partial(self.etcd.status, self.endpoint))
         if isinstance(status, Unknown):
             return [*found, f"warning: check that the database has room for the keys: its size is {status}."]
-        needed, room = stored_bytes * PAGE_OVERHEAD, max(0, self.quota_bytes - status.db_size_bytes)
+        needed = stored_bytes * PAGE_OVERHEAD
+        room = max(0, self.quota_bytes - status.db_size_bytes)
         if any(AlarmKind.NOSPACE in each for each in status.errors):
             raise Refused("nothing was changed: etcd refuses writes, because of the alarm NOSPACE: see `status`")
         if needed > room:

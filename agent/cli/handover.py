@@ -192,7 +192,8 @@ def follow(
     """Run the steps and print each, after those that are `done` already. Raise a CallError if they stop short."""
     for text in done:
         print(f"step: {text}", flush=True)
-    steps, results = len(done), _news(clients, run(clients, request, facts, endpoints), args.timeout)
+    steps = len(done)
+    results = _news(clients, run(clients, request, facts, endpoints), args.timeout)
     while steps != args.steps:
         try:
             chosen, now = next(results)

@@ -138,7 +138,8 @@ def _local_changes(root: Path, cluster: str) -> tuple[Change, ...] | Unknown:
 
 
 def _read(bucket: S3Bucket | Unknown, local: tuple[Change, ...] | Unknown) -> History:
-    history, has_generations = History(), False
+    history = History()
+    has_generations = False
     if isinstance(bucket, Unknown):
         history.add("the bucket", [bucket])
     else:
@@ -173,7 +174,8 @@ def _snapshots(bucket: S3Bucket) -> Read:
 
 
 def _restore_tests(bucket: S3Bucket) -> Read:
-    now, records = SystemClock().wall(), bucket.restore_tests(RESTORE_TESTS)
+    now = SystemClock().wall()
+    records = bucket.restore_tests(RESTORE_TESTS)
     return [each if isinstance(each, Unknown) else timeline.of_restore_test(each, now) for each in records]
 
 

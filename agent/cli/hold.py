@@ -61,7 +61,8 @@ def _hold(args: argparse.Namespace) -> int:
     if args.state == "on" and not args.why.strip():
         print("etcd-asg-agent: hold on needs --why, so that other operators see the reason", file=sys.stderr)
         return EXIT_USAGE
-    store, who = bucket_only(load_settings(args)).bucket, args.who or whoami()
+    store = bucket_only(load_settings(args)).bucket
+    who = args.who or whoami()
     return hold(store, args.state, who, args.why, SystemClock().wall().replace(microsecond=0), as_json=args.json)
 
 

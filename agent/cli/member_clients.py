@@ -156,7 +156,8 @@ def read_tables_via(via: str, host: str, timeout: timedelta = VIA_TIMEOUT) -> st
     if not any("{host}" in each for each in words):
         raise Unavailable(UnknownReason.OURS, f"--via lacks {{host}}: write {VIA_EXAMPLE}")
     command = [*(each.replace("{host}", host) for each in words), "cat", *map(str, sockets.TABLES)]
-    said, seconds = f"`{shlex.join(command)}`", timeout.total_seconds()
+    said = f"`{shlex.join(command)}`"
+    seconds = timeout.total_seconds()
     try:
         done = run_program(command, seconds)
     except subprocess.TimeoutExpired as error:

@@ -40,7 +40,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def show_members(args: argparse.Namespace) -> int:
     wired = wire(load_settings(args))
     planned = plan_round(wired)
-    o, handover = planned.observation, current_handover(planned.observation, planned.memory)
+    o = planned.observation
+    handover = current_handover(planned.observation, planned.memory)
     if isinstance(found := o.membership, Membership):
         urls = {each.id: url for each in found.members if (url := wired.policy.client_url_of(each))}
         rows = _rows(wired, found.members, urls, handover)

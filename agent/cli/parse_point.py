@@ -83,7 +83,8 @@ def describe_point(point: Point) -> str:
     """Return the point in words. A time names its zone, and is repeated in UTC."""
     if isinstance(point, AtRevision):
         return f"revision {point.revision}"
-    time, in_utc = point.time, f"{point.time.astimezone(UTC):%F %X} UTC"
+    time = point.time
+    in_utc = f"{point.time.astimezone(UTC):%F %X} UTC"
     if not time.utcoffset():
         return in_utc
     return f"{time:%F %X} {time.tzinfo if isinstance(time.tzinfo, ZoneInfo) else time.tzname()} ({in_utc})"

@@ -59,10 +59,8 @@ def show_plan(args: argparse.Namespace) -> int:
     wired = wire(load_settings(args))
     planned = plan_round(wired)
     if args.json:
-        status, volumes = (
-            describe.round_status(planned, judge(planned, wired.policy)),
-            kept_volumes(planned, wired.policy),
-        )
+        status = describe.round_status(planned, judge(planned, wired.policy))
+        volumes = kept_volumes(planned, wired.policy)
         print(json.dumps(status if volumes is None else {**status, "volumes": plain(volumes)}, indent=2))
         return 0
     for line in plan_lines(planned, wired.policy, verbose=args.verbose):
@@ -100,7 +98,8 @@ def kept_volumes(planned: Round, policy: Policy) -> Volumes | None:
     o = planned.observation
     if isinstance(o.volumes, Unknown) or not o.volumes:
         return None
-    roster, view = Roster().after(planned, policy), view_of(planned, None, policy)
+    roster = Roster().after(planned, policy)
+    view = view_of(planned, None, policy)
     statuses = {each.client_url: o.answers.of.get(each.id, NOT_ASKED) for each in roster.members}
     agents: dict[str, AgentAnswer] = {o.me.instance: AgentAnswer(AgentState.RUNNING, view)}
     evidence = Evidence(o.wall, policy, o.me.instance, roster, facts_of(planned, roster), statuses, agents)

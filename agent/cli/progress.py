@@ -37,7 +37,8 @@ def progress(
         yield lambda _: None
         return
     stream, label = unfiltered(stream), one_line(label)
-    began, shown = elapsed(), [-REDRAW_SECONDS]
+    began = elapsed()
+    shown = [-REDRAW_SECONDS]
 
     def on_bytes(done: int) -> None:
         now = elapsed() - began

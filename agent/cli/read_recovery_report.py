@@ -102,7 +102,8 @@ def read_recovery_report(clients: RecoveryClients) -> RecoveryReport:
     bucket, policy = clients.bucket, clients.policy
     head = bucket.head(None)
     generation = FIRST_GENERATION if head is None else head.generation
-    formed, filed = bucket.formed(generation) if head else None, bucket.reports(generation)
+    formed = bucket.formed(generation) if head else None
+    filed = bucket.reports(generation)
     exclusions = bucket.exclusions(generation) if head else ()
     listed = bucket.snapshots()
     manifest = _newest_manifest(bucket, head, listed)

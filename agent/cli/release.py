@@ -80,10 +80,8 @@ def _release(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     settings = load_settings(args)
     _refuse_unfit_urls(newcomers, settings)
     operator = operator_clients(settings)
-    clients, request = (
-        handover.handover_clients(settings, operator),
-        handover.request_of(args, Direction.RELEASE, newcomers),
-    )
+    clients = handover.handover_clients(settings, operator)
+    request = handover.request_of(args, Direction.RELEASE, newcomers)
     if args.targets == [handover.STATUS]:
         tls = client_tls_files(settings)
         return handover_status.show(read_facts(clients), Direction.RELEASE, tls, args.via, as_json=args.json)
@@ -127,7 +125,8 @@ def _how_to_start(settings: Settings, learner: Member, facts: Facts) -> Iterator
 
 def etcd_flags(settings: Settings, name: str, learner: Member, membership: Membership) -> list[str]:
     """Return the flags with which an agent would start this member, apart from its disk and its metrics port."""
-    peer_url, others = learner.peer_urls[0], (each for each in membership.members if each != learner)
+    peer_url = learner.peer_urls[0]
+    others = (each for each in membership.members if each != learner)
     host = urlsplit(peer_url).hostname or ""
     cluster = ((name, peer_url), *((each.name or str(each.id), url) for each in others for url in each.peer_urls))
     etcd = replace(etcd_settings(settings, host, Path()), peer_port=urlsplit(peer_url).port or 0)

@@ -66,7 +66,8 @@ def replay_to(tasks: ArchiveTasks, point: Point) -> Iterator[ReplayedPoint]:
         if replay.stopped:
             best = f"the nearest point before it is --at {database.revision}"
             raise Refused(f"{describe_point(point)} cannot be reached: {replay.stopped}; {best}")
-        at, warnings = replay.facts.at, tuple[str, ...]()
+        at = replay.facts.at
+        warnings = tuple[str, ...]()
         if isinstance(point, AtTime):
             following = tasks.chunks.header(wanted.generation, wanted.number + 1)
             readable = following if isinstance(following, ChunkHeader) else None

@@ -156,7 +156,8 @@ def _lines(tokens: list[Token], page: Path, width: int) -> Iterator[str]:
             case "heading_open":
                 yield from (words(following), "=-"[token.tag > "h2"] * min(width, len(words(following))))
             case "list_item_open":
-                indent, bullet = indent + "   ", f"{token.info}{token.markup}".ljust(2) + " "
+                indent = indent + "   "
+                bullet = f"{token.info}{token.markup}".ljust(2) + " "
             case "list_item_close":
                 indent = indent[:-3]
             case "paragraph_open":
@@ -193,7 +194,8 @@ def _inline(inline: Token, page: Path) -> str:
         if token.type == "code_inline":
             text += f"`{token.content.replace(' ', UNBROKEN)}`"
         elif token.type == "link_open":
-            link, start = str(token.attrs["href"]), len(text)
+            link = str(token.attrs["href"])
+            start = len(text)
         elif token.type == "link_close":
             link = page.name + link if link.startswith("#") else link
             link = link.removeprefix(f"{RUNBOOK}#")

@@ -198,7 +198,8 @@ def _restore_test(args: argparse.Namespace) -> int:
     from agent.daemon.wiring import bucket_only, wire
 
     settings = load_settings(args)
-    clients, wired = bucket_only(settings), wire(settings)
+    clients = bucket_only(settings)
+    wired = wire(settings)
     refuse_if_agent_is_busy(settings)
     return restore_test(clients.bucket, wired.tasks, args.name, wired.me.instance, as_json=args.json)
 
@@ -208,7 +209,8 @@ def _restore_test(args: argparse.Namespace) -> int:
 
 def show_list(bucket: SnapshotBucket, installed: str = "", *, chunks: ChunkStore | None = None, as_json: bool) -> int:
     """Print all snapshots, newest first. `installed` is the local etcd version, or "" if unknown."""
-    head, listed = bucket.head(None), bucket.snapshots()
+    head = bucket.head(None)
+    listed = bucket.snapshots()
     best = latest(head, listed)
     too_new = "" if best is None else _too_new(bucket, best, installed)
     manifests = _readable_manifests(bucket, listed)
@@ -334,7 +336,8 @@ def _cells(row: dict[str, Any]) -> Iterable[str]:
 
 def verify(bucket: SnapshotBucket, verifier: Verifier, which: str | None, *, mark: bool, as_json: bool) -> int:
     """Download and check one snapshot, or all that have a manifest if `which` is None."""
-    head, listed = bucket.head(None), bucket.snapshots()
+    head = bucket.head(None)
+    listed = bucket.snapshots()
     every = [each.name for each in listed if each.committed]
     names = sorted(every, reverse=True) if which is None else [resolve_name(which, head, listed)]
     results = []
@@ -382,10 +385,12 @@ def prune(
     bucket: SnapshotBucket, policy: Policy, *, chunks: ChunkStore | None = None, dry_run: bool, as_json: bool
 ) -> int:
     """Delete the snapshots that the retention settings do not keep, and print why the others are kept."""
-    head, listed = bucket.head(None), bucket.snapshots()
+    head = bucket.head(None)
+    listed = bucket.snapshots()
     if head is None:
         raise Refused("there is no generation in the bucket, so any snapshot may be needed: nothing was deleted")
-    to_delete, to_keep = expired(listed, head, policy), kept_for(listed, head, policy)
+    to_delete = expired(listed, head, policy)
+    to_keep = kept_for(listed, head, policy)
     if not dry_run and to_delete:
         bucket.expire(to_delete)
     left = [each for each in listed if each.name not in to_delete]
@@ -435,7 +440,8 @@ def _local_voter(wired: Wired) -> tuple[GenerationNumber, MemberStatus]:
 
     Data with another cluster ID was restored manually. It belongs to no generation, so no agent restores it on its own.
     """
-    clients, disk = wired.clients, wired.clients.host.disk()
+    clients = wired.clients
+    disk = wired.clients.host.disk()
     assert isinstance(disk, Disk)
     if disk.identity is None:
         raise Refused("this instance has no member: take the snapshot on another instance")
@@ -473,7 +479,8 @@ def take(tasks: SnapshotTasks, generation: GenerationNumber, expected_bytes: int
 
 def take_at(replayed: ReplayedPoint, *, as_json: bool) -> int:
     """Store a point in time as a snapshot and print its manifest."""
-    reached, manifest = replayed.reached, replayed.store()
+    reached = replayed.reached
+    manifest = replayed.store()
     for warning in reached.warnings:
         print(one_line(f"warning: {warning}"), file=sys.stderr)
     if as_json:

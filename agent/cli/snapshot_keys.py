@@ -121,7 +121,8 @@ def _export(args: argparse.Namespace) -> int:
 
 
 def _diff(args: argparse.Namespace) -> int:
-    wanted, snapshots = starting_with(key_bytes(args.prefix, args)), Snapshots(load_settings(args))
+    wanted = starting_with(key_bytes(args.prefix, args))
+    snapshots = Snapshots(load_settings(args))
     snapshots.resolve(args.second)  # a wrong name should not cost a download
     counts = Counter[Kind]()
     with snapshots.open(args.first, wanted) as first, snapshots.open(args.second, wanted) as second:

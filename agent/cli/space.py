@@ -65,15 +65,18 @@ def _separator(text: str) -> bytes:
 
 
 def _space(args: argparse.Namespace) -> int:
-    prefix, settings = key_bytes(args.prefix, args), load_settings(args)
-    snapshots, source = Snapshots(settings), Source(args.snapshot)
+    prefix = key_bytes(args.prefix, args)
+    settings = load_settings(args)
+    snapshots = Snapshots(settings)
+    source = Source(args.snapshot)
     since = _earlier(snapshots, snapshots.resolve(source), args.since)
     with ExitStack() as stack:
         now = stack.enter_context(snapshots.open(source, lambda _: True))
         then = None if since is None else stack.enter_context(snapshots.open(Source(str(since)), starting_with(prefix)))
         if then is not None and (then.as_of, then.name) >= (now.as_of, now.name):
             raise Refused(f"{then.name} is not earlier than {now.name}: pass --since with an older one, or `{NONE}`")
-        shape, quota = Shape(args.depth, args.top, args.separator), settings.etcd.quota_backend_bytes
+        shape = Shape(args.depth, args.top, args.separator)
+        quota = settings.etcd.quota_backend_bytes
         report = space_report(now, then, prefix, shape, quota)
     print(json.dumps(_document(report), indent=2) if args.json else "\n".join(lines(report, SystemClock().wall())))
     return 0
@@ -112,7 +115,8 @@ def _facts(r: SpaceReport, now: datetime) -> Iterator[tuple[str, list[str]]]:
     alone, both = size(r.defragmentation_frees_bytes), size(r.both_free_bytes)
     yield "defragmentation", [f"would shrink the file by about {alone}, or by {both} after a compaction"]
     if r.earlier is not None:
-        grown, period = database.in_use_bytes - r.earlier.size.in_use_bytes, duration(database.at - r.earlier.size.at)
+        grown = database.in_use_bytes - r.earlier.size.in_use_bytes
+        period = duration(database.at - r.earlier.size.at)
         yield "growth", [f"{_signed(grown)} in use within {period}, since {r.earlier.name}"]
     yield "quota", [_forecast(r, now)]
 

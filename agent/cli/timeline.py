@@ -33,7 +33,8 @@ def of_change(change: Change) -> Entry:
 
 
 def of_generation(record: GenerationRecord) -> Entry:
-    cause, snapshot = CAUSES.get(record.cause.kind, f"with cause {record.cause.kind}"), record.seed
+    cause = CAUSES.get(record.cause.kind, f"with cause {record.cause.kind}")
+    snapshot = record.seed
     if record.cause.kind == "operator":
         evidence = record.cause.evidence
         cause += f" ({evidence.get('by') or 'an unknown operator'}: {evidence.get('why') or 'no reason given'})"

@@ -156,7 +156,8 @@ def _check_member(member: Member, peer_port: int, keys: Mapping[int, Keys]) -> H
 
     peers = {subject_of(each.peers.certificate): number for number, each in keys.items()}
     clients = {subject_of(each.clients.certificate): number for number, each in keys.items()}
-    name, plain = member.name or str(member), not all(map(is_tls, member.client_urls))
+    name = member.name or str(member)
+    plain = not all(map(is_tls, member.client_urls))
     url = urlsplit(next(filter(is_tls, member.client_urls), ""))
     if url.hostname is None or url.port is None:
         return Unchecked(name, ONLY_PLAIN if plain else "was never started", plain)

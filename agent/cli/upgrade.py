@@ -182,7 +182,8 @@ class Downgrader:
 
     def run(self, target: str, *, wait: bool) -> int:
         """Begin the downgrade unless it has begun, and follow it."""
-        older, cluster = minor_of(target), self.read()
+        older = minor_of(target)
+        cluster = self.read()
         assert older is not None
         if not is_one_step_back(cluster, older):
             raise Refused(
@@ -243,7 +244,8 @@ def _endpoint(cluster: Running) -> ClientUrl:
 def _progress(cluster: Running | Unknown, stage: Downgrade | None, older: Minor) -> str:
     if isinstance(cluster, Unknown):
         return f"Waiting: {cluster.detail}"
-    line, needs = dotted(older), f"Until this command is done, a lost quorum needs etcd {dotted(next_minor(older))}."
+    line = dotted(older)
+    needs = f"Until this command is done, a lost quorum needs etcd {dotted(next_minor(older))}."
     if stage is Downgrade.CONVERTING:
         return f"Waiting until every member answers and has converted its data for etcd {line}."
     if stage is Downgrade.SNAPSHOT_DUE:

@@ -17,8 +17,10 @@ from agent.telemetry.recovery import judge
 
 def status_without_agent(settings: Settings, state: AgentState) -> dict[str, Any]:
     """Read what the agent would, and change nothing. Raise Unavailable if IMDS does not answer."""
-    wired, history = wire(settings), known_or(history_file.read(settings.etcd.data_root), ())
-    summariser, planned = Summariser(wired.policy, lambda: state, history), plan_round(wired)
+    wired = wire(settings)
+    history = known_or(history_file.read(settings.etcd.data_root), ())
+    summariser = Summariser(wired.policy, lambda: state, history)
+    planned = plan_round(wired)
     summariser.note(planned, judge(planned, wired.policy), carried_out=False)
     summary = summariser.refresh(witnesses(settings, wired), watched=True)
     return {

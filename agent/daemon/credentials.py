@@ -15,7 +15,8 @@ from agent.system.clock import SystemClock
 def credentials_of(settings: Settings) -> Credentials:
     """Return the users of the certificate and of the password, as their files are now."""
     certificate_user, login_user, problem = None, None, ""
-    files, password = client_tls_files(settings), login(settings)
+    files = client_tls_files(settings)
+    password = login(settings)
     if files is not None and files.cert is not None:
         from agent.tls.signing import common_name_of  # late, because the signing library costs memory
 

@@ -213,7 +213,8 @@ def _wire_when_possible(startup: _Startup, reporter: Reporter) -> Wired | None:
 
     A waiting agent reports itself to systemd as ready, so that units ordered after it do not wait for IMDS.
     """
-    notified, repeats = False, Repeats()
+    notified = False
+    repeats = Repeats()
     while not startup.stop.is_set():
         try:
             return wire(startup.settings, startup.metrics, startup.stop)

@@ -31,7 +31,8 @@ def shipping(shipper: Shipper | None, on_exception: OnException) -> Iterator[Non
 
 
 def _run(shipper: Shipper | None, stop: threading.Event, on_exception: OnException) -> None:
-    log, clock = ShippingLog(), SystemClock()
+    log = ShippingLog()
+    clock = SystemClock()
     while shipper is not None and not stop.is_set():
         pause = attempt(Where.OTHER, shipper.step, on_exception)
         attempt(Where.TELEMETRY, partial(log.note, shipper.state(), clock.now()), on_exception)

@@ -82,7 +82,8 @@ class Summariser:
 
     def note(self, round_: Round, proof: Lost | NotProven | None, *, carried_out: bool = True) -> bool:
         """Take in a round. Return whether it shows something that the summary should show without delay."""
-        view, before = rounds.view_of(round_, proof, self._policy), self._view
+        view = rounds.view_of(round_, proof, self._policy)
+        before = self._view
         if before is not None and isinstance(round_.decision.action, FileReport):
             view = replace(view, activity=before.activity)  # a report interrupts a wait or an alert every few seconds
         made = changes.made_by(round_) if carried_out else None
@@ -104,7 +105,8 @@ class Summariser:
 
     def view(self) -> AgentView | None:
         """Return what this agent shares with the others, or None before its first round has ended."""
-        view, rows = self._view, () if self.summary is None else self.summary.members
+        view = self._view
+        rows = () if self.summary is None else self.summary.members
         if view is None:
             return None
         silent = tuple((row.member, row.silent_since) for row in rows if row.member and row.silent_since)
@@ -119,7 +121,8 @@ class Summariser:
 
     def is_listed(self) -> bool:
         """Return whether the other agents' summaries have a row for this instance, or no instance is known yet."""
-        view, listed = self._view, targets(self._roster, self._facts)
+        view = self._view
+        listed = targets(self._roster, self._facts)
         return view is None or not listed or any(each.instance == view.instance for each in listed)
 
     def hold_changed(self) -> bool:
@@ -130,7 +133,8 @@ class Summariser:
 
     def refresh(self, ask: Witnesses, *, watched: bool) -> Summary | None:
         """Return a new summary, or None before the first round. `watched` means that an operator waits for it."""
-        last, roster = self._round, self._own(self._roster)
+        last = self._round
+        roster = self._own(self._roster)
         if last is None:
             return None
         me = last.observation.me.instance
@@ -142,7 +146,8 @@ class Summariser:
         roster, statuses = self._ask_members(ask, roster, last)
         pending: list[Future[Any]] = [*reads, *asked.values()]
         wait(pending, max(0.0, deadline - perf_counter()))
-        agents, now = {name: each.result() for name, each in asked.items() if each.done()}, ask.wall()
+        agents = {name: each.result() for name, each in asked.items() if each.done()}
+        now = ask.wall()
         views = [each.view for each in agents.values() if each.view is not None and each.view.at <= now + CLOCK_SKEW]
         self._absorb(
             [*(read.result() for _, read in self._reads.values() if read.done()), *(v.facts for v in views)], now
@@ -204,7 +209,10 @@ class Summariser:
 
     def _start_reads(self, ask: Witnesses, last: Round, *, watched: bool) -> Iterator[Future[Facts]]:
         """Start the reads that are due, unless the previous one is still running."""
-        now, facts, memory, members = ask.wall(), self._facts, last.memory, self._roster.instances
+        now = ask.wall()
+        facts = self._facts
+        memory = last.memory
+        members = self._roster.instances
 
         def fleet() -> Facts:
             with_volume = [each.instance for each in facts.volumes.used] if facts.volumes else []
@@ -240,7 +248,8 @@ class Summariser:
         if self._is_nearly_full(last):
             wanted["largest_prefix"] = (partial(_largest_prefix, ask, now), SAMPLE_EVERY)
         for name, (read, every) in wanted.items():
-            known, tried = getattr(facts, name), self._reads.get(name)
+            known = getattr(facts, name)
+            tried = self._reads.get(name)
             fresh = known is not None and abs(now - known.read_at) < every
             if not fresh and (tried is None or (tried[1].done() and abs(now - tried[0]) >= every)):
                 self._reads[name] = now, _started(partial(_or_no_facts, read, ask.on_exception))

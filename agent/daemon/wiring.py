@@ -246,7 +246,8 @@ def new_volume_size(settings: Settings) -> VolumeSize:
 
 def volume_clients(settings: Settings, say: Callable[[str], None]) -> tuple[Newcomer, VolumeClients]:
     """Build the clients of `volumes attach` and `volumes detach`. They do not read the data directory."""
-    clock, wanted_family = SystemClock(), wanted(settings.etcd.address_family, None)
+    clock = SystemClock()
+    wanted_family = wanted(settings.etcd.address_family, None)
     imds = Imds(endpoint_from(os.environ), wanted=lambda: wanted_family)
     retrying = Retrying(
         retry=retry_if_exception_type(Unavailable), stop=stop_after_delay(IMDS_WAIT), wait=wait_fixed(1), reraise=True
@@ -255,7 +256,8 @@ def volume_clients(settings: Settings, say: Callable[[str], None]) -> tuple[Newc
     assert me.location is not None
     region = os.environ.get("AWS_REGION") or me.location.region
     aws = aws_session(settings, region, NullCounter(), family_of(me.private_ip))
-    bucket, cloud = _bucket(settings, aws)[0], cloud_client(settings, aws, me)
+    bucket = _bucket(settings, aws)[0]
+    cloud = cloud_client(settings, aws, me)
     newcomer = Newcomer(me.instance, me.zone, volume_owner(settings), settings.timing.volume_wait)
     return newcomer, VolumeClients(clock, ebs_client(settings, aws), bucket, cloud, imds, say)
 
@@ -299,8 +301,10 @@ def witnesses(settings: Settings, wired: Wired, on_exception: OnException = rera
         listens_at = wired.other_addresses().get(address) if only_ipv4 and ":" in address else address
         return AgentAnswer(AgentState.UNKNOWN) if listens_at is None else ask_for_view(settings, listens_at)
 
-    etcd, cloud = _etcd(settings, NullCounter()), cloud_client(settings, wired.aws, wired.me)
-    wall, statements = wired.clients.clock.wall, statements_for(Feature.LOG_ARCHIVE, iam_scope(settings))
+    etcd = _etcd(settings, NullCounter())
+    cloud = cloud_client(settings, wired.aws, wired.me)
+    wall = wired.clients.clock.wall
+    statements = statements_for(Feature.LOG_ARCHIVE, iam_scope(settings))
     data = DataRoot(settings.etcd.data_root, SystemClock(), boot_id="").data
     ask = Witnesses(etcd, wired.clients.bucket, cloud, ask_agent, wall, on_exception, archive_statements=statements)
     return replace(ask, largest_prefix=lambda: largest_prefix_in(data / "member" / "snap" / "db"))
@@ -315,13 +319,16 @@ def bucket_only(settings: Settings) -> BucketClients:
 def operator_clients(settings: Settings) -> OperatorClients:
     """Build an operator's clients. Raise Refused if this is not an instance and `discovery.tags` is empty."""
     aws = aws_session(settings, _region(settings), NullCounter())
-    me, tags = _me_or_operator(settings), settings.discovery.tags
+    me = _me_or_operator(settings)
+    tags = settings.discovery.tags
     if me is OPERATOR and not tags:
         hint = "set discovery.tags, or run this on an instance of the cluster"
         raise Refused(f"cannot tell which instances belong to the cluster: {hint}", UnknownReason.OURS)
     bucket, store = _bucket(settings, aws)
-    agent_policy, scheme = policy(settings), settings.peer_scheme
-    cloud, etcd = cloud_client(settings, aws, OPERATOR if tags else me), _etcd(settings, NullCounter())
+    agent_policy = policy(settings)
+    scheme = settings.peer_scheme
+    cloud = cloud_client(settings, aws, OPERATOR if tags else me)
+    etcd = _etcd(settings, NullCounter())
     etcd.others = lambda: cloud.others
     return OperatorClients(
         bucket=bucket,
@@ -377,7 +384,8 @@ def aws_session(settings: Settings, region: str, counter: CallCounter, family: F
 
 def cloud_client(settings: Settings, aws: Aws, me: Me) -> AddressedCloud:
     """Return the EC2 and Auto Scaling client. It gives instance addresses in the family that the local etcd uses."""
-    instance, etcd = None if me is OPERATOR else me.instance, settings.etcd
+    instance = None if me is OPERATOR else me.instance
+    etcd = settings.etcd
     family = family_of(me.private_ip) if me.private_ip else wanted(etcd.address_family, None).family or Family.IPV4
     return AddressedCloud(aws, instance, family, settings.discovery.tags, settings.autoscaling.hooks)
 

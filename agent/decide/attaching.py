@@ -235,7 +235,8 @@ def _own_volume(me: Newcomer, facts: Facts, volumes: tuple[EbsVolume, ...], prog
 
 def _request(me: Newcomer, volumes: tuple[EbsVolume, ...], progress: Progress) -> Step | None:
     """Return the step for an attachment that was requested and that the listing does not show."""
-    requested, is_overdue = progress.requested, progress.has_waited(Topic.ATTACHMENT, me.ec2_timeout)
+    requested = progress.requested
+    is_overdue = progress.has_waited(Topic.ATTACHMENT, me.ec2_timeout)
     if requested is None:
         return None
     if progress.accepted and is_overdue:

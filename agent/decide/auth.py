@@ -57,7 +57,8 @@ class AuthFacts:
 def auth_blockers(facts: AuthFacts) -> Iterator[str]:
     """Yield each reason against switching authentication on, with its fix."""
     for member in facts.membership.members:
-        status, said = facts.statuses[member.id], facts.agents.get(member.name)
+        status = facts.statuses[member.id]
+        said = facts.agents.get(member.name)
         if isinstance(status, Unknown):
             yield f"member {member} does not answer ({status.detail}): wait until `status` shows a healthy cluster"
         elif said is None:

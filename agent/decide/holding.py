@@ -57,7 +57,8 @@ def reason_to_pause(o: Observation, memory: Memory) -> Hold | Unknown | None:
 
     A terminating instance does not wait for EC2: if it ends as a voter, the quorum may be lost.
     """
-    hold, never_read = current_hold(o, memory), isinstance(o.fleet, Unknown) and memory.ec2.known_fleet is None
+    hold = current_hold(o, memory)
+    never_read = isinstance(o.fleet, Unknown) and memory.ec2.known_fleet is None
     return TAGS_UNREAD if hold is None and never_read and memory.lifecycle.terminating_since is None else hold
 
 

@@ -53,7 +53,8 @@ def _why_it_stays(s: Situation, member: Member) -> str:
         where = f"{volume.volume} in {volume.zone}, last used by {volume.instance}"
         return f"while its volume may move to another instance, for up to timing.volume_wait ({where})"
     name = instance_of(member, s.record, s.memory.bucket.formed)
-    listing, read_at = s.memory.ec2.known_fleet, s.memory.ec2.last_described_at(name)
+    listing = s.memory.ec2.known_fleet
+    read_at = s.memory.ec2.last_described_at(name)
     until = "until its instance is terminated"
     if listing is None or read_at is None or read_at < s.memory.cluster.silent_since.get(member.id, read_at):
         return until

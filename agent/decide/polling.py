@@ -64,7 +64,8 @@ TRUST_EVERY = timedelta(seconds=30)
 
 def is_due(fact: str, every: timedelta | None, o: Observation, memory: Memory) -> bool:
     """Return whether the interval has passed since the last read of `fact`, and so has any backoff."""
-    last, backoff = memory.polling.asked_at.get(fact), memory.polling.backoffs.get(fact)
+    last = memory.polling.asked_at.get(fact)
+    backoff = memory.polling.backoffs.get(fact)
     if every is None or (backoff is not None and o.now < backoff.until):
         return False
     return last is None or o.now - last >= every
@@ -161,7 +162,8 @@ def snapshots_every(o: Observation, memory: Memory, policy: Policy) -> timedelta
     head, listed = memory.bucket.head, memory.snapshots.listed
     if head is None or listed is None or memory.snapshots.read_at is None:
         return policy.patient_interval
-    newest, age = newest_snapshot(head, listed), last_snapshot_age(head, listed)
+    newest = newest_snapshot(head, listed)
+    age = last_snapshot_age(head, listed)
     if newest is None or age is None:
         return policy.patient_interval
     if policy.nospace and _reports_nospace(o):

@@ -197,7 +197,8 @@ class Situation:
 
     def volume_of(self, member: Member) -> VolumeEntry | None:
         """Return the entry of the kept volume with this member's data, by the last read of the ledger."""
-        record, ledger = self.record, known_or(self.o.volumes, self.memory.bucket.volumes)
+        record = self.record
+        ledger = known_or(self.o.volumes, self.memory.bucket.volumes)
         return next((each for each in ledger if record and each.holds(member, record, self.memory.bucket.formed)), None)
 
     def proof_that_instance_ended(self, name: InstanceId, *, answers: bool, is_old: bool) -> str | None:
@@ -213,7 +214,8 @@ class Situation:
         lacks this instance comes from the wrong account or region. Without a listing, because a zone is impaired, only
         the instance's own state is a proof.
         """
-        listing, fleet = described(self.o.fleet), self.o.fleet
+        listing = described(self.o.fleet)
+        fleet = self.o.fleet
         if listing is None or name in ("", self.me.instance):
             return None
         instance = listing.find(name)

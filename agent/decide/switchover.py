@@ -60,7 +60,8 @@ def choose(c: Candidates, wanted: str | None) -> Transfer | NoTransfer:
 
 
 def _to_named(c: Candidates, leader: Member, wanted: str) -> Transfer | NoTransfer:
-    members, text = c.membership.members, wanted.strip().lower()
+    members = c.membership.members
+    text = wanted.strip().lower()
     begin_so = [each for each in members if text and (each.name.startswith(text) or str(each.id).startswith(text))]
     found = [each for each in begin_so if text in (each.name, str(each.id))] or begin_so
     if not found:
@@ -91,7 +92,8 @@ def why_unfit(c: Candidates, leader: Member, member: Member) -> str | None:
 
 
 def _why_shutting_down(fleet: FleetDescription, member: Member) -> str | None:
-    instance, lifecycle = fleet.find(member.name), fleet.lifecycle_of(member.name)
+    instance = fleet.find(member.name)
+    lifecycle = fleet.lifecycle_of(member.name)
     if phase_of(lifecycle) in TERMINATING_OR_IN_WARM_POOL:
         return f"is leaving its Auto Scaling group ({lifecycle})"
     if phase_of(lifecycle) is LifecyclePhase.REPLACING:

@@ -297,7 +297,8 @@ def _kept_in_aws(settings: Settings, aws: Aws, me: Me | Unknown) -> Iterator[Fin
     from agent.daemon.wiring import ebs_client, operators_volumes
     from agent.doctor.judging import kept_volumes
 
-    ebs, named = ebs_client(settings, aws), _named_volume(settings)
+    ebs = ebs_client(settings, aws)
+    named = _named_volume(settings)
     if not isinstance(named, Unknown) and not isinstance(me, Unknown):
         yield from kept_volumes.judge_own(named, known(partial(ebs.attached_to, me.instance)), me, ebs.owner)
     yield from kept_volumes.judge_places(known(lambda: operators_volumes(settings).inventory().items()))

@@ -46,7 +46,8 @@ def examine_old_cluster(
 ) -> OldCluster:
     """Run all checks. `tls` reads the cluster where the settings' certificates fail. Only `probe` writes to etcd."""
     assert endpoints, "without an endpoint there is nothing to examine"
-    facts, me = _read(settings, clients, endpoints, tls), clients.me
+    facts = _read(settings, clients, endpoints, tls)
+    me = clients.me
     fleet = known(lambda: clients.cloud.fleet(frozenset(), desired_capacity_too=True))
     misplaced = group.misplaced(None if me is OPERATOR else me.instance, fleet)
     membership = None if isinstance(facts.membership, Unknown) else facts.membership
@@ -120,5 +121,6 @@ def _probe(
     skipped = any(
         flag.endswith("peer-skip-client-san-verification") and value == "true" for flag, value in settings.etcd.extra
     )
-    peer_url, tls = clients.me.peer_url, _peer_tls(settings)
+    peer_url = clients.me.peer_url
+    tls = _peer_tls(settings)
     return probing.probe(clients.etcd, list(urls.values()), membership, peer_url, tls, checks_addresses=not skipped)

@@ -252,7 +252,8 @@ class EtcdClient:
 
     def authenticates(self, endpoint: ClientUrl) -> bool:
         """Return whether authentication is on, by a login without a name. AuthStatus would write to the raft log."""
-        link, nameless = self._links.to(endpoint), lib.etcdrpc.AuthenticateRequest()
+        link = self._links.to(endpoint)
+        nameless = lib.etcdrpc.AuthenticateRequest()
         try:
             self._call(link, link.authenticate, nameless, self._deadlines.read)
         except Unavailable as fault:
@@ -311,7 +312,8 @@ class EtcdClient:
         - Unavailable(UNAUTHENTICATED) if only a token is missing, which no member can issue without a leader.
         """
         link = self._links.dedicated(endpoint)
-        started, result = perf_counter(), "ok"
+        started = perf_counter()
+        result = "ok"
         try:
             yield from self._snapshot_chunks(link)
         except lib.grpc.RpcError as error:
@@ -433,7 +435,9 @@ class EtcdClient:
     def _send_status(self, endpoint: ClientUrl, link_to: Callable[[ClientUrl], Link]) -> Callable[[], MemberStatus]:
         """Send a Status request. Return a function that waits for the response and raises like `status`."""
         link = link_to(endpoint)
-        started, deadline, request = perf_counter(), self._deadlines.status, lib.wire.StatusRequest()
+        started = perf_counter()
+        deadline = self._deadlines.status
+        request = lib.wire.StatusRequest()
         metadata = self._tokens.metadata(endpoint)
         with _translate_closed_channel(link):
             future = link.status.call.future(request, timeout=deadline.total_seconds(), metadata=metadata)

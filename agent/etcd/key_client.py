@@ -66,7 +66,8 @@ class KeyClient(EtcdClient):
 
     def grant_lease(self, endpoint: ClientUrl, ttl_seconds: int) -> int:
         """Return the ID of a new lease."""
-        link, request = self._links.to(endpoint), lib.etcdrpc.LeaseGrantRequest(TTL=ttl_seconds)
+        link = self._links.to(endpoint)
+        request = lib.etcdrpc.LeaseGrantRequest(TTL=ttl_seconds)
         return int(self._call(link, link.lease_grant, request, self._deadlines.change).ID)
 
     @contextmanager

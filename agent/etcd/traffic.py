@@ -89,7 +89,8 @@ def connections_to(
         raise Unavailable(UnknownReason.FAILED, f"nothing listens on port {port} there: is etcd in a container?")
     wildcard = next((each for each in ANY if each in listeners), None)
     users = {(each.local, each.remote): each.user_id for each in sockets}
-    found, gateways = Counter[str](), set[str]()
+    found = Counter[str]()
+    gateways = set[str]()
     for each in at_port:
         listener = each.local[0] if each.local[0] in listeners else wildcard
         if each.state != ESTABLISHED or listener is None or each.remote in ignored:

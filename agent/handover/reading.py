@@ -52,8 +52,10 @@ def read_facts(
     record = bucket.head(None)
     if record is None:
         raise Refused(NO_RECORD, UnknownReason.OURS)
-    formed, last = bucket.formed(record.generation), bucket.handover()
-    entry, age = applying_to(record, last), last_snapshot_age(record, bucket.snapshots())
+    formed = bucket.formed(record.generation)
+    last = bucket.handover()
+    entry = applying_to(record, last)
+    age = last_snapshot_age(record, bucket.snapshots())
     fleet = try_read(lambda: clients.cloud.fleet(frozenset(), True))
     hold = _hold(bucket.hold(), fleet, record)
     addresses = () if isinstance(fleet, Unknown) else (each.private_ip for each in fleet.up if each.private_ip)

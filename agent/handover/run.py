@@ -79,7 +79,9 @@ def _has_returned(facts: Facts, removed: Collection[Member]) -> Refusal | None:
 
 
 def _carry_out(clients: HandoverClients, step: Step, facts: Facts) -> Step | Await:
-    change, etcd, via = step.change, clients.etcd, step.via or ClientUrl("")
+    change = step.change
+    etcd = clients.etcd
+    via = step.via or ClientUrl("")
     match change:
         case Handover():
             if not clients.bucket.write_handover(change):

@@ -86,7 +86,8 @@ class InstanceHost:
         return v2_requests_in(self._disk.data)
 
     def start_failure(self) -> StartFailure | None:
-        etcd, state = self._settings, self._supervisor.state()
+        etcd = self._settings
+        state = self._supervisor.state()
         ports = (etcd.client_port, etcd.peer_port, etcd.metrics_port)
         idle = isinstance(state, EtcdStopped) and self._disk.root.exists()  # the first identity file creates it
         found = find_failure(self._disk.root, etcd.private_ip, ports, self.etcd_version) if idle else None
@@ -136,7 +137,8 @@ class InstanceHost:
         other_ports = (etcd.client_port, etcd.metrics_port)
         if launch.known_at is not None and is_in_use(etcd.private_ip, launch.known_at, other_ports):
             launch = replace(launch, known_at=None)  # an unreachable member is better than one that cannot start
-        version, root = self.etcd_version(), self._disk.root
+        version = self.etcd_version()
+        root = self._disk.root
         environment = etcd_environment(launch, etcd, version)
         is_retry = _has_failed(self._supervisor.state())
         etcd_exit.discard_log_copy(root)

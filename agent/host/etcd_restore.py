@@ -162,7 +162,8 @@ def _is_needed(path: Path) -> bool:
 
 
 def _check_free_space(folder: Path, size_bytes: int) -> None:
-    free, wanted = shutil.disk_usage(folder).free, size_bytes + HEADROOM_BYTES
+    free = shutil.disk_usage(folder).free
+    wanted = size_bytes + HEADROOM_BYTES
     if free < wanted:
         detail = (
             f"{free / 1e6:.0f} MB are free on {folder}, and a copy that etcd can run on takes {wanted / 1e6:.0f} MB"

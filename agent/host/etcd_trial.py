@@ -52,7 +52,8 @@ def try_flags(
     """Return a verdict for each flag that etcd does not accept. Raise Unavailable or Refused if the trial fails."""
     if not extra and tls is None:
         return ()
-    run, minor = _run(binary, version, extra, tls), minor_of(version)
+    run = _run(binary, version, extra, tls)
+    minor = minor_of(version)
     unknown = [flag for flag, value in extra.items() if value and variable(flag) in run.unrecognized]
     ignored = [flag for flag in unknown if minor is None or not is_for_another_line(flag, extra, minor)]
     refused = () if run.failure is None else _bad_flags(binary, version, extra, tls)
@@ -89,7 +90,8 @@ def _run(binary: str, version: str, extra: Mapping[str, str], tls: ServerTls | N
         exit_code = _exit_code(binary, _environment(version, _without_side_effects(extra, log), tls, log.parent), log)
         if exit_code is not None and exit_code < 0:
             raise Unavailable(UnknownReason.FAILED, f"a trial of {binary} was ended by signal {-exit_code}")
-        output, last = log.read_text(errors="replace"), fatal_message(log) or f"exit code {exit_code}"
+        output = log.read_text(errors="replace")
+        last = fatal_message(log) or f"exit code {exit_code}"
     # for an unreadable token key file, the last message is only "invalid auth options"
     failure = next((message_of(minor) for minor in output.splitlines() if NO_ACCESS.search(minor)), last)
     unrecognized = frozenset(re.findall(rf"{UNRECOGNIZED}.*?(ETCD_\w+)=", output))

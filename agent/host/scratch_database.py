@@ -75,7 +75,8 @@ class ScratchDatabase:
 
     def with_entries(self, entries: Iterable[bytes]) -> ScratchDatabase:
         with translate_copy_errors("the archived log"), tempfile.TemporaryDirectory(dir=self.path.parent) as name:
-            data, result = Path(name) / "data", Path(f"{name}.db")
+            data = Path(name) / "data"
+            result = Path(f"{name}.db")
             database = data / "member" / "snap" / "db"
             (member, peer_url), token = MEMBERS[0], secrets.token_hex(8)
             tool = restore_tool(self.etcd.binary)
@@ -92,7 +93,8 @@ class ScratchDatabase:
 def require_room(folder: Path, size_bytes: int) -> int:
     """Return the bytes to spare after writing this many. Raise Refused if a member on that disk might run out."""
     with translate_copy_errors("the database to replay on"):
-        free, needed = shutil.disk_usage(folder).free, size_bytes + 2 * HEADROOM_BYTES
+        free = shutil.disk_usage(folder).free
+        needed = size_bytes + 2 * HEADROOM_BYTES
     if free < needed:
         why = f"{free / 1e6:.0f} MB are free on {folder}, and a replay takes {needed / 1e6:.0f} MB"
         raise Refused(why, UnknownReason.OURS)

@@ -93,7 +93,8 @@ def run_etcd_until(
 def _started(
     binary: str | Path, data_dir: Path, name: str, force_new_cluster: bool, extra: tuple[tuple[str, str], ...]
 ) -> Iterator[tuple[subprocess.Popen[bytes], ClientUrl]]:
-    found, ports = find_on_path(binary), _free_ports(3)
+    found = find_on_path(binary)
+    ports = _free_ports(3)
     extra_variables = {variable(flag): value for flag, value in extra}
     environment = _environment(data_dir, name, ports, force_new_cluster) | extra_variables
     with durable.refusing(f"starting {found} on {data_dir}"), _log_of(data_dir).open("wb") as output:
@@ -167,7 +168,8 @@ def _environment(data_dir: Path, name: str, ports: list[int], force: bool) -> di
 def _wait_until(
     is_done: Callable[[], bool], goal: str, process: subprocess.Popen[bytes], data_dir: Path, deadline: timedelta
 ) -> None:
-    seconds, log = deadline.total_seconds(), _log_of(data_dir)
+    seconds = deadline.total_seconds()
+    log = _log_of(data_dir)
     end = perf_counter() + seconds
     while not is_done():
         if _wait_for_exit(process, POLL_SECONDS):

@@ -50,7 +50,8 @@ class KeyIndex:
         with self._translating():
             self.database = KeyVersions(descriptor)
             self.revision = revision or self.database.revision
-            first, last = max(1, self.database.compact_revision), self.database.revision
+            first = max(1, self.database.compact_revision)
+            last = self.database.revision
             if not first <= self.revision <= last:
                 other = "an older" if self.revision < first else "a newer"
                 raise Refused(f"{name} has the revisions {first} to {last}, not {revision}: use {other} snapshot")

@@ -27,7 +27,8 @@ def folder() -> str:
 
 def require_room(size_bytes: int) -> None:
     """Raise Refused if this many bytes would nearly fill the disk, which etcd may be using. May raise OSError."""
-    free, needed = shutil.disk_usage(folder()).free, size_bytes + SPARE_BYTES
+    free = shutil.disk_usage(folder()).free
+    needed = size_bytes + SPARE_BYTES
     if free < needed:
         why = f"{free / 1e6:.0f} MB are free in {folder()}, and reading the snapshot needs {needed / 1e6:.0f} MB more"
         raise Refused(f"{why}: {HINT}", UnknownReason.OURS)

@@ -249,7 +249,8 @@ def _attach(args: argparse.Namespace) -> Lab:
 
 def _passed_on(args: argparse.Namespace) -> list[str]:
     """Return the arguments for another program. A `--state-dir` among them is the lab's, and moves to `args`."""
-    words, given = [], iter(args.arguments)
+    words = []
+    given = iter(args.arguments)
     for word in given:
         flag, equals, value = word.partition("=")
         if flag != "--state-dir":

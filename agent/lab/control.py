@@ -87,7 +87,8 @@ class Control:
         try:
             status, reply = "200 OK", self._answer(_read(environ))
         except (LabError, TypeError, ValueError) as error:
-            status, reply = "400 Bad Request", {"error": str(error)}
+            status = "400 Bad Request"
+            reply = {"error": str(error)}
         body = json.dumps(reply).encode()
         start(status, [("Content-Type", "application/json"), ("Content-Length", str(len(body)))])
         return [body]

@@ -189,7 +189,8 @@ def _new_agents(lab: Lab, before: set[str]) -> int:
 
 def _record(lab: Lab) -> dict[str, Any] | None:
     """Return the record of generation 2, or None if it is not in the bucket yet."""
-    state, s3 = lab.status(), lab.aws("s3")
+    state = lab.status()
+    s3 = lab.aws("s3")
     key = f"{state['prefix']}/{state['cluster']}/generations/000002.json"
     if not s3.list_objects_v2(Bucket=state["bucket"], Prefix=key).get("Contents"):
         return None

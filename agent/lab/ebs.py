@@ -90,7 +90,8 @@ class Ebs:
 
     def settle(self, now: float) -> None:
         """Advance every volume and attachment that is due."""
-        pace, on = self._spec().pace, self._on
+        pace = self._spec().pace
+        on = self._on
         for volume in list(self._ec2.volumes.values()):
             if volume.snapshot_id is None:  # as on AWS, it is empty for none
                 is_root = volume.attachment is not None and volume.attachment.device == volumes.ROOT
@@ -136,7 +137,8 @@ class Ebs:
 
     def _record(self, now: float, lag_s: float) -> None:
         for volume_id in [*self._history, *(each for each in self._ec2.volumes if each not in self._history)]:
-            volume, history = self._ec2.volumes.get(volume_id), self._history.setdefault(volume_id, deque())
+            volume = self._ec2.volumes.get(volume_id)
+            history = self._history.setdefault(volume_id, deque())
             if not history or _states(history[-1][1]) != _states(volume):
                 history.append((now, _frozen(volume)))
             while len(history) > 1 and history[1][0] <= now - lag_s:
@@ -173,7 +175,8 @@ class Ebs:
 
     def attach_volume(self, response: Any, sent: Mapping[str, Any]) -> ActionResult:
         """Begin to attach a volume. The lab attaches even a Multi-Attach volume to one instance only."""
-        volume, instance = self._ec2.get_volume(sent["VolumeId"]), self._ec2.get_instance(sent["InstanceId"])
+        volume = self._ec2.get_volume(sent["VolumeId"])
+        instance = self._ec2.get_instance(sent["InstanceId"])
         device = sent["Device"]
         response.error_on_dryrun()
         _refuse_in_lost_zone(volume.availability_zone, self._on)
@@ -228,7 +231,8 @@ class Ebs:
 
     def describe_volumes(self, _response: Any, sent: Mapping[str, Any]) -> ActionResult:
         """List the volumes as they were `volume_lag_s` ago, with the tags that they have now."""
-        lag_s, wanted = self._spec().pace.volume_lag_s, sent.get("VolumeIds", ())
+        lag_s = self._spec().pace.volume_lag_s
+        wanted = sent.get("VolumeIds", ())
         found = self._as_of(time.monotonic() - lag_s) if lag_s else list(self._ec2.volumes.values())
         if unknown := sorted(set(wanted) - {each.id for each in found}):
             raise EC2ClientError("InvalidVolume.NotFound", f"The volume '{unknown[0]}' does not exist.")

@@ -57,7 +57,8 @@ class Families:
 def install(spec: LabSpec) -> Families:
     """Patch moto's instances to show the addresses of this lab's network. The process serves only one lab."""
     family = spec.settings.get("etcd", {}).get("address_family")
-    ipv4, ipv6 = spec.network != "ipv6", spec.network != "ipv4"
+    ipv4 = spec.network != "ipv6"
+    ipv6 = spec.network != "ipv4"
     found = Families(ipv4, ipv6, at_ipv6=not ipv4 or (ipv6 and family == "ipv6"))
 
     def assigned(instance: Any) -> str:

@@ -86,7 +86,8 @@ def _below(name: str, sent: Sent) -> dict[str, str]:
 
 
 def _start_refresh(state: State, sent: Sent) -> Mapping[str, Any]:
-    group, refresh = sent["AutoScalingGroupName"], f"refresh-{next(state.numbers)}"
+    group = sent["AutoScalingGroupName"]
+    refresh = f"refresh-{next(state.numbers)}"
     wanted = _below("Preferences", sent)
     made = {"InstanceRefreshId": refresh, "AutoScalingGroupName": group, "Status": "InProgress", "Preferences": wanted}
     state.refreshes.setdefault(group, []).insert(0, made)

@@ -57,7 +57,8 @@ class Ledger:
         number, refreshed_at = 0, 0.0
         while not self._stop.is_set():
             if time.monotonic() - refreshed_at > 1 or not addresses:
-                addresses, refreshed_at = self._refresh_addresses(addresses), time.monotonic()
+                addresses = self._refresh_addresses(addresses)
+                refreshed_at = time.monotonic()
             if addresses:
                 self._write_one(f"{PREFIX}{number:08d}", addresses[number % len(addresses)])
                 number += 1

@@ -52,7 +52,8 @@ def _read(path: str, wanted: dict[bytes, str]) -> Process | None:
         return None
     if not any(instance in environment for instance in wanted):
         return None
-    folder, variables = Path(path), environment.split(b"\0")
+    folder = Path(path)
+    variables = environment.split(b"\0")
     for variable in variables:
         instance = wanted.get(_instance_in(variable))
         if instance is not None:

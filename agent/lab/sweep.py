@@ -92,7 +92,8 @@ def _removed(paths: list[Path]) -> bool:
 
 def main() -> None:
     """Wait for the end of standard input, then clean up after the lab."""
-    folder, block = Path(sys.argv[1]), Block(int(sys.argv[2]))
+    folder = Path(sys.argv[1])
+    block = Block(int(sys.argv[2]))
     while sys.stdin.buffer.read(1):
         pass
     end_processes(folder, block)

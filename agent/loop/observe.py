@@ -88,13 +88,12 @@ def with_groups(clients: Clients, o: Observation, memory: Memory) -> Observation
 def _local_facts(clients: Clients, me: Me, policy: Policy) -> Observation:
     """Read the local disk, etcd process and etcd. Only the linearizable read causes traffic to other instances."""
     process = try_read(clients.host.process)
-    now, nonce = clients.clock.now(), clients.clock.nonce()
+    now = clients.clock.now()
+    nonce = clients.clock.nonce()
     clock_step = timedelta(seconds=round((clients.clock.wall() - now).total_seconds()))
-    disk, etcd_version, work = (
-        try_read(clients.host.disk),
-        try_read(clients.host.etcd_version),
-        clients.task_runner.state(),
-    )
+    disk = try_read(clients.host.disk)
+    etcd_version = try_read(clients.host.etcd_version)
+    work = clients.task_runner.state()
     local: MemberStatus | Unknown = NOT_ASKED
     leader_seen: bool | Unknown = False
     membership: Membership | Unknown = NOT_ASKED
@@ -355,7 +354,8 @@ def _with_volumes(clients: Clients, o: Observation, reads: frozenset[Reads], mem
 
 def _with_newcomers(clients: Clients, o: Observation) -> Observation:
     """While a member may be moving, add the instances without a member whose agent runs. They have their disks."""
-    members, silent = o.membership, any(isinstance(each, Unknown) for each in o.answers.of.values())
+    members = o.membership
+    silent = any(isinstance(each, Unknown) for each in o.answers.of.values())
     if not silent or isinstance(members, Unknown) or not isinstance(o.fleet, Fleet) or clients.agents is None:
         return o
     newcomers = [each for each in o.fleet.up_with_agent if not members.named(each.id)]

@@ -172,7 +172,8 @@ def run(
     `on_round` receives each round, or the exception that aborted it, for logs, metrics and status. It affects no
     decision. If `hold_changed` returns True, the next round reads the hold although it is not due.
     """
-    memory, failures = memory or Memory(), 0
+    memory = memory or Memory()
+    failures = 0
     while not stopping():
         if hold_changed():
             memory = replace(memory, polling=memory.polling.with_due(Reads.HOLD))
@@ -183,7 +184,8 @@ def run(
         if isinstance(played, Round) and not played.failed:
             failures, pause = 0, played.pause
         else:
-            failures, pause = failures + 1, min(policy.loop_interval, policy.report_interval)
+            failures = failures + 1
+            pause = min(policy.loop_interval, policy.report_interval)
         if failures >= MAX_FAILED_ROUNDS:
             raise TooManyFailedRounds(f"{failures} rounds in a row met an unexpected exception")
         if not stopping():

@@ -120,7 +120,8 @@ class Replayed:
     stopped: str = ""  # why it ended before its goal
 
     def to_document(self) -> dict[str, object]:
-        at, stopped = self.at.isoformat(), self.stopped
+        at = self.at.isoformat()
+        stopped = self.stopped
         return {"snapshot": str(self.base), "chunk": self.chunk, "at": at, "stopped": stopped}
 
     @classmethod

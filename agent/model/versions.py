@@ -130,7 +130,8 @@ def can_bump_revisions(version: str) -> bool:
 
 def advice_on(version: str) -> Advice | None:
     """Return why the operator should install another version, or None if no reason is known."""
-    number, fix = number_of(version), what_to_install(version)
+    number = number_of(version)
+    fix = what_to_install(version)
     if number is None:
         return Advice("unknown", f"{version!r} is not a known version of etcd")
     if number[:2] < LINES[0].minor:

@@ -449,7 +449,8 @@ def _check_target_change(action: RegisterTarget | DeregisterTarget, o: Observati
     """Register only a voter that is not terminating. Deregister only if another target is healthy."""
     if not isinstance(o.membership, Membership):
         return ("changing a target group needs a member list from a quorum",)
-    me, local_id = o.me.instance, o.local.member_id if isinstance(o.local, MemberStatus) else None
+    me = o.me.instance
+    local_id = o.local.member_id if isinstance(o.local, MemberStatus) else None
     voters = [each for each in o.membership.members if not each.is_learner]
     terminating = memory.lifecycle.terminating_since is not None
     if isinstance(action, RegisterTarget):
@@ -545,7 +546,8 @@ def _may_be_a_copy(o: Observation, memory: Memory) -> bool:
 
 
 def _check_move_leader(member: MemberId, o: Observation) -> tuple[str, ...]:
-    entry, status = _entry(member, o), o.answers.of.get(member)
+    entry = _entry(member, o)
+    status = o.answers.of.get(member)
     return failing(
         this_instance_is_about_to_stop=_is_terminating(o) or isinstance(o.spot, SpotNotice),
         the_new_leader_is_another_voter_that_answers=entry is not None
@@ -628,7 +630,8 @@ def _is_saved(o: Observation) -> bool:
         return False
     if not o.survey.position.last_index:
         return True  # a learner that has received nothing yet
-    local, cluster = Rescued(o.me.instance, o.survey.member_id, o.survey.position), o.survey.cluster_id
+    local = Rescued(o.me.instance, o.survey.member_id, o.survey.position)
+    cluster = o.survey.cluster_id
     made = [o.manifest, o.work.manifest if isinstance(o.work, TaskEnded) and o.work.trouble is None else None]
     found = [each for each in made if isinstance(each, Manifest)]
     if any(each.rescued == local for each in found):
@@ -678,7 +681,8 @@ def _is_reclaimed_soon(o: Observation, memory: Memory) -> bool:
     """Return whether at most a minute is left: by the notice's time, or because the two-minute notice is 60 s old."""
     if not isinstance(o.spot, SpotNotice) or not _is_reclaimed(o):
         return False
-    minute, first_seen = timedelta(minutes=1), memory.lifecycle.spot_since or o.now
+    minute = timedelta(minutes=1)
+    first_seen = memory.lifecycle.spot_since or o.now
     return o.spot.at - o.wall <= minute or o.now - first_seen >= minute
 
 
@@ -746,7 +750,8 @@ def _check_start_new(o: Observation) -> tuple[str, ...]:
     """Require the claim in the bucket, its nonce on the disk, and no data, because `new` starts a new history."""
     if not isinstance(o.disk, Disk) or not isinstance(o.head, GenerationRecord) or o.claim is None:
         return ("the record, the claim or the disk is unknown",)
-    identity, claimed = o.disk.identity, getattr(o.claim, "nonce", None)
+    identity = o.disk.identity
+    claimed = getattr(o.claim, "nonce", None)
     return failing(
         etcd_has_stopped=isinstance(o.process, EtcdStopped),
         the_disk_has_no_data=o.disk.data is Data.EMPTY,
@@ -854,7 +859,8 @@ def _is_etcd_too_old(o: Observation) -> bool:
 
 
 def _check_claim(claim: Claim, o: Observation) -> tuple[str, ...]:
-    head, identity = o.head, o.disk.identity if isinstance(o.disk, Disk) else None
+    head = o.head
+    identity = o.disk.identity if isinstance(o.disk, Disk) else None
     return failing(
         this_instance_has_no_claim_yet=o.claim is None,
         the_record_names_this_instance=isinstance(head, GenerationRecord) and o.me.instance in head.founders,

@@ -21,7 +21,8 @@ def _record(o: Observation, memory: Memory) -> GenerationRecord | None:
 
 
 def _entry(o: Observation, memory: Memory) -> Handover | None:
-    last, record = memory.bucket.handover if isinstance(o.handover, Unknown) else o.handover, _record(o, memory)
+    last = memory.bucket.handover if isinstance(o.handover, Unknown) else o.handover
+    record = _record(o, memory)
     return last if last is not None and (record is None or record.generation <= last.generation) else None
 
 
@@ -36,7 +37,8 @@ def tag_holds(hold: Hold | None, o: Observation, memory: Memory) -> bool:
 
 
 def has_an_agent(member: Member | MemberEntry, o: Observation, memory: Memory) -> bool:
-    entry, record = _entry(o, memory), _record(o, memory)
+    entry = _entry(o, memory)
+    record = _record(o, memory)
     adopted = record.adopted_members if record else ()
     others = entry.members if entry else adopted
     awaited = {url for each in others if each.id is None for url in each.peer_urls}

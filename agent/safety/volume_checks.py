@@ -42,7 +42,8 @@ def outlives_instance(o: Observation) -> bool:
 
 def is_on_kept_volume(member: Member, instance: InstanceId, o: Observation, memory: Memory) -> bool:
     """Return whether the last read of the ledger has a volume in use for this member or its instance."""
-    ledger, head = memory.bucket.volumes if isinstance(o.volumes, Unknown) else o.volumes, memory.bucket.head
+    ledger = memory.bucket.volumes if isinstance(o.volumes, Unknown) else o.volumes
+    head = memory.bucket.head
     in_use = [each for each in ledger if not each.retired and head is not None and each.generation == head.generation]
     return any(each.member_id == member.id or (each.instance == instance and bool(member.name)) for each in in_use)
 
@@ -60,7 +61,8 @@ def check_record_volume(entry: VolumeEntry, o: Observation) -> tuple[str, ...]:
     """Never put a retired volume to use again while it has another instance's member on it."""
     if not isinstance(o.disk, Disk) or o.disk.identity is None or isinstance(o.volumes, Unknown):
         return ("the disk or the ledger is unknown, or there is no identity file",)
-    identity, last = o.disk.identity, _last_entries(o).get(entry.volume)
+    identity = o.disk.identity
+    last = _last_entries(o).get(entry.volume)
     return failing(
         the_entry_names_this_volume_and_instance=(entry.volume, entry.instance) == (o.disk.volume, o.me.instance),
         the_entry_follows_the_last_one=entry.number == (1 if last is None else last.number + 1),
@@ -104,7 +106,8 @@ def is_retired_or_unneeded_copy(o: Observation) -> bool:
     if not isinstance(o.disk, Disk) or o.disk.identity is None or not isinstance(o.process, EtcdStopped):
         return False
     identity, here = o.disk.identity, o.disk.volume
-    is_foreign, last = identity.instance != o.me.instance, _last_entries(o).get(here)
+    is_foreign = identity.instance != o.me.instance
+    last = _last_entries(o).get(here)
     if identity.volume == here:
         return is_foreign and last is not None and bool(last.retired)
     is_unneeded = o.disk.data is not Data.PRESENT or isinstance(o.membership, Membership)

@@ -48,6 +48,7 @@ def declarations(sections: Mapping[str, type]) -> Iterator[Declaration]:
     """Yield the declaration of each field of these section classes, in order."""
     for section, kind in sections.items():
         for each in fields(kind):
-            metadata, is_required = each.metadata, "example" in each.metadata
+            metadata = each.metadata
+            is_required = "example" in each.metadata
             default = metadata["example"] if is_required else each.default
             yield Declaration(f"{section}.{each.name}", metadata["kind"], metadata["doc"], is_required, default)

@@ -224,7 +224,8 @@ class Duration:
 
 def duration_text(duration: timedelta) -> str:
     """Return the duration as text, such as "1m30s" or "0s"."""
-    rest, text = round(duration / timedelta(milliseconds=1)), ""
+    rest = round(duration / timedelta(milliseconds=1))
+    text = ""
     for unit, factor in _MILLISECONDS.items():
         count, rest = divmod(rest, factor)
         text += f"{count}{unit}" if count else ""

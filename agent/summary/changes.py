@@ -40,7 +40,8 @@ def merged(changes: Iterable[Change]) -> tuple[Change, ...]:
 
 def made_by(round_: Round) -> Change | None:
     """Return the change that this round's action made. A silence between two equal ones keeps them apart."""
-    text, o = _ACTIONS.get(type(round_.decision.action)), round_.observation
+    text = _ACTIONS.get(type(round_.decision.action))
+    o = round_.observation
     if text is None or round_.result.outcome is not Outcome.DONE:
         return None
     return Change(o.wall, f"{o.me.instance} etcd", f"{o.me.instance} {text}")

@@ -99,7 +99,8 @@ def _status(e: Evidence, member: KnownMember) -> MemberStatus | Unknown:
 
 
 def _row(e: Evidence, target: Target, leader: KnownMember | None, before: Summary | None) -> Row:
-    agent, machine = e.agents.get(target.instance, AgentAnswer(AgentState.UNKNOWN)), target.machine
+    agent = e.agents.get(target.instance, AgentAnswer(AgentState.UNKNOWN))
+    machine = target.machine
     row = Row(
         target.instance,
         Role.NONE,
@@ -151,7 +152,8 @@ def _silent_since(member: str, e: Evidence, before: Summary | None) -> datetime:
 
 
 def _voters(voters: Sequence[Row], facts: Facts) -> Voters:
-    working, quorum = _working(voters), quorum_of(len(voters))
+    working = _working(voters)
+    quorum = quorum_of(len(voters))
     zones = sorted({each.zone or "" for each in working})
     may_fail = [zone for zone in zones if sum(each.zone != zone for each in working) >= quorum]
     known = "" not in zones

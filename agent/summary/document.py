@@ -37,8 +37,11 @@ def agent_facts(status: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
 
 
 def _agent_facts(status: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
-    decision, observation = status.get("decision") or {}, status.get("observation") or {}
-    recovery, hold, work = status.get("recovery"), status.get("hold") or {}, observation.get("work") or {}
+    decision = status.get("decision") or {}
+    observation = status.get("observation") or {}
+    recovery = status.get("recovery")
+    hold = status.get("hold") or {}
+    work = observation.get("work") or {}
     if (summary := summary_in(status)) is not None and summary.stands_aside:
         recovery = None  # the cluster is not this fleet's to recover
     yield "instance", [status.get("instance", "unknown")]

@@ -54,7 +54,8 @@ def loss(
     if archive is None or archive.state in UNUSED or snapshots.newest is None:
         return Loss(_seconds(since_snapshot), archive)
     assert since_snapshot is not None, "there is a snapshot"
-    lost, applied = since_snapshot, max(each.applied_index for each in statuses)
+    lost = since_snapshot
+    applied = max(each.applied_index for each in statuses)
     series = known[0][1].series
     if any(each.shipper and each.shipper.continues_snapshot and each.shipper.series == series for each in views):
         if known[0][1].last_index >= applied:

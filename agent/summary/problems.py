@@ -57,7 +57,8 @@ def with_verdict(s: Summary, e: Evidence) -> Summary:
     health = Health.DEGRADED if degraded else s.health
     if not problems:
         return replace(s, verdict=f"{LABELS[health]}: {_answering(s)}.", todo=NOTHING_TO_DO)
-    first, start = problems[0], f"{LABELS[health]}{', but' if health is Health.HEALTHY else ':'}"
+    first = problems[0]
+    start = f"{LABELS[health]}{', but' if health is Health.HEALTHY else ':'}"
     verdict = f"{start} {first.what}{since(first.since, s.at)}."
     return replace(s, health=health, verdict=verdict, todo=first.todo, problems=problems)
 
@@ -107,7 +108,8 @@ def _quorum(s: Summary, e: Evidence) -> Iterator[Problem]:
         yield Problem(what, "Ask another instance, and run `etcd-asg-agent doctor` here.", "waiting-ignorance")
     else:
         noticed = (each.no_quorum_since for each in e.views if each.no_quorum_since is not None)
-        lost_at, awaited = min([s.no_quorum_since, *noticed]), _awaited_volumes(s, e)
+        lost_at = min([s.no_quorum_since, *noticed])
+        awaited = _awaited_volumes(s, e)
         if awaited:
             named = " and ".join(f"{each.volume} in {each.zone}" for each in awaited)
             what = f"the recovery waits for {named}; no leader"
@@ -117,7 +119,8 @@ def _quorum(s: Summary, e: Evidence) -> Iterator[Problem]:
 
 
 def _without_quorum(s: Summary, e: Evidence, lost_at: datetime) -> Problem:
-    head, proofs = e.facts.generation, [each.recovery for each in e.views if each.recovery is not None]
+    head = e.facts.generation
+    proofs = [each.recovery for each in e.views if each.recovery is not None]
     if head is not None and head.number <= 1 and not head.formed and not any(each.proven_lost for each in proofs):
         todo = _automatic(s, "the agents form it once the group's instances are up")
         return Problem(
@@ -241,7 +244,8 @@ def _silent(row: Row, s: Summary) -> Problem:
             f"Start it. {no_replacement}" if _is_held(s) else "Start it, or terminate it: the group then replaces it."
         )
     elif not row.started:
-        state, todo = "is joining", _automatic(s, "its agent starts etcd, or the others remove the learner")
+        state = "is joining"
+        todo = _automatic(s, "its agent starts etcd, or the others remove the learner")
     elif row.agent is AgentState.DOWN and row.ec2 == InstanceState.RUNNING:
         state, todo = "has no agent running, and is silent", START_AGENT
     elif row.agent is AgentState.RUNNING:
@@ -261,7 +265,8 @@ def _size(s: Summary) -> Iterator[Problem]:
     elif non_voters:
         first = non_voters[0].instance
         todo = f"No agent runs on {first}. Unless it is booting, see `journalctl -u etcd-asg-agent` there."
-    whose, present = "group" if s.voters.unmanaged else "cluster", s.voters.present - s.voters.unmanaged
+    whose = "group" if s.voters.unmanaged else "cluster"
+    present = s.voters.present - s.voters.unmanaged
     yield Problem(f"the {whose} has {present} of {s.voters.wanted} wanted voters", todo, "EtcdInstanceCannotJoin")
 
 

@@ -26,7 +26,8 @@ def replay_in(record: GenerationRecord) -> Replay | None:
     if not isinstance(evidence, dict):
         return None
     subject = f"the recovery into generation {record.generation}"
-    until, stopped = evidence.get("replayed_until"), clipped(str(evidence.get("stopped") or ""), LONGEST_REASON)
+    until = evidence.get("replayed_until")
+    stopped = clipped(str(evidence.get("stopped") or ""), LONGEST_REASON)
     if until is None:
         return Replay(f"{subject} COULD NOT REPLAY the log archive: {stopped}", ended_early=True) if stopped else None
     with suppress(ValueError, OverflowError):

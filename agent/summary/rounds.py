@@ -222,7 +222,8 @@ def _hold(hold: Hold | None, instance: str | None = None) -> ActiveHold | None:
 
 
 def _generation_fact(o: Observation, memory: Memory) -> Generation | None:
-    head, formed = o.head, memory.bucket.formed is not None
+    head = o.head
+    formed = memory.bucket.formed is not None
     if head is None:
         return Generation(o.wall, 0)
     if isinstance(head, Unknown) or (isinstance(o.formed, Unknown) and not formed):
@@ -249,7 +250,8 @@ def volumes_fact(ledger: Ledger, now: datetime) -> VolumeLedger:
 
 
 def snapshots_fact(listed: tuple[ListedSnapshot, ...], head: GenerationRecord | None, now: datetime) -> Snapshots:
-    found, newest = None if head is None else newest_snapshot(head, listed), None
+    found = None if head is None else newest_snapshot(head, listed)
+    newest = None
     if found is not None:
         stored_at = now - timedelta(seconds=found.age_seconds)
         newest = Snapshot(str(found.name), stored_at, found.stored_bytes or 0, found.name.revision, found.name.taken_at)

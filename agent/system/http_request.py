@@ -27,7 +27,8 @@ def fetch(
     answer = pool.request(
         method, url, headers=headers, timeout=seconds, retries=False, redirect=False, preload_content=False
     )
-    end, body = perf_counter() + seconds, bytearray()
+    end = perf_counter() + seconds
+    body = bytearray()
     try:
         limit.check(answer.length_remaining or 0)
         while piece := answer.read1(PIECE_BYTES, decode_content=False):

@@ -45,7 +45,8 @@ class ArchiveTasks:
     @contextmanager
     def replayer(self, on_bytes: OnBytes) -> Iterator[Replayer[ScratchDatabase]]:
         """Provide a replayer. Its databases are deleted at the end of the block."""
-        version, listed = EtcdBinary(self.etcd.binary).version(), self.store.listed()
+        version = EtcdBinary(self.etcd.binary).version()
+        listed = self.store.listed()
         with working_folder(self.scratch, "replay") as folder:
 
             def load(base: Manifest) -> ScratchDatabase:

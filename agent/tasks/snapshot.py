@@ -56,7 +56,8 @@ class SnapshotTasks:
         listed = self._store.listed() if rescued is None else ()
         if rollback.above_revision(listed, generation, 0):
             self._etcd.membership(endpoint)  # linearizable: a member that only lags catches up here, or fails
-        members, status = self._etcd.local_member_list(endpoint), self._etcd.status(endpoint)
+        members = self._etcd.local_member_list(endpoint)
+        status = self._etcd.status(endpoint)
         name = self._new_name(generation, status.revision)
         with self._stream(endpoint, status.revision) as (blobs, fingerprint):
             uploaded = self._store.upload(name, blobs, on_bytes)

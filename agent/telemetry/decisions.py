@@ -58,14 +58,21 @@ class Decisions:
         action, more = decision.action, {}
         match action:
             case NoAction():
-                level, message, is_new = logging.INFO, "all is well", self._is_well_again(round_)
+                level = logging.INFO
+                message = "all is well"
+                is_new = self._is_well_again(round_)
             case Wait(blocker=blocker):
-                level, message, is_new = logging.INFO, "waiting", self._begins(decision, blocker, now, SHORT_GAP)
+                level = logging.INFO
+                message = "waiting"
+                is_new = self._begins(decision, blocker, now, SHORT_GAP)
             case AlertOperator(reason=why):
-                level, message, is_new = logging.ERROR, "a human is needed", self._begins(decision, why, now, LONG_GAP)
+                level = logging.ERROR
+                message = "a human is needed"
+                is_new = self._begins(decision, why, now, LONG_GAP)
             case _:
                 level = logging.INFO if result.outcome is Outcome.DONE else logging.WARNING
-                message, is_new = "acted", self._is_new_action(decision, result, now)
+                message = "acted"
+                is_new = self._is_new_action(decision, result, now)
                 more = {"outcome": result.outcome, "detail": result.detail}
         if is_new or more or self._last != (decision.rule, action):
             log.log(level if is_new else logging.DEBUG, message, extra=_facts_of(decision, **more))
@@ -73,7 +80,9 @@ class Decisions:
 
     def task_ended(self, work: TaskEnded) -> None:
         """Log every success, and the first of a series of failures."""
-        task, outcome, level = type(work.task), describe.outcome(work), logging.INFO
+        task = type(work.task)
+        outcome = describe.outcome(work)
+        level = logging.INFO
         if work.trouble is None:
             self._failing_tasks.pop(task, None)
         else:
@@ -99,7 +108,8 @@ class Decisions:
         key = (decision.rule, Blocker.QUORUM if what is Blocker.STARTUP else what)  # these two alternate
         if decision.action in STARTUP_WAITS and self._repeats.lasted(decision.action, now, STARTUP) < STARTUP:
             return False
-        is_new, recurs = key not in self._waits, not self._repeats.is_first(key, now, gap)
+        is_new = key not in self._waits
+        recurs = not self._repeats.is_first(key, now, gap)
         if self._waits.setdefault(key, recurs):
             self._flaps_until = max(now + gap, self._flaps_until or now)
         self._well = False

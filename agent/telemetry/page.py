@@ -25,7 +25,8 @@ _PAUSE = '<a href="?paused">Pause the refresh</a>'
 
 def page(alive: tuple[bool, str], ready: tuple[bool, str], status: Mapping[str, Any], *, paused: bool) -> str:
     """Return the page. Unless it is `paused` it reloads itself, which interrupts a screen reader."""
-    summary, cluster = summary_in(status), escape(str(status.get("cluster", "")))
+    summary = summary_in(status)
+    cluster = escape(str(status.get("cluster", "")))
     label = "Unknown" if summary is None else wording.label(summary)
     refresh = "" if paused else f'<meta http-equiv="refresh" content="{REFRESH_SECONDS}">'
     as_of = "" if summary is None else f"As of {summary.at:%F} {wording.clock(summary.at, summary.at)}. "

@@ -173,7 +173,9 @@ class Reporter:
 
         EC2 is not read in every round, so the last result stands until there is a new one or a quorum answers.
         """
-        o, proof, before = round_.observation, judge(round_, self._policy), self._proof
+        o = round_.observation
+        proof = judge(round_, self._policy)
+        before = self._proof
         answered = isinstance(o.membership, Membership)
         if answered or proof is not None or self._head != round_.memory.bucket.head:
             self._proof, self._head = proof, round_.memory.bucket.head
@@ -190,7 +192,8 @@ class Reporter:
 
     def _log_recovery(self, proof: Lost | NotProven, before: Lost | NotProven | None, round_: Round) -> None:
         """Log a proven loss. Log blockers after `leaderless_grace`, and again only if a further instance blocks."""
-        generation, now = None if self._head is None else self._head.generation, round_.observation.now
+        generation = None if self._head is None else self._head.generation
+        now = round_.observation.now
         if isinstance(proof, Lost):
             if not isinstance(before, Lost) and self._repeats.is_first((Lost, generation), now, LONG_GAP, times=2):
                 log.warning("the generation is proven lost", extra=facts(blockers=[]))

@@ -169,7 +169,8 @@ def _respond(sources: Sources, request: bytes) -> bytes | Pending:
     Only an operator's request waits for a new summary. `/` is also the default path of load balancers' health checks.
     """
     _, target, *_ = (*request.partition(b"\n")[0].decode("latin-1").split(), "", "")
-    render, route = _Handler(sources, request).render, _route(target)
+    render = _Handler(sources, request).render
+    route = _route(target)
     if route in _HEALTH_CHECKS:
         return render()
     by_operator = (route == "/status" and _has_flag(target, "fresh")) or (

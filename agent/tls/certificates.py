@@ -101,7 +101,8 @@ class InstanceCertificates:
         return {} if also is None else {BOTH_CLIENTS: read_pem(also.clients), BOTH_PEERS: read_pem(also.peers)}
 
     def _has_current_bundles(self) -> bool:
-        here, bundles = self._folder / "current", self._operators_bundles()
+        here = self._folder / "current"
+        bundles = self._operators_bundles()
         return all(
             (here / name).exists() and read_pem(here / name) == read_pem(here / OWN_PART[name]) + text
             for name, text in bundles.items()

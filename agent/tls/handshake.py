@@ -58,7 +58,8 @@ def _client_hello() -> bytes:
 
 
 def _read_first_flight(connection: socket.socket) -> ServerHandshake:
-    certificate, authorities = b"", frozenset[bytes]()
+    certificate = b""
+    authorities = frozenset[bytes]()
     for kind, body in _messages(connection):
         if kind == CERTIFICATE:
             certificate = _vector(body[3:], 3)[0]

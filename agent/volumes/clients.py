@@ -78,5 +78,6 @@ class VolumeClients:
 
 def read_records(bucket: Ledgers) -> Records:
     """Return the ledger and the newest generation. The ledger is read first, so no entry is of a later generation."""
-    ledger, newest = bucket.volumes(), bucket.head(None)
+    ledger = bucket.volumes()
+    newest = bucket.head(None)
     return Records(ledger, None if newest is None else newest.generation)

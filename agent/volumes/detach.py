@@ -53,7 +53,9 @@ def _is_terminating(instance: InstanceId, clients: VolumeClients) -> bool:
 
 
 def _detach(instance: InstanceId, volume: VolumeId, clients: VolumeClients, wait: timedelta) -> None:
-    is_requested, last, heartbeat_at = False, "", clients.clock.now()
+    is_requested = False
+    last = ""
+    heartbeat_at = clients.clock.now()
     for _ in _attempts(clients, wait):
         try:
             if not is_requested:

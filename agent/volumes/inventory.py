@@ -69,7 +69,8 @@ class Inventory:
         entry = entry_of(self.records.ledger, name)
         if entry is None:
             assert volume is not None
-            use, detail = Use.UNUSED, self._why_unused(volume)
+            use = Use.UNUSED
+            detail = self._why_unused(volume)
         elif entry.retired:
             use, detail = Use.RETIRED, entry.retired
         else:

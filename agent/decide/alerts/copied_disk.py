@@ -70,7 +70,8 @@ def _wait_for_reports(s: Situation, others: set[InstanceId]) -> Decision | None:
 
 
 def _wait_for_termination(owner: InstanceId, s: Situation) -> Decision | None:
-    listing, ran = s.recent_listing, s.identity is not None and s.identity.maybe_copy_of == owner
+    listing = s.recent_listing
+    ran = s.identity is not None and s.identity.maybe_copy_of == owner
     instance = None if listing is None else listing.find(owner)
     emptied = any(each.instance == owner and each.data is ReportedData.NONE for each in _fresh(s))
     if emptied or (_is_terminated(owner, s) and not ran):

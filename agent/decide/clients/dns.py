@@ -44,11 +44,9 @@ def publish_dns_records(s: Situation) -> Decision | None:
 
 def unchecked_for(o: Observation, memory: Memory) -> timedelta | None:
     """Return the time since the last membership change if this follower's agent is due to check the records."""
-    changed, checked, turn = (
-        memory.cluster.members_since,
-        memory.routing.dns_checked_at,
-        snapshot_turn(o.membership, o.local),
-    )
+    changed = memory.cluster.members_since
+    checked = memory.routing.dns_checked_at
+    turn = snapshot_turn(o.membership, o.local)
     if (
         changed is None
         or turn is None

@@ -42,7 +42,8 @@ NO_MEMBER_TIMEOUT = timedelta(minutes=5)
 
 def deregister(s: Situation) -> Decision | None:
     """Deregister this instance when it is terminating or has no voter, and the target group has another healthy one."""
-    groups, why = s.memory.routing.targets, _why_deregister(s)
+    groups = s.memory.routing.targets
+    why = _why_deregister(s)
     if groups is None or why is None:
         return None
     wanted = (DeregisterTarget(each.arn) for each in groups if _has_another_healthy_target(s, each))

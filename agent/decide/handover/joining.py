@@ -50,7 +50,8 @@ def _own_learner(s: Situation, membership: Membership) -> Member | None:
 
 def _would_be_standby(s: Situation) -> bool:
     """Return whether the cluster has enough voters without this instance. An entry of its own is dealt with first."""
-    membership, fleet = s.o.membership, s.recent_listing or s.memory.ec2.known_fleet
+    membership = s.o.membership
+    fleet = s.recent_listing or s.memory.ec2.known_fleet
     if isinstance(membership, Unknown) or fleet is None:
         return False
     is_listed = membership.named(s.me.instance) or membership.at(s.me.peer_url)

@@ -69,7 +69,8 @@ def why_clashing(c: Cluster, newcomer: UnmanagedMember) -> str | None:
     if owner is not None or c.fleet.mentions(newcomer.name):
         return f"{newcomer} has the name or address of an instance of the group: give it a machine without an agent"
     for each in c.membership.members:
-        same_url, same_name = url in each.peer_urls, each.name == newcomer.name
+        same_url = url in each.peer_urls
+        same_name = each.name == newcomer.name
         if same_url != same_name and (each.started or not each.is_unmanaged):
             return f"{each} has the {'URL' if same_url else 'name'} of {newcomer} already: choose another"
     return None
@@ -77,7 +78,8 @@ def why_clashing(c: Cluster, newcomer: UnmanagedMember) -> str | None:
 
 def why_voters_are_missing(c: Cluster) -> str | None:
     """Return None if the fleet has its voters, or as many as fit and, if one may join, a learner to be the next."""
-    voters, wanted = c.membership.managed_voters, voters_wanted(c.membership, c.fleet)
+    voters = c.membership.managed_voters
+    wanted = voters_wanted(c.membership, c.fleet)
     fit = c.fit(voters)
     waiting = any(c.answers(each) and not each.is_unmanaged for each in c.membership.learners)
     kept_out = c.facts.entry is not None and c.facts.entry.needs_learner_slot

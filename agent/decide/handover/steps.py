@@ -133,7 +133,8 @@ _OUTCOMES = {
 def _wanted_entry(c: Cluster, request: Request) -> Handover:
     """Return the entry that would follow the last one, in the goal's first phase."""
     entry, record = c.facts.entry, c.facts.record
-    known, removed = named_members(record, entry), () if entry is None else entry.removed
+    known = named_members(record, entry)
+    removed = () if entry is None else entry.removed
     if request.newcomers:  # they replace those of an earlier run, which may have had a typo
         known = tuple(each for each in known if each.id is not None)
     members, gone = refreshed(known, request.newcomers, c.membership, c.fleet, c.facts.urls)

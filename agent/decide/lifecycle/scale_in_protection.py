@@ -48,7 +48,8 @@ def update_protection(s: Situation) -> Decision | None:
 
 def may_be_protected(memory: Memory) -> bool:
     """Return whether this instance is or may be protected. After a request without a reply, only a listing can tell."""
-    tried_at, read_at = memory.attempts.failed_at(ProtectFromScaleIn), memory.ec2.fleet_read_at
+    tried_at = memory.attempts.failed_at(ProtectFromScaleIn)
+    read_at = memory.ec2.fleet_read_at
     return bool(memory.lifecycle.protected) or (tried_at is not None and read_at is not None and read_at <= tried_at)
 
 

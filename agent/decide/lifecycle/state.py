@@ -42,7 +42,8 @@ def must_read_own_group(o: Observation, memory: Memory, policy: Policy) -> bool:
     if is_new:
         listed_at = memory.ec2.last_described_at(o.me.instance)
         return listed_at is None or o.now - listed_at >= policy.trouble_interval
-    read_at, every = memory.ec2.groups_read_at, max(policy.groups_interval, policy.head_interval)
+    read_at = memory.ec2.groups_read_at
+    every = max(policy.groups_interval, policy.head_interval)
     if not is_settled(o) or read_at is None or o.now - read_at < every:
         return False
     tried_at = memory.polling.asked_at.get("fleet")  # that read may have failed, and every member would retry at once

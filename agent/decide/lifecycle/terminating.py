@@ -140,7 +140,8 @@ LAUNCHED = frozenset({"InService", "Pending:Proceed"})
 
 def send_hook_heartbeat(s: Situation) -> Decision | None:
     """Send a heartbeat for the lifecycle hook while this instance is still terminating or launching."""
-    since, sent_at = s.memory.lifecycle.leaving_since, s.memory.attempts.last_at(HeartbeatHook, *ANSWERED)
+    since = s.memory.lifecycle.leaving_since
+    sent_at = s.memory.attempts.last_at(HeartbeatHook, *ANSWERED)
     if since is None:
         return _heartbeat_launching_hook(s)
     hook = pending_hook(s)
@@ -169,7 +170,8 @@ def _heartbeat_launching_hook(s: Situation) -> Decision | None:
 
 def _why_launch_is_delayed(s: Situation) -> str | None:
     """Return why the launch is delayed. None: it is about to complete, or another instance may do better."""
-    hold, since = current_hold(s.o, s.memory), s.memory.etcd.unsettled_since
+    hold = current_hold(s.o, s.memory)
+    since = s.memory.etcd.unsettled_since
     if hold is not None:
         return f"{hold}"
     if (kept_out := why_not_join(s)) is not None:
@@ -279,7 +281,8 @@ def transfer_leadership_before_stop(s: Situation) -> Decision | None:
 
     This happens once per notice: two members that both have a notice would pass the leadership back and forth.
     """
-    notice, transferred_at = s.o.spot, s.memory.attempts.last_at(MoveLeader, Outcome.DONE, Outcome.MAYBE)
+    notice = s.o.spot
+    transferred_at = s.memory.attempts.last_at(MoveLeader, Outcome.DONE, Outcome.MAYBE)
     if not isinstance(notice, SpotNotice) or s.terminating:
         return None
     local = s.o.local
@@ -344,7 +347,8 @@ def _blocking_standby(s: Situation, membership: Membership) -> Member | None:
     That needs a cluster that can lose any member, because the group may terminate a voter for each completed launch.
     So launches complete one at a time, by instance ID, and none while more instances are in service than desired.
     """
-    fleet, before = s.o.fleet, _blocking_learners(s, membership)
+    fleet = s.o.fleet
+    before = _blocking_learners(s, membership)
     if isinstance(fleet, Unknown) or not before or not has_enough_voters(membership, fleet):
         return None
     said = [s.o.answers.of.get(each.id) for each in membership.members]
@@ -475,7 +479,8 @@ def transfer_leadership(s: Situation, others: list[Member]) -> Decision:
 
 def best_next_leader(s: Situation, others: list[Member]) -> Member | None:
     """Return the answering, remaining voter with the highest applied index. Near a deadline, terminating ones count."""
-    fleet, urgent = s.recent_listing, _deadline_is_near(s)
+    fleet = s.recent_listing
+    urgent = _deadline_is_near(s)
     applied = {
         each: said.applied_index for each in others if isinstance(said := s.o.answers.of.get(each.id), MemberStatus)
     }
@@ -507,7 +512,8 @@ def count_voters_ahead(s: Situation, entry: Member, others: list[Member]) -> int
     Voters whose root volume is replaced are back soon, and go before terminating ones. Within each kind the lowest
     member ID goes first. The leader goes last.
     """
-    fleet, leader = s.recent_listing, None if isinstance(s.o.local, Unknown) else s.o.local.leader
+    fleet = s.recent_listing
+    leader = None if isinstance(s.o.local, Unknown) else s.o.local.leader
     if fleet is None:
         return 0
     comes_back = _reboots(fleet, entry)

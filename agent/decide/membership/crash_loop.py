@@ -70,7 +70,8 @@ def complete_hook_for_failed_disk(s: Situation) -> Decision | None:
 
 def remove_own_broken_member(s: Situation) -> Decision | None:
     """Remove this member when etcd cannot run on its data and the other voters have a quorum without it."""
-    broken, entry = _why_data_is_broken(s), _removable_entry(s)
+    broken = _why_data_is_broken(s)
+    entry = _removable_entry(s)
     if s.imds_reports_termination and broken is None:
         broken = _crash_loop(s)  # whatever the cause, etcd will not come up on this instance again
     if broken is None or entry is None:
@@ -93,7 +94,8 @@ def request_replacement(s: Situation) -> Decision | None:
 
 def alert_on_start_failure(s: Situation) -> Decision | None:
     """Alert the operator when etcd keeps failing and a new member would fail too, or the member ID is unknown."""
-    failure, broken = find_start_failure(s), _why_data_is_broken(s)
+    failure = find_start_failure(s)
+    broken = _why_data_is_broken(s)
     unnamed = s.identity is not None and s.identity.member_id is None
     if failure is None and broken is not None and unnamed and not isinstance(s.o.membership, Unknown):
         return _alert_during_backoff(s, NO_MEMBER_ID_ALERT, f"{broken}; it exited before it reported its member ID")
@@ -139,7 +141,8 @@ def _crash_loop(s: Situation) -> str | None:
 
 def _why_data_is_broken(s: Situation) -> str | None:
     """Return why the data is blamed for a crash loop, or None if it is not."""
-    down, exits = _crash_loop(s), s.memory.etcd.unexplained_exits
+    down = _crash_loop(s)
+    exits = s.memory.etcd.unexplained_exits
     if down is None or exits < CRASH_LOOP_EXITS or isinstance(s.o.obstacle, Unknown):
         return None
     if isinstance(s.o.survey, Damaged):

@@ -82,13 +82,15 @@ def promote_local_learner(s: Situation) -> Decision | None:
         return do(NoAction(), f"standby learner: {voters} voters for a desired capacity of {fleet.desired_capacity}")
     if recent is None:
         return wait(Blocker.UNKNOWN_FACT, "cannot promote: the desired capacity is unknown (EC2 did not answer)")
-    target, voters = voters_wanted(membership, recent), len(remaining_voters(membership, recent))
+    target = voters_wanted(membership, recent)
+    voters = len(remaining_voters(membership, recent))
     return do(PromoteMember(entry.id), f"{voters} of {target} voters, and this member is a learner")
 
 
 def promote_waiting_learner(s: Situation) -> Decision | None:
     """On the leader, promote a running learner when a voter is missing and the learner's own agent has not done so."""
-    membership, fleet = s.o.membership, described(s.o.fleet)
+    membership = s.o.membership
+    fleet = described(s.o.fleet)
     if isinstance(membership, Unknown) or fleet is None or not s.o.local_is_leader:
         return None
     if has_enough_voters(membership, fleet) or not may_stand_in(s.memory.cluster.members_since, s.o):

@@ -32,7 +32,8 @@ def back_off(s: Situation) -> Decision | None:
     due = etcd_start_due_in(s)
     if s.running or due is None or due <= timedelta(0):
         return None
-    exits, seconds = s.memory.etcd.quick_exits, due.total_seconds()
+    exits = s.memory.etcd.quick_exits
+    seconds = due.total_seconds()
     return wait(Blocker.BACKOFF, f"etcd exited {exits} times soon after its start; next start in {seconds:.0f} s")
 
 

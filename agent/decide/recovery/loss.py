@@ -264,7 +264,8 @@ def excluded_ids(exclusions: tuple[Exclusion, ...], o: Observation) -> frozenset
     """
     if isinstance(o.snapshots, Unknown):
         return frozenset()
-    known, max_age = known_log_end(o), _seconds_since_rollback(o)
+    known = known_log_end(o)
+    max_age = _seconds_since_rollback(o)
     exclusions = tuple(each for each in exclusions if (o.wall - each.at).total_seconds() <= max_age)
     return frozenset(each.instance for each in exclusions if each.known_to >= known)
 

@@ -211,7 +211,8 @@ def _beyond(facts: RecoveryReport, manifest: Manifest) -> ChunkHeader | None:
 
 def _to_be_replayed(facts: RecoveryReport) -> ChunkHeader | None:
     """Return the log archive's last chunk if the agents replay it: it is ahead of every snapshot and survivor."""
-    newest, survivor = facts.o.manifest, best_survivor(facts.with_data)
+    newest = facts.o.manifest
+    survivor = best_survivor(facts.with_data)
     end = _beyond(facts, newest) if facts.policy.archive_interval and isinstance(newest, Manifest) else None
     position = None if survivor is None else survivor.position
     return None if end is None or (position is not None and position.end >= end.end) else end
@@ -227,7 +228,8 @@ def _awaited_archive(facts: RecoveryReport) -> ListedSnapshot | None:
     if facts.head is None or isinstance(facts.verdict, NotProven):
         return None
     archived = archiving.find(best_snapshot(facts.head, facts.listed), facts.listed)
-    survivor, newest = best_survivor(facts.verdict.with_data), facts.o.manifest
+    survivor = best_survivor(facts.verdict.with_data)
+    newest = facts.o.manifest
     if archived is None or survivor is None or archived.manifest_archived:
         return archived
     return archived if isinstance(newest, Manifest) and holds_all_of(newest, survivor) else None

@@ -64,7 +64,8 @@ def revisions_after(facts: RecoveryReport, reached: Reached) -> int:
 
 
 def describe_undone(facts: RecoveryReport, reached: Reached) -> Iterator[str]:
-    count, last = revisions_after(facts, reached), facts.last_chunk
+    count = revisions_after(facts, reached)
+    last = facts.last_chunk
     until = ""
     if living_cluster(facts) is not None:
         until = f", written in the {whole_seconds(facts.o.wall - reached.at)} until now"

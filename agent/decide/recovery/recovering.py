@@ -153,7 +153,8 @@ def _newest_snapshot(s: Situation, record: GenerationRecord) -> Manifest | Decis
     """
     if isinstance(s.o.snapshots, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"generation lost, and the snapshot listing is {s.o.snapshots}")
-    name, manifest = best_snapshot(record, s.o.snapshots), s.o.manifest
+    name = best_snapshot(record, s.o.snapshots)
+    manifest = s.o.manifest
     if name is None:
         return None
     if isinstance(manifest, Unknown):
@@ -261,7 +262,8 @@ def _restore(s: Situation, record: GenerationRecord, lost: Lost, manifest: Manif
 
 def _fetch(s: Situation, manifest: Manifest) -> Decision:
     """Fetch and verify the snapshot, or mark it as bad if it does not match its manifest."""
-    working, task = blocking_task(s.o.work), FetchSource(manifest)
+    working = blocking_task(s.o.work)
+    task = FetchSource(manifest)
     if working is not None:
         return wait(Blocker.RESTORE, f"fetching {manifest.name}: {describe_progress(working)}")
     refused = s.refused(task)

@@ -143,7 +143,8 @@ def archive_evidence(s: Situation, source: SourceSnapshot | None) -> dict[str, A
     archive, newest = s.o.log_archive, s.o.manifest
     if not isinstance(archive, ArchiveEnd):
         return {}
-    end, own = archive.header, _own_replay(s, archive.header)
+    end = archive.header
+    own = _own_replay(s, archive.header)
     if end is None:
         return {"log_archive": {"chunk": archive.newest.number, "stopped": "its newest chunks are damaged"}}
     stopped = "" if end.number == archive.newest.number else f"the chunks after {end.number} are damaged"

@@ -73,7 +73,8 @@ def _file_if_due(
     """Write the report unless an equivalent one is recent. Memory counts too, because the listing may lag."""
     due = s.policy.report_interval
     listed = any(_is_equivalent(each.report, report) and each.age_seconds < due.total_seconds() for each in filed)
-    before, filed_at = s.memory.attempts.filed_report, s.memory.attempts.last_at(FileReport, Outcome.DONE)
+    before = s.memory.attempts.filed_report
+    filed_at = s.memory.attempts.last_at(FileReport, Outcome.DONE)
     recent = filed_at is not None and s.o.now - filed_at < due
     if listed or (recent and before is not None and _is_equivalent(before, report)):
         return None

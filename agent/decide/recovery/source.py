@@ -72,7 +72,8 @@ def best_snapshot(record: GenerationRecord, listed: Iterable[ListedSnapshot]) ->
 
     If an operator started it from an undone snapshot, the other snapshots of older generations are rejected history.
     """
-    listed, source = tuple(listed), source_snapshot_of(record)
+    listed = tuple(listed)
+    source = source_snapshot_of(record)
     if any(each.name == source and (each.undone or (each.sound and each not in not_undone(listed))) for each in listed):
         listed = tuple(each for each in listed if each.name.generation == record.generation or each.name == source)
     usable = (each for each in not_undone(listed) if is_in_history(each.name, record))

@@ -16,7 +16,8 @@ from agent.model.reasons import Blocker
 
 def stop_follower(s: Situation) -> Decision | None:
     """Stop etcd when a hold stops its generation and it is a voter that follows another leader."""
-    hold, local = current_hold(s.o, s.memory), s.o.local
+    hold = current_hold(s.o, s.memory)
+    local = s.o.local
     if s.identity is None or stopped_by(hold) != s.identity.generation:
         return None
     if not isinstance(local, MemberStatus) or not local.sees_a_leader or local.leads:

@@ -64,7 +64,9 @@ def _first(problems: Iterator[Problem]) -> Decision | None:
 
 
 def _restart_problems(s: Situation) -> Iterator[Problem]:
-    version, line, cluster = str(s.o.etcd_version), _installed(s.o), cluster_version(s.o)
+    version = str(s.o.etcd_version)
+    line = _installed(s.o)
+    cluster = cluster_version(s.o)
     yield from _unchecked_downgrade(s.o)
     if line is None or cluster is None:
         return
@@ -92,7 +94,9 @@ def _unchecked_downgrade(o: Observation) -> Iterator[Problem]:
 
 
 def _join_problems(s: Situation) -> Iterator[Problem]:
-    version, line, cluster = str(s.o.etcd_version), _installed(s.o), cluster_version(s.o)
+    version = str(s.o.etcd_version)
+    line = _installed(s.o)
+    cluster = cluster_version(s.o)
     yield from checks.bad_version(version)
     if line is None or cluster is None:
         return
@@ -180,7 +184,8 @@ def _is_another_etcd(o: Observation, cluster: Minor) -> bool:
 
 def needs_snapshot_listing(o: Observation) -> bool:
     """Return whether this round must list the snapshots, because an upgrade needs a fresh one."""
-    installed, cluster = _installed(o), cluster_version(o)
+    installed = _installed(o)
+    cluster = cluster_version(o)
     newer = installed is not None and cluster is not None and installed > cluster
     return newer and isinstance(o.membership, Membership)
 

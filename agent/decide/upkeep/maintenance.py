@@ -108,7 +108,8 @@ def defragment(s: Situation) -> Decision | None:
     if any(each.errors for each in statuses.values()):
         return None
     for member in _leader_last(membership, statuses):
-        status, last = statuses[member.id], s.memory.tasks.defragmented.get(member.id)
+        status = statuses[member.id]
+        last = s.memory.tasks.defragmented.get(member.id)
         recently = last is not None and s.o.now - last < MIN_DEFRAGMENT_INTERVAL
         if not recently and _is_fragmented(s, status):
             return _defragment(s, member, status, "it is fragmented")

@@ -108,7 +108,8 @@ def _sound_snapshots(record: GenerationRecord, listed: tuple[ListedSnapshot, ...
 
 
 def _is_due(s: Situation, record: GenerationRecord, listed: tuple[ListedSnapshot, ...], turn: int) -> bool:
-    newest, age = newest_snapshot(record, listed), last_snapshot_age(record, listed)
+    newest = newest_snapshot(record, listed)
+    age = last_snapshot_age(record, listed)
     if newest is None or age is None:
         since = s.memory.etcd.serving_since
         return since is not None and s.o.now - since >= turn_delay(turn, s.policy)
@@ -147,7 +148,8 @@ def looks_rolled_back(
     )
     if o.local.leads:
         return manifest.name.generation == record.generation and (lacks_revisions or is_ahead(manifest, o.local))
-    served, turn = o.now - (memory.etcd.serving_since or o.now), snapshot_turn(o.membership, o.local)
+    served = o.now - (memory.etcd.serving_since or o.now)
+    turn = snapshot_turn(o.membership, o.local)
     return lacks_revisions and turn is not None and served >= STAND_IN_AFTER * (turn + 1)
 
 
@@ -178,7 +180,8 @@ def turn_delay(turn: int, policy: Policy) -> timedelta:
 
 def is_turn(o: Observation, memory: Memory, policy: Policy, age: timedelta, turn: int) -> bool:
     """Return whether the earlier voters have had their time, both since the snapshot got old and since new writes."""
-    delay, since = turn_delay(turn, policy), memory.snapshots.behind_since
+    delay = turn_delay(turn, policy)
+    since = memory.snapshots.behind_since
     waited = timedelta(0) if since is None else o.now - since
     return age >= policy.snapshot_interval + delay and waited >= delay
 

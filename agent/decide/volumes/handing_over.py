@@ -95,7 +95,8 @@ def stop_for_move(s: Situation) -> Decision | None:
     """Stop a terminating instance's etcd without removing its member, when its kept volume will move on."""
     if not s.running or not s.holds_data or not s.imds_reports_termination or not _keeps_its_data(s):
         return None
-    why, membership = _why_no_quorum_needs_it(s), s.o.membership
+    why = _why_no_quorum_needs_it(s)
+    membership = s.o.membership
     if why is not None:
         return _stop(s, why) if isinstance(membership, Unknown) else _stop_at_zero(s, membership, why)
     if isinstance(membership, Unknown):
@@ -135,7 +136,8 @@ def _why_no_quorum_needs_it(s: Situation) -> str | None:
 
 
 def _is_better_replaced(s: Situation, membership: Membership) -> bool:
-    voters, wanted = len(membership.voters), voters_to_keep(s, membership)
+    voters = len(membership.voters)
+    wanted = voters_to_keep(s, membership)
     has_successor = standby_in_sync(s, membership) is not None and can_promote(s)
     return voters < SMALLEST_TO_MOVE or 0 < wanted < voters or has_successor or s.time_left is not None
 

@@ -116,7 +116,8 @@ def _describe_group(group: Group) -> str:
 
 
 def _capacity(wanted: int) -> Iterator[Finding]:
-    check, voters = "capacity", voter_target(wanted)
+    check = "capacity"
+    voters = voter_target(wanted)
     may_fail = (voters - 1) // 2
     summary = f"{wanted} desired: {voters} voters" + (f" and {wanted - voters} on standby" if wanted > voters else "")
     if not wanted:

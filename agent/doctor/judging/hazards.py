@@ -17,7 +17,8 @@ def judge(seen: AwsSettings | Unknown) -> Iterator[Finding]:
     if isinstance(seen, Unknown):
         yield _unread("AWS's settings", seen)
         return
-    harmful, missing = found(seen), unread(seen)
+    harmful = found(seen)
+    missing = unread(seen)
     for each in harmful:
         level = Level.FAILURE if each.severe else Level.WARNING
         yield Finding(each.hazard.value, level, each.fact, each.consequence, each.command)

@@ -80,7 +80,8 @@ def _etcd_ports(facts: PortFacts, listeners: Mapping[int, Sequence[Listener]]) -
 
 
 def _agent_port(facts: PortFacts, listeners: Mapping[int, Sequence[Listener]]) -> Iterator[Finding]:
-    check, found = "agent-port", listeners.get(facts.agent_port, ())
+    check = "agent-port"
+    found = listeners.get(facts.agent_port, ())
     if not found:
         yield ok(check, f"{facts.agent_port} is free: no agent runs")
     elif isinstance(facts.agent, Unknown):

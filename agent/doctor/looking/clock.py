@@ -38,7 +38,8 @@ def compare_with_s3(bucket: str, region: str, now: Callable[[], datetime]) -> Cl
         retries={"total_max_attempts": 1},
     )
     client: Any = session.client("s3", config=config)
-    asked, asked_at = ApiCall("s3", "HeadBucket", f"bucket {bucket}"), now()
+    asked = ApiCall("s3", "HeadBucket", f"bucket {bucket}")
+    asked_at = now()
     try:
         answer = client.head_bucket(Bucket=bucket)
     except ClientError as error:

@@ -52,12 +52,14 @@ def _parts(root: Path) -> tuple[FileInfo, ...]:
 def filesystem(path: Path, mounts: str) -> Filesystem:
     """Return the filesystem of `path`, or of its nearest existing parent. `mounts` is /proc/self/mountinfo."""
     existing = next(each for each in (path, *path.parents) if each.exists()).resolve()
-    kind, mount = "unknown", Path("/")
+    kind = "unknown"
+    mount = Path("/")
     for line in mounts.splitlines():
         before, _, after = line.partition(" - ")
         at = Path(before.split()[4].encode().decode("unicode_escape"))
         if existing.is_relative_to(at) and len(at.parts) >= len(mount.parts):
-            kind, mount = after.split()[0], at
+            kind = after.split()[0]
+            mount = at
     found = os.statvfs(existing)
     size = found.f_frsize
     read_only = bool(found.f_flag & os.ST_RDONLY)

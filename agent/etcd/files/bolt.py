@@ -65,7 +65,8 @@ def as_snapshot(path: Path) -> Iterator[bytes]:
     Unlike etcd's Snapshot call, this works when authentication rejects the loopback client. Raise Damage or OSError.
     """
     with path.open("rb", buffering=0) as file:
-        digest, left = sha256(), Tree(file.fileno()).meta.size_bytes
+        digest = sha256()
+        left = Tree(file.fileno()).meta.size_bytes
         while left > 0:
             chunk = file.read(min(left, CHUNK_BYTES))
             if not chunk:
@@ -102,7 +103,8 @@ def _contents_or_damage(tree: Tree) -> Contents | Damage:
 
 def _is_same_file(path: Path, descriptor: int) -> bool:
     """Return whether the path is still the open file. etcd replaces it to defragment or to install a snapshot."""
-    now, then = path.stat(), os.fstat(descriptor)
+    now = path.stat()
+    then = os.fstat(descriptor)
     return (now.st_dev, now.st_ino) == (then.st_dev, then.st_ino)
 
 

@@ -149,7 +149,8 @@ class Tree:
         """Return the bucket's last key, or no bytes. It depends on no other key, so damage there cannot falsify it."""
         if bucket is None:
             return b""
-        page, depth = self._top(bucket), 0
+        page = self._top(bucket)
+        depth = 0
         while page.is_branch:
             depth += 1
             page = self._page(page.children()[-1][1], depth)
@@ -157,7 +158,8 @@ class Tree:
 
     def leaf_of(self, bucket: bytes, key: bytes) -> Page:
         """Return the leaf that has this key, or would have it."""
-        page, depth = self._top(bucket), 0
+        page = self._top(bucket)
+        depth = 0
         while page.is_branch:
             children, depth = page.children(), depth + 1
             after = bisect_right(children, key, key=lambda child: child[0])

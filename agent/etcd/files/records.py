@@ -172,7 +172,8 @@ def is_v2_request(entry: bytes, at: int) -> bool:
 def parse_segment(data: bytes, name: str, last: bool) -> Segment:
     """Parse one segment. Only the last segment of a log may end in a torn record."""
     builder = _Builder(name)
-    at, size = 0, len(data)
+    at = 0
+    size = len(data)
     while at < size:
         # A frame is: at [length] begin [record] end [padding] padded_end
         begin = at + FRAME.size

@@ -97,7 +97,8 @@ class LogTail:
     def _scanned_from(self, first: int) -> _Scan | None:
         """Return the positions of all entries from `first` on, or None if the log will never have that entry."""
         self._end = None
-        paths, scan = segment_paths(self._data_dir), self._scan
+        paths = segment_paths(self._data_dir)
+        scan = self._scan
         if scan is None or not scan.can_continue(first, paths):
             start = max((each for each in paths if begins_at(each) <= first), default=None)
             scan = self._scan = None if start is None else _Scan(start, first)
@@ -215,7 +216,8 @@ class _Scan:
         self.has_gap |= place > len(self.terms)
         self._drop(slice(max(place, 0), None))  # an entry replaces all entries from its index on
         if not self.has_gap:
-            wanted, base = slice(max(-place, 0), None), self._at
+            wanted = slice(max(-place, 0), None)
+            base = self._at
             self.begins.extend([base + each for each in begins[wanted]])
             self.ends.extend([base + each for each in ends[wanted]])
             count = len(self.begins) - len(self.terms)
@@ -237,7 +239,9 @@ class _Records(NamedTuple):
 
 def _whole_records(data: bytes, crc: int, before: int) -> _Records | None:
     """Return the records that begin before this offset, up to the first snapshot. It runs twice for each write."""
-    begins, ends, last = list[int](), list[int](), None
+    begins = list[int]()
+    ends = list[int]()
+    last = None
     unpack, match, extend = HEAD.unpack_from, RECORD.match, google_crc32c.extend
     at, size, before = 0, len(data), min(before, len(data) - HEAD.size + 1)
     while at < before:
@@ -246,7 +250,9 @@ def _whole_records(data: bytes, crc: int, before: int) -> _Records | None:
         padded_end = (end + 7) & -8
         if padded_end > size or not (record := match(data, at + 8, end)):
             break
-        last, at, begin = record, padded_end, record.end()
+        last = record
+        at = padded_end
+        begin = record.end()
         crc = varint(record["crc"], 0)[0] if kind == CRC else extend(crc, data[begin:end])
         if kind == ENTRY:
             begins.append(begin)

@@ -308,7 +308,9 @@ def _ids(value: int | bytes) -> Iterator[MemberId]:
 
 def _replay(start: Mark, runs: Sequence[Run]) -> tuple[tuple[Mark, ...], tuple[Change, ...], tuple[int, ...]]:
     """Replay the runs, later ones replacing earlier ones. Return the term ends, changes and v2 requests that remain."""
-    ends, changes, v2_requests = [start], list[Change](), list[int]()
+    ends = [start]
+    changes = list[Change]()
+    v2_requests = list[int]()
     for run in runs:
         if run.last <= start.index:
             continue

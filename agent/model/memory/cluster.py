@@ -67,7 +67,8 @@ class ClusterMemory:
 
     def _after_member_list(self, membership: Membership, o: Observation) -> ClusterMemory:
         unchanged = self.membership is not None and self.membership.members == membership.members
-        ids, statuses = [each.id for each in membership.members], o.answers.of
+        ids = [each.id for each in membership.members]
+        statuses = o.answers.of
         silent = [each for each in ids if each in statuses and not o.answers.answered(each)]
         return replace(
             self,

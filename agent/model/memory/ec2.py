@@ -49,7 +49,8 @@ class Ec2Memory:
 
     def lifecycle_was_read(self, instance: InstanceId, since: datetime) -> bool:
         """Return whether this instance's lifecycle state has been read from its group since that time."""
-        listing, at = self.known_fleet, self.last_described_at(instance)
+        listing = self.known_fleet
+        at = self.last_described_at(instance)
         return listing is not None and listing.lifecycle_of(instance) is not None and at is not None and at >= since
 
     def after(self, o: Observation, groups_read: bool) -> Ec2Memory:

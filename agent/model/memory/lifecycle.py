@@ -62,7 +62,8 @@ class LifecycleMemory:
 
     def _after_listing(self, listing: FleetDescription, o: Observation) -> LifecycleMemory:
         """Update what the listing shows. Only a complete listing says anything by omitting this instance."""
-        here, complete = listing.find(o.me.instance), isinstance(listing, Fleet)
+        here = listing.find(o.me.instance)
+        complete = isinstance(listing, Fleet)
         updated = replace(self, state=listing.lifecycle_of(o.me.instance) or self.state)
         if here is not None or complete:
             updated = replace(updated, protected=None if here is None else here.protected)

@@ -36,7 +36,9 @@ class LocalEtcdMemory:
     unsettled_since: datetime | None = None  # since when it has not; each step towards that restarts this time
 
     def after(self, o: Observation) -> LocalEtcdMemory:
-        updated, version, settled = self._after_process(o), known_or(o.etcd_version, self.version), is_settled(o)
+        updated = self._after_process(o)
+        version = known_or(o.etcd_version, self.version)
+        settled = is_settled(o)
         new_exits = updated.quick_exits - self.quick_exits
         unexplained = max(0, min(updated.quick_exits, self.unexplained_exits + new_exits))
         explained = isinstance(o.obstacle, StartFailure) or version != self.version

@@ -84,7 +84,8 @@ def remember_hold(memory: Memory, o: Observation) -> Memory:
 
 def remember_result(memory: Memory, decision: Decision, result: Result, now: datetime) -> Memory:
     """Return the memory after an action."""
-    attempt, head = Attempt(decision.action, result.outcome, now), memory.bucket.head
+    attempt = Attempt(decision.action, result.outcome, now)
+    head = memory.bucket.head
     return replace(
         memory,
         attempts=memory.attempts.after(attempt),

@@ -33,7 +33,8 @@ def judge_transport(facts: ClusterFacts, own_peer_url: PeerUrl, *, has_certifica
     """Compare the use of TLS. A group with certificates and a plain peer URL has `tls.also = "off"`."""
     peers = {is_tls(url) for each in facts.members for url in each.entry.peer_urls}
     clients = {is_tls(url) for each in facts.members for url in each.entry.client_urls}
-    check, only_tls = "tls", is_tls(own_peer_url)
+    check = "tls"
+    only_tls = is_tls(own_peer_url)
     found = f"the old members use {_kind(clients)} for clients and {_kind(peers)} for peers"
     if True in peers | clients and not has_certificates:
         yield failure(check, f'{found}, and tls.mode is "off"', "the group cannot connect to them", OLD_AUTHORITY)

@@ -118,7 +118,8 @@ def _bucket(verdict: BucketVerdict | Unknown) -> Finding:
 
 def judge_overlap(facts: GroupFacts, members: Sequence[OldMember]) -> Iterator[Finding]:
     """An old member's instance that has the discovery tags is part of the fleet, so this finds it too."""
-    check, found = "overlap", list[str]()
+    check = "overlap"
+    found = list[str]()
     for instance in (each for each in facts.fleet.instances if each.live):
         own = {instance.private_ip, instance.ipv6, facts.other_addresses.get(instance.private_ip or "")}
         for each in members:

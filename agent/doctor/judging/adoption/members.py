@@ -44,7 +44,9 @@ def judge_endpoints(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def judge_list(membership: Membership, own_peer_url: PeerUrl) -> Iterator[Finding]:
-    check, leftover, voters = "members", probe_entry(membership, own_peer_url), membership.voters
+    check = "members"
+    leftover = probe_entry(membership, own_peer_url)
+    voters = membership.voters
     for each in membership.members:
         remove = f"`etcdctl member remove {each.id}`"
         if each == leftover:
@@ -94,7 +96,8 @@ def _faults(facts: ClusterFacts) -> Iterator[Finding]:
 
 def judge_database(facts: ClusterFacts, quota_bytes: int, free_bytes: int | Unknown) -> Iterator[Finding]:
     """Check the largest database: a new member gets the whole file of the leader, which can be any member."""
-    check, size = "database", max((each.db_size_bytes for each in facts.statuses.values()), default=None)
+    check = "database"
+    size = max((each.db_size_bytes for each in facts.statuses.values()), default=None)
     if size is None:
         return
     found = f"{size_text(size)} of the group's quota of {size_text(quota_bytes)}"

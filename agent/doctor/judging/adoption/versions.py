@@ -23,7 +23,8 @@ def judge(installed: str | Unknown, members: Mapping[str, MemberStatus], policy:
     if refusals := list(_old_members(running)):
         yield from refusals
         return
-    cluster, line = minor_of(running[0]), minor_of(installed) if isinstance(installed, str) else None
+    cluster = minor_of(running[0])
+    line = minor_of(installed) if isinstance(installed, str) else None
     assert cluster is not None
     if isinstance(installed, Unknown) or line is None:
         found = f"the group's etcd is {installed}"
@@ -48,7 +49,8 @@ def judge(installed: str | Unknown, members: Mapping[str, MemberStatus], policy:
 def _old_members(running: list[str]) -> Iterator[Finding]:
     minors = {minor_of(each) for each in running}
     for version in running:
-        found, minor = f"an old member runs etcd {version}", minor_of(version)
+        found = f"an old member runs etcd {version}"
+        minor = minor_of(version)
         fix = f"on the old members, one at a time and one minor version at a time, {what_to_install(version)}"
         if minor is None or minor < LINES[0].minor:
             yield failure(CHECK, found, f"adoption needs etcd {dotted(LINES[0].minor)} or later", fix)

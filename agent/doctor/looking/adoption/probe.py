@@ -73,7 +73,8 @@ def probe(
 
 def _keep_trying(change: Callable[[ClientUrl], None], urls: Sequence[ClientUrl]) -> None:
     """Try the members in turn. Each try reads the member list first, because a lost reply may hide a success."""
-    stop, again = stop_after_delay(CHANGE_WAIT), retry_if_exception_type(CallError)
+    stop = stop_after_delay(CHANGE_WAIT)
+    again = retry_if_exception_type(CallError)
     for attempt in Retrying(retry=again, stop=stop, wait=wait_fixed(0.5), reraise=True):
         with attempt:
             change(urls[(attempt.retry_state.attempt_number - 1) % len(urls)])
