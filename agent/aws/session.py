@@ -196,6 +196,9 @@ class Aws:
 
         A transfer has only an idle timeout, no overall time limit. Every request is counted, including retries. The
         caller must translate botocore's errors (`agent.aws.errors.translating_errors`).
+
+        botocore takes the first delay that a retry handler returns. So S3's transient errors are retried within the
+        agent's budget, and botocore's standard rules apply where that returns none, as after a broken connection.
         """
         bulk = Config(
             connect_timeout=idle_timeout.total_seconds(),  # urllib3 also applies it to each 16 KiB that it sends

@@ -43,27 +43,45 @@ It reads the bucket, and needs etcd's client port with the login of [auth] or a 
 through all keys, even if it left some to other clients; 130 if it was stopped; otherwise 1."""
 
 DEFAULT_RATE, MOST_RATE = 500, 100_000
+LEASE_CHOICES_HELP = ". ".join(f"{each}: {text}" for each, text in LEASE_CHOICES.items())
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.description = DESCRIPTION
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
-    add = parser.add_argument
-    add("--prefix", required=True, metavar="P", help="the keys that begin with this")
-    add("--from", dest="source", required=True, type=source_argument, metavar="NAME", help=NAME_HELP)
+
+    parser.add_argument("--prefix", required=True, metavar="P", help="the keys that begin with this")
+    parser.add_argument("--from", dest="source", required=True, type=source_argument, metavar="NAME", help=NAME_HELP)
+
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--only-missing", action="store_true", help="write only keys that the cluster lacks (default)")
     mode.add_argument("--overwrite", action="store_true", help="also replace values that differ; they are lost")
-    choices = ". ".join(f"{each}: {text}" for each, text in LEASE_CHOICES.items())
-    add(
-        "--leases", choices=[each.value for each in Leases], help=f"for keys that had a lease (default: ask). {choices}"
+    parser.add_argument(
+        "--leases",
+        choices=[each.value for each in Leases],
+        help=f"for keys that had a lease (default: ask). {LEASE_CHOICES_HELP}",
     )
-    rate = "keys a second at most; each 8 KiB of a large one counts as a key (default: %(default)s)"
-    add("--rate", type=number_up_to(MOST_RATE), default=DEFAULT_RATE, metavar="N", help=rate)
-    add("--dry-run", action="store_true", help="list every key that would be written, and write nothing")
-    add("--yes", action="store_true", help="do not ask")
-    endpoint = "etcd's client URL; repeatable (default: the members, found through EC2)"
-    add("--endpoint", action="append", default=[], type=_endpoint, metavar="URL", help=endpoint)
+    parser.add_argument(
+        "--rate",
+        type=number_up_to(MOST_RATE),
+        default=DEFAULT_RATE,
+        metavar="N",
+        help="keys a second at most; each 8 KiB of a large one counts as a key (default: %(default)s)",
+    )
+
+    parser.add_argument(
+        "--dry-run", action="store_true", help="list every key that would be written, and write nothing"
+    )
+    parser.add_argument("--yes", action="store_true", help="do not ask")
+
+    parser.add_argument(
+        "--endpoint",
+        action="append",
+        default=[],
+        type=_endpoint,
+        metavar="URL",
+        help="etcd's client URL; repeatable (default: the members, found through EC2)",
+    )
     add_tls_arguments(parser, "etcd (default: as in [tls])")
     add_base64_argument(parser)
     add_settings_arguments(parser)

@@ -23,8 +23,8 @@ from agent.cli.config import add_settings_arguments, load_settings
 from agent.cli.operator_input import NO_TERMINAL, prompt
 from agent.cli.parse_point import HELP, METAVAR, point_argument
 from agent.cli.progress import OnBytes, progress
-from agent.cli.snapshot import age
-from agent.cli.snapshot_names import latest, resolve_name
+from agent.cli.recovery_evidence import evidence_lines
+from agent.cli.snapshot_names import resolve_name
 from agent.cli.stop_writes import WriteStopper
 from agent.cli.whoami import whoami
 from agent.decide.forming.first_generation import record_of
@@ -43,14 +43,14 @@ from agent.decide.recovery.manual import (
     plan_recovery,
 )
 from agent.decide.recovery.point_plans import DELETES_GO_ON, revisions_after
-from agent.decide.recovery.points import Reached, at_option, in_utc
+from agent.decide.recovery.points import Reached, at_option
 from agent.decide.recovery.report import Liveness, RecoveryReport, liveness_of, without_fresh_report
 from agent.decide.recovery.source_checks import Access, check_backup
 from agent.model.cluster import Membership
 from agent.model.faults import CallError, Refused, Unavailable
-from agent.model.generation import Cause, Exclusion, FiledReport, GenerationRecord, SourceSnapshot
+from agent.model.generation import Cause, Exclusion, GenerationRecord, SourceSnapshot
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
-from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.model.known import UnknownReason
 from agent.model.observation import Me
 from agent.model.snapshot import IMPORTED_GENERATION, BackupInspection, Manifest, Origin, SnapshotName
 from agent.system.terminal import one_line
@@ -63,7 +63,6 @@ if TYPE_CHECKING:
 
 
 EXIT_FAILED = 1
-MAX_LISTED = 5
 UNKNOWN_VERSION = "unknown"
 """The etcd version in the manifest of an imported file. It never counts as too new or too old."""
 
@@ -474,56 +473,6 @@ def _plan_lines(plan: RecoveryPlan) -> Iterator[str]:
     yield from ("", "what this does:")
     yield from (f"  - {line}" for line in plan.consequences)
     yield from (f"  ! {line}" for line in plan.warnings)
-
-
-def evidence_lines(report: RecoveryReport) -> list[str]:
-    """Return the recovery report as lines for the operator."""
-    life, why = liveness_of(report)
-    head = report.head
-    lines = [f"cluster {report.policy.cluster}: {life.value.upper()}: {why}"]
-    if head is not None:
-        lines.append(f"newest generation {head.generation}, of {head.created_at:%FT%XZ} ({head.cause.kind})")
-    lines += ["", "reports:", *(f"  {_report_with_age(report, each)}" for each in report.filed)]
-    if not report.filed:
-        lines[-1] = "reports: none (agents write none while the cluster works)"
-    for name in without_fresh_report(report):
-        instance = report.fleet.find(name)
-        lines.append(f"  {name}, {instance.state if instance else 'unknown'}: no recent report")
-    lines += [
-        f"  {each.instance}: excluded by {each.by}: {each.why or 'no reason given'}"
-        f"{'' if each.instance in report.excluded_ids else ' (no longer in force: a longer log was reported since)'}"
-        for each in report.exclusions
-    ]
-    blockers = verdict(report.verdict)["blockers"]
-    if head is not None and blockers and life is not Liveness.SERVES:
-        lines += ["", "not proven lost, because of:", *(f"  {each['who']}: {each['why']}" for each in blockers)]
-        if report.fleet.find(report.o.me.instance) is None:
-            lines.append("  (this machine is not in the cluster, so an instance unknown to EC2 may still exist)")
-    lines += _archive_lines(report)
-    sound = [each for each in sorted(report.listed, key=lambda each: each.name, reverse=True) if each.sound]
-    lines += ["", "sound snapshots:" if sound else "sound snapshots: none"]
-    best = latest(head, report.listed)
-    lines += [
-        f"  {each.name}, {age(each.age_seconds)} old{' (latest)' if each.name == best else ''}"
-        f"{f', {archived}' if (archived := archiving.state_of(each)) else ''}"
-        for each in sound[:MAX_LISTED]
-    ]
-    return lines if len(sound) <= MAX_LISTED else [*lines, f"  and {len(sound) - MAX_LISTED} more (`snapshot list`)"]
-
-
-def _archive_lines(report: RecoveryReport) -> tuple[str, ...]:
-    archive, last = report.o.log_archive, report.last_chunk
-    if last is not None:
-        reach = f"term {last.end.term}, index {last.end.index}, revision {last.revision} or later"
-        return "", f"log archive: to {reach}, at {in_utc(last.at)}"
-    if isinstance(archive, Unknown):
-        return () if archive == NOT_ASKED else ("", f"log archive: {archive}")
-    return "", f"log archive: {'none' if archive is None else 'its newest chunks are damaged'}"
-
-
-def _report_with_age(report: RecoveryReport, filed: FiledReport) -> str:
-    old = filed.age_seconds > report.policy.report_max_age.total_seconds()
-    return f"{report_line(filed)}{' (too old to count)' if old else ''}"
 
 
 def _print_result(

@@ -50,20 +50,24 @@ def _accepting(endpoints: Sequence[ClientUrl], within: timedelta) -> set[ClientU
 
 
 def _start_connections(endpoint: ClientUrl, sockets: ExitStack) -> list[socket.socket]:
-    """Start a non-blocking connection to each address of the endpoint that has a route."""
+    """Start a non-blocking connection to each address of the endpoint that has a route. `sockets` closes them.
+
+    An endpoint that is malformed or does not resolve gets no connection.
+    """
     try:
         addresses = socket.getaddrinfo(*host_and_port(endpoint), type=socket.SOCK_STREAM)
-    except (Unavailable, socket.gaierror, UnicodeError):
+    except (Unavailable, UnicodeError, socket.gaierror):  # not a URL; not a host name; not resolved
         return []
+
     started = []
     for family, kind, _, _, address in addresses:
         try:
-            each = sockets.enter_context(socket.socket(family, kind))
+            connection = sockets.enter_context(socket.socket(family, kind))
         except OSError as error:
             if error.errno == errno.EAFNOSUPPORT:  # a kernel without IPv6
                 continue
             raise
-        each.settimeout(0)
-        if each.connect_ex(address) in (0, errno.EINPROGRESS):
-            started.append(each)
+        connection.setblocking(False)
+        if connection.connect_ex(address) in (0, errno.EINPROGRESS):
+            started.append(connection)
     return started

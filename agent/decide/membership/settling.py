@@ -38,16 +38,24 @@ def record_member_id(s: Situation) -> Decision | None:
 def write_formed(s: Situation) -> Decision | None:
     """Write `formed.json` when a quorum of this generation first answers. This fixes the generation's cluster ID.
 
-    No instance joins before that. So any member of this generation has an initial member's data, even if its volume has
-    moved to another instance.
+    Instances join only after that, so until then every member has an initial member's data. Any member's agent may
+    therefore write it, even on an instance that the record does not name because the volume has moved there.
     """
-    record, identity, local, membership = s.record, s.identity, s.o.local, s.o.membership
-    if s.o.formed is not None or record is None or identity is None or isinstance(membership, Unknown):
+    if s.o.formed is not None:
+        return None  # it is written, or could not be read
+    membership = s.o.membership
+    if isinstance(membership, Unknown):
+        return None  # no quorum answers
+    record, identity = s.record, s.identity
+    if record is None or identity is None:
         return None
-    if not isinstance(local, MemberStatus) or local.cluster_id != membership.cluster_id:
+
+    etcd_is_in_that_cluster = isinstance(s.o.local, MemberStatus) and s.o.local.cluster_id == membership.cluster_id
+    disk_is_of_that_cluster = identity.cluster_id == membership.cluster_id
+    disk_is_of_this_generation = identity.generation == record.generation
+    if not (etcd_is_in_that_cluster and disk_is_of_that_cluster and disk_is_of_this_generation):
         return None
-    if (identity.generation, identity.cluster_id) != (record.generation, membership.cluster_id):
-        return None
+
     voters = {member.id: InstanceId(member.name) for member in membership.voters}
     formed = Formed(membership.cluster_id, voters)
     return do(WriteFormed(record.generation, formed), f"a quorum of generation {record.generation} answers")

@@ -64,25 +64,42 @@ def _first(problems: Iterator[Problem]) -> Decision | None:
 
 
 def _restart_problems(s: Situation) -> Iterator[Problem]:
-    version = str(s.o.etcd_version)
-    line = _installed(s.o)
-    cluster = cluster_version(s.o)
+    """Yield the reasons not to start the installed etcd on this data. Only the first is shown."""
     yield from _unchecked_downgrade(s.o)
-    if line is None or cluster is None:
+    installed_minor = _installed(s.o)
+    cluster_minor = cluster_version(s.o)
+    if installed_minor is None or cluster_minor is None:
         return
-    if line < cluster and _data_version(s.o) is not None:
-        yield _too_old(version, cluster, "; this data stays as it is")
-    yield from _too_new(version, line, cluster)
-    unreadable = "v2_requests" in s.o.failed_reads()
-    if isinstance(s.o.v2_requests, int) or (unreadable and isinstance(s.o.membership, Membership)):
-        yield from checks.v2_requests_in_the_log(version, s.o.v2_requests)
-    restored = s.identity is not None and s.identity.stage is Stage.STARTING
-    if isinstance(s.o.membership, Unknown) or restored or not _is_another_etcd(s.o, cluster):
-        return
+    yield from _cannot_run_on_data(s.o, installed_minor, cluster_minor)
+
+    quorum_answers = isinstance(s.o.membership, Membership)
+    just_restored = s.identity is not None and s.identity.stage is Stage.STARTING  # no etcd has run on it yet
+    if quorum_answers and not just_restored and _is_another_etcd(s.o, cluster_minor):
+        yield from _version_change_problems(s, installed_minor, cluster_minor)
+
+
+def _cannot_run_on_data(o: Observation, installed_minor: Minor, cluster_minor: Minor) -> Iterator[Problem]:
+    """Yield what would make the installed etcd fail on this data, or damage it."""
+    version = str(o.etcd_version)
+    if installed_minor < cluster_minor and _data_version(o) is not None:
+        yield _too_old(version, cluster_minor, "; this data stays as it is")
+    yield from _too_new(version, installed_minor, cluster_minor)
+
+    # A raft log that cannot be searched blocks the start only while the quorum does not need this member.
+    search_failed = "v2_requests" in o.failed_reads()
+    quorum_answers = isinstance(o.membership, Membership)
+    if isinstance(o.v2_requests, int) or (search_failed and quorum_answers):
+        yield from checks.v2_requests_in_the_log(version, o.v2_requests)
+
+
+def _version_change_problems(s: Situation, installed_minor: Minor, cluster_minor: Minor) -> Iterator[Problem]:
+    """Yield what makes the change of version unwise, although etcd could run on the data."""
+    version = str(s.o.etcd_version)
     yield from checks.bad_version(version)
-    yield from checks.refused_flags(line, s.policy)
-    if line > cluster and minor_of(str(s.o.last_run)) != line:
-        yield from _upgrade_problems(s, version, cluster)
+    yield from checks.refused_flags(installed_minor, s.policy)
+    first_start_on_newer_minor = installed_minor > cluster_minor and minor_of(str(s.o.last_run)) != installed_minor
+    if first_start_on_newer_minor:
+        yield from _upgrade_problems(s, version, cluster_minor)
 
 
 def _unchecked_downgrade(o: Observation) -> Iterator[Problem]:
