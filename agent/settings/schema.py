@@ -1,7 +1,6 @@
 """Declares every setting, with its kind, its default and a one-line description.
 
-- `config show`, `config check`, the example file, the table in the documentation and all error messages are derived
-  from these declarations.
+- `config show`, `config check`, the example file and all error messages are derived from these declarations.
 - To add a setting, add a field to its section. If a rule reads it, also add a field of the same name to
   `agent.model.policy.Policy`.
 - `Settings.load` returns valid settings or raises `SettingsError` with all problems. It raises nothing else.
