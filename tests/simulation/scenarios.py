@@ -9,8 +9,6 @@ from copy import deepcopy
 from dataclasses import replace
 from datetime import timedelta
 
-import pytest
-
 from agent.archive.replay import Replayer
 from agent.model.actions import AlertOperator, Decision
 from agent.model.archived import Archived
@@ -21,6 +19,7 @@ from agent.model.known import UnknownReason
 from agent.model.policy import Policy
 from agent.model.reasons import Reason
 from agent.model.snapshot import Manifest, SnapshotName
+from tests.selection import only
 from tests.simulation.agents import Agent
 from tests.simulation.fake_archive import SimChunks, SimDatabase, replayer
 from tests.simulation.fake_bucket import listing, manifest_of
@@ -44,10 +43,9 @@ def every_seed(count: int, first: int = 0) -> range:
     return range(first, first + count * TIMES)
 
 
-def seeds(count: int, first: int = 0) -> list[object]:
-    """Return seeds as test parameters. `make test` runs the first half, and `make long` the second."""
-    half = first + count * TIMES / 2
-    return [pytest.param(each, marks=() if each < half else pytest.mark.long) for each in every_seed(count, first)]
+def seeds(count: int, first: int = 0, short: int = 1) -> list[object]:
+    """Return seeds as test parameters. `make test` runs the first `short` of them, and `make long` the others."""
+    return only(every_seed(count, first), *every_seed(short, first))
 
 
 def whole(begin: Begin, seed: int, instances: int = 3, **choices: object) -> Sim:

@@ -8,6 +8,7 @@ import pytest
 
 from agent.model.ids import InstanceId
 from agent.model.reasons import Reason
+from tests.selection import only
 from tests.simulation.scenarios import (
     AN_HOUR,
     Begin,
@@ -85,7 +86,7 @@ def with_an_unnamed_survivor(begin: Begin) -> tuple[Sim, InstanceId]:
     return sim, survivor
 
 
-@pytest.mark.parametrize("how", ["unlisted", "hidden", "denied"])
+@pytest.mark.parametrize("how", only(["unlisted", "hidden", "denied"], "denied"))
 def test_a_recovery_waits_for_an_instance_that_drops_out_of_the_listing(begin: Begin, how: str) -> None:
     sim, survivor = with_an_unnamed_survivor(begin)
     for agent in sim.agents.values():

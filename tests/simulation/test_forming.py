@@ -16,6 +16,7 @@ from agent.model.generation import GenerationRecord
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import NOT_ASKED, UnknownReason
 from agent.model.reasons import Reason
+from tests.selection import crossed, only
 from tests.simulation.agents import Agent
 from tests.simulation.fake_etcd import SimEtcd
 from tests.simulation.fake_host import SimHost
@@ -53,7 +54,7 @@ def the_record(sim: Sim) -> GenerationRecord:
     return GenerationRecord.from_json(records[0])
 
 
-@pytest.mark.parametrize("seed", range(100))
+@pytest.mark.parametrize("seed", only(range(100), *range(5)))
 def test_three_agents_started_in_any_order_form_one_cluster(begin: Begin, seed: int) -> None:
     sim = staggered(begin, seed, 3)
     sim.run_until(sim.whole, within=A_MINUTE + 10)
@@ -62,7 +63,7 @@ def test_three_agents_started_in_any_order_form_one_cluster(begin: Begin, seed: 
     assert len(sim.lineages) == 1
 
 
-@pytest.mark.parametrize("seed", range(100, 120))
+@pytest.mark.parametrize("seed", only(range(100, 120), 100))
 def test_five_agents_started_in_any_order_form_one_cluster(begin: Begin, seed: int) -> None:
     sim = staggered(begin, seed, 5)
     sim.run_until(sim.whole, within=A_MINUTE + 10)
@@ -70,7 +71,7 @@ def test_five_agents_started_in_any_order_form_one_cluster(begin: Begin, seed: i
     assert len(sim.lineages) == 1
 
 
-@pytest.mark.parametrize("seed", range(120, 130))
+@pytest.mark.parametrize("seed", only(range(120, 130), 120))
 def test_a_majority_forms_after_the_grace_and_the_late_instance_joins(begin: Begin, seed: int) -> None:
     sim = begin(seed, 2, desired=3)
     sim.run(sim.agents[sim.live()[0]].policy.founding_grace.total_seconds() - 1)
@@ -83,14 +84,14 @@ def test_a_majority_forms_after_the_grace_and_the_late_instance_joins(begin: Beg
 
 
 @pytest.mark.parametrize("flaky", [0.1, 0.4])
-@pytest.mark.parametrize("seed", range(130, 135))
+@pytest.mark.parametrize("seed", only(range(130, 135), 130))
 def test_the_grace_passes_although_reads_are_flaky(begin: Begin, seed: int, flaky: float) -> None:
     sim = begin(seed, 2, desired=3)
     set_faults(sim, flaky=flaky)
     sim.run_until(lambda: bool(sim.lineages), within=240)
 
 
-@pytest.mark.parametrize("seed", range(135, 140))
+@pytest.mark.parametrize("seed", only(range(135, 140), 135))
 def test_one_of_three_never_founds_alone(begin: Begin, seed: int) -> None:
     sim = begin(seed, 1, desired=3)
     sim.run(1800)
@@ -98,7 +99,7 @@ def test_one_of_three_never_founds_alone(begin: Begin, seed: int) -> None:
     assert sim.agents[sim.live()[0]].rule == "found"
 
 
-@pytest.mark.parametrize("seed", range(140, 150))
+@pytest.mark.parametrize("seed", only(range(140, 150), 140))
 def test_four_instances_have_three_founders_and_a_spare_that_takes_over(begin: Begin, seed: int) -> None:
     sim = staggered(begin, seed, 4)
     sim.run_until(sim.whole, within=A_MINUTE + 30)
@@ -122,7 +123,7 @@ def test_an_instance_that_is_being_terminated_founds_nothing(begin: Begin, seed:
     assert doomed.state is InstanceState.RUNNING
 
 
-@pytest.mark.parametrize("seed", range(170, 175))
+@pytest.mark.parametrize("seed", only(range(170, 175), 170))
 def test_groups_that_are_not_listed_are_no_desired_capacity(begin: Begin, seed: int) -> None:
     """Auto Scaling knows no group of the fleet, because a tag is missing. That is not a capacity of zero."""
     sim = begin(seed, 3)
@@ -153,7 +154,7 @@ EFFECTS = range(8)
 """The effects of the record's author: report, record, identity, claim, start, member ID, formed.json."""
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", only(range(40), *range(10)))
 def test_racing_agents_write_one_record_despite_failed_writes(begin: Begin, seed: int) -> None:
     sim = begin(seed, 3, interleave=0.4)
     for agent in sim.agents.values():
@@ -171,9 +172,7 @@ def test_when_every_reply_is_lost_the_bucket_says_who_won(begin: Begin, seed: in
     assert len(sim.lineages) == 1
 
 
-@pytest.mark.parametrize("death", DEATHS)
-@pytest.mark.parametrize("moment", ["before", "after"])
-@pytest.mark.parametrize("effect", EFFECTS)
+@pytest.mark.parametrize(("effect", "moment", "death"), crossed(EFFECTS, ["before", "after"], DEATHS))
 def test_an_initial_member_that_dies_at_any_step_resumes_or_rejoins(
     begin: Begin, effect: int, moment: str, death: Death
 ) -> None:
@@ -185,9 +184,7 @@ def test_an_initial_member_that_dies_at_any_step_resumes_or_rejoins(
         assert len(sim.lineages) == 1
 
 
-@pytest.mark.parametrize("death", DEATHS[:2])
-@pytest.mark.parametrize("moment", ["before", "after"])
-@pytest.mark.parametrize("effect", EFFECTS)
+@pytest.mark.parametrize(("effect", "moment", "death"), crossed(EFFECTS, ["before", "after"], DEATHS[:2]))
 def test_all_initial_members_may_die_at_the_same_step(begin: Begin, effect: int, moment: str, death: Death) -> None:
     sim = begin(effect, 3)
     for agent in list(sim.agents.values()):
@@ -231,7 +228,7 @@ def test_a_late_founder_with_another_address_joins_and_never_uses_its_seat_again
     assert sim.voters() == sim.live()
 
 
-@pytest.mark.parametrize("restarted", [False, True])
+@pytest.mark.parametrize("restarted", only([False, True], True))
 @pytest.mark.parametrize("seed", seeds(2))
 def test_old_data_on_one_disk_keeps_the_others_from_founding(begin: Begin, seed: int, restarted: bool) -> None:
     """The bucket is emptied and two of three are replaced. The surviving member reports its data and alerts."""

@@ -12,6 +12,7 @@ import pytest
 from agent.decide.handover.values import Await, Refusal
 from agent.model.handover import Phase
 from agent.model.ids import InstanceId
+from tests.selection import only
 from tests.simulation.conftest import LAST_LINES
 from tests.simulation.fake_services import LATEST
 from tests.simulation.handover_walk import handover_trial_of, play_handover
@@ -149,7 +150,7 @@ def at_every_step(mixed: Mixed, command: str, instances: int, fault_at: Callable
             return
 
 
-@pytest.mark.parametrize("command", GOALS)
+@pytest.mark.parametrize("command", only(GOALS, "adopt --finish", "release --finish"))
 def test_a_command_survives_another_fault_at_every_third_step(mixed: Mixed, command: str) -> None:
     first = 3 * list(GOALS).index(command)
     at_every_step(mixed, command, 3, lambda step: FAULTS[(first + step // 3) % len(FAULTS)], by=3)
@@ -294,7 +295,7 @@ def test_a_release_makes_no_room_at_the_cost_of_the_quorum(mixed: Mixed) -> None
 
 
 @pytest.mark.parametrize("command", ["adopt --finish", pytest.param("release --back", marks=long)])
-@pytest.mark.parametrize("lost", [2, 3])
+@pytest.mark.parametrize("lost", only([2, 3], 2))
 def test_a_cluster_that_was_taken_over_recovers_by_itself(mixed: Mixed, command: str, lost: int) -> None:
     """The newest snapshot still lists the unmanaged members."""
     sim, operator = before(mixed, command)

@@ -11,6 +11,7 @@ from agent.model.actions import AlertOperator
 from agent.model.cluster import Alarm, AlarmKind
 from agent.model.disk import Identity, StartFailure, StartFailureKind
 from agent.model.ids import GenerationNumber
+from tests.selection import crossed, only
 from tests.simulation.scenarios import AN_HOUR, Begin, lose, seeds, whole
 
 SEEDS = seeds(2)
@@ -32,8 +33,7 @@ def test_damaged_data_is_replaced_by_a_new_member_and_nothing_is_lost(begin: Beg
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.parametrize("crash", ["crash_before", "crash_after"])
-@pytest.mark.parametrize("effects", range(5))
+@pytest.mark.parametrize(("effects", "crash"), crossed(range(5), ["crash_before", "crash_after"]))
 def test_healing_survives_an_agent_crash_at_any_step(begin: Begin, seed: int, crash: str, effects: int) -> None:
     sim = whole(begin, seed)
     (name,) = sim.random.sample(sim.live(), 1)
@@ -56,7 +56,9 @@ def test_damaged_data_is_kept_while_another_member_is_down(begin: Begin, seed: i
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.parametrize("kind", [StartFailureKind.FULL, StartFailureKind.PORT, StartFailureKind.BINARY])
+@pytest.mark.parametrize(
+    "kind", only([StartFailureKind.FULL, StartFailureKind.PORT, StartFailureKind.BINARY], StartFailureKind.FULL)
+)
 def test_what_any_etcd_would_meet_there_changes_no_membership(begin: Begin, seed: int, kind: StartFailureKind) -> None:
     sim = whole(begin, seed)
     (name,) = sim.random.sample(sim.live(), 1)

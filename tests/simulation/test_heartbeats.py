@@ -9,6 +9,7 @@ import pytest
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.fleet import Transition
 from agent.model.known import UnknownReason
+from tests.selection import only
 from tests.simulation.fake_services import SimCloud
 from tests.simulation.scenarios import (
     Begin,
@@ -108,7 +109,7 @@ def no_launching_hook(cloud: SimCloud, transition: Transition) -> None:
     SimCloud.heartbeat_hook(cloud, transition)
 
 
-@pytest.mark.parametrize("pending", [True, False])
+@pytest.mark.parametrize("pending", only([True, False], True))
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_missing_launching_hook_does_not_affect_the_terminating_one(begin: Begin, seed: int, pending: bool) -> None:
     """Each instance may still be `Pending` when its agent starts. Much later, EC2 is down for 20 s."""

@@ -8,6 +8,7 @@ import pytest
 
 from agent.model.actions import Wait
 from agent.model.reasons import Blocker
+from tests.selection import only
 from tests.simulation.scenarios import Begin, backed_up, seeds, set_faults
 from tests.simulation.sim import Sim
 
@@ -36,7 +37,7 @@ def lose_the_majority(sim: Sim) -> None:
         sim.launch()
 
 
-@pytest.mark.parametrize("happen", [lose_one, tell_one_to_leave, lose_the_majority])
+@pytest.mark.parametrize("happen", only([lose_one, tell_one_to_leave, lose_the_majority], lose_one, lose_the_majority))
 @pytest.mark.parametrize("seed", SEEDS)
 def test_nothing_is_done_while_held_and_all_of_it_when_released(
     begin: Begin, seed: int, happen: Callable[[Sim], None]

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from agent.model.ids import InstanceId
+from tests.selection import only
 from tests.simulation.conftest import LAST_LINES
 from tests.simulation.kept import VOLUME_WAIT, KeptSim
 from tests.simulation.kept_walk import KEPT, alerts_on_missing_volume
@@ -50,7 +51,7 @@ def in_use(sim: KeptSim) -> set[str]:
     return {each for each in sim.holders if sim.entry(each) is not None and not sim.is_retired(each)}
 
 
-@pytest.mark.parametrize("instances", [1, 2, 3, 5])
+@pytest.mark.parametrize("instances", only([1, 2, 3, 5], 1, 3))
 def test_a_terminated_member_returns_with_its_volume(kept: Kept, instances: int) -> None:
     sim = kept(0, instances)
     members, gone = set(sim.current().members), sim.live()[0]
@@ -200,7 +201,7 @@ def test_scaling_in_retires_the_surplus_volumes(kept: Kept) -> None:
     assert in_use(sim) == {sim.volume_of(InstanceId(each)) for each in sim.voters()}
 
 
-@pytest.mark.parametrize("launches_first", [True, False])
+@pytest.mark.parametrize("launches_first", only([True, False], True))
 def test_a_refresh_goes_from_one_way_to_the_other_and_back(kept: Kept, launches_first: bool) -> None:
     sim = kept(0, keeps=False)
     never_loses_the_quorum(sim)
@@ -276,7 +277,7 @@ def test_an_instance_ends_between_any_two_steps_of_a_move(kept: Kept, who: str, 
     assert nothing_is_lost(sim)
 
 
-@pytest.mark.parametrize("seed", seeds(8))
+@pytest.mark.parametrize("seed", seeds(8, short=2))
 def test_no_random_walk_loses_a_write(seed: int) -> None:
     ended = KEPT.play(KEPT.draw(seed, 8))
     assert ended.broke is None, "\n".join((ended.broke, *ended.story[-LAST_LINES:]))

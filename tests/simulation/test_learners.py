@@ -7,6 +7,7 @@ from datetime import timedelta
 import pytest
 
 from agent.model.ids import InstanceId
+from tests.selection import only
 from tests.simulation.scenarios import Begin, members, seeds, settled, whole
 from tests.simulation.sim import Sim
 
@@ -14,7 +15,7 @@ SEEDS = seeds(2)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.parametrize("end", ["terminated", "stopped", "asleep"])
+@pytest.mark.parametrize("end", only(["terminated", "stopped", "asleep"], "asleep"))
 def test_a_learner_that_never_starts_blocks_no_longer_than_its_time(begin: Begin, seed: int, end: str) -> None:
     sim = settled(begin, seed)
     sim.desired = 5
@@ -107,7 +108,7 @@ def test_a_spare_that_moves_gets_no_vote_by_it(begin: Begin, seed: int) -> None:
     assert len(sim.voters()) == 3
 
 
-@pytest.mark.parametrize("told_to_go", [False, True])
+@pytest.mark.parametrize("told_to_go", only([False, True], False))
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_removed_member_whose_peers_were_all_replaced_rejoins_or_terminates(
     begin: Begin, seed: int, told_to_go: bool

@@ -7,6 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from agent.model.ids import InstanceId, MemberId, PeerUrl
+from tests.selection import crossed, only
 from tests.simulation.scenarios import Begin, alert_of, lose, members, seeds, settled
 from tests.simulation.sim import Sim
 
@@ -186,7 +187,7 @@ def test_the_groups_activities_prove_a_termination(begin: Begin, seed: int) -> N
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.parametrize("count", [1, 2])
+@pytest.mark.parametrize("count", only([1, 2], 2))
 def test_the_stopped_the_unreachable_and_the_unlisted_stay_members(begin: Begin, seed: int, count: int) -> None:
     sim = settled(begin, seed, 5)
     before = members(sim)
@@ -226,8 +227,7 @@ def test_an_ec2_that_does_not_know_ourselves_proves_nothing_of_others(begin: Beg
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.parametrize("moment", ["before", "after"])
-@pytest.mark.parametrize("effect", range(9))
+@pytest.mark.parametrize(("effect", "moment"), crossed(range(9), ["before", "after"]))
 def test_fencing_survives_the_death_of_the_agent_at_any_step(begin: Begin, seed: int, effect: int, moment: str) -> None:
     """Its etcd is still running when the newer generation's record is written."""
     sim = settled(begin, seed)

@@ -8,6 +8,7 @@ import pytest
 
 from agent.model.disk import StartFailure, StartFailureKind
 from agent.model.ids import InstanceId
+from tests.selection import crossed, only
 from tests.simulation.machines import Machine
 from tests.simulation.scenarios import Begin, backed_up, lose, recovers, replace_the_lost, seeds, whole
 from tests.simulation.sim import Sim
@@ -26,7 +27,10 @@ def trouble(sim: Sim, name: InstanceId, without: str) -> None:
 @pytest.mark.parametrize("without", ["agent", *SERVICES])
 @pytest.mark.parametrize(
     ("instances", "troubled", "dead"),
-    [(3, "leader", "follower"), (3, "follower", "leader"), (4, "leader", "follower"), (4, "spare", "follower")],
+    only(
+        [(3, "leader", "follower"), (3, "follower", "leader"), (4, "leader", "follower"), (4, "spare", "follower")],
+        (3, "leader", "follower"),
+    ),
 )
 @pytest.mark.parametrize("seed", seeds(2))
 def test_a_terminated_voter_is_replaced_within_two_minutes(
@@ -71,8 +75,7 @@ PROGRESS: dict[str, Callable[[Machine], bool]] = {
 }
 
 
-@pytest.mark.parametrize("progress", PROGRESS)
-@pytest.mark.parametrize("change", ["address", "address and disk", "disk", "instance"])
+@pytest.mark.parametrize(("change", "progress"), crossed(["address", "address and disk", "disk", "instance"], PROGRESS))
 @pytest.mark.parametrize("seed", seeds(1))
 def test_a_founder_that_changes_before_its_first_start_gets_a_member(
     begin: Begin, seed: int, change: str, progress: str
@@ -118,7 +121,7 @@ def test_a_founder_that_ends_before_its_first_start_is_replaced(begin: Begin, se
     recovers(sim, within=60)
 
 
-@pytest.mark.parametrize("survivors", [0, 1])
+@pytest.mark.parametrize("survivors", only([0, 1], 1))
 @pytest.mark.parametrize("seed", seeds(2))
 def test_an_unnamed_initial_member_does_not_block_the_next_recovery(begin: Begin, seed: int, survivors: int) -> None:
     sim = without_one_founder(begin, seed)

@@ -9,6 +9,7 @@ import pytest
 
 from agent.model.fleet import Fleet
 from agent.model.ids import MemberId
+from tests.selection import crossed, only
 from tests.simulation.agents import Agent
 from tests.simulation.fake_services import Faults
 from tests.simulation.machines import Machine
@@ -48,9 +49,10 @@ def garbled(agent: Agent, service: str) -> None:
     agent.faults.garbled = {service}
 
 
-@pytest.mark.parametrize("fails", [down, refusing, garbled])
-@pytest.mark.parametrize("service", ["s3", "ec2", "imds", "etcd", "host"])
-@pytest.mark.parametrize("all_agents", [True, False], ids=["everywhere", "beside the leader"])
+@pytest.mark.parametrize(
+    ("service", "fails"), crossed(["s3", "ec2", "imds", "etcd", "host"], [down, refusing, garbled])
+)
+@pytest.mark.parametrize("all_agents", only([True, False], True), ids=["everywhere", "beside the leader"])
 def test_a_failing_service_changes_nothing(
     begin: Begin, service: str, fails: Callable[[Agent, str], None], all_agents: bool
 ) -> None:
@@ -66,7 +68,7 @@ def test_a_failing_service_changes_nothing(
     sim.run_until(sim.whole, within=60)
 
 
-@pytest.mark.parametrize("rate", [0.1, 0.5, 0.9])
+@pytest.mark.parametrize("rate", only([0.1, 0.5, 0.9], 0.5))
 def test_flaky_services_change_nothing(begin: Begin, rate: float) -> None:
     sim = healthy(begin, 7)
     before, written = state_of(sim), sim.writes()
@@ -77,8 +79,7 @@ def test_flaky_services_change_nothing(begin: Begin, rate: float) -> None:
     assert sim.writes() > written
 
 
-@pytest.mark.parametrize("fails", [down, refusing, garbled])
-@pytest.mark.parametrize("service", ["s3", "ec2", "imds"])
+@pytest.mark.parametrize(("service", "fails"), crossed(["s3", "ec2", "imds"], [down, refusing, garbled]))
 def test_an_agent_that_starts_during_an_outage_adopts_its_etcd(
     begin: Begin, service: str, fails: Callable[[Agent, str], None]
 ) -> None:
@@ -118,7 +119,7 @@ def stale(fleet: Fleet) -> Fleet:
 @pytest.mark.parametrize(
     "answer", [nothing_listed, all_denied, no_groups, one_instance_only, a_capacity_of_zero, stale]
 )
-@pytest.mark.parametrize("older_than_an_hour", [False, True])
+@pytest.mark.parametrize("older_than_an_hour", only([False, True], True))
 def test_a_wrong_answer_of_ec2_changes_nothing(
     begin: Begin, answer: Callable[[Fleet], Fleet], older_than_an_hour: bool
 ) -> None:
@@ -150,7 +151,7 @@ def test_a_deleted_marker_stops_no_etcd(begin: Begin, harm: str) -> None:
         assert {agent.rule for agent in sim.agents.values()} <= {"bucket-behind-disk", "file-report"}
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", only(range(5), 0))
 def test_an_isolated_member_is_neither_removed_nor_restarted(begin: Begin, seed: int) -> None:
     sim = healthy(begin, seed)
     ids: list[MemberId] = sorted(sim.current().members)

@@ -9,6 +9,7 @@ from datetime import timedelta
 import pytest
 
 from agent.model.ids import InstanceId
+from tests.selection import only
 from tests.simulation.scenarios import AN_HOUR, RECOVERY, Begin, seeds, set_faults, untouched, whole
 from tests.simulation.sim import Sim
 
@@ -117,7 +118,9 @@ def one_gone_one_shutting_down(sim: Sim, two: list[InstanceId]) -> Callable[[], 
 HARMS = [stopped, isolated, agents_dead, agents_and_etcd_dead, hidden, both_hidden, one_gone_one_stopped]
 
 
-@pytest.mark.parametrize("harm", HARMS, ids=lambda harm: harm.__name__)
+@pytest.mark.parametrize(
+    "harm", only(HARMS, isolated, agents_and_etcd_dead, hidden, one_gone_one_stopped), ids=lambda harm: harm.__name__
+)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_quorum_that_may_come_back_is_waited_for(begin: Begin, seed: int, harm: Harm) -> None:
     sim = whole(begin, seed, interleave=0.1)
@@ -183,7 +186,7 @@ def test_a_shutting_down_instance_delays_a_recovery(begin: Begin, seed: int) -> 
     sim.run_until(lambda: sim.formed(2) and sim.whole(), within=240)
 
 
-@pytest.mark.parametrize("service", ["s3", "ec2"])
+@pytest.mark.parametrize("service", only(["s3", "ec2"], "ec2"))
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_recovery_waits_while_s3_or_ec2_is_down(begin: Begin, seed: int, service: str) -> None:
     sim = whole(begin, seed)

@@ -13,6 +13,7 @@ from agent.model.faults import Unavailable
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
 from agent.model.snapshot import ListedSnapshot
+from tests.selection import only
 from tests.simulation.fake_bucket import SimBucket
 from tests.simulation.logs import Entry, acknowledged
 from tests.simulation.scenarios import (
@@ -147,7 +148,7 @@ def test_a_full_database_that_was_restored_accepts_writes_again(begin: Begin, se
     assert not sim.current().alarms
 
 
-@pytest.mark.parametrize("voters", [0, 1])
+@pytest.mark.parametrize("voters", only([0, 1], 0))
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_spare_that_runs_does_not_stand_in_the_way_and_its_log_counts(begin: Begin, seed: int, voters: int) -> None:
     """A learner serves no member list, and reports its last leader for as long as it runs."""
@@ -169,7 +170,7 @@ def test_a_spare_that_runs_does_not_stand_in_the_way_and_its_log_counts(begin: B
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.parametrize("size", [1, 3, 5])
+@pytest.mark.parametrize("size", only([1, 3, 5], 3))
 def test_scaled_to_zero_and_up_again(begin: Begin, seed: int, size: int) -> None:
     sim = backed_up(begin, seed)
     sim.desired = 0
@@ -183,7 +184,7 @@ def test_scaled_to_zero_and_up_again(begin: Begin, seed: int, size: int) -> None
     assert len(sim.voters()) == size
 
 
-@pytest.mark.parametrize("harm", ["rotten", "gone", "garbled"])
+@pytest.mark.parametrize("harm", only(["rotten", "gone", "garbled"], "rotten"))
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_bad_newest_snapshot_is_marked_and_the_next_best_is_restored(begin: Begin, seed: int, harm: str) -> None:
     sim = backed_up(begin, seed)

@@ -8,6 +8,7 @@ from functools import partial
 import pytest
 
 from agent.model.ids import InstanceId
+from tests.selection import only
 from tests.simulation.scenarios import (
     TIMES,
     Begin,
@@ -72,7 +73,7 @@ def two_of_three_lost(sim: Sim, *, restarted: bool) -> InstanceId:
     return survivor
 
 
-@pytest.mark.parametrize(("effect", "moment"), MOMENTS)
+@pytest.mark.parametrize(("effect", "moment"), only(MOMENTS, *MOMENTS[::5]))
 def test_the_only_survivor_dies_at_any_step_and_comes_back(begin: Begin, effect: int, moment: str) -> None:
     for seed, death in some(WITH_ITS_DISK, effect):
         sim = whole(begin, seed, interleave=0.1)
@@ -83,7 +84,7 @@ def test_the_only_survivor_dies_at_any_step_and_comes_back(begin: Begin, effect:
         assert held <= sim.kept()
 
 
-@pytest.mark.parametrize(("effect", "moment"), MOMENTS)
+@pytest.mark.parametrize(("effect", "moment"), only(MOMENTS, *MOMENTS[2::5]))
 def test_a_survivor_that_dies_for_good_leaves_another_or_a_snapshot(begin: Begin, effect: int, moment: str) -> None:
     """Five voters with two survivors, or three with one and a snapshot in the bucket."""
     for seed, death in some(AND_WITHOUT, effect):
@@ -98,7 +99,7 @@ def test_a_survivor_that_dies_for_good_leaves_another_or_a_snapshot(begin: Begin
         recovers_somehow(sim)
 
 
-@pytest.mark.parametrize("step", range(6))
+@pytest.mark.parametrize("step", only(range(6), 1, 3))
 def test_a_restorer_dies_in_the_middle_of_a_task(begin: Begin, step: int) -> None:
     """Only a snapshot is left. An agent dies while it downloads or restores it, and the others continue."""
     for seed, death in some(AND_WITHOUT, step):

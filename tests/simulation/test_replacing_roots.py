@@ -9,6 +9,7 @@ import pytest
 from agent.model.faults import Unavailable
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
+from tests.selection import only
 from tests.simulation.scenarios import Begin, every_seed, fewest_voters, impair, members, seeds, whole
 from tests.simulation.sim import Sim
 
@@ -28,7 +29,7 @@ ANSWERS: dict[str, Callable[[], str | None]] = {
 }
 """AWS does not document the target state in IMDS during a replacement."""
 
-every_answer = pytest.mark.parametrize("answer", ANSWERS)
+every_answer = pytest.mark.parametrize("answer", only(ANSWERS, "terminated", "silence"))
 
 
 def is_back(sim: Sim, name: InstanceId) -> bool:

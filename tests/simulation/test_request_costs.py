@@ -6,11 +6,12 @@ from datetime import timedelta
 
 import pytest
 
+from tests.selection import only
 from tests.simulation.scenarios import AN_HOUR, Begin, calls_during, set_faults, settled
 from tests.simulation.sim import Sim
 
 
-@pytest.mark.parametrize("instances", [3, 4, 5])
+@pytest.mark.parametrize("instances", only([3, 4, 5], 4))
 def test_a_steady_cluster_makes_few_aws_calls(begin: Begin, instances: int) -> None:
     """The budget per hour:
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from tests.selection import only
 from tests.simulation.fake_services import Faults
 from tests.simulation.scenarios import Begin, backed_up, lose, recovers, replace_the_lost, set_faults, source
 from tests.simulation.sim import Sim
@@ -29,7 +30,7 @@ def test_the_first_cluster_forms_within_30_seconds(begin: Begin, seed: int, inst
     assert each_agent_met_it(sim)
 
 
-@pytest.mark.parametrize(("instances", "left"), [(3, 0), (3, 1), (5, 2)])
+@pytest.mark.parametrize(("instances", "left"), only([(3, 0), (3, 1), (5, 2)], (3, 1)))
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_lost_cluster_recovers_within_a_minute(begin: Begin, seed: int, instances: int, left: int) -> None:
     """From the loss on: up to 5 s to boot, 30 s of grace, and up to 16 s to copy and restore a small database."""

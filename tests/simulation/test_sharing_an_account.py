@@ -7,6 +7,7 @@ import pytest
 from agent.model.fleet import Group
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
+from tests.selection import only
 from tests.simulation.fake_services import Faults
 from tests.simulation.machines import Machine
 from tests.simulation.scenarios import (
@@ -81,7 +82,7 @@ def test_a_member_is_replaced_soon_after_a_throttle_ends(begin: Begin, seed: int
     sim.run_until(sim.whole, within=60)
 
 
-@pytest.mark.parametrize(("forgotten", "minutes"), [(False, 3), (True, 10)])
+@pytest.mark.parametrize(("forgotten", "minutes"), only([(False, 3), (True, 10)], (False, 3)))
 @pytest.mark.parametrize("seed", seeds(1))
 def test_a_group_comes_back_while_four_calls_in_five_are_throttled(
     begin: Begin, seed: int, forgotten: bool, minutes: int

@@ -12,6 +12,7 @@ from agent.model.fleet import Transition
 from agent.model.ids import InstanceId
 from agent.model.spot import SpotAction, SpotNotice
 from agent.model.work import TaskEnded
+from tests.selection import crossed, only
 from tests.simulation.logs import acknowledged
 from tests.simulation.scenarios import (
     AN_HOUR,
@@ -47,9 +48,8 @@ def steps_out(sim: Sim, name: InstanceId, within: float) -> None:
 # ---- termination by the group
 
 
-@pytest.mark.parametrize("leads", [True, False])
-@pytest.mark.parametrize("moment", ["before", "after"])
-@pytest.mark.parametrize("effect", STEPS)
+@pytest.mark.parametrize("leads", only([True, False], True))
+@pytest.mark.parametrize(("effect", "moment"), crossed(STEPS, ["before", "after"]))
 def test_leaving_survives_an_agent_crash_at_any_step(begin: Begin, effect: int, moment: str, leads: bool) -> None:
     for seed in every_seed(2):
         sim = whole(begin, seed)
@@ -251,8 +251,7 @@ def test_the_only_voter_serves_until_there_is_another(begin: Begin, seed: int) -
 # ---- spot notices
 
 
-@pytest.mark.parametrize("leads", [True, False])
-@pytest.mark.parametrize("seconds", [120, 5])
+@pytest.mark.parametrize(("seconds", "leads"), crossed([120, 5], [True, False]))
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_reclaimed_member_leaves_in_time(begin: Begin, seed: int, seconds: float, leads: bool) -> None:
     sim = whole(begin, seed)
@@ -277,7 +276,7 @@ def test_a_spare_gets_the_vote_of_one_that_only_ec2_takes(begin: Begin, seed: in
     assert fewest_voters(sim, lambda: name not in sim.voters(), within=60) == 3
 
 
-@pytest.mark.parametrize("seconds", [120, 40])
+@pytest.mark.parametrize("seconds", only([120, 40], 40))
 @pytest.mark.parametrize("seed", SEEDS)
 def test_of_a_fleet_that_is_taken_at_once_nothing_is_lost(begin: Begin, seed: int, seconds: float) -> None:
     sim = whole(begin, seed)
@@ -421,7 +420,7 @@ def test_a_failed_disk_does_not_block_the_way_into_the_warm_pool(begin: Begin, s
     pool(sim, [name])
 
 
-@pytest.mark.parametrize("lost_replies", [0.0, 0.4])
+@pytest.mark.parametrize("lost_replies", only([0.0, 0.4], 0.4))
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_fleet_returns_from_the_warm_pool_with_all_its_data(begin: Begin, seed: int, lost_replies: float) -> None:
     sim = whole(begin, seed)

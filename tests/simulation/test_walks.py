@@ -18,7 +18,7 @@ LAST_LINES = 60
 ROOT = Path(__file__).resolve().parents[2]
 
 
-@pytest.mark.parametrize("seed", seeds(32))
+@pytest.mark.parametrize("seed", seeds(32, short=4))
 def test_after_a_random_walk_the_cluster_is_whole(seed: int) -> None:
     """With an even seed a majority of the disks survives. With an odd one it may not."""
     ended = play(trial_of(seed))
@@ -35,6 +35,7 @@ def test_a_seed_gives_the_same_timeline_with_any_hash_seed() -> None:
     assert first == second
 
 
+@pytest.mark.long
 def test_seeds_run_in_several_processes() -> None:
     assert "2 seeds, 0 failed" in _run("--first", "14", "--seeds", "2", "--jobs", "2", "--steps", "2")
 

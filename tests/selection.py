@@ -1,0 +1,26 @@
+"""Divide a test's parameters between `make test` and `make long`. Without a marker filter, all of them run."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from itertools import product
+
+import pytest
+
+
+def only(cases: Iterable[object], *short: object) -> list[object]:
+    """Return all cases as test parameters. Those that are not in `short` are marked `long`."""
+    every = list(cases)
+    assert short, "`make test` needs a case"
+    assert all(each in every for each in short), f"{short} are not all among {every}"
+    return [
+        each if each in short else pytest.param(*(each if isinstance(each, tuple) else (each,)), marks=pytest.mark.long)
+        for each in every
+    ]
+
+
+def crossed(*parameters: Iterable[object]) -> list[object]:
+    """Return every combination as test parameters. `make test` runs the fewest in which each value occurs."""
+    axes = [list(each) for each in parameters]
+    diagonal = [tuple(axis[nth % len(axis)] for axis in axes) for nth in range(max(map(len, axes)))]
+    return only(product(*axes), *diagonal)
