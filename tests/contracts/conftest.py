@@ -1,6 +1,6 @@
 """What the contracts run against: an etcd of each line, and moto's S3.
 
-A test that uses `line` or `version` runs on the newest line in `make test`, and on the others in `make long`.
+A test that uses `line` or `version` runs on the production line in `make test`, and on the others in `make long`.
 With the mark `every_line` it runs on all lines in `make test`: for formats, flags and answers that differ by line.
 """
 
@@ -25,7 +25,10 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def pytest_itemcollected(item: pytest.Item) -> None:
     line = item.callspec.params.get("line") if hasattr(item, "callspec") else None
-    if line in etcd_versions.LINES[:-1] and item.get_closest_marker("every_line") is None:
+    if (
+        line in {*etcd_versions.LINES} - {etcd_versions.PRODUCTION_LINE}
+        and item.get_closest_marker("every_line") is None
+    ):
         item.add_marker(pytest.mark.long)
 
 

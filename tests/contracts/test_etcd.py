@@ -466,7 +466,6 @@ def test_renewing_tls_files_during_calls_causes_no_local_fault(tls: Secured, tmp
     assert unexpected == []
 
 
-@pytest.mark.every_line
 def test_a_certificate_of_an_unknown_user_is_a_local_fault(version: EtcdVersion, tmp_path: Path) -> None:
     for site in secured(version.etcd, tmp_path, asks_for_certificates=True):
         root = site.ca.issue("root")

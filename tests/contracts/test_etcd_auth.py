@@ -250,7 +250,6 @@ def test_only_a_missing_or_stale_token_is_renewed(details: str, wants: bool) -> 
     assert needs_token(details) is wants
 
 
-@pytest.mark.every_line
 def test_the_password_is_used_if_the_certificate_names_no_administrator(version: EtcdVersion, tmp_path: Path) -> None:
     """etcd takes the common name for the user until a call has a token."""
     authority = Authority(tmp_path, "ca")

@@ -108,7 +108,6 @@ def test_odd_keys_and_values_return_as_they_were(keys: KeysRig) -> None:
     assert all(line.isprintable() for line in ran.out.split("\n"))
 
 
-@pytest.mark.every_line
 def test_what_clients_do_while_the_operator_reads_is_kept_even_with_overwrite(keys: KeysRig) -> None:
     pairs = lost(keys, 6)
     keys.put(dict.fromkeys((b"/p/0003", b"/p/0004", b"/p/0005"), b"seen by the operator"))

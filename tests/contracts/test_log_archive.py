@@ -126,7 +126,6 @@ def test_the_etcd_of_a_replay_contacts_no_member(one: ArchiveRig, version: EtcdV
     assert one.left_in_scratch == []
 
 
-@pytest.mark.every_line
 def test_a_point_is_reached_exactly(one: ArchiveRig, version: EtcdVersion) -> None:
     first = one.begin().name.revision
     early = write(one, "early")
@@ -227,7 +226,6 @@ def test_a_role_without_the_statement_is_told_which(one: ArchiveRig, gateway: Ga
     assert "WriteLogArchive" in state.trouble.detail
 
 
-@pytest.mark.every_line
 def test_the_shipper_follows_segments_and_notices_a_purge(version: EtcdVersion, tmp_path: Path) -> None:
     with running(version.etcd, tmp_path, 1) as cluster:
         (server,) = cluster.servers

@@ -57,7 +57,6 @@ def sample(url: ClientUrl) -> Calls:
 
 
 @pytest.mark.etcd
-@pytest.mark.every_line
 def test_clients_are_counted_and_agents_are_not(version: EtcdVersion, etcd: EtcdClient, tmp_path: Path) -> None:
     with running(version.etcd, tmp_path, 1) as cluster:
         url = cluster.servers[0].client_url

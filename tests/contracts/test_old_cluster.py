@@ -128,7 +128,6 @@ def test_a_dead_member_and_an_alarm_are_named(version: EtcdVersion, tmp_path: Pa
     assert f"{dead.peer_url}/members accepts no connection" in peer
 
 
-@pytest.mark.every_line
 def test_a_login_has_the_role_root_or_fails(version: EtcdVersion, tmp_path: Path) -> None:
     password = tmp_path / "password"
     password.write_text(PASSWORD)

@@ -22,6 +22,7 @@ from tests.contracts.etcd_files import await_cluster_version, inspected, keys, p
 from tests.contracts.test_etcd_restore import restored
 from tests.contracts.test_tasks import moved_in, rig_at, run_restore_test, served_again
 from tests.etcd_versions import LINES, EtcdVersion, of_line
+from tests.selection import only
 
 pytestmark = [pytest.mark.etcd, pytest.mark.usefixtures("gateway")]
 
@@ -60,7 +61,6 @@ def test_3_5_rescues_every_acknowledged_write_of_3_4(data_of_3_4: Path, tmp_path
     assert rescued_keys(of_line("3.5"), data_of_3_4, tmp_path) == KEYS
 
 
-@pytest.mark.every_line
 def test_a_snapshot_of_3_4_is_restored_with_the_same_hash(version: EtcdVersion, tmp_path: Path) -> None:
     snapshot = tmp_path / "snapshot.db"
     snapshot.write_bytes(lzma.decompress(SNAPSHOT.read_bytes()))
@@ -70,7 +70,7 @@ def test_a_snapshot_of_3_4_is_restored_with_the_same_hash(version: EtcdVersion, 
         assert hash_by_etcdctl(version, endpoint, IN_SNAPSHOT + 1)[0] == OF_3_4["snapshot_hash"]
 
 
-@pytest.mark.parametrize(("older", "newer"), list(itertools.pairwise(LINES)))
+@pytest.mark.parametrize(("older", "newer"), only(itertools.pairwise(LINES), LINES[:2]))
 def test_the_next_line_rescues_a_voter_and_passes_the_restore_test_of_its_snapshot(
     older: str, newer: str, tmp_path: Path
 ) -> None:

@@ -46,7 +46,8 @@ pytestmark = pytest.mark.etcd
 
 ROOT = Path(__file__).resolve().parents[2]
 
-newest_only = pytest.mark.parametrize("line", etcd_versions.LINES[-1:], indirect=True, scope="module")
+NEWEST = pytest.param(etcd_versions.LINES[-1], marks=pytest.mark.every_line)
+newest_only = pytest.mark.parametrize("line", [NEWEST], indirect=True, scope="module")
 """For behaviour that does not depend on the version of etcd."""
 
 
@@ -174,7 +175,6 @@ def test_a_members_own_removal_is_not_declared_committed(version: EtcdVersion, c
 
 
 @pytest.mark.parametrize("snapshot_count", ["100000", "10"], ids=["by its log", "by a snapshot"])
-@pytest.mark.every_line
 def test_a_learners_log_is_served_whole_too(
     version: EtcdVersion, tmp_path: Path, etcd: EtcdClient, snapshot_count: str
 ) -> None:

@@ -59,7 +59,6 @@ def with_history(keys: KeysRig) -> int:
     return compacted
 
 
-@pytest.mark.every_line
 def test_the_totals_equal_etcds(keys: KeysRig, etcd: EtcdClient) -> None:
     compacted = with_history(keys)
     keys.snapshot()  # commits what etcd has buffered
@@ -194,7 +193,6 @@ def test_a_diff_tells_each_change_with_its_revision_while_that_is_known(keys: Ke
     assert "use a newer snapshot" in keys.run("snapshot", "export", "--from", "latest@1000").err
 
 
-@pytest.mark.every_line
 def test_a_snapshot_after_a_recovery_is_read(keys: KeysRig, version: EtcdVersion, etcd: EtcdClient) -> None:
     keys.put(pairs := numbered("/k/", 50, 100))
     server, file = keys.server, keys.config.with_name("snapshot.db")
