@@ -28,7 +28,8 @@ def run(case: Case, folder: Path) -> runner.Result:
     return result
 
 
-@pytest.mark.parametrize("name", ["kill-leader", pytest.param("kill-follower", marks=pytest.mark.long)])
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["kill-leader", "kill-follower"])
 def test_a_case_passes_and_violations_planted_in_its_ledger_are_found(name: str, tmp_path: Path) -> None:
     result = run(NAMED[name], tmp_path)
     assert result.violations == ()

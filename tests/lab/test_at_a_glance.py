@@ -181,6 +181,7 @@ def test_healthy(fleet: Lab, browser: Browser) -> None:
     assert sorted(row[3] for row in told.members) == ["leader", "voter", "voter"]
 
 
+@pytest.mark.long
 def test_a_member_is_lost(fleet: Lab, browser: Browser) -> None:
     cast = roles(fleet)
     with opened(browser, cast.one, query="") as page:
@@ -238,6 +239,7 @@ def test_on_hold(fleet: Lab, browser: Browser) -> None:
     assert "hold off" in told.todo
 
 
+@pytest.mark.long
 def test_an_agent_needs_the_operator(fleet: Lab, browser: Browser) -> None:
     cast = roles(fleet)
     identity = cast.other.disk / "identity.json"
@@ -250,6 +252,7 @@ def test_an_agent_needs_the_operator(fleet: Lab, browser: Browser) -> None:
     assert "restore its identity.json" in told.todo
 
 
+@pytest.mark.long
 def test_status_looks_for_itself_while_the_agent_is_down(fleet: Lab) -> None:
     instance = roles(fleet).one
     environment = environment_of(instance)

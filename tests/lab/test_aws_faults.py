@@ -156,10 +156,9 @@ def restart_agents(lab: Lab) -> None:
     )
 
 
-@pytest.mark.parametrize(
-    "fault", [pytest.param({"status": 500}, id="500", marks=pytest.mark.long), pytest.param({"hang": True}, id="hang")]
-)
-@pytest.mark.parametrize("service", [*(pytest.param(each, marks=pytest.mark.long) for each in SERVICES[:2]), "s3"])
+@pytest.mark.long
+@pytest.mark.parametrize("fault", [{"status": 500}, {"hang": True}], ids=["500", "hang"])
+@pytest.mark.parametrize("service", SERVICES)
 def test_an_agent_that_starts_while_a_service_is_down_leaves_etcd_alone(
     service: str, fault: dict[str, Any], healthy: Lab
 ) -> None:
@@ -180,9 +179,8 @@ def test_an_empty_listing_of_the_bucket_stops_nothing_and_alerts(healthy: Lab) -
         wait_until(lambda: sample(healthy, "needs_human") == 3, 60, "every agent to alert")
 
 
-@pytest.mark.parametrize(
-    "fault", ["hang", *(pytest.param(each, marks=pytest.mark.long) for each in ("error", "refuse"))]
-)
+@pytest.mark.long
+@pytest.mark.parametrize("fault", ["hang", "error", "refuse"])
 def test_an_agent_that_starts_without_imds_waits_and_leaves_etcd_alone(fault: str, healthy: Lab) -> None:
     result = {"error": "failed", "hang": "timeout", "refuse": "unreachable"}[fault]
     with nothing_happens_to_etcd(healthy):

@@ -129,6 +129,7 @@ def test_plan_shows_evidence_rule_and_reason_and_changes_nothing(calm: Lab) -> N
     assert not [call for call in writes if call["caller"] != "operator"], writes
 
 
+@pytest.mark.long
 def test_plan_as_json_is_the_whole_round(calm: Lab) -> None:
     asker = the_leader(calm)
     found = json.loads(on(asker, "plan", "--json").stdout)
@@ -193,6 +194,7 @@ def test_members_lists_every_member_with_its_role(calm: Lab) -> None:
     assert len(table) == 2 + 4
 
 
+@pytest.mark.long
 def test_a_silent_member_is_shown_as_silent(calm: Lab) -> None:
     asker = the_leader(calm)
     voting = wait_until(lambda: voters(calm), 60, "the voters")
@@ -257,6 +259,7 @@ def test_members_without_a_quorum_needs_neither_etcd_nor_the_bucket(make_lab: Ma
         assert sum(row["answers"] != "silent" for row in found["members"]) == answering
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("command", ["plan", "members"])
 def test_commands_without_imds_are_one_line(command: str, calm: Lab) -> None:
     instance = calm.instances()[0]
@@ -268,6 +271,7 @@ def test_commands_without_imds_are_one_line(command: str, calm: Lab) -> None:
             calm.imds_fault(instance.id, None)
 
 
+@pytest.mark.long
 def test_plan_with_aws_down_says_what_is_unknown(calm: Lab) -> None:
     asker = the_leader(calm)
     with calm.injecting(status=403):
@@ -290,6 +294,7 @@ def test_readyz_is_200_on_voters_and_503_on_a_learner(calm: Lab) -> None:
         assert (fetch(instance, "/livez") or (0, ""))[0] == 200
 
 
+@pytest.mark.long
 def test_without_quorum_readyz_is_503_and_the_commands_say_so(calm: Lab) -> None:
     """Two of three voters are frozen. The third answers without a quorum."""
     standing = the_leader(calm)
@@ -414,6 +419,7 @@ def warnings_about(instance: Instance, start: int, about: str) -> list[str]:
     return [said for said in facts if about in said]
 
 
+@pytest.mark.long
 def test_a_missing_bucket_is_one_line_that_names_it(fresh: Lab) -> None:
     instance = fresh.instances()[0]
     fresh.clear_faults()
@@ -430,6 +436,7 @@ def test_a_missing_bucket_is_one_line_that_names_it(fresh: Lab) -> None:
         fresh.change(settings=SETTINGS)
 
 
+@pytest.mark.long
 def test_wrong_settings_exit_with_2_and_one_line_each(fresh: Lab) -> None:
     instance = fresh.instances()[0]
     fresh.clear_faults()
@@ -491,6 +498,7 @@ def test_lab_commands_refuse_bad_input_in_one_line(typed: Path, etcd_binary: str
     assert ids[0] not in status.stdout
 
 
+@pytest.mark.long
 @pytest.mark.root
 def test_down_keeps_the_firewall_of_a_lab_that_reuses_the_block(fresh: Lab, tmp_path: Path) -> None:
     """A block is free once its lab has died, so another lab may take it before the cleanup."""

@@ -209,9 +209,8 @@ def test_ctrl_c_ends_the_demo_and_leaves_nothing_behind(chapter: str, start_demo
     assert_nothing_left(demo)
 
 
-@pytest.mark.parametrize(
-    "chapter", [pytest.param(CHAPTERS[0], id="up", marks=pytest.mark.long), pytest.param(CHAPTERS[2], id="formed")]
-)
+@pytest.mark.long
+@pytest.mark.parametrize("chapter", [CHAPTERS[0], CHAPTERS[2]], ids=["up", "formed"])
 def test_a_killed_demo_leaves_nothing_behind(chapter: str, start_demo: Callable[..., Demo]) -> None:
     demo = start_demo()
     demo.wait_printed(chapter)
@@ -220,6 +219,7 @@ def test_a_killed_demo_leaves_nothing_behind(chapter: str, start_demo: Callable[
     assert_nothing_left(demo)
 
 
+@pytest.mark.long
 def test_sigterm_ends_the_demo_and_leaves_nothing_behind(start_demo: Callable[..., Demo]) -> None:
     demo = start_demo()
     demo.wait_printed(CHAPTERS[0])

@@ -89,9 +89,6 @@ STEPS: Mapping[str, Step] = {
 }
 
 
-EVERY_RUN = ("claimed, answer lost",)
-
-
 @contextmanager
 def kept_waiting(lab: Lab, step: Step, founders: list[str], prefix: str) -> Iterator[Callable[[str], bool]]:
     """Block the initial members at a step. Yields a function that says whether one has reached it."""
@@ -130,9 +127,8 @@ def kill_agents_at(lab: Lab, reached: Callable[[str], bool], founders: list[str]
 # ---- tests ----------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize(
-    "name", [each if each in EVERY_RUN else pytest.param(each, marks=pytest.mark.long) for each in STEPS]
-)
+@pytest.mark.long
+@pytest.mark.parametrize("name", STEPS)
 def test_initial_members_that_die_at_a_step_still_form_one_cluster(machines: Lab, name: str) -> None:
     prefix = reset(machines)
     founders = wait_for_machines(machines)

@@ -81,6 +81,7 @@ def wait_column(prometheus: Prometheus, title: str, column: str, wanted: dict[st
     wait_until(is_shown, 120, f"{column}: {wanted}", 0.5)
 
 
+@pytest.mark.long
 def test_every_panel_has_data_and_shows_a_healthy_cluster(lab: Lab, prometheus: Prometheus) -> None:
     # A query with a fallback has data even if one of its metrics is misspelled, so each selector is queried too.
     selectors = {selector for each in QUERIES for selector in re.findall(r"\w+\{[^}]*\}", each)}

@@ -11,10 +11,11 @@ from tests.lab.losing import assert_no_recovery, generations, keys, wait_formed
 from tests.lab.shell import type_on
 from tests.lab.test_agent_upgrade import ETCD_LINE, Versions
 from tests.pages import Blocks, runs
+from tests.selection import only
 
 __all__ = ["scenes"]
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 
 def formed(scenes: Scenes, security: Security = Security.PLAIN) -> Scene:
@@ -24,7 +25,7 @@ def formed(scenes: Scenes, security: Security = Security.PLAIN) -> Scene:
     return scene
 
 
-@pytest.mark.parametrize("security", [Security.PLAIN, Security.TLS])
+@pytest.mark.parametrize("security", only([Security.PLAIN, Security.TLS], Security.PLAIN))
 def test_static_members_take_over_and_no_agent_recovers(scenes: Scenes, security: Security) -> None:
     scene = formed(scenes, security)
     term = scene.leader()[1].raft_term
@@ -41,6 +42,7 @@ def test_static_members_take_over_and_no_agent_recovers(scenes: Scenes, security
     assert not any(each.etcd_pids for each in scene.lab.instances())
 
 
+@pytest.mark.long
 def test_back_removes_the_new_members_and_one_that_never_started(scenes: Scenes) -> None:
     scene = formed(scenes)
     before = scene.members()
@@ -57,6 +59,7 @@ def test_back_removes_the_new_members_and_one_that_never_started(scenes: Scenes)
     assert generations(scene.lab) == [1]
 
 
+@pytest.mark.long
 def test_it_is_refused_beside_an_agent_of_the_last_release(scenes: Scenes) -> None:
     versions = Versions(scenes.folder / "versions")
     scene = scenes.group(etcd=str(etcd_versions.of_line(ETCD_LINE).etcd), agent_command=versions.command)
@@ -66,6 +69,7 @@ def test_it_is_refused_beside_an_agent_of_the_last_release(scenes: Scenes) -> No
     assert (scene.members(), keys(scene.lab, "generations/handover/")) == (before, [])
 
 
+@pytest.mark.long
 @runs("move-in.md#release")
 def test_the_page_releases(scenes: Scenes, blocks: Blocks) -> None:
     scene = formed(scenes)

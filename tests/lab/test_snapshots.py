@@ -281,6 +281,7 @@ def restore_tests(store: ClusterBucket) -> dict[str, dict[str, Any]]:
     return {key: store.document(key) for key in store.keys("drills/")}
 
 
+@pytest.mark.long
 def test_a_restore_test_passes_while_the_member_beside_it_serves(big: Lab) -> None:
     store, turn = ClusterBucket(big), big.instance(first_in_turn(big))
     known = set(restore_tests(store))

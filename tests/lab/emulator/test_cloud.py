@@ -14,7 +14,7 @@ from agent.lab.client import Instance, Lab
 from agent.lab.processes import alive, marked
 from tests.lab.harness import wait_until
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
 GROUP = "lab"
 
 

@@ -26,7 +26,7 @@ from agent.lab.place import Place
 from tests.lab.harness import member_list, the_leader, wait_until, wait_whole
 from tests.pages import ROOT, Blocks, runs
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
 
 LAB = (sys.executable, "-m", "agent.cli", "lab")
 
@@ -119,7 +119,6 @@ def test_a_command_runs_with_the_instances_settings_and_keeps_its_exit_code(lab:
     assert "from stdin" in wait_until(lambda: on(lab, "follower", "etcdctl", "get", "key").stdout, 60, "a get")
 
 
-@pytest.mark.long
 @runs("lab.md")
 def test_the_page_on_the_lab_runs_as_it_is_written(blocks: Blocks, tmp_path: Path, etcd_binary: str) -> None:
     """Each block has to leave three voters."""
@@ -167,7 +166,6 @@ def test_a_script_starts_an_instance_anew_with_the_runbooks_words(lab: Lab) -> N
     )
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("words", "advice"),
     [
@@ -184,7 +182,6 @@ def test_a_program_that_cannot_do_it_here_says_so(lab: Lab, words: str, advice: 
     assert "Traceback" not in done.stderr
 
 
-@pytest.mark.long
 @pytest.mark.skipif(not (shutil.which("aws") and shutil.which("curl")), reason="needs the AWS CLI and curl")
 def test_aws_and_curl_reach_the_lab(lab: Lab) -> None:
     script = "aws autoscaling describe-auto-scaling-groups --output text; curl -s http://localhost:9379/status"
@@ -232,7 +229,6 @@ def test_ctrl_c_ends_a_command_cleanly(lab: Lab) -> None:
     assert terminal.end() == 130
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, 143)])
 def test_a_signal_reaches_the_command_without_a_terminal(lab: Lab, number: signal.Signals, code: int) -> None:
     command = ["env", "--default-signal=INT", *LAB, "on", "--state-dir", str(lab.folder), "any", "journalctl", "-f"]
@@ -244,7 +240,6 @@ def test_a_signal_reaches_the_command_without_a_terminal(lab: Lab, number: signa
     assert process.returncode == code
 
 
-@pytest.mark.long
 def test_a_shell_uses_the_labs_paths_and_ends_when_its_instance_loses_power(lab: Lab) -> None:
     chosen = lab.instance("follower")
     terminal = Terminal(lab, chosen.id)
@@ -258,7 +253,6 @@ def test_a_shell_uses_the_labs_paths_and_ends_when_its_instance_loses_power(lab:
     assert "bash" not in {each.name for each in processes.marked([chosen.id])}
 
 
-@pytest.mark.long
 def test_the_page_says_so_when_no_agent_answers(lab: Lab) -> None:
     for each in lab.instances():
         lab.freeze(each.id)
@@ -272,7 +266,6 @@ def test_the_page_says_so_when_no_agent_answers(lab: Lab) -> None:
     the_leader(lab)
 
 
-@pytest.mark.long
 def test_roles_and_the_page_work_with_tls(tmp_path: Path, etcd_binary: str) -> None:
     settings = ("--set", "tls.mode=ca", "--set", "http.tls=true")
     with started(tmp_path / "lab", "--etcd", etcd_binary, "--instances", "1", *settings) as up:
@@ -280,7 +273,6 @@ def test_roles_and_the_page_work_with_tls(tmp_path: Path, etcd_binary: str) -> N
         assert page(up.lab)[0] == 200
 
 
-@pytest.mark.long
 def test_up_names_an_agent_that_exited(tmp_path: Path, etcd_binary: str) -> None:
     with started(tmp_path / "lab", "--etcd", etcd_binary, "--instances", "1", "--set", "log.level=loud") as up:
         assert "exited with code 2: `lab logs i-" in up.said

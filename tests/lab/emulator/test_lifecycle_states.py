@@ -13,7 +13,7 @@ from tests.lab.emulator.test_cloud import GROUP, boots, complete, launch, put_ho
 from tests.lab.emulator.test_up_and_down import run
 from tests.lab.harness import read_imds, wait_until
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
 TARGET = "meta-data/autoscaling/target-lifecycle-state"
 
 

@@ -16,7 +16,7 @@ from agent.lab.spec import LabError
 from tests.lab.emulator.test_cloud import boots
 from tests.lab.harness import stays, wait_until
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(400)]
 
 
 @pytest.fixture
