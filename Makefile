@@ -85,9 +85,7 @@ LOGGED := | tee -a $(TEST_LOG)
 test: setup ## everything that must hold: lint, types, layers, unit tests with coverage, the lab
 	$(call STEP,etcd and promtool: binaries for the tests)
 	@$(MAKE) etcd promtool
-	@mkdir -p .cache && $(MAKE) lint types | tee $(TEST_LOG)
-	$(call STEP,model$(comma) decide$(comma) telemetry: every branch of the decision logic)
-	@$(BIN)/python -m pytest -q $(DRAWN) -n 2 $(LOGIC) --cov=agent.model --cov=agent.decide --cov=agent.safety --cov-report= --cov-fail-under=100 $(LOGGED)
+	@mkdir -p .cache && $(MAKE) --jobs 2 --output-sync types lint logic | tee $(TEST_LOG) # mypy uses one core
 	$(call STEP,everything else that needs no etcd: properties$(comma) simulation$(comma) settings$(comma) telemetry$(comma) the clients)
 	@$(BIN)/python -m pytest -q $(DRAWN) -n 3 -m "not lab and not etcd and not delivery and not long" \
 		$(foreach folder,$(LOGIC),--ignore=$(folder)) $(LOGGED)
@@ -97,6 +95,11 @@ test: setup ## everything that must hold: lint, types, layers, unit tests with c
 	@$(GET_ETCD)
 	@grep '^SKIPPED' $(TEST_LOG) || echo "nothing was skipped"
 	@echo "not part of this run: make long, chaos, bad-day, mutants, delivery, terraform"
+
+.PHONY: logic
+logic: setup ## the tests of the decision logic, which must cover every branch
+	$(call STEP,model$(comma) decide$(comma) telemetry: every branch of the decision logic)
+	@$(BIN)/python -m pytest -q $(DRAWN) -n 2 $(LOGIC) --cov=agent.model --cov=agent.decide --cov=agent.safety --cov-report= --cov-fail-under=100
 
 LONG := $(BIN)/python -m pytest -q -n 2 --dist worksteal
 
@@ -111,7 +114,7 @@ long-unit: setup ## the long tests that need no etcd: more seeds of the simulati
 	@$(LONG) -m "long and not etcd and not lab"
 
 .PHONY: long-contracts
-long-contracts: setup etcd ## the long contracts, and the others on the older lines
+long-contracts: setup etcd ## the long contracts, and the others on the lines that the image does not install
 	@$(LONG) -m "long and etcd and not lab"
 
 .PHONY: long-lab
