@@ -25,10 +25,8 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def pytest_itemcollected(item: pytest.Item) -> None:
     line = item.callspec.params.get("line") if hasattr(item, "callspec") else None
-    if (
-        line in {*etcd_versions.LINES} - {etcd_versions.PRODUCTION_LINE}
-        and item.get_closest_marker("every_line") is None
-    ):
+    is_another_line = line in etcd_versions.LINES and line != etcd_versions.PRODUCTION_LINE
+    if is_another_line and item.get_closest_marker("every_line") is None:
         item.add_marker(pytest.mark.long)
 
 

@@ -31,7 +31,7 @@ from tests.lab.losing import environment_of, keys
 from tests.lab.test_permissions import Policy
 from tests.lab.watching import sample
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(240)]
 
 ROOT = Path(__file__).parents[2]
 HERE = {"disk-latency", "etcd-fsync", "etcd-files", "filesystem", "command"}
@@ -144,7 +144,6 @@ def test_a_healthy_instance_passes_and_nothing_is_changed(lab: Lab, instance: In
     assert [each["status"] for each in probes] == [412]
 
 
-@pytest.mark.long
 def test_an_administrator_sees_the_buckets_rules_too(lab: Lab, instance: Instance) -> None:
     found = doctor(instance, env=AS_ADMINISTRATOR)
     assert set(problems(found)) <= {"bucket-encryption"}, "the emulated S3 has none by default"
@@ -186,7 +185,6 @@ def with_policy(lab: Lab, statements: list[dict[str, Any]]) -> Iterator[None]:
         policy.put(before)
 
 
-@pytest.mark.long
 def test_the_printed_policy_allows_every_trial(lab: Lab, instance: Instance, options: tuple[str, ...]) -> None:
     with with_policy(lab, printed(instance, options)):
         found = doctor(instance, *options)
@@ -194,7 +192,6 @@ def test_the_printed_policy_allows_every_trial(lab: Lab, instance: Instance, opt
     expect(found)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("sid", ATTEMPTS)
 def test_a_missing_statement_is_named(sid: str, lab: Lab, instance: Instance, options: tuple[str, ...]) -> None:
     left = [each for each in printed(instance, options) if each["Sid"] != sid]
@@ -207,7 +204,6 @@ def test_a_missing_statement_is_named(sid: str, lab: Lab, instance: Instance, op
     assert set(wrong) <= {"discovery"}, "without instances or groups there is no fleet"
 
 
-@pytest.mark.long
 def test_a_lifecycle_rule_that_expires_records_fails(lab: Lab, instance: Instance) -> None:
     bucket, s3 = lab.status()["bucket"], lab.aws("s3")
     rule = {"ID": "tidy-up", "Status": "Enabled", "Filter": {"Prefix": ""}, "Expiration": {"Days": 30}}
@@ -226,14 +222,12 @@ def test_a_lifecycle_rule_that_expires_records_fails(lab: Lab, instance: Instanc
     assert (levels["bucket-versioning"], levels["bucket-public-access"]) == ("warning", "warning")
 
 
-@pytest.mark.long
 def test_a_missing_bucket_fails(instance: Instance) -> None:
     found = doctor(instance, "--set", "storage.bucket=no-such-bucket", code=1, env=AS_ADMINISTRATOR)
     assert problems(found)["bucket"] == "failure"
     assert "there is no such bucket" in found["bucket"]["found"]
 
 
-@pytest.mark.long
 def test_a_store_that_ignores_preconditions_fails(lab: Lab, instance: Instance) -> None:
     lab.change(honours_preconditions=False)
     since = lab.last_call()
@@ -255,7 +249,6 @@ def listener(address: str) -> Iterator[int]:
         yield server.getsockname()[1]
 
 
-@pytest.mark.long
 def test_a_port_in_use_fails(instance: Instance) -> None:
     with listener(instance.address) as port:
         expect(doctor(instance, "--set", f"etcd.metrics_port={port}", code=1), etcd_ports="failure")
@@ -264,7 +257,6 @@ def test_a_port_in_use_fails(instance: Instance) -> None:
         assert str(os.getpid()) in found["agent-port"]["found"]
 
 
-@pytest.mark.long
 def test_a_data_root_that_others_can_read_warns(instance: Instance) -> None:
     instance.disk.chmod(0o755)
     try:
@@ -273,7 +265,6 @@ def test_a_data_root_that_others_can_read_warns(instance: Instance) -> None:
         instance.disk.chmod(0o700)
 
 
-@pytest.mark.long
 def test_a_failing_imds_fails(lab: Lab, instance: Instance) -> None:
     """The role's credentials come from IMDS too."""
     lab.imds_fault(instance.id, "error")
@@ -382,12 +373,10 @@ def structure(value: str) -> Any:
 READ: Mapping[str, Callable[[str], Any]] = {"structure": structure, "integer": int, "list": json.loads}
 
 
-@pytest.mark.long
 def test_every_hazard_has_a_case() -> None:
     assert list(HARMFUL) == [each for each in Hazard if each is not Hazard.AGENTLESS], "only an agent finds that one"
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("hazard", HARMFUL)
 def test_a_harmful_setting_is_named_alone(hazard: Hazard, lab: Lab, instance: Instance) -> None:
     """The printed fix is run. If it does not work, the next case reports two hazards."""
@@ -402,7 +391,6 @@ def test_a_harmful_setting_is_named_alone(hazard: Hazard, lab: Lab, instance: In
         tidy(lab)
 
 
-@pytest.mark.long
 def test_a_status_check_by_a_shared_tag_is_named_until_replacements_are_safe(lab: Lab, instance: Instance) -> None:
     lab.aws("ec2").create_tags(Resources=[instance.id], Tags=[{"Key": "team", "Value": "lab"}])
     a_status_check(lab, "team")
@@ -413,7 +401,6 @@ def test_a_status_check_by_a_shared_tag_is_named_until_replacements_are_safe(lab
     assert Hazard.APPLICATION_CHECK not in doctor(instance, code=0)
 
 
-@pytest.mark.long
 @pytest.mark.timeout(400)
 def test_the_agents_status_shows_a_hazard(lab: Lab, instance: Instance) -> None:
     """The agent checks a minute after its start, and then once an hour."""
@@ -438,7 +425,6 @@ def hazards(instance: Instance) -> dict[str, str]:
     return {each["hazard"]: each["command"] for each in seen.get("found", ())}
 
 
-@pytest.mark.long
 def test_the_printed_fixes_removed_all_hazards(instance: Instance) -> None:
     found = doctor(instance)
     expect(found)
@@ -448,7 +434,6 @@ def test_the_printed_fixes_removed_all_hazards(instance: Instance) -> None:
 # ---- TLS ------------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
 def test_certificates_of_the_agents_own_authority_are_checked(make_lab: MakeLab) -> None:
     """With the agent's own port over TLS, too."""
     lab = make_lab(instances=1, enforces_iam=True, settings={"tls": {"mode": "ca"}, "http": {"tls": True}})
