@@ -24,7 +24,7 @@ MUTANTS = (
     Mutant(
         "a-lost-heartbeat-counts",
         "One throttled heartbeat counts as sent, and a hook of 30 s times out while the instance is needed.",
-        "test_a_heartbeat_that_got_lost_is_sent_again",
+        "tests/decide/test_terminating.py",
         returns("ANSWERED", "tuple(Outcome)"),
     ),
     Mutant(
