@@ -369,5 +369,8 @@ def acknowledged_at(write: Write) -> datetime:
 def environment_of(instance: Instance) -> dict[str, str]:
     """Return the environment of the instance's agent process."""
     assert instance.agent_pid is not None, f"{instance.id} runs no agent"
-    variables = Path(f"/proc/{instance.agent_pid}/environ").read_text().split("\0")
+    try:
+        variables = Path(f"/proc/{instance.agent_pid}/environ").read_text().split("\0")
+    except (FileNotFoundError, ProcessLookupError):
+        raise AssertionError(f"{instance.id} runs no agent any more") from None
     return dict(variable.split("=", 1) for variable in variables if variable)
