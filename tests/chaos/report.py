@@ -103,7 +103,7 @@ HEAD = """# Chaos runs: faults and their cost
 
 Each run breaks a lab of its own: real etcd and the unmodified agent on an emulated AWS. A writer, a reader and a
 watcher at every endpoint record each request and reply in a ledger. Network faults need root, and clock faults need
-a C compiler.
+libfaketime and a C compiler.
 
 ```sh
 make chaos CASE=wipe-all TIMES=3    # on etcd 3.6, or ETCD_LINE; rewrites this page
