@@ -50,8 +50,8 @@ TAKEOVER_AFTER = timedelta(seconds=1.5)
 TAKEOVER_STAGGER = timedelta(seconds=0.5)
 """A standby waits the interval, `TAKEOVER_AFTER`, and this for each voter before it in the snapshot order."""
 
-GAP_AFTER = TAKEOVER_AFTER
-"""Other agents get one wait of a standby to ship entries that the local raft log lacks. Meanwhile nothing is saved."""
+WAITS_TO_TAKE_OVER = 2
+"""A standby notes what it has applied after one wait, and misses it in the archive after the next."""
 
 TRUST_END_FOR = timedelta(seconds=10)
 """After this, the archive's end is listed again: the next chunk may have been written and have expired meanwhile."""
@@ -74,7 +74,8 @@ class _Progress:
     awaited_index: int | None = None  # a standby expects this entry in the archive at its next step
     awaited_since: datetime | None = None  # when it had applied that entry
     why_new: str = ""  # the reason for the series that is about to begin
-    lacking_since: datetime | None = None  # since when the local raft log has lacked the archive's last entry
+    stalled_since: datetime | None = None  # since when this agent has tried to continue the newest chunk
+    is_lacking: bool = False  # an earlier step found that the local raft log lacks the archive's last entry
 
 
 class Shipper:
@@ -152,7 +153,7 @@ class Shipper:
     def _stand_by(self, job: Assignment, now: datetime) -> timedelta:
         """Take over unless the archive has what was applied at the last step. An idle cluster costs no request."""
         progress = self._progress
-        pause = self._takeover_delay(job)
+        pause = self._standby_wait(job.turn)
         assert progress.header is not None, "an agent stands by for the writer of a chunk"
         if progress.awaited_index is None and job.applied_index == progress.header.end.index:
             progress.saved_at = now
@@ -160,6 +161,8 @@ class Shipper:
         applied = self._status(job).applied_index
         if progress.awaited_index is not None:
             progress.is_behind = True
+            if now - (progress.awaited_since or now) > WAITS_TO_TAKE_OVER * pause:
+                progress.awaited_index = applied  # an outage delayed this check, and later entries are overdue too
             header = self._follow(progress.header, progress.awaited_index)
             if header.end.index < progress.awaited_index or applied < progress.header.end.index:
                 progress.ships, progress.confirmed_at, progress.awaited_index = True, None, None
@@ -170,8 +173,8 @@ class Shipper:
         progress.awaited_since = now
         return pause
 
-    def _takeover_delay(self, job: Assignment) -> timedelta:
-        return self._interval + TAKEOVER_AFTER + job.turn * TAKEOVER_STAGGER
+    def _standby_wait(self, turn: int) -> timedelta:
+        return self._interval + TAKEOVER_AFTER + turn * TAKEOVER_STAGGER
 
     def _follow(self, header: ChunkHeader, index: int) -> ChunkHeader:
         """Return a chunk that reaches this entry, or else the newest. It skips chunks, as each is a request."""
@@ -184,7 +187,7 @@ class Shipper:
     def _note(self, number: int, header: ChunkHeader | None) -> None:
         progress = self._progress
         if number != progress.number:
-            progress.lacking_since = None
+            progress.stalled_since, progress.is_lacking = None, False
         progress.number, progress.header = number, header
 
     # ---- shipping ----------------------------------------------------------------------------------------------------
@@ -192,10 +195,11 @@ class Shipper:
     def _ship(self, job: Assignment, now: datetime) -> timedelta:
         progress = self._progress
         if self._has_nothing_to_ship(job):
-            progress.saved_at, progress.is_behind = now, False
+            progress.saved_at, progress.is_behind, progress.stalled_since = now, False, None
             progress.ships = progress.header is not None and progress.header.instance == self._me
             return self._interval
         progress.is_behind = True
+        progress.stalled_since = progress.stalled_since or now
         if progress.confirmed_at is None or now - progress.confirmed_at > TRUST_END_FOR:
             self._read_end(job, now)
         status = self._status(job)
@@ -206,7 +210,7 @@ class Shipper:
         if not progress.ships or (chunk is None and header is not None and header.instance != self._me):
             progress.ships, progress.is_behind = False, False
             progress.awaited_index, progress.awaited_since = status.applied_index, now
-            return self._takeover_delay(job)
+            return self._standby_wait(job.turn)
         if header is not None and header.end.index >= status.applied_index:
             progress.saved_at, progress.is_behind = now, chunk is not None
             return self._interval
@@ -285,14 +289,18 @@ class Shipper:
         return self._chunk(job, Series(1, found.end.index, job.cluster_id, status.version), found, 0, at)
 
     def _after_gap(self, job: Assignment, last: ChunkHeader, status: MemberStatus, now: datetime) -> Chunk | None:
+        """Begin a series once every other agent could have shipped what the local raft log lacks. Until then stand by.
+
+        After a long outage of S3 each standby takes over at its next retry, so one wait is enough.
+        """
         progress = self._progress
         if status.applied_index == last.end.index:
             progress.ships = False
             return None
-        if progress.lacking_since is None:
-            progress.lacking_since = now
-        if job.voters > 1 and now - progress.lacking_since < GAP_AFTER:
-            progress.ships = False
+        slowest_takeover = WAITS_TO_TAKE_OVER * self._standby_wait(turn=job.voters - 1) + LONGEST_RETRY
+        others_had_time = progress.is_lacking and now - (progress.stalled_since or now) >= slowest_takeover
+        if job.voters > 1 and not others_had_time:
+            progress.ships, progress.is_lacking = False, True
             return None
         return self._new_series(job, f"no raft log has entry {last.end.index} any more")
 

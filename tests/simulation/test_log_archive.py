@@ -89,14 +89,37 @@ def test_a_shipper_that_is_cut_off_ships_no_uncommitted_entry(begin: Begin, seed
     assert len(series_of(sim)) == 1
 
 
+def last_standby(sim: Sim) -> InstanceId:
+    standbys = set(sim.live()) - {the_shipper(sim)}
+    return max(standbys, key=lambda name: sim.agents[name].shipper.assignment.turn)
+
+
+def purge_all_but(sim: Sim, having: InstanceId) -> None:
+    for name in sorted(set(sim.live()) - {having}):
+        sim.purge_log(name)
+
+
 @pytest.mark.parametrize("seed", SEEDS)
 def test_entries_that_one_member_lacks_come_from_another(begin: Begin, seed: int) -> None:
     sim = archived(begin, seed)
-    lacking = the_shipper(sim)
-    sim.archive.is_read_only = True
-    sim.run(3)
-    sim.purge_log(lacking)
-    sim.archive.is_read_only = False
+    having = last_standby(sim)
+    set_faults(sim, down={"s3"})
+    sim.run(20)
+    purge_all_but(sim, having)
+    set_faults(sim, down=set())
+    sim.archive_promises.catches_up(within=15)
+    assert len(series_of(sim)) == 1
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("instances", [3, 5])
+def test_a_shipper_that_lacks_entries_waits_for_the_slowest_standby(begin: Begin, instances: int, seed: int) -> None:
+    """Only the last standby in the order has the entries. It may need two waits to notice that they are not shipped."""
+    sim = archived(begin, seed, instances)
+    having = last_standby(sim)
+    for _ in range(5):
+        sim.run(0.7)
+        purge_all_but(sim, having)
     sim.archive_promises.catches_up(within=15)
     assert len(series_of(sim)) == 1
 
@@ -109,6 +132,7 @@ def test_a_gap_begins_a_new_series_with_a_snapshot(begin: Begin, instances: int)
     for name in sim.live():
         sim.purge_log(name)
     set_faults(sim, down=set())
+    sim.run_until(lambda: len(series_of(sim)) == 2, within=7)
     sim.archive_promises.catches_up(within=50)
     assert len(series_of(sim)) == len(snapshots(sim)) == 2
 

@@ -92,8 +92,20 @@ MUTANTS = (
     Mutant(
         "one-purged-log-is-a-gap",
         "Points in time are lost whose entries another member still has.",
+        "test_a_shipper_that_lacks_entries_waits_for_the_slowest_standby",
+        replaces("Shipper._after_gap", "WAITS_TO_TAKE_OVER", "0"),
+    ),
+    Mutant(
+        "an-outage-makes-one-purged-log-a-gap",
+        "The agent that retries first after an outage of S3 begins a series, although another has the entries.",
         "test_entries_that_one_member_lacks_come_from_another",
-        never("Shipper._after_gap", "GAP_AFTER"),
+        always("Shipper._after_gap", "is_lacking"),
+    ),
+    Mutant(
+        "a-standby-waits-again-after-an-outage",
+        "An agent that lacks entries begins a series before the standby that has them takes over.",
+        "test_entries_that_one_member_lacks_come_from_another",
+        never("Shipper._stand_by", "WAITS_TO_TAKE_OVER"),
     ),
     Mutant(
         "a-series-spans-minor-versions",
