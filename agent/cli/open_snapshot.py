@@ -9,14 +9,14 @@ import re
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
-from typing import TYPE_CHECKING, NamedTuple
+from typing import IO, TYPE_CHECKING, NamedTuple
 
 from agent.cli.progress import progress
 from agent.cli.snapshot_names import resolve_name
 from agent.keyspace import scratch
 from agent.keyspace.index import KeyIndex
 from agent.model.faults import Refused
-from agent.model.snapshot import SnapshotName
+from agent.model.snapshot import Manifest, SnapshotName
 from agent.system.terminal import one_line
 
 if TYPE_CHECKING:
@@ -66,7 +66,7 @@ class Snapshots:
 
     @contextmanager
     def open(self, source: Source, wanted: Callable[[bytes], bool]) -> Iterator[KeyIndex]:
-        """Provide the wanted keys of a snapshot, once its digests are verified."""
+        """Download and verify a snapshot, and provide an index of the wanted keys. The file is removed on exit."""
         name = self.resolve(source)
         manifest = self.bucket.manifest(name)
         if manifest is None:
@@ -74,12 +74,15 @@ class Snapshots:
         if any(each.name == name and each.bad for each in self.listed):
             print(one_line(f"warning: {name} is marked as bad: {self.bucket.why_bad(name)}"), file=sys.stderr)
         with scratch.temporary_file(manifest.size_bytes) as file:
-            with scratch.refusing(), progress("downloading", manifest.size_bytes, sys.stderr) as on_bytes:
-                self._store.fetch_into(manifest, file, on_bytes)
+            self._download_and_verify(manifest, file)
             with closing(KeyIndex(manifest, file.fileno(), source.revision)) as index:
                 with progress("reading keys", manifest.size_bytes, sys.stderr) as on_bytes:
                     index.build(wanted, on_bytes)
                 yield index
+
+    def _download_and_verify(self, manifest: Manifest, file: IO[bytes]) -> None:
+        with scratch.refusing(), progress("downloading", manifest.size_bytes, sys.stderr) as on_bytes:
+            self._store.fetch_into(manifest, file, on_bytes)
 
 
 def starting_with(prefix: bytes) -> Callable[[bytes], bool]:

@@ -290,22 +290,27 @@ def _too_new(bucket: SnapshotBucket, name: SnapshotName, installed: str) -> str:
 
 
 def _row(
-    bucket: SnapshotBucket, head: GenerationRecord | None, each: ListedSnapshot, is_best: bool, too_new: str
+    bucket: SnapshotBucket, head: GenerationRecord | None, snapshot: ListedSnapshot, is_best: bool, too_new: str
 ) -> dict[str, Any]:
-    state, why = _state(bucket, each)
+    """Return one entry of `snapshot list --json`. The table is made from the same entries.
+
+    `is_best` marks the snapshot that a recovery would choose. `too_new` says why the installed etcd cannot read it.
+    """
+    state, why_unsound = _state(bucket, snapshot)
+    problem = too_new if is_best else why_unsound
     return {
-        "name": str(each.name),
-        "generation": each.name.generation,
-        "revision": each.name.revision,
-        "taken_at": each.name.taken_at.isoformat(),
-        "age_seconds": each.age_seconds,
-        "stored_bytes": each.stored_bytes,
+        "name": str(snapshot.name),
+        "generation": snapshot.name.generation,
+        "revision": snapshot.name.revision,
+        "taken_at": snapshot.name.taken_at.isoformat(),
+        "age_seconds": snapshot.age_seconds,
+        "stored_bytes": snapshot.stored_bytes,
         "state": state,
-        "why": (too_new if is_best else why) or archiving.state_of(each),
-        "undone": each.undone,
-        "seed_of_head": head is not None and source_snapshot_of(head) == each.name,
-        "recovery_would_use": is_best and not too_new and not each.archived,
-        "archived": [asdict(one) | {"restore_command": one.restore_command} for one in each.archived],
+        "why": problem or archiving.state_of(snapshot),
+        "undone": snapshot.undone,
+        "seed_of_head": head is not None and source_snapshot_of(head) == snapshot.name,
+        "recovery_would_use": is_best and not too_new and not snapshot.archived,
+        "archived": [asdict(each) | {"restore_command": each.restore_command} for each in snapshot.archived],
     }
 
 

@@ -51,13 +51,13 @@ def why_not_new(volume: Volume, others: tuple[Volume, ...], launch: Launch) -> s
         return f"it was created from {volume.copy_of}"
     if volume.shared_with:
         return f"it is attached to {', '.join(volume.shared_with)}, too"
+    launched = f"{launch.instance} was launched at {_text(launch.at)}"
     if not _is_at_launch(launch, volume.created_at):
-        return f"it was created at {_text(volume.created_at)}, and {launch.instance} was launched at {_text(launch.at)}"
-    late = [each for each in (volume, *others) if not _is_at_launch(launch, each.attached_at)]
-    if late:
-        attached = f"{late[0].id} was attached at {_text(late[0].attached_at)}"
-        return f"{attached}, and {launch.instance} was launched at {_text(launch.at)}"
-    boots = [each for each in launch.other_boots if each >= launch.at]
+        return f"it was created at {_text(volume.created_at)}, and {launched}"
+    for each in (volume, *others):
+        if not _is_at_launch(launch, each.attached_at):
+            return f"{each.id} was attached at {_text(each.attached_at)}, and {launched}"
+    boots = [each for each in launch.other_boots if each >= launch.at]  # earlier ones cannot have used this volume
     if boots:
         return f"{launch.instance} has booted before, at {_text(min(boots))}"
     return None

@@ -262,29 +262,40 @@ def _entry(member: MemberId, o: Observation) -> Member | None:
 
 
 def _check_remove_member(member: MemberId, o: Observation, memory: Memory) -> tuple[str, ...]:
+    """Allow removing a learner, or a voter that is lost or terminating if the other voters have a quorum."""
     entry = _entry(member, o)
     if entry is None or not isinstance(o.membership, Membership):
         return ("the member is not in a member list from a quorum",)
-    is_local = _instance_of(entry, memory) == o.me.instance or (entry.name == "" and o.me.peer_url in entry.peer_urls)
-    lost_its_data = is_local and isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
-    stopped = isinstance(o.process, EtcdStopped)
-    reboots = _is_replacing_root(o, memory) or (memory.lifecycle.state or "").startswith("ReplacingRootVolume")
-    stays = reboots and isinstance(o.disk, Disk) and not o.disk.on_root
-    terminating = entry.name == o.me.instance and ((_is_terminating(o) and not stays) or _is_reclaimed(o))
-    ended = _is_dead(entry, o, memory) and not is_on_kept_volume(entry, _instance_of(entry, memory), o, memory)
-    dead = ended or _cannot_run(entry, o, memory) or is_parked_here(entry, o)
+    is_local = entry.name == o.me.instance
+    terminating = is_local and _is_terminating_for_good(o, memory)
+    is_released_learner = entry.is_learner and is_being_handed_over(o, memory)
+    local_etcd_may_go = isinstance(o.process, EtcdStopped) or terminating or is_released_learner
     return failing(
-        the_member_is_a_learner_dead_or_terminating=entry.is_learner
-        or dead
-        or (lost_its_data and stopped)
-        or terminating,
+        the_member_is_a_learner_dead_or_terminating=entry.is_learner or terminating or _is_lost(entry, o, memory),
         the_member_has_an_agent=has_an_agent(entry, o, memory),
-        the_member_is_not_the_running_local_etcd=entry.name != o.me.instance
-        or stopped
-        or terminating
-        or (entry.is_learner and is_being_handed_over(o, memory)),
+        the_member_is_not_the_running_local_etcd=not is_local or local_etcd_may_go,
         a_quorum_of_the_remaining_voters_answers=entry.is_learner or _has_quorum_without(entry, o.membership, o),
     )
+
+
+def _is_terminating_for_good(o: Observation, memory: Memory) -> bool:
+    """Return whether this instance is terminating. A root volume replacement that keeps the data does not count."""
+    replacing_root = _is_replacing_root(o, memory) or (memory.lifecycle.state or "").startswith("ReplacingRootVolume")
+    returns_with_data = replacing_root and isinstance(o.disk, Disk) and not o.disk.on_root
+    return _is_reclaimed(o) or (_is_terminating(o) and not returns_with_data)
+
+
+def _is_lost(entry: Member, o: Observation, memory: Memory) -> bool:
+    """Return whether the member's instance ended without a kept volume, or the member is here and cannot run again."""
+    instance = _instance_of(entry, memory)
+    if _is_dead(entry, o, memory) and not is_on_kept_volume(entry, instance, o, memory):
+        return True
+    if _cannot_run(entry, o, memory) or is_parked_here(entry, o):
+        return True
+    # A member has no name before its first start, so its peer URL identifies it.
+    belongs_here = instance == o.me.instance or (entry.name == "" and o.me.peer_url in entry.peer_urls)
+    has_no_data = isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
+    return belongs_here and has_no_data and isinstance(o.process, EtcdStopped)
 
 
 def _instance_of(entry: Member, memory: Memory) -> InstanceId:

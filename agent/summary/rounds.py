@@ -233,18 +233,19 @@ def _generation_fact(o: Observation, memory: Memory) -> Generation | None:
 
 
 def volumes_fact(ledger: Ledger, now: datetime) -> VolumeLedger:
+    """Return up to MAX_INSTANCES volumes in use, the newest generation first, and the number of retired ones."""
     used = [each for each in ledger if not each.retired]
-    newest_first = sorted(used, key=lambda each: (-each.generation, each.zone, each.volume))
+    used.sort(key=lambda each: (-each.generation, each.zone, each.volume))
     listed = (
         UsedVolume(
-            each.volume,
-            each.zone,
-            each.generation,
-            each.instance,
+            volume=each.volume,
+            zone=each.zone,
+            generation=each.generation,
+            instance=each.instance,
             member=None if each.member_id is None else str(each.member_id),
             at=now - timedelta(seconds=each.age_seconds),
         )
-        for each in newest_first[:MAX_INSTANCES]
+        for each in used[:MAX_INSTANCES]
     )
     return VolumeLedger(now, tuple(listed), retired=len(ledger) - len(used))
 

@@ -57,71 +57,101 @@ class Metrics:
         """Create all metrics, with a series for each name in `rules` and `blockers`."""
         # `_created` series double the size of a scrape, and no alert uses them.
         disable_created_metrics()  # type: ignore[no-untyped-call]
-        self.registry = registry = CollectorRegistry()
+        self.registry = CollectorRegistry()
         self._rules, self._blockers = tuple(rules), tuple(blockers)
         self._on_exception = on_exception
-        ProcessCollector(registry=registry)
+        ProcessCollector(registry=self.registry)
+        self._register_identity(version)
+        self._register_state()
+        self._register_decisions()
+        self._register_requests()
+        self._register_tasks_and_recovery()
+        self._register_loop()
+        self._create_series()
 
-        def gauge(name: str, text: str, *labels: str) -> Gauge:
-            return Gauge(f"etcd_asg_agent_{name}", text, labels, registry=registry)
-
-        def counter(name: str, text: str, *labels: str) -> Counter:
-            return Counter(f"etcd_asg_agent_{name}", text, labels, registry=registry)
-
-        def histogram(name: str, text: str, buckets: tuple[float, ...], *labels: str) -> Histogram:
-            return Histogram(f"etcd_asg_agent_{name}", text, labels, registry=registry, buckets=buckets)
-
-        build = gauge("build_info", "1, with the versions of the agent and of Python as labels.", "version", "python")
+    def _register_identity(self, version: str) -> None:
+        build = self._new_gauge(
+            "build_info", "1, with the versions of the agent and of Python as labels.", "version", "python"
+        )
         build.labels(version, platform.python_version()).set(1)
-        self._identity = gauge(
+        self._identity = self._new_gauge(
             "identity_info",
             "1, with the identity of this instance and its member as labels.",
             *("cluster", "instance", "zone", "member_id", "cluster_id"),
         )
 
+    def _register_state(self) -> None:
         rows: tuple[RoundGauge | SummaryGauge, ...] = (*ROUND_GAUGES, *SUMMARY_GAUGES)
-        self._gauges = {row.name: gauge(row.name, row.help, *row.labels) for row in rows}
+        self._gauges = {row.name: self._new_gauge(row.name, row.help, *row.labels) for row in rows}
         self._with_series = set[str]()
-        self._disk = [gauge(name, text) for name, text in DISK.items()]
-        self._hazard = gauge(
+        self._disk = [self._new_gauge(name, text) for name, text in DISK.items()]
+        self._hazard = self._new_gauge(
             "hazard", "1 for an AWS setting that endangers the quorum, else 0; checked hourly.", "hazard"
         )
 
-        self._decisions = counter("decisions_total", "Rounds by the rule that decided them.", "rule")
-        self._decision = gauge("decision", "1 for the rule that decided the last round, 0 for the others.", "rule")
-        self._blocked = gauge("blocked", "1 for what the agent waits for, 0 for everything else.", "reason")
-        self._needs_human = gauge("needs_human", "1 while the agent cannot proceed without an operator, else 0.")
-        self._reason = gauge(
+    def _register_decisions(self) -> None:
+        self._decisions = self._new_counter("decisions_total", "Rounds by the rule that decided them.", "rule")
+        self._decision = self._new_gauge(
+            "decision", "1 for the rule that decided the last round, 0 for the others.", "rule"
+        )
+        self._blocked = self._new_gauge("blocked", "1 for what the agent waits for, 0 for everything else.", "reason")
+        self._needs_human = self._new_gauge(
+            "needs_human", "1 while the agent cannot proceed without an operator, else 0."
+        )
+        self._reason = self._new_gauge(
             "needs_human_reason", "1 for the reason why an operator is needed, else 0; see docs/operate.md.", "reason"
         )
-        self._rejections = counter("vetoes_total", "Decisions that a safety check rejected.")
-        self._exceptions = counter("exceptions_total", "Unexpected exceptions, by where they were caught.", "where")
-        self._actions = counter("actions_total", "Actions that the agent executed, by outcome.", "action", "outcome")
-        self._unknown = counter("unknown_reads_total", "Failed reads, by service and reason.", "door", "ignorance")
+        self._rejections = self._new_counter("vetoes_total", "Decisions that a safety check rejected.")
+        self._exceptions = self._new_counter(
+            "exceptions_total", "Unexpected exceptions, by where they were caught.", "where"
+        )
+        self._actions = self._new_counter(
+            "actions_total", "Actions that the agent executed, by outcome.", "action", "outcome"
+        )
+        self._unknown = self._new_counter(
+            "unknown_reads_total", "Failed reads, by service and reason.", "door", "ignorance"
+        )
 
-        self._aws = counter("aws_requests_total", "HTTP requests to AWS, by result.", "service", "operation", "result")
-        self._aws_seconds = histogram(
+    def _register_requests(self) -> None:
+        self._aws = self._new_counter(
+            "aws_requests_total", "HTTP requests to AWS, by result.", "service", "operation", "result"
+        )
+        self._aws_seconds = self._new_histogram(
             "aws_request_seconds", "Duration of calls to AWS.", _CALL_SECONDS, "service", "operation"
         )
-        self._etcd = counter("etcd_requests_total", "Requests to etcd, by result.", "method", "result")
-        self._etcd_seconds = histogram("etcd_request_seconds", "Duration of calls to etcd.", _CALL_SECONDS, "method")
+        self._etcd = self._new_counter("etcd_requests_total", "Requests to etcd, by result.", "method", "result")
+        self._etcd_seconds = self._new_histogram(
+            "etcd_request_seconds", "Duration of calls to etcd.", _CALL_SECONDS, "method"
+        )
 
-        self._tasks = counter("tasks_total", "Tasks that have ended, by outcome.", "task", "outcome")
-        self._lost = gauge(
+    def _register_tasks_and_recovery(self) -> None:
+        self._tasks = self._new_counter("tasks_total", "Tasks that have ended, by outcome.", "task", "outcome")
+        self._lost = self._new_gauge(
             "recovery_proven_lost", "1 if it is proven that the generation can never have a leader again, else 0."
         )
-        self._recovery_blockers = gauge(
+        self._recovery_blockers = self._new_gauge(
             "recovery_blockers", "Blockers that keep a generation without quorum from being proven lost; see /status."
         )
-        self._reports = gauge("reports_fresh", "Agents that recently reported that they have no working cluster.")
+        self._reports = self._new_gauge(
+            "reports_fresh", "Agents that recently reported that they have no working cluster."
+        )
 
-        self._loop_seconds = histogram(
+    def _register_loop(self) -> None:
+        self._loop_seconds = self._new_histogram(
             "loop_seconds", "Duration of one round: observe, decide and act, without the sleep after it.", _LOOP_SECONDS
         )
-        self._last_loop = gauge(
+        self._last_loop = self._new_gauge(
             "last_successful_loop_timestamp_seconds", "When the last round ended without an error, in Unix time."
         )
-        self._create_series()
+
+    def _new_gauge(self, name: str, text: str, *labels: str) -> Gauge:
+        return Gauge(f"etcd_asg_agent_{name}", text, labels, registry=self.registry)
+
+    def _new_counter(self, name: str, text: str, *labels: str) -> Counter:
+        return Counter(f"etcd_asg_agent_{name}", text, labels, registry=self.registry)
+
+    def _new_histogram(self, name: str, text: str, buckets: tuple[float, ...], *labels: str) -> Histogram:
+        return Histogram(f"etcd_asg_agent_{name}", text, labels, registry=self.registry, buckets=buckets)
 
     def _create_series(self) -> None:
         """Create each series before its first event, because alerts and rates need it to exist."""

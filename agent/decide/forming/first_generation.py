@@ -175,7 +175,11 @@ def record_of(
     cause: Cause,
     source: SourceSnapshot | None,
 ) -> GenerationRecord:
-    """Return a generation record created by the observing instance. Each generation gets its own cluster token."""
+    """Return the record with which this instance creates a generation, with a cluster token of its own.
+
+    `members` are the initial members, and `source` is the snapshot that they restore. The cause inherits the previous
+    record's list of Auto Scaling groups without an agent.
+    """
     return GenerationRecord(
         generation=number,
         cluster=policy.cluster,

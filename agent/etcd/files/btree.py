@@ -14,7 +14,7 @@ import os
 import struct
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
 from math import ceil
 from typing import NamedTuple
@@ -167,21 +167,27 @@ class Tree:
         return page
 
     def leaf_at(self, bucket: bytes, number: int) -> Page | None:
-        """Return the bucket's leaf that occupies this page, or None if the page is free or has another use.
+        """Return the bucket's leaf that occupies this page, or None if the page is free or has another use."""
+        first = self._first_page_of_leaf(number)
+        if first is None:
+            return None
+        candidate = self._page(first)
+        # A free page keeps its old header, so the leaf is in use only if a search for its first key leads to it.
+        try:
+            _, first_key, *_ = next(candidate.elements())
+            found = self.leaf_of(bucket, first_key)
+        except (Damage, StopIteration):  # the overflow of a free page may be in use again
+            return None
+        return found if found.offset == candidate.offset else None
 
-        Only a leaf's first page has a header, and a free page keeps its old one. So the tree must lead to the page.
-        """
+    def _first_page_of_leaf(self, number: int) -> int | None:
+        """Return where the leaf that covers this page begins, or None. Only a leaf's first page has a header."""
         size = self.meta.page_size
-        for first in range(number, max(META_PAGES, number - MAX_PAGE_BYTES // size) - 1, -1):
+        lowest = max(META_PAGES, number - MAX_PAGE_BYTES // size)
+        for first in reversed(range(lowest, number + 1)):
             own_number, flags, _, overflow = PAGE.unpack(os.pread(self._file, PAGE.size, first * size))
-            if own_number == first:
-                if flags != IS_LEAF or first + overflow < number:
-                    return None
-                page = self._page(first)
-                with suppress(Damage, StopIteration):  # the overflow of a free page may be in use again
-                    found = self.leaf_of(bucket, next(page.elements())[1])
-                    return found if found.offset == page.offset else None
-                return None
+            if own_number == first:  # a header begins with its own page number
+                return first if flags == IS_LEAF and number <= first + overflow else None
         return None
 
     def _top(self, bucket: bytes) -> Page:

@@ -332,25 +332,29 @@ def _truncate_before(first: int, ends: Sequence[Mark]) -> list[Mark]:
     return kept
 
 
-def _is_valid(change: Change, now: Membership, admitted: Container[MemberId]) -> bool:
+def _is_valid(change: Change, membership: Membership, admitted: Container[MemberId]) -> bool:
     """Validate a change like etcd's ValidateConfigurationChange (membership: cluster.go), the same in 3.4 to 3.7.
 
     `admitted` holds the IDs that provably became members, whatever the limit on learners.
     """
-    known = now.listed.get(change.member)
-    if change.member in now.removed:
-        return False
+    if change.member in membership.removed:
+        return False  # etcd never accepts a removed ID again
+    existing = membership.listed.get(change.member)
     if change.kind is ChangeKind.REMOVE:
-        return known is not None
+        return existing is not None
     if change.promotes:
-        return known is not None and known.is_learner
-    if (known is not None) is not (change.kind is ChangeKind.UPDATE):
+        return existing is not None and existing.is_learner
+    others = [each for each in membership.listed.values() if each is not existing]
+    urls_in_use = {url for each in others for url in each.peer_urls}
+    if not urls_in_use.isdisjoint(change.entry.peer_urls):
         return False
-    others = [each for each in now.listed.values() if each is not known]
-    if any(url in each.peer_urls for each in others for url in change.entry.peer_urls):
-        return False
-    is_further_learner = change.kind is ChangeKind.ADD_LEARNER and any(each.is_learner for each in others)
-    return not is_further_learner or change.member in admitted
+    if change.kind is ChangeKind.UPDATE:
+        return existing is not None
+    if existing is not None:
+        return False  # an addition needs a new ID
+    if change.kind is ChangeKind.ADD_LEARNER and any(each.is_learner for each in others):
+        return change.member in admitted  # the log does not record --max-learners
+    return True
 
 
 def _apply_change(now: Membership, change: Change) -> Membership:

@@ -80,7 +80,7 @@ MUTANTS = (
         "a-standby-never-takes-over",
         "The archive ends with the agent that ships it.",
         "test_another_agent_takes_over_within_seconds",
-        returns("Shipper._stand_by", "self._takeover_delay(job)"),
+        returns("Shipper._stand_by", "self._standby_wait(job.turn)"),
     ),
     Mutant(
         "the-loser-of-a-race-ships-on",
