@@ -59,6 +59,7 @@ def _target(text: str) -> str:
 
 
 def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
+    """Show the status, begin an adoption, or continue the one that the bucket records."""
     handover.check_usage(parser, args)
     check_tls_arguments(parser, args)
     settings = load_settings(args)

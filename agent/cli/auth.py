@@ -90,6 +90,7 @@ def _disable(args: argparse.Namespace) -> int:
 
 
 def _switch(settings: Settings) -> AuthSwitch:
+    """Build the switch for the running instances that have an agent, as EC2 lists them."""
     clients = operator_clients(settings)
     fleet = clients.cloud.fleet(frozenset(), desired_capacity_too=False)
     addresses = {str(each.id): each.private_ip for each in fleet.up_with_agent if each.private_ip}

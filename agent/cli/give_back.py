@@ -95,6 +95,7 @@ def _endpoint(text: str) -> ClientUrl:
 
 
 def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
+    """Compare the snapshot with the cluster, and write the keys that the operator chooses."""
     check_tls_arguments(parser, args)
     prefix = key_bytes(args.prefix, args)
     settings = load_settings(args)

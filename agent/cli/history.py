@@ -97,6 +97,7 @@ def _moment(text: str) -> datetime:
 
 
 def show_history(args: argparse.Namespace) -> int:
+    """Print the newest entries and name the sources that were not read. Fail only if none was read."""
     settings = load_settings(args)
     local = _local_changes(settings.etcd.data_root, settings.cluster.name)
     history = _read(try_read(lambda: bucket_only(settings).bucket), local)
@@ -138,6 +139,7 @@ def _local_changes(root: Path, cluster: str) -> tuple[Change, ...] | Unknown:
 
 
 def _read(bucket: S3Bucket | Unknown, local: tuple[Change, ...] | Unknown) -> History:
+    """Collect all sources. Local notes of generations and replays count only if a record could not be read."""
     history = History()
     has_generations = False
     if isinstance(bucket, Unknown):

@@ -38,6 +38,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def show_members(args: argparse.Namespace) -> int:
+    """Print a quorum's member list. Without a quorum, print the last known list and raise Unavailable."""
     wired = wire(load_settings(args))
     planned = plan_round(wired)
     o = planned.observation
@@ -82,6 +83,7 @@ def _rows(
 
 
 def _row(member: Member | MemberEntry, status: MemberStatus | Unknown | None) -> dict[str, Any]:
+    """Return the member's columns. It counts as silent unless the status carries its own ID."""
     row: dict[str, Any] = {
         "instance": member.name or "(never started)",
         "member": str(member.id),

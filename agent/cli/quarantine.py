@@ -53,6 +53,7 @@ def _list(args: argparse.Namespace) -> int:
 
 
 def _delete(args: argparse.Namespace) -> int:
+    """Delete the named entries after confirmation. A symbolic link is removed, not followed."""
     selected = _select(load_settings(args).etcd.data_root, args.names)
     if not args.yes and not _confirmed(selected):
         raise Refused("nothing was deleted: type `delete` on a terminal, or pass --yes")

@@ -180,6 +180,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _recover(args: argparse.Namespace) -> int:
+    """Build the clients and the request from the arguments, and run `recover`."""
     from agent.cli.read_recovery_report import read_recovery_report
     from agent.cli.replay_point import replay_with
     from agent.daemon.wiring import operator_clients

@@ -73,6 +73,7 @@ def _target(text: str) -> UnmanagedMember | str:
 
 
 def _release(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
+    """Show the status, or check that the release is possible and then begin or continue it."""
     handover.check_usage(parser, args)
     newcomers = [each for each in args.targets if isinstance(each, UnmanagedMember)]
     if any(len({getattr(each, field) for each in newcomers}) < len(newcomers) for field in ("name", "peer_urls")):

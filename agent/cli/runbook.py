@@ -62,6 +62,7 @@ def names() -> list[str]:
 
 
 def _runbook(args: argparse.Namespace) -> int:
+    """Print the list, a page or one entry. An unknown entry is a usage error."""
     if RUNBOOK not in files():
         raise Refused("the runbook is missing from this installation: install the agent again")
     width = max(40, min(shutil.get_terminal_size().columns, WIDEST))

@@ -58,6 +58,7 @@ def add_verbs(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> Non
 
 
 def _get(args: argparse.Namespace) -> int:
+    """Print one key of a snapshot. If it is absent, raise Refused with the reason."""
     key = key_bytes(args.key, args)
     if args.raw and sys.stdout.isatty():
         raise Refused("a terminal would interpret the bytes: redirect --raw to a file or a pipe, or leave it out")
@@ -121,6 +122,7 @@ def _export(args: argparse.Namespace) -> int:
 
 
 def _diff(args: argparse.Namespace) -> int:
+    """Print each key that was added, changed or deleted between two snapshots, then the counts."""
     wanted = starting_with(key_bytes(args.prefix, args))
     snapshots = Snapshots(load_settings(args))
     snapshots.resolve(args.second)  # a wrong name should not cost a download

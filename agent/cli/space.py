@@ -65,6 +65,7 @@ def _separator(text: str) -> bytes:
 
 
 def _space(args: argparse.Namespace) -> int:
+    """Print the report on one snapshot, with the growth since an earlier one if there is one."""
     prefix = key_bytes(args.prefix, args)
     settings = load_settings(args)
     snapshots = Snapshots(settings)

@@ -101,6 +101,7 @@ def screen(status: Mapping[str, Any]) -> Iterator[Text]:
 
 
 def _cluster(s: Summary) -> Iterator[Text]:
+    """Yield the summary's lines: the verdict and problems, the table of members, then the labelled facts."""
     yield Text(s.verdict, wording.tone_of(s))
     yield Text(s.todo)
     yield Text(wording.impact(s))

@@ -62,6 +62,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _switchover(args: argparse.Namespace) -> int:
+    """Transfer the leadership and print the result. A hold is reported, but does not prevent the transfer."""
     settings = load_settings(args)
     clients = operator_clients(settings)
     listing = try_read(lambda: clients.cloud.fleet(frozenset(), desired_capacity_too=True))

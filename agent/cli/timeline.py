@@ -33,6 +33,7 @@ def of_change(change: Change) -> Entry:
 
 
 def of_generation(record: GenerationRecord) -> Entry:
+    """Return the entry that says why the generation was created, from which data, and with which members."""
     cause = CAUSES.get(record.cause.kind, f"with cause {record.cause.kind}")
     snapshot = record.seed
     if record.cause.kind == "operator":

@@ -151,6 +151,10 @@ def _check_members(membership: Membership, peer_port: int, keys: Mapping[int, Ke
 
 
 def _check_member(member: Member, peer_port: int, keys: Mapping[int, Keys]) -> Handshakes | Unchecked:
+    """Return the authorities that the member trusts on both ports, and those that issued its certificates.
+
+    The number 0 stands for an authority that is not in `keys`. It counts as trusted if either port trusts it.
+    """
     from agent.tls.handshake import read_handshake
     from agent.tls.signing import issuer_of, subject_of
 
@@ -217,6 +221,7 @@ CHANGE_TEXT = {
 
 
 def _status(args: argparse.Namespace) -> int:
+    """Print the authorities, each member's handshakes, and the next step of a change of mode or a rotation."""
     settings = _settings(args, needs_authority=False)
     tls = settings.tls
     authorities, keys = _read(_store(settings)) if tls.uses("ca") else (None, {})
@@ -290,6 +295,7 @@ def _clients_bundle(settings: Settings, authorities: Authorities, keys: Mapping[
 
 
 def _issue(args: argparse.Namespace) -> int:
+    """Write a client's certificate, its key and the CA bundle to the directory `--out`."""
     from agent.system.clock import SystemClock
 
     try:
@@ -324,6 +330,7 @@ def issue_client(issuer: Keys, bundle: str, name: str, out: Path, now: datetime,
 
 
 def _rotate(args: argparse.Namespace) -> int:
+    """Take the next step of a rotation, if handshakes show that every member has completed the previous one."""
     settings = _settings(args)
     if settings.tls.also:
         raise Refused("nothing was changed: tls.also is set, so finish the change of mode first", UnknownReason.OURS)
@@ -343,6 +350,7 @@ def _rotate(args: argparse.Namespace) -> int:
 
 
 def _init(args: argparse.Namespace) -> int:
+    """Create an authority in place of a lost one. Raise Refused if the store still has one."""
     from agent.tls.certificates import read_issued
 
     settings = _settings(args)

@@ -54,6 +54,7 @@ def seconds(text: str) -> float:
 
 
 def _new_volume(args: argparse.Namespace) -> int:
+    """Return 0 if the volume is provably new. Raise Refused if it may hold data."""
     from tenacity import Retrying, retry_if_exception, stop_after_delay, wait_fixed
 
     from agent.aws.volumes import BOOTS, attached_here

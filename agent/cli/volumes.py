@@ -78,6 +78,7 @@ def _note(me: Newcomer) -> Note | None:
 
 
 def _attach(args: argparse.Namespace) -> int:
+    """Attach a kept volume and write its ID to `volumes.id_file`. Do nothing unless `volumes.kept` is set."""
     settings = load_settings(args)
     if not settings.volumes.kept:
         return 0
@@ -103,6 +104,7 @@ def _attach(args: argparse.Namespace) -> int:
 
 
 def _detach(args: argparse.Namespace) -> int:
+    """Detach this terminating instance's volume, unless `--hook-only` is given, and complete the hook."""
     settings = load_settings(args)
     if not settings.volumes.kept:
         raise Refused("nothing was detached: volumes.kept is not set", UnknownReason.OURS)

@@ -141,6 +141,7 @@ def _named_volume(settings: Settings) -> VolumeId | Unknown:
 
 
 def _ports(settings: Settings, etcd: EtcdProcess | Unknown, me: Me | Unknown) -> Iterator[Finding]:
+    """Find the processes that listen on the ports of etcd and the agent, and judge them."""
     from agent.doctor.judging import ports as judging
     from agent.doctor.looking import ports
 
@@ -195,6 +196,7 @@ def _tls(
 
 
 def _tls_files(settings: Settings) -> Mapping[str, tuple[Path | None, Path | None, Path | None]]:
+    """Return each (certificate, key, CA) under its label. In mode `ca` there are none until they are issued."""
     tls = settings.tls
     if tls.mode != "ca":
         return {
@@ -252,6 +254,7 @@ def _region(imds: Imds | Unknown) -> str:
 
 
 def _aws(settings: Settings, region: str, imds: Imds | Unknown, me: Me | Unknown) -> Iterator[Finding]:
+    """Run the checks that call AWS: discovery, the groups' hazards, the bucket, kept volumes and permissions."""
     from agent.aws.hazards import look
     from agent.aws.objects import Objects
     from agent.daemon.iam_scope import iam_scope

@@ -68,6 +68,7 @@ def _precondition(facts: BucketFacts) -> Iterator[Finding]:
 
 
 def _lifecycle(facts: BucketFacts) -> Iterator[Finding]:
+    """Fail if a rule could remove generation records. Warn if one deletes or archives snapshots or the log."""
     check, generations = "bucket-lifecycle", f"{facts.root}generations/"
     impact = f"if a record expires, the cluster appears never to have existed: no rule may match {generations}"
     if isinstance(facts.lifecycle, Unknown):

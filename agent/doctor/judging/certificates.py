@@ -67,6 +67,7 @@ def judge_change(also: str) -> Iterator[Finding]:
 
 
 def _pair(pair: Pair, now: datetime) -> Iterator[Finding]:
+    """Check that a certificate and its key load, pass a handshake, and do not expire soon."""
     check, handshake = "tls", pair.handshake
     if isinstance(handshake, Unknown) and handshake.why is UnknownReason.DENIED:
         impact = "the certificate may have expired, or belong to another instance"

@@ -59,6 +59,7 @@ def judge(facts: DiscoveryFacts) -> Iterator[Finding]:
 
 
 def _imds(facts: DiscoveryFacts) -> Iterator[Finding]:
+    """Check that IMDS identifies this instance and requires a token. Tags in IMDS are only reported."""
     check, me = "imds", facts.me
     if isinstance(me, Unknown):
         impact = "the agent cannot identify this instance, and waits"
@@ -84,6 +85,7 @@ def _imds(facts: DiscoveryFacts) -> Iterator[Finding]:
 
 
 def _fleet(facts: DiscoveryFacts) -> Iterator[Finding]:
+    """Check that discovery finds the fleet, then its groups and capacity. An error that may pass is no failure."""
     check = "discovery"
     by = " and ".join(f"{key}={value}" for key, value in facts.tags) or "this instance's own Auto Scaling group"
     if isinstance(facts.fleet, Unlisted):

@@ -85,6 +85,7 @@ def judge(facts: DiskFacts, account: Account | None, quota_bytes: int, heartbeat
 
 
 def _root(facts: DiskFacts, account: Account | None) -> Iterator[Finding]:
+    """Check that the data root is a private directory of the units' user, with its parts on the same filesystem."""
     check = "data-root"
     if isinstance(facts.entry, Unknown) or isinstance(facts.parts, Unknown):
         why = facts.entry if isinstance(facts.entry, Unknown) else facts.parts
@@ -120,6 +121,7 @@ def _joined(entries: Sequence[FileInfo]) -> str:
 
 
 def _filesystem(found: Filesystem | Unknown, quota_bytes: int) -> Iterator[Finding]:
+    """Yield one finding: the filesystem must be writable, survive a reboot, be local, and have room."""
     check = "filesystem"
     if isinstance(found, Unknown):
         yield unknown(check, found, "it may be full, or lose its data at a reboot", "run doctor as root")
@@ -146,6 +148,7 @@ def _filesystem(found: Filesystem | Unknown, quota_bytes: int) -> Iterator[Findi
 
 
 def _latency(found: Syncs | Unknown, heartbeat: timedelta) -> Iterator[Finding]:
+    """Judge the p99 of doctor's own syncs. One that reaches the heartbeat fails, however few the samples."""
     check = "disk-latency"
     impact = "commits wait for the disk, and a leader with a slow disk loses leadership"
     if isinstance(found, Unknown):
@@ -170,6 +173,7 @@ def _latency(found: Syncs | Unknown, heartbeat: timedelta) -> Iterator[Finding]:
 
 
 def _etcd_latency(found: EtcdSyncs | Unknown | None) -> Iterator[Finding]:
+    """Judge etcd's own fsync histogram. It gives only an upper bound, so a warning needs twice the advised p99."""
     check = "etcd-fsync"
     if found is None:
         return

@@ -109,6 +109,7 @@ def judge_image_data_root(root: FileInfo | Unknown | None, path: Path) -> Iterat
 
 
 def _code(facts: Installation) -> Iterator[Finding]:
+    """Check that the libraries import, that only its owner can change the package, and that the command is on PATH."""
     if facts.broken_imports:
         found = "; ".join(f"{name}: {why}" for name, why in sorted(facts.broken_imports.items()))
         impact = "the agent cannot run; compiled libraries are bound to one minor version of Python"
@@ -130,6 +131,7 @@ def _code(facts: Installation) -> Iterator[Finding]:
 
 
 def _settings_file(entry: FileInfo | Unknown | None) -> Iterator[Finding]:
+    """Check that only its owner can change the settings file, and that other users can read it."""
     check = "settings-file"
     if entry is None:
         yield ok(check, "none: the settings come from the environment, flags and defaults")
@@ -180,6 +182,7 @@ def _limits(unit: Unit) -> Iterator[Finding]:
 
 
 def _managed_by_agent(check: str, unit: Unit, data_root: Path) -> Iterator[Finding]:
+    """Yield a failure if systemd would start or restart etcd by itself, or the unit does not read `etcd.env`."""
     edit = f"`systemctl edit {ETCD}`: [Service] "
     if unit.wanted:
         impact = "etcd starts at boot without the agent's checks: a fenced or removed member would serve clients"
@@ -197,6 +200,7 @@ def _managed_by_agent(check: str, unit: Unit, data_root: Path) -> Iterator[Findi
 
 
 def _common_unit_checks(check: str, name: str, unit: Unit | Unknown | None, data_root: Path) -> Iterator[Finding]:
+    """Yield the problems that either unit can have: unreadable, missing, masked, invalid, or a read-only data root."""
     if isinstance(unit, Unknown):
         yield unknown(check, unit, "a broken unit would fail at the next boot", "run doctor as root")
     elif unit is None:
@@ -217,6 +221,7 @@ def _common_unit_checks(check: str, name: str, unit: Unit | Unknown | None, data
 
 
 def _user(facts: Installation) -> Iterator[Finding]:
+    """Check that both units run as the same user, which exists and is not root."""
     check = "user"
     named = {
         name: (values(unit, "User") or ["root"])[-1]

@@ -68,6 +68,7 @@ def judge_own(named: VolumeId, attached: Sequence[EbsVolume] | Unknown, me: Me, 
 
 
 def _problems(volume: EbsVolume, attachment: Attachment, me: Me, owner: Owner) -> Iterator[Finding]:
+    """Yield what would lose the volume, keep the next instance from taking it, or expose its data."""
     check = "kept-volume"
     if attachment.deleted_with_instance:
         mapping = f'[{{"DeviceName":"{attachment.device}","Ebs":{{"DeleteOnTermination":false}}}}]'

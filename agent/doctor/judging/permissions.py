@@ -35,6 +35,7 @@ def remedy_for(denied: Unknown) -> str:
 
 
 def judge(trials: Sequence[Trial]) -> Iterator[Finding]:
+    """Yield one finding for each denied statement, and one each for all allowed, unanswered and untried ones."""
     allowed = [each.sid for each in trials if each.outcome is Outcome.ALLOWED]
     if allowed:
         yield ok("permissions", f"allowed: {', '.join(allowed)}")

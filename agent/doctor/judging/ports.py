@@ -53,6 +53,7 @@ def judge(facts: PortFacts) -> Iterator[Finding]:
 
 
 def _etcd_ports(facts: PortFacts, listeners: Mapping[int, Sequence[Listener]]) -> Iterator[Finding]:
+    """Check that etcd's ports are free or held by etcd. Fail only if a listener is known to be another process."""
     check = "etcd-ports"
     pid = facts.etcd.pid if isinstance(facts.etcd, EtcdRunning) else None
     taken = [(name, port, each) for name, port in facts.ports.items() for each in listeners.get(port, ())]
@@ -80,6 +81,7 @@ def _etcd_ports(facts: PortFacts, listeners: Mapping[int, Sequence[Listener]]) -
 
 
 def _agent_port(facts: PortFacts, listeners: Mapping[int, Sequence[Listener]]) -> Iterator[Finding]:
+    """Check that the agent's port is free, or that this instance's agent answers on it."""
     check = "agent-port"
     found = listeners.get(facts.agent_port, ())
     if not found:

@@ -74,6 +74,7 @@ def judge_flags(
 
 
 def _etcd(version: str | Unknown) -> Iterator[Finding]:
+    """Check that etcd can run, is not newer than the tested release lines, and has no known bug."""
     check = "etcd-version"
     fix = f"{what_to_install(str(version))}: `install-etcd --version X.Y.Z --sha256 SUM` verifies it"
     if isinstance(version, Unknown):
@@ -97,6 +98,7 @@ def _etcd(version: str | Unknown) -> Iterator[Finding]:
 
 
 def _tool(installed: Installed) -> Iterator[Finding]:
+    """Check that the restore tool exists, has etcd's minor version, and can bump revisions if that is wanted."""
     check = "restore-tool"
     if isinstance(installed.tool, Unknown):
         impact = "this instance cannot restore a snapshot, run a restore test or recover a lost cluster"

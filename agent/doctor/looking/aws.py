@@ -112,6 +112,7 @@ def trials(context: TrialContext, scope: Scope) -> tuple[Trial, ...]:
 
 
 def _try(need: Permission, context: TrialContext) -> Outcome | Unknown:
+    """Attempt the statement's call. An error that AWS gives only after authorization counts as allowed."""
     attempt = ATTEMPTS.get(need.sid)
     if attempt is None:
         return Outcome.UNTRIED
@@ -203,6 +204,8 @@ def _write_once(context: TrialContext) -> Outcome | Unknown:
 
 
 def _write_below(prefix: str) -> Callable[[TrialContext], Outcome]:
+    """Return a trial write whose If-Match cannot hold. It is sent only if the bucket honours preconditions."""
+
     def attempt(context: TrialContext) -> Outcome:
         if context.precondition is not Precondition.HONOURED:
             return Outcome.UNTRIED

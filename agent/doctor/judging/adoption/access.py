@@ -97,6 +97,7 @@ def judge_peer_ports(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _peer_fault(member: OldMember) -> Finding | None:
+    """Return the first reason why the group cannot reach the member's peer port, or None."""
     check, entry, impact = "peer-ports", member.entry, "the group's members cannot exchange raft messages with it"
     if member.addresses.keys() & LOCAL_HOSTS:
         fix = f"let it listen on its private address, and `etcdctl member update {entry.id} --peer-urls=URL`"
@@ -116,6 +117,7 @@ def _peer_fault(member: OldMember) -> Finding | None:
 
 
 def judge_probe(facts: ClusterFacts, own_peer_url: PeerUrl, probed: Probed) -> Iterator[Finding]:
+    """Check that every old member connected to the probe's learner, and that the learner was removed."""
     check, impact = "probe", "a member of the group could not catch up, or would be cut off by an election"
     silent = [each for each in facts.members if each.entry.id not in probed.connected]
     if probed.left_behind is not None:

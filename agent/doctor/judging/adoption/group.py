@@ -71,6 +71,7 @@ def _hold(facts: GroupFacts) -> Iterator[Finding]:
 
 
 def _agents(agents: Mapping[InstanceId, AgentState]) -> Iterator[Finding]:
+    """Yield the instances by their agent's state. Agents that do not work are a failure only if that is all of them."""
     check, see = "agents", "see `journalctl -u etcd-asg-agent` there"
 
     def having(*states: AgentState) -> list[InstanceId]:
@@ -90,6 +91,7 @@ def _agents(agents: Mapping[InstanceId, AgentState]) -> Iterator[Finding]:
 
 
 def _capacity(facts: GroupFacts) -> Finding:
+    """Check that the group wants at least three instances, and that they are up in at least two zones."""
     check, fleet = "capacity", facts.fleet
     zones = sorted({each.zone for each in fleet.instances if each.id in facts.agents})
     found = f"{len(facts.agents)} of {fleet.desired_capacity} desired instances are up, in {listed(zones) or 'no zone'}"

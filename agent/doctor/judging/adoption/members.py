@@ -44,6 +44,7 @@ def judge_endpoints(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def judge_list(membership: Membership, own_peer_url: PeerUrl) -> Iterator[Finding]:
+    """Check that every member is a started voter with its own name, and that there is room for another voter."""
     check = "members"
     leftover = probe_entry(membership, own_peer_url)
     voters = membership.voters
@@ -76,6 +77,7 @@ def judge_health(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _faults(facts: ClusterFacts) -> Iterator[Finding]:
+    """Yield a failure for each silent member, voter that cannot serve a read, alarm and enabled downgrade."""
     check, impact = "health", "a change of members could cost the cluster its quorum"
     for each in facts.members:
         remove = f"or remove it: `etcdctl member remove {each.entry.id}`"

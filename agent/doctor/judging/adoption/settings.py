@@ -35,6 +35,7 @@ class Compared:
 
 
 def judge(members: Sequence[OldMember], etcd: Etcd) -> Iterator[Finding]:
+    """Warn of each setting that differs and of the v2 API, then list the unrevealed and the equal settings."""
     flags = {each.name: _revealed(each) for each in members}
     same, unread = list[str](), list[str]()
     for each in _compared(etcd):

@@ -17,6 +17,7 @@ CANNOT_JOIN = "the agents do not join"
 
 
 def judge(installed: str | Unknown, members: Mapping[str, MemberStatus], policy: Policy) -> Iterator[Finding]:
+    """Yield what keeps the installed etcd from joining, or else one warning or ok. Yield nothing without members."""
     if not members:
         return
     running = sorted({each.version for each in members.values()})

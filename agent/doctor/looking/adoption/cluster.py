@@ -86,6 +86,8 @@ def _membership(answers: Answers) -> Membership | Unknown:
 def _member(
     entry: Member, membership: Membership, given: Answers, readers: Sequence[Reader], peer_tls: TlsFiles | None
 ) -> OldMember:
+    """Read one old member. Prefer a candidate URL at which it answers to the agents' credentials."""
+
     def is_its(status: MemberStatus | Unknown) -> bool:
         ids = (status.cluster_id, status.member_id) if isinstance(status, MemberStatus) else None
         return ids == (membership.cluster_id, entry.id)

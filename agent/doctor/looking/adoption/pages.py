@@ -53,6 +53,7 @@ def require_peer(url: PeerUrl, tls: TlsFiles | None, member: MemberId) -> None:
 
 
 def _read(url: str, tls: TlsFiles | None, parse: Callable[[bytes], T]) -> T:
+    """Fetch and parse one page. Translate HTTP, TLS and decoding errors into Unavailable."""
     secure = url.startswith("https://")
     if secure and tls is None:
         raise Unavailable(UnknownReason.OURS, f"{url} uses TLS and no CA file is configured")

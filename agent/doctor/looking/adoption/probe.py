@@ -106,6 +106,7 @@ class _PeerPort(socketserver.ThreadingTCPServer):
         super().__init__(address, socketserver.BaseRequestHandler)
 
     def finish_request(self, request: object, client_address: tuple[str, int] | str) -> None:
+        """Record which member sent the request, or why its TLS connection was rejected."""
         assert isinstance(request, socket.socket)
         source = canonical_address(client_address[0])
         request.settimeout(REQUEST_SECONDS)
