@@ -76,10 +76,11 @@ def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     begins = record is None or (entry is not None and entry.phase is Phase.HANDED_OVER)
     if begins and endpoints:
         return _begin(settings, operator, record, endpoints, args)
-    if begins and not (args.finish or args.back):
+    only_resumes = not (endpoints or args.finish or args.back)
+    if only_resumes and begins:
         raise Refused("no adoption is under way: name the old cluster, as in `adopt https://10.0.1.5:2379 --dry-run`")
-    turns = entry is not None and (entry.direction, entry.phase) == (Direction.ADOPT, Phase.HANDING_OVER)
-    if turns and not (endpoints or args.finish or args.back):
+    goes_back = entry is not None and (entry.direction, entry.phase) == (Direction.ADOPT, Phase.HANDING_OVER)
+    if only_resumes and goes_back:
         raise Refused("the adoption is going back: go on with `adopt --back`, or undo that with `adopt URL`")
     return handover.go_on(settings, clients, handover.request_of(args, Direction.ADOPT), args, endpoints)
 

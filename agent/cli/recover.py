@@ -221,7 +221,7 @@ def recover(
 ) -> int:
     """Show the report and the plan, ask for confirmation, check again, and write. Return the exit code."""
     report = read_report()
-    output = _Output(sys.stderr if request.as_json else sys.stdout, silent=request.as_json and not operator.prompt)
+    output = _output_for(request, operator)
     output.write(evidence_lines(report))
     exclude = tuple(
         Exclusion(each, request.why, operator.name, report.o.now, known_log_end(report.o)) for each in request.exclude
@@ -237,35 +237,35 @@ def recover(
         found = _inspect(store, source) if replayed is None else replayed.contents
         plan = _plan_or_raise(check_backup(plan, found, report.policy.quota_bytes, request.access))
     except Refused as refused:
-        if request.source is None and request.at is None and liveness_of(report)[0] is Liveness.LOST:
-            output.write(("", "without this command:", *(f"  - {line}" for line in describe_outlook(report))))
-        if request.as_json:
-            _print_json(report, None, (), str(refused))
+        _print_refusal(report, request, output, refused)
         raise
     held = () if hold is None else (f"the next generation starts only after `hold off`: the cluster is {hold}",)
     plan = replace(plan, warnings=(*plan.warnings, *held))
     output.write(_plan_lines(plan))
+
     if request.dry_run or plan.idle:
         return _print_result(report, plan, request, (), "nothing was done" if request.dry_run else "nothing to do")
     if not _confirmed(plan, operator, report.policy.cluster):
         _print_result(report, plan, request, wrote=(), message="nothing was done: it was not confirmed")
         return EXIT_FAILED
+
     if replayed is not None and isinstance(source, FromPoint):
         source = replace(source, manifest=replayed.store())
     source = _verified_source(clients, store, report, source, 0 if found is None else found.revision)
-    if found is not None and found.size_bytes is None and isinstance(source, FromSnapshot):
-        found = replace(found, size_bytes=source.manifest.size_bytes)
+    if (with_size := _with_measured_size(found, source)) is not None:
+        found = with_size
         sized = _plan_or_raise(check_backup(plan, found, report.policy.quota_bytes, request.access))
         output.write(f"  ! {line}" for line in sized.warnings if line not in plan.warnings)
-    report = read_report()
+
+    report = read_report()  # the cluster may have changed during the confirmation and the verification
     plan = _unchanged(plan, plan_recovery(report, source, exclude, bumps))
     plan = _plan_or_raise(check_backup(plan, found, report.policy.quota_bytes, request.access))
     if plan.idle or plan.exclusions:
         return _print_result(report, plan, request, _write_exclusions(clients, plan), "the agents take it from here")
     record = _record(report, plan, source, request, operator)
     notes = _write_record(clients, record, plan, request.at)
-    message = "; ".join((f"generation {record.generation} is written", *notes, *held))
-    message += "" if held else "; watch it form with `members` and `status`"
+    what_next = held or ("watch it form with `members` and `status`",)
+    message = "; ".join((f"generation {record.generation} is written", *notes, *what_next))
     return _print_result(report, plan, request, (f"generations/{record.generation:06d}.json",), message=message)
 
 
@@ -388,6 +388,13 @@ def _verified_source(
     return source
 
 
+def _with_measured_size(found: BackupInspection | None, source: Source) -> BackupInspection | None:
+    """Return the inspection with the size from the verified manifest, or None if that adds nothing."""
+    if found is None or found.size_bytes is not None or not isinstance(source, FromSnapshot):
+        return None
+    return replace(found, size_bytes=source.manifest.size_bytes)
+
+
 def import_snapshot(
     clients: RecoveryTarget, store: SourceStore, report: RecoveryReport, url: str, revision: int
 ) -> Manifest:
@@ -470,10 +477,25 @@ class _Output:
             print(one_line(line), file=self.to)
 
 
+def _output_for(request: Request, operator: Operator) -> _Output:
+    if request.as_json:
+        return _Output(sys.stderr, silent=not operator.prompt)
+    return _Output(sys.stdout, silent=False)
+
+
 def _plan_lines(plan: RecoveryPlan) -> Iterator[str]:
     yield from ("", "what this does:")
     yield from (f"  - {line}" for line in plan.consequences)
     yield from (f"  ! {line}" for line in plan.warnings)
+
+
+def _print_refusal(report: RecoveryReport, request: Request, output: _Output, refused: Refused) -> None:
+    """Print the outlook of a lost cluster if no source was named, and the JSON. `main` prints the error itself."""
+    names_no_source = request.source is None and request.at is None
+    if names_no_source and liveness_of(report)[0] is Liveness.LOST:
+        output.write(("", "without this command:", *(f"  - {line}" for line in describe_outlook(report))))
+    if request.as_json:
+        _print_json(report, None, (), str(refused))
 
 
 def _print_result(
