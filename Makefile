@@ -99,7 +99,7 @@ test: setup ## everything that must hold: lint, types, layers, unit tests with c
 .PHONY: logic
 logic: setup ## the tests of the decision logic, which must cover every branch
 	$(call STEP,model$(comma) decide$(comma) telemetry: every branch of the decision logic)
-	@$(BIN)/python -m pytest -q $(DRAWN) -n 2 $(LOGIC) --cov=agent.model --cov=agent.decide --cov=agent.safety --cov-report= --cov-fail-under=100
+	@$(BIN)/python -m pytest -q $(DRAWN) -n 2 $(LOGIC) --cov=agent.model --cov=agent.decide --cov=agent.safety --cov=agent.loop.facts --cov-report= --cov-fail-under=100
 
 LONG := $(BIN)/python -m pytest -q -n 2 --dist worksteal
 
@@ -119,7 +119,7 @@ long-contracts: setup etcd ## the long contracts, and the others on the lines th
 
 .PHONY: long-lab
 long-lab: setup etcd distribution-etcd awscli ## the long lab tests; on another line than the image's (ETCD_LINE=3.7), all lab tests
-	@$(LONG) -m "lab$(if $(filter $(PRODUCTION_LINE),$(ETCD_LINE)), and long)"
+	@LAB_ENFORCES_IAM=1 $(LONG) -m "lab$(if $(filter $(PRODUCTION_LINE),$(ETCD_LINE)), and long)"
 
 .PHONY: quick
 quick: setup ## in under a minute: ruff, the layers, and the tests of the decision logic, settings and commands

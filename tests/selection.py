@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from itertools import product
+from itertools import cycle, product
 
 import pytest
 
@@ -24,3 +24,14 @@ def crossed(*parameters: Iterable[object]) -> list[object]:
     axes = [list(each) for each in parameters]
     diagonal = [tuple(axis[nth % len(axis)] for axis in axes) for nth in range(max(map(len, axes)))]
     return only(product(*axes), *diagonal)
+
+
+def crash_points(effects: Iterable[int], *deaths: Iterable[object]) -> list[object]:
+    """Return each effect with the moments before and after it, and with each kind of death if there are any.
+
+    `make test` crashes once in every gap: before the first effect, and after each. The kinds of death take turns.
+    """
+    numbers, kinds = list(effects), list(product(*deaths))
+    gaps = [(numbers[0], "before"), *((each, "after") for each in numbers)]
+    short = [(*gap, *kind) for gap, kind in zip(gaps, cycle(kinds))]
+    return only(product(numbers, ("before", "after"), *deaths), *short)

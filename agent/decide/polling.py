@@ -73,11 +73,12 @@ def is_due(fact: str, every: timedelta | None, o: Observation, memory: Memory) -
 
 def absence_timer_at_risk(o: Observation, memory: Memory, policy: Policy) -> bool:
     """Return whether to read the fleet despite a backoff: a longer gap would reset the timer of a missing instance."""
-    if not memory.ec2.listed_at or is_far_back_in_queue(o, memory) or _wanted_fleet_interval(o, memory, policy) is None:
+    listed_at = memory.ec2.listed_at
+    if not listed_at or not LONGEST_EC2_GAP / 4 < o.now - listed_at[-1] <= LONGEST_EC2_GAP:
         return False
     tried_at = memory.polling.asked_at.get("fleet")  # None after a round that filed a report
     paused = tried_at is None or o.now - tried_at >= min(policy.trouble_interval, policy.loop_interval)
-    return paused and LONGEST_EC2_GAP / 4 < o.now - memory.ec2.listed_at[-1] <= LONGEST_EC2_GAP
+    return paused and not is_far_back_in_queue(o, memory) and _wanted_fleet_interval(o, memory, policy) is not None
 
 
 def bucket_every(_o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
@@ -320,6 +321,7 @@ def fleet_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | N
 
 
 def _wanted_fleet_interval(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+    """Return the interval for a small fleet. A healthy follower's agent has none, except for scale-in protection."""
     if _recovering(o, memory):
         return EVERY_ROUND
     if memory.lifecycle.terminating_since is not None:

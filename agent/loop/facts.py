@@ -1,7 +1,8 @@
 """The table of polled facts: when each is due, and the call that reads it.
 
 A row with a `read` is all that a fact needs, besides its field in the Observation. A row without one is read by a step
-of `agent.loop.observe`, because other reads depend on it or the proof of a loss depends on its place in the order.
+of `agent.loop.observe`, which fixes the order: such a fact is needed before there is a generation, or by a later read,
+or the proof of a loss depends on when it is read.
 """
 
 from __future__ import annotations
@@ -11,22 +12,18 @@ from dataclasses import dataclass
 from datetime import timedelta
 from enum import StrEnum
 from functools import partial
-from typing import Any
 
 from agent.decide import polling
 from agent.decide.large_fleet import is_far_back_in_queue
 from agent.decide.upkeep.snapshots import snapshot_turn
 from agent.interfaces import Clients
-from agent.model.cluster import Alarm, Membership
+from agent.model.cluster import Membership
 from agent.model.copying import replace
-from agent.model.dns import RecordSet
 from agent.model.faults import try_read
 from agent.model.generation import FOREIGN
-from agent.model.known import NOT_ASKED, Unknown
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.model.policy import Policy
-from agent.model.targets import TargetGroup
 
 
 class Reads(StrEnum):
@@ -58,23 +55,35 @@ class Polled:
 
     every: timedelta | Callable[[Observation, Memory, Policy], timedelta | None]
     """The interval, or a function of the local facts that returns it. None means no read."""
-    read: Callable[[Clients, Observation, Policy], object] | None = None
-    """Returns the field's value, or raises `CallError`."""
+    read: Callable[[Clients, Observation, Policy], Observation] | None = None
+    """Returns the observation with the fact, which is `Unknown` if the call failed."""
 
     def interval(self, o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
         return self.every if isinstance(self.every, timedelta) else self.every(o, memory, policy)
 
 
-def _alarms(clients: Clients, o: Observation, _policy: Policy) -> tuple[Alarm, ...] | Unknown:
-    return clients.etcd.alarms(o.membership.via) if isinstance(o.membership, Membership) else NOT_ASKED
+def _with_alarms(clients: Clients, o: Observation, _policy: Policy) -> Observation:
+    if not isinstance(o.membership, Membership):
+        return o
+    return replace(o, alarms=try_read(partial(clients.etcd.alarms, o.membership.via)))
 
 
-def _dns_records(clients: Clients, _o: Observation, policy: Policy) -> frozenset[RecordSet] | Unknown:
-    return NOT_ASKED if clients.dns is None or policy.dns is None else clients.dns.records(policy.dns.watched)
+def _with_dns_records(clients: Clients, o: Observation, policy: Policy) -> Observation:
+    if clients.dns is None or policy.dns is None:
+        return o
+    return replace(o, dns=try_read(partial(clients.dns.records, policy.dns.watched)))
 
 
-def _target_groups(clients: Clients, _o: Observation, _policy: Policy) -> tuple[TargetGroup, ...] | Unknown:
-    return NOT_ASKED if clients.targets is None else clients.targets.groups()
+def _with_target_groups(clients: Clients, o: Observation, _policy: Policy) -> Observation:
+    return o if clients.targets is None else replace(o, targets=try_read(clients.targets.groups))
+
+
+def _with_foreign_reports(clients: Clients, o: Observation, _policy: Policy) -> Observation:
+    return replace(o, foreign_reports=try_read(partial(clients.bucket.reports, FOREIGN)))
+
+
+def _with_restore_test(clients: Clients, o: Observation, _policy: Policy) -> Observation:
+    return replace(o, last_drill=try_read(clients.bucket.last_restore_test))
 
 
 POLLED: Mapping[Reads, Polled] = {
@@ -91,11 +100,11 @@ POLLED: Mapping[Reads, Polled] = {
     Reads.AUTHORITIES: Polled(polling.authorities_every),
     Reads.TRUSTING: Polled(polling.trusting_every),
     Reads.VOLUMES: Polled(polling.volumes_every),
-    Reads.ALARMS: Polled(polling.alarms_every, _alarms),
-    Reads.DNS: Polled(polling.dns_every, _dns_records),
-    Reads.TARGETS: Polled(polling.targets_every, _target_groups),
-    Reads.FOREIGN: Polled(polling.foreign_every, lambda clients, *_: clients.bucket.reports(FOREIGN)),
-    Reads.RESTORE_TEST: Polled(polling.restore_test_every, lambda clients, *_: clients.bucket.last_restore_test()),
+    Reads.ALARMS: Polled(polling.alarms_every, _with_alarms),
+    Reads.DNS: Polled(polling.dns_every, _with_dns_records),
+    Reads.TARGETS: Polled(polling.targets_every, _with_target_groups),
+    Reads.FOREIGN: Polled(polling.foreign_every, _with_foreign_reports),
+    Reads.RESTORE_TEST: Polled(polling.restore_test_every, _with_restore_test),
 }
 
 
@@ -113,9 +122,7 @@ def facts_to_read(o: Observation, memory: Memory, policy: Policy) -> frozenset[R
 
 def with_polled_facts(clients: Clients, o: Observation, reads: frozenset[Reads], policy: Policy) -> Observation:
     """Return the observation with each due fact whose row has a `read`."""
-    found: dict[str, Any] = {
-        fact.value: try_read(partial(row.read, clients, o, policy))
-        for fact, row in POLLED.items()
-        if row.read is not None and fact in reads
-    }
-    return replace(o, **found)
+    for fact, row in POLLED.items():
+        if row.read is not None and fact in reads:
+            o = row.read(clients, o, policy)
+    return o

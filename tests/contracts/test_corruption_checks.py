@@ -19,7 +19,7 @@ from tests.contracts.etcd_cluster import PATIENCE_S, Cluster, Server, _free_bloc
 from tests.contracts.etcd_files import end, put
 from tests.etcd_versions import EtcdVersion
 
-pytestmark = pytest.mark.etcd
+pytestmark = [pytest.mark.etcd, pytest.mark.every_line]
 
 WRITTEN, CHANGED = b"the written value", b"the changed value"
 

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from dataclasses import replace
 from datetime import timedelta
+from types import SimpleNamespace
 
 import pytest
 
 from agent.decide.polling import may_be_last_voter, waiting_interval
 from agent.decide.upkeep.snapshots import RESTORE_TEST_RETRY
-from agent.loop.facts import Reads, facts_to_read
+from agent.loop.facts import POLLED, Reads, facts_to_read, with_polled_facts
 from agent.model.disk import Data, Disk, EtcdStopped, Stage
+from agent.model.faults import Unavailable
 from agent.model.ids import InstanceId
-from agent.model.known import NOT_ASKED
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.work import RestoreTest, TakeSnapshot, TaskEnded, TaskRunning
 from tests.decide.examples import (
     LONG_AGO,
@@ -338,3 +340,30 @@ class TestALostQuorum:
     def test_a_quorum_restores_the_normal_schedule(self) -> None:
         healed = a_healthy_three().remembering(no_quorum_since=LONG_AGO, leaderless_since=LONG_AGO)
         assert asked(healed, 59) == frozenset()
+
+
+class Unreachable:
+    """A client whose calls all fail."""
+
+    def __getattr__(self, call: str) -> object:
+        def fail(*_arguments: object) -> None:
+            raise Unavailable(UnknownReason.TIMEOUT, call)
+
+        return fail
+
+
+@pytest.mark.parametrize("fact", [fact for fact, row in POLLED.items() if row.read])
+def test_a_failed_read_makes_its_own_fact_unknown(fact: Reads) -> None:
+    example = a_healthy_three(A).with_policy(dns=SimpleNamespace(watched=()))
+    clients = SimpleNamespace(**dict.fromkeys(("etcd", "dns", "targets", "bucket"), Unreachable()))
+    found = with_polled_facts(clients, example.o, frozenset({fact}), example.policy)
+    assert isinstance(getattr(found, fact), Unknown)
+    assert getattr(found, fact).why is UnknownReason.TIMEOUT
+    assert replace(found, **{fact: getattr(example.o, fact)}) == example.o
+
+
+def test_a_fact_without_a_client_or_a_quorum_is_not_read() -> None:
+    example = a_stopped_member(A).seeing(membership=TIMEOUT)
+    clients = SimpleNamespace(etcd=Unreachable(), dns=None, targets=None)
+    reads = frozenset({Reads.ALARMS, Reads.DNS, Reads.TARGETS})
+    assert with_polled_facts(clients, example.o, reads, example.policy) == example.o

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.selection import crossed, only
+from tests.selection import crash_points, only
 from tests.simulation.scenarios import DEATHS, Begin, Death, seeds, the_agent_alone, will_die
 from tests.simulation.sim import Sim
 
@@ -19,7 +19,7 @@ def healthy(begin: Begin, seed: int, instances: int = 3) -> Sim:
     return sim
 
 
-@pytest.mark.parametrize(("effect", "moment", "death"), crossed(JOINING, ["before", "after"], DEATHS))
+@pytest.mark.parametrize(("effect", "moment", "death"), crash_points(JOINING, DEATHS))
 def test_a_joiner_that_dies_at_any_step_becomes_a_voter_all_the_same(
     begin: Begin, effect: int, moment: str, death: Death
 ) -> None:
@@ -44,7 +44,7 @@ def test_the_leaders_agent_may_die_during_a_removal(begin: Begin, moment: str, d
         sim.run_until(sim.whole, within=90)
 
 
-@pytest.mark.parametrize(("effect", "moment"), crossed(range(4), ["before", "after"]))
+@pytest.mark.parametrize(("effect", "moment"), crash_points(range(4)))
 def test_a_moved_member_keeps_its_id_when_its_agent_dies(begin: Begin, effect: int, moment: str) -> None:
     for seed in range(5):
         sim = healthy(begin, seed)

@@ -16,7 +16,7 @@ from agent.model.generation import GenerationRecord
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import NOT_ASKED, UnknownReason
 from agent.model.reasons import Reason
-from tests.selection import crossed, only
+from tests.selection import crash_points, only
 from tests.simulation.agents import Agent
 from tests.simulation.fake_etcd import SimEtcd
 from tests.simulation.fake_host import SimHost
@@ -172,7 +172,7 @@ def test_when_every_reply_is_lost_the_bucket_says_who_won(begin: Begin, seed: in
     assert len(sim.lineages) == 1
 
 
-@pytest.mark.parametrize(("effect", "moment", "death"), crossed(EFFECTS, ["before", "after"], DEATHS))
+@pytest.mark.parametrize(("effect", "moment", "death"), crash_points(EFFECTS, DEATHS))
 def test_an_initial_member_that_dies_at_any_step_resumes_or_rejoins(
     begin: Begin, effect: int, moment: str, death: Death
 ) -> None:
@@ -184,7 +184,7 @@ def test_an_initial_member_that_dies_at_any_step_resumes_or_rejoins(
         assert len(sim.lineages) == 1
 
 
-@pytest.mark.parametrize(("effect", "moment", "death"), crossed(EFFECTS, ["before", "after"], DEATHS[:2]))
+@pytest.mark.parametrize(("effect", "moment", "death"), crash_points(EFFECTS, DEATHS[:2]))
 def test_all_initial_members_may_die_at_the_same_step(begin: Begin, effect: int, moment: str, death: Death) -> None:
     sim = begin(effect, 3)
     for agent in list(sim.agents.values()):

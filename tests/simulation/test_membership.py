@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from agent.model.ids import InstanceId, MemberId, PeerUrl
-from tests.selection import crossed, only
+from tests.selection import crash_points, only
 from tests.simulation.scenarios import Begin, alert_of, lose, members, seeds, settled
 from tests.simulation.sim import Sim
 
@@ -227,7 +227,7 @@ def test_an_ec2_that_does_not_know_ourselves_proves_nothing_of_others(begin: Beg
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.parametrize(("effect", "moment"), crossed(range(9), ["before", "after"]))
+@pytest.mark.parametrize(("effect", "moment"), crash_points(range(9)))
 def test_fencing_survives_the_death_of_the_agent_at_any_step(begin: Begin, seed: int, effect: int, moment: str) -> None:
     """Its etcd is still running when the newer generation's record is written."""
     sim = settled(begin, seed)

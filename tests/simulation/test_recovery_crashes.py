@@ -37,9 +37,9 @@ MOMENTS = [
     (effect, moment)
     for effect in EFFECTS
     for moment in ("before", "after")
-    if TIMES > 1 or (moment == "before") == (effect % 2 == 0)
+    if TIMES > 1 or moment == "after" or effect == 0
 ] + [(step, "task") for step in STEPS]
-"""By default every other moment, because after effect n is almost the same as before effect n + 1."""
+"""By default one moment in each gap, because after effect n is almost the same as before effect n + 1."""
 WITHIN = 400
 
 

@@ -12,7 +12,7 @@ from agent.model.fleet import Transition
 from agent.model.ids import InstanceId
 from agent.model.spot import SpotAction, SpotNotice
 from agent.model.work import TaskEnded
-from tests.selection import crossed, only
+from tests.selection import crash_points, crossed, only
 from tests.simulation.logs import acknowledged
 from tests.simulation.scenarios import (
     AN_HOUR,
@@ -49,7 +49,7 @@ def steps_out(sim: Sim, name: InstanceId, within: float) -> None:
 
 
 @pytest.mark.parametrize("leads", only([True, False], True))
-@pytest.mark.parametrize(("effect", "moment"), crossed(STEPS, ["before", "after"]))
+@pytest.mark.parametrize(("effect", "moment"), crash_points(STEPS))
 def test_leaving_survives_an_agent_crash_at_any_step(begin: Begin, effect: int, moment: str, leads: bool) -> None:
     for seed in every_seed(2):
         sim = whole(begin, seed)

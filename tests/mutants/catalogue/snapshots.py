@@ -16,6 +16,12 @@ MUTANTS = (
         always("is_turn", "waited"),
     ),
     Mutant(
+        "snapshots-expire-by-a-cached-record",
+        "A voter of a replaced generation expires the snapshot that its successor restores.",
+        "tests/decide/test_polling.py",
+        never("facts_to_read", "snapshot_turn"),
+    ),
+    Mutant(
         "idle-clusters-take-snapshots",
         "An idle cluster uploads its whole database every five minutes.",
         "test_an_idle_cluster_writes_none",
