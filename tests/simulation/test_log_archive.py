@@ -90,8 +90,8 @@ def test_a_shipper_that_is_cut_off_ships_no_uncommitted_entry(begin: Begin, seed
 
 
 def last_standby(sim: Sim) -> InstanceId:
-    standbys = set(sim.live()) - {the_shipper(sim)}
-    return max(standbys, key=lambda name: sim.agents[name].shipper.assignment.turn)
+    jobs = {name: each.shipper.assignment for name, each in sim.agents.items() if each.shipper}
+    return max((job.turn, name) for name, job in jobs.items() if job and name != the_shipper(sim))[1]
 
 
 def purge_all_but(sim: Sim, having: InstanceId) -> None:
