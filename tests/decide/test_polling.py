@@ -5,11 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 from types import SimpleNamespace
+from typing import cast
 
 import pytest
 
 from agent.decide.polling import may_be_last_voter, waiting_interval
 from agent.decide.upkeep.snapshots import RESTORE_TEST_RETRY
+from agent.interfaces import Clients
 from agent.loop.facts import POLLED, Reads, facts_to_read, with_polled_facts
 from agent.model.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.faults import Unavailable
@@ -356,7 +358,7 @@ class Unreachable:
 def test_a_failed_read_makes_its_own_fact_unknown(fact: Reads) -> None:
     example = a_healthy_three(A).with_policy(dns=SimpleNamespace(watched=()))
     clients = SimpleNamespace(**dict.fromkeys(("etcd", "dns", "targets", "bucket"), Unreachable()))
-    found = with_polled_facts(clients, example.o, frozenset({fact}), example.policy)
+    found = with_polled_facts(cast("Clients", clients), example.o, frozenset({fact}), example.policy)
     assert isinstance(getattr(found, fact), Unknown)
     assert getattr(found, fact).why is UnknownReason.TIMEOUT
     assert replace(found, **{fact: getattr(example.o, fact)}) == example.o
@@ -366,4 +368,4 @@ def test_a_fact_without_a_client_or_a_quorum_is_not_read() -> None:
     example = a_stopped_member(A).seeing(membership=TIMEOUT)
     clients = SimpleNamespace(etcd=Unreachable(), dns=None, targets=None)
     reads = frozenset({Reads.ALARMS, Reads.DNS, Reads.TARGETS})
-    assert with_polled_facts(clients, example.o, reads, example.policy) == example.o
+    assert with_polled_facts(cast("Clients", clients), example.o, reads, example.policy) == example.o
