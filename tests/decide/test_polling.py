@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import fields, replace
 from datetime import timedelta
 from types import SimpleNamespace
 from typing import cast
@@ -357,7 +357,7 @@ class Unreachable:
 @pytest.mark.parametrize("fact", [fact for fact, row in POLLED.items() if row.read])
 def test_a_failed_read_makes_its_own_fact_unknown(fact: Reads) -> None:
     example = a_healthy_three(A).with_policy(dns=SimpleNamespace(watched=()))
-    clients = SimpleNamespace(**dict.fromkeys(("etcd", "dns", "targets", "bucket"), Unreachable()))
+    clients = SimpleNamespace(**{each.name: Unreachable() for each in fields(Clients)})
     found = with_polled_facts(cast("Clients", clients), example.o, frozenset({fact}), example.policy)
     assert isinstance(getattr(found, fact), Unknown)
     assert getattr(found, fact).why is UnknownReason.TIMEOUT

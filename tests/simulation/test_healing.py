@@ -11,7 +11,7 @@ from agent.model.actions import AlertOperator
 from agent.model.cluster import Alarm, AlarmKind
 from agent.model.disk import Identity, StartFailure, StartFailureKind
 from agent.model.ids import GenerationNumber
-from tests.selection import crossed, only
+from tests.selection import crash_points, only
 from tests.simulation.scenarios import AN_HOUR, Begin, lose, seeds, whole
 
 SEEDS = seeds(2)
@@ -33,12 +33,12 @@ def test_damaged_data_is_replaced_by_a_new_member_and_nothing_is_lost(begin: Beg
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.parametrize(("effects", "crash"), crossed(range(5), ["crash_before", "crash_after"]))
-def test_healing_survives_an_agent_crash_at_any_step(begin: Begin, seed: int, crash: str, effects: int) -> None:
+@pytest.mark.parametrize(("effects", "moment"), crash_points(range(5)))
+def test_healing_survives_an_agent_crash_at_any_step(begin: Begin, seed: int, moment: str, effects: int) -> None:
     sim = whole(begin, seed)
     (name,) = sim.random.sample(sim.live(), 1)
     sim.damage(name)
-    setattr(sim.agents[name].faults, crash, effects)
+    setattr(sim.agents[name].faults, f"crash_{moment}", effects)
     sim.run_until(lambda: bool(sim.machines[name].quarantine) and sim.whole(), within=240)
     assert len(sim.lineages) == 1
 

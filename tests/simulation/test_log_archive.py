@@ -89,6 +89,18 @@ def test_a_shipper_that_is_cut_off_ships_no_uncommitted_entry(begin: Begin, seed
     assert len(series_of(sim)) == 1
 
 
+@pytest.mark.parametrize("seed", SEEDS)
+def test_entries_purged_during_a_short_denial_of_uploads_come_from_another_member(begin: Begin, seed: int) -> None:
+    sim = archived(begin, seed)
+    lacking = the_shipper(sim)
+    sim.archive.is_read_only = True
+    sim.run(3)
+    sim.purge_log(lacking)
+    sim.archive.is_read_only = False
+    sim.archive_promises.catches_up(within=15)
+    assert len(series_of(sim)) == 1
+
+
 def last_standby(sim: Sim) -> InstanceId:
     jobs = {name: each.shipper.assignment for name, each in sim.agents.items() if each.shipper}
     return max((job.turn, name) for name, job in jobs.items() if job and name != the_shipper(sim))[1]
