@@ -149,8 +149,9 @@ types: setup ## mypy --strict
 
 .PHONY: format
 format: setup ## let ruff format and fix what it safely can
-	@$(BIN)/ruff check --fix .
+	@$(BIN)/ruff check --fix-only --quiet .
 	@$(BIN)/ruff format .
+	@$(BIN)/ruff check .
 
 .PHONY: demo
 demo: setup ## a cluster forms, loses its leader, grows, loses its majority: in the lab, with a timeline (ETCD_LINE=3.7)

@@ -23,13 +23,15 @@ from typing import Any, Self, TypeVar
 from agent.lab import members, sweep, volume_units
 from agent.lab.client import Instance, Lab
 from agent.lab.members import Member, Status
-from agent.lab.spec import IMDS_PORT, ROLE, LabSpec
+from agent.lab.spec import IMDS_PORT, OPERATOR_KEY, ROLE, LabSpec
 from tests.contracts.etcd_cluster import PATIENCE_S
 
 T = TypeVar("T")
 
 HTTP_PORT = 9379
 LOG_LINES_SHOWN = 25
+AS_OPERATOR = {"AWS_ACCESS_KEY_ID": OPERATOR_KEY, "AWS_SECRET_ACCESS_KEY": "lab"}
+"""The environment in which a command may do everything, and appears as "operator" in the call log."""
 
 
 # ---- waiting ---------------------------------------------------------------------------------------------------------

@@ -23,6 +23,7 @@ from agent.lab.spec import LabSpec
 from tests.lab.conftest import MakeLab
 from tests.lab.evidence import events
 from tests.lab.harness import (
+    AS_OPERATOR,
     a_follower,
     agent_status,
     fetch,
@@ -112,21 +113,24 @@ def one_line(done: Done, code: int = 1) -> str:
 # ---- plan, status, members ------------------------------------------------------------------------------------------
 
 
-def test_plan_shows_evidence_rule_and_reason_and_changes_nothing(calm: Lab) -> None:
-    since = calm.last_call()
+def test_plan_shows_evidence_rule_and_reason(calm: Lab) -> None:
     for instance in (the_leader(calm), the_learner(calm)):
         done = on(instance, "plan", "-v")
         assert done.returncode == 0, done.stderr
         assert re.search(r"^ +decision  Rest \(rule (rest|promote-myself)\)$", done.stdout, re.MULTILINE), done.stdout
         assert re.search(r"^ +because  \S", done.stdout, re.MULTILINE)
         assert re.search(r"^ +disk  ", done.stdout, re.MULTILINE)
-    tasks = ("/snapshots/", "/drills/")  # the running agents may be busy with these
-    writes = [
-        call
-        for call in calm.calls(since)
-        if call["operation"].startswith(("Put", "Delete")) and not any(each in call["resource"] for each in tasks)
-    ]
-    assert not [call for call in writes if call["caller"] != "operator"], writes
+
+
+def test_plan_only_reads_from_aws(calm: Lab) -> None:
+    """`plan` gets the operator's credentials. The call log then tells it from the agents, which write at any time."""
+    for instance in (the_leader(calm), the_learner(calm)):
+        since = calm.last_call()
+        env = environment_of(instance) | AS_OPERATOR
+        assert run(*AGENT, "plan", "--config", instance.folder / "config.toml", env=env).returncode == 0
+        calls = [call for call in calm.calls(since) if call["caller"] == "operator"]
+        assert {"ec2", "s3"} <= {call["service"] for call in calls}
+        assert [call for call in calls if not call["operation"].startswith(("Describe", "Get", "Head", "List"))] == []
 
 
 @pytest.mark.long

@@ -26,7 +26,7 @@ from agent.lab.spec import LabSpec
 from agent.model.hazards import Hazard
 from tests.lab.conftest import MakeLab
 from tests.lab.group import a_target_group
-from tests.lab.harness import agent_status, running_lab, wait_until, wait_whole
+from tests.lab.harness import AS_OPERATOR, agent_status, running_lab, wait_until, wait_whole
 from tests.lab.losing import environment_of, keys
 from tests.lab.test_permissions import Policy
 from tests.lab.watching import sample
@@ -104,9 +104,6 @@ def problems(found: Mapping[str, Mapping[str, Any]]) -> dict[str, str]:
     return {check: level for check, level in wrong.items() if check not in HERE}
 
 
-AS_ADMINISTRATOR = {"AWS_ACCESS_KEY_ID": "LABOPERATOR", "AWS_SECRET_ACCESS_KEY": "lab"}
-
-
 def names(instance: Instance) -> set[str]:
     """Return the paths in the data root, except etcd's own."""
     return {str(each) for each in instance.disk.rglob("*") if "data" not in each.relative_to(instance.disk).parts}
@@ -145,7 +142,7 @@ def test_a_healthy_instance_passes_and_nothing_is_changed(lab: Lab, instance: In
 
 
 def test_an_administrator_sees_the_buckets_rules_too(lab: Lab, instance: Instance) -> None:
-    found = doctor(instance, env=AS_ADMINISTRATOR)
+    found = doctor(instance, env=AS_OPERATOR)
     assert set(problems(found)) <= {"bucket-encryption"}, "the emulated S3 has none by default"
     assert found["bucket-versioning"]["level"] == found["bucket-public-access"]["level"] == "ok"
 
@@ -211,7 +208,7 @@ def test_a_lifecycle_rule_that_expires_records_fails(lab: Lab, instance: Instanc
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Suspended"})
     s3.delete_public_access_block(Bucket=bucket)
     try:
-        found = doctor(instance, code=1, env=AS_ADMINISTRATOR)
+        found = doctor(instance, code=1, env=AS_OPERATOR)
     finally:
         s3.delete_bucket_lifecycle(Bucket=bucket)
         s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
@@ -223,7 +220,7 @@ def test_a_lifecycle_rule_that_expires_records_fails(lab: Lab, instance: Instanc
 
 
 def test_a_missing_bucket_fails(instance: Instance) -> None:
-    found = doctor(instance, "--set", "storage.bucket=no-such-bucket", code=1, env=AS_ADMINISTRATOR)
+    found = doctor(instance, "--set", "storage.bucket=no-such-bucket", code=1, env=AS_OPERATOR)
     assert problems(found)["bucket"] == "failure"
     assert "there is no such bucket" in found["bucket"]["found"]
 
