@@ -544,16 +544,26 @@ def _may_be_a_copy(o: Observation, memory: Memory) -> bool:
         return False
     if isinstance(o.disk, Disk) and (identity.volume or o.disk.volume):
         return identity.volume != o.disk.volume or not is_recorded(o)
-    answering = [each.member_id for each in o.answers.of.values() if isinstance(each, MemberStatus)]
+    if identity.member_id in [each.member_id for each in o.answers.of.values() if isinstance(each, MemberStatus)]:
+        return True
+    if _reports_no_data(identity.instance, o):
+        return False
+    # If the original was seen running while the data was here, its termination proves nothing.
+    return identity.instance == identity.maybe_copy_of or identity.instance not in _terminated_instances(o, memory)
+
+
+def _reports_no_data(name: InstanceId, o: Observation) -> bool:
+    """Return whether the instance has reported in the last 60 s that it has no data."""
+    filed = () if isinstance(o.reports, Unknown) else o.reports
+    recent = [each.report for each in filed if each.age_seconds <= 60]
+    return any(each.instance == name and each.data is ReportedData.NONE for each in recent)
+
+
+def _terminated_instances(o: Observation, memory: Memory) -> set[InstanceId]:
+    """Return the instances that EC2 or their group reports as terminated, or that EC2 has long not known."""
     fleet = described(o.fleet) or memory.ec2.known_fleet or NOTHING
     ended = {each.id for each in fleet.instances if each.state is InstanceState.TERMINATED} | long_unknown(o, memory)
-    ended |= fleet.ended_by_group if isinstance(fleet, Fleet) else set()
-    filed = () if isinstance(o.reports, Unknown) else o.reports
-    owners = ({identity.instance} - ended) | {identity.maybe_copy_of}
-    owners -= {
-        each.report.instance for each in filed if each.report.data is ReportedData.NONE and each.age_seconds <= 60
-    }
-    return identity.member_id in answering or identity.instance in owners
+    return ended | fleet.ended_by_group if isinstance(fleet, Fleet) else ended
 
 
 def _check_move_leader(member: MemberId, o: Observation) -> tuple[str, ...]:
@@ -569,19 +579,27 @@ def _check_move_leader(member: MemberId, o: Observation) -> tuple[str, ...]:
 
 
 def _check_hook(action: CompleteHook | LetRootBeReplaced, o: Observation, memory: Memory) -> tuple[str, ...]:
-    return _check_complete(action.transition, o) if isinstance(action, CompleteHook) else _check_reboot(o, memory)
+    if not isinstance(action, CompleteHook):
+        return _check_reboot(o, memory)
+    return _check_launch(o) if action.transition is Transition.LAUNCHING else _check_termination(o)
 
 
-def _check_complete(transition: Transition, o: Observation) -> tuple[str, ...]:
-    """Complete a terminating hook only if the disk is not needed, and a launching hook only once it has joined."""
+def _check_launch(o: Observation) -> tuple[str, ...]:
+    """Complete a launching hook once the instance has joined or cannot join, or takes no needed data to a warm pool."""
+    if not _is_terminating(o):
+        names = [each.name for each in o.membership.members] if isinstance(o.membership, Membership) else []
+        return failing(this_instance_is_a_member_or_cannot_join=o.me.instance in names or _is_learner_slot_taken(o))
     empty = isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
     identity = o.disk.identity if isinstance(o.disk, Disk) else None
     removed = identity is not None and _was_removed(identity, o)
-    if transition is Transition.LAUNCHING and _is_terminating(o):
-        return failing(no_needed_data_goes_into_the_warm_pool=empty or removed or _is_saved(o))
-    if transition is Transition.LAUNCHING:
-        names = [each.name for each in o.membership.members] if isinstance(o.membership, Membership) else []
-        return failing(this_instance_is_a_member_or_cannot_join=o.me.instance in names or _is_learner_slot_taken(o))
+    return failing(no_needed_data_goes_into_the_warm_pool=empty or removed or _is_saved(o))
+
+
+def _check_termination(o: Observation) -> tuple[str, ...]:
+    """Complete a terminating hook only if the data on this disk is not needed, or outlives the instance."""
+    empty = isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
+    identity = o.disk.identity if isinstance(o.disk, Disk) else None
+    removed = identity is not None and _was_removed(identity, o)
     fenced = identity is not None and identity.stage is Stage.FENCED
     no_data = empty and isinstance(o.process, EtcdStopped)
     kept = outlives_instance(o) and isinstance(o.process, EtcdStopped)
@@ -729,17 +747,27 @@ def _check_fence(before: Identity | None, o: Observation, memory: Memory) -> tup
     if before is None:
         return ("there is no identity file to fence",)
     newer = isinstance(o.head, GenerationRecord) and o.head.generation > before.generation
-    absent = learner = copy = False
-    stopped = isinstance(o.process, EtcdStopped)
-    if isinstance(o.membership, Membership) and (stopped or _is_left_without_leader(o, memory)):
-        entries = [each for each in o.membership.members if before.member_id in (each.id, None)]
-        entries = [each for each in entries if before.member_id is not None or each.name == before.instance]
-        absent = not entries and before.cluster_id in (None, o.membership.cluster_id)
-        learner = stopped and bool(entries) and all(each.is_learner for each in entries)
-        answers = any(isinstance(o.answers.of.get(each.id), MemberStatus) for each in entries)
-        copy = stopped and (answers or _is_terminating(o) or _is_reclaimed(o)) and before.instance != o.me.instance
-    left = stopped and before.member_id in memory.cluster.removed and (_is_terminating(o) or _is_reclaimed(o))
-    return failing(a_newer_generation_or_a_quorum_has_replaced_this_member=newer or absent or learner or left or copy)
+    terminating = _is_terminating(o) or _is_reclaimed(o)
+    left = terminating and isinstance(o.process, EtcdStopped) and before.member_id in memory.cluster.removed
+    unneeded = _is_unneeded_by_quorum(before, o, memory)
+    return failing(a_newer_generation_or_a_quorum_has_replaced_this_member=newer or left or unneeded)
+
+
+def _is_unneeded_by_quorum(identity: Identity, o: Observation, memory: Memory) -> bool:
+    """Return whether a quorum answers, and this disk's member is unlisted or a learner, or the disk may be a copy."""
+    if not isinstance(o.membership, Membership):
+        return False
+    if identity.member_id is None:
+        entries = [each for each in o.membership.members if each.name == identity.instance]
+    else:
+        entries = [each for each in o.membership.members if each.id == identity.member_id]
+    absent = not entries and identity.cluster_id in (None, o.membership.cluster_id)
+    if not isinstance(o.process, EtcdStopped):
+        return absent and _is_left_without_leader(o, memory)
+    learner = bool(entries) and all(each.is_learner for each in entries)
+    answers = any(isinstance(o.answers.of.get(each.id), MemberStatus) for each in entries)
+    copy = identity.instance != o.me.instance and (answers or _is_terminating(o) or _is_reclaimed(o))
+    return absent or learner or copy
 
 
 def _check_fence_before_termination(o: Observation) -> tuple[str, ...]:

@@ -90,12 +90,12 @@ def _check_successor(record: GenerationRecord, o: Observation, memory: Memory) -
     sources = {f"survivor {each.instance}" for each in sound}
     enough = all(_has_all_of(o.manifest, each, record) for each in _without_uncommitted_branches(sound))
     source = None if record.seed is None else record.seed.source
+    never_had_data = o.formed is None and o.head.seed is None and bool(o.head.founders) and not _reports_with_data(o)
     return _check_loss(o, memory) + failing(
         the_record_is_for_the_next_generation=record.generation == o.head.generation + 1,
         no_surviving_member_has_more_than_the_source=source in sources or enough,
         the_log_archive_has_no_more_than_the_source=_archive_is_used(record, sound, o, memory),
-        no_data_is_replaced_by_an_empty_cluster=record.seed is not None
-        or (o.formed is None and o.head.seed is None and bool(o.head.founders) and not _reports_with_data(o)),
+        no_data_is_replaced_by_an_empty_cluster=record.seed is not None or never_had_data,
         initial_members_can_read_the_source=all(_can_read(o.manifest, each, record) for each in _current_reports(o)),
         the_source_snapshot_was_verified=record.seed is None or record.seed.sha256 in _verified_digests(o),
     )

@@ -73,19 +73,27 @@ def check_record_volume(entry: VolumeEntry, o: Observation) -> tuple[str, ...]:
 
 def check_volume_in_identity(new: Identity, o: Observation) -> tuple[str, ...]:
     """Data keeps its volume's name. It becomes this instance's only if it cannot start a second history."""
-    before = o.disk.identity if isinstance(o.disk, Disk) and o.disk.data is Data.PRESENT else None
-    if not isinstance(o.disk, Disk) or before is None or (before.volume, o.disk.volume) == (None, None):
+    if not isinstance(o.disk, Disk) or o.disk.data is not Data.PRESENT or o.disk.identity is None:
         return ()
+    before = o.disk.identity
+    if (before.volume, o.disk.volume) == (None, None):
+        return ()  # no kept volume is involved
     if before.instance == o.me.instance or not isinstance(o.process, EtcdStopped):
         named = before.volume is None and new.volume == o.disk.volume and is_recorded(o)
         return failing(the_data_keeps_its_volume=new.volume == before.volume or named)
-    files = o.survey if isinstance(o.survey, DataInspection) and isinstance(o.head, GenerationRecord) else None
-    alone = files is not None and all(each.is_learner or each.id == files.member_id for each in files.members)
     return failing(
         the_data_was_written_on_this_volume=new.volume == before.volume == o.disk.volume,
         the_ledger_names_this_instance=is_recorded(o),
-        a_quorum_answers_or_this_is_the_only_voter=isinstance(o.membership, Membership) or alone,
+        a_quorum_answers_or_this_is_the_only_voter=isinstance(o.membership, Membership) or _is_only_voter(o),
     )
+
+
+def _is_only_voter(o: Observation) -> bool:
+    """Return whether the newest generation is known, and the member list on this disk has no other voter."""
+    files = o.survey
+    if not isinstance(files, DataInspection) or not isinstance(o.head, GenerationRecord):
+        return False
+    return all(each.is_learner or each.id == files.member_id for each in files.members)
 
 
 def check_volume_before_start(o: Observation) -> tuple[str, ...]:

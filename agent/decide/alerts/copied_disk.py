@@ -23,7 +23,8 @@ from agent.decide.recovery.loss import sign_of_life
 from agent.decide.situation import Situation, do, wait
 from agent.decide.volumes.origin import is_from_elsewhere
 from agent.model.actions import AlertOperator, Decision, StampIdentity
-from agent.model.disk import Stage
+from agent.model.cluster import Member
+from agent.model.disk import Identity, Stage
 from agent.model.fleet import UNKNOWN_FOR, Fleet, InstanceState
 from agent.model.generation import Report, ReportedData, fresh_reports
 from agent.model.ids import GenerationNumber, InstanceId
@@ -47,18 +48,19 @@ def check_copied_disk(s: Situation) -> Decision | None:
     if identity.instance in running and identity.maybe_copy_of != identity.instance:
         why = f"this disk may be a copy: it was written on {identity.instance}, which still runs"
         return do(StampIdentity(replace(identity, maybe_copy_of=identity.instance)), why)
-    twins = {each.instance for each in _fresh(s) if each.member_id is not None and each.member_id == identity.member_id}
-    owners = {identity.instance, InstanceId(entry.name if entry else ""), *twins} - {"", s.me.instance}
+    owners = _other_owners(s, identity, entry)
     doubt = next(filter(None, (_wait_for_termination(each, s) for each in sorted(owners))), None)
-    if (
-        doubt is not None
-        and isinstance(doubt.action, AlertOperator)
-        and entry is not None
-        and s.imds_reports_termination
-    ):
+    needs_operator = doubt is not None and isinstance(doubt.action, AlertOperator)
+    if needs_operator and entry is not None and s.imds_reports_termination:
         why = "this instance is terminating, and a quorum answers without this disk, which may be a copy"
         return do(StampIdentity(replace(identity, stage=Stage.FENCED)), why)
     return doubt or _wait_for_reports(s, set(running) - owners - {s.me.instance})
+
+
+def _other_owners(s: Situation, identity: Identity, entry: Member | None) -> set[InstanceId]:
+    """Return the other instances that the identity file, the member list or a fresh report names for this member."""
+    twins = {each.instance for each in _fresh(s) if each.member_id is not None and each.member_id == identity.member_id}
+    return {identity.instance, InstanceId(entry.name if entry else ""), *twins} - {"", s.me.instance}
 
 
 def _wait_for_reports(s: Situation, others: set[InstanceId]) -> Decision | None:

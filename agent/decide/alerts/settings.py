@@ -51,6 +51,11 @@ def alert_on_skipped_tls_step(s: Situation) -> Decision | None:
     if found:
         here = SharedSettings.of(s.policy).tls
         return do(SKIPPED_STEP, f"this instance cannot join: tls.mode is {here} here, and {'; '.join(found)}")
+    return _wait_for_unknown_tls_step(s, others, changes_authority)
+
+
+def _wait_for_unknown_tls_step(s: Situation, others: list[Member], changes_authority: bool) -> Decision | None:
+    """Wait while the TLS mode may be changing, and it is unknown whether every member accepts this instance."""
     failed = s.o.failed_reads()
     silent = ", ".join(str(each) for each in others if not s.o.answers.answered(each.id))
     if silent and (changes_authority or "trusts_both" in failed):

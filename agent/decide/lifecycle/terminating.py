@@ -184,9 +184,15 @@ def _why_launch_is_delayed(s: Situation) -> str | None:
         return "no quorum answers" if since is None or s.o.now - since < LAUNCH_TIMEOUT else None
     if not s.running and _blocking_learners(s, s.o.membership) and complete_launch(s) is None:
         return "another instance joins first"
-    launching_since = s.memory.lifecycle.launching_since
-    hangs = s.memory.etcd.quick_exits or (launching_since is not None and s.o.now - launching_since >= LAUNCH_TIMEOUT)
-    return "its member is catching up" if s.running and not hangs and complete_launch(s) is None else None
+    if s.running and not _launch_hangs(s) and complete_launch(s) is None:
+        return "its member is catching up"
+    return None
+
+
+def _launch_hangs(s: Situation) -> bool:
+    """Return whether etcd has exited soon after its start, or the launch has taken `LAUNCH_TIMEOUT`."""
+    since = s.memory.lifecycle.launching_since
+    return s.memory.etcd.quick_exits > 0 or (since is not None and s.o.now - since >= LAUNCH_TIMEOUT)
 
 
 def fence_after_removal(s: Situation) -> Decision | None:

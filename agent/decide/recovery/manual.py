@@ -291,8 +291,9 @@ def _plan_replacement(
         return Refusal(f"{stored.name} is not in the bucket any more: see `etcd-asg-agent snapshot list`")
     if (refusal := _why_unmanaged_members_forbid_it(facts, exclude)) is not None:
         return Refusal(refusal)
-    stops = living_cluster(facts) if isinstance(source, FromPoint) else None
-    if isinstance(source, FromPoint) and (refusal := why_refused(facts, source.reached, stops)) is not None:
+    point = source.reached if isinstance(source, FromPoint) else None
+    stops = None if point is None else living_cluster(facts)
+    if point is not None and (refusal := why_refused(facts, point, stops)) is not None:
         return Refusal(refusal)
     members = _initial_members(facts, exclude | facts.excluded_ids)
     if isinstance(members, Refusal):
@@ -305,11 +306,7 @@ def _plan_replacement(
     if risk and len(members) - len(too_old) < quorum_of(len(members)):
         return Refusal(f"refusing to replace the cluster with one that cannot start: {'; '.join(too_old.values())}")
     number = next_generation_number(facts)
-    bump = 0 if isinstance(source, FromNothing) else revision_bump_for(facts.policy, source, tool_bumps, likely)
-    origin = _place_in_history(source) if isinstance(source, FromSnapshot | FromPoint) else None
-    bump *= bumps_between(IMPORTED_GENERATION if origin is None else origin.generation, number)
-    if bump and origin is not None:
-        bump += revisions_undone(facts.listed, origin)
+    bump = _total_bump(facts, source, number, tool_bumps, likely)
     return RecoveryPlan(
         number,
         initial_members=members,
@@ -323,13 +320,31 @@ def _plan_replacement(
             *too_old.values(),
             *(_unread_versions(facts, source, members) if risk else ()),
             *_replacement_warnings(facts, source, members),
-            *(point_warnings(source.reached, state, stops) if isinstance(source, FromPoint) else ()),
+            *(() if point is None else point_warnings(point, state, stops)),
         ),
         risk=risk,
         serves=state is Liveness.SERVES,
-        point=source.reached if isinstance(source, FromPoint) else None,
+        point=point,
         stops=stops,
     )
+
+
+def _total_bump(
+    facts: RecoveryReport,
+    source: Replacement,
+    number: GenerationNumber,
+    tool_bumps: bool | None,
+    versions: Mapping[InstanceId, str],
+) -> int:
+    """Return what the restore adds to the source's revision, so that generation `number` repeats no revision."""
+    if isinstance(source, FromNothing):
+        return 0
+    bump = revision_bump_for(facts.policy, source, tool_bumps, versions)
+    if isinstance(source, FromUrl):
+        return bump * bumps_between(IMPORTED_GENERATION, number)
+    origin = _place_in_history(source)
+    bump *= bumps_between(origin.generation, number)
+    return bump + revisions_undone(facts.listed, origin) if bump else 0
 
 
 def _why_unmanaged_members_forbid_it(facts: RecoveryReport, exclude: frozenset[InstanceId]) -> str | None:

@@ -44,15 +44,14 @@ def replay_early(s: Situation) -> Decision | None:
         return None
     if not isinstance(newest, Manifest) or newest.name != best_snapshot(record, s.o.snapshots):
         return None
-    if (
-        not isinstance(s.o.membership, Unknown)
-        or s.terminating
-        or s.in_warm_pool
-        or _to_replay(s, newest, None) is None
-    ):
+    if not isinstance(s.o.membership, Unknown) or s.terminating or s.in_warm_pool:
+        return None
+    if _to_replay(s, newest, None) is None:
         return None
     verdict = _verdict_after_grace(s, record)
-    decision = replay_first(s, newest, best_survivor(verdict.with_data)) if verdict is not None else None
+    if verdict is None:
+        return None
+    decision = replay_first(s, newest, best_survivor(verdict.with_data))
     return decision if decision is not None and isinstance(decision.action, BeginTask) else None
 
 

@@ -16,7 +16,7 @@ from agent.decide.situation import Situation, do
 from agent.decide.volumes.origin import has_moved, is_parked
 from agent.model.actions import Decision, FileReport, Outcome
 from agent.model.cluster import MemberStatus
-from agent.model.disk import Data, Stage, StartFailure, StartFailureKind
+from agent.model.disk import Data, Identity, Stage, StartFailure, StartFailureKind
 from agent.model.expected import awaited
 from agent.model.generation import (
     FIRST_GENERATION,
@@ -130,7 +130,7 @@ def _awaited(s: Situation) -> tuple[InstanceId, ...]:
 
 
 def _report_on_generation(s: Situation, record: GenerationRecord) -> Report:
-    identity, local, inspection = s.identity, s.o.local, s.o.survey
+    identity = s.identity
     data = _data_state(s, record)
     without_data = replace(
         _base_report(s, data),
@@ -145,11 +145,16 @@ def _report_on_generation(s: Situation, record: GenerationRecord) -> Report:
     )
     if data is ReportedData.NONE or identity is None:
         return without_data
-    files = inspection if isinstance(inspection, DataInspection) else None
-    status = local if isinstance(local, MemberStatus) else None
+    return _with_data(without_data, s, identity)
+
+
+def _with_data(report: Report, s: Situation, identity: Identity) -> Report:
+    """Add the fields that describe the local data, from the identity file, etcd's status and etcd's files."""
+    files = s.o.survey if isinstance(s.o.survey, DataInspection) else None
+    status = s.o.local if isinstance(s.o.local, MemberStatus) else None
     members, restart_members = _member_lists(s, status, files)
     return replace(
-        without_data,
+        report,
         generation=identity.generation,
         cluster_id=identity.cluster_id or (None if files is None else files.cluster_id),
         member_id=identity.member_id or (None if files is None else files.member_id),

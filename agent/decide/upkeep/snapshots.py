@@ -229,14 +229,7 @@ def run_restore_test(s: Situation) -> Decision | None:
     The cached listing is used. The test is not urgent, and this saves a request.
     """
     record, listed, every = s.record, s.memory.snapshots.listed, s.policy.drill_interval
-    if record is None or listed is None or not every or not _is_eligible(s, record) or not s.task_is_due:
-        return None
-    failed_at = s.memory.snapshots.restore_test_failed_at
-    if isinstance(s.o.work, TaskRunning) or (failed_at is not None and s.o.now - failed_at < RESTORE_TEST_RETRY):
-        return None
-    # An invalid record counts as none: only the next restore test replaces it.
-    unread = isinstance(s.o.last_drill, Unknown) and s.o.last_drill.why is not UnknownReason.MALFORMED
-    if snapshot_turn(s.o.membership, s.o.local) != 0 or unread:
+    if record is None or listed is None or not every or not _may_test_restore(s, record):
         return None
     last = s.memory.snapshots.restore_test_at  # from the record read in this round, or a later permanent failure here
     if last is not None and s.o.now - last < every:
@@ -246,3 +239,15 @@ def run_restore_test(s: Situation) -> Decision | None:
         return None
     age = "never" if last is None else f"{(s.o.now - last).total_seconds() / 3600:.0f} hours ago"
     return do(BeginTask(RestoreTest(name)), f"a restore was last tried {age}")
+
+
+def _may_test_restore(s: Situation, record: GenerationRecord) -> bool:
+    """Return whether this member is first in turn, is free for a task, and knows when the last restore test ran."""
+    if not _is_eligible(s, record) or not s.task_is_due or isinstance(s.o.work, TaskRunning):
+        return False
+    failed_at = s.memory.snapshots.restore_test_failed_at
+    if failed_at is not None and s.o.now - failed_at < RESTORE_TEST_RETRY:
+        return False
+    # An invalid record counts as none: only the next restore test replaces it.
+    unread = isinstance(s.o.last_drill, Unknown) and s.o.last_drill.why is not UnknownReason.MALFORMED
+    return snapshot_turn(s.o.membership, s.o.local) == 0 and not unread

@@ -32,7 +32,7 @@ MUTANTS = (
         "The terminating hook is completed while the member still serves and holds data.",
         "test_a_survivor_is_kept_until_what_it_holds_is_in_the_bucket",
         replaces("leave", "not s.running and not s.holds_data", "s.terminating"),
-        sets("_check_complete", "no_data_on_this_disk_is_needed", "True"),
+        sets("_check_termination", "no_data_on_this_disk_is_needed", "True"),
     ),
     Mutant(
         "a-hook-is-completed-once",
@@ -68,7 +68,7 @@ MUTANTS = (
         "a-slow-join-times-out",
         "A large database takes longer than the launching hook, so each new instance is terminated mid-join.",
         "tests/decide/test_terminating.py",
-        replaces("_why_launch_is_delayed", "s.running and not hangs and ...", "hangs"),
+        replaces("_why_launch_is_delayed", "s.running and not _launch_hangs(s) and ...", "_launch_hangs(s)"),
     ),
     Mutant(
         "a-warm-pool-joins",
