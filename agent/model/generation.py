@@ -93,6 +93,7 @@ class GenerationRecord:
         return self._with_evidence({**needed, "left_out": str(DOCUMENT.exceeded())})
 
     def _with_evidence(self, evidence: Mapping[str, Any]) -> str:
+        """Return the record as JSON, with this evidence in place of that of its cause."""
         source = self.seed and {
             "manifest": self.seed.manifest,
             "revision": self.seed.revision,
@@ -116,6 +117,7 @@ class GenerationRecord:
 
     @classmethod
     def from_json(cls, text: str) -> GenerationRecord:
+        """Parse a record, or raise ValueError. An adopted generation has no initial members."""
         doc = Document(text)
         cause = doc.within("cause")
         is_adopted = cause.name("kind") == ADOPTED
@@ -265,6 +267,7 @@ class Report:
         return self.parked and self.moved_from is None
 
     def to_json(self) -> str:
+        """Return the report as JSON. The fields for a location, a TLS change and a kept volume appear only if set."""
         since = self.leaderless_since
         return dump(
             instance=self.instance,
@@ -297,6 +300,7 @@ class Report:
 
     @classmethod
     def from_json(cls, text: str) -> Report:
+        """Parse a report, or raise ValueError. Fields that older agents do not write get their defaults."""
         doc = Document(text)
         return cls(
             instance=InstanceId(doc.name("instance")),

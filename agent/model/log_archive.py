@@ -88,6 +88,7 @@ class ChunkHeader:
 
     @classmethod
     def from_json(cls, text: str) -> ChunkHeader:
+        """Parse a header. Raise ValueError if a field is invalid, or the chunk begins before its series."""
         doc = Document(text)
         within = doc.within("series")
         series = Series(

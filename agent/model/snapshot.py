@@ -162,6 +162,7 @@ class Manifest:
         return LogEnd(self.raft_term, self.raft_index) if self.rescued is None else self.rescued.position.end
 
     def to_json(self) -> str:
+        """Return the manifest as JSON. It repeats the generation, revision and time from the snapshot's name."""
         rescued = self.rescued and {
             "instance": self.rescued.instance,
             "member_id": str(self.rescued.member_id),
@@ -192,6 +193,7 @@ class Manifest:
 
     @classmethod
     def from_json(cls, text: str) -> Manifest:
+        """Parse a manifest. Raise ValueError if a field is invalid or contradicts the snapshot's name."""
         doc = Document(text)
         name = _name(doc)
         _check_against(name, doc)

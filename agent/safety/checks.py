@@ -311,6 +311,10 @@ def _is_dead(entry: Member, o: Observation, memory: Memory) -> bool:
 
 
 def _has_ended(name: InstanceId, o: Observation, memory: Memory, *, silent: bool, aged: bool) -> bool:
+    """Return whether the instance is shutting down, or is terminated while its member is `silent`.
+
+    An instance that EC2 has long not known counts as terminated only if the entry that names it is `aged`.
+    """
     if isinstance(o.fleet, Unlisted) and name:
         reported = [each.state for each in o.fleet.described.instances if each.id == name]
         return reported == [InstanceState.SHUTTING_DOWN] or (silent and reported == [InstanceState.TERMINATED])
@@ -725,6 +729,7 @@ def _check_stop_or_quarantine(action: Action, o: Observation) -> tuple[str, ...]
 
 
 def _check_stamp_identity(action: StampIdentity, o: Observation, memory: Memory) -> tuple[str, ...]:
+    """Allow a justified fence, or a next stage that keeps the nonce, generation and volume of existing data."""
     if not isinstance(o.disk, Disk):
         return ("the disk is unknown",)
     identity = action.identity
@@ -744,6 +749,7 @@ def _check_stamp_identity(action: StampIdentity, o: Observation, memory: Memory)
 
 
 def _check_fence(before: Identity | None, o: Observation, memory: Memory) -> tuple[str, ...]:
+    """Fence only data of an older generation, or of a member that the cluster has removed or can do without."""
     if before is None:
         return ("there is no identity file to fence",)
     newer = isinstance(o.head, GenerationRecord) and o.head.generation > before.generation
@@ -868,6 +874,7 @@ def _check_disarm(alarm: Alarm, o: Observation, memory: Memory) -> tuple[str, ..
 
 
 def _check_start_existing(o: Observation, memory: Memory) -> tuple[str, ...]:
+    """Start only data, or a joining member, that is not fenced, not a copy and not known to be superseded."""
     if not isinstance(o.disk, Disk) or o.disk.identity is None:
         return ("there is no identity file to start with",)
     identity, head = o.disk.identity, o.head

@@ -62,6 +62,7 @@ def register(s: Situation) -> Decision | None:
 
 
 def _why_deregister(s: Situation) -> str | None:
+    """Return why this instance should leave its target groups now, or None. It needs a member list from a quorum."""
     since, read_at = s.memory.lifecycle.terminating_since, s.memory.routing.targets_read_at
     if isinstance(s.o.membership, Unknown):
         return None

@@ -62,6 +62,7 @@ def next_step(facts: Facts, request: Request) -> Next:
 
 
 def _next_step(facts: Facts, request: Request) -> Next:
+    """Return the next step, ignoring a hold. The bucket's records are brought up to date before a member changes."""
     ended = _without_a_step(facts, request)
     if ended is not None:
         return ended

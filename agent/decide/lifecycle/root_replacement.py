@@ -53,6 +53,7 @@ def allow_root_replacement(s: Situation) -> Decision | None:
 
 
 def _next_step(s: Situation) -> Decision | None:
+    """Allow the reboot at once if this instance has no vote. A voter first gives up leadership and awaits its turn."""
     if s.disk.on_root is None:
         return wait(Blocker.UNKNOWN_FACT, "root volume replacement waits: it is unknown whether etcd's data is on it")
     membership = s.o.membership

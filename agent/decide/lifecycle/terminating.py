@@ -410,6 +410,7 @@ def was_just_completed(s: Situation, transition: Transition) -> bool:
 
 
 def _next_leave_step(s: Situation, entry: Member, membership: Membership) -> Decision:
+    """Remove a learner at once. A voter first transfers leadership and, if there is time, awaits a replacement."""
     if entry.is_learner:
         return _remove(s, entry, "this instance is terminating, and its member is a learner")
     others = [each for each in membership.voters if each.id != entry.id]
@@ -447,6 +448,7 @@ def _promote_standby(standby: Member) -> Decision:
 
 
 def _leave_as_only_voter(s: Situation, membership: Membership) -> Decision:
+    """Promote a standby or wait for another voter. Stop etcd to save its data if no other voter can come in time."""
     standby = None if scales_to_zero(s) or _was_refused_for_long(s) else standby_in_sync(s, membership)
     if standby is not None:
         return _promote_standby(standby)  # however little time is left: this is faster than saving the raft log

@@ -213,6 +213,7 @@ class _Facts:
 
 
 def _facts(o: Observation, memory: Memory, policy: Policy) -> _Facts | NotProven:
+    """Return the facts that the proof needs, or NotProven if one is unknown or there is no generation."""
     head, fleet, reports, exclusions, formed = o.head, o.fleet, o.reports, o.exclusions, o.formed
     if (
         isinstance(head, GenerationRecord)
@@ -501,6 +502,7 @@ def _handover_blockers(facts: _Facts) -> Iterator[Blocked]:
 
 
 def _evidence(facts: _Facts) -> dict[str, Any]:
+    """Return what the proof of loss rests on, as JSON values for the next generation's record."""
     members = _known_members(facts)
     names = sorted({each.name for each in members if each.name} | set(facts.record.founders))
     ended = {name: facts.termination(InstanceId(name)) for name in names}

@@ -137,6 +137,7 @@ def _is_known(facts: RecoveryReport, name: InstanceId) -> bool:
 
 
 def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> RecoveryPlan | Refusal:
+    """Plan a recovery from a survivor. It writes only exclusions: the agents create the next generation."""
     state, why = liveness_of(facts)
     if facts.head is None:
         return Refusal("there is no generation to recover: name a source with --from")
@@ -244,6 +245,7 @@ def _alternative_to_waiting(facts: RecoveryReport) -> Iterator[str]:
 
 
 def _exclusion_warnings(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> Iterator[str]:
+    """Warn of excluded instances that report data, and of their kept volumes that the agents still wait for."""
     for each in exclude:
         held = next((report for report in facts.with_data if report.instance == each.instance), None)
         if held is not None:
@@ -286,6 +288,7 @@ def _plan_replacement(
     exclude: frozenset[InstanceId],
     tool_bumps: bool | None,
 ) -> RecoveryPlan | Refusal:
+    """Plan a new generation from the source that the operator chose: its initial members, bump and warnings."""
     stored = source.manifest if isinstance(source, FromSnapshot | FromPoint) else None
     if stored is not None and stored.name not in {each.name for each in facts.listed}:
         return Refusal(f"{stored.name} is not in the bucket any more: see `etcd-asg-agent snapshot list`")
@@ -429,6 +432,7 @@ def revision_bump_for(
 
 
 def _losses(facts: RecoveryReport, source: Replacement, number: GenerationNumber) -> Iterator[str]:
+    """Yield the lines that tell the operator what the new generation begins with, and which writes are lost."""
     match source:
         case FromNothing():
             yield f"generation {number} begins EMPTY: every key is lost"
@@ -483,6 +487,7 @@ def _end_of_old_members(facts: RecoveryReport, number: GenerationNumber, stops: 
 def _replacement_warnings(
     facts: RecoveryReport, source: Replacement, members: Mapping[InstanceId, PeerUrl]
 ) -> Iterator[str]:
+    """Warn of newer data that the source may lack, initial members without a report, and a doubtful snapshot."""
     survivor = best_survivor(facts.with_data)
     if survivor is not None and survivor.position is not None:
         at = survivor.position

@@ -64,6 +64,7 @@ def revisions_after(facts: RecoveryReport, reached: Reached) -> int:
 
 
 def describe_undone(facts: RecoveryReport, reached: Reached) -> Iterator[str]:
+    """Yield the lines that tell the operator which writes a return to this point in time undoes."""
     count = revisions_after(facts, reached)
     last = facts.last_chunk
     until = ""

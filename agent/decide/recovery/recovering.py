@@ -190,6 +190,7 @@ def _rescued_from(survivor: Report) -> Rescued:
 
 
 def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report) -> Decision:
+    """Take the next step from the survivor's raft log to a snapshot and a new generation. Other instances wait."""
     rescued = _rescued_from(survivor)
     position = rescued.position
     log = f"log (term {position.last_term}, index {position.last_index})"

@@ -132,6 +132,7 @@ def liveness_of(facts: RecoveryReport) -> tuple[Liveness, str]:
 
 
 def _state_without_record(facts: RecoveryReport) -> tuple[Liveness, str]:
+    """Return the liveness and its reason when no generation is recorded. Data or a running etcd makes it unknown."""
     with_data = sorted({each.report.instance for each in facts.filed if each.report.data is not ReportedData.NONE})
     if with_data:
         names = ", ".join(with_data)

@@ -130,6 +130,7 @@ def _awaited(s: Situation) -> tuple[InstanceId, ...]:
 
 
 def _report_on_generation(s: Situation, record: GenerationRecord) -> Report:
+    """Return this instance's report while a generation exists: its view of the leader and, if it has any, its data."""
     identity = s.identity
     data = _data_state(s, record)
     without_data = replace(

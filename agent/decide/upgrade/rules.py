@@ -111,6 +111,7 @@ def _unchecked_downgrade(o: Observation) -> Iterator[Problem]:
 
 
 def _join_problems(s: Situation) -> Iterator[Problem]:
+    """Yield what speaks against joining the cluster as a new member with the installed etcd version."""
     version = str(s.o.etcd_version)
     line = _installed(s.o)
     cluster = cluster_version(s.o)

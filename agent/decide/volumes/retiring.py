@@ -44,6 +44,7 @@ def retire_volume(s: Situation) -> Decision | None:
 def _why_to_retire(
     s: Situation, entry: VolumeEntry, ledger: Ledger, record: GenerationRecord, membership: Membership
 ) -> str | None:
+    """Return why this agent should retire the volume now, or None. The volume's instance must provably have ended."""
     held = [each for each in membership.members if entry.holds(each, record, s.memory.bucket.formed)]
     if entry.generation > record.generation or any(s.o.answers.answered(each.id) for each in held):
         return None

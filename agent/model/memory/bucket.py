@@ -34,6 +34,7 @@ class BucketMemory:
     a round reads the hold last, so it can see the release and miss the record that was written just before."""
 
     def after(self, o: Observation) -> BucketMemory:
+        """Return the memory after this round. A document that was not read keeps its last value, except `location`."""
         failures = (each for each in (o.head, o.location) if isinstance(each, Unknown))
         formed, since = self.formed, self.no_generation_since
         if not isinstance(o.head, Unknown):

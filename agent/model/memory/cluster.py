@@ -66,6 +66,7 @@ class ClusterMemory:
         return self
 
     def _after_member_list(self, membership: Membership, o: Observation) -> ClusterMemory:
+        """Record a member list from a quorum: the removed members, the times kept per member, and learner progress."""
         unchanged = self.membership is not None and self.membership.members == membership.members
         ids = [each.id for each in membership.members]
         statuses = o.answers.of

@@ -36,6 +36,7 @@ class LocalEtcdMemory:
     unsettled_since: datetime | None = None  # since when it has not; each step towards that restarts this time
 
     def after(self, o: Observation) -> LocalEtcdMemory:
+        """Return the memory after this round: etcd's version, its quick exits, and since when it serves or does not."""
         updated = self._after_process(o)
         version = known_or(o.etcd_version, self.version)
         settled = is_settled(o)

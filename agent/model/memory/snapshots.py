@@ -29,6 +29,7 @@ class SnapshotMemory:
     restore_test_in_doubt: bool = False  # the last record of one that was read says failed or skipped
 
     def after(self, o: Observation, head: GenerationRecord | None, ended: TaskEnded | None) -> SnapshotMemory:
+        """Return the memory after this round: what was read about snapshots, and a restore test that failed to run."""
         updated = self
         if not isinstance(o.snapshots, Unknown):
             updated = replace(updated, listed=o.snapshots, read_at=o.now)
