@@ -104,6 +104,7 @@ def described(aws: Aws, filters: Mapping[str, Sequence[str]]) -> list[EbsVolume]
 
 
 def _volume(raw: Mapping[str, Any]) -> EbsVolume:
+    """Parse EC2's description of a volume, without its ended attachments. Raise Unavailable if it is malformed."""
     try:
         attachments = map(_attachment, raw.get("Attachments", ()))
         return EbsVolume(

@@ -113,6 +113,7 @@ def weight_of(raw: Mapping[str, Any]) -> str:
 
 
 def _instance(raw: Mapping[str, Any], *, outsider: bool) -> Instance:
+    """Parse one instance of a DescribeInstances response. Raise Unavailable if it is malformed."""
     tags = tags_of(raw)
     try:
         launched_at: datetime = raw["LaunchTime"]

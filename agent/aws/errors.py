@@ -241,6 +241,7 @@ def _about_a_volume(error: aws.ClientError, message: str) -> CallError:
 
 
 def _by_other_code(error: aws.ClientError, request: ApiCall, message: str) -> CallError:
+    """Translate the error codes that need advice or a class of their own. The HTTP status decides the rest."""
     code, status = _code_of(error)
     if code == "InvalidObjectState":
         hint = "S3 has archived it; `aws s3api restore-object` makes it readable again"
@@ -268,6 +269,7 @@ def _by_other_code(error: aws.ClientError, request: ApiCall, message: str) -> Ca
 
 
 def _by_status(status: int, message: str) -> CallError:
+    """Classify an error by its HTTP status. A 404 without a known error code may not come from AWS at all."""
     match status:
         case 404:
             return Unavailable(UnknownReason.MALFORMED, f"{message}: is this AWS?")

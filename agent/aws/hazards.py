@@ -48,6 +48,7 @@ def look(aws: Aws, groups: Collection[Group], agent_port: int, *, agent_tls: boo
 def _group(
     aws: Aws, group: Group, raw: Mapping[str, Any], checks: Mapping[StatusCheck, Tagged] | Unknown
 ) -> GroupSettings:
+    """Return one group's settings: those in its description, and the hooks, refreshes and checks read separately."""
     name = str(raw["AutoScalingGroupName"])
     policy = raw.get("InstanceMaintenancePolicy") or {}
     least, most = policy.get("MinHealthyPercentage"), policy.get("MaxHealthyPercentage")

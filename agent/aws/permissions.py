@@ -386,6 +386,7 @@ class Scope:
     volumes_key_id: str = ""
 
     def has(self, only: Feature | None) -> bool:
+        """Return whether the feature is in use. None stands for a permission that is always needed."""
         needed = {
             Feature.BUCKET_KMS_KEY: bool(self.kms_key_id),
             Feature.RESTORE_TESTS: self.restore_tests,
@@ -438,6 +439,7 @@ def statement(need: Permission, scope: Scope) -> dict[str, Any]:
 
 
 def _resources(need: Permission, scope: Scope) -> list[str]:
+    """Return the `Resource` list of the permission's statement."""
     match need.on:
         case Resource.EVERYTHING:
             return ["*"]
@@ -478,6 +480,7 @@ def _key_arn(key: str, partition: str) -> str:
 
 
 def _conditions(need: Permission, scope: Scope) -> Mapping[str, Any]:
+    """Return the `Condition` block of the permission's statement, or an empty one if it needs none."""
     if need.on is Resource.GROUPS and scope.tags:
         return {"StringEquals": {f"aws:ResourceTag/{key}": value for key, value in scope.tags}}
     if "s3:ListObjectsV2" in need.calls:
@@ -501,6 +504,7 @@ def _conditions(need: Permission, scope: Scope) -> Mapping[str, Any]:
 
 
 def _volume_conditions(need: Permission, owner: Owner) -> Mapping[str, Any]:
+    """Return the `Condition` block that confines a call to the cluster's volumes, or to the calling instance."""
     tagged = {"StringEquals": {f"aws:ResourceTag/{key}": value for key, value in owner.tags.items()}}
     match need.on, need.calls[0]:
         case Resource.OWN_INSTANCE, _:

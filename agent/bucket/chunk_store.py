@@ -79,6 +79,7 @@ class S3ChunkStore:
     def _read(
         self, generation: GenerationNumber, number: int, decode: Callable[[bytes], T], first_bytes: int | None
     ) -> T | Damaged | None:
+        """Return the decoded chunk or header, None if it is absent, or Damaged if it is unreadable or misplaced."""
         url = self._url(generation, number)
         try:
             answer = self._objects.get_from_s3(chunk_key(generation, number), CHUNK, first_bytes)

@@ -166,6 +166,7 @@ class _Startup:
 
 
 def _run_loop(startup: _Startup, reporter: Reporter, watch: SummaryWatch) -> int:
+    """Build the clients, check the bucket and run rounds until the agent is stopped. Return the exit code."""
     wired = _wire_when_possible(startup, reporter)
     if wired is None:
         return 0

@@ -411,6 +411,7 @@ def operators_authority_store(settings: Settings) -> AuthorityStore:
 
 
 def _certificates(settings: Settings, aws: Aws, me: Me, names: tuple[str, ...]) -> InstanceCertificates | None:
+    """Return the client that issues this instance's certificates, or None unless a TLS mode is `ca`."""
     if not settings.tls.uses("ca"):
         return None
     from agent.tls.certificates import CertifiedInstance, InstanceCertificates

@@ -118,6 +118,7 @@ class Tokens:
             return self._authenticate(link, self._login, min(timeout, LOGIN_TIMEOUT), used)
 
     def _authenticate(self, link: Link, login: Login, timeout: timedelta, used: str) -> bool:
+        """Get a token for the endpoint, unless authentication is off. Return True, or raise Unavailable."""
         try:
             self._by_endpoint[link.endpoint] = self._request_token(link, login, timeout)
         except lib.grpc.RpcError as error:

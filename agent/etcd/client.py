@@ -487,6 +487,7 @@ def _responder(answer: lib.wire.MemberListResponse) -> tuple[int, int]:
 
 
 def _status_from(endpoint: ClientUrl, response: lib.wire.StatusResponse) -> MemberStatus:
+    """Convert a Status response. Raise Unavailable if it lacks the member ID or the cluster ID."""
     if not response.header.member_id or not response.header.cluster_id:
         raise Unavailable(UnknownReason.MALFORMED, f"Status at {endpoint}: no member ID in the answer: is it a proxy?")
     return MemberStatus(

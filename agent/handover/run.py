@@ -79,6 +79,7 @@ def _has_returned(facts: Facts, removed: Collection[Member]) -> Refusal | None:
 
 
 def _carry_out(clients: HandoverClients, step: Step, facts: Facts) -> Step | Await:
+    """Make the step's change and return the step, or Await if another command wrote the handover entry first."""
     change = step.change
     etcd = clients.etcd
     via = step.via or ClientUrl("")

@@ -101,6 +101,7 @@ def restore(
 
 
 def _run(command: list[str], timeout: timedelta) -> None:
+    """Run the restore tool to its end. Raise if it cannot start, times out or exits with an error."""
     doing = f"{Path(command[0]).name} snapshot restore"
     with durable.refusing(doing):
         try:

@@ -93,6 +93,7 @@ def run_etcd_until(
 def _started(
     binary: str | Path, data_dir: Path, name: str, force_new_cluster: bool, extra: tuple[tuple[str, str], ...]
 ) -> Iterator[tuple[subprocess.Popen[bytes], ClientUrl]]:
+    """Start etcd on free ports, and yield its process and client URL without waiting for it. Stop it afterwards."""
     found = find_on_path(binary)
     ports = _free_ports(3)
     extra_variables = {variable(flag): value for flag, value in extra}

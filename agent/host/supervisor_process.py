@@ -59,6 +59,7 @@ class ProcessSupervisor:
     # ---- state -----------------------------------------------------------------------------------------------------
 
     def state(self) -> EtcdProcess:
+        """Return whether etcd runs, judged by its lock. Raise Unavailable if the lock's holder cannot be found."""
         pause = timedelta(milliseconds=20)
         with durable.refusing(f"looking for the process that holds {self._lock}"):
             for _ in range(HOLDER_TIMEOUT // pause):
@@ -137,6 +138,7 @@ class ProcessSupervisor:
         raise Refused(f"an etcd runs on {self._root} already (it holds {self._lock})", UnknownReason.FAILED)
 
     def _spawn(self, binary: str, environment: Mapping[str, str], lock: int) -> None:
+        """Start etcd in its own session. It inherits the lock, and its PID is written to the lock file."""
         self._reap(HOLDER_TIMEOUT)
         inherited = {name: os.environ[name] for name in INHERITED if name in os.environ}
         with self._log.open("ab") as log:

@@ -50,6 +50,7 @@ class SystemdSupervisor:
         self._systemctl = systemctl
 
     def state(self) -> EtcdProcess:
+        """Return whether the unit runs etcd. Raise if the unit is missing, misconfigured or between two states."""
         shown = self._show()
         pid, active = shown["MainPID"], shown["ActiveState"]
         if shown["LoadState"] not in ("loaded", "masked"):

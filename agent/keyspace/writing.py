@@ -53,6 +53,7 @@ class Writer:
             clock.sleep(next_at - clock.now())
 
     def _write(self, batch: Sequence[Compared]) -> Iterator[tuple[bytes, Outcome]]:
+        """Write the batch in one transaction, and yield each key's outcome. A write without a reply is UNKNOWN."""
         self.deletions.require_watch()
         prepared = {each.entry.key: self._prepared(each) for each in batch}
         writes = [each for each in prepared.values() if isinstance(each, Write)]

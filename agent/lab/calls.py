@@ -123,6 +123,7 @@ def _s3_operation(environ: dict[str, Any]) -> tuple[str, str]:
 
 
 def _s3_name(environ: dict[str, Any], method: str, has_key: bool, query: dict[str, list[str]]) -> str:
+    """Return the S3 operation's name, which a request gives only through its method, path, query and headers."""
     if path_is_root(environ):
         return "ListBuckets"
     if "uploadId" in query:

@@ -270,6 +270,7 @@ def _on(args: argparse.Namespace) -> int:
 
 
 def _up(args: argparse.Namespace) -> int:
+    """Start a lab, wait for its cluster, and print how to use it. Ctrl-C during the wait takes the lab down."""
     from agent.lab import old_cluster
     from agent.lab.binaries import find_etcd
     from agent.lab.client import Lab

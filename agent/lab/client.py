@@ -509,6 +509,7 @@ class Lab:
     # ---- the control API ----
 
     def _call(self, method: str, path: str, body: Mapping[str, Any] | None = None) -> Any:
+        """Send one request to the control API and return its JSON reply. Raise LabError if it fails."""
         where = urlsplit(self.endpoint)
         assert where.hostname is not None
         connection = http.client.HTTPConnection(where.hostname, where.port, timeout=CONTROL_TIMEOUT_S)

@@ -282,6 +282,7 @@ class Cloud:
         }
 
     def _describe(self, instance: Any, running: tuple[processes.Process, ...]) -> dict[str, Any]:
+        """Return one instance's entry in the status. It may have neither a group nor a machine."""
         machine = self.fleet.machines.get(instance.id)
         found = self.groups.find(instance.id)
         etcd = Path(self.spec.etcd).name[:15]

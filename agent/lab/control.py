@@ -94,6 +94,7 @@ class Control:
         return [body]
 
     def _answer(self, request: Request) -> Reply:
+        """Route a request to the cloud. A command without a result answers with an empty object."""
         match request.method, request.path:
             case "GET", ("status",):
                 return self._cloud.status()
@@ -118,6 +119,7 @@ class Control:
         return {}
 
     def _answer_about_calls(self, request: Request) -> Reply:
+        """Answer the routes for injected faults and the call log. Raise LabError for any other route."""
         match request.method, request.path:
             case "GET", ("faults",):
                 return self._faults().listing()

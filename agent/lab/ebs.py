@@ -110,6 +110,7 @@ class Ebs:
             self._folders.erase(volume.id)
 
     def _settle_attachment(self, attachment: Attachment, now: float, pace: Pace, on: Mapping[str, str]) -> None:
+        """Advance an attachment whose delay has passed. A terminated instance releases it after `pace.releasing_s`."""
         instance = attachment.instance
         attachment.delete_on_termination = instance.block_device_mapping[attachment.device].delete_on_termination
         if instance.state == "terminated" and attachment.terminated_at is None:

@@ -34,6 +34,7 @@ def of(call: Call, sent: Mapping[str, str], ec2: Any, common: Context) -> Iterat
 
 
 def _creating(sent: Mapping[str, str], context: Context) -> Iterator[Request]:
+    """Yield the requests of a CreateVolume: for the volume, and for its snapshot, tags and KMS key if it has them."""
     given = {
         "ec2:availabilityzone": sent.get("AvailabilityZone"),
         "ec2:encrypted": sent.get("Encrypted", "false"),
@@ -60,6 +61,7 @@ def _requested_tags(sent: Mapping[str, str]) -> Context:
 
 
 def _of_resource(resource_id: str, ec2: Any) -> Context:
+    """Return the condition keys of an instance or a volume, or none if it does not exist."""
     is_instance = resource_id.startswith("i-")
     found = ec2.get_instance_by_id(resource_id) if is_instance else ec2.volumes.get(resource_id)
     if found is None:

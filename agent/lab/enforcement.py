@@ -199,6 +199,7 @@ def _common_context() -> dict[str, Sequence[str]]:
 
 
 def _s3_context(environ: Mapping[str, Any], call: Call) -> dict[str, Sequence[str]]:
+    """Return the IAM condition keys of an S3 request."""
     found = _common_context()
     query = parse_qs(str(environ.get("QUERY_STRING", "")))
     if S3_ACTIONS.get(call.operation) == "ListBucket" and "prefix" in query:

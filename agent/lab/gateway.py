@@ -156,6 +156,7 @@ class Gateway:
         return nullcontext()
 
     def _call_moto(self, environ: Environ, call: Call) -> Answer:
+        """Pass the request to moto and return its response. An exception becomes an AWS error response."""
         started: list[tuple[str, Headers]] = []
 
         def start(status: str, headers: Headers, _error: object = None) -> None:

@@ -216,6 +216,7 @@ def settle(group: Group, now: float, pace: Pace, assign_address: AssignAddress) 
 
 
 def _step(group: Group, member: Member, now: float, pace: Pace) -> None:
+    """Advance an instance by at most one lifecycle step, then begin to terminate it if it is unhealthy."""
     if member.power in POWERED:
         member.may_stay_stopped = False
     match member.lifecycle_state:
@@ -335,6 +336,7 @@ def _scale_in_candidates(staying: list[Member], count: int) -> list[Member]:
 
 
 def _launch(group: Group, assign_address: AssignAddress, state: str = "Pending") -> None:
+    """Launch one instance into the group's emptiest subnet. Do nothing if that subnet is down."""
     subnet = _emptiest_subnet(group)
     if subnet in group.subnets_down:
         return

@@ -128,6 +128,7 @@ def pause_after(decision: Decision, result: Result, o: Observation, memory: Memo
 
 
 def _pause(decision: Decision, result: Result, o: Observation, memory: Memory, policy: Policy) -> timedelta:
+    """Return how long to sleep before the next round. After an action that succeeded, it starts at once."""
     if isinstance(decision.action, NoAction):
         return _idle_pause(o, memory, policy)
     if isinstance(decision.action, AlertOperator):

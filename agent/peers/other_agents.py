@@ -78,6 +78,7 @@ def _settings(status: Document) -> SharedSettings:
 
 
 def _status(host: str, port: int, within: timedelta, *, tls: bool) -> str:
+    """Return the body of an agent's `/status`, cut to the size limit. Its TLS certificate is not verified."""
     seconds = within.total_seconds()
     with (
         socket.create_connection((host, port), seconds) as raw,

@@ -41,6 +41,7 @@ class Loader:
         return {key: self.sources.get(key, "default") for key in self.declared}
 
     def file(self, path: Path) -> None:
+        """Read the values of a TOML file, or record why it is unreadable. Only the default file may be absent."""
         source = _printable(str(path))
         try:
             tables = settings_toml.read(path)

@@ -47,6 +47,7 @@ def _ports(s: Settings) -> Iterator[tuple[str, str, str]]:
 
 
 def _timings(s: Settings) -> Iterator[tuple[str, str, str]]:
+    """Yield the key, its value and what is expected for each timing that conflicts with another."""
     t, etcd = s.timing, s.etcd
     election = timedelta(milliseconds=etcd.election_ms)
     rules = (
@@ -84,6 +85,7 @@ def _timings(s: Settings) -> Iterator[tuple[str, str, str]]:
 
 
 def _tls_files(s: Settings) -> Iterator[tuple[str, str, str]]:
+    """Yield the key, its value and what is expected for each TLS setting that does not fit the TLS modes."""
     if s.http.tls and s.tls.mode == "off":
         yield "http.tls", "true", 'false, or tls.mode = "files" or "ca": with "off" there is no certificate'
     if s.tls.also and s.tls.mode == "off":

@@ -90,6 +90,7 @@ def _leader(s: Summary) -> str | None:
 
 
 def _of_members(before: Summary, after: Summary) -> Iterator[tuple[str, str]]:
+    """Yield the subject and text of each change in the member list, then of each change on an instance."""
     was, now = ({each.member: each for each in s.members if each.member} for s in (before, after))
     if before.members_confirmed_at is not None and not after.stands_aside:
         for member in sorted(was.keys() - now.keys()):

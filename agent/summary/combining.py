@@ -99,6 +99,7 @@ def _status(e: Evidence, member: KnownMember) -> MemberStatus | Unknown:
 
 
 def _row(e: Evidence, target: Target, leader: KnownMember | None, before: Summary | None) -> Row:
+    """Return one instance's row. If it has a member, the row includes its role and the state of its etcd."""
     agent = e.agents.get(target.instance, AgentAnswer(AgentState.UNKNOWN))
     machine = target.machine
     row = Row(
@@ -152,6 +153,7 @@ def _silent_since(member: str, e: Evidence, before: Summary | None) -> datetime:
 
 
 def _voters(voters: Sequence[Row], facts: Facts) -> Voters:
+    """Count the voters, and work out how many of them and which zones may fail without a loss of quorum."""
     working = _working(voters)
     quorum = quorum_of(len(voters))
     zones = sorted({each.zone or "" for each in working})

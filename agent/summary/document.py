@@ -37,6 +37,7 @@ def agent_facts(status: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
 
 
 def _agent_facts(status: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
+    """Yield each label with its lines, in the order of display. A label may have no lines."""
     decision = status.get("decision") or {}
     observation = status.get("observation") or {}
     recovery = status.get("recovery")

@@ -98,6 +98,7 @@ def _alerts(s: Summary) -> Iterator[Problem]:
 
 
 def _quorum(s: Summary, e: Evidence) -> Iterator[Problem]:
+    """Yield the problems while this instance sees no quorum. The health says whether the members still have one."""
     if s.no_quorum_since is None:
         return
     if s.health is Health.DEGRADED:
@@ -119,6 +120,7 @@ def _quorum(s: Summary, e: Evidence) -> Iterator[Problem]:
 
 
 def _without_quorum(s: Summary, e: Evidence, lost_at: datetime) -> Problem:
+    """Return why there is no leader: the cluster has not formed yet, it is recovering, or it has no quorum."""
     head = e.facts.generation
     proofs = [each.recovery for each in e.views if each.recovery is not None]
     if head is not None and head.number <= 1 and not head.formed and not any(each.proven_lost for each in proofs):
@@ -168,6 +170,7 @@ def _missing_instances(s: Summary, e: Evidence) -> list[str]:
 
 
 def _advice_without_quorum(s: Summary, e: Evidence) -> str:
+    """Return what an operator should do about a lost quorum while no agent has proven the loss."""
     missing = _missing_instances(s, e)
     if not missing and s.handover is None:
         return _automatic(s, "the agents restart etcd, or recover once the loss is proven")
@@ -228,6 +231,7 @@ def _moves(row: Row, volume: Volume, s: Summary, e: Evidence) -> Problem:
 
 
 def _silent(row: Row, s: Summary) -> Problem:
+    """Return the problem of a member whose etcd does not answer, with advice that fits its instance's state."""
     no_replacement = "The agents replace no member on hold."
     state = "is silent"
     todo = f"Check the instance. {no_replacement if _is_held(s) else 'If it is beyond repair, terminate it.'}"
@@ -254,6 +258,7 @@ def _silent(row: Row, s: Summary) -> Problem:
 
 
 def _size(s: Summary) -> Iterator[Problem]:
+    """Yield a problem if the cluster has a quorum but fewer voters than it wants."""
     if s.no_quorum_since is not None or s.voters is None or not lacks_voters(s):
         return
     staying = [each for each in s.members if not each.terminating and not each.unmanaged]
@@ -279,6 +284,7 @@ def lacks_voters(s: Summary) -> bool:
 
 
 def _databases(s: Summary, e: Evidence) -> Iterator[Problem]:
+    """Yield a problem for each kind of alarm, and for a database that is close to its quota."""
     alarms = {kind for each in s.members for kind in each.alarms}
     if "CORRUPT" in alarms:
         yield Problem("etcd found corrupt data, and refuses requests", "Follow the runbook.", "corruption")
@@ -317,6 +323,7 @@ def _agents(s: Summary) -> Iterator[Problem]:
 
 
 def _backups(s: Summary, e: Evidence) -> Iterator[Problem]:
+    """Yield a failed restore test and, while there is a quorum, a snapshot that is missing or overdue."""
     snapshots, test, head = s.backups.snapshots, s.backups.restore_test, e.facts.generation
     take = "Run `etcd-asg-agent snapshot take` to see why."
     if test is not None and test.result == RestoreTestResult.FAILED:

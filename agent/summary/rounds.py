@@ -132,6 +132,7 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> Ag
 
 
 def _shipper(o: Observation, memory: Memory) -> Shipper:
+    """Return the state of this agent's log shipping, with the newest chunk if it knows one."""
     shipping, header, manifest = o.shipping, o.shipping.newest, memory.snapshots.manifest
     trouble = "" if shipping.trouble is None else shipping.trouble.detail or shipping.trouble.why.value
     found = Shipper(shipping.state.value, trouble, o.dated(shipping.unsaved_since))
@@ -180,6 +181,7 @@ def facts_of(round_: Round, roster: Roster) -> Facts:
 
 
 def machines_fact(fleet: FleetDescription, members: Collection[str], now: datetime) -> Machines:
+    """Return at most MAX_INSTANCES of the fleet's instances: members first, then those expected to run an agent."""
     expected = {each.id for each in fleet.up_with_agent}
     ranked = sorted(fleet.instances, key=lambda each: (each.id not in members, each.id not in expected))
     listed = (

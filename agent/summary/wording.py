@@ -235,6 +235,7 @@ def place(volume: Volume) -> str:
 
 
 def _backups(s: Summary) -> Iterator[tuple[str, Text]]:
+    """Yield the labelled lines about snapshots, the log archive, the writes at risk and the last restore test."""
     snapshots, test = s.backups.snapshots, s.backups.restore_test
     if snapshots is None:
         yield "snapshots", Text("unknown")
@@ -254,6 +255,7 @@ def _backups(s: Summary) -> Iterator[tuple[str, Text]]:
 
 
 def _log_archive(archive: LogArchive | None) -> Iterator[Text]:
+    """Yield the log archive's state in words, followed by any IAM statements that the instance role lacks."""
     if archive is None:
         yield Text("unknown")
     elif archive.missing_statements:

@@ -66,6 +66,7 @@ class Tasks:
         self._restore_tests = RestoreTests(context, bucket, store, etcd, root, archive)
 
     def run(self, task: Task, on_bytes: OnBytes) -> Manifest | None:
+        """Run the task to its end. Return the manifest of its snapshot, or None if it has none to report."""
         match task:
             case TakeSnapshot(generation=generation, origin=origin, rescued=rescued):
                 taken = self.take(generation, origin, rescued, on_bytes)
@@ -124,6 +125,7 @@ class Tasks:
         return path
 
     def _restore(self, task: RestoreSource) -> None:
+        """Restore the fetched snapshot into a directory that gets its final name only once it is complete."""
         into = self._root.restored(task.nonce)
         unfinished = into.with_name(f"{into.name}.partial")
         shutil.rmtree(unfinished, ignore_errors=True)

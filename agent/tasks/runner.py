@@ -49,6 +49,7 @@ class ThreadTaskRunner:
             return self._state
 
     def begin(self, task: Task) -> None:
+        """Start the task on a thread. Skip a restore test if an earlier one still runs or has an unreported failure."""
         with self._lock:
             working = self._state if isinstance(task, RestoreTest) else blocking_task(self._state)
             if isinstance(working, TaskRunning):

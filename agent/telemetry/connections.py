@@ -115,6 +115,7 @@ class Connections:
             key.data()
 
     def _accept(self) -> None:
+        """Accept one connection. At the limit, drop the oldest one of the address that has the most."""
         connection, (address, *_) = self._listener.accept()
         try:
             connection.settimeout(0)
@@ -132,6 +133,7 @@ class Connections:
         self._advance(client)
 
     def _advance(self, client: _Client, rendered: bytes | None = None) -> None:
+        """Resume a client's exchange until it ends, or has to wait for its socket or for its response."""
         self._unwatch(client)
         try:
             awaited = next(client.steps) if rendered is None else client.steps.send(rendered)

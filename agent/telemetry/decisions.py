@@ -116,6 +116,7 @@ class Decisions:
         return is_new
 
     def _is_new_action(self, decision: Decision, result: Result, now: datetime) -> bool:
+        """Record an action with its outcome, and return whether it needs a log line above level debug."""
         action, outcome = decision.action, result.outcome
         kind = (type(action), getattr(action, "member", None), outcome)
         if isinstance(action, AddLearner | PromoteMember) and outcome is Outcome.REFUSED:

@@ -66,6 +66,7 @@ def _number(value: float) -> object:
 
 
 def _container(value: object, depth: int) -> object:
+    """Convert a dataclass or a collection, and hide values under secret names. Anything else becomes text."""
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         value = {one.name: getattr(value, one.name, None) for one in dataclasses.fields(value)}
     if isinstance(value, Mapping):

@@ -51,6 +51,7 @@ def served_page(route: str) -> str | None:
 
 @cache
 def _page(path: Path) -> str:
+    """Return a Markdown file as a complete HTML page, with navigation and a table of contents."""
     tokens = parse(path)
     headings = [(token, words(inline)) for token, inline in pairwise(tokens) if token.type == "heading_open"]
     for token in tokens:

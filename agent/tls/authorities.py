@@ -94,6 +94,7 @@ class AuthorityStore:
         return found
 
     def _read(self, name: str, value: str) -> Keys:
+        """Parse a parameter's two authorities. Raise if they are malformed or belong to another cluster."""
         where = f"{self._path}/{name}"
         try:
             doc = Document(value)
@@ -113,6 +114,7 @@ class AuthorityStore:
         return {"cluster": self._cluster, "created_by": who, "created_at": now.isoformat()}
 
     def _put(self, number: int, step: str, document: Mapping[str, Any], kind: str) -> bool:
+        """Create the parameter of one step. Return False if it exists already: it is never overwritten."""
         name = f"{self._path}/{number:06d}/{step}"
         encrypted = self._kms if kind == "SecureString" else {}
         try:

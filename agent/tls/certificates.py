@@ -161,6 +161,7 @@ class InstanceCertificates:
     def _put_in_place(
         self, pairs: Mapping[str, Pair], keys: Mapping[int, Keys], authorities: Authorities, now: datetime
     ) -> None:
+        """Write the certificates, keys and CA bundles to a new directory, then point the link `current` to it."""
         roots = [each for number in authorities.trusted for each in (keys[number].peers, keys[number].clients)]
         about = {
             "trusted": list(authorities.trusted),

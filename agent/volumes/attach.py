@@ -84,6 +84,7 @@ class Attaching:
                     return
 
     def _step(self) -> VolumeId | None:
+        """Read the facts and carry out one step. Return the volume once there is one to use, else None."""
         facts = Facts(try_read(self._volumes), remembered=self._remembered)
         if isinstance(facts.volumes, Unknown) and self._remembered is not None:
             self._say(f"using {self._remembered} again without an answer from EC2: {facts.volumes.detail}")
@@ -139,6 +140,7 @@ class Attaching:
     # ---- acting ------------------------------------------------------------------------------------------------------
 
     def _attach(self, step: Attach) -> None:
+        """Request the attachment, and record the outcome for the next step. Without a reply, it may have begun."""
         self._say(f"attaching {step.volume} as {step.device}: {step.why}")
         try:
             self._clients.ebs.attach(step.volume, self._me.instance, step.device)
@@ -162,6 +164,7 @@ class Attaching:
         self._progress = replace(self._progress, requested=step.volume, accepted=accepted)
 
     def _create(self, step: Create) -> None:
+        """Request a new volume, and record the outcome for the next step. Raise Refused if a retry cannot help."""
         self._say(f"creating a {self._size.type} volume of {self._size.gib} GiB: {step.why}")
         try:
             created = self._clients.ebs.create(self._me.instance, self._me.zone, self._size, step.number)
@@ -217,6 +220,7 @@ class Attaching:
     # ---- waiting -----------------------------------------------------------------------------------------------------
 
     def _wait(self, step: Wait, facts: Facts) -> None:
+        """Pause, longer as the wait goes on. Raise Refused if reads stay denied or malformed for `ec2_timeout`."""
         now = self._clock.now()
         waited = now - self._waiting_since.setdefault(step.topic, now)
         self._say(f"waiting: {step.why}")

@@ -53,6 +53,7 @@ def _is_terminating(instance: InstanceId, clients: VolumeClients) -> bool:
 
 
 def _detach(instance: InstanceId, volume: VolumeId, clients: VolumeClients, wait: timedelta) -> None:
+    """Request the detachment and wait for it, with heartbeats for the hook. Raise Refused if `wait` runs out."""
     is_requested = False
     last = ""
     heartbeat_at = clients.clock.now()

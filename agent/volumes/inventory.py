@@ -80,6 +80,7 @@ class Inventory:
         return Item(name, zone, use, detail, volume, entry, self._keep_because(volume, entry))
 
     def _whereabouts(self, entry: VolumeEntry, volume: EbsVolume | None) -> tuple[Use, str]:
+        """Return whether a ledger entry's volume is in use or moving, with a text about its data and what it awaits."""
         data = f"generation {entry.generation}" + ("" if entry.member_id is None else f", member {entry.member_id}")
         if volume is None:
             use = Use.IN_USE if self._is_live(entry.instance) else Use.MOVING
@@ -105,6 +106,7 @@ class Inventory:
         return "provided by an operator" + (f", from {volume.copy_of}" if volume.copy_of else "")
 
     def _keep_because(self, volume: EbsVolume | None, entry: VolumeEntry | None) -> str | None:
+        """Return why the volume must not be deleted, or None if it may be."""
         if entry is not None and not entry.retired:
             return f"the ledger has it in use in generation {entry.generation}"
         if volume is None:

@@ -136,6 +136,7 @@ def _received_database(data_dir: Path, start: Mark) -> bolt.Contents:
 
 
 def _build_inspection(log: wal.Log, contents: bolt.Contents) -> DataInspection:
+    """Combine the raft log and the database. An entry that is applied in the database counts as committed."""
     in_database = [each.id for each in contents.members]
     applied = (change.index for change in log.valid_changes(in_database) if _is_applied(contents, change))
     committed = max(log.state.commit, contents.consistent_index, *applied)

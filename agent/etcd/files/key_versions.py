@@ -103,6 +103,7 @@ def _own_bytes(page: Page) -> int:
 
 
 def _records_of(leaf: Page) -> Iterator[Record]:
+    """Yield the writes and deletions in one leaf of the key bucket. Raise Damage for a record without a key."""
     offset, content = leaf
     for _, name, begin, end in leaf.elements():
         if begin == end:
