@@ -50,8 +50,6 @@ def _group(
 ) -> GroupSettings:
     """Return one group's settings: those in its description, and the hooks, refreshes and checks read separately."""
     name = str(raw["AutoScalingGroupName"])
-    policy = raw.get("InstanceMaintenancePolicy") or {}
-    least, most = policy.get("MinHealthyPercentage"), policy.get("MaxHealthyPercentage")
     zones = raw.get("AvailabilityZoneImpairmentPolicy") or {}
     weights = map(weight_of, (*raw.get("Instances", ()), *_types(raw)))
     replaces = zones.get("ImpairedZoneHealthCheckBehavior") == "ReplaceUnhealthy"
@@ -63,7 +61,7 @@ def _group(
         unweighted=_unweighted(raw),
         weighted=_weighted(raw),
         health_checks=frozenset(each.strip() for each in str(raw.get("HealthCheckType") or "EC2").split(",")),
-        policy=None if least is None or most is None or -1 in (least, most) else HealthyRange(int(least), int(most)),
+        policy=_healthy_range(raw),
         rebalances=bool(raw.get("CapacityRebalance")),
         max_lifetime_s=int(raw.get("MaxInstanceLifetime") or 0),
         replaces_in_a_shifted_zone=bool(zones.get("ZonalShiftEnabled")) and replaces,
@@ -72,6 +70,15 @@ def _group(
         refreshes=_if_permitted(lambda: _refreshes(aws, name)),
         checks=checks if isinstance(checks, Unknown) else _if_permitted(lambda: _checks_of(aws, raw, checks)),
     )
+
+
+def _healthy_range(raw: Mapping[str, Any]) -> HealthyRange | None:
+    """Return the instance maintenance policy, or None if there is none. The value -1 clears a policy."""
+    policy = raw.get("InstanceMaintenancePolicy") or {}
+    least, most = policy.get("MinHealthyPercentage"), policy.get("MaxHealthyPercentage")
+    if least is None or most is None or -1 in (least, most):
+        return None
+    return HealthyRange(int(least), int(most))
 
 
 def _unweighted(raw: Mapping[str, Any]) -> str:

@@ -249,11 +249,17 @@ class Summariser:
             wanted["largest_prefix"] = (partial(_largest_prefix, ask, now), SAMPLE_EVERY)
         for name, (read, every) in wanted.items():
             known = getattr(facts, name)
-            tried = self._reads.get(name)
-            fresh = known is not None and abs(now - known.read_at) < every
-            if not fresh and (tried is None or (tried[1].done() and abs(now - tried[0]) >= every)):
+            is_fresh = known is not None and abs(now - known.read_at) < every
+            if not is_fresh and self._may_read_again(name, every, now):
                 self._reads[name] = now, _started(partial(_or_no_facts, read, ask.on_exception))
                 yield self._reads[name][1]
+
+    def _may_read_again(self, name: str, every: timedelta, now: datetime) -> bool:
+        """Return whether the previous read, if there was one, has ended and began at least `every` ago."""
+        if name not in self._reads:
+            return True
+        began_at, read = self._reads[name]
+        return read.done() and abs(now - began_at) >= every
 
     def _is_nearly_full(self, last: Round) -> bool:
         local = last.observation.local

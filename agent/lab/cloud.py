@@ -285,8 +285,9 @@ class Cloud:
         """Return one instance's entry in the status. It may have neither a group nor a machine."""
         machine = self.fleet.machines.get(instance.id)
         found = self.groups.find(instance.id)
-        etcd = Path(self.spec.etcd).name[:15]
-        mine = [process for process in running if process.instance == instance.id and machine and machine.powered]
+        powered = bool(machine and machine.powered)
+        etcd = Path(self.spec.etcd).name[:15]  # Linux cuts a command name to this length
+        mine = [process for process in running if process.instance == instance.id] if powered else []
         agent = machine.agent.pid if machine and machine.agent else None
         units = machine.units if machine else None
         return {
@@ -297,7 +298,7 @@ class Cloud:
             "state": instance.state,
             "lifecycle": found[1].lifecycle_state if found else "",
             "health": found[1].health_status if found else "",
-            "powered": bool(machine and machine.powered),
+            "powered": powered,
             "frozen": bool(machine and machine.frozen),
             "isolated": bool(machine and self.fleet.firewall.is_isolated(machine.address)),
             "agent_pid": agent,

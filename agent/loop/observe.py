@@ -232,15 +232,21 @@ def _with_documents(clients: Clients, o: Observation, memory: Memory) -> Observa
     record = memory.bucket.head if isinstance(o.head, Unknown) else o.head
     if record is None:
         return o
-    if memory.bucket.formed is not None and memory.bucket.head == record:
+    was_head_read = not isinstance(o.head, Unknown)
+    is_remembered = memory.bucket.head == record
+
+    if is_remembered and memory.bucket.formed is not None:
         o = replace(o, formed=memory.bucket.formed)
-    elif not isinstance(o.head, Unknown):
+    elif was_head_read:
         o = replace(o, formed=try_read(lambda: clients.bucket.formed(record.generation)))
-    location = record.location or (memory.bucket.location if memory.bucket.head == record else None)
-    if location is not None or not isinstance(o.head, Unknown):
+
+    location = record.location or (memory.bucket.location if is_remembered else None)
+    if location is not None or was_head_read:
         o = replace(o, location=location or try_read(lambda: clients.bucket.location(record.generation)))
-    idle = not isinstance(o.process, EtcdRunning) and isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
-    if idle and not isinstance(o.head, Unknown) and o.me.instance in record.founders:
+
+    has_no_data = isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
+    is_idle = has_no_data and not isinstance(o.process, EtcdRunning)
+    if was_head_read and is_idle and o.me.instance in record.founders:
         o = replace(o, claim=try_read(lambda: clients.bucket.claim(record.generation, o.me.instance)))
     return o
 

@@ -45,20 +45,26 @@ def _any_voter_sees_a_leader(statuses: Statuses, cluster_id: ClusterId | None) -
 def _endpoints(o: Observation, memory: Memory, policy: Policy) -> Sequence[ClientUrl]:
     """Return where other members may answer, according to the member list, the fleet and the initial members."""
     membership = o.membership if isinstance(o.membership, Membership) else memory.cluster.membership
-    fleet = o.fleet if isinstance(o.fleet, Fleet) else memory.ec2.fleet or described(o.fleet) or memory.ec2.described
     record = o.head if isinstance(o.head, GenerationRecord) else memory.bucket.head
     found: set[ClientUrl] = set()
     if membership is not None:
         found.update(filter(None, map(policy.client_url_of, membership.members)))
     found.update(unmanaged_urls(record, current_handover(o, memory)))
     if membership is None or isinstance(o.membership, Unknown):
-        ips = [each.private_ip for each in fleet.up] if fleet is not None else []
+        ips = _fleet_ips(o, memory)
         if membership is not None and o.fleet == NOT_ASKED and is_far_back_in_queue(o, memory):
             ips = []  # the known members are enough until the fleet is read again
         initial_urls = record.founders.values() if record is not None else ()
         ips += [urlsplit(url).hostname for url in initial_urls]
         found.update(url for ip in ips if ip for url in policy.client_urls(ip))
     return sorted(found - {*policy.client_urls(o.me.private_ip)})
+
+
+def _fleet_ips(o: Observation, memory: Memory) -> list[str | None]:
+    """Return the addresses of the instances that are up. A complete listing, even an old one, beats a partial one."""
+    complete = o.fleet if isinstance(o.fleet, Fleet) else memory.ec2.fleet
+    fleet = complete or described(o.fleet) or memory.ec2.described
+    return [] if fleet is None else [each.private_ip for each in fleet.up]
 
 
 def _membership_through(

@@ -123,25 +123,27 @@ def _is_learner(row: Row) -> bool:
 def _of_instance(was: Row, row: Row, *, both_served: bool) -> Iterator[tuple[str, str]]:
     """Silence counts only while a quorum answers. Otherwise a cut-off agent would report it of all the others."""
     name, states = row.instance, {was.etcd, row.etcd}
-    if both_served and was.started and EtcdState.SILENT in states and len(states - {EtcdState.UNKNOWN}) == 2:
+    silence_changed = EtcdState.SILENT in states and len(states - {EtcdState.UNKNOWN}) == 2
+    if both_served and was.started and silence_changed:
         yield "etcd", f"{name} fell silent" if row.etcd is EtcdState.SILENT else f"{name} answers again"
     if was.ec2 and row.ec2 and was.ec2 != row.ec2:
         yield "ec2", f"EC2 reports {name} as {row.ec2}"
     if was.etcd_version and row.etcd_version and was.etcd_version != row.etcd_version:
         yield "version", f"{name} now runs etcd {row.etcd_version}"
-    if was.agent is not AgentState.DOWN and row.agent is AgentState.DOWN and row.etcd is EtcdState.ANSWERS:
+    yield from _of_agent(was, row)
+
+
+def _of_agent(was: Row, row: Row) -> Iterator[tuple[str, str]]:
+    """Yield that the instance's agent went down or came back, and any change in its operator alert."""
+    name = row.instance
+    was_down = was.agent is AgentState.DOWN
+    if not was_down and row.agent is AgentState.DOWN and row.etcd is EtcdState.ANSWERS:
         yield "agent", f"the agent on {name} is down"
-    if (
-        was.agent is AgentState.DOWN
-        and row.agent in (AgentState.STARTING, AgentState.RUNNING)
-        and was.role is not Role.NONE
-    ):
+    if was_down and row.agent in (AgentState.STARTING, AgentState.RUNNING) and was.role is not Role.NONE:
         yield "agent", f"the agent on {name} runs again"
-    if was.activity is not None and row.activity is not None and _alert(was) != _alert(row):
-        yield (
-            "alert",
-            f"{name} needs an operator: {_alert(row)}" if _alert(row) else f"{name} no longer needs an operator",
-        )
+    alert = _alert(row)
+    if was.activity is not None and row.activity is not None and alert != _alert(was):
+        yield "alert", f"{name} needs an operator: {alert}" if alert else f"{name} no longer needs an operator"
 
 
 def _alert(row: Row) -> str | None:

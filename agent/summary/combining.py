@@ -100,21 +100,7 @@ def _status(e: Evidence, member: KnownMember) -> MemberStatus | Unknown:
 
 def _row(e: Evidence, target: Target, leader: KnownMember | None, before: Summary | None) -> Row:
     """Return one instance's row. If it has a member, the row includes its role and the state of its etcd."""
-    agent = e.agents.get(target.instance, AgentAnswer(AgentState.UNKNOWN))
-    machine = target.machine
-    row = Row(
-        target.instance,
-        Role.NONE,
-        zone=machine.zone if machine else None,
-        ec2=machine.state if machine else None,
-        terminating=machine is not None and machine.terminating,
-        quota_bytes=agent.view.quota_bytes if agent.view else None,
-        agent=agent.state,
-        agent_version=agent.view.version if agent.view else None,
-        activity=agent.view.activity if agent.view else None,
-        page=agent.page,
-        volume=agent.view.volume if agent.view else None,
-    )
+    row = _instance_row(e, target)
     member = target.member
     if member is None:
         return row
@@ -129,6 +115,25 @@ def _row(e: Evidence, target: Target, leader: KnownMember | None, before: Summar
         return replace(row, etcd=EtcdState.LEADERLESS)
     since = _silent_since(str(member.id), e, before)
     return replace(row, etcd=EtcdState.SILENT, silent_since=since, started=member.started)
+
+
+def _instance_row(e: Evidence, target: Target) -> Row:
+    """Return a row without a member: only what EC2 and the instance's agent report."""
+    agent = e.agents.get(target.instance, AgentAnswer(AgentState.UNKNOWN))
+    machine = target.machine
+    return Row(
+        target.instance,
+        Role.NONE,
+        zone=machine.zone if machine else None,
+        ec2=machine.state if machine else None,
+        terminating=machine is not None and machine.terminating,
+        quota_bytes=agent.view.quota_bytes if agent.view else None,
+        agent=agent.state,
+        agent_version=agent.view.version if agent.view else None,
+        activity=agent.view.activity if agent.view else None,
+        page=agent.page,
+        volume=agent.view.volume if agent.view else None,
+    )
 
 
 def _with_status(row: Row, status: MemberStatus, leader: MemberStatus | Unknown) -> Row:

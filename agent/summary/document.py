@@ -38,31 +38,43 @@ def agent_facts(status: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
 
 def _agent_facts(status: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
     """Yield each label with its lines, in the order of display. A label may have no lines."""
-    decision = status.get("decision") or {}
     observation = status.get("observation") or {}
     recovery = status.get("recovery")
     hold = status.get("hold") or {}
-    work = observation.get("work") or {}
     if (summary := summary_in(status)) is not None and summary.stands_aside:
         recovery = None  # the cluster is not this fleet's to recover
     yield "instance", [status.get("instance", "unknown")]
     if "who" in hold and not status.get("summary"):
         yield "HELD", [f"by {hold['who']}: {hold['why'] or 'no reason given'}"]
+    yield from _decision(status, recovery)
+    if recovery and recovery.get("since") and not status.get("summary"):
+        yield "no quorum since", [recovery["since"]]
+    yield "work", _running_task(observation)
+    yield "etcd version", list(status.get("version_notes") or ())
+    if summary is None or summary.phase is not HandoverPhase.HANDED_OVER:
+        yield from _hazards(status.get("hazards") or {})
+    yield "unknown", _unknown_facts(observation)
+
+
+def _decision(status: Mapping[str, Any], recovery: Mapping[str, Any] | None) -> Iterator[tuple[str, list[str]]]:
+    """Yield the last decision, its reasons, and any advice for an operator."""
+    decision = status.get("decision") or {}
     yield "decision", [f"{decision.get('action', 'none yet')} (rule {decision.get('rule', '-')})"]
     waiting = f"waiting {status['waiting']}" if "waiting" in status else "-"
     yield from reasons(decision.get("because", waiting), recovery)
     hint = (decision.get("details") or {}).get("hint")
     yield "what to do", [hint] if hint else []
     yield "runbook", [decision["runbook"]] if decision.get("runbook") else []
-    if recovery and recovery.get("since") and not status.get("summary"):
-        yield "no quorum since", [recovery["since"]]
-    if work.get("state") == "working":
-        yield "work", [f"{work['task']}, {work['bytes_done'] / 1e6:.0f} MB so far"]
-    yield "etcd version", list(status.get("version_notes") or ())
-    if summary is None or summary.phase is not HandoverPhase.HANDED_OVER:
-        yield from _hazards(status.get("hazards") or {})
+
+
+def _running_task(observation: Mapping[str, Any]) -> list[str]:
+    work = observation.get("work") or {}
+    return [f"{work['task']}, {work['bytes_done'] / 1e6:.0f} MB so far"] if work.get("state") == "working" else []
+
+
+def _unknown_facts(observation: Mapping[str, Any]) -> list[str]:
     unknown = {name: v["unknown"] for name, v in observation.items() if isinstance(v, dict) and "unknown" in v}
-    yield "unknown", [f"{name}: {each['why']}, {each['detail']}".rstrip(", ") for name, each in unknown.items()]
+    return [f"{name}: {each['why']}, {each['detail']}".rstrip(", ") for name, each in unknown.items()]
 
 
 def reasons(because: str, recovery: Mapping[str, Any] | None) -> Iterator[tuple[str, list[str]]]:

@@ -34,13 +34,16 @@ def _volume(e: Evidence, used: UsedVolume, rows: Sequence[Row], *, serves: bool)
     found = Volume(used.volume, used.zone, VolumeState.IN_USE, instance, None if row is None else row.member)
     if row is not None and row.etcd in (EtcdState.ANSWERS, EtcdState.LEADERLESS):
         return found
-    may_have_a_voter = is_current and (not serves or (row is not None and row.role is not Role.LEARNER))
+    has_a_voter = row is not None and row.role is not Role.LEARNER
+    may_have_a_voter = is_current and (has_a_voter or not serves)
     if _has_lost_its_instance(e, used, instance):
         state = VolumeState.MOVING if may_have_a_voter else VolumeState.RETIRING
         return replace(found, state=state, instance=None, last_instance=instance)
-    if row is not None and row.instance != instance:
+    if row is None:
+        return found
+    if row.instance != instance:
         return replace(found, state=VolumeState.MOVING, last_instance=row.instance)
-    if row is not None and may_have_a_voter and row.terminating:
+    if may_have_a_voter and row.terminating:
         return replace(found, state=VolumeState.MOVING, instance=None, last_instance=instance)
     return found
 
