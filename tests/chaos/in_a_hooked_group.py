@@ -15,15 +15,15 @@ from tests.chaos.scene import Scene
 HEARTBEAT_S = 120
 """How long either hook waits for an agent that says nothing: longer than any of these steps takes."""
 
-LET_GO_S, LET_IN_S = 60.0, 60.0
+TERMINATION_S, LAUNCH_S = 60.0, 60.0
 
 
 def terminate_first(scene: Scene) -> None:
     """An instance refresh that ends an instance and then replaces it, the leader last."""
     leader = scene.leader()
     for each in sorted(scene.instances(), key=lambda each: each.id == leader.id):
-        _let_go(scene, each, and_replace=True)
-        _let_in(scene, scene.size)
+        _terminate(scene, each, and_replace=True)
+        _wait_in_service(scene, scene.size)
 
 
 def launch_first(scene: Scene) -> None:
@@ -32,36 +32,36 @@ def launch_first(scene: Scene) -> None:
     for each in sorted(scene.instances(), key=lambda each: each.id != leader.id):
         scene.note("launch one more")
         scene.lab.scale(scene.size + 1)
-        _let_in(scene, scene.size + 1)
-        _let_go(scene, each, and_replace=False)
-        scene.whole(LET_IN_S)
+        _wait_in_service(scene, scene.size + 1)
+        _terminate(scene, each, and_replace=False)
+        scene.whole(LAUNCH_S)
 
 
 def up_down_to_zero_and_up(scene: Scene) -> None:
     for size in (5, 3):
         scene.scale(size)
-        scene.until(lambda: len(scene.instances()) == scene.size, LET_GO_S, f"{size} instances")
-        scene.whole(LET_IN_S)
+        scene.until(lambda: len(scene.instances()) == scene.size, TERMINATION_S, f"{size} instances")
+        scene.whole(LAUNCH_S)
         scene.wait(3)
     scene.scale(0)
-    scene.until(lambda: not scene.instances(), LET_GO_S, "no instance is left")
+    scene.until(lambda: not scene.instances(), TERMINATION_S, "no instance is left")
     scene.scale(3)
 
 
-def _let_go(scene: Scene, target: Instance, *, and_replace: bool) -> None:
-    scene.note(f"let go {target.id}")
+def _terminate(scene: Scene, target: Instance, *, and_replace: bool) -> None:
+    scene.note(f"terminate {target.id}")
     scene.lab.aws("autoscaling").terminate_instance_in_auto_scaling_group(
         InstanceId=target.id, ShouldDecrementDesiredCapacity=not and_replace
     )
-    scene.until(lambda: target.id not in scene.ids(), LET_GO_S, f"{target.id} is let go")
+    scene.until(lambda: target.id not in scene.ids(), TERMINATION_S, f"{target.id} is terminated")
 
 
-def _let_in(scene: Scene, size: int) -> None:
+def _wait_in_service(scene: Scene, size: int) -> None:
     def all_are_in() -> bool:
         found = scene.instances()
         return len(found) == size and all(each.lifecycle == "InService" for each in found)
 
-    scene.until(all_are_in, LET_IN_S, f"{size} instances in service")
+    scene.until(all_are_in, LAUNCH_S, f"{size} instances in service")
 
 
 def hooked(name: str, what: str, do: Callable[[Scene], None], generation: Next = Next.NEVER) -> Case:

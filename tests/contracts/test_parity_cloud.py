@@ -53,7 +53,7 @@ class Simulated:
         self._agent.cloud.groups_unseen = True
 
     def wait_in_a_hook(self, name: InstanceId) -> None:
-        self._sim.let_go(name)
+        self._sim.terminate_with_hook(name)
         self._sim.skip(60)
 
     def hook_was_completed(self, name: InstanceId) -> bool:

@@ -130,7 +130,7 @@ class SimulatedInstance:
         self.client: Metadata = self._agent.clients.metadata
 
     def terminate(self) -> None:
-        self._sim.let_go(self._agent.name)
+        self._sim.terminate_with_hook(self._agent.name)
 
     def reclaim(self, at: datetime) -> None:
         self._sim.interrupt(self._agent.name, (at - self._sim.now).total_seconds())

@@ -149,8 +149,8 @@ def test_a_silent_voter_is_not_added_again() -> None:
 def test_a_leaderless_or_terminating_voter_is_dropped_at_once() -> None:
     example = publishing(a_healthy_three(A), A, B, C)
     assert example.answering(C, status(C, leader=None)).action == PublishRecords(records(A, B))
-    leaving = fleet(instance(A), instance(B), instance(C, lifecycle="Terminating:Wait"))
-    assert example.remembering(fleet=leaving).action == PublishRecords(records(A, B))
+    terminating = fleet(instance(A), instance(B), instance(C, lifecycle="Terminating:Wait"))
+    assert example.remembering(fleet=terminating).action == PublishRecords(records(A, B))
     assert example.remembering(fleet=None).action == NoAction()
 
 

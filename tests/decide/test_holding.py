@@ -92,7 +92,7 @@ CASES: dict[str, tuple[Example, type]] = {
     "restoring": (examples.ready_to_restore(A), BeginTask),
     "recovering": (examples.a_lost_three(A), object),
     "clearing an alarm": (with_inherited_alarm(), Disarm),
-    "leaving": (a_terminating_voter(), RemoveMember),
+    "terminating": (a_terminating_voter(), RemoveMember),
     "transferring leadership": (a_terminating_leader(), MoveLeader),
     "completing the launch": (a_launching_voter(), CompleteHook),
 }
@@ -174,8 +174,8 @@ def test_reports_and_heartbeats_continue() -> None:
     report = FileReport(examples.record(A).generation, examples.empty_report(A))
     assert held(examples.a_lost_three(A)).checks_against(report) == ()
     a_while_ago = NOW - timedelta(seconds=21)
-    leaving = held(a_terminating_voter()).remembering(leaving_since=a_while_ago, heartbeat_at=a_while_ago)
-    assert leaving.action == HeartbeatHook()
+    terminating = held(a_terminating_voter()).remembering(leaving_since=a_while_ago, heartbeat_at=a_while_ago)
+    assert terminating.action == HeartbeatHook()
 
 
 class TestALaunchHook:

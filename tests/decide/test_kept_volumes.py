@@ -174,7 +174,7 @@ class TestRecording:
         assert Reads.VOLUMES not in facts_to_read(*a_stopped_member(B).values)
 
 
-class TestArriving:
+class TestTakingOver:
     def test_the_entry_comes_first_then_the_peer_url_then_the_identity_file_then_the_start(self) -> None:
         example = an_arrived_volume()
         assert example.seeing(volumes=ledger()).action == RecordVolume(replace(taken_over(B, D), at=NOW))
@@ -352,7 +352,7 @@ class TestRetiring:
         assert after(example, example.action, outcome=Outcome.REFUSED).rule == "rest"
 
 
-class TestLeaving:
+class TestHandingOver:
     stopped = after(terminating().seeing(process=EtcdStopped(), local=NOT_ASKED), MOVE)
     leaderless = terminating().seeing(membership=SILENT).remembering(leaderless_since=A_MINUTE_AGO)
 

@@ -110,11 +110,11 @@ class TestDefragmenting:
 
     def test_not_while_an_instance_joins_or_terminates(self) -> None:
         example = databases(500, 100)
-        leaving = examples.fleet(
+        terminating = examples.fleet(
             examples.instance(A), examples.instance(B), examples.instance(C, lifecycle="Terminating:Wait")
         )
         coming = examples.fleet(*(examples.instance(each) for each in (A, B, C, D)))
-        for fleet in (leaving, coming, None):
+        for fleet in (terminating, coming, None):
             assert not isinstance(example.remembering(fleet=fleet).action, BeginTask)
         ended = examples.instance(D, InstanceState.TERMINATED)
         gone = examples.fleet(examples.instance(A), examples.instance(B), examples.instance(C), ended)

@@ -158,9 +158,9 @@ class TestRescue:
         assert_waits(unknown.remembering(proven_lost_at=None, report_failed=True), Blocker.RESCUE)
 
     def test_an_empty_instance_bound_for_the_warm_pool_takes_no_part(self) -> None:
-        pooled = all_terminated().seeing(lifecycle_target="Warmed:Stopped")
-        assert pooled.action == Wait(Blocker.TERMINATING)
-        silent = pooled.seeing(lifecycle_target=TIMEOUT)
+        in_warm_pool = all_terminated().seeing(lifecycle_target="Warmed:Stopped")
+        assert in_warm_pool.action == Wait(Blocker.TERMINATING)
+        silent = in_warm_pool.seeing(lifecycle_target=TIMEOUT)
         assert silent.remembering(pooled=True).action == Wait(Blocker.TERMINATING)
         assert isinstance(task_of(silent), FetchSource)
 
@@ -333,10 +333,10 @@ class TestAnEmptyLog:
         ended = (instance(each, InstanceState.TERMINATED) for each in (A, B, C, E))
         listed = fleet(instance(D, lifecycle="Terminating:Wait"), *ended, desired=0)
         here = Disk(identity(D, generation=2), Data.PRESENT, seeds=frozenset({self.past.sha256}))
-        leaving = self.example().seeing(
+        terminating = self.example().seeing(
             disk=here, fleet=listed, reports=fresh(self.joiner), lifecycle_target="Terminated"
         )
-        example = leaving.remembering(fleet=listed, leaving_since=LONG_AGO, heartbeat_at=NOW)
+        example = terminating.remembering(fleet=listed, leaving_since=LONG_AGO, heartbeat_at=NOW)
         assert example.checked.action == CompleteHook(Transition.TERMINATING)
 
     def test_does_not_block_the_snapshot(self) -> None:
@@ -519,11 +519,11 @@ class TestTheRecord:
         assert isinstance(self.ready.seeing(bucket=BucketUnsound("ignores them", "use S3")).action, AlertOperator)
 
     def test_terminating_instances_are_no_initial_members(self) -> None:
-        leaving = fleet(
+        terminating = fleet(
             *(instance(each, InstanceState.TERMINATED) for each in (A, B, C)),
             *(instance(each, lifecycle="Terminating:Wait") for each in (D, E)),
         )
-        assert_waits(self.ready.seeing(fleet=leaving), Blocker.REPORTS, "terminating")
+        assert_waits(self.ready.seeing(fleet=terminating), Blocker.REPORTS, "terminating")
 
     def test_it_waits_while_two_instances_report_the_same_address(self) -> None:
         twice = fresh(empty_report(D), empty_report(E, peer_url=peer(D)))

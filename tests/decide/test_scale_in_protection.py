@@ -119,8 +119,8 @@ def test_an_unknown_or_launching_instance_changes_nothing() -> None:
     assert degraded(held=None).action == NoAction()
     assert degraded().remembering(fleet=None).action == NoAction()
     assert degraded().remembering(fleet=fleet(instance(A))).action == NoAction()
-    arriving = fleet(instance(A), instance(B, lifecycle="Pending:Wait"), instance(C))
-    assert not isinstance(degraded().remembering(fleet=arriving).decided.action, ProtectFromScaleIn)
+    launching = fleet(instance(A), instance(B, lifecycle="Pending:Wait"), instance(C))
+    assert not isinstance(degraded().remembering(fleet=launching).decided.action, ProtectFromScaleIn)
 
 
 def test_a_terminating_instance_is_not_protected() -> None:

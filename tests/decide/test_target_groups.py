@@ -70,7 +70,7 @@ def serving(*groups: TargetGroup) -> Example:
     return configured(a_healthy_three(B), *groups)
 
 
-def leaving(*groups: TargetGroup, seconds_ago: float = 1, **gone: Any) -> Example:
+def terminating(*groups: TargetGroup, seconds_ago: float = 1, **gone: Any) -> Example:
     """B is terminating."""
     listed = fleet(instance(A), instance(B, lifecycle="Terminating:Wait"), instance(C, **gone))
     example = configured(a_healthy_three(B), *groups).seeing(lifecycle_target="Terminated", answers=answers(A, B, C))
@@ -123,9 +123,9 @@ class TestRegistering:
 
     @for_each(
         groups_not_read=serving().remembering(targets=None),
-        terminating_and_groups_not_read=leaving().remembering(targets=None),
-        terminating=leaving(group(A, C)),
-        just_terminating=leaving(group(A, C), seconds_ago=0),
+        terminating_and_groups_not_read=terminating().remembering(targets=None),
+        terminating=terminating(group(A, C)),
+        just_terminating=terminating(group(A, C), seconds_ago=0),
         standby_learner=standby(group(A, B, C)),
     )
     def test_no_change(self, example: Example) -> None:
@@ -134,24 +134,24 @@ class TestRegistering:
 
 class TestDeregistering:
     def test_before_the_member_leaves(self) -> None:
-        assert leaving(group(A, B, C)).action == DeregisterTarget(GROUP)
-        assert leaving(group(A, C)).action == RemoveMember(MEMBERS[B])
+        assert terminating(group(A, B, C)).action == DeregisterTarget(GROUP)
+        assert terminating(group(A, C)).action == RemoveMember(MEMBERS[B])
 
     def test_only_on_a_read_made_since_the_termination(self) -> None:
         before = NOW - timedelta(seconds=2)
-        assert leaving(group(A, B, C)).remembering(targets_read_at=before).action == RemoveMember(MEMBERS[B])
-        assert leaving(group(A, B, C)).remembering(targets_read_at=None).action == RemoveMember(MEMBERS[B])
+        assert terminating(group(A, B, C)).remembering(targets_read_at=before).action == RemoveMember(MEMBERS[B])
+        assert terminating(group(A, B, C)).remembering(targets_read_at=None).action == RemoveMember(MEMBERS[B])
 
     def test_from_every_group(self) -> None:
-        assert leaving(group(A, C), group(B, C, arn=SECOND)).action == DeregisterTarget(SECOND)
+        assert terminating(group(A, C), group(B, C, arn=SECOND)).action == DeregisterTarget(SECOND)
 
     @pytest.mark.parametrize(
         "example",
         [
-            leaving(group(B)),
-            leaving(group(A, B, C, sick=(A, C))),
-            leaving(group(B, C), lifecycle="Terminating:Wait"),
-            leaving(group(B, C), state=InstanceState.TERMINATED),
+            terminating(group(B)),
+            terminating(group(A, B, C, sick=(A, C))),
+            terminating(group(B, C), lifecycle="Terminating:Wait"),
+            terminating(group(B, C), state=InstanceState.TERMINATED),
         ],
         ids=["alone", "others-unhealthy", "other-terminating", "other-terminated"],
     )
@@ -159,13 +159,13 @@ class TestDeregistering:
         assert example.action == RemoveMember(MEMBERS[B])
 
     def test_only_on_a_recent_listing(self) -> None:
-        unread = leaving(group(A, B, C)).seeing(fleet=TIMEOUT)
+        unread = terminating(group(A, B, C)).seeing(fleet=TIMEOUT)
         assert unread.action == DeregisterTarget(GROUP), "it was read a moment ago"
         assert unread.remembering(fleet_read_at=LONG_AGO).action == Wait(Blocker.UNKNOWN_FACT)
 
     @pytest.mark.parametrize("change", [{"membership": TIMEOUT}, {"local": TIMEOUT}])
     def test_not_on_unknown_facts(self, change: dict[str, Any]) -> None:
-        assert changes_no_target(leaving(group(A, B, C)).seeing(**change))
+        assert changes_no_target(terminating(group(A, B, C)).seeing(**change))
 
     @pytest.mark.parametrize("change", [{"membership": TIMEOUT}, {"local": status(B, leader=None)}])
     def test_not_for_a_temporary_outage(self, change: dict[str, Any]) -> None:
@@ -194,14 +194,14 @@ class TestDeregistering:
         assert changes_no_target(reclaimed(serving(group(A, B, C)), action=SpotAction.STOP))
 
     def test_also_on_hold(self) -> None:
-        held = leaving(group(A, B, C)).seeing(hold=Hold("anna", "looking", LONG_AGO))
+        held = terminating(group(A, B, C)).seeing(hold=Hold("anna", "looking", LONG_AGO))
         assert held.action == DeregisterTarget(GROUP)
         assert held.remembering(targets=(group(A, C),)).rule == "hold"
 
 
 class TestRetries:
-    def test_a_retry_waits_a_minute_and_does_not_delay_leaving(self) -> None:
-        example = leaving(group(A, B, C))
+    def test_a_retry_waits_a_minute_and_does_not_delay_termination(self) -> None:
+        example = terminating(group(A, B, C))
         recently = example.remembering(registering_tried_at={DeregisterTarget(GROUP): NOW - TRY_AGAIN + A_MOMENT})
         assert recently.action == RemoveMember(MEMBERS[B])
         assert example.remembering(registering_tried_at={DeregisterTarget(GROUP): NOW - TRY_AGAIN}).action == (
@@ -211,7 +211,7 @@ class TestRetries:
 
     def test_another_group_and_the_other_direction_do_not_wait(self) -> None:
         tried = {RegisterTarget(GROUP): NOW}
-        assert leaving(group(A, B, C)).remembering(registering_tried_at=tried).action == DeregisterTarget(GROUP)
+        assert terminating(group(A, B, C)).remembering(registering_tried_at=tried).action == DeregisterTarget(GROUP)
         two = serving(group(A), group(A, arn=SECOND)).remembering(registering_tried_at=tried)
         assert two.action == RegisterTarget(SECOND)
 
@@ -228,7 +228,7 @@ class TestSafetyChecks:
     def test_register(self) -> None:
         example = serving(group(A))
         assert example.checks_against(RegisterTarget(GROUP)) == ()
-        assert leaving(group(A)).checks_against(RegisterTarget(GROUP))
+        assert terminating(group(A)).checks_against(RegisterTarget(GROUP))
         assert standby(group(A)).checks_against(RegisterTarget(GROUP))
         assert example.seeing(local=replace(status(B), is_learner=True)).checks_against(RegisterTarget(GROUP))
         assert example.seeing(membership=membership(voter(A), voter(C))).checks_against(RegisterTarget(GROUP))
@@ -236,16 +236,16 @@ class TestSafetyChecks:
             assert example.seeing(**change).checks_against(RegisterTarget(GROUP))
 
     def test_deregister(self) -> None:
-        assert leaving(group(A, B, C)).checks_against(DeregisterTarget(GROUP)) == ()
+        assert terminating(group(A, B, C)).checks_against(DeregisterTarget(GROUP)) == ()
         assert standby(group(A, D)).checks_against(DeregisterTarget(GROUP)) == ()
         assert without_member(group(A, D), minutes=5).checks_against(DeregisterTarget(GROUP)) == ()
         assert without_member(group(A, D), minutes=5).seeing(membership=TIMEOUT).checks_against(DeregisterTarget(GROUP))
         assert serving(group(A, B, C)).checks_against(DeregisterTarget(GROUP)), "a voter that stays"
         silent = serving(group(A, B, C)).seeing(local=TIMEOUT)
         assert silent.checks_against(DeregisterTarget(GROUP)), "a voter whose etcd does not answer"
-        assert leaving(group(B)).checks_against(DeregisterTarget(GROUP)), "the last one"
-        assert leaving(group(A, B), group(B, arn=SECOND)).checks_against(DeregisterTarget(SECOND))
-        assert leaving().remembering(targets=None).checks_against(DeregisterTarget(GROUP))
+        assert terminating(group(B)).checks_against(DeregisterTarget(GROUP)), "the last one"
+        assert terminating(group(A, B), group(B, arn=SECOND)).checks_against(DeregisterTarget(SECOND))
+        assert terminating().remembering(targets=None).checks_against(DeregisterTarget(GROUP))
 
 
 class TestPolling:
@@ -282,9 +282,9 @@ class TestPolling:
     def test_at_once_when_the_member_starts_to_serve_or_terminate(self) -> None:
         assert self.asks(serving().remembering(serving_since=NOW - A_MOMENT), 2)
         assert not self.asks(serving().remembering(serving_since=NOW - A_MOMENT), 1)
-        assert self.asks(leaving(seconds_ago=1), 2)
-        assert not self.asks(leaving(seconds_ago=9), 8)
-        assert self.asks(leaving(seconds_ago=60), 15)
+        assert self.asks(terminating(seconds_ago=1), 2)
+        assert not self.asks(terminating(seconds_ago=9), 8)
+        assert self.asks(terminating(seconds_ago=60), 15)
 
     @pytest.mark.parametrize(("left", "asks"), [(60, True), (59, False)])
     def test_not_shortly_before_aws_reclaims_the_instance(self, left: float, asks: bool) -> None:

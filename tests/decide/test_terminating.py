@@ -97,7 +97,7 @@ def terminating(example: Example, seconds_ago: float = 1) -> Example:
     return example.seeing(lifecycle_target="Terminated").remembering(leaving_since=since, heartbeat_at=since)
 
 
-def leaving(name: InstanceId = B) -> Example:
+def one_terminating(name: InstanceId = B) -> Example:
     """One of three healthy voters is terminating."""
     return terminating(a_healthy_three(name))
 
@@ -110,27 +110,29 @@ def with_standby(example: Example, **changes: Any) -> Example:
 
 class TestAVoter:
     def test_a_follower_removes_itself(self) -> None:
-        assert leaving(B).action == REMOVE_B
+        assert one_terminating(B).action == REMOVE_B
 
     def test_the_termination_must_be_read_in_this_round(self) -> None:
-        assert leaving(B).seeing(lifecycle_target="InService").action == NoAction()
-        unconfirmed = leaving(B).seeing(lifecycle_target=TIMEOUT)
+        assert one_terminating(B).seeing(lifecycle_target="InService").action == NoAction()
+        unconfirmed = one_terminating(B).seeing(lifecycle_target=TIMEOUT)
         assert unconfirmed.action == Wait(Blocker.UNKNOWN_FACT), "only remembered"
         assert unconfirmed.checks_against(REMOVE_B)
 
     def test_the_leader_transfers_leadership_first(self) -> None:
-        assert leaving(A).answering(B, replace(status(B), applied_index=1001)).action == MoveLeader(MEMBERS[B])
+        assert one_terminating(A).answering(B, replace(status(B), applied_index=1001)).action == MoveLeader(MEMBERS[B])
 
     def test_leadership_goes_only_to_a_voter_that_is_not_terminating(self) -> None:
         """Two terminating voters would pass it back and forth."""
         b = instance(B, lifecycle="Terminating:Wait")
-        assert leaving(A).seeing(fleet=fleet(instance(A), b, instance(C))).action == MoveLeader(MEMBERS[C])
-        assert leaving(A).seeing(fleet=fleet(instance(A), b)).action == MoveLeader(MEMBERS[C]), "C is not listed"
+        assert one_terminating(A).seeing(fleet=fleet(instance(A), b, instance(C))).action == MoveLeader(MEMBERS[C])
+        assert one_terminating(A).seeing(fleet=fleet(instance(A), b)).action == MoveLeader(MEMBERS[C]), (
+            "C is not listed"
+        )
         all_three = fleet(instance(A), b, instance(C, lifecycle="Terminating:Wait"))
-        assert leaving(A).seeing(fleet=all_three).action == WAIT
+        assert one_terminating(A).seeing(fleet=all_three).action == WAIT
 
     def test_the_leader_waits_briefly_for_a_fresh_listing(self) -> None:
-        unread = leaving(A).seeing(fleet=TIMEOUT).remembering(fleet_read_at=LONG_AGO)
+        unread = one_terminating(A).seeing(fleet=TIMEOUT).remembering(fleet_read_at=LONG_AGO)
         assert unread.action == Wait(Blocker.UNKNOWN_FACT)
         assert terminating(unread, FLEET_READ_TIME.total_seconds()).action == MoveLeader(MEMBERS[B])
         assert unread.remembering(leaving_since=None).action == MoveLeader(MEMBERS[B])
@@ -138,68 +140,70 @@ class TestAVoter:
 
     def test_leadership_does_not_go_to_a_silent_voter(self) -> None:
         five = membership(*map(voter, (A, B, C, D, E)))
-        example = leaving(A).seeing(membership=five, answers=answers(A, C, D, E, silent=(B,)), fleet=TIMEOUT)
+        example = one_terminating(A).seeing(membership=five, answers=answers(A, C, D, E, silent=(B,)), fleet=TIMEOUT)
         assert terminating(example, 10).remembering(fleet_read_at=LONG_AGO).action == MoveLeader(MEMBERS[C])
 
     def test_it_stays_while_the_quorum_needs_it(self) -> None:
-        assert leaving(B).seeing(answers=answers(A, B, silent=(C,))).action == WAIT
+        assert one_terminating(B).seeing(answers=answers(A, B, silent=(C,))).action == WAIT
 
     def test_a_standby_learner_in_sync_is_promoted_first(self) -> None:
         """The learner's own agent reads the fleet only once a minute."""
-        assert with_standby(leaving(B)).action == PromoteMember(MEMBERS[D])
-        unread = with_standby(leaving(B)).seeing(fleet=THROTTLED).remembering(fleet_read_at=LONG_AGO)
+        assert with_standby(one_terminating(B)).action == PromoteMember(MEMBERS[D])
+        unread = with_standby(one_terminating(B)).seeing(fleet=THROTTLED).remembering(fleet_read_at=LONG_AGO)
         assert unread.action == PromoteMember(MEMBERS[D]), "by an older listing"
 
     def test_no_promotion_if_enough_voters_remain(self) -> None:
         five = membership(*map(voter, (A, B, C, E)), learner(D))
-        enough = with_standby(leaving(B)).seeing(membership=five).answering(E, status(E))
+        enough = with_standby(one_terminating(B)).seeing(membership=five).answering(E, status(E))
         assert enough.action == REMOVE_B
         e_goes = fleet(*map(instance, (A, B, C, D)), instance(E, lifecycle="Terminating:Wait"))
         assert enough.seeing(fleet=e_goes).action == PromoteMember(MEMBERS[D])
 
     def test_a_learner_at_90_percent_of_the_log_is_in_sync(self) -> None:
-        assert with_standby(leaving(B), applied_index=900).action == PromoteMember(MEMBERS[D])
+        assert with_standby(one_terminating(B), applied_index=900).action == PromoteMember(MEMBERS[D])
 
     @pytest.mark.parametrize("changes", [{"applied_index": 899}, {"leader": None}])
     def test_a_learner_out_of_sync_is_not_awaited(self, changes: dict[str, object]) -> None:
-        assert with_standby(leaving(B), **changes).action == REMOVE_B
+        assert with_standby(one_terminating(B), **changes).action == REMOVE_B
 
     def test_the_promotion_has_a_timeout(self) -> None:
-        late = with_standby(terminating(leaving(B), PROMOTION_TIMEOUT.total_seconds()))
+        late = with_standby(terminating(one_terminating(B), PROMOTION_TIMEOUT.total_seconds()))
         assert late.remembering(heartbeat_at=NOW).action == REMOVE_B
-        just_restarted = with_standby(leaving(B)).remembering(leaving_since=None)
+        just_restarted = with_standby(one_terminating(B)).remembering(leaving_since=None)
         assert just_restarted.action == REMOVE_B
 
     def test_once_removed_it_waits_for_etcd_to_exit(self) -> None:
-        assert leaving(B).seeing(membership=membership(voter(A), voter(C))).action == WAIT
+        assert one_terminating(B).seeing(membership=membership(voter(A), voter(C))).action == WAIT
 
     def test_it_waits_while_no_quorum_answers(self) -> None:
-        assert leaving(B).seeing(membership=TIMEOUT).action == Wait(Blocker.QUORUM)
+        assert one_terminating(B).seeing(membership=TIMEOUT).action == Wait(Blocker.QUORUM)
 
 
 class TestSeveralAtOnce:
     """Two of three voters are terminating. The second waits for a replacement voter."""
 
     both_go = fleet(instance(A), *(instance(each, lifecycle="Terminating:Wait") for each in (B, C)))
-    second = leaving(B).seeing(membership=membership(voter(A), voter(B)), answers=answers(A, B), fleet=both_go)
+    second = one_terminating(B).seeing(membership=membership(voter(A), voter(B)), answers=answers(A, B), fleet=both_go)
 
     def test_the_first_leaves_at_once(self) -> None:
         """The group may launch a replacement only after that."""
-        assert leaving(B).seeing(fleet=self.both_go).action == REMOVE_B
+        assert one_terminating(B).seeing(fleet=self.both_go).action == REMOVE_B
 
     def test_only_one_of_them_is_first(self) -> None:
         """Both may read a list of three before either has left."""
-        assert leaving(C).seeing(fleet=self.both_go).action == WAIT
+        assert one_terminating(C).seeing(fleet=self.both_go).action == WAIT
         b_leads = replace(status(C), leader=MEMBERS[B])
-        assert leaving(C).seeing(fleet=self.both_go, local=b_leads).action == RemoveMember(MEMBERS[C]), "it goes last"
-        assert leaving(C).seeing(fleet=self.both_go, local=TIMEOUT).action == WAIT
+        assert one_terminating(C).seeing(fleet=self.both_go, local=b_leads).action == RemoveMember(MEMBERS[C]), (
+            "it goes last"
+        )
+        assert one_terminating(C).seeing(fleet=self.both_go, local=TIMEOUT).action == WAIT
 
     def test_the_order_holds_while_a_zone_is_impaired(self) -> None:
         """EC2 then lists no instances, but describes both by ID."""
         seen = Unlisted(UnknownReason.FAILED, "", FleetDescription(self.both_go.instances, self.both_go.groups))
-        assert leaving(C).seeing(fleet=seen).action == WAIT
-        assert leaving(B).seeing(fleet=seen).action == REMOVE_B
-        leads = leaving(A).seeing(fleet=seen)
+        assert one_terminating(C).seeing(fleet=seen).action == WAIT
+        assert one_terminating(B).seeing(fleet=seen).action == REMOVE_B
+        leads = one_terminating(A).seeing(fleet=seen)
         assert leads.action == WAIT, "no voter can take over leadership"
 
     def test_the_second_waits_for_another_voter(self) -> None:
@@ -234,7 +238,7 @@ class TestSeveralAtOnce:
 class TestConfirmationByTheGroup:
     """IMDS may say `Terminated` although only the root volume is replaced."""
 
-    unread = leaving(B).seeing(fleet=TIMEOUT).remembering(fleet_read_at=LONG_AGO)
+    unread = one_terminating(B).seeing(fleet=TIMEOUT).remembering(fleet_read_at=LONG_AGO)
 
     def test_a_voter_stays_until_the_group_is_read(self) -> None:
         assert self.unread.action == Wait(Blocker.UNKNOWN_FACT)
@@ -278,7 +282,7 @@ class TestALearner:
 
 
 class TestTheOnlyVoter:
-    alone = leaving(A).seeing(membership=membership(voter(A)), answers=answers(A))
+    alone = one_terminating(A).seeing(membership=membership(voter(A)), answers=answers(A))
     scaled_to_zero = fleet(instance(A, lifecycle="Terminating:Wait"), desired=0)
 
     def test_it_waits_for_a_replacement(self) -> None:
@@ -425,19 +429,19 @@ class TestTheTerminationHook:
     @pytest.mark.parametrize(("ago", "beat"), [(0.9, False), (1, True)])
     def test_the_first_heartbeat_comes_after_a_second(self, ago: float, beat: bool) -> None:
         """A previous agent process may have died just before a heartbeat was due."""
-        just_started = terminating(leaving(B), ago).remembering(heartbeat_at=None)
+        just_started = terminating(one_terminating(B), ago).remembering(heartbeat_at=None)
         assert (just_started.action == HeartbeatHook()) is beat
-        of_another_time = terminating(leaving(B), ago).remembering(heartbeat_at=LONG_AGO)
+        of_another_time = terminating(one_terminating(B), ago).remembering(heartbeat_at=LONG_AGO)
         assert (of_another_time.action == HeartbeatHook()) is beat
 
     @pytest.mark.parametrize(("ago", "beat"), [(14, False), (15, True)])
     def test_heartbeats_repeat_every_15_seconds(self, ago: float, beat: bool) -> None:
-        again = terminating(leaving(B), 100).remembering(heartbeat_at=NOW - timedelta(seconds=ago))
+        again = terminating(one_terminating(B), 100).remembering(heartbeat_at=NOW - timedelta(seconds=ago))
         assert (again.action == HeartbeatHook()) is beat
 
     @pytest.mark.parametrize(("ago", "beat"), [(4, False), (5, True)])
     def test_a_failed_heartbeat_is_retried_after_5_seconds(self, ago: float, beat: bool) -> None:
-        late = terminating(leaving(B), 100).remembering(heartbeat_at=A_MINUTE_AGO)
+        late = terminating(one_terminating(B), 100).remembering(heartbeat_at=A_MINUTE_AGO)
         again = late.remembering(heartbeat_tried_at=NOW - timedelta(seconds=ago))
         assert (again.action == HeartbeatHook()) is beat
 
@@ -462,10 +466,10 @@ class TestTheTerminationHook:
         assert timedelta(seconds=30) > HEARTBEAT_EVERY, "Auto Scaling's shortest timeout"
 
     def test_the_safety_check_keeps_an_instance_whose_member_is_still_listed(self) -> None:
-        for example in (leaving(B), terminating(a_stopped_member(B)), terminating(a_learner())):
+        for example in (one_terminating(B), terminating(a_stopped_member(B)), terminating(a_learner())):
             assert example.checks_against(COMPLETE_TERMINATION)
         fenced = Disk(identity(B, Stage.FENCED), Data.PRESENT)
-        assert not leaving(B).seeing(disk=fenced, process=EtcdStopped()).checks_against(COMPLETE_TERMINATION)
+        assert not one_terminating(B).seeing(disk=fenced, process=EtcdStopped()).checks_against(COMPLETE_TERMINATION)
         assert a_new_instance().checks_against(COMPLETE_TERMINATION), "not terminating"
 
 
@@ -483,8 +487,8 @@ class TestCompletingTheLaunch:
 
     def test_a_hook_that_is_still_pending_is_completed_again(self) -> None:
         """An instance passes the hook once into the warm pool, and once into service."""
-        pooled_at = {Transition.LAUNCHING: NOW - COMPLETE_EVERY}
-        assert self.waiting(a_healthy_three(seen_by=B)).remembering(completed=pooled_at).action == COMPLETE_LAUNCH
+        entered_pool_at = {Transition.LAUNCHING: NOW - COMPLETE_EVERY}
+        assert self.waiting(a_healthy_three(seen_by=B)).remembering(completed=entered_pool_at).action == COMPLETE_LAUNCH
 
     def test_termination_from_the_warm_pool_is_completed_at_once(self) -> None:
         ends = self.waiting(a_new_instance(), "Warmed:Terminating:Wait").seeing(lifecycle_target="Warmed:Terminated")
@@ -495,18 +499,18 @@ class TestCompletingTheLaunch:
         )
 
     def test_an_instance_bound_for_the_warm_pool_completes_both_hooks_without_joining(self) -> None:
-        pooled = self.waiting(a_new_instance(), "Warmed:Pending:Wait").seeing(lifecycle_target="Warmed:Stopped")
-        assert pooled.action == CompleteHook(Transition.TERMINATING), "if it comes from its group"
-        asked = pooled.remembering(completed={Transition.TERMINATING: NOW})
+        in_warm_pool = self.waiting(a_new_instance(), "Warmed:Pending:Wait").seeing(lifecycle_target="Warmed:Stopped")
+        assert in_warm_pool.action == CompleteHook(Transition.TERMINATING), "if it comes from its group"
+        asked = in_warm_pool.remembering(completed={Transition.TERMINATING: NOW})
         assert asked.action == COMPLETE_LAUNCH, "and if it is new"
         both = dict.fromkeys(Transition, NOW)
-        assert pooled.remembering(completed=both).action == WAIT
-        assert pooled.seeing(lifecycle_target="InService").checks_against(COMPLETE_LAUNCH)
-        assert pooled.seeing(disk=a_healthy_three().o.disk).checks_against(COMPLETE_LAUNCH)
+        assert in_warm_pool.remembering(completed=both).action == WAIT
+        assert in_warm_pool.seeing(lifecycle_target="InService").checks_against(COMPLETE_LAUNCH)
+        assert in_warm_pool.seeing(disk=a_healthy_three().o.disk).checks_against(COMPLETE_LAUNCH)
 
     def test_a_member_leaves_before_it_returns_to_the_warm_pool(self) -> None:
         """It would be a stopped voter there."""
-        back = leaving(B).seeing(lifecycle_target="Warmed:Stopped")
+        back = one_terminating(B).seeing(lifecycle_target="Warmed:Stopped")
         assert back.action == REMOVE_B
         assert back.checks_against(COMPLETE_LAUNCH)
         slow = back.remembering(leaving_since=A_MINUTE_AGO, heartbeat_at=A_MINUTE_AGO)
@@ -601,17 +605,17 @@ class TestLaunchHeartbeats:
     KEPT = HeartbeatHook(Transition.LAUNCHING)
 
     @staticmethod
-    def arriving(example: Example) -> Example:
+    def launching(example: Example) -> Example:
         return TestCompletingTheLaunch.waiting(example).remembering(launching_since=NOW)
 
     def test_while_its_member_catches_up(self) -> None:
-        learning = self.arriving(a_learner())
+        learning = self.launching(a_learner())
         assert learning.action == self.KEPT
         assert learning.remembering(heartbeat_at=NOW).action != self.KEPT
         assert learning.remembering(heartbeat_at=NOW - HEARTBEAT_EVERY).action == self.KEPT
 
     def test_while_no_quorum_answers(self) -> None:
-        unanswered = self.arriving(a_new_instance()).seeing(membership=TIMEOUT)
+        unanswered = self.launching(a_new_instance()).seeing(membership=TIMEOUT)
         assert unanswered.remembering(unsettled_since=None).action == self.KEPT
         assert unanswered.remembering(unsettled_since=NOW - LAUNCH_TIMEOUT + SECOND).action == self.KEPT
         assert unanswered.remembering(unsettled_since=NOW - LAUNCH_TIMEOUT).action != self.KEPT, (
@@ -619,15 +623,15 @@ class TestLaunchHeartbeats:
         )
 
     def test_while_the_hold_is_unknown(self) -> None:
-        assert self.arriving(a_new_instance()).remembering(hold=TIMEOUT).action == self.KEPT
+        assert self.launching(a_new_instance()).remembering(hold=TIMEOUT).action == self.KEPT
 
     def test_none_if_the_hook_can_be_completed(self) -> None:
-        assert self.arriving(a_healthy_three(seen_by=B)).action == COMPLETE_LAUNCH
+        assert self.launching(a_healthy_three(seen_by=B)).action == COMPLETE_LAUNCH
 
     def test_none_if_another_instance_may_do_better(self) -> None:
-        assert self.arriving(a_new_instance()).action != self.KEPT
-        assert self.arriving(a_learner()).remembering(quick_exits=1).action != self.KEPT
-        hangs = self.arriving(a_learner()).remembering(launching_since=NOW - LAUNCH_TIMEOUT)
+        assert self.launching(a_new_instance()).action != self.KEPT
+        assert self.launching(a_learner()).remembering(quick_exits=1).action != self.KEPT
+        hangs = self.launching(a_learner()).remembering(launching_since=NOW - LAUNCH_TIMEOUT)
         assert hangs.action != self.KEPT, "it never catches up"
 
 
@@ -635,10 +639,12 @@ def test_safety_checks_for_transferring_leadership_and_stopping_etcd() -> None:
     leads = a_healthy_three()
     assert leads.checks_against(MoveLeader(MEMBERS[B]))
     assert leads.checks_against(StopEtcd(StopReason.LEAVE))
-    assert leaving(A).checks_against(MoveLeader(MEMBERS[A])), "to itself"
-    assert with_standby(leaving(A)).checks_against(MoveLeader(MEMBERS[D])), "to a learner"
-    assert leaving(A).seeing(answers=answers(A, B)).checks_against(MoveLeader(MEMBERS[C])), "to one that is silent"
-    assert leaving(A).checks_against(StopEtcd(StopReason.LEAVE)), "there are others"
+    assert one_terminating(A).checks_against(MoveLeader(MEMBERS[A])), "to itself"
+    assert with_standby(one_terminating(A)).checks_against(MoveLeader(MEMBERS[D])), "to a learner"
+    assert one_terminating(A).seeing(answers=answers(A, B)).checks_against(MoveLeader(MEMBERS[C])), (
+        "to one that is silent"
+    )
+    assert one_terminating(A).checks_against(StopEtcd(StopReason.LEAVE)), "there are others"
     gone = fleet(instance(A, InstanceState.RUNNING), desired=0)
     assert TestTheOnlyVoter.alone.seeing(fleet=gone).checks_against(StopEtcd(StopReason.LEAVE)) == ()
 

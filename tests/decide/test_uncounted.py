@@ -66,12 +66,12 @@ def test_the_voter_count_is_kept_while_voters_are_replaced() -> None:
 
 
 @pytest.mark.parametrize(
-    ("voters", "leaving", "wanted"),
+    ("voters", "terminating", "wanted"),
     [(1, 0, 1), (1, 1, 1), (2, 0, 3), (2, 1, 3), (3, 0, 3), (3, 2, 3), (4, 1, 3), (4, 0, 5), (5, 1, 5), (7, 0, 7)],
 )
-def test_the_voter_target_follows_the_current_voters(voters: int, leaving: int, wanted: int) -> None:
+def test_the_voter_target_follows_the_current_voters(voters: int, terminating: int, wanted: int) -> None:
     names = [InstanceId(f"i-{each}") for each in range(voters)]
-    states = ["Terminating:Wait"] * leaving + ["InService"] * (voters - leaving)
+    states = ["Terminating:Wait"] * terminating + ["InService"] * (voters - terminating)
     listed = weighted(
         fleet(*(replace(instance(A), id=name, lifecycle=state) for name, state in zip(names, states, strict=True)))
     )

@@ -162,7 +162,7 @@ def test_the_terminating_hook_goes_with_its_group(applied: Terraform) -> None:
     assert [each["lifecycle_transition"] for each in hooks] == ["autoscaling:EC2_INSTANCE_LAUNCHING"]
 
 
-def test_the_groups_let_go_of_a_load_balancer_before_it_is_deleted(applied: Terraform) -> None:
+def test_the_groups_detach_from_a_load_balancer_before_it_is_deleted(applied: Terraform) -> None:
     """With `load_balancer = false` on a live cluster: terraform orders the two by this mark in its state."""
     state = json.loads((applied.folder / "terraform.tfstate").read_text())
     (targets,) = [each for each in state["resources"] if each["type"] == "aws_lb_target_group"]

@@ -40,11 +40,11 @@ def test_members_move_with_their_volumes_which_outlive_destroy(blocks: Blocks, t
         assert list(volumes.values()) == ["in-use"] * 3
         assert lab.etcdctl("put", "key", "value").returncode == 0
 
-        leaving = lab.instances()[0].id
+        terminating = lab.instances()[0].id
         lab.aws("autoscaling").terminate_instance_in_auto_scaling_group(
-            InstanceId=leaving, ShouldDecrementDesiredCapacity=False
+            InstanceId=terminating, ShouldDecrementDesiredCapacity=False
         )
-        wait_until(lambda: not lab.instance(leaving).living, 120, "the handover")
+        wait_until(lambda: not lab.instance(terminating).living, 120, "the handover")
         assert {each.id for each in wait_whole(lab, 3, 120)} == members
         assert (kept_volumes(lab), denials(lab)) == (volumes, [])
 

@@ -68,18 +68,18 @@ def test_targets_follow_the_voters_with_exactly_the_printed_policy(make_lab: Mak
     wait_until(lambda: len(voters(lab) or ()) == 3 and registered(lab, group) == voters(lab), 60, "three targets")
     wait_until(lambda: len(member_list(lab) or ()) == 4, 30, "a standby learner, which is no target")
     first, learner = voters(lab) or set(), {each.id for each in lab.instances()} - (voters(lab) or set())
-    leaving = next(each for each in lab.instances() if each.id in first)
-    since = log_size(leaving)
-    terminate_in_group(lab, leaving)
-    wait_until(lambda: leaving.id not in registered(lab, group), 20, "its deregistration", every_s=0.05)
-    assert leaving.id in (voters(lab) or set()), "its member serves on"
-    wait_gone(lab, leaving)
+    terminating = next(each for each in lab.instances() if each.id in first)
+    since = log_size(terminating)
+    terminate_in_group(lab, terminating)
+    wait_until(lambda: terminating.id not in registered(lab, group), 20, "its deregistration", every_s=0.05)
+    assert terminating.id in (voters(lab) or set()), "its member serves on"
+    wait_gone(lab, terminating)
     wait_until(
         lambda: registered(lab, group) == voters(lab) and learner <= registered(lab, group),
         60,
         "the promoted learner as a target",
     )
-    steps = [each["action"] for each in actions(leaving, since) if each["action"] != "HeartbeatHook"]
+    steps = [each["action"] for each in actions(terminating, since) if each["action"] != "HeartbeatHook"]
     assert steps[0] == "DeregisterTarget"
     refused = [call for call in lab.calls() if call["status"] == 403]
     assert refused == []
@@ -95,10 +95,10 @@ def test_a_terminating_instance_is_not_ready_while_its_member_still_serves(make_
     settings = {**QUICK, "timing": {**QUICK["timing"], "drain": "5s"}}
     lab = make_lab(settings=settings, pace=PACE, terminate_hook_s=60)
     wait_whole(lab, 3)
-    leaving = lab.instances()[0]
-    wait_until(lambda: ready(leaving), 20, "/readyz to pass")
-    terminate_in_group(lab, leaving)
-    wait_until(lambda: not ready(leaving), 5, "/readyz to fail", every_s=0.05)
-    assert leaving.id in {each.id for each in lab.instances() if each.etcd_pids}, "its etcd serves on"
-    wait_gone(lab, leaving)
+    terminating = lab.instances()[0]
+    wait_until(lambda: ready(terminating), 20, "/readyz to pass")
+    terminate_in_group(lab, terminating)
+    wait_until(lambda: not ready(terminating), 5, "/readyz to fail", every_s=0.05)
+    assert terminating.id in {each.id for each in lab.instances() if each.etcd_pids}, "its etcd serves on"
+    wait_gone(lab, terminating)
     wait_whole(lab, 3)

@@ -1,4 +1,4 @@
-"""On hold, joins, removals, leaving, upkeep and recovery wait for the release. No acknowledged write is lost."""
+"""On hold, joins, removals, terminations, upkeep and recovery wait for the release. No acknowledged write is lost."""
 
 from __future__ import annotations
 
@@ -134,10 +134,10 @@ def test_every_change_waits_for_the_release(make_lab: MakeLab) -> None:
     wait_in_service(lab, 3)
     fleet = Held(lab)
     with Writer(lab) as writer:
-        leaver = a_follower(lab)
+        terminating = a_follower(lab)
         with fleet.held("leaving", "leave"):
-            terminate_in_group(lab, leaver)
-        until(lambda: is_gone(lab, leaver), "the instance is terminated")
+            terminate_in_group(lab, terminating)
+        until(lambda: is_gone(lab, terminating), "the instance is terminated")
         wait_in_service(lab, 3)
 
         with fleet.held("joining", "join"):
@@ -190,8 +190,8 @@ def short(make_lab: MakeLab) -> Held:
     return Held(lab)
 
 
-def outlive_their_hooks(lab: Lab, *leaving: Instance) -> None:
-    ids = {each.id for each in leaving}
+def outlive_their_hooks(lab: Lab, *terminating: Instance) -> None:
+    ids = {each.id for each in terminating}
     stays(lambda: ids <= {each.id for each in lab.instances()}, OUTLIVES_S, "the instances keep running")
     assert {each.lifecycle for each in lab.instances() if each.id in ids} == {"Terminating:Wait"}
 

@@ -289,24 +289,24 @@ def test_a_released_agent_that_starts_after_the_end_of_all_instances_proves_no_l
     assert outage.load.missing(the_leader(lab).address) == []
 
 
-# ---- orderly leaving -------------------------------------------------------------------------------------------------
+# ---- orderly termination ---------------------------------------------------------------------------------------------
 
 
 @pytest.mark.long
 def test_a_terminating_leader_hands_over_its_leadership_and_then_its_volume(make_lab: MakeLab) -> None:
     lab = kept_lab(make_lab, **HOOKS)
-    before, leaving = members_by_volume(lab), the_leader(lab)
+    before, terminating = members_by_volume(lab), the_leader(lab)
     with under_load(lab) as load:
-        terminate_in_group(lab, leaving)
-        wait_gone(lab, leaving, WITHIN_S)
+        terminate_in_group(lab, terminating)
+        wait_gone(lab, terminating, WITHIN_S)
         wait_settled(lab)
         load.grows()
     assert_nothing_lost(lab, load)
     assert members_by_volume(lab) == before
     steps = ("MoveLeader", "StopEtcd", "HandOverVolume", "RemoveMember")
-    done = [each["action"] for each in actions(leaving) if each["action"] in steps]
+    done = [each["action"] for each in actions(terminating) if each["action"] in steps]
     assert list(dict.fromkeys(done)) == ["MoveLeader", "StopEtcd", "HandOverVolume"]
-    last = calls_of(lab, leaving, "DetachVolume", "CompleteLifecycleAction")[-2:]
+    last = calls_of(lab, terminating, "DetachVolume", "CompleteLifecycleAction")[-2:]
     assert last == ["DetachVolume", "CompleteLifecycleAction"]
     assert len(volumes(lab)) == 3
 
@@ -381,11 +381,11 @@ def test_a_member_waits_for_a_stuck_attachment_and_then_moves(make_lab: MakeLab)
 @pytest.mark.long
 def test_a_stuck_detach_does_not_hold_the_terminating_instance(make_lab: MakeLab) -> None:
     lab = kept_lab(make_lab, **HOOKS)
-    leaving = a_follower(lab)
+    terminating = a_follower(lab)
     with under_load(lab) as load:
         with lab.refusing("stuck-detaching"):
-            terminate_in_group(lab, leaving)
-            wait_gone(lab, leaving, 400)
+            terminate_in_group(lab, terminating)
+            wait_gone(lab, terminating, 400)
         wait_settled(lab)
         load.grows()
     assert_nothing_lost(lab, load)

@@ -132,7 +132,7 @@ def test_a_whole_life_with_exactly_the_printed_policy(make_lab: MakeLab) -> None
         "s3:DeleteObjects",  # chunks that are over a minute old
         "autoscaling:DescribeWarmPool",  # groups that have one
         "autoscaling:DescribeScalingActivities",  # members whose instances EC2 has forgotten
-        "autoscaling:RecordLifecycleActionHeartbeat",  # leaving that takes longer than 20 s
+        "autoscaling:RecordLifecycleActionHeartbeat",  # a termination that takes longer than 20 s
     }
     assert wanted - made <= seldom
 

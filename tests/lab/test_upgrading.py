@@ -41,7 +41,7 @@ from tests.lab.watching import Watch
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 IMAGES = {line: f"ami-{line.replace('.', ''):0>17}" for line in (*LINES, "3.6.2")}
-LET_IN_S = 90.0
+LAUNCH_S = 90.0
 FRESH_FOR_LONG = ("--set", "snapshots.interval=5m")
 """With the lab's interval of seconds, a snapshot may grow old between two commands."""
 
@@ -89,7 +89,7 @@ def refresh(lab: Lab, line: str) -> None:
     leading = the_leader(lab)
     for each in sorted(lab.instances(), key=lambda each: each.id != leading.id):
         lab.scale(4)
-        wait_until(lambda: in_service(lab, 4), LET_IN_S, "the new instance in service")
+        wait_until(lambda: in_service(lab, 4), LAUNCH_S, "the new instance in service")
         terminate_and_wait(lab, each, smaller=True)
         wait_whole(lab, 3)
 

@@ -25,7 +25,7 @@ def test_the_table_has_every_state_of_the_api_and_no_other() -> None:
 
 
 @pytest.mark.parametrize(
-    ("state", "leaves", "pooled"),
+    ("state", "leaves", "in_warm_pool"),
     [
         ("Pending:Wait", False, False),
         ("InService", False, False),
@@ -48,11 +48,14 @@ def test_the_table_has_every_state_of_the_api_and_no_other() -> None:
         ("Terminating:Soon", False, False),
     ],
 )
-def test_which_states_are_leaving_or_in_the_warm_pool(state: str, leaves: bool, pooled: bool) -> None:
+def test_which_states_are_terminating_or_in_the_warm_pool(state: str, leaves: bool, in_warm_pool: bool) -> None:
     """The last state is invented: nothing follows from a state that AWS adds later."""
-    assert ((phase_of(state) in TERMINATING_OR_IN_WARM_POOL), (phase_of(state) in IN_WARM_POOL)) == (leaves, pooled)
+    assert ((phase_of(state) in TERMINATING_OR_IN_WARM_POOL), (phase_of(state) in IN_WARM_POOL)) == (
+        leaves,
+        in_warm_pool,
+    )
     found = instance(A, lifecycle=state)
-    assert (found.terminating_or_in_warm_pool, found.in_warm_pool) == (leaves, pooled)
+    assert (found.terminating_or_in_warm_pool, found.in_warm_pool) == (leaves, in_warm_pool)
 
 
 def test_a_missing_state_has_no_phase() -> None:

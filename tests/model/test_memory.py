@@ -200,12 +200,12 @@ class TestLifecycle:
         ("target", "listing", "since"),
         [(TIMEOUT, TIMEOUT, NOW), ("Terminated", HEALTHY.o.fleet, NOW), ("InService", HEALTHY.o.fleet, None)],
     )
-    def test_leaving_lasts_until_imds_says_otherwise(self, target: object, listing: object, since: object) -> None:
-        leaving = after(EMPTY, lifecycle_target="Terminated")
-        assert after(leaving, now=LATER, lifecycle_target=target, fleet=listing).lifecycle.leaving_since == since
+    def test_termination_lasts_until_imds_says_otherwise(self, target: object, listing: object, since: object) -> None:
+        terminating = after(EMPTY, lifecycle_target="Terminated")
+        assert after(terminating, now=LATER, lifecycle_target=target, fleet=listing).lifecycle.leaving_since == since
 
     @pytest.mark.parametrize("target", ["Terminated", TIMEOUT])
-    def test_leaving_restarts_once_after_a_failed_root_volume_replacement(self, target: object) -> None:
+    def test_termination_restarts_once_after_a_failed_root_volume_replacement(self, target: object) -> None:
         replacing = fleet(instance(A, lifecycle="ReplacingRootVolume:Wait"))
         terminating = fleet(instance(A, lifecycle="Terminating:Wait"))
         first = after(EMPTY, fleet=replacing, lifecycle_target="Terminated")

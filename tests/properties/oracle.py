@@ -110,10 +110,10 @@ def is_taken(o: Observation) -> bool:
 
 def is_told_to_go(o: Observation) -> bool:
     """Return whether the group is terminating this instance, or returning it to the warm pool."""
-    return isinstance(o.lifecycle_target, str) and (o.lifecycle_target == "Terminated" or is_pooled(o))
+    return isinstance(o.lifecycle_target, str) and (o.lifecycle_target == "Terminated" or is_in_warm_pool(o))
 
 
-def is_pooled(o: Observation) -> bool:
+def is_in_warm_pool(o: Observation) -> bool:
     return isinstance(o.lifecycle_target, str) and o.lifecycle_target.startswith("Warmed")
 
 
@@ -145,7 +145,7 @@ def _others_have_a_quorum(entry: Member, members: Membership, o: Observation) ->
 
 
 def _does_not_run(entry: Member, o: Observation, memory: Memory) -> bool:
-    """Return whether the local member keeps exiting: twice if damaged or leaving, otherwise eight times."""
+    """Return whether the local member keeps exiting: twice if damaged or terminating, otherwise eight times."""
     identity = identity_of(o)
     if identity is None or identity.member_id != entry.id or isinstance(o.answers.of.get(entry.id), MemberStatus):
         return False
@@ -354,13 +354,13 @@ def completion_is_sound(action: CompleteHook, example: Example) -> None:
     """A terminating instance holds no data that the cluster needs. A launching one is a member, or not needed."""
     o, identity = example.o, identity_of(example.o)
     assert isinstance(o.disk, Disk)
-    if action.transition is Transition.LAUNCHING and is_pooled(o) and o.disk.data is not Data.PRESENT:
+    if action.transition is Transition.LAUNCHING and is_in_warm_pool(o) and o.disk.data is not Data.PRESENT:
         return
-    if action.transition is Transition.LAUNCHING and not is_pooled(o):
+    if action.transition is Transition.LAUNCHING and not is_in_warm_pool(o):
         assert isinstance(o.membership, Membership)
         assert any(is_ours(each, o) for each in o.membership.members) or _is_kept_out(o, o.membership)
         return
-    assert is_pooled(o) is (action.transition is Transition.LAUNCHING)
+    assert is_in_warm_pool(o) is (action.transition is Transition.LAUNCHING)
     assert is_told_to_go(o)
     if isinstance(o.obstacle, StartFailure) and isinstance(o.membership, Membership) and identity is not None:
         assert isinstance(o.process, EtcdStopped)
@@ -419,7 +419,7 @@ def reload_is_sound(o: Observation) -> None:
 
 
 def registering_is_sound(action: RegisterTarget | DeregisterTarget, example: Example) -> None:
-    """Register a voter that stays. Deregister a leaving or non-voting instance only if another target is healthy."""
+    """Register a voter that stays. Deregister a terminating or non-voting instance only if another target is healthy."""
     o, memory = example.o, example.memory
     assert isinstance(o.membership, Membership)
     assert memory.routing.targets is not None, "never read"
@@ -756,7 +756,7 @@ def compaction_is_sound(action: Compact, o: Observation, memory: Memory) -> None
 
 
 def leaves_alone(example: Example) -> bool:
-    """Return whether this instance is leaving, and is the only voter according to its own files."""
+    """Return whether this instance is terminating, and is the only voter according to its own files."""
     o = example.o
     memory = example.memory
     told = loses_its_disk(o) or memory.lifecycle.leaving_since is not None or memory.lifecycle.spot is not None

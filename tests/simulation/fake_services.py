@@ -224,7 +224,7 @@ INSTANCE_ID = re.compile(r"i-[0-9a-f]{4,17}")
 """EC2 answers nothing about other names, such as that of a member that an operator added."""
 
 
-LET_IN = {"Warmed:Pending:Wait": "Warmed:Running", "Pending:Wait": "InService"}
+AFTER_LAUNCH_HOOK = {"Warmed:Pending:Wait": "Warmed:Running", "Pending:Wait": "InService"}
 """The states in which a launching hook waits, and the state that follows each."""
 
 
@@ -261,12 +261,12 @@ class SimCloud(Fake):
 
     def complete_hook(self, transition: Transition) -> None:
         def effect() -> None:
-            pooled = self.machine.lifecycle == "Warmed:Pending:Wait"
-            if transition is Transition.TERMINATING and not pooled:
+            in_warm_pool = self.machine.lifecycle == "Warmed:Pending:Wait"
+            if transition is Transition.TERMINATING and not in_warm_pool:
                 self.sim.complete_hook(self.agent.name)
-            elif self.machine.lifecycle in LET_IN and (not pooled or transition is self.machine.hook):
-                self.sim.promises.at_letting_in(self.machine)
-                self.machine.lifecycle = LET_IN[self.machine.lifecycle]
+            elif self.machine.lifecycle in AFTER_LAUNCH_HOOK and (not in_warm_pool or transition is self.machine.hook):
+                self.sim.promises.at_completing_launch(self.machine)
+                self.machine.lifecycle = AFTER_LAUNCH_HOOK[self.machine.lifecycle]
 
         self.write(effect)
 

@@ -94,7 +94,7 @@ def an_instance_is_terminated(sim: MixedSim, operator: Operator, by: Agent) -> N
 
 def an_instance_is_replaced_with_a_hook(sim: MixedSim, operator: Operator, by: Agent) -> None:
     name = _an_instance(sim, by).id
-    sim.let_go(name)
+    sim.terminate_with_hook(name)
     sim.time_out(name, 120)
     sim.launch(after=sim.random.uniform(0, 30))
 

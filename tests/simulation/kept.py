@@ -76,7 +76,7 @@ class KeptSim(Sim):
     def _attach(self, machine: Machine) -> None:
         if machine.id not in self.attaching or not machine.up:
             return
-        if machine.leaving:
+        if machine.terminating_or_losing_data:
             self.complete_hook(machine.id)
             return
         wanted = [each for each in sorted(self.holders) if self._is_wanted(each, machine.zone)]
@@ -199,16 +199,16 @@ class KeptPromises(Promises):
             raise Broken(f"{machine.id} starts on {machine.volume}, whose last entry is {entry}")
 
     def at_stop(self, machine: Machine) -> None:
-        if machine.volume is None or not (machine.leaving or self._has_only_imds(machine)):
+        if machine.volume is None or not (machine.terminating_or_losing_data or self._has_only_imds(machine)):
             super().at_stop(machine)
 
     def at_replacement(self, machine: Machine) -> None:
         if machine.data is not None or machine.running:
             super().at_replacement(machine)
 
-    def at_letting_go(self, machine: Machine) -> None:
+    def at_completing_termination(self, machine: Machine) -> None:
         if machine.volume is None or machine.running:
-            super().at_letting_go(machine)
+            super().at_completing_termination(machine)
 
     def may_be_set_aside(self, machine: Machine, doing: str) -> None:
         identity = machine.identity
@@ -219,7 +219,7 @@ class KeptPromises(Promises):
     def _ends_in_the_bucket(self, machine: Machine, data: DataDir) -> bool:
         """Parked members cannot bring the generation back, even with this one."""
         record = self.sim.record_of(data.lineage)
-        if record is None or machine.running or not machine.leaving or self._unsaved(data):
+        if record is None or machine.running or not machine.terminating_or_losing_data or self._unsaved(data):
             return super()._ends_in_the_bucket(machine, data)
         may_start = [each for each in (*self.disks(record), machine) if not self._is_parked(each)]
         return super()._ends_in_the_bucket(machine, data) or not self.sim.raft.could_elect(

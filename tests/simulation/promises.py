@@ -234,7 +234,9 @@ class Promises:
         if machine.data is None or _is_fenced(machine):
             self.may_be_set_aside(machine, "stops")
             return
-        if machine.leaving and {each.id for each in machine.data.lineage.voters} == {machine.data.member}:
+        if machine.terminating_or_losing_data and {each.id for each in machine.data.lineage.voters} == {
+            machine.data.member
+        }:
             return
         if machine.issued is not None and machine.trusts != frozenset(machine.issued.authorities.trusted):
             return  # a restart in place; `they_believe_each_other` and the tests check the rest
@@ -303,7 +305,7 @@ class Promises:
         ]
         if late and any(self.sim.is_fresh(each) for each in holders):
             return
-        if by in holders and by.id == entry.name and (by.leaving or self._has_only_imds(by)):
+        if by in holders and by.id == entry.name and (by.terminating_or_losing_data or self._has_only_imds(by)):
             return  # a terminating member removes itself
         if any(each.data and each.data.unfit and each.id == entry.name and each is by for each in holders):
             return  # etcd cannot run on its data
@@ -357,15 +359,15 @@ class Promises:
         if not self.sim.targets[group] - {machine.id}:
             raise Broken(f"{machine.id} was the last target of {group}")
 
-    def at_letting_in(self, machine: Machine) -> None:
+    def at_completing_launch(self, machine: Machine) -> None:
         """Check a completed launching hook. An instance that enters the warm pool will be stopped."""
-        if machine.leaving:
-            self.at_letting_go(machine)
+        if machine.terminating_or_losing_data:
+            self.at_completing_termination(machine)
 
     def at_replacing_the_root(self, machine: Machine) -> None:
         """Check that a voter reboots only as a follower while all other voters serve, and that no data is lost."""
         if machine.on_root:
-            self.at_letting_go(machine)
+            self.at_completing_termination(machine)
         data = machine.data
         if data is None or data.member not in {each.id for each in data.lineage.voters} or not self.no_other_faults:
             return
@@ -375,7 +377,7 @@ class Promises:
         if others and self.sim.leader(data.lineage) == data.member:
             raise Broken(f"{machine.id} reboots, and leads")
 
-    def at_letting_go(self, machine: Machine) -> None:
+    def at_completing_termination(self, machine: Machine) -> None:
         """Check that the disk is no longer needed: its member is fenced or removed, or the bucket has its writes."""
         data = machine.data
         if data is None or _is_fenced(machine) or data.lineage.superseded_at is not None or machine.cannot_be_rescued:
@@ -391,7 +393,7 @@ class Promises:
 
 def _goes(machine: Machine) -> bool:
     """Return whether its group terminates it or AWS reclaims it."""
-    return machine.leaving or (machine.notice is not None and machine.notice.is_termination)
+    return machine.terminating_or_losing_data or (machine.notice is not None and machine.notice.is_termination)
 
 
 def _is_fenced(machine: Machine) -> bool:

@@ -173,7 +173,10 @@ def _check_final_state(sim: Sim, walk: Walk) -> None:
 
 def _check_archive(sim: Sim) -> None:
     """Check that the log archive works again. A snapshot does not count while a clock is behind the last rollback."""
-    if not any(each.shipper and each.name in sim.voters() and not each.machine.leaving for each in sim.agents.values()):
+    if not any(
+        each.shipper and each.name in sim.voters() and not each.machine.terminating_or_losing_data
+        for each in sim.agents.values()
+    ):
         return
     rollbacks = [series.rolled_back_at for _, series in sim.archive_promises.series if series.rolled_back_at]
     if any(sim.now + each.machine.skew < at for each in sim.agents.values() for at in rollbacks):

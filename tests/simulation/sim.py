@@ -173,7 +173,7 @@ class Sim:
         machine.lifecycle, machine.told_at = "Terminating:Wait", machine.told_at or self.now
         self.tell(f"{name} is terminating")
 
-    def let_go(self, name: InstanceId, early: float = 0.0, other_hook: float = 0.0) -> None:
+    def terminate_with_hook(self, name: InstanceId, early: float = 0.0, other_hook: float = 0.0) -> None:
         """Begin termination with a lifecycle hook that waits for the agent.
 
         IMDS announces it `early` seconds before the hook waits. A third-party hook keeps the instance for `other_hook`
@@ -221,9 +221,9 @@ class Sim:
 
     def set_unhealthy(self, name: InstanceId) -> None:
         """Let the group terminate the instance, with a hook, and launch another."""
-        if not self.machines[name].leaving:
+        if not self.machines[name].terminating_or_losing_data:
             self.promises.at_replacement(self.machines[name])
-            self.let_go(name)
+            self.terminate_with_hook(name)
             self.launch()
 
     def replace_root(self, name: InstanceId, target: Callable[[], str | None] | None = None) -> None:
@@ -262,7 +262,7 @@ class Sim:
             machine.lifecycle = "Warmed:Terminating:Proceed"
         if machine.lifecycle != "Terminating:Wait":
             return
-        self.promises.at_letting_go(machine)
+        self.promises.at_completing_termination(machine)
         if machine.may_go:
             return
         machine.may_go = True

@@ -23,7 +23,7 @@ def test_all_instances_terminate_and_no_write_is_lost(begin: Begin, seed: int, s
     acknowledged = sim.acknowledged()
     sim.desired = 0
     for name in sim.live():
-        sim.let_go(name)
+        sim.terminate_with_hook(name)
     sim.run_until(lambda: not any(each.exists for each in sim.machines.values()), within=WITHIN)
     sim.desired = 3
     replace_the_lost(sim)
@@ -38,11 +38,11 @@ def test_a_removed_member_completes_its_hook_without_a_quorum(begin: Begin, seed
     acknowledged, last = sim.acknowledged(), sim.leader_agent().name
     followers, sim.desired = [each for each in sim.live() if each != last], 0
     for name in followers:
-        sim.let_go(name)
+        sim.terminate_with_hook(name)
         sim.run_until(lambda name=name: name not in sim.voters(), within=WITHIN)  # type: ignore[misc]
         sim.isolate(name)
     sim.run_until(lambda: not any(sim.machines[each].exists for each in followers), within=WITHIN)
-    sim.let_go(last)
+    sim.terminate_with_hook(last)
     sim.run_until(lambda: not sim.machines[last].exists, within=WITHIN)
     sim.desired = 3
     replace_the_lost(sim)
@@ -57,7 +57,7 @@ def test_a_member_never_serves_after_completing_its_hook(begin: Begin, seed: int
     sim = whole(begin, seed, 1)
     name = sim.live()[0]
     sim.desired = 0
-    sim.let_go(name, other_hook=ANOTHER_HOOK)
+    sim.terminate_with_hook(name, other_hook=ANOTHER_HOOK)
     sim.run_until(lambda: sim.machines[name].may_go, within=WITHIN)
     if meanwhile == "held":
         sim.hold()
@@ -83,7 +83,7 @@ def test_a_hold_in_the_middle_of_the_last_save_keeps_the_cluster(begin: Begin, s
     sim = whole(begin, seed, 1)
     sim.run(40)
     name, sim.desired = sim.live()[0], 0
-    sim.let_go(name)
+    sim.terminate_with_hook(name)
     sim.run_until(lambda: isinstance(sim.agents[name].task_runner.work, TaskRunning), within=WITHIN)
     sim.hold()
     sim.run(60)
@@ -107,7 +107,7 @@ def test_an_idle_fleet_whose_clocks_were_ahead_goes_to_zero_as_soon(begin: Begin
         sim.set_clock(name, 0)
     sim.desired = 0
     for name in sim.live():
-        sim.let_go(name)
+        sim.terminate_with_hook(name)
     sim.run_until(lambda: not any(each.exists for each in sim.machines.values()), within=WITHIN)
     (last,) = set(snapshots(sim)) - set(scheduled)
     sim.raft.idle, sim.desired = False, 3

@@ -242,7 +242,7 @@ def test_a_group_that_is_emptied_leaves_the_old_members_with_their_quorum(mixed:
     sim, _ = before(mixed, "adopt --finish")
     sim.desired = 0
     for name in sim.live():
-        sim.let_go(name)
+        sim.terminate_with_hook(name)
     sim.run_until(lambda: not sim.live(), within=WITHIN)
     assert sim.voters() == [each.id for each in sim.unmanaged]
     assert sim.leader(sim.current()) is not None

@@ -48,7 +48,7 @@ def test_a_terminating_voter_leaves_although_heartbeats_fail(begin: Begin, seed:
     name = a_follower(sim)
     other = next(each for each in sim.live() if each not in (name, the_leader(sim)))
     sim.freeze_etcd(other)
-    sim.let_go(name)
+    sim.terminate_with_hook(name)
     sim.run(400)
     sim.thaw_etcd(other)
     sim.run_until(lambda: name not in sim.voters(), within=120)
@@ -79,7 +79,7 @@ def test_the_last_log_is_rescued_although_heartbeats_fail(begin: Begin, seed: in
     for each in silent:
         sim.freeze_etcd(each)
     fail_to_heartbeat(sim)
-    sim.let_go(survivor)
+    sim.terminate_with_hook(survivor)
     for _ in range(3):
         sim.launch()
     sim.run(400)
@@ -94,7 +94,7 @@ def test_the_second_of_two_waits_for_a_replacement(begin: Begin, seed: int, trou
     sim = whole(begin, seed)
     going = sim.live()[:2]
     for name in going:
-        sim.let_go(name, early=60 if trouble.startswith("a load") else 0)
+        sim.terminate_with_hook(name, early=60 if trouble.startswith("a load") else 0)
         if trouble.startswith("ec2"):
             sim.agents[name].faults.down = {"ec2"}
             sim.after(20, partial(setattr, sim.agents[name].faults, "down", set()))
@@ -124,7 +124,7 @@ def test_a_missing_launching_hook_does_not_affect_the_terminating_one(begin: Beg
     sim.run(3600)
     going = sim.live()[:2]
     for name in going:
-        sim.let_go(name)
+        sim.terminate_with_hook(name)
         sim.agents[name].faults.down = {"ec2"}
         sim.after(20, partial(setattr, sim.agents[name].faults, "down", set()))
         sim.launch(after=90)
@@ -138,7 +138,7 @@ def test_an_aws_timeout_is_not_taken_for_a_refused_heartbeat(begin: Begin, seed:
     sim = whole(begin, seed)
     going = sim.live()[:2]
     for name in going:
-        sim.let_go(name)
+        sim.terminate_with_hook(name)
         sim.time_out(name, 600)
         sim.launch(after=120)
     sim.run(20)

@@ -27,7 +27,7 @@ def lose_one(sim: Sim) -> None:
 
 
 def tell_one_to_leave(sim: Sim) -> None:
-    sim.let_go(sim.live()[0])
+    sim.terminate_with_hook(sim.live()[0])
     sim.launch()
 
 

@@ -154,7 +154,7 @@ def test_instances_that_terminate_together_move_one_at_a_time(kept: Kept, has_ha
     members, old, sim.has_handover_unit = set(sim.current().members), sim.live(), has_handover_unit
     never_loses_the_quorum(sim)
     for each in old:
-        sim.let_go(each)
+        sim.terminate_with_hook(each)
     for _ in old:
         sim.launch(after=40)
     comes_to_rest(sim, *old)
@@ -166,7 +166,7 @@ def test_scaling_to_zero_fences_nothing(kept: Kept) -> None:
     sim = kept(0)
     old, sim.desired = sim.live(), 0
     for each in old:
-        sim.let_go(each)
+        sim.terminate_with_hook(each)
     sim.run_until(lambda: not sim.live(), within=60)
     assert all(sim.machines[each].data is not None and not sim.machines[each].quarantine for each in old)
     sim.desired = 3
@@ -179,12 +179,12 @@ def test_scaling_to_zero_fences_nothing(kept: Kept) -> None:
 def test_a_mixed_cluster_scales_to_zero_and_back(kept: Kept, seed: int) -> None:
     sim = kept(seed)
     first, sim.keeps = sim.live()[0], False
-    sim.let_go(first)
+    sim.terminate_with_hook(first)
     sim.launch(after=10)
     comes_to_rest(sim, first)
     sim.desired = 0
     for each in sim.live():
-        sim.let_go(each)
+        sim.terminate_with_hook(each)
     sim.run_until(lambda: not sim.live(), within=180)
     sim.desired, sim.keeps = 3, True
     replace_the_lost(sim)
@@ -196,7 +196,7 @@ def test_scaling_in_retires_the_surplus_volumes(kept: Kept) -> None:
     sim = kept(0, 5)
     surplus, sim.desired = sim.live()[3:], 3
     for each in surplus:
-        sim.let_go(each)
+        sim.terminate_with_hook(each)
     comes_to_rest(sim, *surplus)
     assert in_use(sim) == {sim.volume_of(InstanceId(each)) for each in sim.voters()}
 
@@ -211,7 +211,7 @@ def test_a_refresh_goes_from_one_way_to_the_other_and_back(kept: Kept, launches_
             if launches_first:
                 sim.launch()
                 sim.run(60)
-            sim.let_go(old)
+            sim.terminate_with_hook(old)
             if not launches_first:
                 sim.launch(after=30)
             comes_to_rest(sim, old)
@@ -256,7 +256,7 @@ def test_an_instance_ends_between_any_two_steps_of_a_move(kept: Kept, who: str, 
     old = next(each for each in sim.live() if each != leader)
     if who == "retires":
         sim.zones.remove(sim.machines[old].zone)
-    sim.let_go(old)
+    sim.terminate_with_hook(old)
     new = sim.launch(after=15)
     victim = {"leaves": old, "arrives": new, "retires": leader}[who]
     sim.run_until(lambda: victim in sim.agents, within=120)

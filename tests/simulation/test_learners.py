@@ -125,7 +125,7 @@ def test_a_removed_member_whose_peers_were_all_replaced_rejoins_or_terminates(
         sim.run_until(lambda: len(sim.voters()) == 3 and set(sim.voters()) <= {*sim.live()}, within=300)
     sim.reboot(away)
     if told_to_go:
-        sim.let_go(away)
+        sim.terminate_with_hook(away)
         sim.run_until(lambda: not sim.machines[away].exists, within=120)
     else:
         sim.run_until(lambda: sim.learners() == [away] and sim.whole(), within=120)

@@ -142,7 +142,7 @@ def test_a_serving_member_completes_its_hook(begin: Begin) -> None:
     sim.raft.idle = True
     sim.run(600)
     with pytest.raises(Broken, match="completes its hook while it serves"):
-        sim.promises.at_letting_go(one_of(sim))
+        sim.promises.at_completing_termination(one_of(sim))
 
 
 def test_an_etcd_trusts_no_authority(begin: Begin) -> None:

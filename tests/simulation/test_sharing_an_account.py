@@ -45,7 +45,7 @@ def test_web_servers_change_neither_the_number_of_voters_nor_the_way_to_zero(see
     assert (len(sim.voters()), len(sim.learners())) == (3, 1)
     sim.desired = 0
     for name in list(sim.agents):
-        sim.let_go(name)
+        sim.terminate_with_hook(name)
     sim.run_until(lambda: not sim.agents, within=180)
 
 

@@ -117,7 +117,7 @@ def test_a_snapshot_follows_an_interrupted_upload(begin: Begin, seed: int) -> No
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_retention_lets_go_only_behind_newer_ones(begin: Begin, seed: int) -> None:
+def test_retention_deletes_only_behind_newer_ones(begin: Begin, seed: int) -> None:
     """`promises` checks each deletion. This test checks that some happen, and what stays."""
     sim = whole(begin, seed)
     for agent in sim.agents.values():

@@ -51,12 +51,12 @@ def test_targets_follow_the_voters(begin: Begin, seed: int) -> None:
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_terminating_voter_deregisters_before_it_leaves(begin: Begin, seed: int) -> None:
     sim = balanced(begin, seed)
-    leaving = sim.random.choice(sim.live())
+    terminating = sim.random.choice(sim.live())
     sim.launch()
-    sim.let_go(leaving)
-    sim.run_until(lambda: leaving not in registered(sim), within=60)
-    assert leaving in sim.voters()
-    sim.run_until(lambda: not sim.machines[leaving].exists and all_voters_are_targets(sim), within=240)
+    sim.terminate_with_hook(terminating)
+    sim.run_until(lambda: terminating not in registered(sim), within=60)
+    assert terminating in sim.voters()
+    sim.run_until(lambda: not sim.machines[terminating].exists and all_voters_are_targets(sim), within=240)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -87,7 +87,7 @@ def test_all_that_leave_at_once_stay_targets_until_others_serve(begin: Begin, se
     sim = balanced(begin, seed)
     before = sim.live()
     for each in before:
-        sim.let_go(each)
+        sim.terminate_with_hook(each)
     sim.run(30)
     assert registered(sim) >= {each for each in before if each in sim.voters()}
     for _ in before:
@@ -101,7 +101,7 @@ def test_all_that_leave_while_ec2_is_silent_stay_targets(begin: Begin, seed: int
     set_faults(sim, refuse={"ec2"})
     sim.run(60)  # what was last read is old by now
     for each in sim.live():
-        sim.let_go(each)
+        sim.terminate_with_hook(each)
     sim.run(60)
     assert registered(sim) >= set(sim.voters())
 
@@ -122,10 +122,10 @@ def test_a_failing_load_balancer_api_blocks_nothing_and_is_called_rarely(begin: 
     sim = balanced(begin, seed)
     set_faults(sim, refuse={"elbv2"})
     assert sum(calls_during(sim, 600, "elbv2")) <= 3 * (600 / 15 + 1)
-    leaving = sim.random.choice(sim.live())
+    terminating = sim.random.choice(sim.live())
     sim.launch()
-    sim.let_go(leaving)
-    sim.run_until(lambda: not sim.machines[leaving].exists and sim.whole(), within=240)
+    sim.terminate_with_hook(terminating)
+    sim.run_until(lambda: not sim.machines[terminating].exists and sim.whole(), within=240)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -144,8 +144,8 @@ def test_after_a_random_walk_all_voters_are_targets(begin: Begin, seed: int) -> 
     Walk(sim, trial.steps, trial.fatal).play()
     becomes_whole(sim, WITHIN)
     sim.run_until(lambda: set(sim.voters()) <= registered(sim), within=90)
-    sim.run_until(lambda: registered(sim) <= {*sim.voters(), *sim.learners(), *_leaving(sim)}, within=600)
+    sim.run_until(lambda: registered(sim) <= {*sim.voters(), *sim.learners(), *_terminating(sim)}, within=600)
 
 
-def _leaving(sim: Sim) -> list[str]:
-    return [name for name in sim.live() if sim.machines[name].leaving]
+def _terminating(sim: Sim) -> list[str]:
+    return [name for name in sim.live() if sim.machines[name].terminating_or_losing_data]

@@ -36,7 +36,7 @@ from tests.simulation.sim import Sim
 
 SEEDS = seeds(4)
 STEPS = range(3)
-"""The effects of leaving: transfer leadership, remove the member, complete the hook. A follower has one less."""
+"""The effects of a termination: transfer leadership, remove the member, complete the hook. A follower has one less."""
 
 
 def steps_out(sim: Sim, name: InstanceId, within: float) -> None:
@@ -50,12 +50,12 @@ def steps_out(sim: Sim, name: InstanceId, within: float) -> None:
 
 @pytest.mark.parametrize("leads", only([True, False], True))
 @pytest.mark.parametrize(("effect", "moment"), crash_points(STEPS))
-def test_leaving_survives_an_agent_crash_at_any_step(begin: Begin, effect: int, moment: str, leads: bool) -> None:
+def test_termination_survives_an_agent_crash_at_any_step(begin: Begin, effect: int, moment: str, leads: bool) -> None:
     for seed in every_seed(2):
         sim = whole(begin, seed)
         name = the_leader(sim) if leads else a_follower(sim)
         will_die(sim.agents[name], moment, effect, the_agent_alone)
-        sim.let_go(name)
+        sim.terminate_with_hook(name)
         sim.run_until(lambda: is_gone(sim, name), within=60)  # noqa: B023 - used in this turn of the loop
         sim.launch()
         sim.run_until(sim.whole, within=60)
@@ -68,7 +68,7 @@ def test_an_agent_that_stays_down_leaves_a_serving_member_or_none(begin: Begin, 
         sim = whole(begin, seed)
         name = the_leader(sim)
         will_die(sim.agents[name], "after", effect, lambda sim, name: sim.kill_agent(name, after=AN_HOUR))
-        sim.let_go(name)
+        sim.terminate_with_hook(name)
         sim.run(60)
         machine = sim.machines[name]
         assert machine.running is (name in sim.voters())
@@ -80,7 +80,7 @@ def test_a_hook_that_begins_to_wait_late_is_completed_all_the_same(begin: Begin,
     """An instance without data is ready at once, perhaps before the hook waits."""
     sim = whole(begin, seed)
     newcomer = sim.launch()
-    sim.let_go(newcomer, early=5)
+    sim.terminate_with_hook(newcomer, early=5)
     sim.run_until(lambda: is_gone(sim, newcomer), within=60)
     assert newcomer not in sim.voters()
 
@@ -91,7 +91,7 @@ def test_a_heartbeat_that_got_lost_is_sent_again(begin: Begin, seed: int) -> Non
     sim = whole(begin, seed)
     name = a_follower(sim)
     sim.freeze_etcd(next(each for each in sim.live() if each not in (name, the_leader(sim))))
-    sim.let_go(name)
+    sim.terminate_with_hook(name)
     sim.time_out(name, 30)
     sim.run(12)
     sim.agents[name].faults.down = {"ec2"}
@@ -108,21 +108,21 @@ def test_a_terminating_joiner_removes_its_unused_entry(begin: Begin, seed: int) 
     sim.desired = 4
     newcomer = sim.launch()
     sim.run_until(lambda: any(not each.started for each in sim.current().members.values()), within=60)
-    sim.let_go(newcomer)
+    sim.terminate_with_hook(newcomer)
     other = sim.launch()
     sim.run_until(lambda: other in sim.learners(), within=30)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_survivor_is_kept_until_what_it_holds_is_in_the_bucket(begin: Begin, seed: int) -> None:
-    """Its last writes are in no snapshot: see `promises.at_letting_go`."""
+    """Its last writes are in no snapshot: see `promises.at_completing_termination`."""
     sim = whole(begin, seed)
     survivor = sim.live()[seed % 3]
     lose(sim, *(each for each in sim.live() if each != survivor))
     data = sim.machines[survivor].data
     assert data is not None
     before = acknowledged(data.appended)
-    sim.let_go(survivor)
+    sim.terminate_with_hook(survivor)
     for _ in range(3):
         sim.launch()
     recovers(sim)
@@ -141,7 +141,7 @@ def test_the_lead_is_not_handed_to_one_that_leaves(begin: Begin, seed: int) -> N
     sim.begin_to_terminate(follower)
     sim.kill_agent(follower, after=AN_HOUR)
     sim.agents[leader].faults.down = {"ec2"}
-    sim.let_go(leader)
+    sim.terminate_with_hook(leader)
     sim.run(2)
     sim.agents[leader].faults.down = set()
     sim.run_until(lambda: the_leader(sim) != leader, within=30)
@@ -156,7 +156,7 @@ def test_a_refresh_that_launches_first_keeps_three_voters(begin: Begin, seed: in
         newcomer = sim.launch()
         sim.run_until(lambda: newcomer in sim.learners(), within=60)  # noqa: B023 - used in this turn of the loop
         sim.run(sim.random.uniform(5, 30))
-        sim.let_go(name)
+        sim.terminate_with_hook(name)
         assert fewest_voters(sim, lambda: is_gone(sim, name), within=60) == 3  # noqa: B023
         sim.run_until(sim.whole, within=60)
 
@@ -169,7 +169,7 @@ def test_a_refresh_that_launches_first_gets_past_a_spare(begin: Begin, seed: int
         newcomer = sim.machines[sim.launch()]
         newcomer.lifecycle = "Pending:Wait"
         sim.run_until(lambda: newcomer.lifecycle == "InService", within=120)  # noqa: B023 - used in this turn
-        sim.let_go(name)
+        sim.terminate_with_hook(name)
         assert fewest_voters(sim, lambda: is_gone(sim, name), within=120) == 3  # noqa: B023
     sim.run_until(sim.whole, within=60)
 
@@ -182,7 +182,7 @@ def test_the_only_voter_gives_its_vote_to_a_spare(begin: Begin, seed: int, notic
     name, newcomer = sim.live()[0], sim.launch()
     sim.run_until(lambda: newcomer in sim.learners(), within=60)
     sim.run(10)
-    sim.let_go(name) if notice is None else sim.interrupt(name, notice)
+    sim.terminate_with_hook(name) if notice is None else sim.interrupt(name, notice)
     sim.run_until(lambda: sim.voters() == [newcomer], within=notice or 20)
     assert len(sim.records) == 1
 
@@ -192,7 +192,7 @@ def test_a_terminating_single_voter_keeps_taking_snapshots(begin: Begin, seed: i
     """AWS ends the hook after two days, and terminates the instance with its disk."""
     sim = whole(begin, seed, 1)
     name = sim.live()[0]
-    sim.let_go(name)
+    sim.terminate_with_hook(name)
     sim.run(AN_HOUR)
     written = sim.acknowledged()
     sim.run(600)
@@ -209,7 +209,7 @@ def test_of_several_told_at_once_the_next_waits_for_another_voter(begin: Begin, 
     sim = whole(begin, seed, interleave=0.3)
     names = sim.live()[:count]
     for name in names:
-        sim.let_go(name)
+        sim.terminate_with_hook(name)
         sim.launch(after=90)
     assert fewest_voters(sim, lambda: all(is_gone(sim, name) for name in names), within=300) == 2
     sim.run_until(sim.whole, within=60)
@@ -240,7 +240,7 @@ def test_the_only_voter_serves_until_there_is_another(begin: Begin, seed: int) -
     """It is terminating, and its replacement takes a minute to boot."""
     sim = whole(begin, seed, 1)
     (name,) = sim.live()
-    sim.let_go(name)
+    sim.terminate_with_hook(name)
     newcomer = sim.launch(after=60)
     sim.run(55)
     assert sim.machines[name].running
@@ -354,25 +354,25 @@ def test_a_spot_stop_transfers_leadership_and_keeps_the_member(begin: Begin, see
 @pytest.mark.parametrize("seed", SEEDS)
 def test_what_waits_in_a_warm_pool_is_no_member_until_it_is_wanted(begin: Begin, seed: int) -> None:
     sim = whole(begin, seed)
-    pooled = sim.launch()
-    sim.machines[pooled].lifecycle = "Warmed:Pending:Wait"
-    sim.run_until(lambda: sim.machines[pooled].lifecycle == "Warmed:Running", within=60)
+    in_warm_pool = sim.launch()
+    sim.machines[in_warm_pool].lifecycle = "Warmed:Pending:Wait"
+    sim.run_until(lambda: sim.machines[in_warm_pool].lifecycle == "Warmed:Running", within=60)
     sim.run(300)
-    assert sim.machines[pooled].starts == 0
+    assert sim.machines[in_warm_pool].starts == 0
     assert sim.whole()
     lose(sim, a_follower(sim))
-    sim.machines[pooled].lifecycle = "InService"
+    sim.machines[in_warm_pool].lifecycle = "InService"
     sim.run_until(sim.whole, within=120)
-    assert pooled in sim.voters()
+    assert in_warm_pool in sim.voters()
 
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_an_instance_in_the_warm_pool_is_no_initial_member(begin: Begin, seed: int) -> None:
     sim = begin(seed, 4, desired=3)
-    pooled = sim.live()[seed % 4]
-    sim.machines[pooled].lifecycle = "Warmed:Running"
+    in_warm_pool = sim.live()[seed % 4]
+    sim.machines[in_warm_pool].lifecycle = "Warmed:Running"
     sim.run_until(lambda: bool(sim.writes()) and sim.formed(), within=240)
-    assert pooled not in sim.records[min(sim.records)].founders
+    assert in_warm_pool not in sim.records[min(sim.records)].founders
     assert len(sim.voters()) == 3
 
 
@@ -396,14 +396,14 @@ def take_out_of_the_pool(sim: Sim, names: list[InstanceId]) -> None:
 def test_members_that_a_warm_pool_takes_back_leave_their_cluster_first(begin: Begin, seed: int) -> None:
     """Stopped as voters, they would take the quorum with them."""
     sim = whole(begin, seed)
-    pooled, sim.desired = sim.random.sample(sim.live(), 2), 1
-    pool(sim, pooled)
+    in_warm_pool, sim.desired = sim.random.sample(sim.live(), 2), 1
+    pool(sim, in_warm_pool)
     assert sim.voters() == sim.live()
     before = sim.writes()
     sim.run(60)
     assert sim.writes() > before
     sim.desired = 3
-    take_out_of_the_pool(sim, pooled)
+    take_out_of_the_pool(sim, in_warm_pool)
     sim.run_until(lambda: len(sim.voters()) == 3 and sim.whole(), within=300)
     assert len(sim.records) == 1
 

@@ -723,20 +723,20 @@ class Walk:
 
     def leave(self) -> None:
         """Terminate any instance, with a hook that waits. Its replacement is launched now or later."""
-        self.sim.let_go(self.any_machine().id)
+        self.sim.terminate_with_hook(self.any_machine().id)
         if self.random.random() < 0.5:
             self.launch()
 
     def leave_all(self) -> None:
         """Terminate all instances at once, with hooks: to replace them, or to scale to zero for a while."""
-        leaving = self.machines()
+        terminating = self.machines()
         if self.random.random() < 0.5:
             self.sim.desired, self.to_zero = 0, True
             self.sim.tell("0 instances are wanted")
             self.sim.after(self.random.uniform(0, 900), self._want_some)
         other_hook = self.random.choice((0, 0, 300))
-        for each in leaving:
-            self.sim.let_go(each.id, other_hook=other_hook)
+        for each in terminating:
+            self.sim.terminate_with_hook(each.id, other_hook=other_hook)
         if self.random.random() < 0.5:
             self.fill()
 

@@ -108,7 +108,9 @@ def test_on_hold_nothing_is_promised(three: Scene) -> None:
     assert three.summary().todo == problems.RELEASE
 
 
-@pytest.mark.parametrize("listed", [(), (ex.instance(C, lifecycle="Terminating:Wait"),)], ids=["forgotten", "leaving"])
+@pytest.mark.parametrize(
+    "listed", [(), (ex.instance(C, lifecycle="Terminating:Wait"),)], ids=["forgotten", "terminating"]
+)
 def test_a_member_moves_before_and_long_after_ec2_reports_its_termination(three: Scene, listed: Any) -> None:
     three.loses(C)
     three.listing = ex.fleet(ex.instance(A), ex.instance(B), *listed)

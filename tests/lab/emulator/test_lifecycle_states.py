@@ -21,7 +21,7 @@ def wait_state(lab: Lab, instance: Instance, state: str) -> None:
     wait_until(lambda: lab.instance(instance.id).lifecycle == state, 60, state)
 
 
-def pooled(lab: Lab) -> dict[str, str]:
+def in_warm_pool(lab: Lab) -> dict[str, str]:
     """Return the lifecycle states in the warm pool, by instance ID."""
     found = lab.aws("autoscaling").describe_warm_pool(AutoScalingGroupName=GROUP)["Instances"]
     return {each["InstanceId"]: each["LifecycleState"] for each in found}
@@ -74,9 +74,9 @@ def test_an_instance_that_is_terminated_in_a_warm_pool_waits_for_the_hook(cloud:
     (instance,) = launch(cloud, 1)
     autoscaling = cloud.aws("autoscaling")
     autoscaling.put_warm_pool(AutoScalingGroupName=GROUP, MaxGroupPreparedCapacity=2, PoolState="Running")
-    wait_until(lambda: list(pooled(cloud).values()) == ["Warmed:Running"], 60, "an instance in the pool")
+    wait_until(lambda: list(in_warm_pool(cloud).values()) == ["Warmed:Running"], 60, "an instance in the pool")
     assert listed(cloud) == {instance.id}
-    (warm,) = map(cloud.instance, pooled(cloud))
+    (warm,) = map(cloud.instance, in_warm_pool(cloud))
     assert read_imds(warm, TARGET) == (200, "Warmed:Running")
     put_hook(cloud, "TERMINATING")
     autoscaling.delete_warm_pool(AutoScalingGroupName=GROUP)
@@ -85,18 +85,18 @@ def test_an_instance_that_is_terminated_in_a_warm_pool_waits_for_the_hook(cloud:
     assert read_imds(warm, TARGET) == (200, "Warmed:Terminated")
     complete(cloud, warm, "CONTINUE")
     wait_until(lambda: cloud.instance(warm.id).state == "terminated", 60, "its end")
-    wait_until(lambda: pooled(cloud) == {}, 60, "an empty pool")
+    wait_until(lambda: in_warm_pool(cloud) == {}, 60, "an empty pool")
     assert listed(cloud) == {instance.id}
 
 
 def test_a_group_grows_out_of_its_warm_pool(cloud: Lab) -> None:
     autoscaling = cloud.aws("autoscaling")
     autoscaling.put_warm_pool(AutoScalingGroupName=GROUP, MaxGroupPreparedCapacity=1)
-    wait_until(lambda: list(pooled(cloud).values()) == ["Warmed:Stopped"], 60, "an instance in the pool")
-    (warm,) = pooled(cloud)
+    wait_until(lambda: list(in_warm_pool(cloud).values()) == ["Warmed:Stopped"], 60, "an instance in the pool")
+    (warm,) = in_warm_pool(cloud)
     wait_until(lambda: not cloud.instance(warm).powered, 60, "it to stop")
     assert [each.id for each in launch(cloud, 1)] == [warm]
-    assert pooled(cloud) == {}
+    assert in_warm_pool(cloud) == {}
 
 
 # ---- volumes ---------------------------------------------------------------------------------------------------------

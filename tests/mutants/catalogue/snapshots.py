@@ -48,7 +48,7 @@ MUTANTS = (
     Mutant(
         "the-source-snapshot-expires",
         "The source snapshot expires, and a late initial member has nothing to restore.",
-        "test_retention_lets_go_only_behind_newer_ones",
+        "test_retention_deletes_only_behind_newer_ones",
         replaces("_always_kept", "values()", "sorted(sound)[-1:]"),
         never("_always_kept", "source is not None"),
         sets("_check_expire_snapshots", "the_current_source_snapshot_remains", "True"),
